@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand};
 
-use crate::fleet_turns;
+use crate::{fleet_turns, load};
 
 /// Measures Cerrojo beside other systems, in interleaved rounds of one run.
 #[derive(Debug, Parser)]
@@ -55,6 +55,9 @@ pub(crate) enum Role {
     /// Waits for many locks in vain and prints what memory that takes.
     #[command(hide = true)]
     WaitMany(Many),
+    /// Has very many locks or waiters, and prints what that costs.
+    #[command(hide = true)]
+    Load(load::Job),
     /// Takes turns on a lock, as [`cerrojo_bench::fleet`] wants it.
     #[command(hide = true)]
     FleetTurns(fleet_turns::Job),

@@ -1,11 +1,12 @@
 //! Interleaved rounds: in each, every contestant of a question is measured once, so that noise hits all alike.
 
+use cerrojo_bench::peer::Peer;
 use serde::Serialize;
 use tempfile::TempDir;
 
 use crate::{
     Result,
-    aim::{Aim, Told},
+    aim::{Aim, Told, Wanted},
     args::Args,
     report,
     stats::Spread,
@@ -100,6 +101,13 @@ impl Question {
     pub(crate) fn compared_with(mut self, baseline: &str, rounds: u32) -> Self {
         baseline.clone_into(&mut self.baseline);
         self.rounds = rounds;
+        self
+    }
+
+    /// The same question with the aim that our figure is so many times the baseline's.
+    pub(crate) fn aiming_at(mut self, figure: &'static str, times: f64) -> Self {
+        let aim = Aim::new(figure, Peer::Ours.name(), Wanted::AtLeast(times));
+        self.aims.push(aim.by(&self.baseline));
         self
     }
 
@@ -257,7 +265,6 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::aim::Wanted;
 
     fn counting(question: &mut Question, name: &'static str, step: f64) {
         let mut last = 0.0;

@@ -7,6 +7,7 @@ mod aim;
 mod args;
 mod fleet_turns;
 mod harness;
+mod load;
 mod machine;
 mod questions;
 mod report;

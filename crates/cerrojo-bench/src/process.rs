@@ -99,6 +99,20 @@ pub fn cpu_seconds(pid: u32) -> Result<f64> {
     Ok(ticks / TICKS_PER_SECOND)
 }
 
+/// Seconds of CPU that the living threads of this process have used, to the nanosecond.
+///
+/// # Errors
+///
+/// When the kernel does not say.
+pub fn own_cpu_seconds() -> Result<f64> {
+    let mut nanos = 0.0;
+    for thread in fs::read_dir("/proc/self/task")? {
+        let said = fs::read_to_string(thread?.path().join("schedstat"))?;
+        nanos += said.split(' ').next().unwrap_or_default().parse::<f64>()?;
+    }
+    Ok(nanos / 1e9)
+}
+
 /// The name may hold spaces and brackets; the times of user and system, and those of children, are the 12th to 15th field after it.
 fn cpu_ticks(stat: &str) -> Option<f64> {
     let (_, fields) = stat.rsplit_once(')')?;

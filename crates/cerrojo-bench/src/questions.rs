@@ -10,6 +10,7 @@ mod redis;
 mod redlock;
 mod run;
 mod run50;
+mod scale;
 mod sessions;
 mod zookeeper;
 
@@ -17,7 +18,7 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 38] = [
+const ALL: [(&str, SetUp); 44] = [
     ("cycles", cycles::question),
     ("etcd-cycles-1", etcd::of_1_task),
     ("etcd-cycles-16", etcd::of_16_tasks),
@@ -37,6 +38,8 @@ const ALL: [(&str, SetUp); 38] = [
     ("redis-cycles-1", redis::pinned),
     ("redis-cycles-16", redis::of_16_tasks),
     ("redis-cycles-64", redis::of_64_tasks),
+    ("redis-apart-16", redis::apart_of_16_tasks),
+    ("redis-apart-64", redis::apart_of_64_tasks),
     ("redis-handoff-tasks", redis::by_tasks),
     ("redis-handoff-processes", redis::by_processes),
     ("redis-held-tasks", redis::held_by_tasks),
@@ -51,6 +54,10 @@ const ALL: [(&str, SetUp); 38] = [
     ("redlock-refused", redlock::refused),
     ("run", run::question),
     ("run50", run50::question),
+    ("scale-held", scale::held),
+    ("scale-calls", scale::calls),
+    ("scale-names", scale::names),
+    ("scale-waiters", scale::waiters),
     ("zookeeper-cycles-1", zookeeper::of_1_task),
     ("zookeeper-cycles-16", zookeeper::of_16_tasks),
     ("zookeeper-cycles-64", zookeeper::of_64_tasks),

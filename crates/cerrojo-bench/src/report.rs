@@ -77,7 +77,10 @@ fn figures(outcome: &Outcome) -> Vec<(&'static str, &'static str)> {
 
 fn title(figure: &str, unit: &str, outcome: &Outcome) -> String {
     let figure = if unit.is_empty() { figure.to_owned() } else { format!("{figure}, {unit}") };
-    let ratio = format!("by {}, of {} rounds", outcome.baseline, outcome.rounds);
+    let ratio = match outcome.baseline.as_str() {
+        "" => format!("of {} rounds", outcome.rounds),
+        baseline => format!("by {baseline}, of {} rounds", outcome.rounds),
+    };
     let names = cells([&figure, "median", "p10 .. p90", "p99", "samples", &ratio]);
     format!("{names}\n|---|---|---|---|---|---|")
 }

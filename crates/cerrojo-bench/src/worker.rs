@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use crate::{
     Result,
     args::{Many, Role},
-    fleet_turns, process,
+    fleet_turns, load, process,
     store::{self, AnyFenced},
     turns::Place,
 };
@@ -28,6 +28,7 @@ pub(crate) fn run(role: &Role) -> Result<()> {
         Role::Wait(contest) => store::one_thread()?.block_on(wait(&contest.place)),
         Role::HoldMany(many) => store::two_workers()?.block_on(hold_many(many)),
         Role::WaitMany(many) => store::two_workers()?.block_on(wait_many(many)),
+        Role::Load(job) => load::run(job),
         Role::FleetTurns(job) => fleet_turns::run(job),
         Role::AddOne { count, tokens } => add_one(count, tokens),
     }

@@ -10,5 +10,6 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     if let Err(why) = peers::build() {
         println!("without distributed-lock: {why}");
     }
+    process::run(&mut process::cargo("build --release -p cerrojo-cli"))?;
     process::run(process::cargo("run --release -p cerrojo-bench --").args(args))
 }

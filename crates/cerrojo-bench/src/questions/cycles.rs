@@ -11,6 +11,7 @@ use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::{
     Result,
+    aim::{Aim, Wanted},
     args::Args,
     harness::{Played, Question},
     store,
@@ -38,6 +39,10 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     question.add("flock(2)", move || timed(length, || flock_cycle(&mut flocked)));
     add_memory(&mut question, length);
     add_local(&mut question, length);
+    question.aims = vec![
+        Aim::new("cycles", "memory, 1 task on 1 thread", Wanted::AtLeast(1e6)),
+        Aim::new("cycles", "local, 1 task on 1 thread", Wanted::AtLeast(2.0)).by(OVERWRITE),
+    ];
     Ok(question)
 }
 

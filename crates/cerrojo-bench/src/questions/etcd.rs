@@ -16,17 +16,25 @@ const CYCLING: [Peer; 2] = [Peer::LockRpc, Peer::Ours];
 const CONTENDING: [Peer; 3] = [Peer::LockRpc, Peer::Ours, Peer::Etcdctl];
 
 pub(super) fn of_1_task(args: &Args) -> Result<Question> {
-    cycling::<EtcdServer>(args, ("etcd-cycles-1", "acquire and release by 1 task"), &CYCLING, 1)
+    Ok(cycling::<EtcdServer>(
+        args,
+        ("etcd-cycles-1", "acquire and release by 1 task"),
+        &CYCLING,
+        1,
+    )?
+    .aiming_at("cycles", 1.0))
 }
 
 pub(super) fn of_16_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 16 tasks of one process, each its own name";
-    cycling::<EtcdServer>(args, ("etcd-cycles-16", asks), &CYCLING, 16)
+    Ok(cycling::<EtcdServer>(args, ("etcd-cycles-16", asks), &CYCLING, 16)?
+        .aiming_at("cycles", 1.2))
 }
 
 pub(super) fn of_64_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 64 tasks of one process, each its own name";
-    cycling::<EtcdServer>(args, ("etcd-cycles-64", asks), &CYCLING, 64)
+    Ok(cycling::<EtcdServer>(args, ("etcd-cycles-64", asks), &CYCLING, 64)?
+        .aiming_at("cycles", 2.0))
 }
 
 pub(super) fn between_2(args: &Args) -> Result<Question> {

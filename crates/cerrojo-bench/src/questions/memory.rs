@@ -6,6 +6,7 @@ use cerrojo_testbed::{EtcdServer, ZooKeeperServer};
 
 use crate::{
     Result,
+    aim::{Aim, Wanted},
     args::Args,
     harness::{Played, Question},
     process::Worker,
@@ -30,11 +31,14 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
         let server = ZooKeeperServer::start()?;
         held_and_waited(&format!("zookeeper://{}", server.address()), count)
     });
+    let aims = [("memory", 500.0), ("local", 500.0), ("etcd", 1_000.0), ("zookeeper", 1_500.0)];
+    question.aims =
+        aims.map(|(store, most)| Aim::new("a held lock", store, Wanted::AtMost(most))).into();
     Ok(question)
 }
 
 fn held(url: &str, count: u32) -> Result<Played> {
-    let said = said_by("hold-many", url, count)?;
+    let said = said_by(&["hold-many"], url, count)?;
     let (bytes, took) = said.split_once(' ').ok_or("a worker said nothing useful")?;
     Ok(Played::default().figure("a held lock", "bytes", vec![bytes.parse()?]).figure(
         "acquiring one",
@@ -44,13 +48,13 @@ fn held(url: &str, count: u32) -> Result<Played> {
 }
 
 fn held_and_waited(url: &str, count: u32) -> Result<Played> {
-    let waiter = said_by("wait-many", url, count)?.parse()?;
+    let waiter = said_by(&["wait-many"], url, count)?.parse()?;
     Ok(held(url, count)?.figure("a waiter", "bytes", vec![waiter]))
 }
 
 /// In a process of its own, whose memory nothing else has grown.
-fn said_by(role: &str, url: &str, count: u32) -> Result<String> {
+pub(super) fn said_by(role: &[&str], url: &str, count: u32) -> Result<String> {
     let (say, said) = mpsc::channel();
-    let _worker = Worker::start(&[role, url, &count.to_string()], say)?;
+    let _worker = Worker::start(&[role, &[url, &count.to_string()]].concat(), say)?;
     Ok(said.recv_timeout(PATIENCE)?.line)
 }

@@ -10,7 +10,7 @@ use std::{rc::Rc, time::Duration};
 use cerrojo_bench::peer::Peer;
 
 pub(super) use self::{
-    cycles::{of_16_tasks, of_64_tasks, pinned},
+    cycles::{apart_of_16_tasks, apart_of_64_tasks, of_16_tasks, of_64_tasks, pinned},
     handoff::{by_processes, by_tasks, held_by_processes, held_by_tasks},
     waiting::{for_many_names, of_many},
 };

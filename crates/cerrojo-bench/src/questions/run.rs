@@ -10,11 +10,13 @@ use cerrojo_testbed::EtcdServer;
 
 use crate::{
     Result,
+    aim::{Aim, Wanted},
     args::Args,
     harness::{Played, Question},
     store,
 };
 
+const BY_US: &str = "cerrojo run NAME -- true, local";
 const BY_FLOCK: &str = "flock FILE true";
 
 pub(crate) fn question(args: &Args) -> Result<Question> {
@@ -25,6 +27,7 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     add_flock(&mut question, runs);
     add_cerrojo(&mut question, args, runs);
     add_etcdctl(&mut question, runs)?;
+    question.aims = vec![Aim::new("wall time", BY_US, Wanted::AtMost(2.0)).by(BY_FLOCK)];
     Ok(question)
 }
 
@@ -40,7 +43,7 @@ fn add_flock(question: &mut Question, runs: u32) {
 fn add_cerrojo(question: &mut Question, args: &Args, runs: u32) {
     let url = store::local_url(&question.folder.path().join("store"));
     match args.cerrojo() {
-        Ok(cerrojo) => question.add("cerrojo run NAME -- true, local", move || {
+        Ok(cerrojo) => question.add(BY_US, move || {
             timed(runs, || with_true(&cerrojo, &["--store", &url, "run", "bench/run", "--"]))
         }),
         Err(why) => question.left_out.push(format!("cerrojo run: {why}")),

@@ -15,17 +15,20 @@ const PEERS: [Peer; 3] = [Peer::Curator, Peer::Ours, Peer::Kazoo];
 
 pub(super) fn of_1_task(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 1 task";
-    cycling::<ZooKeeperServer>(args, ("zookeeper-cycles-1", asks), &PEERS, 1)
+    Ok(cycling::<ZooKeeperServer>(args, ("zookeeper-cycles-1", asks), &PEERS, 1)?
+        .aiming_at("cycles", 1.1))
 }
 
 pub(super) fn of_16_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 16 tasks of one process, each its own name";
-    cycling::<ZooKeeperServer>(args, ("zookeeper-cycles-16", asks), &PEERS, 16)
+    Ok(cycling::<ZooKeeperServer>(args, ("zookeeper-cycles-16", asks), &PEERS, 16)?
+        .aiming_at("cycles", 1.1))
 }
 
 pub(super) fn of_64_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 64 tasks of one process, each its own name";
-    cycling::<ZooKeeperServer>(args, ("zookeeper-cycles-64", asks), &PEERS, 64)
+    Ok(cycling::<ZooKeeperServer>(args, ("zookeeper-cycles-64", asks), &PEERS, 64)?
+        .aiming_at("cycles", 1.1))
 }
 
 pub(super) fn between_2(args: &Args) -> Result<Question> {
@@ -45,7 +48,7 @@ fn handing_off(
 ) -> Result<Question> {
     let mut question = contending::<ZooKeeperServer>(args, what, &PEERS, processes)?;
     let ours = |least| Aim::new("hand-offs", Peer::Ours.name(), Wanted::AtLeast(least));
-    question.aims = vec![ours(1.0).by(Peer::Curator.name()), ours(1.5).by(Peer::Kazoo.name())];
+    question.aims = vec![ours(1.1).by(Peer::Curator.name()), ours(1.5).by(Peer::Kazoo.name())];
     Ok(question)
 }
 

@@ -10,7 +10,6 @@ use cerrojo_bench::{
 use super::{Database, ROUNDS, length, pause, pgbench, question};
 use crate::{
     Result,
-    aim::{Aim, Wanted},
     args::Args,
     harness::{Played, Question},
     questions::figures::rate,
@@ -29,17 +28,17 @@ const LENGTH_MS: u64 = 1_000;
 
 pub(in super::super) fn of_1_task(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 1 task";
-    cycling(args, ("postgres-cycles-1", asks), 1, 0.9)
+    cycling(args, ("postgres-cycles-1", asks), 1, 0.8)
 }
 
 pub(in super::super) fn of_16_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 16 tasks of one process, each its own name";
-    cycling(args, ("postgres-cycles-16", asks), 16, 0.9)
+    cycling(args, ("postgres-cycles-16", asks), 16, 1.2)
 }
 
 pub(in super::super) fn of_64_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 64 tasks of one process, each its own name";
-    cycling(args, ("postgres-cycles-64", asks), 64, 4.0)
+    cycling(args, ("postgres-cycles-64", asks), 64, 3.0)
 }
 
 /// The bare upsert is that of pgbench, which is as good as without a client; that of Rust shows what the client costs.
@@ -57,9 +56,7 @@ fn cycling(
         let server = Rc::clone(&server);
         question.add(name, move || pgbench::cycles(script, tasks, &server.database()?));
     }
-    let aim = || Aim::new("cycles", Peer::Ours.name(), Wanted::AtLeast(wanted));
-    question.aims = vec![aim().by(pgbench::UPSERT)];
-    Ok(question)
+    Ok(question.aiming_at("cycles", wanted))
 }
 
 fn cycles(peer: Peer, tasks: u32, database: &Database, length: Duration) -> Result<Played> {

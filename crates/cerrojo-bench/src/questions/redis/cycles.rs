@@ -8,7 +8,10 @@ use cerrojo_bench::{
 };
 use cerrojo_testbed::RedisServer;
 
-use super::{length, pause, question, server};
+use super::{
+    length, pause, question,
+    server::{self, Cores},
+};
 use crate::{
     Result,
     args::Args,
@@ -21,35 +24,51 @@ const PEERS: [Peer; 6] =
 
 const LENGTH_MS: u64 = 600;
 
+/// The rounds are short, and vary much.
+const ROUNDS: u32 = 7;
+
 pub(in super::super) fn pinned(args: &Args) -> Result<Question> {
-    let length = length(args, LENGTH_MS);
     let asks = "acquire and release by 1 task, client and server on one core";
-    question(args, ("redis-cycles-1", asks), &PEERS, move |peer| cycles(peer, 1, length))
+    Ok(cycling(args, ("redis-cycles-1", asks), 1, Cores::One)?.aiming_at("cycles", 1.0))
 }
 
 pub(in super::super) fn of_16_tasks(args: &Args) -> Result<Question> {
-    let length = length(args, LENGTH_MS);
     let asks = "acquire and release by 16 tasks of one process, each its own name";
-    let question =
-        question(args, ("redis-cycles-16", asks), &PEERS, move |peer| cycles(peer, 16, length))?;
-    Ok(question.compared_with(Peer::Raw.name(), super::ROUNDS))
+    Ok(cycling(args, ("redis-cycles-16", asks), 16, Cores::Any)?.aiming_at("cycles", 1.5))
 }
 
 pub(in super::super) fn of_64_tasks(args: &Args) -> Result<Question> {
-    let length = length(args, LENGTH_MS);
     let asks = "acquire and release by 64 tasks of one process, each its own name";
-    let question =
-        question(args, ("redis-cycles-64", asks), &PEERS, move |peer| cycles(peer, 64, length))?;
-    Ok(question.compared_with(Peer::Raw.name(), super::ROUNDS))
+    Ok(cycling(args, ("redis-cycles-64", asks), 64, Cores::Any)?.aiming_at("cycles", 1.7))
 }
 
-fn cycles(peer: Peer, tasks: u32, length: Duration) -> Result<Played> {
+pub(in super::super) fn apart_of_16_tasks(args: &Args) -> Result<Question> {
+    let asks = "acquire and release by 16 tasks, client and server each on a core of its own";
+    cycling(args, ("redis-apart-16", asks), 16, Cores::Apart)
+}
+
+pub(in super::super) fn apart_of_64_tasks(args: &Args) -> Result<Question> {
+    let asks = "acquire and release by 64 tasks, client and server each on a core of its own";
+    cycling(args, ("redis-apart-64", asks), 64, Cores::Apart)
+}
+
+fn cycling(
+    args: &Args,
+    what: (&'static str, &'static str),
+    tasks: u32,
+    cores: Cores,
+) -> Result<Question> {
+    let length = length(args, LENGTH_MS);
+    let peers: &[Peer] = if cores == Cores::Apart { &[Peer::Ours, Peer::Rslock] } else { &PEERS };
+    let question = question(args, what, peers, move |peer| cycles(peer, tasks, cores, length))?;
+    Ok(question.compared_with(Peer::Rslock.name(), ROUNDS))
+}
+
+fn cycles(peer: Peer, tasks: u32, cores: Cores, length: Duration) -> Result<Played> {
     let redis = server::start(1)?;
     let job = Job { tasks, own_names: true, ..Job::new(&server::ports(&redis), "bench") };
     let mut fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
-    if tasks == 1 {
-        server::pin(&redis, &fleet)?;
-    }
+    server::pin(&redis, &fleet, cores)?;
     server::reset(&redis)?;
     fleet.go()?;
     pause(length);

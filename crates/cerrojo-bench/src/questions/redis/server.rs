@@ -69,16 +69,32 @@ pub(super) fn cpu_seconds(server: &RedisServer, fleet: &Fleet) -> Result<[f64; 2
     Ok([process::cpu_seconds(pid(server)?)?, all.sum::<Result<f64>>()?])
 }
 
-/// Clients and servers share one core, so that no time is spent on waking another.
-pub(in super::super) fn pin(servers: &[RedisServer], fleet: &Fleet) -> Result<()> {
-    let servers = servers.iter().map(pid).collect::<Result<Vec<_>>>()?;
-    let pids = fleet.pids().into_iter().chain(servers);
-    pids.map(|pid| pid.to_string()).try_for_each(|pid| {
-        let mut taskset = Command::new("taskset");
-        taskset.args(["--all-tasks", "--cpu-list", "--pid", "0", &pid]).stdout(Stdio::null());
-        let done = taskset.status()?;
-        if done.success() { Ok(()) } else { Err(format!("taskset: {done}").into()) }
-    })
+/// Where clients and servers run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in super::super) enum Cores {
+    /// As the kernel chooses.
+    Any,
+    /// All on one, so that no time is spent on waking another.
+    One,
+    /// The clients on one and the servers on another.
+    Apart,
+}
+
+pub(in super::super) fn pin(servers: &[RedisServer], fleet: &Fleet, cores: Cores) -> Result<()> {
+    let of_servers = match cores {
+        Cores::Any => return Ok(()),
+        Cores::One => "0",
+        Cores::Apart => "1",
+    };
+    servers.iter().try_for_each(|server| pin_to(of_servers, pid(server)?))?;
+    fleet.pids().into_iter().try_for_each(|pid| pin_to("0", pid))
+}
+
+fn pin_to(core: &str, pid: u32) -> Result<()> {
+    let mut taskset = Command::new("taskset");
+    taskset.args(["--all-tasks", "--cpu-list", "--pid", core, &pid.to_string()]);
+    let done = taskset.stdout(Stdio::null()).status()?;
+    if done.success() { Ok(()) } else { Err(format!("taskset: {done}").into()) }
 }
 
 #[cfg(test)]

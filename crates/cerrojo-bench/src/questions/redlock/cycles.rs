@@ -20,9 +20,11 @@ const LENGTH_MS: u64 = 600;
 /// Longer than it may take until a client no longer asks the server that stands still.
 const STOPPED_MS: u64 = 1_600;
 
+const OF_3_NODES: &str = "cycles, 3 nodes";
+
 /// What is measured, by how many servers there are.
 const FIGURES: [(usize, [&str; 3]); 2] = [
-    (3, ["cycles, 3 nodes", "cycles, 1 of 3 nodes stopped", "with 1 of 3 stopped by all well"]),
+    (3, [OF_3_NODES, "cycles, 1 of 3 nodes stopped", "with 1 of 3 stopped by all well"]),
     (5, ["cycles, 5 nodes", "cycles, 1 of 5 nodes stopped", "with 1 of 5 stopped by all well"]),
 ];
 
@@ -36,17 +38,17 @@ struct Cycling {
 
 pub(in super::super) fn pinned(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 1 task, client and servers on one core";
-    cycling(args, ("redlock-cycles-1", asks), 1)
+    Ok(cycling(args, ("redlock-cycles-1", asks), 1)?.aiming_at(OF_3_NODES, 1.0))
 }
 
 pub(in super::super) fn of_16_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 16 tasks of one process, each its own name";
-    cycling(args, ("redlock-cycles-16", asks), 16)
+    Ok(cycling(args, ("redlock-cycles-16", asks), 16)?.aiming_at(OF_3_NODES, 1.2))
 }
 
 pub(in super::super) fn of_64_tasks(args: &Args) -> Result<Question> {
     let asks = "acquire and release by 64 tasks of one process, each its own name";
-    cycling(args, ("redlock-cycles-64", asks), 64)
+    Ok(cycling(args, ("redlock-cycles-64", asks), 64)?.aiming_at(OF_3_NODES, 1.5))
 }
 
 fn cycling(args: &Args, what: (&'static str, &'static str), tasks: u32) -> Result<Question> {
@@ -80,7 +82,7 @@ fn cycles(
     let job = Job { tasks, own_names: true, ..Job::new(&server::ports(servers), "bench") };
     let mut fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     if tasks == 1 {
-        server::pin(servers, &fleet)?;
+        server::pin(servers, &fleet, server::Cores::One)?;
     }
     stands_still.map_or(Ok(()), RedisServer::freeze)?;
     fleet.go()?;

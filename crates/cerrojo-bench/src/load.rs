@@ -1,0 +1,218 @@
+//! A process with very many locks or waiters, which measures itself.
+
+use std::time::Duration;
+
+use cerrojo::{
+    AnyLocker, Deadline, Erased, Guard, Instant, LeaseState, Locker, Options, Token, clock,
+};
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use crate::{Result, process, store, worker};
+
+/// How many tasks acquire the many locks: as quickly as they can, so that the renewals come as close together.
+const TASKS: u32 = 64;
+/// How many of the waiters for one name share a locker, and so its connections.
+const WAITERS_OF_A_LOCKER: u32 = 10;
+/// A third of the default TTL: each lease is renewed once in it.
+const RENEWAL_PERIOD: Duration = Duration::from_secs(10);
+/// For how long cycles are counted.
+const CYCLING: Duration = Duration::from_millis(300);
+/// How long waiters are given to take their places.
+const SETTLING: Duration = Duration::from_secs(3);
+
+/// What the process does.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Job {
+    load: Load,
+    /// The store's URL.
+    url: String,
+    /// How many locks or waiters.
+    count: u32,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Load {
+    /// Holds locks, and drops them all at once.
+    Held,
+    /// The same, and makes other calls while they are renewed.
+    HeldAndCalled,
+    /// Waits for as many names.
+    Names,
+    /// As many wait for one name.
+    Waiters,
+}
+
+/// What is measured.
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+pub(crate) enum Measure {
+    Acquisitions,
+    CyclesByEmpty,
+    Processor,
+    Call,
+    LongestCall,
+    Lost,
+    ReleasesByAcquisitions,
+    HandOffs,
+}
+
+/// What the process prints, as JSON.
+pub(crate) type Samples = Vec<(Measure, Vec<f64>)>;
+
+type Locks<T> = Locker<Erased<T>>;
+
+pub(crate) fn run(job: &Job) -> Result<()> {
+    let runtime = store::two_workers()?;
+    let samples = runtime.block_on(async {
+        let (mut fenced, mut approximate) = (Vec::new(), Vec::new());
+        for _ in 0..job.lockers() {
+            match cerrojo::connect(&job.url, Options::default()).await? {
+                AnyLocker::Fenced(locks) => fenced.push(locks),
+                AnyLocker::Approximate(locks) => approximate.push(locks),
+                _ => return Err("a store of a third kind".into()),
+            }
+        }
+        if fenced.is_empty() { job.on(&approximate).await } else { job.on(&fenced).await }
+    })?;
+    worker::say(&serde_json::to_string(&samples)?)
+}
+
+impl Job {
+    fn lockers(&self) -> u32 {
+        match self.load {
+            Load::Held | Load::HeldAndCalled => 1,
+            Load::Names => 2,
+            Load::Waiters => self.count / WAITERS_OF_A_LOCKER,
+        }
+    }
+
+    async fn on<T: Token>(&self, lockers: &[Locks<T>]) -> Result<Samples> {
+        let (first, last) = lockers.first().zip(lockers.last()).ok_or("too few waiters")?;
+        match self.load {
+            Load::Held | Load::HeldAndCalled => self.hold(first).await,
+            Load::Names => wait_for_names(first, last, self.count).await,
+            Load::Waiters => wait_for_one(first, lockers).await,
+        }
+    }
+
+    async fn hold<T: Token>(&self, locks: &Locks<T>) -> Result<Samples> {
+        cycles(locks, "bench/warm-up").await?;
+        let when_empty = cycles(locks, "bench/empty").await?;
+        let start = Instant::now();
+        let held = acquire_all(locks, self.count).await?;
+        let acquisitions = rate(held.len(), start);
+        let mut samples = vec![
+            (Measure::Acquisitions, vec![acquisitions]),
+            (Measure::CyclesByEmpty, vec![cycles(locks, "bench/full").await? / when_empty]),
+            (Measure::Processor, vec![processor_percent().await?]),
+        ];
+        if matches!(self.load, Load::HeldAndCalled) {
+            let calls = tokio::spawn(calls_ms(locks.clone())).await??;
+            samples.push((Measure::LongestCall, vec![calls.iter().copied().fold(0.0, f64::max)]));
+            samples.push((Measure::Call, calls));
+        }
+        let lost = held.iter().filter(|guard| guard.state() == LeaseState::Lost).count();
+        samples.push((Measure::Lost, vec![lost as f64]));
+        let releases = drop_all(locks, held).await?;
+        samples.push((Measure::ReleasesByAcquisitions, vec![releases / acquisitions]));
+        Ok(samples)
+    }
+}
+
+fn name(number: u32) -> String {
+    format!("bench/many/{number}")
+}
+
+async fn acquire_all<T: Token>(locks: &Locks<T>, count: u32) -> Result<Vec<Guard<T>>> {
+    let mut tasks = JoinSet::new();
+    for task in 0..TASKS {
+        let locks = locks.clone();
+        tasks.spawn(async move {
+            let mut held = Vec::new();
+            for number in (task..count).step_by(TASKS as usize) {
+                held.push(locks.acquire(name(number)).await?);
+            }
+            Ok(held)
+        });
+    }
+    Ok(finish(tasks).await?.into_iter().flatten().collect())
+}
+
+/// Releases a second, until the store has them all.
+async fn drop_all<T: Token>(locks: &Locks<T>, held: Vec<Guard<T>>) -> Result<f64> {
+    let (start, count) = (Instant::now(), held.len());
+    drop(held);
+    locks.close(Deadline::after(Duration::from_secs(60))).await?;
+    Ok(rate(count, start))
+}
+
+/// Of one task, a second.
+async fn cycles<T: Token>(locks: &Locks<T>, name: &str) -> Result<f64> {
+    let (start, mut count) = (Instant::now(), 0);
+    while Instant::now().since(start) < CYCLING {
+        locks.acquire(name).await?.release().await?;
+        count += 1;
+    }
+    Ok(rate(count, start))
+}
+
+/// Of one core, while this process does nothing but keep what it has.
+async fn processor_percent() -> Result<f64> {
+    let before = process::own_cpu_seconds()?;
+    clock::sleep(RENEWAL_PERIOD).await;
+    Ok(100.0 * (process::own_cpu_seconds()? - before) / RENEWAL_PERIOD.as_secs_f64())
+}
+
+/// How long each acquisition and each release of another lock takes, until all leases have been renewed.
+async fn calls_ms<T: Token>(locks: Locks<T>) -> cerrojo::Result<Vec<f64>> {
+    let (end, mut took) = (Deadline::after(RENEWAL_PERIOD), Vec::new());
+    while !end.has_passed() {
+        let asked = Instant::now();
+        let guard = locks.acquire("bench/other").await?;
+        let acquired = Instant::now();
+        guard.release().await?;
+        took.extend([acquired.since(asked), Instant::now().since(acquired)]);
+        clock::sleep(Duration::from_millis(2)).await;
+    }
+    Ok(took.iter().map(|call| call.as_secs_f64() * 1e3).collect())
+}
+
+/// All names become free at once.
+async fn wait_for_names<T: Token>(
+    holder: &Locks<T>,
+    locks: &Locks<T>,
+    count: u32,
+) -> Result<Samples> {
+    let held = acquire_all(holder, count).await?;
+    hand_off(held, (0..count).map(|number| (locks.clone(), name(number)))).await
+}
+
+async fn wait_for_one<T: Token>(holder: &Locks<T>, lockers: &[Locks<T>]) -> Result<Samples> {
+    let held = acquire_all(holder, 1).await?;
+    let waiters = (0..WAITERS_OF_A_LOCKER).flat_map(|_| lockers);
+    hand_off(held, waiters.map(|locks| (locks.clone(), name(0)))).await
+}
+
+/// From the end of the holds until each waiter has had its lock, and has released it.
+async fn hand_off<T: Token>(
+    held: Vec<Guard<T>>,
+    waiters: impl Iterator<Item = (Locks<T>, String)>,
+) -> Result<Samples> {
+    let mut tasks = JoinSet::new();
+    for (locks, name) in waiters {
+        tasks.spawn(async move { locks.acquire(name).await?.release().await });
+    }
+    clock::sleep(SETTLING).await;
+    let start = Instant::now();
+    drop(held);
+    let count = finish(tasks).await?.len();
+    Ok(vec![(Measure::HandOffs, vec![rate(count, start)])])
+}
+
+async fn finish<T: 'static>(tasks: JoinSet<cerrojo::Result<T>>) -> cerrojo::Result<Vec<T>> {
+    tasks.join_all().await.into_iter().collect()
+}
+
+fn rate(count: usize, start: Instant) -> f64 {
+    count as f64 / Instant::now().since(start).as_secs_f64()
+}
