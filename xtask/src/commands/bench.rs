@@ -1,5 +1,7 @@
 //! `cargo xtask bench`
 
+use std::process::Command;
+
 use crate::{Outcome, peers, process};
 
 /// Builds the comparisons for speed and runs them. Peers that cannot be installed or built are left out.
@@ -10,6 +12,9 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     if let Err(why) = peers::build() {
         println!("without distributed-lock: {why}");
     }
-    process::run(&mut process::cargo("build --release -p cerrojo-cli"))?;
-    process::run(process::cargo("run --release -p cerrojo-bench --").args(args))
+    // In one build, so that both have the same library.
+    let build = "build --release --target-dir target -p cerrojo-bench -p cerrojo-cli";
+    process::run(&mut process::cargo(build))?;
+    let mut bench = Command::new(process::root().join("target/release/cerrojo-bench"));
+    process::run(bench.args(args).current_dir(process::root()))
 }

@@ -42,11 +42,20 @@ fn add_flock(question: &mut Question, runs: u32) {
 
 fn add_cerrojo(question: &mut Question, args: &Args, runs: u32) {
     let url = store::local_url(&question.folder.path().join("store"));
-    match args.cerrojo() {
-        Ok(cerrojo) => question.add(BY_US, move || {
-            timed(runs, || with_true(&cerrojo, &["--store", &url, "run", "bench/run", "--"]))
-        }),
-        Err(why) => question.left_out.push(format!("cerrojo run: {why}")),
+    let cerrojo = match args.cerrojo() {
+        Ok(cerrojo) => cerrojo,
+        Err(why) => return question.left_out.push(format!("cerrojo run: {why}")),
+    };
+    // The other two tell what the processes cost without a file, and what one start does.
+    let lines = [
+        (BY_US, vec!["--store", &url, "run", "bench/run", "--"]),
+        ("cerrojo run NAME -- true, memory", vec!["--store", "memory:", "run", "bench/run", "--"]),
+        ("cerrojo --version", vec!["--version"]),
+    ];
+    for (name, words) in lines {
+        let (cerrojo, words) =
+            (cerrojo.clone(), Vec::from_iter(words.into_iter().map(str::to_owned)));
+        question.add(name, move || timed(runs, || with_true(&cerrojo, &words)));
     }
 }
 

@@ -19,8 +19,10 @@ const JARS: [&str; 5] = [
 /// The class path of another version, which goes before Debian's.
 const OTHER_VERSION: &str = "CERROJO_TEST_ZOOKEEPER";
 
-const FLAGS: [&str; 9] = [
-    "-Xmx96m",
+const FLAGS: [&str; 10] = [
+    "-Xms96m",
+    // Room for 100,000 locks.
+    "-Xmx512m",
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
     // A file in /tmp that would outlive a server that is killed.

@@ -9,7 +9,7 @@ use cerrojo_bench::{
 use cerrojo_testbed::RedisServer;
 
 use super::{
-    length, pause, question,
+    length, question,
     server::{self, Cores},
 };
 use crate::{
@@ -67,13 +67,11 @@ fn cycling(
 fn cycles(peer: Peer, tasks: u32, cores: Cores, length: Duration) -> Result<Played> {
     let redis = server::start(1)?;
     let job = Job { tasks, own_names: true, ..Job::new(&server::ports(&redis), "bench") };
-    let mut fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
+    let fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     server::pin(&redis, &fleet, cores)?;
     server::reset(&redis)?;
-    fleet.go()?;
-    pause(length);
-    let turns = fleet.finish()?;
-    let played = Played::default().figure("cycles", "1/s", vec![rate(&turns)]);
+    let (turns, played) = server::measure(&redis, fleet, length)?;
+    let played = played.figure("cycles", "1/s", vec![rate(&turns)]);
     if tasks == 1 { with_requests(played, &redis, turns.len()) } else { Ok(played) }
 }
 

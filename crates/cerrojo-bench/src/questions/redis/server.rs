@@ -1,11 +1,15 @@
 //! Servers to measure, and what they and the kernel say of the work that was done.
 
-use std::process::{Command, Stdio};
+use std::{
+    process::{Command, Stdio},
+    time::Duration,
+};
 
-use cerrojo_bench::fleet::Fleet;
+use cerrojo_bench::fleet::{Fleet, Turn};
 use cerrojo_testbed::RedisServer;
 
-use crate::{Result, process};
+use super::pause;
+use crate::{Result, harness::Played, process};
 
 /// The commands with which we ask; they are not the contestants'.
 const OURS: [&str; 3] = ["cmdstat_info:", "cmdstat_config|resetstat:", "cmdstat_auth:"];
@@ -63,10 +67,29 @@ pub(super) fn pid(server: &RedisServer) -> Result<u32> {
     Ok(server.id().ok_or("the server does not run")?)
 }
 
-/// Seconds of CPU of the server, and of all processes of a fleet.
-pub(super) fn cpu_seconds(server: &RedisServer, fleet: &Fleet) -> Result<[f64; 2]> {
+/// Seconds of CPU of the servers, and of all processes of a fleet.
+pub(super) fn cpu_seconds(servers: &[RedisServer], fleet: &Fleet) -> Result<[f64; 2]> {
     let all = fleet.pids().into_iter().map(process::cpu_seconds);
-    Ok([process::cpu_seconds(pid(server)?)?, all.sum::<Result<f64>>()?])
+    let servers = servers.iter().map(|server| process::cpu_seconds(pid(server)?));
+    Ok([servers.sum::<Result<f64>>()?, all.sum::<Result<f64>>()?])
+}
+
+/// Lets the fleet work for so long. Answers its turns, and what one has cost.
+pub(in super::super) fn measure(
+    servers: &[RedisServer],
+    mut fleet: Fleet,
+    length: Duration,
+) -> Result<(Vec<Turn>, Played)> {
+    let [servers_before, clients_before] = cpu_seconds(servers, &fleet)?;
+    fleet.go()?;
+    pause(length);
+    let [by_servers, by_clients] = cpu_seconds(servers, &fleet)?;
+    let turns = fleet.finish()?;
+    let us = |seconds: f64| vec![seconds * 1e6 / turns.len().max(1) as f64];
+    let played = Played::default()
+        .figure("CPU of a turn, server", "us", us(by_servers - servers_before))
+        .figure("CPU of a turn, clients", "us", us(by_clients - clients_before));
+    Ok((turns, played))
 }
 
 /// Where clients and servers run.

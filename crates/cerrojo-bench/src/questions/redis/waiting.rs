@@ -104,9 +104,9 @@ fn hold(peer: Peer, redis: &RedisServer, job: &Job, locks: u32) -> Result<Fleet>
 fn measure(redis: &RedisServer, fleet: &Fleet, length: Duration) -> Result<Played> {
     let servers = std::slice::from_ref(redis);
     server::reset(servers)?;
-    let before = server::cpu_seconds(redis, fleet)?;
+    let before = server::cpu_seconds(servers, fleet)?;
     pause(length);
-    let [by_server, by_clients] = server::cpu_seconds(redis, fleet)?;
+    let [by_server, by_clients] = server::cpu_seconds(servers, fleet)?;
     let seconds = length.as_secs_f64();
     let percent = |before, after: f64| vec![100.0 * (after - before) / seconds];
     let [server_before, clients_before] = before;

@@ -8,7 +8,7 @@ use cerrojo_bench::{
 };
 use cerrojo_testbed::RedisServer;
 
-use super::{PEERS, length, pause, question, server};
+use super::{PEERS, length, question, server};
 use crate::{
     Result,
     args::Args,
@@ -60,9 +60,12 @@ fn cycling(args: &Args, what: (&'static str, &'static str), tasks: u32) -> Resul
 fn in_all_states(peer: Peer, Cycling { tasks, well, stopped }: Cycling) -> Result<Played> {
     let mut played = Played::default();
     for (nodes, [when_well, when_stopped, by_well]) in FIGURES {
-        let well = cycles(peer, tasks, &server::start(nodes)?, None, well)?;
+        let (well, cost) = cycles(peer, tasks, &server::start(nodes)?, None, well)?;
+        if when_well == OF_3_NODES {
+            played = cost;
+        }
         let servers = server::start(nodes)?;
-        let stopped = cycles(peer, tasks, &servers, servers.last(), stopped)?;
+        let (stopped, _) = cycles(peer, tasks, &servers, servers.last(), stopped)?;
         played = played
             .figure(when_well, "1/s", vec![well])
             .figure(when_stopped, "1/s", vec![stopped])
@@ -78,14 +81,13 @@ fn cycles(
     servers: &[RedisServer],
     stands_still: Option<&RedisServer>,
     length: Duration,
-) -> Result<f64> {
+) -> Result<(f64, Played)> {
     let job = Job { tasks, own_names: true, ..Job::new(&server::ports(servers), "bench") };
-    let mut fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
+    let fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     if tasks == 1 {
         server::pin(servers, &fleet, server::Cores::One)?;
     }
     stands_still.map_or(Ok(()), RedisServer::freeze)?;
-    fleet.go()?;
-    pause(length);
-    Ok(rate(&fleet.finish()?))
+    let (turns, cost) = server::measure(servers, fleet, length)?;
+    Ok((rate(&turns), cost))
 }
