@@ -12,6 +12,8 @@ use std::{
     fmt,
     future::Future,
     ops::{Add, Sub},
+    pin::Pin,
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -169,12 +171,8 @@ pub async fn sleep(length: Duration) {
 /// # Errors
 ///
 /// [`Elapsed`] when `due` came first; the work is dropped.
-pub async fn until<F: Future>(due: Instant, work: F) -> Result<F::Output, Elapsed> {
-    tokio::select! {
-        biased;
-        output = work => Ok(output),
-        () = sleep_until(due) => Err(Elapsed),
-    }
+pub fn until<F: Future>(due: Instant, work: F) -> impl Future<Output = Result<F::Output, Elapsed>> {
+    Limited { work: Some(work), limit: sleep_until(due) }
 }
 
 /// What `work` answers, if it answers within `limit`.
@@ -186,14 +184,32 @@ pub fn within<F: Future>(
     limit: Duration,
     work: F,
 ) -> impl Future<Output = Result<F::Output, Elapsed>> {
-    // The clock is read only for work that is not ready at once.
-    let limit = async move { sleep(limit).await };
-    async {
-        tokio::select! {
-            biased;
-            output = work => Ok(output),
-            () = limit => Err(Elapsed),
-        }
+    until(Instant::now() + limit, work)
+}
+
+pin_project_lite::pin_project! {
+    /// Work with a time limit. An async function would have room for the work twice, and limits stand one inside the other.
+    struct Limited<F, L> {
+        #[pin]
+        work: Option<F>,
+        #[pin]
+        limit: L,
+    }
+}
+
+impl<F: Future, L: Future<Output = ()>> Future for Limited<F, L> {
+    type Output = Result<F::Output, Elapsed>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        // A task that has used up its budget is not shown the answers that have come.
+        drop(ready!(tokio::task::coop::poll_proceed(context)));
+        let mut this = self.project();
+        let answer = match this.work.as_mut().as_pin_mut().map(|work| work.poll(context)) {
+            Some(Poll::Ready(output)) => Ok(output),
+            _ => ready!(this.limit.poll(context).map(|()| Err(Elapsed))),
+        };
+        this.work.set(None);
+        Poll::Ready(answer)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use crate::{
     Error, ErrorKind, FencingToken, HolderInfo, LockName, Locker, NoToken, Options, OwnerId,
     Result,
@@ -101,7 +103,7 @@ pub async fn connect(url: &str, options: Options) -> Result<AnyLocker> {
     let end = Instant::now() + options.connect_patience;
     let mut pause = PAUSE.0;
     loop {
-        let error = match open(url, &options).await {
+        let error = match opening(url, &options).await {
             Err(error) if error.kind().may_pass() => error,
             answer => return answer,
         };
@@ -112,6 +114,12 @@ pub async fn connect(url: &str, options: Options) -> Result<AnyLocker> {
         clock::sleep(rng::jitter(pause).min(end.remaining())).await;
         pause = (pause * 2).min(PAUSE.1);
     }
+}
+
+/// An async function is compiled in each crate that awaits it, and this one has all stores in it. Behind the box they are compiled once, here.
+#[inline(never)]
+fn opening<'a>(url: &'a str, options: &'a Options) -> BoxFuture<'a, Result<AnyLocker>> {
+    Box::pin(open(url, options))
 }
 
 async fn open(url: &str, options: &Options) -> Result<AnyLocker> {

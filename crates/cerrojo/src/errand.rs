@@ -14,7 +14,8 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use crate::{
     clock::Instant,
-    rounds::{self, Attended, Due, Rounds, Ticket, Work},
+    rounds::{Attended, Due, Rounds, Ticket, Work},
+    scheduling::let_others_take_it,
 };
 
 /// After how long a task of its own does the rest. Its caller may look elsewhere meanwhile, while others wait for what the work has taken.
@@ -32,7 +33,6 @@ pub(crate) struct Errand<T: Send + 'static> {
 
 /// Work that has to wait for something.
 struct Begun<T> {
-    runtime: Handle,
     place: Mutex<Place<T>>,
 }
 
@@ -46,9 +46,9 @@ enum Place<T> {
 }
 
 impl<T: Send + 'static> Errand<T> {
-    pub(crate) fn new(runtime: Handle, rounds: &Arc<Rounds>, work: Work<T>) -> Self {
+    pub(crate) fn new(runtime: Handle, rounds: Arc<Rounds>, work: Work<T>) -> Self {
         let new = Mutex::new(Some(work));
-        Self { new, begun: None, due: None, runtime, rounds: Arc::clone(rounds) }
+        Self { new, begun: None, due: None, runtime, rounds }
     }
 
     fn take_new(&mut self) -> Option<Work<T>> {
@@ -70,13 +70,17 @@ impl<T: Send + 'static> Future for Errand<T> {
             let polled = poll(&mut work, context);
             if polled.is_pending() {
                 let place = Mutex::new(Place::Here(work, context.waker().clone()));
-                let begun = Arc::new(Begun { runtime: self.runtime.clone(), place });
-                self.due = self.rounds.add(Instant::now() + PATIENCE, Arc::clone(&begun) as _);
+                let begun = Arc::new(Begun { place });
+                let at = Instant::now() + PATIENCE;
+                self.due = self.rounds.add(self.runtime.id(), at, Arc::clone(&begun) as _);
                 self.begun = Some(begun);
             }
             return polled;
         }
-        let polled = self.begun.as_ref().map_or(Poll::Ready(None), |begun| begun.poll(context));
+        let polled = self
+            .begun
+            .as_ref()
+            .map_or(Poll::Ready(None), |begun| begun.poll(&self.runtime, context));
         if polled.is_ready() {
             self.forget();
         }
@@ -95,11 +99,13 @@ impl<T: Send + 'static> Begun<T> {
         self.place.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn poll(&self, context: &mut Context<'_>) -> Poll<Option<T>> {
+    fn poll(&self, runtime: &Handle, context: &mut Context<'_>) -> Poll<Option<T>> {
         let before = std::mem::replace(&mut *self.place(), Place::Out { is_due: false });
         let mut answer = match before {
             Place::Out { .. } => return Poll::Ready(None),
             Place::There(answer) => answer,
+            // Elsewhere there may be no timers, and no keeper for what is granted.
+            Place::Here(work, _) if !runs_here(runtime) => go_on(runtime, work),
             Place::Here(mut work, _) => {
                 let polled = poll(&mut work, context);
                 if polled.is_ready() {
@@ -111,7 +117,7 @@ impl<T: Send + 'static> Begun<T> {
                     return Poll::Pending;
                 }
                 drop(place);
-                self.go_on(work)
+                go_on(runtime, work)
             }
         };
         let polled = Pin::new(&mut answer).poll(context);
@@ -121,27 +127,49 @@ impl<T: Send + 'static> Begun<T> {
         polled.map(Result::ok)
     }
 
-    /// By a task. Who has gone meanwhile is not told.
-    fn go_on(&self, work: Work<T>) -> oneshot::Receiver<T> {
-        let (tell, answer) = oneshot::channel();
-        drop(self.runtime.spawn(async { drop(tell.send(work.await)) }));
-        answer
-    }
-}
-
-impl<T: Send + 'static> Attended for Begun<T> {
-    fn is_due(self: Arc<Self>, _: Ticket) -> Option<Work<()>> {
+    /// Takes the work from its caller, who then waits for the answer alone.
+    fn take_over(&self) -> Option<impl Future<Output = ()> + use<T>> {
         let mut place = self.place();
         match std::mem::replace(&mut *place, Place::Out { is_due: true }) {
             Place::Here(work, caller) => {
-                *place = Place::There(self.go_on(work));
+                let (task, answer) = as_task(work);
+                *place = Place::There(answer);
                 drop(place);
                 caller.wake();
+                return Some(task);
             }
             Place::Out { .. } => {}
             there @ Place::There(_) => *place = there,
         }
         None
+    }
+}
+
+fn runs_here(runtime: &Handle) -> bool {
+    Handle::try_current().is_ok_and(|here| here.id() == runtime.id())
+}
+
+/// Who has gone meanwhile is not told.
+fn as_task<T>(work: Work<T>) -> (impl Future<Output = ()>, oneshot::Receiver<T>) {
+    let (tell, answer) = oneshot::channel();
+    (async { drop(tell.send(work.await)) }, answer)
+}
+
+fn go_on<T: Send + 'static>(runtime: &Handle, work: Work<T>) -> oneshot::Receiver<T> {
+    let (task, answer) = as_task(work);
+    drop(runtime.spawn(task));
+    answer
+}
+
+impl<T: Send + 'static> Attended for Begun<T> {
+    fn is_due(self: Arc<Self>, _: Ticket) -> Option<Work<()>> {
+        drop(self.take_over().map(tokio::spawn));
+        None
+    }
+
+    /// The work ends with its runtime, as a task does.
+    fn is_left(self: Arc<Self>) {
+        drop(self.take_over());
     }
 }
 
@@ -160,7 +188,7 @@ impl<T: Send + 'static> Drop for Errand<T> {
         if let Some(work) = work {
             // A runtime that has ended drops it.
             drop(self.runtime.spawn(work));
-            rounds::let_others_take_it();
+            let_others_take_it();
         }
     }
 }
@@ -177,7 +205,7 @@ mod tests {
     use crate::clock;
 
     fn errand<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> Errand<T> {
-        Errand::new(Handle::current(), &Arc::default(), Box::pin(work))
+        Errand::new(Handle::current(), Arc::default(), Box::pin(work))
     }
 
     async fn begin<T: Send + 'static>(errand: &mut Errand<T>) {

@@ -25,11 +25,16 @@ pub(crate) fn tell(event: impl FnOnce()) {
 type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The work within a span, whatever becomes of its listener.
-pub(crate) fn within<T: 'static>(span: impl FnOnce() -> Span, work: Boxed<T>) -> Boxed<T> {
-    match quietly(span).filter(|span| !span.is_disabled()) {
+pub(crate) fn within<T: 'static>(span: Option<Span>, work: Boxed<T>) -> Boxed<T> {
+    match span {
         Some(span) => Box::pin(Spanned { work, span }),
         None => work,
     }
+}
+
+/// None: nobody listens.
+pub(crate) fn span(make: impl FnOnce() -> Span) -> Option<Span> {
+    quietly(make).filter(|span| !span.is_disabled())
 }
 
 fn quietly<T>(work: impl FnOnce() -> T) -> Option<T> {

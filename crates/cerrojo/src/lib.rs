@@ -43,6 +43,7 @@ mod erased;
 mod errand;
 mod error;
 pub mod fence;
+mod flag;
 mod guard;
 mod holder;
 mod keeper;
@@ -56,6 +57,7 @@ mod queue;
 mod renewed;
 mod rng;
 mod rounds;
+mod scheduling;
 pub mod sessions;
 pub mod spi;
 #[cfg(feature = "postgres")]
@@ -63,6 +65,8 @@ mod sql;
 mod status;
 mod token;
 mod typed;
+#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis"))]
+mod unread;
 #[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper"))]
 mod url;
 mod validity;

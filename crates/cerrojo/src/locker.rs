@@ -2,18 +2,21 @@
 
 use std::{
     future::{Future, IntoFuture},
-    pin::Pin,
-    sync::Arc,
+    pin::{Pin, pin},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio_util::sync::CancellationToken;
+use futures_util::future::{Either, select};
 use tracing::Instrument;
 
 use crate::{
     Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId, Renewed,
     Result, Ttl,
     clock::{self, Deadline},
+    flag::Flag,
     keeper::{self, Acquisition, Shared, Start, TokenOf},
     queue::{Queue, Turn},
     spi::{Backend, BoundTo, Break, CALL_LIMIT, CancelHandle, Lease, Request, Wait},
@@ -49,8 +52,8 @@ struct Inner<B> {
     /// That of the options, shared by all requests.
     identity: Arc<Identity>,
     queue: Arc<Queue>,
-    closed: CancellationToken,
-    places: Semaphore,
+    closed: Flag,
+    under_way: AtomicUsize,
 }
 
 impl<B> Clone for Locker<B> {
@@ -67,13 +70,12 @@ impl<B: Backend> Locker<B> {
 
     /// A locker with these options. Does no I/O.
     pub fn with_options(backend: B, options: Options) -> Self {
-        let places = Semaphore::new(options.waiters_max.min(Semaphore::MAX_PERMITS));
         let inner = Inner {
             identity: Arc::new(options.identity.clone()),
             shared: Arc::new(Shared::new(backend, options)),
             queue: Arc::default(),
-            closed: CancellationToken::new(),
-            places,
+            closed: Flag::default(),
+            under_way: AtomicUsize::new(0),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -140,11 +142,12 @@ impl<B: Backend> Locker<B> {
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<Guard<TokenOf<B>>> {
-        if self.inner.closed.is_cancelled() {
+        if self.inner.closed.is_set() {
             return Err(closed());
         }
         let request = Request::new(name.clone(), ttl).with_owner(owner);
-        let guard = self.ask(Start::Resume, request, None).await?;
+        tokio::task::coop::consume_budget().await;
+        let guard = self.ask(name, Start::Resume, request, None)?.await?;
         guard.accept();
         Ok(guard)
     }
@@ -193,7 +196,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped and called again; the locker stays closed.
     pub async fn close(&self, deadline: Deadline) -> Result<()> {
-        self.inner.closed.cancel();
+        self.inner.closed.set();
         let open = &self.inner.shared.open;
         open.close();
         let released = clock::until(deadline.instant(), open.wait()).await;
@@ -269,20 +272,31 @@ impl<B: Backend> Locker<B> {
     }
 
     /// Asks the store in this task. One that takes long goes on by itself; when the caller goes away, the request is withdrawn, and another task tidies up.
-    async fn ask(
+    fn ask(
         &self,
+        name: &LockName,
         start: Start,
         request: Request,
         turn: Option<Turn>,
-    ) -> Result<Guard<TokenOf<B>>> {
+    ) -> Result<impl Future<Output = Result<Guard<TokenOf<B>>>>> {
         let runtime = tokio::runtime::Handle::try_current().map_err(no_runtime)?;
-        let mut withdraw = Withdraw(Some(request.cancel_handle()));
-        let (shared, name) = (Arc::clone(&self.inner.shared), request.name().clone());
+        let withdraw = Withdraw(Some(request.cancel_handle()));
+        let shared = Arc::clone(&self.inner.shared);
         let acquisition = Acquisition { start, shared, request, turn }.begin(runtime);
-        let answer = tokio::select! {
-            biased;
-            answer = acquisition => answer,
-            () = self.inner.closed.cancelled() => return Err(closed()),
+        Ok(self.answer(name, acquisition, withdraw))
+    }
+
+    /// Apart from [`Locker::ask`], so that the future has no room for the request.
+    async fn answer(
+        &self,
+        name: &LockName,
+        acquisition: impl Future<Output = Option<Result<Guard<TokenOf<B>>>>> + Unpin,
+        mut withdraw: Withdraw,
+    ) -> Result<Guard<TokenOf<B>>> {
+        // Not `select!`, which may yield first: the acquisition begins on the runtime for which it was made.
+        let Either::Left((answer, _)) = select(acquisition, pin!(self.inner.closed.wait())).await
+        else {
+            return Err(closed());
         };
         withdraw.0 = None;
         answer.unwrap_or_else(|| {
@@ -291,13 +305,24 @@ impl<B: Backend> Locker<B> {
         })
     }
 
-    fn place(&self) -> Result<SemaphorePermit<'_>> {
-        self.inner.places.try_acquire().map_err(|_| {
-            let max = self.inner.shared.options.waiters_max;
+    fn place(&self) -> Result<UnderWay<'_>> {
+        let (count, max) = (&self.inner.under_way, self.inner.shared.options.waiters_max);
+        let one_more = |count| (count < max).then(|| count + 1);
+        let counted = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
+        counted.map(|_| UnderWay(count)).map_err(|_| {
             let message =
                 format!("as many acquisitions are under way as Options::waiters_max allows: {max}");
             Error::new(ErrorKind::Unavailable, message)
         })
+    }
+}
+
+/// Counts as an acquisition until it is dropped.
+struct UnderWay<'a>(&'a AtomicUsize);
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -349,60 +374,68 @@ impl<B: Backend> Acquire<'_, B> {
         let shared = &locker.inner.shared;
         shared.options.check()?;
         let acquisition = shared.meters.acquisition(&name);
-        let request = Request::new(name.clone(), self.ttl)
-            .with_wait(self.wait)
-            .with_identity(Arc::clone(&locker.inner.identity))
-            .with_bound_to(self.bound_to);
+        let request = || {
+            let request = Request::of(Arc::clone(&locker.inner.identity), name.clone(), self.ttl);
+            request.with_wait(self.wait).with_bound_to(self.bound_to.clone())
+        };
         let span = tracing::debug_span!("acquire", lock = %name, ttl = ?self.ttl);
-        acquisition.answered(locker.obtain(request).instrument(span).await)
+        let obtaining = pin!(locker.obtain(&name, self.wait, request));
+        acquisition.answered(obtaining.instrument(span).await)
     }
 }
 
 impl<B: Backend> Locker<B> {
     /// A guard that is valid as it is handed out: one whose validity passed on the way here is given back.
-    async fn obtain(&self, mut request: Request) -> Result<Guard<TokenOf<B>>> {
+    async fn obtain(
+        &self,
+        name: &LockName,
+        wait: Wait,
+        request: impl Fn() -> Request,
+    ) -> Result<Guard<TokenOf<B>>> {
         let _place = self.place()?;
-        if matches!(request.wait(), Wait::No) && self.inner.shared.rounds.is_behind() {
+        if matches!(wait, Wait::No) && self.inner.shared.rounds.is_behind() {
             // Whoever drops a guard and tries the same lock at once finds it free, where the store is as quick as that.
             tokio::task::yield_now().await;
         }
         loop {
-            let turn = self.turn(&request).await?;
+            let turn = self.turn(name, wait).await?;
+            // A store that answers at once must not keep other tasks from running, the keeper among them.
+            tokio::task::coop::consume_budget().await;
             // It may have been closed while we waited for the turn.
-            if self.inner.closed.is_cancelled() {
+            if self.inner.closed.is_set() {
                 return Err(closed());
             }
-            let guard = self.ask(Start::Acquire, request.clone(), turn).await?;
+            let asked = self.ask(name, Start::Acquire, request(), turn)?;
+            let guard = asked.await?;
             if guard.state() != LeaseState::Lost {
                 return Ok(guard);
             }
-            if request.wait().is_over() {
-                return Err(late(request.name()));
+            if wait.is_over() {
+                return Err(late(name));
             }
-            request = request.renewed();
         }
     }
 
     /// Our place in this process's line; none for a request that does not wait.
-    async fn turn(&self, request: &Request) -> Result<Option<Turn>> {
-        if matches!(request.wait(), Wait::No) {
+    async fn turn(&self, name: &LockName, wait: Wait) -> Result<Option<Turn>> {
+        if matches!(wait, Wait::No) {
             return Ok(None);
         }
-        match self.inner.queue.free_turn(request.name()) {
-            None => Box::pin(self.turn_in_line(request)).await.map(Some),
+        match self.inner.queue.free_turn(name) {
+            None => Box::pin(self.turn_in_line(name, wait)).await.map(Some),
             free => Ok(free),
         }
     }
 
-    async fn turn_in_line(&self, request: &Request) -> Result<Turn> {
-        let turn = self.inner.queue.turn(request.name());
+    async fn turn_in_line(&self, name: &LockName, wait: Wait) -> Result<Turn> {
+        let turn = self.inner.queue.turn(name);
         tokio::select! {
             biased;
-            turn = request.wait().bound(turn) => match turn {
+            () = self.inner.closed.wait() => Err(closed()),
+            turn = wait.bound(turn) => match turn {
                 Some(turn) => Ok(turn),
-                None => Err(self.refused_in_line(request.name()).await),
+                None => Err(self.refused_in_line(name).await),
             },
-            () = self.inner.closed.cancelled() => Err(closed()),
         }
     }
 

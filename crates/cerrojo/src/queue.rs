@@ -10,7 +10,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-use crate::LockName;
+use crate::{LockName, scheduling::let_others_take_it};
 
 /// The lines of one locker, for each name that somebody here has or asks for. Mostly nobody waits.
 #[derive(Debug, Default)]
@@ -87,11 +87,12 @@ impl Queue {
     /// Calls the next, or takes the line away.
     fn pass_on(&self, name: &LockName) {
         let mut lines = self.lines();
-        let line = lines.get_mut(name).and_then(Option::as_mut);
-        match line.and_then(|line| line.places.pop_first()) {
-            Some((_, next)) => next.notify_one(),
-            None => drop(lines.remove(name)),
-        }
+        let Some((name, Some(mut line))) = lines.remove_entry(name) else { return };
+        let Some((_, next)) = line.places.pop_first() else { return };
+        lines.insert(name, Some(line));
+        drop(lines);
+        next.notify_one();
+        let_others_take_it();
     }
 
     fn lines(&self) -> MutexGuard<'_, HashMap<LockName, Option<Box<Line>>>> {

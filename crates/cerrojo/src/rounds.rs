@@ -18,7 +18,10 @@ use tokio::{
     sync::Notify,
 };
 
-use crate::clock::{self, Instant};
+use crate::{
+    clock::{self, Instant},
+    scheduling::let_others_take_it,
+};
 
 /// A future that owns all that it needs.
 pub(crate) type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -84,12 +87,16 @@ impl std::fmt::Debug for Rounds {
 }
 
 impl Rounds {
-    /// Has it looked after at `at`, on the runtime that runs here. None: there is none.
-    pub(crate) fn add(self: &Arc<Self>, at: Instant, attended: Arc<dyn Attended>) -> Option<Due> {
-        let runtime = Handle::try_current().ok()?;
+    /// Has it looked after at `at`, on `runtime`, which is the one that runs here. None: there is none.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        runtime: runtime::Id,
+        at: Instant,
+        attended: Arc<dyn Attended>,
+    ) -> Option<Due> {
         let due = Due { at, number: self.last.fetch_add(1, Ordering::Relaxed) };
         let mut rows = self.rows();
-        if let Some(row) = rows.iter_mut().find(|row| row.runtime == runtime.id()) {
+        if let Some(row) = rows.iter_mut().find(|row| row.runtime == runtime) {
             row.order.insert(due, attended);
             // Else it wakes anyway, and then sees this one.
             let is_early = at < row.alarm;
@@ -102,6 +109,7 @@ impl Rounds {
             }
             return Some(due);
         }
+        let runtime = Handle::try_current().ok()?;
         let mut row = Row::new(runtime.id());
         row.order.insert(due, attended);
         let task = Task { rounds: Arc::clone(self), woken: Arc::clone(&row.woken) };
@@ -182,17 +190,11 @@ impl Row {
         begun.room -= count;
         self.alarm = match self.order.first_key_value() {
             _ if begun.room == 0 => begun.until,
-            Some((first, _)) => first.at,
+            // It may be removed meanwhile, and then the task is to end.
+            Some((first, _)) => first.at.min((now + LINGER).floor_to(LINGER)),
             None => now + LINGER,
         };
         Next { handed, due, alarm: self.alarm }
-    }
-}
-
-/// A worker of a runtime keeps to itself what was woken last, also when the task that has done so goes on for long. Another one behind it sets it free.
-pub(crate) fn let_others_take_it() {
-    if let Ok(runtime) = Handle::try_current() {
-        drop(runtime.spawn(async {}));
     }
 }
 
@@ -231,6 +233,11 @@ impl Future for Running {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        // Else all others would be polled in vain before the task yields.
+        if !tokio::task::coop::has_budget_remaining() {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         // The panic has been told by its hook.
         catch_unwind(AssertUnwindSafe(|| self.work.as_mut().poll(context)))
             .unwrap_or(Poll::Ready(()))

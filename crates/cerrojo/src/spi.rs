@@ -19,22 +19,13 @@
 //! `examples/write_a_backend.rs` is a whole backend that passes the public
 //! [conformance suite](crate::conformance).
 
-use std::{
-    fmt::Debug,
-    future::Future,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
-
-use tokio::sync::Notify;
+use std::{fmt::Debug, future::Future, sync::Arc, time::Duration};
 
 pub use crate::waiter::{Poll, poll_until_granted};
 use crate::{
     Error, ErrorKind, LockName, Result, Token, Ttl,
     clock::{Deadline, Instant},
+    flag::Flag,
     holder::{HolderInfo, Identity},
     owner::OwnerId,
 };
@@ -119,30 +110,28 @@ pub struct Request {
     wait: Wait,
     identity: Arc<Identity>,
     bound_to: BoundTo,
-    withdrawn: Arc<Withdrawn>,
+    withdrawn: Arc<Flag>,
 }
 
 /// Withdraws a [`Request`].
 #[derive(Clone, Debug)]
-pub struct CancelHandle(Arc<Withdrawn>);
-
-/// Whether nobody wants the lock any more, and who is told then.
-#[derive(Debug, Default)]
-struct Withdrawn {
-    is_true: AtomicBool,
-    told: Notify,
-}
+pub struct CancelHandle(Arc<Flag>);
 
 impl Request {
     /// One attempt at `name`, by an owner that is new.
     #[must_use]
     pub fn new(name: LockName, ttl: Ttl) -> Self {
+        Self::of(Arc::default(), name, ttl)
+    }
+
+    /// The same with what is shown of the holder.
+    pub(crate) fn of(identity: Arc<Identity>, name: LockName, ttl: Ttl) -> Self {
         Self {
             name,
             owner: OwnerId::random(),
             ttl,
             wait: Wait::No,
-            identity: Arc::default(),
+            identity,
             bound_to: BoundTo::default(),
             withdrawn: Arc::default(),
         }
@@ -225,17 +214,13 @@ impl Request {
     ///
     /// May be dropped at any time.
     pub async fn cancelled(&self) {
-        // Listens before it looks, so that no word is missed in between.
-        let told = self.withdrawn.told.notified();
-        if !self.is_cancelled() {
-            told.await;
-        }
+        self.withdrawn.wait().await;
     }
 
     /// Whether nobody wants the lock any more.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.withdrawn.is_true.load(Ordering::Acquire)
+        self.withdrawn.is_set()
     }
 
     /// Whether somebody still waits: the wait is not over, and the request was not withdrawn.
@@ -270,8 +255,7 @@ impl Request {
 impl CancelHandle {
     /// Says that nobody wants the lock any more.
     pub fn cancel(&self) {
-        self.0.is_true.store(true, Ordering::Release);
-        self.0.told.notify_waiters();
+        self.0.set();
     }
 }
 

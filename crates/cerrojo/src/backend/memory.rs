@@ -16,6 +16,7 @@ use crate::{
     Ttl,
     clock::{self, Instant},
     owner::OwnerId,
+    scheduling::let_others_take_it,
     spi::{Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held},
 };
 
@@ -167,7 +168,7 @@ impl Tables {
         }
         if let Some(first) = self.first_in_line(request.name()).filter(|first| first.owner != owner)
         {
-            first.called.notify_one();
+            first.call();
             return Err(Box::new(HolderInfo::new(request.name().clone(), &first.owner)));
         }
         self.last_token += 1;
@@ -217,7 +218,7 @@ impl Tables {
 
     fn call_first(&self, name: &LockName) {
         if let Some(first) = self.first_in_line(name) {
-            first.called.notify_one();
+            first.call();
         }
     }
 
@@ -240,6 +241,13 @@ impl Tables {
         if self.live(name, Instant::now()).is_none() {
             self.call_first(name);
         }
+    }
+}
+
+impl Place {
+    fn call(&self) {
+        self.called.notify_one();
+        let_others_take_it();
     }
 }
 
@@ -335,7 +343,7 @@ impl Backend for Memory {
             Err(holder) if !request.is_waiting() => {
                 Ok(Acquired::Refused(Refusal::by(Some(*holder))))
             }
-            Err(_) => self.wait_in_line(request).await,
+            Err(_) => Box::pin(self.wait_in_line(request)).await,
         }
     }
 

@@ -13,7 +13,7 @@ use crate::{
     Error, ErrorKind, LeaseState, LockName, Result,
     clock::{self, Instant},
     guard::{Farewell, lost_error},
-    rounds::Ticket,
+    rounds::{Ticket, Work},
     spi::{Backend, Lease},
 };
 
@@ -53,52 +53,55 @@ enum End {
 }
 
 /// Renews if it is time, and lays the lease down again. One whose end the store may tell is kept in hand, to listen.
-pub(super) async fn attend<B: Backend>(
+pub(super) fn attend<B: Backend>(
     held: Arc<Held<B>>,
     mut kept: Kept<B::Lease>,
     ticket: Ticket,
     mut duty: Duty<B>,
-) {
+) -> Work<()> {
     let mut ticket = Some(ticket);
-    let end = loop {
-        if Instant::now() >= held.next_look(&kept) {
-            // Boxed: it is rare, and a lease that only waits does not carry its memory.
-            if let Some(end) = Box::pin(held.renew(&mut kept)).await {
-                break end;
-            }
-        }
-        drop(ticket.take());
-        let next = held.next_look(&kept);
-        if !kept.lease.may_end() {
-            match held.rest(kept, next) {
-                Ok(()) => return duty.is_done(),
-                Err(back) => {
-                    let (lease, farewell) = *back;
-                    kept = lease;
-                    break End::Asked(farewell);
+    // An async function would have room for the lease twice.
+    Box::pin(async move {
+        let end = loop {
+            if Instant::now() >= held.next_look(&kept) {
+                // Boxed: it is rare, and a lease that only waits does not carry its memory.
+                if let Some(end) = Box::pin(held.renew(&mut kept)).await {
+                    break end;
                 }
             }
-        }
-        held.remind(&mut kept, next);
-        let word = tokio::select! {
-            biased;
-            word = held.word() => Some(word),
-            () = kept.lease.ended() => None,
+            drop(ticket.take());
+            let next = held.next_look(&kept);
+            if !kept.lease.may_end() {
+                match held.rest(kept, next) {
+                    Ok(()) => return duty.is_done(),
+                    Err(back) => {
+                        let (lease, farewell) = *back;
+                        kept = lease;
+                        break End::Asked(farewell);
+                    }
+                }
+            }
+            held.remind(&mut kept, next);
+            let word = tokio::select! {
+                biased;
+                word = held.word() => Some(word),
+                () = kept.lease.ended() => None,
+            };
+            match word {
+                Some(Word::Due(next)) => ticket = Some(next),
+                Some(Word::Farewell(farewell)) => break End::Asked(farewell),
+                None => break held.lost(&kept.lease, Cause::SessionEnded),
+            }
         };
-        match word {
-            Some(Word::Due(next)) => ticket = Some(next),
-            Some(Word::Farewell(farewell)) => break End::Asked(farewell),
-            None => break held.lost(&kept.lease, Cause::SessionEnded),
+        held.forget(&mut kept);
+        match end {
+            End::Asked(farewell) => Box::pin(see_off(held, kept, farewell, duty)).await,
+            End::Lost(cause) => {
+                duty.is_done();
+                Box::pin(clear_up(held, kept, cause)).await;
+            }
         }
-    };
-    held.forget(&mut kept);
-    match end {
-        End::Asked(farewell) => Box::pin(see_off(held, kept, farewell, duty)).await,
-        End::Lost(cause) => {
-            duty.is_done();
-            Box::pin(clear_up(held, kept, cause)).await;
-        }
-    }
+    })
 }
 
 /// Gives back after a loss. Not before the validity ends or the guard goes: the work may still be stopping, and a broken lock is not yet free.

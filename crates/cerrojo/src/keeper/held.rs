@@ -16,7 +16,8 @@ use crate::{
     events,
     guard::{Ending, Farewell, How, Keeps, lost_error},
     queue::Turn,
-    rounds::{self, Attended, Due, Ticket, Work},
+    rounds::{Attended, Due, Ticket, Work},
+    scheduling::let_others_take_it,
     spi::{Backend, Lease},
     status::{LostSignal, Published},
 };
@@ -26,7 +27,7 @@ pub(super) struct Held<B: Backend> {
     pub(super) shared: Arc<Shared<B>>,
     pub(super) published: Arc<Published>,
     /// The one on which it is kept.
-    runtime: runtime::Id,
+    pub(super) runtime: runtime::Id,
     place: Mutex<Place<B::Lease>>,
 }
 
@@ -78,7 +79,7 @@ pub(super) struct Origin {
 /// Hands out the guard of a lease, which is kept from now on.
 pub(super) fn hold<B: Backend>(
     shared: &Arc<Shared<B>>,
-    runtime: &Handle,
+    runtime: runtime::Id,
     lease: B::Lease,
     origin: Origin,
 ) -> Guard<TokenOf<B>> {
@@ -92,7 +93,7 @@ pub(super) fn hold<B: Backend>(
     let held = Arc::new(Held {
         shared: Arc::clone(shared),
         published: Arc::clone(&published),
-        runtime: runtime.id(),
+        runtime,
         place: Mutex::new(Place::Out { word: None, listener: None }),
     });
     tell!(debug, lock = %published.name, token = held.token_of(&lease), "acquired");
@@ -129,9 +130,8 @@ impl<B: Backend> Held<B> {
         &self.published.name
     }
 
-    fn span(&self) -> impl FnOnce() -> tracing::Span + use<B> {
-        let name = self.name().clone();
-        move || tracing::debug_span!("lease", lock = %name)
+    fn span(&self) -> Option<tracing::Span> {
+        events::span(|| tracing::debug_span!("lease", lock = %self.name()))
     }
 
     fn place(&self) -> MutexGuard<'_, Place<B::Lease>> {
@@ -150,7 +150,7 @@ impl<B: Backend> Held<B> {
                 Err(Box::new((kept, farewell)))
             }
             _ => {
-                kept.due = self.shared.rounds.add(at, Arc::clone(self) as _);
+                kept.due = self.shared.rounds.add(self.runtime, at, Arc::clone(self) as _);
                 *place = Place::Rests(kept);
                 Ok(())
             }
@@ -159,7 +159,7 @@ impl<B: Backend> Held<B> {
 
     /// Has the keeper told at `at`, who keeps the lease in hand meanwhile.
     pub(super) fn remind(self: &Arc<Self>, kept: &mut Kept<B::Lease>, at: Instant) {
-        kept.due = self.shared.rounds.add(at, Arc::clone(self) as _);
+        kept.due = self.shared.rounds.add(self.runtime, at, Arc::clone(self) as _);
     }
 
     /// Nobody has to look after it any more.
@@ -259,7 +259,7 @@ impl<B: Backend> Held<B> {
                 drop(place);
                 if let Some(listener) = listener {
                     listener.wake();
-                    rounds::let_others_take_it();
+                    let_others_take_it();
                 }
             }
             Place::Unkept => {
@@ -284,8 +284,8 @@ impl<B: Backend> Keeps for Held<B> {
             self.forget(&mut kept);
             let (duty, span) = (Duty::of(&self), self.span());
             let rounds = Arc::clone(&self.shared.rounds);
-            let work = events::within(span, Box::pin(parting::part_here(self, kept, how, duty)));
-            return Ending::Here(Errand::new(runtime, &rounds, work));
+            let work = events::within(span, parting::part_here(self, kept, how, duty));
+            return Ending::Here(Errand::new(runtime, rounds, work));
         }
         let (farewell, answer) = Farewell::answered(how);
         self.leave(farewell);
@@ -305,7 +305,7 @@ impl<B: Backend> Attended for Held<B> {
                 *place = Place::Out { word: None, listener: None };
                 drop(place);
                 let (duty, span) = (Duty::of(&self), self.span());
-                Some(events::within(span, Box::pin(attend(self, kept, ticket, duty))))
+                Some(events::within(span, attend(self, kept, ticket, duty)))
             }
             Place::Out { word, listener } => {
                 let word = word.or(Some(Word::Due(ticket)));

@@ -18,6 +18,7 @@ use crate::{
     errand::Errand,
     queue::Turn,
     rng,
+    scheduling::let_others_take_it,
     spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request, Wait},
 };
 
@@ -47,18 +48,17 @@ impl<B: Backend> Acquisition<B> {
     /// Its work is done also when the caller goes away: a grant that comes late is given back.
     pub(crate) fn begin(self, runtime: Handle) -> Errand<Result<Guard<TokenOf<B>>>> {
         let (open, rounds) = (self.shared.open.token(), Arc::clone(&self.shared.rounds));
-        let begun_on = runtime.clone();
+        let kept_on = runtime.id();
+        let Self { start, shared, mut request, turn } = self;
         let work = async move {
-            let Self { start, shared, request, turn } = self;
             let (name, stood_alone) = (request.name().clone(), start == Start::Resume);
             let lease = match start {
-                Start::Acquire => obtain(&shared, request, &open).await,
+                Start::Acquire => obtain(&shared, &mut request, &open).await,
                 Start::Resume => Box::pin(resume(&shared, &request)).await,
             }?;
-            let kept_on = Handle::try_current().unwrap_or(begun_on);
-            Ok(hold(&shared, &kept_on, lease, Origin { name, turn, open, stood_alone }))
+            Ok(hold(&shared, kept_on, lease, Origin { name, turn, open, stood_alone }))
         };
-        Errand::new(runtime, &rounds, Box::pin(work))
+        Errand::new(runtime, rounds, Box::pin(work))
     }
 }
 
@@ -84,12 +84,12 @@ fn contended(name: &LockName, refusal: Refusal) -> Error {
 /// Asks until there is a grant with at least half of its TTL left, a refusal, or an error.
 async fn obtain<B: Backend>(
     shared: &Arc<Shared<B>>,
-    mut request: Request,
+    request: &mut Request,
     open: &TaskTrackerToken,
 ) -> Result<B::Lease> {
     for _ in 0..LATE_GRANTS_MAX {
-        let mut duty = Duty::asks(shared, &request);
-        let mut lease = match acquire(shared, &request).await {
+        let mut duty = Duty::asks(shared, request);
+        let mut lease = match acquire(shared, request).await {
             Ok(Acquired::Granted(lease)) => lease,
             Ok(Acquired::Refused(refusal)) => {
                 duty.is_done();
@@ -97,8 +97,9 @@ async fn obtain<B: Backend>(
             }
             Err(Failure { error, is_in_doubt }) => {
                 if is_in_doubt {
-                    let shared = Arc::clone(shared);
+                    let (shared, request) = (Arc::clone(shared), request.clone());
                     drop(tokio::spawn(give_back_later(shared, request, duty, open.clone())));
+                    let_others_take_it();
                 } else {
                     duty.is_done();
                 }
@@ -112,7 +113,7 @@ async fn obtain<B: Backend>(
         }
         Box::pin(give_up(lease, request.name())).await;
         duty.is_done();
-        request = request.renewed();
+        *request = request.renewed();
         if request.is_cancelled() {
             break;
         }

@@ -14,6 +14,8 @@ use crate::{
     Error, ErrorKind, LeaseState, LockName, Result,
     clock::{self, Instant},
     guard::{Farewell, How, lost_error},
+    rounds::Work,
+    scheduling::let_others_take_it,
     spi::{Backend, CALL_LIMIT, Lease},
 };
 
@@ -28,19 +30,23 @@ enum Left {
 }
 
 /// For a guard whose own task sees to it.
-pub(super) async fn part_here<B: Backend>(
+pub(super) fn part_here<B: Backend>(
     held: Arc<Held<B>>,
     mut kept: Kept<B::Lease>,
     how: How,
     mut duty: Duty<B>,
-) -> Result<()> {
-    let (result, left) = part(&held, &mut kept, how, &mut duty).await;
-    if left == Left::Nothing {
-        duty.is_done();
-    } else {
-        drop(tokio::spawn(ask_on(held, kept, left, duty)));
-    }
-    result
+) -> Work<Result<()>> {
+    // An async function would have room for the lease twice.
+    Box::pin(async move {
+        let (result, left) = part(&held, &mut kept, how, &mut duty).await;
+        if left == Left::Nothing {
+            duty.is_done();
+        } else {
+            drop(tokio::spawn(ask_on(held, kept, left, duty)));
+            let_others_take_it();
+        }
+        result
+    })
 }
 
 /// For a guard that waits elsewhere, or has gone.
@@ -52,7 +58,12 @@ pub(super) async fn see_off<B: Backend>(
 ) {
     let (result, left) = part(&held, &mut kept, farewell.how(), &mut duty).await;
     farewell.answer(result);
-    ask_on(held, kept, left, duty).await;
+    if left == Left::Nothing {
+        duty.is_done();
+    } else {
+        // Boxed: thousands of guards may go at once.
+        Box::pin(ask_on(held, kept, left, duty)).await;
+    }
 }
 
 /// The first answer.

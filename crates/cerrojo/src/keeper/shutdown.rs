@@ -64,23 +64,22 @@ impl<B: Backend> Drop for Duty<B> {
     fn drop(&mut self) {
         match self.0.take() {
             None => {}
-            Some(Owed::Asked(shared, left)) => give_back(&shared, left),
+            Some(Owed::Asked(shared, left)) => {
+                // A runtime that ends drops its tasks as if they ran.
+                let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
+                shared.rescue.give_back(&shared, runtime, left);
+            }
             // Nobody gives back what the guard sees to, what is lost, or is to stand.
             Some(Owed::Held(held)) => {
                 let is_ours = held.is_left_to_keeper();
                 if is_ours && !held.is_lost() && !held.published.stands() {
                     let (name, owner) = (held.name().clone(), held.published.owner);
-                    give_back(&held.shared, Left { name, owner, is_granted: true });
+                    let left = Left { name, owner, is_granted: true };
+                    held.shared.rescue.give_back(&held.shared, Some(held.runtime), left);
                 }
             }
         }
     }
-}
-
-fn give_back<B: Backend>(shared: &Arc<Shared<B>>, left: Left) {
-    // A runtime that ends drops its tasks as if they ran.
-    let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
-    shared.rescue.give_back(shared, runtime, left);
 }
 
 /// Gives back what runtimes have left.

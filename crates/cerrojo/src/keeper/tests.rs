@@ -4,6 +4,7 @@ mod acquiring;
 mod metrics;
 mod orders;
 mod releasing;
+mod runtimes;
 mod script;
 mod shutdown;
 mod watching;

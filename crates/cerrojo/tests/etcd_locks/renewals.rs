@@ -2,16 +2,11 @@
 //!
 //! Also for the tests of ZooKeeper's locks, which have the same places.
 
-use std::{
-    future::{Future, poll_fn},
-    pin::pin,
-    task::Poll,
-};
-
 use cerrojo::{
     Break, ErrorKind,
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
+use futures_util::FutureExt;
 use tokio::task::JoinSet;
 
 use crate::{
@@ -60,16 +55,12 @@ pub(crate) async fn each_of_many_renewals_has_its_own_answer(site: Site) -> Outc
 pub(crate) async fn a_renewal_that_is_given_up_takes_no_other_along(site: Site) -> Outcome {
     let (store, _) = site.locks().await?;
     let (mut first, mut second) = (held(&store, 1).await?, held(&store, 2).await?);
-    let mut stays = pin!(second.renew());
-    {
-        let mut goes = pin!(first.renew());
-        // Both have asked.
-        poll_fn(|context| {
-            assert!(goes.as_mut().poll(context).is_pending());
-            assert!(stays.as_mut().poll(context).is_pending());
-            Poll::Ready(())
-        })
-        .await;
+    let (mut goes, mut stays) = (Box::pin(first.renew()), Box::pin(second.renew()));
+    // Both have asked. The answers come by another thread, and may be there already.
+    let (_, early) = (goes.as_mut().now_or_never(), stays.as_mut().now_or_never());
+    drop(goes);
+    match early {
+        Some(answer) => Ok(answer?),
+        None => Ok(stays.await?),
     }
-    Ok(stays.await?)
 }

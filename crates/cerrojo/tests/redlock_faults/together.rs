@@ -5,10 +5,11 @@ use cerrojo::{
     backend::redlock::{Redlock, RedlockLease},
     spi::{Acquired, Backend, Lease, Request},
 };
+use cerrojo_testbed::Direction;
 use futures_util::future::join_all;
 use libtest_mimic::Trial;
 
-use crate::site::{Fleet, Outcome, eventually, trial, ttl};
+use crate::site::{Fleet, Outcome, eventually, key, trial, ttl};
 
 const NAMES: usize = 200;
 
@@ -16,12 +17,13 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("locks_of_the_same_moment_are_taken_renewed_and_given_back_together", all),
         trial("a_release_with_others_leaves_what_was_renewed_since", renewed_since),
+        trial("a_release_with_others_frees_a_slow_node_where_somebody_waits", slow_node),
     ]
 }
 
 /// A store whose user is known to have all rights, and locks that were all asked for at once.
 async fn held(fleet: &Fleet) -> Outcome<(Redlock, Vec<LockName>, Vec<RedlockLease>)> {
-    let store = Redlock::connect(&fleet.url("")).await?;
+    let store = Redlock::connect(&fleet.url("node_limit_ms=2000")).await?;
     let names: Vec<LockName> = (0..=NAMES).map(|n| format!("job/{n}").parse().unwrap()).collect();
     let ask =
         async |name: &LockName| match store.acquire(&Request::new(name.clone(), ttl(60_000))).await
@@ -71,5 +73,19 @@ async fn renewed_since() -> Outcome {
         assert_eq!(kind, renewed(&number).then_some(ErrorKind::Lost), "{number}");
     }
     join_all(leases.iter_mut().map(Lease::release)).await;
+    has_keys(&fleet, 0).await
+}
+
+/// The answers of one node come when nobody waits for them any more: what it was sent has to be the whole release.
+async fn slow_node() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (_store, names, mut leases) = held(&fleet).await?;
+    let slow = &fleet.nodes[2];
+    let lock = key(names[NAMES / 2].as_str());
+    slow.server.command(&["ZADD", &format!("{lock}:line"), "1", "a waiter"])?;
+    slow.proxy.hold(Direction::ToClient)?;
+    for answer in join_all(leases.iter_mut().map(Lease::release)).await {
+        answer?;
+    }
     has_keys(&fleet, 0).await
 }

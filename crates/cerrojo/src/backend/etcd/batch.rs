@@ -14,7 +14,10 @@ use super::{
     plain,
     wire::{Keys, RequestOp, TxnRequest, TxnResponse},
 };
-use crate::clock;
+use crate::{
+    clock,
+    unread::{Receipt, Unread},
+};
 
 /// How many batches are under way at the same time. With one the cluster and we take turns; with more than two each has few transactions.
 const SENDERS_MAX: usize = 2;
@@ -32,7 +35,10 @@ pub(super) struct Batches {
 }
 
 #[derive(Default)]
-struct Queue(Mutex<Waiting>);
+struct Queue {
+    waiting: Mutex<Waiting>,
+    unread: Unread,
+}
 
 #[derive(Default)]
 struct Waiting {
@@ -46,7 +52,7 @@ struct Item {
     txn: TxnRequest,
     /// In which line it takes a place. Two places that are made in one batch would have the same number.
     line: Option<Keys>,
-    tell: oneshot::Sender<Result<TxnResponse, EtcdError>>,
+    tell: oneshot::Sender<(Result<TxnResponse, EtcdError>, Receipt)>,
 }
 
 impl Batches {
@@ -76,13 +82,13 @@ impl Batches {
         }
         // One that was not sent when this ends never is.
         let answer = clock::within(self.limit, answer).await;
-        answer.map_err(|_| EtcdError::NoAnswer(self.limit))?.unwrap_or(Err(EtcdError::Abandoned))
+        answer.map_err(|_| EtcdError::NoAnswer(self.limit))?.map_err(|_| EtcdError::Abandoned)?.0
     }
 }
 
 impl Queue {
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether it needs another sender.
@@ -129,8 +135,11 @@ impl Drop for Sender {
 
 impl Sender {
     async fn work(mut self, link: Arc<Link>) {
-        while let Some(batch) = self.next() {
-            send(&link, batch).await;
+        let Some(queue) = self.0.clone() else { return };
+        loop {
+            queue.unread.wait().await;
+            let Some(batch) = self.next() else { return };
+            send(&link, &queue.unread, batch).await;
         }
     }
 
@@ -148,7 +157,7 @@ impl Sender {
     }
 }
 
-async fn send(link: &Link, mut batch: Vec<Item>) {
+async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
     let mut doubt = None;
     batch.retain(|item| !item.tell.is_closed());
     if batch.len() > 1 {
@@ -157,23 +166,24 @@ async fn send(link: &Link, mut batch: Vec<Item>) {
             // One of them is the reason, or that they are so many.
             Err(error) if error.is_refusal() => {
                 let second = batch.split_off(batch.len() / 2);
-                Box::pin(send(link, batch)).await;
-                return Box::pin(send(link, second)).await;
+                Box::pin(send(link, unread, batch)).await;
+                return Box::pin(send(link, unread, second)).await;
             }
             // The same, but they may have been done.
             Err(error) if error.is_of_room() => doubt = Some(Arc::new(error)),
-            answer => return tell(batch, answer),
+            answer => return tell(unread, batch, answer),
         }
     }
     for Item { txn, tell, .. } in batch.into_iter().filter(|item| !item.tell.is_closed()) {
         let may_be_done = doubt.clone().filter(|_| txn.writes());
         let answer = ask(link, txn).await;
-        // Whoever asked may have gone.
-        drop(tell.send(match (answer, may_be_done) {
+        let answer = match (answer, may_be_done) {
             // Perhaps because it was done the first time.
             (Ok(answer), Some(error)) if !answer.succeeded => Err(EtcdError::Shared(error)),
             (answer, _) => answer,
-        }));
+        };
+        // Whoever asked may have gone.
+        drop(tell.send((answer, None)));
     }
 }
 
@@ -183,13 +193,14 @@ async fn ask(link: &Link, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
     Ok(answer)
 }
 
-fn tell(batch: Vec<Item>, answer: Result<TxnResponse, EtcdError>) {
+fn tell(unread: &Unread, batch: Vec<Item>, answer: Result<TxnResponse, EtcdError>) {
     let mut answers = answer.map(TxnResponse::parts).map_err(Arc::new);
+    let receipt = unread.receipt(batch.len());
     for Item { tell, .. } in batch {
         let answer = match &mut answers {
             Ok(answers) => answers.next().ok_or(EtcdError::Answer("less than was asked for")),
             Err(error) => Err(EtcdError::Shared(Arc::clone(error))),
         };
-        drop(tell.send(answer));
+        drop(tell.send((answer, receipt.clone())));
     }
 }

@@ -95,7 +95,10 @@ impl Desk {
     /// Until the store is closed.
     pub(super) fn serve(mut self, mut queue: Queue) {
         let spin = Spin::default();
-        while spin.find(|| queue.look().then_some(())).is_some() || self.wait(&mut queue) {
+        let has_more = |queue: &mut Queue| {
+            queue.has_served_calls() && spin.find(|| queue.look().then_some(())).is_some()
+        };
+        while has_more(&mut queue) || self.wait(&mut queue) {
             let (completions, committed) = self.serve_batch(queue.batch());
             for complete in completions {
                 complete(committed.clone());

@@ -78,6 +78,11 @@ impl Queue {
         !(self.calls.is_empty() && self.renewals.is_empty())
     }
 
+    /// Whether the last batch was one of calls: then the next call may follow at once.
+    pub(super) fn has_served_calls(&self) -> bool {
+        self.calls_were_served
+    }
+
     /// Waits for something to serve.
     pub(super) fn wait(&mut self, limit: Duration) -> Result<(), RecvTimeoutError> {
         let request = self.requests.recv_timeout(limit)?;

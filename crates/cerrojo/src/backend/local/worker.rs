@@ -219,8 +219,11 @@ impl Worker {
         let abandon = Abandon(Arc::clone(&progress));
         let (reply, mut answer) = oneshot::channel();
         let (_count, alone) = CallerCount::enter(&self.line.callers);
-        self.line.enqueue(request(job(Arc::clone(&progress), step, reply)))?;
-        if alone && let Some(answer) = self.line.spin.find(|| answer.try_recv().ok()) {
+        let request = request(job(Arc::clone(&progress), step, reply));
+        // A keeper that looked for the answer to each renewal would send them one by one.
+        let looks = alone && matches!(request, Request::Call(_));
+        self.line.enqueue(request)?;
+        if looks && let Some(answer) = self.line.spin.find(|| answer.try_recv().ok()) {
             return answer;
         }
         let answer = clock::within(CALL_LIMIT, answer).await;

@@ -20,6 +20,7 @@ use super::{
 use crate::{
     LockName,
     clock::{self, Instant},
+    unread::{Receipt, Unread},
 };
 
 /// How many requests travel together at most.
@@ -30,7 +31,7 @@ const RENEWALS_MAX: usize = 500;
 /// Where an answer goes.
 #[derive(Debug)]
 pub(super) struct Promise<T> {
-    answer: oneshot::Sender<Result<T, PgError>>,
+    answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
     /// Past it nobody listens.
     pub(super) until: Instant,
     is_sent: Arc<AtomicBool>,
@@ -38,8 +39,12 @@ pub(super) struct Promise<T> {
 
 impl<T> Promise<T> {
     pub(super) fn keep(self, answer: Result<T, PgError>) {
+        self.keep_among_others(answer, None);
+    }
+
+    pub(super) fn keep_among_others(self, answer: Result<T, PgError>, receipt: Receipt) {
         // Whoever asked may have gone.
-        drop(self.answer.send(answer));
+        drop(self.answer.send((answer, receipt)));
     }
 
     /// What is sent with no time left for an answer costs the connection.
@@ -141,11 +146,19 @@ impl Kind {
     }
 }
 
-/// Each name that stands in a lane or is under way, with what else is asked about it: requests for one name keep their order.
-type Names = HashMap<LockName, VecDeque<Job>>;
+/// Each name that stands in a lane or is under way.
+type Names = HashMap<LockName, Chain>;
+
+/// What else is asked about a name: requests for one name keep their order.
+#[derive(Debug, Default)]
+struct Chain {
+    behind: VecDeque<Job>,
+    /// Whether a connection has the request before them. Else that stands in its lane.
+    is_under_way: bool,
+}
 
 fn is_free(job: &Job, names: &Names) -> bool {
-    job.name().is_none_or(|name| !names.contains_key(name))
+    job.name().and_then(|name| names.get(name)).is_none_or(|chain| !chain.is_under_way)
 }
 
 /// The jobs of one kind, each about a name of its own.
@@ -169,17 +182,6 @@ impl Lane {
             Kind::Patient => !self.is_taken && self.waiting.iter().any(|job| is_free(job, names)),
             _ => !self.waiting.is_empty(),
         }
-    }
-
-    /// The first about whose name nobody asks.
-    fn take_patient(&mut self, names: &mut Names, now: Instant) -> Option<Job> {
-        self.waiting.retain(|job| job.is_wanted(now));
-        let at = self.waiting.iter().position(|job| is_free(job, names))?;
-        let job = self.waiting.remove(at)?;
-        if let Some(name) = job.name() {
-            names.insert(name.clone(), VecDeque::new());
-        }
-        Some(job)
     }
 }
 
@@ -214,6 +216,7 @@ pub(super) struct Queue {
     state: Mutex<State>,
     /// Tells the connection that was busy last: it is the warmer one.
     arrived: Notify,
+    pub(super) unread: Unread,
 }
 
 #[derive(Debug)]
@@ -242,24 +245,22 @@ impl State {
     fn add(&mut self, job: Job) {
         let name = job.name().filter(|_| Kind::of(&job) != Kind::Patient);
         match name.map(|name| self.names.entry(name.clone())) {
-            Some(Entry::Occupied(earlier)) => return earlier.into_mut().push_back(job),
-            Some(Entry::Vacant(none)) => drop(none.insert(VecDeque::new())),
+            Some(Entry::Occupied(earlier)) => return earlier.into_mut().behind.push_back(job),
+            Some(Entry::Vacant(none)) => drop(none.insert(Chain::default())),
             None => {}
         }
-        self.line_up(job);
-    }
-
-    fn line_up(&mut self, job: Job) {
         if let Some(lane) = self.lane(Kind::of(&job)) {
             lane.waiting.push_back(job);
         }
     }
 
-    /// With what is asked next about a name.
+    /// With what is asked next about a name. It has waited already, so it goes to the front of its lane.
     fn go_on(&mut self, name: &LockName) {
-        match self.names.get_mut(name).and_then(VecDeque::pop_front) {
-            Some(job) => self.line_up(job),
-            None => drop(self.names.remove(name)),
+        let Some(chain) = self.names.get_mut(name) else { return };
+        chain.is_under_way = false;
+        let Some(job) = chain.behind.pop_front() else { return drop(self.names.remove(name)) };
+        if let Some(lane) = self.lane(Kind::of(&job)) {
+            lane.waiting.push_front(job);
         }
     }
 
@@ -267,30 +268,49 @@ impl State {
     fn take(&mut self) -> Option<(Kind, Vec<Job>)> {
         let now = Instant::now();
         loop {
-            let names = &mut self.names;
-            let lanes = self.lanes.iter_mut().filter(|lane| lane.can_go(names));
+            let lanes = self.lanes.iter_mut().filter(|lane| lane.can_go(&self.names));
             let lane = lanes.min_by_key(|lane| lane.turn)?;
-            if lane.kind == Kind::Patient {
-                let Some(job) = lane.take_patient(names, now) else { continue };
-                self.turns += 1;
-                (lane.turn, lane.is_taken) = (self.turns, true);
-                return Some((Kind::Patient, vec![job]));
-            }
-            let count = lane.waiting.len().min(lane.kind.rows_max());
-            let (taken, unwanted): (Vec<_>, Vec<_>) =
-                lane.waiting.drain(..count).partition(|job| job.is_wanted(now));
+            self.turns += 1;
+            lane.turn = self.turns;
             let kind = lane.kind;
-            if !taken.is_empty() {
-                self.turns += 1;
-                (lane.turn, lane.is_taken) = (self.turns, true);
+            let taken = match kind {
+                Kind::Patient => Vec::from_iter(self.take_patient(now)),
+                _ => self.take_batch(kind, now),
+            };
+            for name in taken.iter().filter_map(Job::name) {
+                self.names.entry(name.clone()).or_default().is_under_way = true;
             }
-            for job in unwanted {
-                job.name().into_iter().for_each(|name| self.go_on(name));
-            }
             if !taken.is_empty() {
+                self.lane(kind)?.is_taken = true;
                 return Some((kind, taken));
             }
         }
+    }
+
+    fn take_batch(&mut self, kind: Kind, now: Instant) -> Vec<Job> {
+        let Some(lane) = self.lane(kind) else { return Vec::new() };
+        let count = lane.waiting.len().min(kind.rows_max());
+        let (taken, unwanted): (Vec<_>, Vec<_>) =
+            lane.waiting.drain(..count).partition(|job| job.is_wanted(now));
+        unwanted.iter().filter_map(Job::name).for_each(|name| self.go_on(name));
+        taken
+    }
+
+    /// The first whose name is not under way. It goes before the other requests for that name, which may never end.
+    fn take_patient(&mut self, now: Instant) -> Option<Job> {
+        let [patient, others @ ..] = &mut self.lanes;
+        patient.waiting.retain(|job| job.is_wanted(now));
+        let at = patient.waiting.iter().position(|job| is_free(job, &self.names))?;
+        let job = patient.waiting.remove(at)?;
+        if let Some(chain) = job.name().and_then(|name| self.names.get_mut(name))
+            && let Some(next) = others.iter_mut().find_map(|lane| {
+                let at = lane.waiting.iter().position(|other| other.name() == job.name())?;
+                lane.waiting.remove(at)
+            })
+        {
+            chain.behind.push_front(next);
+        }
+        Some(job)
     }
 }
 
@@ -324,7 +344,7 @@ impl Queue {
         self.state().add(job(promise));
         self.arrived.notify_last();
         match clock::until(until, answered).await {
-            Ok(Ok(answer)) => answer,
+            Ok(Ok((answer, _))) => answer,
             // At the limit it may have been taken out of the queue just before.
             Ok(Err(_)) if Instant::now() < until => Err(PgError::Abandoned),
             _ if is_sent.load(Ordering::Relaxed) => Err(PgError::NoAnswer(limit)),
@@ -335,6 +355,7 @@ impl Queue {
     /// What can be asked now. May be dropped at any time.
     pub(super) async fn take(self: &Arc<Self>) -> Load {
         loop {
+            self.unread.wait().await;
             if let Some(load) = self.take_now() {
                 return load;
             }
@@ -380,7 +401,7 @@ mod tests {
     const RENEWAL: Kind = Kind::Renewal;
     const RELEASE: Kind = Kind::Release;
 
-    type Asked = oneshot::Receiver<Result<Answer, PgError>>;
+    type Asked = oneshot::Receiver<(Result<Answer, PgError>, Receipt)>;
 
     fn add(queue: &Queue, name: &str, kind: Kind) -> Asked {
         let (answer, asked) = oneshot::channel();
@@ -390,7 +411,8 @@ mod tests {
             _ => What::Release { ends_us: None },
         };
         let ask = Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what };
-        queue.state().add(Job::Ask(ask, Promise { answer, until, is_sent: Arc::default() }));
+        let job = if kind == Kind::Patient { Job::Patient } else { Job::Ask };
+        queue.state().add(job(ask, Promise { answer, until, is_sent: Arc::default() }));
         asked
     }
 
@@ -438,16 +460,7 @@ mod tests {
     #[tokio::test]
     async fn what_waits_for_its_row_holds_up_nobody_who_asks_for_the_same_name() {
         let queue = Arc::new(Queue::default());
-        let patient = |name: &str| {
-            let (answer, asked) = oneshot::channel();
-            let until = Instant::now() + Duration::from_secs(9);
-            let what = What::Release { ends_us: None };
-            let ask = Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what };
-            let promise = Promise { answer, until, is_sent: Arc::default() };
-            queue.state().add(Job::Patient(ask, promise));
-            asked
-        };
-        let _asked = ["a", "b"].map(patient);
+        let _asked = ["a", "b"].map(|name| add(&queue, name, Kind::Patient));
         let first = queue.take_now().unwrap();
         let _renewal = add(&queue, "b", RENEWAL);
         let renewal = queue.take_now().unwrap();
@@ -457,6 +470,31 @@ mod tests {
         assert!(queue.take_now().is_none(), "two about one name");
         drop(renewal);
         assert_eq!(queue.take_now().unwrap().kind, Kind::Patient);
+    }
+
+    #[tokio::test]
+    async fn what_waits_for_its_row_does_not_starve_behind_requests_for_its_name() {
+        let queue = Arc::new(Queue::default());
+        let _asked = [RELEASE, RELEASE, RENEWAL].map(|kind| add(&queue, "a", kind));
+        let first = queue.take_now();
+        let _patient = add(&queue, "a", Kind::Patient);
+        drop(first);
+        for kind in [Kind::Patient, RELEASE, RENEWAL] {
+            let load = queue.take_now().unwrap();
+            assert_eq!(load.kind, kind);
+            assert!(queue.take_now().is_none(), "two about one name");
+        }
+        assert!(queue.state().names.is_empty());
+    }
+
+    #[tokio::test]
+    async fn who_has_waited_for_its_name_does_not_wait_for_its_lane_again() {
+        let queue = Arc::new(Queue::default());
+        let _asked = [RELEASE; 3].map(|kind| add(&queue, "a", kind));
+        let _others = add_many(&queue, 9 * ROWS_MAX, RELEASE);
+        for _ in 0..3 {
+            assert!(queue.take_now().unwrap().names.contains(&"a".parse().unwrap()));
+        }
     }
 
     #[tokio::test]

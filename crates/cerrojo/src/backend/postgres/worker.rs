@@ -390,15 +390,20 @@ async fn ask_for(
         rows => rows.and_then(|rows| batch.answers(&rows)),
     };
     let is_fine = connected.shared.is_fine(&answers);
-    answer_all(promises, answers);
+    answer_all(&connected.shared.queue, promises, answers);
     is_fine
 }
 
-fn answer_all(promises: Vec<Promise<Answer>>, answers: Result<Vec<Answer>, PgError>) {
+fn answer_all(
+    queue: &Queue,
+    promises: Vec<Promise<Answer>>,
+    answers: Result<Vec<Answer>, PgError>,
+) {
     match answers {
         Ok(answers) => {
+            let receipt = queue.unread.receipt(promises.len());
             for (promise, answer) in promises.into_iter().zip(answers) {
-                promise.keep(Ok(answer));
+                promise.keep_among_others(Ok(answer), receipt.clone());
             }
         }
         Err(error) => {

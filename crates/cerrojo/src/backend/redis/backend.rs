@@ -153,8 +153,7 @@ impl Inner {
             call
         };
         let answer = match &self.replicas {
-            Some(replicas) => replicas
-                .run(&script::ACQUIRE, &call(), answer::is_grant)
+            Some(replicas) => Box::pin(replicas.run(&script::ACQUIRE, &call(), answer::is_grant))
                 .await
                 .and_then(answer::of_acquire),
             None => self.ask_among_others(keys, request, (may_hold, call)).await,
@@ -290,7 +289,7 @@ impl Inner {
         let mut turn = self.link.turn(self.link.limit()).await?;
         let errand = || {
             let head = self.config.format.owner(owner);
-            Errand::new(What::GiveBack, keys.first_two(), &head).with(ends, 0)
+            Errand::new(What::GiveBack, keys.first_two(), &head).with(ends, &self.flags)
         };
         // Who does not know when it ends has to be told first.
         if ends > 0 {
@@ -401,16 +400,14 @@ impl Redis {
     }
 
     /// Stands in the store's line until granted, or until nobody waits any more.
-    async fn wait_in_line(&self, keys: &Keys, request: &Request) -> Result<Acquired<RedisLease>> {
-        let mut place = None;
+    async fn wait_in_line(
+        &self,
+        keys: &Keys,
+        request: &Request,
+        mut refusal: answer::Refusal,
+    ) -> Result<Acquired<RedisLease>> {
+        let mut place = self.inner.waiters.enter(self.inner.config.format.owner(request.owner()));
         loop {
-            let refusal = match self.attempt(keys, request, true).await? {
-                Ok(lease) => return Ok(Acquired::Granted(lease)),
-                Err(refusal) => refusal,
-            };
-            let place = place.get_or_insert_with(|| {
-                self.inner.waiters.enter(self.inner.config.format.owner(request.owner()))
-            });
             place.ask_again_in(refusal.ask_again_in);
             match request.while_waiting(place.due()).await {
                 // A grant that replicas have to have is asked for once more.
@@ -422,6 +419,10 @@ impl Redis {
                 Some(_) => place.listen(),
                 None => return Ok(self.give_up(keys, request, &refusal).await),
             }
+            refusal = match self.attempt(keys, request, true).await? {
+                Ok(lease) => return Ok(Acquired::Granted(lease)),
+                Err(refusal) => refusal,
+            };
         }
     }
 
@@ -467,14 +468,13 @@ impl Backend for Redis {
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<RedisLease>> {
         let keys = self.inner.keys(request.name())?;
-        if request.is_waiting() {
+        let waits = request.is_waiting();
+        match self.attempt(&keys, request, waits).await? {
+            Ok(lease) => Ok(Acquired::Granted(lease)),
             // Boxed: what does not wait does not carry its memory.
-            return Box::pin(self.wait_in_line(&keys, request)).await;
+            Err(refusal) if waits => Box::pin(self.wait_in_line(&keys, request, refusal)).await,
+            Err(refusal) => Ok(self.refused(request, &refusal)),
         }
-        Ok(match self.attempt(&keys, request, false).await? {
-            Ok(lease) => Acquired::Granted(lease),
-            Err(refusal) => self.refused(request, &refusal),
-        })
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {

@@ -35,54 +35,61 @@ pub(in crate::backend) type Ear = Arc<dyn Fn(PushInfo) + Send + Sync>;
 /// One connection, shared by all who have a clone.
 #[derive(Clone)]
 pub(in crate::backend) struct Connection {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
     to: To,
     ended: Arc<AtomicBool>,
 }
 
-#[derive(Clone)]
 enum To {
     One(One),
     Cluster(Shards),
 }
 
 impl Connection {
+    fn new(to: To, ended: Arc<AtomicBool>) -> Self {
+        Self { shared: Arc::new(Shared { to, ended }) }
+    }
+
     /// Whether it is known to be cut; in a cluster, where the driver mends single connections, only when the driver's runtime has ended.
     pub(in crate::backend) fn has_ended(&self) -> bool {
-        self.ended.load(Ordering::Relaxed)
+        self.shared.ended.load(Ordering::Relaxed)
     }
 
     pub(in crate::backend) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
-        match &mut self.to {
+        match &self.shared.to {
             To::One(one) => one.ask(command).await,
             // Boxed: what it may take to find a slot that moves is no burden to all other calls.
-            To::Cluster(cluster) => Box::pin(cluster.ask(command)).await,
+            To::Cluster(cluster) => Box::pin(async { cluster.clone().ask(command).await }).await,
         }
     }
 
     /// `None` in a cluster, whose slots go separate ways.
     pub(super) fn set_out(&self) -> Option<UnderWay> {
-        match &self.to {
+        match &self.shared.to {
             To::One(one) => Some(one.set_out()),
             To::Cluster(_) => None,
         }
     }
 
-    /// As [`One::ask_together`].
-    pub(super) async fn ask_together(
+    /// As [`One::ask_together`]; `None` in a cluster.
+    pub(super) fn ask_together(
         &self,
         script: &'static Script,
         errand: Errand,
-    ) -> RedisResult<u64> {
-        match &self.to {
-            To::One(one) => one.ask_together(script, errand).await,
-            To::Cluster(_) => Ok(0),
+    ) -> Option<impl Future<Output = RedisResult<u64>> + use<>> {
+        match &self.shared.to {
+            To::One(one) => Some(one.ask_together(script, errand)),
+            To::Cluster(_) => None,
         }
     }
 
     async fn subscribe(&mut self, channel: &str) -> RedisResult<()> {
-        match &mut self.to {
-            To::One(one) => one.subscribe(channel).await,
-            To::Cluster(cluster) => cluster.subscribe(channel).await,
+        match &self.shared.to {
+            To::One(one) => one.clone().subscribe(channel).await,
+            To::Cluster(cluster) => cluster.clone().subscribe(channel).await,
         }
     }
 }
@@ -159,7 +166,7 @@ impl Dial {
                 }
             }
         };
-        let mut connection = Connection { to, ended };
+        let mut connection = Connection::new(to, ended);
         if let Some((_, channel)) = hears
             && let Err(error) = connection.subscribe(channel).await
         {
@@ -182,7 +189,7 @@ impl Dial {
     /// The same as a connection for everybody.
     pub(super) async fn dial_node(&self, address: &Address) -> Result<Connection, RedisError> {
         let to = To::One(self.node(address).await?);
-        Ok(Connection { to, ended: Arc::default() })
+        Ok(Connection::new(to, Arc::default()))
     }
 
     /// Of a cluster the driver says only that it has no node. Mostly the nodes announce addresses that cannot be reached from here, or for which they have
@@ -207,7 +214,7 @@ impl Dial {
     /// The masters' addresses, by this node.
     async fn announced_by(&self, node: &Address) -> Result<Vec<Address>, RedisError> {
         let place = Place::Host(node.clone());
-        let mut one = self.reach.connect(&place, &self.settings, patient()).await?;
+        let one = self.reach.connect(&place, &self.settings, patient()).await?;
         let slots = one.ask(redis::cmd("CLUSTER").arg("SLOTS")).await.map_err(RedisError::Dial)?;
         Ok(masters(&slots, &node.0))
     }

@@ -83,37 +83,49 @@ impl Format {
 /// The keys of one lock: all in one slot of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::backend) struct Keys {
-    lock: String,
-    line: String,
-    wants: String,
+    /// The lock, the line and what the waiters want, one behind the other.
+    text: String,
+    /// Where the first two end.
+    ends: [usize; 2],
 }
 
 impl Keys {
     /// A slot is chosen by what stands between the first braces, so the name's own are escaped. That a name has been
     /// escaped is told by the `%` before the braces: no two names have the same keys.
     pub(in crate::backend) fn of(format: Format, space: &str, name: &LockName) -> Self {
-        if !format.is_foreign() {
-            let lock = own_key(space, name.as_str(), "");
-            let (line, wants) = ([&lock, ":line"].concat(), [&lock, ":wants"].concat());
-            return Self { lock, line, wants };
+        let mut text = String::with_capacity(3 * (space.len() + name.as_str().len()) + 48);
+        let foreign = format.is_foreign().then(|| [format.prefix(), name.as_str()].concat());
+        let braced = foreign.as_deref().unwrap_or(name.as_str());
+        match &foreign {
+            Some(lock) => text.push_str(lock),
+            None => write_own_key(&mut text, space, braced),
         }
-        let lock = [format.prefix(), name.as_str()].concat();
-        let (line, wants) = (own_key(space, &lock, ":line"), own_key(space, &lock, ":wants"));
-        Self { lock, line, wants }
+        let ends = [":line", ":wants"].map(|what| {
+            let end = text.len();
+            write_own_key(&mut text, space, braced);
+            text.push_str(what);
+            end
+        });
+        Self { text, ends }
     }
 
     pub(in crate::backend) fn all(&self) -> [&str; 3] {
-        [&self.lock, &self.line, &self.wants]
+        let [lock, line] = self.ends;
+        let (first_two, wants) = self.text.split_at(line);
+        let (lock, line) = first_two.split_at(lock);
+        [lock, line, wants]
     }
 
     /// The lock and its line.
     pub(in crate::backend) fn first_two(&self) -> [&str; 2] {
-        [&self.lock, &self.line]
+        let [lock, line, _] = self.all();
+        [lock, line]
     }
 
     /// All that a script needs that does not care for the line. What it does not name may be elsewhere while a slot of a cluster moves.
     pub(super) fn lock(&self) -> [&str; 1] {
-        [&self.lock]
+        let [lock, ..] = self.all();
+        [lock]
     }
 }
 
@@ -122,12 +134,12 @@ pub(in crate::backend) fn has_braces(name: &LockName) -> bool {
     name.as_str().contains(['{', '}'])
 }
 
-fn own_key(space: &str, text: &str, what: &str) -> String {
-    if !text.contains(['{', '}']) {
-        return [space, ":{", text, "}", what].concat();
+fn write_own_key(keys: &mut String, space: &str, text: &str) {
+    if !text.bytes().any(|byte| matches!(byte, b'{' | b'}')) {
+        return keys.extend([space, ":{", text, "}"]);
     }
     let escaped = text.replace('%', "%25").replace('{', "%7B").replace('}', "%7D");
-    [space, ":%{", &escaped, "}", what].concat()
+    keys.extend([space, ":%{", &escaped, "}"]);
 }
 
 fn unbraced(text: &str) -> Option<String> {
@@ -284,12 +296,12 @@ mod tests {
     #[test]
     fn keys_of_one_lock_share_a_slot_and_those_of_two_differ() {
         let keys = |text: &str| Keys::of(Format::Cerrojo, "cerrojo", &name(text));
-        assert_eq!(keys("a/b").lock, "cerrojo:{a/b}");
-        assert_eq!(keys("a/b").line, "cerrojo:{a/b}:line");
-        assert_eq!(keys("{x}").lock, "cerrojo:%{%7Bx%7D}");
+        assert_eq!(keys("a/b").all()[0], "cerrojo:{a/b}");
+        assert_eq!(keys("a/b").all()[1], "cerrojo:{a/b}:line");
+        assert_eq!(keys("{x}").all()[0], "cerrojo:%{%7Bx%7D}");
         let hostile = ["{x}", "%7Bx%7D", "x}", "{", "}", "%", "%25", "x}:line", "x"];
         for one in hostile {
-            let lock = keys(one).lock;
+            let lock = keys(one).all()[0].to_owned();
             assert_eq!(lock.matches(['{', '}']).count(), 2, "{lock}");
             assert_eq!(name_of(Format::Cerrojo, "cerrojo", &lock), Some(name(one)));
             let same = hostile.iter().filter(|other| keys(other) == keys(one));
@@ -300,9 +312,9 @@ mod tests {
     #[test]
     fn foreign_locks_have_foreign_keys_and_a_line_of_ours_in_the_same_slot() {
         let keys = Keys::of(Format::RedLockNet, "cerrojo", &name("a"));
-        assert_eq!(keys.lock, "redlock:a");
-        assert_eq!(keys.line, "cerrojo:{redlock:a}:line");
-        assert_eq!(Keys::of(Format::RedisPy, "cerrojo", &name("a")).lock, "a");
+        assert_eq!(keys.all()[0], "redlock:a");
+        assert_eq!(keys.all()[1], "cerrojo:{redlock:a}:line");
+        assert_eq!(Keys::of(Format::RedisPy, "cerrojo", &name("a")).all()[0], "a");
         assert_eq!(name_of(Format::RedLockNet, "cerrojo", "redlock:a"), Some(name("a")));
     }
 

@@ -123,10 +123,10 @@ async fn run(
 ) -> redis::RedisResult<Value> {
     match connection.ask(call).await {
         Err(error) if error.kind() == ServerErrorKind::NoScript.into() => {
-            run_text(connection, script, call).await
+            Box::pin(run_text(connection, script, call)).await
         }
         Err(error) if error.kind() == ServerErrorKind::TryAgain.into() => {
-            run_text(connection, script, &script::with_lock_alone(call)).await
+            Box::pin(run_text(connection, script, &script::with_lock_alone(call))).await
         }
         answer => answer,
     }
@@ -157,7 +157,8 @@ impl Turn<'_> {
         if !self.under_way.as_ref().is_some_and(UnderWay::has_company) {
             return Ok(None);
         }
-        let work = async |on: &mut Connection| on.ask_together(script, errand()).await;
+        let Some(answer) = self.on.0.ask_together(script, errand()) else { return Ok(None) };
+        let work = async move |_: &mut Connection| answer.await;
         self.link.bounded_on(&mut self.on, self.limit, work).await.map(Some)
     }
 
@@ -172,7 +173,8 @@ impl Turn<'_> {
         call: &Cmd,
     ) -> Result<Value, RedisError> {
         let work = async |connection: &mut Connection| run(connection, script, call).await;
-        self.link.bounded_on(&mut self.on, self.limit, work).await
+        // Boxed: calls that travel together do not carry its memory.
+        Box::pin(self.link.bounded_on(&mut self.on, self.limit, work)).await
     }
 
     pub(in crate::backend) async fn ask(&mut self, command: &Cmd) -> Result<Value, RedisError> {
@@ -231,10 +233,7 @@ impl Link {
         limit: Duration,
     ) -> Result<Turn<'_>, RedisError> {
         let end = Instant::now() + limit;
-        let on = match self.present() {
-            Some(present) => present,
-            None => self.connection_within(limit).await?,
-        };
+        let on = self.connection_within(limit).await?;
         Ok(self.turn_on(on, (limit, end)))
     }
 
@@ -320,7 +319,10 @@ impl Link {
         self: &Arc<Self>,
         limit: Duration,
     ) -> Result<Numbered, RedisError> {
-        let connected = clock::within(limit, self.connection()).await;
+        if let Some(present) = self.present() {
+            return Ok(present);
+        }
+        let connected = Box::pin(clock::within(limit, self.connection())).await;
         connected.unwrap_or(Err(RedisError::DialTooSlow(limit)))
     }
 

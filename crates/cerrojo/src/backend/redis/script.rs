@@ -12,7 +12,7 @@ const ROOM: (usize, usize) = (16, 512);
 /// A script's text and the hash by which a server that has seen it knows it.
 #[derive(Debug)]
 pub(in crate::backend) struct Script {
-    text: &'static str,
+    text: String,
     hash: String,
 }
 
@@ -28,11 +28,19 @@ script!(RENEW, "value", "renew");
 script!(RELEASE, "release_quickly", "value", "line", "release");
 script!(BREAK, "value", "line", "break");
 script!(HOLDER, "value", "holder");
-script!(TOGETHER, "value", "many", "together");
+pub(super) static TOGETHER: LazyLock<Script> =
+    LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
 
 impl Script {
-    pub(in crate::backend) fn new(text: &'static str) -> Self {
-        Self { text, hash: redis::Script::new(text).get_hash().to_owned() }
+    pub(in crate::backend) fn new(text: &str) -> Self {
+        Self { text: text.to_owned(), hash: redis::Script::new(text).get_hash().to_owned() }
+    }
+
+    /// One for many locks, in which the script that releases one lock is a function.
+    pub(in crate::backend) fn for_many(release: &Self, text: &str) -> Self {
+        let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/many.lua"));
+        let release = &release.text;
+        Self::new(&format!("local function release(KEYS, ARGV)\n{release}end\n{value}{many}{text}"))
     }
 
     /// A call by the hash, which a server that has seen the text before knows.
@@ -52,14 +60,14 @@ impl Script {
     /// Has the server remember it.
     pub(super) fn load(&self) -> Cmd {
         let mut command = redis::cmd("SCRIPT");
-        command.arg("LOAD").arg(self.text);
+        command.arg("LOAD").arg(&self.text);
         command
     }
 
     /// The same call for a server that does not: after SCRIPT FLUSH, a restart or a failover.
     pub(in crate::backend) fn with_text(&self, call: &Cmd) -> Cmd {
         let mut command = redis::cmd("EVAL");
-        command.arg(self.text);
+        command.arg(&self.text);
         for argument in call.args_iter().skip(2) {
             if let Arg::Simple(argument) = argument {
                 command.arg(argument);

@@ -98,7 +98,7 @@ impl Sentinels {
             Heard::Failed(Rank::Sentinel, error.elsewhere("the Sentinel", address))
         };
         let (to, config) = (Place::Host(address.clone()), patient());
-        let mut sentinel = match reach.connect(&to, &self.login, config).await {
+        let sentinel = match reach.connect(&to, &self.login, config).await {
             Ok(sentinel) => sentinel,
             Err(error) => return failed(error),
         };
@@ -143,7 +143,7 @@ async fn try_master(
     config: AsyncConnectionConfig,
 ) -> Heard {
     let failed = |error| Heard::Failed(Rank::Master, of_master(&master, error));
-    let mut one = match reach.connect(&Place::Host(master.clone()), settings, config).await {
+    let one = match reach.connect(&Place::Host(master.clone()), settings, config).await {
         Ok(one) => one,
         Err(error) => return failed(error),
     };

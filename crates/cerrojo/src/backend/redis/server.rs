@@ -57,8 +57,8 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 impl One {
-    pub(super) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
-        self.connection.req_packed_command(command).await?.extract_error()
+    pub(super) async fn ask(&self, command: &Cmd) -> RedisResult<Value> {
+        self.connection.clone().req_packed_command(command).await?.extract_error()
     }
 
     /// A call of one's own is under way on it.
@@ -67,12 +67,12 @@ impl One {
     }
 
     /// The same by a script for many, together with all who ask by then. 0: it has to be asked alone.
-    pub(super) async fn ask_together(
+    pub(super) fn ask_together(
         &self,
         script: &'static Script,
         errand: Errand,
-    ) -> RedisResult<u64> {
-        self.together.ask(self, script, errand).await
+    ) -> impl Future<Output = RedisResult<u64>> + use<> {
+        self.together.ask(self, script, errand)
     }
 
     /// The same of the node to which the slot of the command's key is on its way.

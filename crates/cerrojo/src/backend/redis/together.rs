@@ -1,6 +1,6 @@
 //! Calls that are ready at the same moment travel together: one script for many names.
 //!
-//! Who is alone asks alone, at once. While others are under way a call goes on a list, and whoever is the first there has all of it sent once
+//! Who is alone asks alone, at once. While several others are under way a call goes on a list, and whoever is the first there has all of it sent once
 //! those have run who can. The task that sends belongs to the connection: who is dropped takes nobody else's answer along.
 
 use std::{
@@ -18,11 +18,21 @@ use std::{
 use redis::{Arg, Cmd, ErrorKind, RedisResult, ServerErrorKind, ToRedisArgs, Value};
 use tokio::{runtime::Handle, sync::oneshot};
 
-use super::{error::was_refused, script::Script, server::One};
-use crate::clock;
+use super::{
+    backend::{PROVISIONAL, millis},
+    error::was_refused,
+    script::Script,
+    server::One,
+};
+use crate::{
+    clock,
+    unread::{Receipt, Unread},
+};
 
 /// How many names one script serves at most. The server does nothing else meanwhile, for about 3 µs each.
 const NAMES_MAX: usize = 128;
+/// So many calls at a time go each by itself: together they would be no quicker. One task alone has as many under way on the slowest node of Redlock.
+const ALONE_MAX: usize = 3;
 /// How long the next of several scripts that only renew waits for the one before, at most: calls of others come in between, and where
 /// answers take long they are not waited for.
 const PACE: Duration = Duration::from_millis(1);
@@ -39,7 +49,7 @@ pub(in crate::backend) enum What {
 #[derive(Debug)]
 pub(in crate::backend) struct Errand {
     what: What,
-    /// LOCK LINE HEAD MARK TTL.
+    /// LOCK LINE OWNER MARK MORE.
     words: Cmd,
 }
 
@@ -52,13 +62,14 @@ pub(super) struct Together {
     /// Whether the server is a node of a cluster that has all slots: no script may name keys of two.
     has_slots: AtomicBool,
     under_way: AtomicUsize,
+    unread: Unread,
     due: Mutex<Vec<Due>>,
 }
 
 #[derive(Debug)]
 struct Due {
     errand: Errand,
-    tell: oneshot::Sender<RedisResult<u64>>,
+    tell: oneshot::Sender<(RedisResult<u64>, Receipt)>,
 }
 
 /// Somebody's call is under way until this is dropped.
@@ -75,8 +86,12 @@ impl Errand {
         Self { what, words }
     }
 
-    pub(in crate::backend) fn with(mut self, mark: impl ToRedisArgs, ttl_ms: u64) -> Self {
-        self.words.arg(mark).arg(ttl_ms);
+    pub(in crate::backend) fn with(
+        mut self,
+        mark: impl ToRedisArgs,
+        more: impl ToRedisArgs,
+    ) -> Self {
+        self.words.arg(mark).arg(more);
         self
     }
 
@@ -93,7 +108,14 @@ impl Together {
         let (under_way, due) = (AtomicUsize::new(0), Mutex::default());
         let (home, has_slots) = (Handle::current(), AtomicBool::new(false));
         // Those who ask have limits of their own, and end sooner.
-        Arc::new(Self { home, limit: limit * 2, has_slots, under_way, due })
+        Arc::new(Self {
+            home,
+            limit: limit * 2,
+            has_slots,
+            under_way,
+            unread: Unread::default(),
+            due,
+        })
     }
 
     pub(super) fn set_out(self: &Arc<Self>) -> UnderWay {
@@ -102,12 +124,12 @@ impl Together {
     }
 
     /// What the script answers for this one; 0, and it has to ask alone.
-    pub(super) async fn ask(
+    pub(super) fn ask(
         self: &Arc<Self>,
         one: &One,
         script: &'static Script,
         errand: Errand,
-    ) -> RedisResult<u64> {
+    ) -> impl Future<Output = RedisResult<u64>> + use<> {
         let (tell, told) = oneshot::channel();
         let is_first = {
             let mut due = self.due();
@@ -115,11 +137,10 @@ impl Together {
             due.len() == 1
         };
         if is_first {
-            let (one, to_send) = (one.clone(), ToSend(Some(Arc::clone(self))));
-            self.home.spawn(to_send.send(one, script));
+            self.home.spawn(ToSend(Some(Arc::clone(self))).send(one.clone(), script));
         }
-        told.await
-            .unwrap_or_else(|_| Err(std::io::Error::from(std::io::ErrorKind::BrokenPipe).into()))
+        let ended = |_| std::io::Error::from(std::io::ErrorKind::BrokenPipe);
+        async move { told.await.map_err(ended)?.0 }
     }
 
     fn due(&self) -> MutexGuard<'_, Vec<Due>> {
@@ -129,7 +150,8 @@ impl Together {
 
 impl UnderWay {
     pub(in crate::backend) fn has_company(&self) -> bool {
-        self.0.under_way.load(Ordering::Relaxed) > 1 && !self.0.has_slots.load(Ordering::Relaxed)
+        self.0.under_way.load(Ordering::Relaxed) > ALONE_MAX
+            && !self.0.has_slots.load(Ordering::Relaxed)
     }
 }
 
@@ -142,6 +164,9 @@ impl Drop for UnderWay {
 impl ToSend {
     async fn send(mut self, one: One, script: &'static Script) {
         after_those_who_can_run().await;
+        if let Some(together) = &self.0 {
+            together.unread.wait().await;
+        }
         let Some(together) = self.0.take() else { return };
         let mut due = mem::take(&mut *together.due());
         due.sort_by_key(|due| due.errand.what);
@@ -180,30 +205,31 @@ impl Drop for ToSend {
 }
 
 /// Sends one script for all of them, but for those who do not wait any more.
-async fn send(together: Arc<Together>, mut one: One, script: &'static Script, mut due: Vec<Due>) {
-    let asked = clock::within(together.limit, ask(&mut one, script, &mut due)).await;
+async fn send(together: Arc<Together>, one: One, script: &'static Script, mut due: Vec<Due>) {
+    let asked = clock::within(together.limit, ask(&one, script, &mut due)).await;
     let Ok(Some(mut answers)) = asked else { return };
     if let Err(error) = &answers
         && error.code() == Some("CROSSSLOT")
     {
         together.has_slots.store(true, Ordering::Relaxed);
     }
+    let receipt = together.unread.receipt(due.len());
     for Due { errand, tell } in due {
         let answer = match &mut answers {
-            Ok(answers) => Ok(answers.next().map_or(0, |answer| number(&answer))),
+            Ok(answers) => number(answers.next().as_ref()),
             // Whose fault it is each finds out alone. But a release that may have been done would find nothing then.
             Err(error) if errand.what != What::GiveBack && error.code().is_some() => Ok(0),
             Err(error) if was_refused(error) => Ok(0),
             Err(error) => Err(error.clone()),
         };
         // Who has been dropped meanwhile has no use for it.
-        drop(tell.send(answer));
+        drop(tell.send((answer, receipt.clone())));
     }
 }
 
 /// An answer for each. None: nobody waits any more. A server that does not know the script is sent its text.
 async fn ask(
-    one: &mut One,
+    one: &One,
     script: &Script,
     due: &mut Vec<Due>,
 ) -> Option<RedisResult<vec::IntoIter<Value>>> {
@@ -230,14 +256,14 @@ async fn ask(
     }
 }
 
-fn number(answer: &Value) -> u64 {
+fn number(answer: Option<&Value>) -> RedisResult<u64> {
     match answer {
-        Value::Int(number) => u64::try_from(*number).unwrap_or(0),
-        _ => 0,
+        Some(Value::Int(number @ 0..)) => Ok(number.unsigned_abs()),
+        _ => Err((ErrorKind::UnexpectedReturnType, "the script has failed for this lock").into()),
     }
 }
 
-/// All locks, all lines, how many are to be taken, given back and renewed, and the other words of each.
+/// As `lua/many.lua` reads it.
 fn call(script: &Script, due: &[Due]) -> Cmd {
     let bytes: usize = due.iter().flat_map(|due| due.errand.words()).map(<[u8]>::len).sum();
     let mut call = script.call_for(2 * due.len(), (5 * due.len() + 6, bytes + 64));
@@ -246,9 +272,10 @@ fn call(script: &Script, due: &[Due]) -> Cmd {
             call.arg(word);
         }
     }
-    for what in [What::Take, What::GiveBack, What::Renew] {
+    for what in [What::Take, What::GiveBack] {
         call.arg(due.iter().filter(|due| due.errand.what == what).count());
     }
+    call.arg(millis(PROVISIONAL));
     for word in due.iter().flat_map(|due| due.errand.words().skip(2)) {
         call.arg(word);
     }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt;
 use redis::Cmd;
 
 use super::{
@@ -54,7 +55,7 @@ pub struct Redlock {
 /// What all leases and waiters of a store share.
 #[derive(Debug)]
 pub(super) struct Inner {
-    pub(super) nodes: Vec<Node>,
+    pub(super) nodes: Vec<Arc<Node>>,
     waiters: Arc<Waiters>,
     channel: String,
     pub(super) format: Format,
@@ -128,7 +129,7 @@ impl Inner {
                 loads: vec![&script::RELEASE, &script::TOGETHER],
             };
             let link = Link::new(Dial::new(config)?, greeting, config.call_limit);
-            Ok(Node::new(place, link, number, &register))
+            Ok(Arc::new(Node::new(place, link, number, &register)))
         };
         let nodes: Result<_, RedisError> =
             configs.iter().zip(places).enumerate().map(node).collect();
@@ -190,7 +191,7 @@ impl Inner {
     /// Asks all nodes at once.
     pub(super) fn ask_all<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
-        ask: impl Fn(Node) -> F,
+        ask: impl Fn(Arc<Node>) -> F,
     ) -> Asked<T> {
         self.ask_some(0..self.nodes.len(), ask)
     }
@@ -198,13 +199,12 @@ impl Inner {
     fn ask_some<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         numbers: impl IntoIterator<Item = usize>,
-        ask: impl Fn(Node) -> F,
+        ask: impl Fn(Arc<Node>) -> F,
     ) -> Asked<T> {
         let nodes =
             numbers.into_iter().filter_map(|number| Some((number, self.nodes.get(number)?)));
         let asked = nodes.map(|(number, node)| {
-            let answer = ask(node.clone());
-            Box::pin(async move { (number, answer.await) }) as _
+            Box::pin(ask(Arc::clone(node)).map(move |answer| (number, answer))) as _
         });
         asked.collect()
     }
@@ -232,18 +232,19 @@ impl Inner {
         given_back: GivenBack<'_>,
     ) -> Asked<Result<bool, RedisError>> {
         let GivenBack { which, name, owner, ttl, then, late } = given_back;
-        let (limit, call) = (self.limit(ttl), Arc::new(self.withdrawal(name, owner, then)));
+        let (limit, call) =
+            (self.limit(ttl), Arc::new((self.withdrawal(name, owner, then), which)));
         self.ask_some(numbers, |node| {
             let (call, late) = (Arc::clone(&call), late.until_over(node.number));
-            let which = which.clone();
             async move {
+                let (call, which) = &*call;
                 // What takes back a vote that may still be cast goes behind it at once, in one step: the process may end.
-                let Some(over) = late else { return node.release(limit, &call, &which).await };
-                match node.release_alone(limit, &call, &which).await {
+                let Some(over) = late else { return node.release(limit, call, which).await };
+                match node.release(limit, call, which).await {
                     Ok(true) => Ok(true),
                     _ => {
                         over.await;
-                        node.release(limit, &call, &which).await
+                        node.release(limit, call, which).await
                     }
                 }
             }
@@ -461,8 +462,8 @@ impl Redlock {
                 Err(failed) => failed,
             };
             let again_in = waiting.again_in(&failed, inner.format);
-            if !self.is_due(request, &mut waiting, again_in).await {
-                let leave = self.leave(request, owner, &waiting, &failed.late);
+            if !Box::pin(self.is_due(request, &mut waiting, again_in)).await {
+                let leave = Box::pin(self.leave(request, owner, &waiting, &failed.late));
                 let by_now = Box::pin(self.holder_by_now(request, &waiting));
                 let ((), by_now) = tokio::join!(leave, by_now);
                 return self.refused(request, failed.tally, by_now);

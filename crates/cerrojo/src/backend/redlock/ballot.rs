@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -53,17 +53,19 @@ pub(super) async fn until_decided_and_longer<T>(
 }
 
 /// Hears the rest in the background, so that a dead connection is noticed; each node's time limit bounds that. Cancels the
-/// token when nothing will be sent any more.
-pub(super) fn hear_out<T: Send + 'static>(mut asked: Asked<T>) -> CancellationToken {
+/// token when nothing will be sent any more; `None`: that is so already.
+pub(super) fn hear_out<T: Send + 'static>(mut asked: Asked<T>) -> Option<CancellationToken> {
+    // Answers that are there need no task.
+    while let Some(answer) = asked.next().now_or_never() {
+        answer?;
+    }
     let heard = CancellationToken::new();
     let ends = heard.clone().drop_guard();
-    if !asked.is_empty() {
-        tokio::spawn(async move {
-            while asked.next().await.is_some() {}
-            drop((asked, ends));
-        });
-    }
-    heard
+    tokio::spawn(async move {
+        while asked.next().await.is_some() {}
+        drop((asked, ends));
+    });
+    Some(heard)
 }
 
 /// The nodes that had not voted yet when a round was decided. What is still to be sent to them, for want of a connection or
@@ -76,7 +78,7 @@ pub(super) struct Late {
 
 impl Late {
     pub(super) fn of<T: Send + 'static>(voted: &[usize], asked: Asked<T>) -> Self {
-        Self { voted: voted.into(), heard: Some(hear_out(asked)) }
+        Self { voted: voted.into(), heard: hear_out(asked) }
     }
 
     pub(super) fn has_voted(&self, number: usize) -> bool {

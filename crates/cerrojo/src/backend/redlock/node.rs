@@ -32,14 +32,14 @@ use crate::clock::Instant;
 const SILENT_LIMIT: Duration = Duration::from_millis(50);
 
 /// A connection to one node, and its number among them.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Node {
     pub(super) place: Arc<str>,
     pub(super) link: Arc<Link>,
     pub(super) number: usize,
     register: Arc<Register>,
     /// Whether the user is known to have all rights that a holder needs: the script of acquire looks at them.
-    may_hold: Arc<AtomicBool>,
+    may_hold: AtomicBool,
 }
 
 /// What a vote is asked for.
@@ -106,7 +106,7 @@ impl Ask {
 
 impl Withdrawal {
     fn errand(&self, version: &[u8]) -> Errand {
-        Errand::new(What::GiveBack, self.keys.first_two(), &self.owner).with(version, 0)
+        Errand::new(What::GiveBack, self.keys.first_two(), &self.owner).with(version, &self.place)
     }
 
     fn call(&self, version: &[u8]) -> Cmd {
@@ -136,7 +136,7 @@ impl Node {
         number: usize,
         register: &Arc<Register>,
     ) -> Self {
-        let (register, may_hold) = (Arc::clone(register), Arc::default());
+        let (register, may_hold) = (Arc::clone(register), AtomicBool::default());
         Self { place: place.into(), link, number, register, may_hold }
     }
 
@@ -247,20 +247,13 @@ impl Node {
     ) -> Result<bool, RedisError> {
         let mut turn = self.link.turn(limit).await?;
         let errand = || withdrawal.errand(which.version());
-        if turn.ask_together(&script::TOGETHER, errand).await? == Some(1) {
+        // The script for many always calls the first waiter.
+        if withdrawal.then == "call"
+            && turn.ask_together(&script::TOGETHER, errand).await? == Some(1)
+        {
             return Ok(true);
         }
-        release_by_itself(turn, withdrawal, which).await
-    }
-
-    /// The same, never together with others.
-    pub(super) async fn release_alone(
-        &self,
-        limit: Duration,
-        withdrawal: &Withdrawal,
-        which: &Which,
-    ) -> Result<bool, RedisError> {
-        release_by_itself(self.link.turn(limit).await?, withdrawal, which).await
+        release_by_itself(&mut turn, withdrawal, which).await
     }
 
     pub(super) async fn look(
@@ -298,7 +291,7 @@ impl Node {
 }
 
 async fn release_by_itself(
-    mut turn: Turn<'_>,
+    turn: &mut Turn<'_>,
     withdrawal: &Withdrawal,
     which: &Which,
 ) -> Result<bool, RedisError> {

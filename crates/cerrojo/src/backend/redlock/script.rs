@@ -46,13 +46,8 @@ pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
     ))
 });
 
-pub(super) static TOGETHER: LazyLock<Script> = LazyLock::new(|| {
-    Script::new(concat!(
-        include_str!("../redis/lua/value.lua"),
-        include_str!("../redis/lua/many.lua"),
-        include_str!("lua/together.lua"),
-    ))
-});
+pub(super) static TOGETHER: LazyLock<Script> =
+    LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
 
 pub(super) static MARK: LazyLock<Script> =
     LazyLock::new(|| Script::new(include_str!("lua/mark.lua")));

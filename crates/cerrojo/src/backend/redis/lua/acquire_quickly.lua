@@ -2,7 +2,8 @@
 -- held: a number costs less than a list.
 if not KEYS[2] or redis.call('EXISTS', KEYS[2]) == 0 then
   local time, value = redis.call('TIME'), ARGV[1]
-  local at = time[1] * 1000 + math.floor(time[2] / 1000)
+  -- Made of the digits: Lua is slow to write a number.
+  local at = time[1] .. string.sub('00000' .. time[2], -6, -4)
   if ARGV[5] ~= '' then value = value .. ' ' .. at .. ' ' .. ARGV[5] end
-  if redis.call('SET', KEYS[1], value, 'NX', 'PX', ARGV[4]) then return at end
+  if redis.call('SET', KEYS[1], value, 'NX', 'PX', ARGV[4]) then return at + 0 end
 end

@@ -1,38 +1,65 @@
--- What scripts for many locks share. Each of them is served as if it were alone, in its common case only; whatever else may be the matter
--- with one, its own script finds out.
+-- What scripts for many locks share. Each lock is served as if it were alone. Of acquisitions and renewals only the common case is: whatever else may be
+-- the matter with one, its own script finds out.
 --
 -- KEYS      the locks: first those to be taken, then those to be given back, then those to be renewed; behind them their lines, in the same order
--- ARGV[1]   how many are to be taken; [2] given back; [3] renewed
--- and three words for each, OWNER MARK TTL: how the lock's value begins; what its script says of MARK; the TTL in ms
+-- ARGV[1]   how many are to be taken; [2] given back; [3] as ARGV[2] in line.lua
+-- and three words for each, OWNER MARK MORE: how the lock's value begins; what its script says of the others. MORE is the TTL in ms, where there is one
 --
--- Answers a number for each: since when it is held; 1, it was given back; when it ends now. Or 0: nothing was done.
+-- Answers a number for each: since when it is held; 1, it was given back; when it ends now. Or 0: nothing was done. Or -1: that is unknown.
 
+local KEYS, ARGV, try = KEYS, ARGV, redis.pcall
 local taken, given, all = tonumber(ARGV[1]), ARGV[1] + ARGV[2], #KEYS / 2
 local at, answers, nobody_waits = now(), {}, nil
-local since = ' ' .. at .. ' '
 for i = 1, all do answers[i] = 0 end
 
 local function is_without_line(i)
-  if nobody_waits == nil then nobody_waits = redis.pcall('EXISTS', unpack(KEYS, all + 1)) == 0 end
-  return nobody_waits or redis.pcall('EXISTS', KEYS[all + i]) == 0
+  if nobody_waits == nil then nobody_waits = try('EXISTS', unpack(KEYS, all + 1, all + given)) == 0 end
+  return nobody_waits or try('EXISTS', KEYS[all + i]) == 0
 end
 
 -- What cannot be read is none of ours.
 local function value_of(i)
-  local held = redis.pcall('GET', KEYS[i])
+  local held = try('GET', KEYS[i])
   return type(held) == 'string' and held
 end
 
--- MARK is what is shown of the holder, empty in a foreign format.
+-- MARK is what is shown of the holder, empty in a foreign format. The end is the one that the answer tells, however long the script takes.
+local stamp, ttl, till
 local function take(i)
   local value, details = ARGV[3 * i + 1], ARGV[3 * i + 2]
-  if details ~= '' then value = value .. since .. details end
-  local set = redis.pcall('SET', KEYS[i], value, 'NX', 'PX', ARGV[3 * i + 3])
+  if ARGV[3 * i + 3] ~= ttl then
+    ttl = ARGV[3 * i + 3]
+    stamp, till = ' ' .. at .. ' ', tostring(at + ttl)
+  end
+  if details ~= '' then value = value .. stamp .. details end
+  local set = try('SET', KEYS[i], value, 'NX', 'PXAT', till)
   if set and set.ok then answers[i] = at end
 end
 
--- The new end; by the look at the clock that was the last.
-local function lengthen(i, seen_at)
+local function lengthen(i)
   local left = math.max(tonumber(ARGV[3 * i + 3]), redis.call('PTTL', KEYS[i]) + RISE)
-  if redis.pcall('PEXPIRE', KEYS[i], left) == 1 then answers[i] = seen_at + left end
+  if try('PEXPIRE', KEYS[i], left) == 1 then answers[i] = now() + left end
+end
+
+-- A release is done whole, with its line: its caller may never ask again. `release` is the script for one lock, and these are its words from the third on.
+local function release_whole(i, ...)
+  local line = KEYS[all + i]
+  local wants = string.sub(line, 1, -5) .. 'wants'
+  -- Some servers refuse a key that the call has not named.
+  if type(try('EXISTS', wants)) ~= 'number' then return end
+  local has_run, answer = pcall(release, {KEYS[i], line, wants}, {ARGV[3 * i + 1], ARGV[3], ...})
+  if not has_run then answers[i] = -1 elseif answer == 1 then answers[i] = 1 end
+end
+
+-- The releases that are the common case end by one command. Of two for one lock the second finds nothing.
+local plain, keys = {}, {}
+local function note_plain(i)
+  if plain[KEYS[i]] then return end
+  plain[KEYS[i]] = i
+  keys[#keys + 1] = KEYS[i]
+end
+
+local function delete_plain()
+  if #keys == 0 or type(try('DEL', unpack(keys))) ~= 'number' then return end
+  for _, i in pairs(plain) do answers[i] = 1 end
 end

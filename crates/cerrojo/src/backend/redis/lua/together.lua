@@ -1,4 +1,4 @@
--- MARK of a lock that is given back: when its lease ends by what the owner has last seen. Of one that is renewed the owner has a space behind it,
+-- MARK of a lock that is given back: when its lease ends by what the owner has last seen; MORE: the flags. Of one that is renewed the owner has a space behind it,
 -- and since when it is held, if that is known.
 
 -- The clock is read once for all, unless so many ms have passed meanwhile: less than what tells a renewed lease from the same one.
@@ -10,23 +10,20 @@ for i = 1, taken do
 end
 
 if all == taken then return answers end
-local meant = {}
 for i = taken + 1, given do
-  local lock = KEYS[i]
-  if is_without_line(i) and is_of(value_of(i), ARGV[3 * i + 1]) and not meant[lock] then
-    local later = at + redis.call('PTTL', lock) - ARGV[3 * i + 2]
-    if later > -RISE / 2 and later < RISE / 2 then meant[lock] = i end
+  if is_without_line(i) and is_of(value_of(i), ARGV[3 * i + 1]) then
+    local later = at + redis.call('PTTL', KEYS[i]) - ARGV[3 * i + 2]
+    if later > -RISE / 2 and later < RISE / 2 then note_plain(i) end
   end
 end
 local later = now()
-if at <= later and later < at + STALE then
-  for lock, i in pairs(meant) do
-    if redis.pcall('DEL', lock) == 1 then answers[i] = 1 end
-  end
+if at <= later and later < at + STALE then delete_plain() end
+for i = taken + 1, given do
+  if answers[i] == 0 then release_whole(i, ARGV[3 * i + 3], ARGV[3 * i + 2]) end
 end
 
 for i = given + 1, all do
   local held = value_of(i)
-  if held and is_of(held .. ' ', ARGV[3 * i + 1]) then lengthen(i, later) end
+  if held and is_of(held .. ' ', ARGV[3 * i + 1]) then lengthen(i) end
 end
 return answers

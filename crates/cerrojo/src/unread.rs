@@ -1,0 +1,67 @@
+//! The answers to a batch that their callers have not read yet.
+//!
+//! These callers are ready to run, and may ask again at once. If the next batch left with the first of them, most batches would have one request. So it
+//! waits until they have run. It never waits for the store, and a caller that is alone waits for nobody.
+
+use std::time::Duration;
+
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+
+use crate::clock;
+
+/// How long a batch waits at most: a caller may be busy with something else.
+const WAIT_MAX: Duration = Duration::from_millis(1);
+
+#[derive(Debug)]
+pub(crate) struct Unread(TaskTracker);
+
+/// Travels with an answer, and is dropped when that is read.
+pub(crate) type Receipt = Option<TaskTrackerToken>;
+
+impl Default for Unread {
+    fn default() -> Self {
+        let answers = TaskTracker::new();
+        answers.close();
+        Self(answers)
+    }
+}
+
+impl Unread {
+    /// For a batch of so many requests: each answer takes a clone.
+    pub(crate) fn receipt(&self, requests: usize) -> Receipt {
+        (requests > 1).then(|| self.0.token())
+    }
+
+    /// Ready when the next batch is to leave. May be dropped at any time.
+    pub(crate) async fn wait(&self) {
+        if !self.0.is_empty() {
+            let _ = clock::within(WAIT_MAX, self.0.wait()).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_waits_until_the_answers_are_read() {
+        let unread = Unread::default();
+        let (_alone, of_two) = (unread.receipt(1), unread.receipt(2));
+        let mut waiting = pin!(unread.wait());
+        assert!(waiting.as_mut().now_or_never().is_none());
+        drop(of_two);
+        assert!(waiting.now_or_never().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_answer_that_is_never_read_stops_no_batch() {
+        let unread = Unread::default();
+        let _never_read = unread.receipt(2);
+        assert!(clock::within(WAIT_MAX * 3, unread.wait()).await.is_ok());
+    }
+}
