@@ -193,14 +193,14 @@ async fn wait_for_one<T: Token>(holder: &Locks<T>, lockers: &[Locks<T>]) -> Resu
     hand_off(held, waiters.map(|locks| (locks.clone(), name(0)))).await
 }
 
-/// From the end of the holds until each waiter has had its lock, and has released it.
+/// From the end of the holds until each waiter has had its lock, which it drops at once.
 async fn hand_off<T: Token>(
     held: Vec<Guard<T>>,
     waiters: impl Iterator<Item = (Locks<T>, String)>,
 ) -> Result<Samples> {
     let mut tasks = JoinSet::new();
     for (locks, name) in waiters {
-        tasks.spawn(async move { locks.acquire(name).await?.release().await });
+        tasks.spawn(async move { locks.acquire(name).await.map(drop) });
     }
     clock::sleep(SETTLING).await;
     let start = Instant::now();

@@ -18,8 +18,8 @@ pub(super) const SCRIPTS: [(&str, &str); 4] = [
 
 pub(super) const UPSERT: &str = "pgbench: upsert";
 
-/// It knows whole seconds only.
-const SECONDS: &str = "1";
+/// It knows whole seconds only, and connecting takes of them: so many clients get one more.
+const CLIENTS_OF_A_SECOND: u32 = 32;
 
 /// As many as the workers of a runtime.
 const THREADS_MAX: u32 = 2;
@@ -37,7 +37,8 @@ pub(super) fn cycles(script: &str, clients: u32, database: &Database) -> Result<
 
 fn command(script: &str, clients: u32, database: &Database) -> Command {
     let mut command = Command::new("pgbench");
-    command.args(["--no-vacuum", "--protocol=prepared", "--time", SECONDS]);
+    let seconds = 1 + clients / CLIENTS_OF_A_SECOND;
+    command.args(["--no-vacuum", "--protocol=prepared", "--time", &seconds.to_string()]);
     // A serialization failure is tried again for as long as it lasts.
     command.arg("--max-tries=0");
     command.args(["--client", &clients.to_string()]);

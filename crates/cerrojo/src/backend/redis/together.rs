@@ -33,6 +33,8 @@ use crate::{
 const NAMES_MAX: usize = 128;
 /// So many calls at a time go each by itself: together they would be no quicker. One task alone has as many under way on the slowest node of Redlock.
 const ALONE_MAX: usize = 3;
+/// How many names are worth a script of their own while more are still coming.
+const EARLY_MIN: usize = 8;
 /// How long the next of several scripts that only renew waits for the one before, at most: calls of others come in between, and where
 /// answers take long they are not waited for.
 const PACE: Duration = Duration::from_millis(1);
@@ -131,16 +133,26 @@ impl Together {
         errand: Errand,
     ) -> impl Future<Output = RedisResult<u64>> + use<> {
         let (tell, told) = oneshot::channel();
-        let is_first = {
-            let mut due = self.due();
-            due.push(Due { errand, tell });
-            due.len() == 1
-        };
-        if is_first {
-            self.home.spawn(ToSend(Some(Arc::clone(self))).send(one.clone(), script));
-        }
+        self.add(one, script, Due { errand, tell });
         let ended = |_| std::io::Error::from(std::io::ErrorKind::BrokenPipe);
         async move { told.await.map_err(ended)?.0 }
+    }
+
+    /// Half of all calls go ahead, so that the server works on these while the others are made ready. Renewals are in no hurry.
+    fn add(self: &Arc<Self>, one: &One, script: &'static Script, call: Due) {
+        let half = (self.under_way.load(Ordering::Relaxed) / 2).clamp(EARLY_MIN, NAMES_MAX);
+        let is_urgent = call.errand.what != What::Renew;
+        let mut due = self.due();
+        due.push(call);
+        if due.len() == 1 {
+            drop(due);
+            self.home.spawn(ToSend(Some(Arc::clone(self))).send(one.clone(), script));
+        } else if is_urgent && (half..=NAMES_MAX).contains(&due.len()) {
+            let mut early = mem::replace(&mut *due, Vec::with_capacity(half));
+            drop(due);
+            early.sort_by_key(|due| due.errand.what);
+            self.home.spawn(send(Arc::clone(self), one.clone(), script, early));
+        }
     }
 
     fn due(&self) -> MutexGuard<'_, Vec<Due>> {
