@@ -3,7 +3,10 @@
 //! These callers are ready to run, and may ask again at once. If the next batch left with the first of them, most batches would have one request. So it
 //! waits until they have run. It never waits for the store, and a caller that is alone waits for nobody.
 
-use std::time::Duration;
+use std::{
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -13,30 +16,41 @@ use crate::clock;
 const WAIT_MAX: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
-pub(crate) struct Unread(TaskTracker);
+pub(crate) struct Unread(Mutex<TaskTracker>);
 
 /// Travels with an answer, and is dropped when that is read.
 pub(crate) type Receipt = Option<TaskTrackerToken>;
 
 impl Default for Unread {
     fn default() -> Self {
-        let answers = TaskTracker::new();
-        answers.close();
-        Self(answers)
+        Self(Mutex::new(none()))
     }
+}
+
+/// Closed, so that it is ready whenever it is empty.
+fn none() -> TaskTracker {
+    let answers = TaskTracker::new();
+    answers.close();
+    answers
 }
 
 impl Unread {
     /// For a batch of so many requests: each answer takes a clone.
     pub(crate) fn receipt(&self, requests: usize) -> Receipt {
-        (requests > 1).then(|| self.0.token())
+        (requests > 1).then(|| self.answers().token())
     }
 
     /// Ready when the next batch is to leave. May be dropped at any time.
     pub(crate) async fn wait(&self) {
-        if !self.0.is_empty() {
-            let _ = clock::within(WAIT_MAX, self.0.wait()).await;
+        let answers = self.answers().clone();
+        if !answers.is_empty() && clock::within(WAIT_MAX, answers.wait()).await.is_err() {
+            // Nobody waits for these again.
+            *self.answers() = none();
         }
+    }
+
+    fn answers(&self) -> MutexGuard<'_, TaskTracker> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -59,9 +73,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_that_is_never_read_stops_no_batch() {
+    async fn an_answer_that_is_never_read_delays_one_batch_only() {
         let unread = Unread::default();
         let _never_read = unread.receipt(2);
         assert!(clock::within(WAIT_MAX * 3, unread.wait()).await.is_ok());
+        assert!(unread.wait().now_or_never().is_some());
     }
 }

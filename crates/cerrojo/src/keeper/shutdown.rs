@@ -22,6 +22,9 @@ use crate::{
 /// For how long the end of a runtime may be held up, by all its leases together.
 pub(super) const LIMIT: Duration = Duration::from_secs(2);
 
+/// How many runtimes that have ended are remembered.
+const ENDINGS_MAX: usize = 64;
+
 /// To give a lease back, until it is done. Where the runtime ends before, a thread does it.
 pub(super) struct Duty<B: Backend>(Option<Owed<B>>);
 
@@ -87,10 +90,11 @@ impl<B: Backend> Drop for Duty<B> {
 pub(crate) struct Rescue {
     /// Its leases are not those of a process that was forked from it, whose memory has them too.
     pub(super) process: u32,
-    last: Mutex<Option<Ending>>,
+    /// Of the runtimes that ended last.
+    last: Mutex<Vec<Ending>>,
 }
 
-/// The runtime that ended last.
+/// A runtime that has ended.
 #[derive(Debug)]
 struct Ending {
     runtime: Option<runtime::Id>,
@@ -126,9 +130,9 @@ impl Rescue {
         }
         // Locked while it waits: what threads wait side by side counts once.
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let ending = match &mut *last {
-            Some(ending) if ending.runtime == runtime => ending,
-            other => other.insert(Ending { runtime, patience: LIMIT, orders: start(shared) }),
+        let mut ending = match last.iter().position(|ending| ending.runtime == runtime) {
+            Some(known) => last.remove(known),
+            None => Ending { runtime, patience: LIMIT, orders: start(shared) },
         };
         let (done, is_done) = mpsc::sync_channel(0);
         if let Err(SendError(order)) = ending.orders.send(Order { left, done }) {
@@ -140,6 +144,8 @@ impl Rescue {
         // Whether it worked changes nothing here: else the TTL ends it.
         let _ = is_done.recv_timeout(ending.patience);
         ending.patience = ending.patience.saturating_sub(Instant::now().since(asked_at));
+        last.truncate(ENDINGS_MAX - 1);
+        last.insert(0, ending);
     }
 }
 

@@ -66,6 +66,7 @@ fn all() -> Vec<Trial> {
         together::what_is_the_matter_with_one_is_nothing_to_the_others,
         together::what_was_renewed_since_is_not_given_back_with_the_others,
         together::who_is_dropped_takes_nobodys_answer_along,
+        together::releases_that_are_refused_together_each_hear_why,
         foreign::foreign_locks_are_listed_and_shown_without_their_secret,
         foreign::a_foreign_lock_is_broken_at_its_expiry,
     ];

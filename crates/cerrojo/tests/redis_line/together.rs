@@ -123,3 +123,14 @@ pub(crate) async fn who_is_dropped_takes_nobodys_answer_along(site: Site) -> Out
     }
     Ok(())
 }
+
+pub(crate) async fn releases_that_are_refused_together_each_hear_why(site: Site) -> Outcome {
+    let (store, names) = (warm(&site, "").await?, names());
+    let leases = join_all(names.iter().take(20).map(|name| ask(&store, name))).await;
+    let mut leases: Vec<_> = leases.into_iter().filter_map(granted).collect();
+    site.ask(&["CONFIG", "SET", "min-replicas-to-write", "1"])?;
+    let answers = join_all(leases.iter_mut().map(Lease::release)).await;
+    let kinds: Vec<_> = answers.into_iter().map(|answer| answer.unwrap_err().kind()).collect();
+    assert_eq!(kinds, [ErrorKind::Unavailable; 20]);
+    Ok(())
+}

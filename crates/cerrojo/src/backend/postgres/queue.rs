@@ -32,6 +32,8 @@ const RENEWALS_MAX: usize = 500;
 #[derive(Debug)]
 pub(super) struct Promise<T> {
     answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
+    /// Lanes are in this order.
+    since: Instant,
     /// Past it nobody listens.
     pub(super) until: Instant,
     is_sent: Arc<AtomicBool>,
@@ -95,6 +97,14 @@ impl Job {
             Self::Ask(_, promise) | Self::Patient(_, promise) => promise.is_wanted(now),
             Self::Query(_, promise) => promise.is_wanted(now),
             Self::Hello(promise) => promise.is_wanted(now),
+        }
+    }
+
+    fn since(&self) -> Instant {
+        match self {
+            Self::Ask(_, promise) | Self::Patient(_, promise) => promise.since,
+            Self::Query(_, promise) => promise.since,
+            Self::Hello(promise) => promise.since,
         }
     }
 
@@ -254,13 +264,14 @@ impl State {
         }
     }
 
-    /// With what is asked next about a name. It has waited already, so it goes to the front of its lane.
+    /// With what is asked next about a name. It has waited already, so it goes before younger ones in its lane.
     fn go_on(&mut self, name: &LockName) {
         let Some(chain) = self.names.get_mut(name) else { return };
         chain.is_under_way = false;
         let Some(job) = chain.behind.pop_front() else { return drop(self.names.remove(name)) };
         if let Some(lane) = self.lane(Kind::of(&job)) {
-            lane.waiting.push_front(job);
+            let at = lane.waiting.partition_point(|other| other.since() < job.since());
+            lane.waiting.insert(at, job);
         }
     }
 
@@ -340,7 +351,8 @@ impl Queue {
         let limit = to_millis(until.remaining());
         let is_sent = Arc::new(AtomicBool::new(false));
         let (answer, answered) = oneshot::channel();
-        let promise = Promise { answer, until, is_sent: Arc::clone(&is_sent) };
+        let promise =
+            Promise { answer, since: Instant::now(), until, is_sent: Arc::clone(&is_sent) };
         self.state().add(job(promise));
         self.arrived.notify_last();
         match clock::until(until, answered).await {
@@ -412,7 +424,10 @@ mod tests {
         };
         let ask = Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what };
         let job = if kind == Kind::Patient { Job::Patient } else { Job::Ask };
-        queue.state().add(job(ask, Promise { answer, until, is_sent: Arc::default() }));
+        queue.state().add(job(
+            ask,
+            Promise { answer, since: Instant::now(), until, is_sent: Arc::default() },
+        ));
         asked
     }
 
@@ -495,6 +510,17 @@ mod tests {
         for _ in 0..3 {
             assert!(queue.take_now().unwrap().names.contains(&"a".parse().unwrap()));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn names_that_are_asked_for_again_and_again_starve_no_other() {
+        let queue = Arc::new(Queue::default());
+        let _first = add_many(&queue, ROWS_MAX, RELEASE);
+        let _asked = add(&queue, "a", RELEASE);
+        clock::sleep(Duration::from_millis(1)).await;
+        let _again = add_many(&queue, ROWS_MAX, RELEASE);
+        drop(queue.take_now());
+        assert!(queue.take_now().unwrap().names.contains(&"a".parse().unwrap()));
     }
 
     #[tokio::test]

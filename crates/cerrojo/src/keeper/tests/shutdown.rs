@@ -57,6 +57,20 @@ fn a_store_that_is_away_holds_up_the_end_once_for_all_leases() {
 }
 
 #[test]
+fn guards_of_two_runtimes_hold_up_the_end_once_for_each() {
+    let (store, runtimes) = (Memory::new(), [new_runtime(), new_runtime()]);
+    let locks = Locker::new(store.clone());
+    let hold =
+        |lease: usize| runtimes[lease % 2].block_on(locks.acquire(lease.to_string()).into_future());
+    let guards: Vec<_> = (0..40).map(|lease| hold(lease).unwrap()).collect();
+    drop(runtimes);
+    let (_away, start) = (store.interrupt(), Instant::now());
+    drop(guards);
+    // Far from 40 times the limit.
+    assert!(Instant::now().since(start) < LIMIT * 20);
+}
+
+#[test]
 fn runtimes_that_end_one_after_another_leave_nothing() {
     let store = Memory::new();
     let locks = Locker::new(store.clone());

@@ -5,7 +5,10 @@
 -- ARGV[1]   how many are to be taken; [2] given back; [3] as ARGV[2] in line.lua
 -- and three words for each, OWNER MARK MORE: how the lock's value begins; what its script says of the others. MORE is the TTL in ms, where there is one
 --
--- Answers a number for each: since when it is held; 1, it was given back; when it ends now. Or 0: nothing was done. Or -1: that is unknown.
+-- Answers a number for each: since when it is held; 1, it was given back; when it ends now. Or 0: ask alone. Or -1: a release has failed halfway.
+
+-- A look at the clock counts for so many ms: less than what tells a renewed lease from the same one.
+local STALE = 3
 
 local KEYS, ARGV, try = KEYS, ARGV, redis.pcall
 local taken, given, all = tonumber(ARGV[1]), ARGV[1] + ARGV[2], #KEYS / 2
@@ -36,9 +39,13 @@ local function take(i)
   if set and set.ok then answers[i] = at end
 end
 
+-- Where the server stood still between two looks at its clock, the new end is not known: that lease is renewed once more, alone.
+local looked_at = at
 local function lengthen(i)
   local left = math.max(tonumber(ARGV[3 * i + 3]), redis.call('PTTL', KEYS[i]) + RISE)
-  if try('PEXPIRE', KEYS[i], left) == 1 then answers[i] = now() + left end
+  local is_done, before = try('PEXPIRE', KEYS[i], left) == 1, looked_at
+  looked_at = now()
+  if is_done and looked_at - before < STALE then answers[i] = looked_at + left end
 end
 
 -- A release is done whole, with its line: its caller may never ask again. `release` is the script for one lock, and these are its words from the third on.
@@ -48,7 +55,9 @@ local function release_whole(i, ...)
   -- Some servers refuse a key that the call has not named.
   if type(try('EXISTS', wants)) ~= 'number' then return end
   local has_run, answer = pcall(release, {KEYS[i], line, wants}, {ARGV[3 * i + 1], ARGV[3], ...})
-  if not has_run then answers[i] = -1 elseif answer == 1 then answers[i] = 1 end
+  if has_run and answer == 1 then answers[i] = 1 end
+  -- Where the lease still stands, its own script tells why.
+  if not has_run and not is_of(value_of(i), ARGV[3 * i + 1]) then answers[i] = -1 end
 end
 
 -- The releases that are the common case end by one command. Of two for one lock the second finds nothing.

@@ -1,9 +1,6 @@
 -- MARK of a lock that is given back: when its lease ends by what the owner has last seen; MORE: the flags. Of one that is renewed the owner has a space behind it,
 -- and since when it is held, if that is known.
 
--- The clock is read once for all, unless so many ms have passed meanwhile: less than what tells a renewed lease from the same one.
-local STALE = 3
-
 -- First, since a server whose memory is full refuses them only as long as nothing was written.
 for i = 1, taken do
   if is_without_line(i) then take(i) end
