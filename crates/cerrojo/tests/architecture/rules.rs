@@ -94,6 +94,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "status",
             "guard",
             "queue",
+            "events",
             "watched",
             "options",
             "scheduling",
