@@ -127,13 +127,15 @@ enum Kind {
     Acquire,
     /// Apart from those that acquire, since these need not wait for the disk.
     Release,
+    /// Of a place in a line, or of a lock that was just handed over. That one ends soon, so it does not stand behind the other releases.
+    Leave,
     /// Thousands come at once where many locks are held: no other call stands behind all of them.
     Renewal,
 }
 
 impl Kind {
-    const ALL: [Self; 5] =
-        [Self::Patient, Self::Query, Self::Acquire, Self::Release, Self::Renewal];
+    const ALL: [Self; 6] =
+        [Self::Patient, Self::Query, Self::Acquire, Self::Release, Self::Leave, Self::Renewal];
 
     fn of(job: &Job) -> Self {
         match job {
@@ -141,7 +143,8 @@ impl Kind {
             Job::Query(..) | Job::Hello(_) => Self::Query,
             Job::Ask(ask, _) => match ask.what {
                 What::Acquire { .. } => Self::Acquire,
-                What::Release { .. } => Self::Release,
+                What::Release { ends_us: Some(_) } => Self::Release,
+                What::Release { ends_us: None } => Self::Leave,
                 What::Renew { .. } => Self::Renewal,
             },
         }
@@ -150,7 +153,7 @@ impl Kind {
     fn rows_max(self) -> usize {
         match self {
             Self::Patient | Self::Query => 1,
-            Self::Acquire | Self::Release => ROWS_MAX,
+            Self::Acquire | Self::Release | Self::Leave => ROWS_MAX,
             Self::Renewal => RENEWALS_MAX,
         }
     }
@@ -231,7 +234,7 @@ pub(super) struct Queue {
 
 #[derive(Debug)]
 struct State {
-    lanes: [Lane; 5],
+    lanes: [Lane; 6],
     names: Names,
     turns: u64,
 }
@@ -420,7 +423,8 @@ mod tests {
         let until = Instant::now() + Duration::from_secs(9);
         let what = match kind {
             Kind::Renewal => What::Renew { ttl: Ttl::secs(30).unwrap() },
-            _ => What::Release { ends_us: None },
+            Kind::Leave => What::Release { ends_us: None },
+            _ => What::Release { ends_us: Some(1) },
         };
         let ask = Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what };
         let job = if kind == Kind::Patient { Job::Patient } else { Job::Ask };
@@ -453,6 +457,15 @@ mod tests {
         }
         let (calls, renewals) = ((ROWS_MAX, false), (RENEWALS_MAX, true));
         assert_eq!(sizes, [calls, renewals, calls, renewals]);
+    }
+
+    #[tokio::test]
+    async fn a_lock_that_was_just_handed_over_is_not_released_behind_all_others() {
+        let queue = Arc::new(Queue::default());
+        let _others = add_many(&queue, 9 * ROWS_MAX, RELEASE);
+        drop(queue.take_now());
+        let _asked = add(&queue, "a", Kind::Leave);
+        assert_eq!(queue.take_now().unwrap().names, ["a".parse::<LockName>().unwrap()]);
     }
 
     #[tokio::test]
