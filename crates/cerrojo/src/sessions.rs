@@ -31,6 +31,7 @@ use std::{
     fmt::Debug,
     future::Future,
     num::NonZeroU64,
+    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
@@ -410,11 +411,13 @@ impl<S: SessionStore> Inner<S> {
     }
 
     /// What comes of work for a request in one session. `None`: the session has ended.
+    ///
+    /// The work is boxed, so that a waiter has memory for its present step alone.
     async fn in_session<T>(
         &self,
         live: &Room<S>,
         request: &Request,
-        work: impl Future<Output = Result<T>>,
+        work: Pin<Box<impl Future<Output = Result<T>>>>,
     ) -> Result<Option<T>> {
         // For the case that this is not waited for any more: the session may live on.
         let left = live.left(all_of(request), Instant::now());
@@ -529,8 +532,9 @@ impl<S: SessionStore> Backend for Sessions<S> {
             if tries >= TRIES_MAX && request.while_waiting(clock::sleep(PAUSE)).await.is_none() {
                 break;
             }
-            let live = inner.session_for(request).await?;
-            let entered = inner.in_session(&live, request, inner.enter(&live, request)).await?;
+            let live = Box::pin(inner.session_for(request)).await?;
+            let entering = Box::pin(inner.enter(&live, request));
+            let entered = inner.in_session(&live, request, entering).await?;
             let outcome = match entered {
                 Some(Entered::Done(outcome)) => outcome,
                 Some(Entered::Behind(entry)) => Box::pin(inner.wait(live, request, entry)).await?,
@@ -540,8 +544,8 @@ impl<S: SessionStore> Backend for Sessions<S> {
                 Outcome::Granted(lease) => return Ok(Acquired::Granted(lease)),
                 Outcome::Refused => {
                     // That it is refused is certain; who has it is a courtesy.
-                    let holder = inner.store.holder(request.name()).await.unwrap_or_default();
-                    return Ok(Acquired::Refused(Refusal::by(holder)));
+                    let holder = Box::pin(inner.store.holder(request.name())).await;
+                    return Ok(Acquired::Refused(Refusal::by(holder.unwrap_or_default())));
                 }
                 Outcome::Gone => {}
             }

@@ -3,7 +3,7 @@
 //!
 //! Whoever is first takes the entry to a session with the lock's own TTL, and has the lock then.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use super::{
     Entered, Inner, Outcome, Place, Room, Session, SessionStore, TRIES_MAX, all_of, leave,
@@ -62,7 +62,7 @@ impl<S: SessionStore> Inner<S> {
         request: &Request,
         entry: EntryOf<S>,
     ) -> Result<Outcome<S>> {
-        let soon = self.wait_a_moment(&live, request, entry);
+        let soon = Box::pin(self.wait_a_moment(&live, request, entry));
         match self.in_session(&live, request, soon).await? {
             Some(Entered::Behind(entry)) => {
                 let made_in = Arc::downgrade(&live.session());
@@ -83,20 +83,22 @@ impl<S: SessionStore> Inner<S> {
         mut entry: EntryOf<S>,
     ) -> Result<Outcome<S>> {
         let mut entry = loop {
-            let moved = staying(&at, request, self.leave_home(&at, request, &mut entry)).await?;
+            let moving = Box::pin(self.leave_home(&at, request, &mut entry));
+            let moved = staying(&at, request, moving).await?;
             let Some(room) = moved.from(at) else { return Ok(Outcome::Gone) };
             at = room;
-            match self.in_session(&at, request, self.turn(&at, request, entry)).await? {
+            match self.in_session(&at, request, Box::pin(self.turn(&at, request, entry))).await? {
                 Some(Turn::First(first)) => break first,
                 Some(Turn::Behind(behind)) => entry = behind,
                 Some(Turn::Never(outcome)) => return Ok(outcome),
                 None => return Ok(Outcome::Gone),
             }
         };
-        let moved = staying(&at, request, self.take_home(&at, request, &mut entry)).await?;
+        let moving = Box::pin(self.take_home(&at, request, &mut entry));
+        let moved = staying(&at, request, moving).await?;
         let Some(home) = moved.from(at) else { return Ok(Outcome::Gone) };
-        let granted = self.in_session(&home, request, self.granted(&home, request, entry)).await?;
-        Ok(granted.unwrap_or(Outcome::Gone))
+        let granted = Box::pin(self.granted(&home, request, entry));
+        Ok(self.in_session(&home, request, granted).await?.unwrap_or(Outcome::Gone))
     }
 
     /// Where locks are held for moments, no entry needs to move.
@@ -235,10 +237,9 @@ impl<S: SessionStore> Inner<S> {
 async fn staying<S: Session, T>(
     live: &Live<S>,
     request: &Request,
-    moving: impl Future<Output = T>,
+    mut moving: Pin<Box<impl Future<Output = T>>>,
 ) -> T {
     let left = live.left(all_of(request), Instant::now());
-    let mut moving = pin!(moving);
     let moved = tokio::select! {
         biased;
         moved = &mut moving => moved,

@@ -100,6 +100,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan
 AS $$
 DECLARE
     answer "cerrojo"."lock_answer";
+    is_alone boolean := cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed';
     is_lasting boolean;
     making_ms text := '50';
     ignored text;
@@ -110,7 +111,7 @@ BEGIN
     END IF;
     -- One name that is free is usual: a statement that also does what lock_begin does takes two thirds of the time. It locks the row first, and updates it as it
     -- is by then: a token is taken under that lock.
-    IF cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed' THEN
+    IF is_alone THEN
         ignored := set_config('lock_timeout', '1000', true);
         clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
         UPDATE "cerrojo"."lock" l
@@ -136,20 +137,22 @@ BEGIN
         RETURN;
     END IF;
     -- The same for many.
-    WITH free AS (
-        SELECT r.* FROM unnest(names, owners, ttls_ms, identities) WITH ORDINALITY AS r (name, owner, ttl_ms, identity, request)
-        JOIN "cerrojo"."lock" l ON l.name = r.name
-        WHERE NOT l.waiting AND (l.owner IS NULL OR l.expires_at <= clock_timestamp())
-        FOR UPDATE OF l SKIP LOCKED),
-    granted AS (
-        UPDATE "cerrojo"."lock" l
-        SET owner = f.owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
-            expires_at = clock_timestamp() + f.ttl_ms * interval '1 ms', ttl_ms = f.ttl_ms, broken = false,
-            identity = f.identity
-        FROM free f WHERE l.name = f.name
-        RETURNING f.request, l.token, "cerrojo"."lock_micros"(l.expires_at)::text AS ends)
-    SELECT array_agg(g.request), array_agg('granted'::text), array_agg(g.token), array_agg(g.ends)
-    INTO requests, outcomes, tokens, held FROM granted g;
+    IF NOT is_alone THEN
+        WITH free AS (
+            SELECT r.* FROM unnest(names, owners, ttls_ms, identities) WITH ORDINALITY AS r (name, owner, ttl_ms, identity, request)
+            JOIN "cerrojo"."lock" l ON l.name = r.name
+            WHERE NOT l.waiting AND (l.owner IS NULL OR l.expires_at <= clock_timestamp())
+            FOR UPDATE OF l SKIP LOCKED),
+        granted AS (
+            UPDATE "cerrojo"."lock" l
+            SET owner = f.owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
+                expires_at = clock_timestamp() + f.ttl_ms * interval '1 ms', ttl_ms = f.ttl_ms, broken = false,
+                identity = f.identity
+            FROM free f WHERE l.name = f.name
+            RETURNING f.request, l.token, "cerrojo"."lock_micros"(l.expires_at)::text AS ends)
+        SELECT array_agg(g.request), array_agg('granted'::text), array_agg(g.token), array_agg(g.ends)
+        INTO requests, outcomes, tokens, held FROM granted g;
+    END IF;
     IF cardinality(requests) = cardinality(names) THEN
         PERFORM "cerrojo"."lock_end"(true);
         RETURN;

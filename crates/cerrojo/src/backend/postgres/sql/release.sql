@@ -46,12 +46,13 @@ AS $$
 DECLARE
     own bigint[];
     answer "cerrojo"."lock_answer";
+    is_alone boolean := cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed';
     is_lasting boolean := false;
     ignored text;
     ask record;
 BEGIN
     -- One name for which nobody waits is usual: as in lock_acquire.
-    IF cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed' THEN
+    IF is_alone THEN
         ignored := set_config('lock_timeout', '1000', true);
         clock_us := extract(epoch FROM clock_timestamp()) * 1000000;
         UPDATE "cerrojo"."lock" l SET owner = NULL
@@ -69,17 +70,20 @@ BEGIN
         END IF;
     END IF;
     clock_us := "cerrojo"."lock_begin"(names[1], patience_ms);
-    WITH own AS (
-        SELECT r.name, r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
-        JOIN "cerrojo"."lock" l ON l.name = r.name
-        WHERE l.owner = r.owner AND coalesce("cerrojo"."lock_micros"(l.expires_at) = r.ends, true) AND NOT l.waiting
-        FOR UPDATE OF l SKIP LOCKED),
-    released AS (
-        UPDATE "cerrojo"."lock" l SET owner = NULL FROM own o WHERE l.name = o.name
-        RETURNING o.request, l.expires_at > clock_timestamp() AS was_live)
-    SELECT array_agg(r.request), array_agg(CASE WHEN r.was_live THEN 'released' ELSE 'gone' END),
-        array_agg(NULL::bigint), array_agg(NULL::text)
-    INTO requests, outcomes, tokens, held FROM released r;
+    -- The same for many.
+    IF NOT is_alone THEN
+        WITH own AS (
+            SELECT r.name, r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
+            JOIN "cerrojo"."lock" l ON l.name = r.name
+            WHERE l.owner = r.owner AND coalesce("cerrojo"."lock_micros"(l.expires_at) = r.ends, true) AND NOT l.waiting
+            FOR UPDATE OF l SKIP LOCKED),
+        released AS (
+            UPDATE "cerrojo"."lock" l SET owner = NULL FROM own o WHERE l.name = o.name
+            RETURNING o.request, l.expires_at > clock_timestamp() AS was_live)
+        SELECT array_agg(r.request), array_agg(CASE WHEN r.was_live THEN 'released' ELSE 'gone' END),
+            array_agg(NULL::bigint), array_agg(NULL::text)
+        INTO requests, outcomes, tokens, held FROM released r;
+    END IF;
     IF cardinality(requests) = cardinality(names) THEN
         PERFORM "cerrojo"."lock_end"(false);
         RETURN;
