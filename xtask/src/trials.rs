@@ -4,6 +4,7 @@
 //! found. What fails twice has failed.
 
 use std::{
+    collections::HashMap,
     io::{self, BufRead, BufReader, PipeReader},
     process::{Child, Command},
 };
@@ -12,6 +13,8 @@ use crate::{Outcome, process};
 
 /// With more failures than that something is broken, and trying again tells nothing.
 const AGAIN_MAX: usize = 20;
+/// How many lines of a failure the summary repeats. Often only the end of a long log is kept.
+const SAID_MAX: usize = 5;
 
 /// One trial that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +22,8 @@ struct Failed {
     /// How cargo selects its target: `-p cerrojo --test conformance`.
     target: String,
     name: String,
+    /// The first lines of what it printed.
+    said: Vec<String>,
 }
 
 /// What a run of cargo's tests has said so far.
@@ -28,6 +33,9 @@ struct Report {
     /// Names of the list that is being read; the target is told behind them.
     names: Vec<String>,
     is_list: bool,
+    /// What the failed trials of this target have printed, by their names.
+    said: Vec<(String, Vec<String>)>,
+    is_saying: bool,
     /// Whether a target failed without saying by which trial: it was killed, or did not build.
     is_broken: bool,
     passed: usize,
@@ -60,7 +68,8 @@ fn passes_alone(mut command: Command, failed: &Failed) -> Result<bool, String> {
 fn summary(all: &[Failed], twice: &[&Failed]) -> String {
     let line = |failed: &Failed| {
         let how = if twice.contains(&failed) { "failed twice" } else { "passed only alone" };
-        format!("{how}: {} ({})\n", failed.name, failed.target)
+        let said: String = failed.said.iter().map(|line| format!("  {line}\n")).collect();
+        format!("{how}: {} ({})\n{said}", failed.name, failed.target)
     };
     all.iter().map(line).collect()
 }
@@ -100,12 +109,19 @@ impl Report {
     fn hear(&mut self, line: &str) {
         if line == "failures:" {
             // The last such list has the names alone; before it stands what they printed.
-            (self.is_list, self.names) = (true, vec![]);
+            (self.is_list, self.is_saying, self.names) = (true, false, vec![]);
+        } else if let Some(name) = heading(line) {
+            self.said.push((name.to_owned(), vec![]));
+            self.is_saying = true;
         } else if let Some(result) = line.strip_prefix("test result: ") {
             self.is_list = false;
             self.passed += passed(result);
         } else if let Some((_, target)) = line.split_once("test failed, to rerun pass `") {
             self.conclude(target.trim_end_matches('`'));
+        } else if let Some((_, said)) = self.said.last_mut().filter(|_| self.is_saying) {
+            if !line.is_empty() && said.len() < SAID_MAX {
+                said.push(line.trim_start().to_owned());
+            }
         } else if let Some(name) = line.strip_prefix("    ").filter(|_| self.is_list) {
             self.names.push(name.to_owned());
         }
@@ -113,9 +129,18 @@ impl Report {
 
     fn conclude(&mut self, target: &str) {
         self.is_broken |= self.names.is_empty();
-        let names = std::mem::take(&mut self.names).into_iter();
-        self.failed.extend(names.map(|name| Failed { target: target.to_owned(), name }));
+        let mut said: HashMap<_, _> = self.said.drain(..).collect();
+        for name in self.names.drain(..) {
+            let said = said.remove(&name).unwrap_or_default();
+            self.failed.push(Failed { target: target.to_owned(), name, said });
+        }
     }
+}
+
+/// The name in `---- name stdout ----`, or in `---- name ----`.
+fn heading(line: &str) -> Option<&str> {
+    let name = line.strip_prefix("---- ")?.strip_suffix(" ----")?;
+    Some(name.strip_suffix(" stdout").unwrap_or(name))
 }
 
 /// Of `ok. 3 passed; 0 failed; ...`.
@@ -154,7 +179,8 @@ error: 1 target failed:
 ";
 
     fn failed(name: &str) -> Failed {
-        Failed { target: "-p lib --test a".to_owned(), name: name.to_owned() }
+        let said = ["assertion failed", "somewhere"].map(String::from).into();
+        Failed { target: "-p lib --test a".to_owned(), name: name.to_owned(), said }
     }
 
     #[test]
@@ -195,6 +221,6 @@ error: 1 target failed:
         let all = [failed("one"), failed("two")];
         let said = summary(&all, &[&all[1]]);
         assert!(said.contains("passed only alone: one (-p lib --test a)\n"), "{said}");
-        assert!(said.contains("failed twice: two"), "{said}");
+        assert!(said.contains("  somewhere\nfailed twice: two"), "{said}");
     }
 }

@@ -1,9 +1,11 @@
 //! `cargo xtask ci`
 
+use std::process::{Command, Stdio};
+
 use super::{beside, licenses, wire};
 use crate::{
     Outcome,
-    process::{cargo, run as run_command},
+    process::{cargo, root, run as run_command},
     readme, released,
     steps::Steps,
 };
@@ -32,10 +34,24 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .step("documentation", documentation)
         .step("examples", || run_command(&mut cargo("build --workspace --examples --all-features")))
         .step("README: the program", readme::example_runs)
+        .step("README: cargo xtask test", test_and_build)
+        // It prints little, so what passed only when it was tried again still stands near the end.
         .step("README: the first command", readme::first_command_runs)
-        // The last, so that what passed only when it was tried again stands at the end.
-        .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")))
         .finish()
+}
+
+/// The tests wait most of the time. The program of the first command is built meanwhile, on cores that are idle.
+fn test_and_build() -> Outcome {
+    let build = cargo("build --release -p cerrojo-cli");
+    let mut idle = Command::new("chrt");
+    idle.args(["--idle", "0"]).arg(build.get_program()).args(build.get_args());
+    let building = idle.current_dir(root()).stderr(Stdio::null()).spawn();
+    let tested = run_command(&mut cargo("xtask test"));
+    // The first command builds what is still missing, and tells what has failed.
+    if let Ok(mut building) = building {
+        drop(building.wait());
+    }
+    tested
 }
 
 fn clippy_with(feature: &str) -> Outcome {
