@@ -7,10 +7,15 @@
 //! Whoever acquires or releases asks the store in its own task. All leases that are held on are kept by one task, which looks at each when it is due.
 
 mod attending;
+pub(crate) mod errand;
 mod held;
 mod obtaining;
 mod parting;
+pub(crate) mod queue;
+pub(crate) mod rounds;
 mod shutdown;
+pub(crate) mod status;
+pub mod watched;
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,11 +24,11 @@ use tokio_util::task::TaskTracker;
 pub(crate) use self::obtaining::{Acquisition, Start};
 use self::shutdown::Rescue;
 use crate::{
-    Drift, ErrorKind, Options, Result, clock, rng,
-    rounds::Rounds,
+    Drift, ErrorKind, Options, Result, clock,
+    keeper::{rounds::Rounds, watched::Meters},
+    runtime::rng,
     spi::{Backend, CALL_LIMIT, Lease},
-    validity::Validity,
-    watched::Meters,
+    values::validity::Validity,
 };
 
 pub(crate) type TokenOf<B> = <<B as Backend>::Lease as Lease>::Token;

@@ -27,65 +27,41 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[macro_use]
-mod events;
+mod runtime;
 
 pub mod backend;
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis"))]
-mod certificates;
-mod claim;
-pub mod clock;
 #[cfg(feature = "conformance")]
 pub mod conformance;
-mod connect;
-#[cfg(any(feature = "redis", feature = "zookeeper-tls"))]
-mod cryptography;
-mod erased;
-mod errand;
-mod error;
 pub mod fence;
-mod flag;
-mod guard;
-mod holder;
 mod keeper;
-#[cfg(any(feature = "postgres", feature = "redis"))]
-mod line;
-mod locker;
-mod name;
-mod options;
-mod owner;
-mod queue;
-mod renewed;
-mod rng;
-mod rounds;
-mod scheduling;
-pub mod sessions;
+mod kit;
+mod locks;
 pub mod spi;
-#[cfg(feature = "postgres")]
-mod sql;
-mod status;
-mod token;
-mod typed;
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis"))]
-mod unread;
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper"))]
-mod url;
-mod validity;
-mod waiter;
-pub mod watched;
+mod values;
 
-pub use claim::Claim;
-pub use clock::{Deadline, Instant};
-pub use connect::{AnyLocker, Initialized, connect, init_store, init_store_sql, store_exists};
-pub use erased::{Erased, ErasedLease};
-pub use error::{Error, ErrorKind, Result};
-pub use guard::{ApproximateGuard, FencedGuard, Guard};
-pub use holder::{HolderInfo, Identity};
-pub use locker::{Acquire, Locker};
-pub use name::{InvalidName, LockName};
-pub use options::Options;
-pub use owner::{InvalidId, OwnerId, StoreId};
-pub use renewed::Renewed;
-pub use spi::{BoundTo, Break, Wait};
-pub use status::{LeaseState, LostSignal};
-pub use token::{FencedGrant, FencingToken, NoToken, Token};
-pub use validity::{Drift, InvalidTtl, Ttl};
+pub use keeper::{
+    status::{LeaseState, LostSignal},
+    watched,
+};
+pub use kit::sessions;
+pub use locks::{
+    connect::{AnyLocker, Initialized, connect, init_store, init_store_sql, store_exists},
+    guard::{ApproximateGuard, FencedGuard, Guard},
+    locker::{Acquire, Locker},
+    options::Options,
+    renewed::Renewed,
+};
+pub use runtime::clock::{self, Deadline, Instant};
+pub use spi::{
+    BoundTo, Break, Wait,
+    erased::{Erased, ErasedLease},
+};
+pub use values::{
+    claim::Claim,
+    error::{Error, ErrorKind, Result},
+    holder::{HolderInfo, Identity},
+    name::{InvalidName, LockName},
+    owner::{InvalidId, OwnerId, StoreId},
+    token::{FencedGrant, FencingToken, NoToken, Token},
+    validity::{Drift, InvalidTtl, Ttl},
+};

@@ -19,15 +19,15 @@
 //! `examples/write_a_backend.rs` is a whole backend that passes the public
 //! [conformance suite](crate::conformance).
 
+pub(crate) mod erased;
+
 use std::{fmt::Debug, future::Future, sync::Arc, time::Duration};
 
-pub use crate::waiter::{Poll, poll_until_granted};
+pub use crate::kit::polling::{Poll, poll_until_granted};
 use crate::{
-    Error, ErrorKind, LockName, Result, Token, Ttl,
+    Error, ErrorKind, HolderInfo, Identity, LockName, OwnerId, Result, Token, Ttl,
     clock::{Deadline, Instant},
-    flag::Flag,
-    holder::{HolderInfo, Identity},
-    owner::OwnerId,
+    runtime::flag::Flag,
 };
 
 /// The longest that a call may take before its outcome counts as unknown, unless a backend sets less.
@@ -167,7 +167,7 @@ impl Request {
 
     /// The same request by a new owner: an owner that was released is never acquired with again.
     #[must_use]
-    pub(crate) fn renewed(&self) -> Self {
+    pub(crate) fn with_new_owner(&self) -> Self {
         Self { owner: OwnerId::random(), ..self.clone() }
     }
 

@@ -12,11 +12,10 @@ use std::{
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, Identity, LockName, Result, StoreId,
-    Ttl,
+    Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, Identity, LockName, OwnerId, Result,
+    StoreId, Ttl,
     clock::{self, Instant},
-    owner::OwnerId,
-    scheduling::let_others_take_it,
+    runtime::scheduling::let_others_take_it,
     spi::{Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held},
 };
 

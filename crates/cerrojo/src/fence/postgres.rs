@@ -28,9 +28,8 @@ use tokio_postgres::{
 
 use super::{PresentedToken, Stale};
 use crate::{
-    StoreId,
-    error::{Error, ErrorKind, Result},
-    sql::{Names, quoted_role},
+    Error, ErrorKind, Result, StoreId,
+    kit::sql::{Names, quoted_role},
 };
 
 const TABLE: &str = include_str!("sql/fence.sql");

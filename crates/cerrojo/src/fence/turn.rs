@@ -10,7 +10,7 @@ use std::{
 use super::{FileError, replace};
 use crate::{
     clock::{self, Deadline},
-    rng,
+    runtime::rng,
 };
 
 /// The first pause of a waiter, which doubles up to [`LONGEST_PAUSE`].

@@ -12,8 +12,8 @@ use super::{
 use crate::{
     Error, ErrorKind, LeaseState, LockName, Result,
     clock::{self, Instant},
-    guard::{Farewell, lost_error},
-    rounds::{Ticket, Work},
+    keeper::rounds::{Ticket, Work},
+    locks::guard::{Farewell, lost_error},
     spi::{Backend, Lease},
 };
 

@@ -12,14 +12,15 @@ use super::{Backoff, Shared, TokenOf, attending::attend, parting, shutdown::Duty
 use crate::{
     Guard, LeaseState, LockName, Result,
     clock::Instant,
-    errand::Errand,
-    events,
-    guard::{Ending, Farewell, How, Keeps, lost_error},
-    queue::Turn,
-    rounds::{Attended, Due, Ticket, Work},
-    scheduling::let_others_take_it,
+    keeper::{
+        errand::Errand,
+        queue::Turn,
+        rounds::{Attended, Due, Ticket, Work},
+        status::{LostSignal, Published},
+    },
+    locks::guard::{Ending, Farewell, How, Keeps, lost_error},
+    runtime::{events, scheduling::let_others_take_it},
     spi::{Backend, Lease},
-    status::{LostSignal, Published},
 };
 
 /// What guard and keeper share of one lease. Whoever acts on the lease takes it out, so that there is one call for it at a time.

@@ -15,10 +15,8 @@ use super::{
 use crate::{
     Error, ErrorKind, Guard, LockName, Options, Result,
     clock::{self, Instant},
-    errand::Errand,
-    queue::Turn,
-    rng,
-    scheduling::let_others_take_it,
+    keeper::{errand::Errand, queue::Turn},
+    runtime::{rng, scheduling::let_others_take_it},
     spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request, Wait},
 };
 
@@ -113,7 +111,7 @@ async fn obtain<B: Backend>(
         }
         Box::pin(give_up(lease, request.name())).await;
         duty.is_done();
-        *request = request.renewed();
+        *request = request.with_new_owner();
         if request.is_cancelled() {
             break;
         }

@@ -13,9 +13,9 @@ use super::{
 use crate::{
     Error, ErrorKind, LeaseState, LockName, Result,
     clock::{self, Instant},
-    guard::{Farewell, How, lost_error},
-    rounds::Work,
-    scheduling::let_others_take_it,
+    keeper::rounds::Work,
+    locks::guard::{Farewell, How, lost_error},
+    runtime::scheduling::let_others_take_it,
     spi::{Backend, CALL_LIMIT, Lease},
 };
 

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
-    sessions::{Home, SessionEnd, SessionStore, Sessions},
+    kit::sessions::{Home, SessionEnd, SessionStore, Sessions},
 };
 
 /// Fenced locks in an etcd cluster. Clones share everything.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     clock,
-    unread::{Receipt, Unread},
+    kit::unread::{Receipt, Unread},
 };
 
 /// How many batches are under way at the same time. With one the cluster and we take turns; with more than two each has few transactions.

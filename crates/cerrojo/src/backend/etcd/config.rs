@@ -5,8 +5,10 @@ use std::{fmt, time::Duration};
 use super::{Etcd, error::EtcdError, keys::Space};
 use crate::{
     Result,
-    sessions::Sharing,
-    url::{self, Options, Parsed, Tls, Url, checked_limit, checked_password, decoded},
+    kit::{
+        sessions::Sharing,
+        url::{self, Options, Parsed, Tls, Url, checked_limit, checked_password, decoded},
+    },
 };
 
 /// The port of a member that names none.

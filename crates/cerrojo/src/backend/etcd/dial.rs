@@ -27,7 +27,10 @@ use super::{
     error::EtcdError,
     wire::AuthenticateRequest,
 };
-use crate::{certificates, clock, url::Tls};
+use crate::{
+    clock,
+    kit::{certificates, url::Tls},
+};
 
 /// How many calls that were given up are remembered, so that their late answers are no offence.
 const GIVEN_UP_MAX: usize = 10_000;

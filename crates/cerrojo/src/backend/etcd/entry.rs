@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Identity,
-    sessions::{Note, Place},
+    kit::sessions::{Note, Place},
 };
 
 /// A place in the line of a lock. Who holds thousands of locks has as many of them.

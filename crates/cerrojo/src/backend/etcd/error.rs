@@ -4,7 +4,7 @@ use std::{error::Error as StdError, io, sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
 
-use crate::{Error, ErrorKind, LockName, StoreId, certificates::Unreadable, fence::Stale};
+use crate::{Error, ErrorKind, LockName, StoreId, fence::Stale, kit::certificates::Unreadable};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EtcdError {

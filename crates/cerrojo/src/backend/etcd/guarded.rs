@@ -9,7 +9,7 @@ use super::{
     versions::Versions,
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},
 };
-use crate::{Claim, Result, fence::Stale, sessions::SessionStore};
+use crate::{Claim, Result, fence::Stale, kit::sessions::SessionStore};
 
 /// The key that a lock is held by: it is there just as long as the lock is held.
 ///

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     HolderInfo, Identity, LockName, Result,
-    sessions::Note,
+    kit::sessions::Note,
     spi::{Break, Inspect},
 };
 

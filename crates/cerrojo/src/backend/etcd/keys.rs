@@ -6,7 +6,7 @@
 use super::wire::{KeyValue, Keys};
 use crate::{
     LockName, OwnerId,
-    sessions::{read, spelled},
+    kit::sessions::{read, spelled},
 };
 
 /// The longest prefix, in bytes.

@@ -23,8 +23,8 @@ use super::{
 use crate::{
     ErrorKind, StoreId,
     clock::{self, Instant},
-    rng,
-    sessions::Home,
+    kit::sessions::Home,
+    runtime::rng,
 };
 
 /// How long nobody dials after no member has let us in, at first and at most.

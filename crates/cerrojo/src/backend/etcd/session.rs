@@ -19,8 +19,8 @@ use super::{
 use crate::{
     ErrorKind, LockName, OwnerId, Result, Ttl,
     clock::{self, Instant},
-    rng,
-    sessions::{Note, Place, Session, Standing},
+    kit::sessions::{Note, Place, Session, Standing},
+    runtime::rng,
     spi::Request,
 };
 

@@ -14,8 +14,7 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, Result, StoreId, Ttl, clock,
-    owner::OwnerId,
+    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl, clock,
     spi::{Acquired, Backend, BoundTo, Break, Inspect, Refusal, Request, not_held},
 };
 

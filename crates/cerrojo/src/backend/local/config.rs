@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{Local, error::LocalError, machine::Machine};
-use crate::{Error, ErrorKind, Result, typed};
+use crate::{Error, ErrorKind, Result, kit::typed};
 
 /// Opens a store in a folder.
 #[derive(Clone, Debug)]

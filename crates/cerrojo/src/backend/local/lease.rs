@@ -7,9 +7,8 @@ use super::{
     store::{Granted, Parting, Tables, nanos},
 };
 use crate::{
-    Error, ErrorKind, FencedGrant, FencingToken, LockName, Result, Ttl,
+    Error, ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Ttl,
     clock::{self, Instant},
-    owner::OwnerId,
     spi::{Lease, not_held},
 };
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rusqlite::{CachedStatement, Connection, Params, config::DbConfig, params};
 
 use super::{error::LocalError, folder::LOG_ROOM, machine::Machine, wake::PeerId};
-use crate::{LockName, StoreId, owner::OwnerId};
+use crate::{LockName, OwnerId, StoreId};
 
 /// A longer write-ahead log is worked off when the store is opened: the first to open it has to read all of it.
 const LOG_LONG_BYTES: u64 = 256 * 1_024;

@@ -28,7 +28,7 @@ use super::{
     store::{Standing, Tables, Waiting, Wake, write_proof},
     worker::Worker,
 };
-use crate::{owner::OwnerId, spi::BoundTo};
+use crate::{OwnerId, spi::BoundTo};
 
 /// How often a process with waiters gives a sign of life and looks for what it was not told.
 pub const TICK: Duration = Duration::from_millis(500);

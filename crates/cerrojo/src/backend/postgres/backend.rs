@@ -16,10 +16,12 @@ use super::{
 use crate::{
     FencedGrant, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
-    line::{Waiters, Yours},
-    rng,
+    kit::{
+        line::{Waiters, Yours},
+        sql::Names,
+    },
+    runtime::rng,
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
-    sql::Names,
 };
 
 /// A renewal is given a sixth of its TTL, and this at least: a server that is merely slow does not get another connection to make.

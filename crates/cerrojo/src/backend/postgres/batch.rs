@@ -17,7 +17,7 @@ use super::{
     error::PgError,
     server_clock::ServerClock,
 };
-use crate::{LockName, OwnerId, Ttl, clock::Instant, holder::Identity, sql::Names};
+use crate::{Identity, LockName, OwnerId, Ttl, clock::Instant, kit::sql::Names};
 
 /// What is asked of one name.
 #[derive(Clone, Debug)]

@@ -9,8 +9,10 @@ use super::{
 };
 use crate::{
     Error, Result,
-    sql::{Names, quoted_role},
-    url::{checked_limit, checked_password},
+    kit::{
+        sql::{Names, quoted_role},
+        url::{checked_limit, checked_password},
+    },
 };
 
 /// How waiters learn that they have been made the owner.

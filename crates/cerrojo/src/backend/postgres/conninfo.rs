@@ -17,7 +17,7 @@ use super::{
     service,
     tls::{Mode, Tls},
 };
-use crate::{
+use crate::kit::{
     sql::Names,
     url::{Parsed, checked, checked_limit, decoded},
 };

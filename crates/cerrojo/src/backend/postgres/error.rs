@@ -5,7 +5,7 @@ use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 use tokio_postgres::error::SqlState;
 
 use super::doubt;
-use crate::{Error, ErrorKind, certificates::Unreadable, fence::Stale};
+use crate::{Error, ErrorKind, fence::Stale, kit::certificates::Unreadable};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PgError {

@@ -3,7 +3,7 @@
 use tokio_postgres::{Client, types::Type};
 
 use super::{error::PgError, pooled, schema::VERSION, server_clock::ServerClock};
-use crate::{StoreId, clock::Instant, sql::Names};
+use crate::{StoreId, clock::Instant, kit::sql::Names};
 
 /// What the server tells of itself.
 #[derive(Clone, Copy, Debug)]

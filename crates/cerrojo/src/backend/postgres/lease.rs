@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use super::{answer::Answer, backend::Inner};
 use crate::{
-    FencedGrant, FencingToken, LockName, Result, Ttl,
+    FencedGrant, FencingToken, LockName, OwnerId, Result, Ttl,
     clock::Instant,
-    owner::OwnerId,
     spi::{Lease, not_held},
 };
 

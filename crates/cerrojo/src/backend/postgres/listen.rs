@@ -23,8 +23,8 @@ use super::{
 use crate::{
     OwnerId,
     clock::{self, Instant},
-    line::Waiters,
-    rng,
+    kit::line::Waiters,
+    runtime::rng,
 };
 
 /// How often the connection is tried.

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     LockName,
     clock::{self, Instant},
-    unread::{Receipt, Unread},
+    kit::unread::{Receipt, Unread},
 };
 
 /// How many requests travel together at most.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio_postgres::types::Type;
 
 use super::{config::Config, dial::Wire, error::PgError};
-use crate::{clock::Instant, rng, sql::Names};
+use crate::{clock::Instant, kit::sql::Names, runtime::rng};
 
 /// How many rows one step looks at.
 const STEP: i64 = 500;

@@ -14,7 +14,7 @@ use rustls::{
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::{error::PgError, verifier::Verifier, x509};
-use crate::certificates;
+use crate::kit::certificates;
 
 /// How much of TLS is asked for. The names are libpq's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

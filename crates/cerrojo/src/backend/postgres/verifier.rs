@@ -23,7 +23,7 @@ use super::{
     error::PgError,
     x509::{self, Trust},
 };
-use crate::certificates;
+use crate::kit::certificates;
 
 /// For what webpki refuses certificates that libpq takes. Whatever else it says counts.
 const OF_FORM: [&str; 2] = ["CaUsedAsEndEntity", "UnsupportedCertVersion"];

@@ -28,8 +28,8 @@ use super::{
 use crate::{
     HolderInfo, LockName, OwnerId, Result, Ttl,
     clock::Instant,
-    line::{Waiters, Yours},
-    rng,
+    kit::line::{Waiters, Yours},
+    runtime::rng,
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
 

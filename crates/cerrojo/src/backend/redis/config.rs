@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use super::{Format, Redis, error::RedisError};
 use crate::{
     Result,
-    url::{Options, Parsed, Tls, Url, address, checked_limit, checked_password, decoded},
+    kit::url::{Options, Parsed, Tls, Url, address, checked_limit, checked_password, decoded},
 };
 
 /// The port of a Redis server that names none.

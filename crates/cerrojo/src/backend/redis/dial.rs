@@ -27,7 +27,7 @@ use super::{
     server::{One, Place, Reach, keepalive},
     together::{Errand, UnderWay},
 };
-use crate::url::Tls;
+use crate::kit::url::Tls;
 
 /// Hears what the server pushes. Must not block.
 pub(in crate::backend) type Ear = Arc<dyn Fn(PushInfo) + Send + Sync>;
@@ -287,7 +287,7 @@ fn cluster(config: &Config, addresses: &[Address]) -> Result<ClusterClient, Redi
         None => builder,
         Some(tls) => {
             // This driver would set a choice for the process by itself, or panic.
-            crate::cryptography::choose();
+            crate::kit::cryptography::choose();
             builder.tls(TlsMode::Secure).certs(certificates(tls)?)
         }
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use redis::{PushInfo, PushKind, Value};
 
 use super::dial::Ear;
-use crate::line::Waiters;
+use crate::kit::line::Waiters;
 
 /// What hears the server for them.
 pub(in crate::backend) fn ear(waiters: &Arc<Waiters>) -> Ear {

@@ -5,7 +5,7 @@ use std::{error::Error as StdError, io, path::PathBuf, sync::Arc, time::Duration
 use redis::ErrorKind as Driver;
 
 use super::config::Address;
-use crate::{Error, ErrorKind, LockName, certificates::Unreadable};
+use crate::{Error, ErrorKind, LockName, kit::certificates::Unreadable};
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::backend) enum RedisError {

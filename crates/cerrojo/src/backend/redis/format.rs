@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use crate::{HolderInfo, Identity, LockName, owner::OwnerId};
+use crate::{HolderInfo, Identity, LockName, OwnerId};
 
 /// Whose form the lock's key and value have, so that fleets can be mixed.
 ///

@@ -8,9 +8,8 @@ use super::{
     format::Keys,
 };
 use crate::{
-    LockName, NoToken, Result, Ttl,
+    LockName, NoToken, OwnerId, Result, Ttl,
     clock::Instant,
-    owner::OwnerId,
     spi::{Lease, not_held},
 };
 

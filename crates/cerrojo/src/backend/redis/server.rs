@@ -22,7 +22,10 @@ use super::{
     script::Script,
     together::{Errand, Together, UnderWay},
 };
-use crate::{certificates, clock, cryptography, url::Tls};
+use crate::{
+    clock,
+    kit::{certificates, cryptography, url::Tls},
+};
 
 /// How long a server is listened to that has hung up on us before.
 const LAST_WORDS: Duration = Duration::from_millis(300);

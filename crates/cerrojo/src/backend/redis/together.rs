@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     clock,
-    unread::{Receipt, Unread},
+    kit::unread::{Receipt, Unread},
 };
 
 /// How many names one script serves at most. The server does nothing else meanwhile, for about 3 µs each.

@@ -31,11 +31,10 @@ use super::{
     version::{Version, Which},
 };
 use crate::{
-    Drift, Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Ttl,
+    Drift, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerId, Result, Ttl,
     clock::Instant,
-    holder::Identity,
-    line::{Place, Waiters},
-    rng,
+    kit::line::{Place, Waiters},
+    runtime::rng,
     spi::{Acquired, Backend, Inspect, Refusal, Request, not_held},
 };
 

@@ -150,7 +150,7 @@ fn check(nodes: Vec<single::Config>) -> std::result::Result<Vec<single::Config>,
 
 /// What the URL says beside what each node understands is taken out of it; the rest is the nodes'.
 fn parse(url: &str) -> std::result::Result<Builder, String> {
-    crate::url::checked(url)?;
+    crate::kit::url::checked(url)?;
     let (scheme, rest) = url.split_once("://").ok_or("a URL begins with redlock://")?;
     let scheme = match scheme {
         "redlock" => "redis",

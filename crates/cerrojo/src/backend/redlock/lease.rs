@@ -8,9 +8,8 @@ use super::{
     version::{Version, Which},
 };
 use crate::{
-    Identity, LockName, NoToken, Result, Ttl,
+    Identity, LockName, NoToken, OwnerId, Result, Ttl,
     clock::Instant,
-    owner::OwnerId,
     spi::{Lease, not_held},
 };
 

@@ -14,9 +14,8 @@ use super::{
     wire::{Wire, until_ended},
 };
 use crate::{
-    LockName, Result, StoreId, Ttl,
-    owner::OwnerId,
-    sessions::{Home, SessionEnd, SessionStore, Sessions, Sharing, WAITING},
+    LockName, OwnerId, Result, StoreId, Ttl,
+    kit::sessions::{Home, SessionEnd, SessionStore, Sessions, Sharing, WAITING},
 };
 
 /// Locks in ZooKeeper. Clones share their sessions.

@@ -7,8 +7,10 @@ use zookeeper_client::{Acl, AuthId, Permission};
 use super::{ZooKeeper, error::ZkError, format::Format};
 use crate::{
     Result,
-    sessions::Sharing,
-    url::{self, Options, Parsed, Tls, Url, checked_limit, decoded},
+    kit::{
+        sessions::Sharing,
+        url::{self, Options, Parsed, Tls, Url, checked_limit, decoded},
+    },
 };
 
 /// The port of a server that names none.

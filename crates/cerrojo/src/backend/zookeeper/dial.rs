@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    sessions::{Home, SessionEnd},
+    kit::sessions::{Home, SessionEnd},
     spi::CALL_LIMIT,
 };
 

@@ -3,7 +3,7 @@
 use std::{fmt, num::NonZeroU64};
 
 use super::line::Line;
-use crate::sessions::Place;
+use crate::kit::sessions::Place;
 
 /// A node of ours in the line for a lock. Who holds thousands of locks has as many of them.
 pub struct Entry {

@@ -13,7 +13,7 @@ use super::{
     session::number,
     wire::{Content, Wire, Written},
 };
-use crate::{Claim, Error, Result, fence::Stale, sessions::SessionStore, spi::Inspect};
+use crate::{Claim, Error, Result, fence::Stale, kit::sessions::SessionStore, spi::Inspect};
 
 /// As often as others may find the node, or give up a write, while one write is under way.
 const TRIES_MAX: usize = 50;

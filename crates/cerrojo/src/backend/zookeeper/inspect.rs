@@ -9,9 +9,8 @@ use super::{
     wire::{Content, Wire},
 };
 use crate::{
-    HolderInfo, LockName, Result,
-    owner::OwnerId,
-    sessions::{Note, read},
+    HolderInfo, LockName, OwnerId, Result,
+    kit::sessions::{Note, read},
     spi::{Break, Inspect},
 };
 

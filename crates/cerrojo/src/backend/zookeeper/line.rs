@@ -1,6 +1,6 @@
 //! What entries are called, and who is before whom.
 
-use crate::owner::OwnerId;
+use crate::OwnerId;
 
 /// Which session of ours an entry hangs from.
 pub(super) type SessionNumber = i64;

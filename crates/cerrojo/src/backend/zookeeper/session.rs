@@ -22,10 +22,9 @@ use super::{
     wire::{Content, Entered, Wire, until_ended, word},
 };
 use crate::{
-    LockName, Result, Ttl,
+    LockName, OwnerId, Result, Ttl,
     clock::Instant,
-    owner::OwnerId,
-    sessions::{Home, Note, Place, Session, Standing},
+    kit::sessions::{Home, Note, Place, Session, Standing},
     spi::Request,
 };
 

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
-use crate::sessions::Home;
+use crate::kit::sessions::Home;
 
 /// How many travel together.
 const TOGETHER_MAX: usize = 1_000;

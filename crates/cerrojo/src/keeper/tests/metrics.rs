@@ -7,8 +7,8 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder, Snapshotter};
 use super::script::{Call, Fails, Hangs, Script, Scripted, Works, secs};
 use crate::{
     ErrorKind, Locker, Options, clock,
+    keeper::watched::{ACQUISITIONS, AT_RISK, HOLD, LOST, RENEWALS_FAILED, WAIT, WAITERS},
     spi::Wait,
-    watched::{ACQUISITIONS, AT_RISK, HOLD, LOST, RENEWALS_FAILED, WAIT, WAITERS},
 };
 
 /// Runs `work` on one thread in paused time, and returns what was counted: `name{labels}` and its value.

@@ -6,7 +6,7 @@ use super::script::{Answer, Call, Fails, Hangs, Script, Works, WorksAfter, milli
 use crate::{
     ApproximateGuard, ErrorKind, LeaseState, LostSignal,
     clock::{self, Instant},
-    queue::Queue,
+    keeper::queue::Queue,
     spi::Wait,
 };
 

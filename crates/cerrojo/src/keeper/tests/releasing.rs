@@ -8,7 +8,7 @@ use super::script::{
 use crate::{
     ErrorKind, LeaseState,
     clock::{self, Instant},
-    queue::Queue,
+    keeper::queue::Queue,
     spi::{CALL_LIMIT, Wait},
 };
 

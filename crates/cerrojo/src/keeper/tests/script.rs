@@ -14,7 +14,7 @@ use crate::{
     ApproximateGuard, Error, ErrorKind, HolderInfo, LockName, NoToken, Options, OwnerId, Result,
     Ttl,
     clock::{self, Instant},
-    queue::Turn,
+    keeper::queue::Turn,
     spi::{Acquired, Backend, Break, Inspect, Lease, Refusal, Request, Wait},
 };
 

@@ -10,9 +10,8 @@ use super::{
     record::{Record, signed, unsigned},
 };
 use crate::{
-    HolderInfo, LockName,
+    HolderInfo, LockName, OwnerId,
     backend::local::{error::LocalError, process::Proof},
-    owner::OwnerId,
     spi::Break,
 };
 

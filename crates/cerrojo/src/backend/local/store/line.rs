@@ -10,13 +10,12 @@ use super::{
     record::{read_name, read_proof, signed, unsigned},
 };
 use crate::{
-    LockName,
+    LockName, OwnerId,
     backend::local::{
         process::Proof,
         wake::{PEER_LIVES, PeerId},
     },
     clock::Instant,
-    owner::OwnerId,
 };
 
 /// A process with waiters.

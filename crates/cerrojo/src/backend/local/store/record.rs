@@ -7,10 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Outcome, leases::Held};
 use crate::{
-    HolderInfo, Identity, LockName, Ttl,
+    HolderInfo, Identity, LockName, OwnerId, Ttl,
     backend::local::{error::LocalError, process::Proof},
     clock::Instant,
-    owner::OwnerId,
 };
 
 /// One row of the table `lease`.

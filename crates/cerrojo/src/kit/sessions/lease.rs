@@ -7,9 +7,8 @@ use super::{
     live::{Carrying, What},
 };
 use crate::{
-    ErrorKind, FencedGrant, FencingToken, LockName, Result, Ttl,
+    ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Ttl,
     clock::Instant,
-    owner::OwnerId,
     spi::{Lease, not_held},
 };
 

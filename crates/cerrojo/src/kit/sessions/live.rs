@@ -17,10 +17,9 @@ use super::{
     home::{self, Home},
 };
 use crate::{
-    Error, ErrorKind, LockName, Result,
+    Error, ErrorKind, LockName, OwnerId, Result,
     clock::{self, Instant},
-    owner::OwnerId,
-    rng,
+    runtime::rng,
 };
 
 /// Between tries to remove something, at first and at most.

@@ -5,7 +5,7 @@ use std::{future::Future, time::Duration};
 use crate::{
     HolderInfo, Result,
     clock::{self, Instant},
-    rng,
+    runtime::rng,
     spi::{Acquired, Request},
 };
 

@@ -11,9 +11,8 @@ use tokio::sync::Notify;
 
 use super::super::{Place, Session, SessionEnd, SessionStore, Standing};
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, Result, Ttl,
+    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
-    owner::{OwnerId, StoreId},
     spi::{Break, Inspect, Request},
 };
 

@@ -26,7 +26,7 @@ pub const AT_RISK: &str = "cerrojo_at_risk_total";
 pub const LOST: &str = "cerrojo_lost_total";
 
 const METADATA: Metadata<'static> =
-    Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
+    Metadata::new("cerrojo::watched", Level::INFO, Some(module_path!()));
 
 /// What one locker counts. The keys of what each acquisition counts are made once, since mostly nobody listens.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt};
 
-use crate::{holder::HolderInfo, name::InvalidName, validity::InvalidTtl};
+use crate::{HolderInfo, InvalidName, InvalidTtl};
 
 /// The result of everything that asks a store.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, num::NonZeroU64};
 
-use crate::owner::StoreId;
+use crate::StoreId;
 
 mod sealed {
     pub trait Sealed {}

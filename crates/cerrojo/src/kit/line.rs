@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use crate::{
     clock::{self, Instant},
-    rng,
+    runtime::rng,
 };
 
 /// How many early words are remembered.

@@ -24,7 +24,7 @@ impl OwnerId {
     /// An id that nobody has had before.
     #[must_use]
     pub fn random() -> Self {
-        Self(crate::rng::id())
+        Self(crate::runtime::rng::id())
     }
 
     /// The id as a store keeps it.
@@ -56,7 +56,7 @@ impl StoreId {
     /// An id for a store that is being created.
     #[must_use]
     pub fn random() -> Self {
-        Self(crate::rng::id())
+        Self(crate::runtime::rng::id())
     }
 
     /// The id as a store keeps it.

@@ -13,7 +13,7 @@ use tracing::Span;
 /// `tell!(warn, ...)` is `tracing::warn!(...)`, whatever becomes of its listener.
 macro_rules! tell {
     ($level:ident, $($event:tt)+) => {
-        $crate::events::tell(|| tracing::$level!($($event)+))
+        $crate::runtime::events::tell(|| tracing::$level!($($event)+))
     };
 }
 

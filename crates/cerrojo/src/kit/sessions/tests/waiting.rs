@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use super::{Script, ask, granted, name, pass, script::CALL_LIMIT, secs, shared};
 use crate::{
     clock::{self, Instant},
-    sessions::WEIGHT_MAX,
+    kit::sessions::WEIGHT_MAX,
     spi::{Lease, Request, Wait},
 };
 

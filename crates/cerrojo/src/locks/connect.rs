@@ -1,7 +1,5 @@
 //! The one place that knows URL schemes.
 
-use std::time::Duration;
-
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -9,10 +7,9 @@ use crate::{
     Result,
     backend::memory::Memory,
     clock::{self, Deadline, Instant},
-    erased::Erased,
-    rng,
-    spi::{Backend, Break, Lease},
-    typed,
+    kit::typed,
+    runtime::backoff::{Backoff, Pauses},
+    spi::{Backend, Break, Lease, erased::Erased},
 };
 
 /// A locker whose backend was chosen at run time. The caller matches, and so says which promise suffices.
@@ -34,7 +31,7 @@ struct Scheme {
 }
 
 /// Between tries to open a store, at first and at most.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const PAUSES: Pauses = Pauses::millis(50, 1_000);
 
 const SCHEMES: &[Scheme] = &[
     Scheme { names: &["memory"], example: "memory:", feature: None },
@@ -101,7 +98,7 @@ const SCHEMES: &[Scheme] = &[
 /// May be dropped at any time.
 pub async fn connect(url: &str, options: Options) -> Result<AnyLocker> {
     let end = Instant::now() + options.connect_patience;
-    let mut pause = PAUSE.0;
+    let mut backoff = Backoff::default();
     loop {
         let error = match opening(url, &options).await {
             Err(error) if error.kind().may_pass() => error,
@@ -111,8 +108,7 @@ pub async fn connect(url: &str, options: Options) -> Result<AnyLocker> {
             return Err(error);
         }
         tell!(debug, %error, "the store cannot be opened, asking again");
-        clock::sleep(rng::jitter(pause).min(end.remaining())).await;
-        pause = (pause * 2).min(PAUSE.1);
+        clock::sleep(backoff.next(PAUSES).min(end.remaining())).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! What tables and functions in the user's database are called. Pure.
 
-use crate::error::{Error, ErrorKind, Result};
+use crate::{Error, ErrorKind, Result};
 
 /// So that the longest name that is made of it fits PostgreSQL's 63 bytes.
 const LEN_MAX: usize = 40;

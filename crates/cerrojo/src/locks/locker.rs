@@ -16,9 +16,11 @@ use crate::{
     Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId, Renewed,
     Result, Ttl,
     clock::{self, Deadline},
-    flag::Flag,
-    keeper::{self, Acquisition, Shared, Start, TokenOf},
-    queue::{Queue, Turn},
+    keeper::{
+        self, Acquisition, Shared, Start, TokenOf,
+        queue::{Queue, Turn},
+    },
+    runtime::flag::Flag,
     spi::{Backend, BoundTo, Break, CALL_LIMIT, CancelHandle, Lease, Request, Wait},
 };
 

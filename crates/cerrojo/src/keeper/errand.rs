@@ -14,8 +14,8 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use crate::{
     clock::Instant,
-    rounds::{Attended, Due, Rounds, Ticket, Work},
-    scheduling::let_others_take_it,
+    keeper::rounds::{Attended, Due, Rounds, Ticket, Work},
+    runtime::scheduling::let_others_take_it,
 };
 
 /// After how long a task of its own does the rest. Its caller may look elsewhere meanwhile, while others wait for what the work has taken.

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{LockName, owner::OwnerId};
+use crate::{LockName, OwnerId};
 
 /// What a process says of itself when it asks for a lock; shown to others, never used to decide.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

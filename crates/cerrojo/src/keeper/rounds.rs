@@ -20,7 +20,7 @@ use tokio::{
 
 use crate::{
     clock::{self, Instant},
-    scheduling::let_others_take_it,
+    runtime::scheduling::let_others_take_it,
 };
 
 /// A future that owns all that it needs.

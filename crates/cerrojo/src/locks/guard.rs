@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     Claim, Error, ErrorKind, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId,
-    Result, StoreId, Token, Ttl, clock::Instant, errand::Errand,
+    Result, StoreId, Token, Ttl, clock::Instant, keeper::errand::Errand,
 };
 
 /// How a hold ends.

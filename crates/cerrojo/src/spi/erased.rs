@@ -3,9 +3,8 @@
 use std::{fmt::Debug, future::Future, pin::Pin, time::Duration};
 
 use crate::{
-    HolderInfo, LockName, Result, Token, Ttl,
+    HolderInfo, LockName, OwnerId, Result, Token, Ttl,
     clock::Instant,
-    owner::OwnerId,
     spi::{Acquired, Backend, Break, Inspect, Lease, Request},
 };
 

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use percent_encoding::percent_decode_str;
 
-use crate::typed::{is_for_a_shell, plain};
+use crate::kit::typed::{is_for_a_shell, plain};
 
 /// What was read, or what is wrong with it.
 pub(crate) type Parsed<T> = Result<T, String>;

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     ErrorKind, Result, Ttl,
     clock::{self, Instant},
-    rng,
+    runtime::rng,
     spi::Request,
 };
 

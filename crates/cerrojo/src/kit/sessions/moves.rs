@@ -11,7 +11,7 @@ use super::{
     live::{Left, Live, What},
     pool,
 };
-use crate::{ErrorKind, LockName, Result, Ttl, clock::Instant, owner::OwnerId, spi::not_held};
+use crate::{ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, spi::not_held};
 
 /// How often a lock is looked at that changes just when it is to be moved.
 const LOOKS_MAX: u32 = TRIES_MAX * 3;

@@ -10,7 +10,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-use crate::{LockName, scheduling::let_others_take_it};
+use crate::{LockName, runtime::scheduling::let_others_take_it};
 
 /// The lines of one locker, for each name that somebody here has or asks for. Mostly nobody waits.
 #[derive(Debug, Default)]

@@ -54,10 +54,9 @@ use self::{
     pool::Pool,
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, Result, Ttl,
+    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
-    owner::{OwnerId, StoreId},
-    rng,
+    runtime::rng,
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
 
@@ -263,7 +262,7 @@ pub enum Sharing {
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 impl Sharing {
     /// What the option `sessions` of a URL says.
-    pub(crate) fn named(text: Option<&str>) -> crate::url::Parsed<Self> {
+    pub(crate) fn named(text: Option<&str>) -> crate::kit::url::Parsed<Self> {
         match text {
             None | Some("per-ttl") => Ok(Self::PerTtl),
             Some("per-lock") => Ok(Self::PerLock),

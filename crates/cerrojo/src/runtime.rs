@@ -1,0 +1,10 @@
+//! Time, randomness, tracing and task scheduling. This room knows nothing of locks.
+
+#[macro_use]
+pub(crate) mod events;
+
+pub(crate) mod backoff;
+pub mod clock;
+pub(crate) mod flag;
+pub(crate) mod rng;
+pub(crate) mod scheduling;

@@ -1,0 +1,9 @@
+//! The values that all other rooms speak of. No async code and no I/O.
+
+pub(crate) mod claim;
+pub(crate) mod error;
+pub(crate) mod holder;
+pub(crate) mod name;
+pub(crate) mod owner;
+pub(crate) mod token;
+pub(crate) mod validity;
