@@ -1,61 +1,61 @@
-//! What we want to reach. It is told beside what was measured, and nothing depends on it.
+//! Performance goals. They are printed next to the measurements, and a missed goal fails nothing.
 
 use std::fmt;
 
 use serde::Serialize;
 
-use crate::{harness::Line, stats::Spread};
+use crate::{row::Row, stats::Spread};
 
 /// A bound for one figure of one contestant.
 #[derive(Clone, Debug)]
 pub(crate) struct Aim {
     figure: &'static str,
     contestant: String,
-    /// The contestant by whose figure it is divided; none: the figure itself counts.
+    /// The contestant whose figure is the divisor. `None`: the bound is for the figure itself.
     by: Option<String>,
-    wanted: Wanted,
+    wanted: Bound,
 }
 
-/// What is wanted of a figure or a ratio.
+/// The bound for a figure or a ratio.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) enum Wanted {
+pub(crate) enum Bound {
     AtLeast(f64),
     AtMost(f64),
 }
 
-/// An aim, and what was measured of it: over the rounds.
+/// An aim with its measured value over the rounds.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Told {
+pub(crate) struct AimResult {
     what: String,
-    wanted: Wanted,
+    wanted: Bound,
     pub(crate) measured: Option<Spread>,
 }
 
 impl Aim {
-    pub(crate) fn new(figure: &'static str, contestant: &str, wanted: Wanted) -> Self {
+    pub(crate) fn new(figure: &'static str, contestant: &str, wanted: Bound) -> Self {
         Self { figure, contestant: contestant.to_owned(), by: None, wanted }
     }
 
-    /// The same of the ratio to another contestant.
+    /// Applies the bound to the ratio to another contestant.
     pub(crate) fn by(mut self, other: &str) -> Self {
         self.by = Some(other.to_owned());
         self
     }
 
-    pub(crate) fn tell(&self, lines: &[Line]) -> Told {
-        Told { what: self.to_string(), wanted: self.wanted, measured: self.measured(lines) }
+    pub(crate) fn evaluate(&self, rows: &[Row]) -> AimResult {
+        AimResult { what: self.to_string(), wanted: self.wanted, measured: self.measured(rows) }
     }
 
-    fn measured(&self, lines: &[Line]) -> Option<Spread> {
-        let own = self.line(lines, &self.contestant)?;
+    fn measured(&self, rows: &[Row]) -> Option<Spread> {
+        let own = self.row(rows, &self.contestant)?;
         match &self.by {
             None => Spread::of(&own.rounds),
-            Some(other) => own.ratio_to(self.line(lines, other)?),
+            Some(other) => own.ratio_to(self.row(rows, other)?),
         }
     }
 
-    fn line<'a>(&self, lines: &'a [Line], contestant: &str) -> Option<&'a Line> {
-        lines.iter().find(|line| line.figure == self.figure && line.contestant == contestant)
+    fn row<'a>(&self, rows: &'a [Row], contestant: &str) -> Option<&'a Row> {
+        rows.iter().find(|row| row.figure == self.figure && row.contestant == contestant)
     }
 }
 
@@ -67,12 +67,12 @@ impl fmt::Display for Aim {
     }
 }
 
-impl fmt::Display for Told {
+impl fmt::Display for AimResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.what)?;
         match self.wanted {
-            Wanted::AtLeast(least) => write!(f, "at least {least}"),
-            Wanted::AtMost(most) => write!(f, "at most {most}"),
+            Bound::AtLeast(least) => write!(f, "at least {least}"),
+            Bound::AtMost(most) => write!(f, "at most {most}"),
         }
     }
 }

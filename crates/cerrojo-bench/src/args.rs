@@ -10,58 +10,57 @@ use crate::{fleet_turns, load};
 #[derive(Debug, Parser)]
 #[command(version, args_conflicts_with_subcommands = true)]
 pub(crate) struct Args {
-    /// Ask only these questions; a part of a name stands for all that have it.
+    /// Run only these questions; a part of a name selects all names that contain it.
     #[arg(value_name = "QUESTION")]
     pub(crate) only: Vec<String>,
     /// How often each contestant is measured; each question has its own default.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rounds: Option<u32>,
-    /// Short rounds: to see that it works, not to quote.
+    /// Short rounds, as a smoke test: do not quote their figures.
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Contestants only whose name contains this, and the baseline.
+    /// Run only the baseline and the contestants whose names contain this text.
     #[arg(long, value_name = "TEXT")]
     pub(crate) contestants: Option<String>,
-    /// The contestant that the others are compared with, where a question has it.
+    /// The contestant that the others are compared with, in the questions that have it.
     #[arg(long, value_name = "CONTESTANT")]
     pub(crate) baseline: Option<String>,
     /// Writes everything measured to a file.
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Where files and stores are made, in a folder that is removed afterwards. Default: the system's, where servers are
-    /// always (`TMPDIR`).
+    /// The parent of the temporary folder for files and stores. Default: `TMPDIR`, which servers always use.
     #[arg(long, value_name = "DIR")]
     folder: Option<PathBuf>,
     /// The `cerrojo` binary. Default: the one beside this program.
     #[arg(long, value_name = "PATH")]
     pub(crate) cerrojo: Option<PathBuf>,
-    /// What a process that this program started does.
+    /// The role of a worker process.
     #[command(subcommand)]
     pub(crate) role: Option<Role>,
 }
 
-/// The parts that processes of our own play.
+/// The roles of the worker processes that this program starts.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Role {
     /// Takes turns until standard input ends, and prints each hold.
     #[command(hide = true)]
     TakeTurns(Contest),
-    /// Waits in vain until standard input ends.
+    /// Waits for a held lock until standard input ends.
     #[command(hide = true)]
     Wait(Contest),
     /// Holds many locks and prints what memory they take.
     #[command(hide = true)]
     HoldMany(Many),
-    /// Waits for many locks in vain and prints what memory that takes.
+    /// Waits for many held locks and prints the memory used.
     #[command(hide = true)]
     WaitMany(Many),
     /// Has very many locks or waiters, and prints what that costs.
     #[command(hide = true)]
     Load(load::Job),
-    /// Takes turns on a lock, as [`cerrojo_bench::fleet`] wants it.
+    /// Takes turns on a lock, by the protocol of [`cerrojo_bench::fleet`].
     #[command(hide = true)]
     FleetTurns(fleet_turns::Job),
-    /// Adds one to the number in a file without any care.
+    /// Adds one to the number in a file, without synchronisation.
     #[command(hide = true)]
     AddOne {
         /// The file with the number.
@@ -76,15 +75,15 @@ pub(crate) enum Role {
 pub(crate) struct Many {
     /// The store's URL.
     pub(crate) url: String,
-    /// How many.
+    /// The number of locks.
     pub(crate) count: u32,
 }
 
-/// What a process waits for.
+/// The lock that a worker contends for.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Contest {
     /// A store's URL, or `flock:` and a file.
-    pub(crate) place: String,
+    pub(crate) target: String,
 }
 
 impl Args {
@@ -92,7 +91,7 @@ impl Args {
         self.folder.clone().unwrap_or_else(std::env::temp_dir)
     }
 
-    /// A folder that is removed when the answer is dropped.
+    /// A folder that is removed when the result is dropped.
     pub(crate) fn fresh_folder(&self) -> crate::Result<tempfile::TempDir> {
         Ok(tempfile::Builder::new().prefix("cerrojo-bench-").tempdir_in(self.folder())?)
     }

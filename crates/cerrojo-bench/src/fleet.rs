@@ -1,10 +1,10 @@
 //! Several processes that take turns on locks of one store.
 //!
-//! The protocol, the same in every language: a worker prints `ready` when it is connected. A line on its standard input
-//! starts its turns; they end with its standard input or after as many rounds as asked for. Then it prints all of them as one
-//! line of JSON: for each turn its task and when it asked, had the lock, and was about to release it, in
-//! nanoseconds of a clock that all processes of that library share. Of a try that was refused the time when it had the
-//! lock is 0, and the last one is when it knew.
+//! The protocol is the same in every language. A worker prints `ready` when it is connected. A line on standard input
+//! starts its turns. They stop at the end of standard input, or after the requested number of rounds. Then the worker
+//! prints all turns as one line of JSON. A turn is its task and three times: of the request, of the grant, and just
+//! before the release. Times are nanoseconds of a clock that all processes of that library share. For a refused attempt
+//! the second time is 0, and the third is the time of the refusal.
 
 use std::{
     path::Path,
@@ -15,11 +15,11 @@ use std::{
 use crate::{
     Result,
     peer::Peer,
-    process::{Said, Worker},
+    process::{OutputLine, Worker},
 };
 
-/// A worker that says nothing for so long has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A worker that is silent for this long has failed.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What each worker of a fleet does.
 #[derive(Clone, Debug)]
@@ -40,15 +40,15 @@ pub struct Job {
     pub between_ms: u32,
     /// The locks' TTL.
     pub ttl_ms: u32,
-    /// It does not wait: a turn is a try.
+    /// Each turn is one attempt, without waiting.
     pub tries: bool,
-    /// What each turn reads and writes one higher, without care.
+    /// A counter that each turn increments without synchronisation.
     pub counter: Option<Counter>,
-    /// The preset of keys and values with which ours runs.
+    /// The format of keys and values that Cerrojo uses.
     pub format: Option<String>,
 }
 
-/// Who has the locks.
+/// The servers that store the locks.
 #[derive(Clone, Debug)]
 pub enum Servers {
     /// Redis on these ports of 127.0.0.1; of several a majority has the lock.
@@ -61,12 +61,12 @@ pub enum Servers {
     ZooKeeper(String),
 }
 
-/// A number in a Redis server, which may be none of those that have the lock.
+/// A counter in a Redis server, which need not be one of the lock's servers.
 #[derive(Clone, Debug)]
 pub struct Counter {
     /// The server's port on 127.0.0.1.
     pub port: u16,
-    /// The number's key; `KEY/order` lists who has written it.
+    /// The counter's key. `KEY/order` lists its writers.
     pub key: String,
 }
 
@@ -77,11 +77,11 @@ pub struct Turn {
     pub process: usize,
     /// Which task of that process.
     pub task: u64,
-    /// When it asked for the lock, in nanoseconds.
+    /// The time of the request, in nanoseconds.
     pub asked: u64,
-    /// When it had the lock; 0: it was refused.
+    /// The time of the grant, or 0 after a refusal.
     pub acquired: u64,
-    /// Just before it called release, or when it knew that it was refused.
+    /// The time just before the release, or of the refusal.
     pub released: u64,
 }
 
@@ -95,11 +95,11 @@ pub struct Fleet {
 struct Member {
     peer: Peer,
     worker: Worker,
-    said: Receiver<Said>,
+    output: Receiver<OutputLine>,
 }
 
 impl Turn {
-    fn told(process: usize, [task, asked, acquired, released]: [u64; 4]) -> Self {
+    fn from_numbers(process: usize, [task, asked, acquired, released]: [u64; 4]) -> Self {
         Self { process, task, asked, acquired, released }
     }
 
@@ -197,7 +197,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When one is not installed, cannot be started, or is not ready in time.
+    /// If a peer is not installed, cannot be started, or is not ready in time.
     pub fn start(own: &Path, peers: &[Peer], job: &Job) -> Result<Self> {
         let start = |peer: &Peer| Member::start(own, *peer, job);
         let members = peers.iter().map(start).collect::<Result<Vec<_>>>()?;
@@ -205,20 +205,20 @@ impl Fleet {
         Ok(Self { members })
     }
 
-    /// Lets all begin.
+    /// Starts the turns of all workers.
     ///
     /// # Errors
     ///
-    /// When one has ended.
+    /// If a worker has ended.
     pub fn go(&mut self) -> Result<()> {
-        self.members.iter_mut().try_for_each(|member| Ok(member.worker.say("go")?))
+        self.members.iter_mut().try_for_each(|member| Ok(member.worker.send("go")?))
     }
 
-    /// Whether all still take turns.
+    /// Checks that all workers still take turns.
     ///
     /// # Errors
     ///
-    /// When one has ended, or has done so much that it told of it.
+    /// If a worker has ended or has printed its result.
     pub fn check(&self) -> Result<()> {
         self.members.iter().try_for_each(Member::check)
     }
@@ -229,17 +229,17 @@ impl Fleet {
         self.members.iter().map(|member| member.worker.pid()).collect()
     }
 
-    /// Waits until all have taken as many turns as they were asked for.
+    /// Waits until all workers have taken the requested number of turns.
     ///
     /// # Errors
     ///
-    /// When one fails, or does not end in time.
+    /// If a worker fails or does not end in time.
     pub fn turns(self) -> Result<Vec<Turn>> {
         let turns = self.members.iter().enumerate().map(|(at, member)| member.turns(at));
         Ok(turns.collect::<Result<Vec<_>>>()?.concat())
     }
 
-    /// Ends the turns, each after the one under way, and answers all.
+    /// Stops each worker after its current turn, and returns all turns.
     ///
     /// # Errors
     ///
@@ -253,9 +253,9 @@ impl Fleet {
 impl Member {
     fn start(own: &Path, peer: Peer, job: &Job) -> Result<Self> {
         peer.missing().map_or(Ok(()), Err)?;
-        let (say, said) = mpsc::channel();
-        let worker = Worker::spawn(peer.command(own).args(job.words(peer)), say)?;
-        Ok(Self { peer, worker, said })
+        let (sender, output) = mpsc::channel();
+        let worker = Worker::spawn(peer.command(own).args(job.words(peer)), sender)?;
+        Ok(Self { peer, worker, output })
     }
 
     fn await_ready(&self) -> Result<()> {
@@ -266,7 +266,7 @@ impl Member {
     }
 
     fn check(&self) -> Result<()> {
-        match self.said.try_recv() {
+        match self.output.try_recv() {
             Err(TryRecvError::Empty) => Ok(()),
             _ => Err(format!("a process with {} has ended", self.peer).into()),
         }
@@ -274,16 +274,16 @@ impl Member {
 
     fn turns(&self, process: usize) -> Result<Vec<Turn>> {
         let turns: Vec<_> = serde_json::from_str(&self.line()?)?;
-        Ok(turns.into_iter().map(|told| Turn::told(process, told)).collect())
+        Ok(turns.into_iter().map(|numbers| Turn::from_numbers(process, numbers)).collect())
     }
 
     fn line(&self) -> Result<String> {
-        let said = self.said.recv_timeout(PATIENCE);
-        Ok(said.map_err(|why| format!("a process with {}: {why}", self.peer))?.line)
+        let output = self.output.recv_timeout(TIMEOUT);
+        Ok(output.map_err(|why| format!("a process with {}: {why}", self.peer))?.line)
     }
 }
 
-/// How often each followed each other one in a list of who had the lock: turns of one after itself do not count.
+/// How often `to` directly follows `from` in a list of holders.
 #[must_use]
 pub fn hand_offs(order: &[String], from: Peer, to: Peer) -> usize {
     let pairs = order.iter().zip(order.iter().skip(1));
@@ -305,15 +305,15 @@ mod tests {
     #[test]
     fn only_ours_is_told_of_a_format() {
         let job = Job { format: Some("rslock".to_owned()), ..Job::new(&[1], "n") };
-        let told = |peer| job.words(peer).contains(&"--format=rslock".to_owned());
-        assert!(told(Peer::Ours) && !told(Peer::Rslock));
+        let is_passed = |peer| job.words(peer).contains(&"--format=rslock".to_owned());
+        assert!(is_passed(Peer::Ours) && !is_passed(Peer::Rslock));
     }
 
     #[test]
     fn a_worker_is_told_where_the_locks_are() {
-        let told = |job: &Job, word: &str| job.words(Peer::Ours).contains(&word.to_owned());
-        assert!(told(&Job::new(&[1, 2], "n"), "--nodes=1,2"));
-        assert!(told(&Job::in_database("postgres://h/d", "n"), "--url=postgres://h/d"));
+        let is_passed = |job: &Job, word: &str| job.words(Peer::Ours).contains(&word.to_owned());
+        assert!(is_passed(&Job::new(&[1, 2], "n"), "--nodes=1,2"));
+        assert!(is_passed(&Job::in_database("postgres://h/d", "n"), "--url=postgres://h/d"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
-//! The workers of the libraries in Rust: what [`cerrojo_bench::fleet`] says of workers.
+//! The worker for the Rust libraries. It follows the protocol of [`cerrojo_bench::fleet`].
 
 mod etcd;
+mod job;
 mod locks;
 mod ours;
 mod redis;
@@ -16,48 +17,13 @@ use std::{
 
 use ::redis::{AsyncCommands, aio::MultiplexedConnection};
 use cerrojo::{Instant, clock};
-use cerrojo_bench::peer::Peer;
 use tokio::task::JoinSet;
 
+pub(crate) use self::job::Job;
 use self::locks::{Held, Locks};
-use crate::{Result, store, worker};
+use crate::{Result, stdio, store};
 
-/// What one worker does; see [`cerrojo_bench::fleet::Job`].
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Job {
-    /// The library.
-    peer: Peer,
-    #[arg(long, value_delimiter = ',')]
-    nodes: Vec<u16>,
-    #[arg(long)]
-    url: Option<String>,
-    #[arg(long)]
-    name: String,
-    #[arg(long)]
-    own_names: bool,
-    #[arg(long)]
-    tasks: u32,
-    #[arg(long)]
-    rounds: usize,
-    #[arg(long)]
-    hold: u64,
-    #[arg(long)]
-    between: u64,
-    #[arg(long)]
-    ttl: u64,
-    #[arg(long)]
-    tries: bool,
-    #[arg(long)]
-    id: String,
-    #[arg(long, requires = "counter_at")]
-    counter: Option<String>,
-    #[arg(long)]
-    counter_at: Option<u16>,
-    #[arg(long)]
-    format: Option<String>,
-}
-
-/// A number in a server, and who writes it.
+/// A counter in a Redis server, and the id of its writer.
 #[derive(Clone)]
 struct Counter {
     connection: MultiplexedConnection,
@@ -76,11 +42,11 @@ pub(crate) fn run(job: &Job) -> Result<()> {
 async fn serve(job: &Job) -> Result<()> {
     let locks = Locks::open(job).await?;
     let counter = Counter::open(job).await?;
-    worker::say("ready")?;
+    stdio::print_line("ready")?;
     std::io::stdin().read_line(&mut String::new())?;
     let over = Arc::new(AtomicBool::new(false));
-    let tell = Arc::clone(&over);
-    worker::at_end_of_input(move || tell.store(true, Ordering::Relaxed));
+    let flag = Arc::clone(&over);
+    stdio::at_end_of_input(move || flag.store(true, Ordering::Relaxed));
     let mut tasks = JoinSet::new();
     for (task, locks) in (0..).zip(locks) {
         tasks.spawn(take_turns(locks, counter.clone(), job.clone(), task, Arc::clone(&over)));
@@ -89,7 +55,7 @@ async fn serve(job: &Job) -> Result<()> {
     while let Some(own) = tasks.join_next().await {
         turns.extend(own??);
     }
-    worker::say(&serde_json::to_string(&turns)?)
+    stdio::print_line(&serde_json::to_string(&turns)?)
 }
 
 async fn take_turns(
@@ -133,22 +99,13 @@ async fn pause(ms: u64) {
     }
 }
 
-/// What is done inside the lock.
+/// The critical section.
 async fn work(counter: Option<Counter>, hold_ms: u64) -> Result<()> {
     match counter {
         Some(counter) => counter.add_one(hold_ms).await,
         None => {
             pause(hold_ms).await;
             Ok(())
-        }
-    }
-}
-
-impl Job {
-    fn one_node(&self) -> Result<u16> {
-        match *self.nodes.as_slice() {
-            [one] => Ok(one),
-            _ => Err(format!("{} knows one server only", self.peer).into()),
         }
     }
 }
@@ -162,7 +119,7 @@ impl Counter {
         Ok(Some(Self { key, id, connection }))
     }
 
-    /// Reads, adds and writes as carelessly as it can: only the lock around it makes it right.
+    /// An unsynchronised read and write: only the lock makes it correct.
     async fn add_one(mut self, hold_ms: u64) -> Result<()> {
         let before: Option<u64> = self.connection.get(&self.key).await?;
         pause(hold_ms).await;

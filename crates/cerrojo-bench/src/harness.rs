@@ -6,50 +6,44 @@ use tempfile::TempDir;
 
 use crate::{
     Result,
-    aim::{Aim, Told, Wanted},
+    aim::{Aim, AimResult, Bound},
     args::Args,
-    report,
+    row::{Figure, Row},
     stats::Spread,
+    stdio,
 };
 
-/// One question and those who answer it.
+/// One benchmark and its contestants.
 pub(crate) struct Question {
     pub(crate) name: &'static str,
-    /// What is asked, in a sentence.
+    /// A description in one sentence.
     pub(crate) asks: &'static str,
     /// The contestant that the others are compared with.
     pub(crate) baseline: String,
-    /// How often each is measured, unless the command line says so.
+    /// The default number of measurements of each contestant.
     pub(crate) rounds: u32,
     pub(crate) contestants: Vec<Contestant>,
     pub(crate) aims: Vec<Aim>,
-    /// Who could not take part, and why.
+    /// The skipped contestants, each with the reason.
     pub(crate) left_out: Vec<String>,
     /// Where the contestants keep their files; removed with the question.
     pub(crate) folder: TempDir,
 }
 
-type Play = Box<dyn FnMut() -> Result<Played>>;
+type Run = Box<dyn FnMut() -> Result<Measurement>>;
 
-/// Someone who can be measured any number of times.
+/// A system that can be measured any number of times.
 pub(crate) struct Contestant {
     name: String,
-    play: Play,
+    run_once: Run,
 }
 
-/// What one measurement showed.
+/// The result of one measurement.
 #[derive(Debug, Default)]
-pub(crate) struct Played {
+pub(crate) struct Measurement {
     figures: Vec<Figure>,
-    /// What must never happen, and did.
+    /// Safety violations.
     violations: Vec<String>,
-}
-
-#[derive(Debug)]
-struct Figure {
-    name: &'static str,
-    unit: &'static str,
-    samples: Vec<f64>,
 }
 
 /// A question's answer.
@@ -59,27 +53,11 @@ pub(crate) struct Outcome {
     pub(crate) asks: &'static str,
     pub(crate) baseline: String,
     pub(crate) rounds: u32,
-    pub(crate) lines: Vec<Line>,
-    pub(crate) aims: Vec<Told>,
+    pub(crate) lines: Vec<Row>,
+    pub(crate) aims: Vec<AimResult>,
     pub(crate) left_out: Vec<String>,
     pub(crate) violations: Vec<String>,
     pub(crate) failures: Vec<String>,
-}
-
-/// One figure of one contestant.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct Line {
-    pub(crate) figure: &'static str,
-    pub(crate) unit: &'static str,
-    pub(crate) contestant: String,
-    /// Over all samples of all rounds.
-    pub(crate) spread: Spread,
-    /// The median of each round.
-    pub(crate) rounds: Vec<f64>,
-    /// Over the rounds: this contestant's median by the baseline's of the same round.
-    pub(crate) ratio: Option<Spread>,
-    #[serde(skip)]
-    samples: Vec<f64>,
 }
 
 impl Question {
@@ -106,19 +84,19 @@ impl Question {
 
     /// The same question with the aim that our figure is so many times the baseline's.
     pub(crate) fn aiming_at(mut self, figure: &'static str, times: f64) -> Self {
-        let aim = Aim::new(figure, Peer::Ours.name(), Wanted::AtLeast(times));
+        let aim = Aim::new(figure, Peer::Ours.name(), Bound::AtLeast(times));
         self.aims.push(aim.by(&self.baseline));
         self
     }
 
-    pub(crate) fn add<F>(&mut self, name: impl Into<String>, play: F)
+    pub(crate) fn add<F>(&mut self, name: impl Into<String>, run_once: F)
     where
-        F: FnMut() -> Result<Played> + 'static,
+        F: FnMut() -> Result<Measurement> + 'static,
     {
-        self.contestants.push(Contestant { name: name.into(), play: Box::new(play) });
+        self.contestants.push(Contestant { name: name.into(), run_once: Box::new(run_once) });
     }
 
-    /// Takes what the command line says of contestants and baseline.
+    /// Applies `--contestants` and `--baseline`.
     fn fit(&mut self, args: &Args) {
         if let Some(other) = args.baseline.as_ref().filter(|name| self.has(name)) {
             self.baseline.clone_from(other);
@@ -134,7 +112,7 @@ impl Question {
     }
 }
 
-impl Played {
+impl Measurement {
     pub(crate) fn figure(
         mut self,
         name: &'static str,
@@ -170,20 +148,20 @@ impl Outcome {
         self.violations.is_empty() && self.failures.is_empty()
     }
 
-    fn take(&mut self, contestant: &str, played: Result<Played>) {
-        match played {
+    fn take(&mut self, contestant: &str, measurement: Result<Measurement>) {
+        match measurement {
             Err(error) => self.fail(format!("{contestant}: {error}")),
-            Ok(played) => {
-                let seen = played.violations.into_iter();
+            Ok(measurement) => {
+                let seen = measurement.violations.into_iter();
                 self.violations.extend(seen.map(|what| format!("{contestant}: {what}")));
-                for figure in played.figures {
+                for figure in measurement.figures {
                     self.take_figure(contestant, figure);
                 }
             }
         }
     }
 
-    /// What fails in every round is told once.
+    /// A failure that repeats is recorded once.
     fn fail(&mut self, failure: String) {
         if !self.failures.contains(&failure) {
             self.failures.push(failure);
@@ -194,51 +172,22 @@ impl Outcome {
         let Some(spread) = Spread::of(&figure.samples) else {
             return;
         };
-        let same = |line: &&mut Line| line.figure == figure.name && line.contestant == contestant;
+        let same = |line: &&mut Row| line.figure == figure.name && line.contestant == contestant;
         if let Some(line) = self.lines.iter_mut().find(same) {
             line.add(&figure, spread);
         } else {
-            self.lines.push(Line::first(contestant, figure, spread));
+            self.lines.push(Row::first(contestant, figure, spread));
         }
     }
 
     fn compare(&mut self, aims: &[Aim]) {
-        let is_base = |line: &&Line| line.contestant == self.baseline;
+        let is_base = |line: &&Row| line.contestant == self.baseline;
         let bases: Vec<_> = self.lines.iter().filter(is_base).cloned().collect();
         for line in &mut self.lines {
             let base = bases.iter().find(|base| base.figure == line.figure);
             line.ratio = base.and_then(|base| line.ratio_to(base));
         }
-        self.aims = aims.iter().map(|aim| aim.tell(&self.lines)).collect();
-    }
-}
-
-impl Line {
-    fn first(contestant: &str, figure: Figure, spread: Spread) -> Self {
-        Self {
-            figure: figure.name,
-            unit: figure.unit,
-            contestant: contestant.to_owned(),
-            spread,
-            rounds: vec![spread.median],
-            ratio: None,
-            samples: figure.samples,
-        }
-    }
-
-    fn add(&mut self, figure: &Figure, of_round: Spread) {
-        self.rounds.push(of_round.median);
-        self.samples.extend(&figure.samples);
-        self.spread = Spread::of(&self.samples).unwrap_or(of_round);
-    }
-
-    /// Round by round; nothing where a round is missing, since a failure would then shift the pairs, nor by zero.
-    pub(crate) fn ratio_to(&self, base: &Self) -> Option<Spread> {
-        if self.rounds.len() != base.rounds.len() || base.rounds.contains(&0.0) {
-            return None;
-        }
-        let pairs = self.rounds.iter().zip(&base.rounds);
-        Spread::of(&pairs.map(|(own, base)| own / base).collect::<Vec<_>>())
+        self.aims = aims.iter().map(|aim| aim.evaluate(&self.lines)).collect();
     }
 }
 
@@ -248,10 +197,10 @@ pub(crate) fn ask(mut question: Question, args: &Args) -> Result<Outcome> {
     let rounds = args.rounds.unwrap_or(question.rounds);
     let mut outcome = Outcome::new(&question, rounds);
     for round in 1..=rounds {
-        report::to_stderr(&format!("{}: round {round} of {rounds}", question.name))?;
+        stdio::to_stderr(&format!("{}: round {round} of {rounds}", question.name))?;
         for contestant in &mut question.contestants {
-            let played = (contestant.play)();
-            outcome.take(&contestant.name, played);
+            let measurement = (contestant.run_once)();
+            outcome.take(&contestant.name, measurement);
         }
         let further = question.contestants.len().min(1);
         question.contestants.rotate_left(further);
@@ -270,7 +219,7 @@ mod tests {
         let mut last = 0.0;
         question.add(name, move || {
             last += step;
-            Ok(Played::default().figure("speed", "1/s", vec![last]))
+            Ok(Measurement::default().figure("speed", "1/s", vec![last]))
         });
     }
 
@@ -300,18 +249,21 @@ mod tests {
         let mut question = question("slow");
         counting(&mut question, "slow", 1.0);
         counting(&mut question, "fast", 4.0);
-        let aim = || Aim::new("speed", "fast", Wanted::AtLeast(3.0));
+        let aim = || Aim::new("speed", "fast", Bound::AtLeast(3.0));
         question.aims = vec![aim(), aim().by("slow"), aim().by("nobody")];
-        let told = asked(question, &[]).aims;
-        assert_eq!(told[1].to_string(), "speed, fast by slow: at least 3");
-        let medians: Vec<_> = told.iter().map(|told| Some(told.measured?.median)).collect();
+        let result = asked(question, &[]).aims;
+        assert_eq!(result[1].to_string(), "speed, fast by slow: at least 3");
+        let medians: Vec<_> = result.iter().map(|result| Some(result.measured?.median)).collect();
         assert_eq!(medians, [Some(8.0), Some(4.0), None]);
     }
 
     #[test]
     fn a_violation_or_a_failure_is_not_good() {
         let mut lost = question("one");
-        lost.add("one", || Ok(Played::default().violations(vec!["an update was lost".into()])));
+        lost.add(
+            "one",
+            || Ok(Measurement::default().violations(vec!["an update was lost".into()])),
+        );
         assert!(!asked(lost, &[]).is_good());
         let mut broken = question("one");
         broken.add("one", || Err("it broke".into()));

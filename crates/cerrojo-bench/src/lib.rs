@@ -1,8 +1,9 @@
-//! What the comparisons share with the tests of mixed fleets: processes that take turns on one lock, each with a lock library of its own.
+//! Processes that take turns on one lock, each with its own lock library. The benchmarks and the tests of mixed fleets
+//! use them.
 
 pub mod fleet;
 pub mod peer;
 pub mod process;
 
-/// What went wrong is told, not handled.
+/// Errors are reported, not handled.
 pub type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;

@@ -8,7 +8,7 @@ use cerrojo::{
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use crate::{Result, process, store, worker};
+use crate::{Result, process, stdio, store};
 
 /// How many tasks acquire the many locks: as quickly as they can, so that the renewals come as close together.
 const TASKS: u32 = 64;
@@ -18,10 +18,10 @@ const WAITERS_OF_A_LOCKER: u32 = 10;
 const RENEWAL_PERIOD: Duration = Duration::from_secs(10);
 /// For how long cycles are counted.
 const CYCLING: Duration = Duration::from_millis(300);
-/// How long waiters are given to take their places.
+/// How long waiters get to join the queue.
 const SETTLING: Duration = Duration::from_secs(3);
 
-/// What the process does.
+/// The arguments of the process.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Job {
     load: Load,
@@ -37,13 +37,13 @@ enum Load {
     Held,
     /// The same, and makes other calls while they are renewed.
     HeldAndCalled,
-    /// Waits for as many names.
+    /// One waiter for each of `count` names.
     Names,
-    /// As many wait for one name.
+    /// `count` waiters for one name.
     Waiters,
 }
 
-/// What is measured.
+/// A measured quantity.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) enum Measure {
     Acquisitions,
@@ -56,7 +56,7 @@ pub(crate) enum Measure {
     HandOffs,
 }
 
-/// What the process prints, as JSON.
+/// The output of the process, printed as JSON.
 pub(crate) type Samples = Vec<(Measure, Vec<f64>)>;
 
 type Locks<T> = Locker<Erased<T>>;
@@ -74,7 +74,7 @@ pub(crate) fn run(job: &Job) -> Result<()> {
         }
         if fenced.is_empty() { job.on(&approximate).await } else { job.on(&fenced).await }
     })?;
-    worker::say(&serde_json::to_string(&samples)?)
+    stdio::print_line(&serde_json::to_string(&samples)?)
 }
 
 impl Job {
@@ -138,7 +138,7 @@ async fn acquire_all<T: Token>(locks: &Locks<T>, count: u32) -> Result<Vec<Guard
     Ok(finish(tasks).await?.into_iter().flatten().collect())
 }
 
-/// Releases a second, until the store has them all.
+/// Releases per second, until the store has confirmed them all.
 async fn drop_all<T: Token>(locks: &Locks<T>, held: Vec<Guard<T>>) -> Result<f64> {
     let (start, count) = (Instant::now(), held.len());
     drop(held);
@@ -146,7 +146,7 @@ async fn drop_all<T: Token>(locks: &Locks<T>, held: Vec<Guard<T>>) -> Result<f64
     Ok(rate(count, start))
 }
 
-/// Of one task, a second.
+/// Cycles per second of one task.
 async fn cycles<T: Token>(locks: &Locks<T>, name: &str) -> Result<f64> {
     let (start, mut count) = (Instant::now(), 0);
     while Instant::now().since(start) < CYCLING {
@@ -156,7 +156,7 @@ async fn cycles<T: Token>(locks: &Locks<T>, name: &str) -> Result<f64> {
     Ok(rate(count, start))
 }
 
-/// Of one core, while this process does nothing but keep what it has.
+/// Percent of one core, while this process only renews its leases.
 async fn processor_percent() -> Result<f64> {
     let before = process::own_cpu_seconds()?;
     clock::sleep(RENEWAL_PERIOD).await;

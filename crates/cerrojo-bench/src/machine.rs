@@ -1,4 +1,4 @@
-//! On what it was measured: figures mean nothing without.
+//! The hardware and the software versions of a run.
 
 use std::{
     fmt, fs,
@@ -75,7 +75,7 @@ fn mount(line: &str) -> Option<(&str, &str)> {
     Some((left.split(' ').nth(4)?, right.split(' ').next()?))
 }
 
-/// Of the crates that were linked, the servers that are there, and the peers that are pinned.
+/// The versions of the linked crates, the installed servers and the pinned peers.
 fn versions() -> Result<Vec<(String, String)>> {
     let crates = CRATES
         .iter()
@@ -86,16 +86,17 @@ fn versions() -> Result<Vec<(String, String)>> {
     Ok(crates.chain(servers).chain(python).chain(node_versions()?).collect())
 }
 
-/// The first number that it prints about itself, where it is installed: `etcd Version: 3.4.23`, `Redis server v=7.0.15 sha=...`.
+/// The first number in the `--version` of an installed program: `etcd Version: 3.4.23`, `Redis server v=7.0.15
+/// sha=...`.
 fn program((name, program): (&str, &str)) -> Option<(String, String)> {
-    let said = Command::new(program).arg("--version").output().ok()?.stdout;
-    let said = String::from_utf8_lossy(&said);
-    let mut words = said.split_whitespace().map(|word| word.trim_start_matches("v="));
+    let output = Command::new(program).arg("--version").output().ok()?.stdout;
+    let output = String::from_utf8_lossy(&output);
+    let mut words = output.split_whitespace().map(|word| word.trim_start_matches("v="));
     let version = words.find(|word| is_version(word))?;
     Some((name.to_owned(), version.to_owned()))
 }
 
-/// By the name that Debian gives it: `zookeeper-3.8.0.jar`.
+/// The version in Debian's file name: `zookeeper-3.8.0.jar`.
 fn jar((name, jar): (&str, &str)) -> Option<(String, String)> {
     let files = fs::read_dir("/usr/share/java")
         .ok()?

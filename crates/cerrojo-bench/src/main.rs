@@ -1,7 +1,7 @@
 //! Measures Cerrojo beside other systems, in interleaved rounds of one run.
 //!
-//! It prints medians, their spread and ratios to a baseline, beside what we aim at, and judges no time. What it does judge is
-//! safety: a lost update, an overlap or a falling token ends it with exit code 1.
+//! The program prints medians, their spread and ratios to a baseline, next to our aims. No time makes it fail, but a
+//! safety violation does: a lost update, an overlap or a falling token gives exit code 1.
 
 mod aim;
 mod args;
@@ -11,7 +11,9 @@ mod load;
 mod machine;
 mod questions;
 mod report;
+mod row;
 mod stats;
+mod stdio;
 mod store;
 mod turns;
 mod worker;
@@ -37,8 +39,8 @@ fn main() -> ExitCode {
 }
 
 fn fail(error: &dyn Error) -> ExitCode {
-    // Were stderr closed, the exit code would still tell.
-    drop(report::to_stderr(&format!("cerrojo-bench: {error}")));
+    // If stderr is closed, the exit code still reports the failure.
+    drop(stdio::to_stderr(&format!("cerrojo-bench: {error}")));
     ExitCode::FAILURE
 }
 

@@ -6,12 +6,13 @@ use std::{
     process::Command,
 };
 
-/// A way to lock, each in a process of its own: of Redis where it says no other.
+/// A lock implementation that runs in its own process. It uses Redis unless another store is named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Peer {
     /// Cerrojo.
     Ours,
-    /// `SET NX PX` and compare-and-delete as two scripts on one connection: what a cycle costs at least. It does not wait.
+    /// `SET NX PX` and compare-and-delete as two scripts on one connection: the minimum cost of a cycle. It does not
+    /// wait.
     Raw,
     /// The crate rslock.
     Rslock,
@@ -21,11 +22,11 @@ pub enum Peer {
     NodeRedlock,
     /// The package python-redis-lock.
     PythonRedisLock,
-    /// One row in PostgreSQL: an upsert takes it, a delete gives it back. Who waits tries again after 50 to 100 ms.
+    /// One row in PostgreSQL: an upsert acquires, a delete releases. A waiter retries after 50 to 100 ms.
     Upsert,
-    /// PostgreSQL's advisory lock of a session. It writes nothing, and its waiters stand in a queue of the server.
+    /// PostgreSQL's advisory lock of a session. It writes nothing, and the server queues its waiters.
     SessionAdvisory,
-    /// PostgreSQL's advisory lock of a transaction, which stays open until the lock is given back.
+    /// PostgreSQL's advisory lock of a transaction, which stays open until the release.
     TransactionAdvisory,
     /// One row in PostgreSQL: looked for and then inserted, in one SERIALIZABLE transaction. Waits as [`Peer::Upsert`].
     Serializable,
@@ -39,16 +40,16 @@ pub enum Peer {
     Curator,
     /// The lock of kazoo, in ZooKeeper.
     Kazoo,
-    /// No lock at all: what it costs shows that a test can see it.
+    /// No lock at all, to show that a test detects lost updates.
     NoLock,
 }
 
-/// Makes what those need that keep their locks in a row of PostgreSQL.
+/// Creates the table for the peers that keep their locks in a PostgreSQL row.
 pub const LEASE_TABLE: &str = include_str!("../peers/lease.sql");
 
 /// How a peer's program is run.
 enum Program {
-    /// A part of our own program, which links the library.
+    /// A role of our own program, which links the library.
     Own(&'static str),
     /// A script, and the package of the library.
     Python(&'static str, &'static str),
@@ -81,7 +82,7 @@ impl Peer {
         }
     }
 
-    /// The word for it in tables, in lists and in `?format=`.
+    /// The peer's name in tables, in lists and in `?format=`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -104,7 +105,7 @@ impl Peer {
         }
     }
 
-    /// What its program lacks here, if anything.
+    /// The reason why the peer cannot run here, if any.
     #[must_use]
     pub fn missing(self) -> Option<String> {
         let (wanted, chore) = match self.program() {
@@ -118,7 +119,7 @@ impl Peer {
         missing.then(|| format!("{self} is not installed; `cargo xtask {chore}` does it"))
     }
 
-    /// Its program, without what it is to do; `own` is the program of this package.
+    /// The peer's command, without the job's arguments. `own` is the program of this package.
     #[must_use]
     pub fn command(self, own: &Path) -> Command {
         match self.program() {
@@ -165,7 +166,7 @@ fn node_packages() -> PathBuf {
     package().join("../../target/peers/node/node_modules")
 }
 
-/// Where Debian has them.
+/// Debian's folder of Java libraries.
 fn java_libraries() -> PathBuf {
     PathBuf::from("/usr/share/java")
 }
@@ -174,7 +175,7 @@ fn java(file: &Path, library: &str) -> Command {
     let paths = [library, "slf4j-nop.jar"].map(|name| java_libraries().join(name));
     let [library, silence] = paths.map(|path| path.display().to_string());
     let mut command = Command::new("java");
-    // Many at once are sooner quick without the second compiler.
+    // Many JVMs at once warm up sooner without the second JIT compiler.
     command.args(["-Xmx96m", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-XX:TieredStopAtLevel=1"]);
     command.arg("-cp").arg(format!("{library}:{silence}")).arg(file);
     command

@@ -1,4 +1,4 @@
-//! Processes of our own, and what the kernel says of them.
+//! Worker processes, and their use of CPU and memory.
 
 use std::{
     fs,
@@ -22,53 +22,53 @@ pub struct Worker {
 
 /// A line that a worker printed.
 #[derive(Debug)]
-pub struct Said {
+pub struct OutputLine {
     /// Which process.
     pub pid: u32,
-    /// What, without the end of the line.
+    /// The text, without the line end.
     pub line: String,
 }
 
 impl Worker {
-    /// Starts this program again in another part; what it prints goes to `said`.
+    /// Starts this program again in another role. Its output goes to `output`.
     ///
     /// # Errors
     ///
-    /// When it cannot be started.
-    pub fn start(part: &[&str], said: Sender<Said>) -> Result<Self> {
-        Self::spawn(Command::new(std::env::current_exe()?).args(part), said)
+    /// If the process cannot be started.
+    pub fn start(role: &[&str], output: Sender<OutputLine>) -> Result<Self> {
+        Self::spawn(Command::new(std::env::current_exe()?).args(role), output)
     }
 
-    /// Starts any program; what it prints goes to `said`.
+    /// Starts any program. Its output goes to `output`.
     ///
     /// # Errors
     ///
-    /// When it cannot be started.
-    pub fn spawn(command: &mut Command, said: Sender<Said>) -> Result<Self> {
+    /// If the process cannot be started.
+    pub fn spawn(command: &mut Command, output: Sender<OutputLine>) -> Result<Self> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let (pid, input) = (child.id(), child.stdin.take());
-        if let Some(output) = child.stdout.take() {
-            std::thread::spawn(move || pass_on(pid, output, &said));
+        if let Some(stdout) = child.stdout.take() {
+            std::thread::spawn(move || pass_on(pid, stdout, &output));
         }
         Ok(Self { child, input })
     }
 
-    /// Tells it a line.
+    /// Sends a line to the worker.
     ///
     /// # Errors
     ///
-    /// When it does not listen any more.
-    pub fn say(&mut self, line: &str) -> std::io::Result<()> {
+    /// If the worker has closed its input.
+    pub fn send(&mut self, line: &str) -> std::io::Result<()> {
         self.input.as_mut().map_or(Ok(()), |input| writeln!(input, "{line}"))
     }
 
-    /// Its process id.
+    /// The worker's process id.
     #[must_use]
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Tells it to end, without waiting.
+    /// Asks the worker to end, without waiting.
     pub fn finish(&mut self) {
         self.input = None;
     }
@@ -76,16 +76,17 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // An error means that it has ended already.
+        // An error means that the worker has ended already.
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-fn pass_on(pid: u32, output: ChildStdout, said: &Sender<Said>) {
-    let lines = BufReader::new(output).lines().map_while(std::result::Result::ok);
+fn pass_on(pid: u32, stdout: ChildStdout, output: &Sender<OutputLine>) {
+    let lines = BufReader::new(stdout).lines().map_while(std::result::Result::ok);
     // Sending fails once nobody listens any more.
-    let _listened = lines.map(|line| said.send(Said { pid, line })).all(|sent| sent.is_ok());
+    let _listened =
+        lines.map(|line| output.send(OutputLine { pid, line })).all(|sent| sent.is_ok());
 }
 
 /// Seconds of CPU that all threads of a process have used, and its children that have ended.
@@ -103,12 +104,12 @@ pub fn cpu_seconds(pid: u32) -> Result<f64> {
 ///
 /// # Errors
 ///
-/// When the kernel does not say.
+/// If /proc cannot be read.
 pub fn own_cpu_seconds() -> Result<f64> {
     let mut nanos = 0.0;
     for thread in fs::read_dir("/proc/self/task")? {
-        let said = fs::read_to_string(thread?.path().join("schedstat"))?;
-        nanos += said.split(' ').next().unwrap_or_default().parse::<f64>()?;
+        let output = fs::read_to_string(thread?.path().join("schedstat"))?;
+        nanos += output.split(' ').next().unwrap_or_default().parse::<f64>()?;
     }
     Ok(nanos / 1e9)
 }
@@ -124,7 +125,7 @@ fn cpu_ticks(stat: &str) -> Option<f64> {
 ///
 /// # Errors
 ///
-/// When the kernel does not say.
+/// If /proc cannot be read.
 pub fn resident_bytes() -> Result<f64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -1,4 +1,4 @@
-//! What is asked. A question is a file with one function that sets it up.
+//! The benchmarks. Each question has one function that sets it up.
 
 mod cycles;
 mod etcd;
@@ -77,7 +77,7 @@ pub(crate) fn matching(args: &Args) -> Result<Vec<Question>> {
     chosen.into_iter().map(|(_, set_up)| set_up(args)).collect()
 }
 
-/// A whole name means that question alone, a part of one all that have it.
+/// A whole name selects one question. A part of a name selects all names that contain it.
 fn is_meant(text: &str, name: &str) -> bool {
     if ALL.iter().any(|(whole, _)| *whole == text) { name == text } else { name.contains(text) }
 }

@@ -1,15 +1,10 @@
-//! What is shown and written.
+//! Prints the results as tables, and writes them as JSON.
 
 use std::{fs, io::Write, path::Path};
 
 use serde::Serialize;
 
-use crate::{
-    Result,
-    harness::{Line, Outcome},
-    machine::Machine,
-    stats::Spread,
-};
+use crate::{Result, harness::Outcome, machine::Machine, row::Row, stats::Spread};
 
 /// Everything of one run.
 #[derive(Debug, Serialize)]
@@ -37,7 +32,7 @@ impl Report {
     }
 }
 
-/// One table for each figure, as documents have them.
+/// Prints one Markdown table for each figure.
 pub(crate) fn print(outcome: &Outcome) -> Result<()> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "\n## {}\n\n{}.", outcome.question, outcome.asks)?;
@@ -47,9 +42,9 @@ pub(crate) fn print(outcome: &Outcome) -> Result<()> {
             writeln!(out, "{}", row(line))?;
         }
     }
-    for told in &outcome.aims {
-        let measured = told.measured.map_or_else(|| "not measured".to_owned(), over_rounds);
-        writeln!(out, "\naim: {told}; measured: {measured}")?;
+    for result in &outcome.aims {
+        let measured = result.measured.map_or_else(|| "not measured".to_owned(), over_rounds);
+        writeln!(out, "\naim: {result}; measured: {measured}")?;
     }
     for (what, texts) in remarks(outcome) {
         texts.iter().try_for_each(|text| writeln!(out, "\n{what}: {text}"))?;
@@ -85,7 +80,7 @@ fn title(figure: &str, unit: &str, outcome: &Outcome) -> String {
     format!("{names}\n|---|---|---|---|---|---|")
 }
 
-fn row(line: &Line) -> String {
+fn row(line: &Row) -> String {
     let Spread { samples, p10, median, p90, p99, .. } = line.spread;
     let between = format!("{} .. {}", number(p10), number(p90));
     let ratio = line.ratio.map(over_rounds).unwrap_or_default();
@@ -93,18 +88,18 @@ fn row(line: &Line) -> String {
     cells([&line.contestant, &median, &between, &p99, &samples, &ratio])
 }
 
-/// Filled up, so that they can be read as they are.
+/// Pads the cells, so that the plain text is readable.
 fn cells([name, median, between, p99, samples, ratio]: [&str; 6]) -> String {
     format!("| {name:<34} | {median:>9} | {between:>18} | {p99:>9} | {samples:>7} | {ratio:<31} |")
 }
 
-/// The median, and in between all are.
+/// The median, with minimum and maximum.
 fn over_rounds(rounds: Spread) -> String {
     let [median, min, max] = [rounds.median, rounds.min, rounds.max].map(number);
     format!("{median} ({min} .. {max})")
 }
 
-/// Three digits that count.
+/// Three significant digits.
 fn number(value: f64) -> String {
     match value.abs() {
         0.0 => "0".to_owned(),
@@ -113,11 +108,6 @@ fn number(value: f64) -> String {
         size if size < 100.0 => format!("{value:.1}"),
         _ => format!("{value:.0}"),
     }
-}
-
-pub(crate) fn to_stderr(text: &str) -> Result<()> {
-    writeln!(std::io::stderr().lock(), "{text}")?;
-    Ok(())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// Where samples lie.
+/// The distribution of samples.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Spread {
     pub(crate) samples: usize,

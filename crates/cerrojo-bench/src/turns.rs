@@ -6,18 +6,18 @@ use cerrojo::{Instant, clock};
 
 use crate::{
     Result,
-    harness::Played,
+    harness::Measurement,
     store::{self, AnyFenced},
 };
 
 /// The lock that all contend for.
 pub(crate) const NAME: &str = "bench/one";
 
-/// Long enough that all others wait when it ends.
+/// Long enough that all other workers are waiting at the release.
 const HOLD: Duration = Duration::from_millis(1);
 
-/// Where turns are taken.
-pub(crate) enum Place {
+/// The lock on which workers take turns.
+pub(crate) enum Target {
     Flock(File),
     Lock(AnyFenced),
 }
@@ -31,7 +31,7 @@ pub(crate) struct Hold {
     released: u64,
 }
 
-impl Place {
+impl Target {
     /// `flock:FILE`, or a store's URL.
     pub(crate) async fn open(text: &str) -> Result<Self> {
         match text.strip_prefix("flock:") {
@@ -88,8 +88,8 @@ impl FromStr for Hold {
     }
 }
 
-/// What the holds of all holders show, each with its holder. The first `warm_up` hand-overs do not count.
-pub(crate) fn played(mut holds: Vec<(u32, Hold)>, warm_up: usize) -> Played {
+/// The figures of all holds, each given with its holder. The first `warm_up` hand-overs do not count.
+pub(crate) fn measurement(mut holds: Vec<(u32, Hold)>, warm_up: usize) -> Measurement {
     holds.sort_by_key(|(_, hold)| hold.acquired);
     let (mut waits, mut violations) = (Vec::new(), Vec::new());
     let pairs = holds.iter().zip(holds.iter().skip(1));
@@ -101,7 +101,7 @@ pub(crate) fn played(mut holds: Vec<(u32, Hold)>, warm_up: usize) -> Played {
     }
     let passed_on = 100.0 * waits.len() as f64 / holds.len().saturating_sub(1).max(1) as f64;
     let waits = waits.into_iter().skip(warm_up).collect();
-    Played::default()
+    Measurement::default()
         .figure("release to next holder", "ms", waits)
         .figure("passed on to another", "%", vec![passed_on])
         .violations(violations)

@@ -1,8 +1,8 @@
-//! The parts that processes of our own play.
+//! The roles of the worker processes.
 
 use std::{
     fs::{self, OpenOptions},
-    io::{Read, Write},
+    io::Write,
     path::Path,
     sync::{
         Arc,
@@ -18,14 +18,15 @@ use crate::{
     Result,
     args::{Many, Role},
     fleet_turns, load, process,
+    stdio::{at_end_of_input, print_line},
     store::{self, AnyFenced},
-    turns::Place,
+    turns::Target,
 };
 
 pub(crate) fn run(role: &Role) -> Result<()> {
     match role {
-        Role::TakeTurns(contest) => store::one_thread()?.block_on(take_turns(&contest.place)),
-        Role::Wait(contest) => store::one_thread()?.block_on(wait(&contest.place)),
+        Role::TakeTurns(contest) => store::one_thread()?.block_on(take_turns(&contest.target)),
+        Role::Wait(contest) => store::one_thread()?.block_on(wait(&contest.target)),
         Role::HoldMany(many) => store::two_workers()?.block_on(hold_many(many)),
         Role::WaitMany(many) => store::two_workers()?.block_on(wait_many(many)),
         Role::Load(job) => load::run(job),
@@ -34,38 +35,23 @@ pub(crate) fn run(role: &Role) -> Result<()> {
     }
 }
 
-pub(crate) fn say(line: &str) -> Result<()> {
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "{line}")?;
-    Ok(out.flush()?)
-}
-
-/// Does something once standard input has ended.
-pub(crate) fn at_end_of_input(then: impl FnOnce() + Send + 'static) {
-    std::thread::spawn(move || {
-        // An error is an end too.
-        drop(std::io::stdin().read_to_end(&mut Vec::new()));
-        then();
-    });
-}
-
-async fn take_turns(place: &str) -> Result<()> {
-    let place = Place::open(place).await?;
+async fn take_turns(target: &str) -> Result<()> {
+    let target = Target::open(target).await?;
     let over = Arc::new(AtomicBool::new(false));
-    let tell = Arc::clone(&over);
-    at_end_of_input(move || tell.store(true, Ordering::Relaxed));
+    let flag = Arc::clone(&over);
+    at_end_of_input(move || flag.store(true, Ordering::Relaxed));
     while !over.load(Ordering::Relaxed) {
-        say(&place.hold().await?.to_string())?;
+        print_line(&target.hold().await?.to_string())?;
     }
     Ok(())
 }
 
-async fn wait(place: &str) -> Result<()> {
+async fn wait(target: &str) -> Result<()> {
     at_end_of_input(|| std::process::exit(0));
-    let place = Place::open(place).await?;
-    say("waiting")?;
-    place.hold().await?;
-    Err("the wait was not in vain".into())
+    let target = Target::open(target).await?;
+    print_line("waiting")?;
+    target.hold().await?;
+    Err("the waiter got a lock that should be held".into())
 }
 
 /// Prints bytes for each lock held, and the seconds that it took to acquire them all.
@@ -76,16 +62,16 @@ async fn hold_many(many: &Many) -> Result<()> {
     let held = acquired(&locks, "held", many.count).await?;
     let grown = process::resident_bytes()? - before;
     let took = Instant::now().since(start).as_secs_f64();
-    say(&format!("{} {took}", grown / f64::from(many.count)))?;
+    print_line(&format!("{} {took}", grown / f64::from(many.count)))?;
     drop(held);
     Ok(())
 }
 
-/// Each part has names of its own: what the one before it held may not have ended yet.
-async fn acquired(locks: &AnyFenced, part: &str, count: u32) -> Result<Vec<FencedGuard>> {
+/// Each role has its own lock names, because the leases of the previous role may not have expired.
+async fn acquired(locks: &AnyFenced, role: &str, count: u32) -> Result<Vec<FencedGuard>> {
     let mut held = Vec::new();
     for number in 0..count {
-        held.push(locks.acquire(format!("bench/{part}/{number}")).await?);
+        held.push(locks.acquire(format!("bench/{role}/{number}")).await?);
     }
     Ok(held)
 }
@@ -103,14 +89,14 @@ async fn wait_many(many: &Many) -> Result<()> {
     }
     let grown = settled_bytes().await? - before;
     if waiting.try_join_next().is_some() {
-        return Err("a wait was not in vain".into());
+        return Err("a waiter got a lock that should be held".into());
     }
-    say(&(grown / f64::from(many.count)).to_string())?;
+    print_line(&(grown / f64::from(many.count)).to_string())?;
     drop(held);
     Ok(())
 }
 
-/// Of this process, once they have stopped growing.
+/// The resident memory of this process, once it has stopped growing.
 async fn settled_bytes() -> Result<f64> {
     loop {
         let before = process::resident_bytes()?;
@@ -121,7 +107,7 @@ async fn settled_bytes() -> Result<f64> {
     }
 }
 
-/// Reads, adds and writes as carelessly as it can: only the lock around it makes it right.
+/// An unsynchronised read and write: only the lock makes it correct.
 fn add_one(count: &Path, tokens: &Path) -> Result<()> {
     let before: u64 = fs::read_to_string(count)?.trim().parse()?;
     if let Some(token) = std::env::var_os("CERROJO_TOKEN") {

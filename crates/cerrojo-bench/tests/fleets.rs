@@ -50,7 +50,7 @@ const IN_ZOOKEEPER: [Peer; 2] = [Peer::Curator, Peer::Kazoo];
 /// The servers of a fleet.
 struct Stage {
     nodes: Vec<RedisServer>,
-    /// Has the number that they count up, and no lock.
+    /// Stores the counter, and no lock.
     counts: RedisServer,
 }
 
@@ -58,7 +58,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::from_args();
     let others = ALONE.iter().chain(&IN_ZOOKEEPER);
     others.filter_map(|peer| peer.missing()).for_each(|why| eprintln!("{why}"));
-    let mut trials = vec![trial("without_a_lock_updates_are_lost".into(), &[], careless)];
+    let mut trials = vec![trial("without_a_lock_updates_are_lost".into(), &[], without_a_lock)];
     for peer in ALONE {
         let name = format!("four_processes_of_{}_lose_no_update", snake(peer));
         trials.push(trial(name, &[peer], move || alone(peer)));
@@ -125,10 +125,10 @@ impl Stage {
         Ok(self.counts.command(&["GET", COUNTER])?.to_string().parse()?)
     }
 
-    /// Who had the lock, one after the other.
+    /// The holders, in order.
     fn order(&self) -> Result<Vec<String>, Failed> {
         match self.counts.command(&["LRANGE", &format!("{COUNTER}/order"), "0", "-1"])? {
-            Reply::List(who) => Ok(who.iter().map(Reply::to_string).collect()),
+            Reply::List(holder) => Ok(holder.iter().map(Reply::to_string).collect()),
             other => Err(format!("not a list: {other}").into()),
         }
     }
@@ -140,8 +140,8 @@ fn start(peers: &[Peer], job: &Job) -> Result<Fleet, Failed> {
     Ok(fleet)
 }
 
-/// Shows that the others could fail.
-fn careless() -> Result<(), Failed> {
+/// Shows that the other tests can detect a lost update.
+fn without_a_lock() -> Result<(), Failed> {
     let stage = Stage::new(1)?;
     let job = Job { rounds: 50, ..stage.job() };
     let turns = start(&[Peer::NoLock; 4], &job)?.turns()?;

@@ -1,4 +1,4 @@
-//! What etcd itself has to lock with.
+//! etcd's own locks.
 
 use std::{process::Command, time::Duration};
 
@@ -10,13 +10,13 @@ use tonic_prost::ProstCodec;
 use super::Job;
 use crate::Result;
 
-/// So long that no sign of life is needed meanwhile.
+/// Long enough that no heartbeat is needed.
 const LEASE_S: i64 = 600;
 
-/// After which a command has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// A command that takes longer has failed.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The Lock RPC. The server makes an entry that hangs from this lease, and answers once it is the first one.
+/// The Lock RPC. The server creates an entry with this lease, and answers when the entry is first in the queue.
 pub(super) struct LockRpc {
     connection: Channel,
     lease: i64,
@@ -28,7 +28,7 @@ pub(super) struct Etcdctl {
     endpoint: String,
 }
 
-/// `v3lockpb.LockRequest`; of all messages we say and read only what is needed here.
+/// `v3lockpb.LockRequest`. These messages have only the fields that are needed here.
 #[derive(Message)]
 struct ToLock {
     #[prost(bytes = "vec", tag = "1")]
@@ -70,7 +70,7 @@ struct Granted {
 }
 
 impl LockRpc {
-    /// One for each task, on one connection: two with one lease would have the same entry.
+    /// One lease for each task, on one connection. Two tasks with one lease would share an entry.
     pub(super) async fn connect(url: &str, tasks: u32) -> Result<Vec<Self>> {
         let connection = Channel::from_shared(endpoint(url))?.connect().await?;
         let mut locks = Vec::new();
@@ -90,7 +90,7 @@ impl LockRpc {
         Ok(locked.key)
     }
 
-    pub(super) async fn give(&self, key: Vec<u8>) -> Result<()> {
+    pub(super) async fn release(&self, key: Vec<u8>) -> Result<()> {
         let Unlocked {} = call(&self.connection, "/v3lockpb.Lock/Unlock", ToUnlock { key }).await?;
         Ok(())
     }
@@ -109,7 +109,7 @@ where
 }
 
 impl Etcdctl {
-    /// It blocks the thread.
+    /// Allows only one task, because waiting for `etcdctl` blocks the thread.
     pub(super) fn of(job: &Job) -> Result<Self> {
         match (&job.url, job.tasks) {
             (Some(url), 1) => Ok(Self { endpoint: endpoint(url) }),
@@ -121,14 +121,14 @@ impl Etcdctl {
         let mut command = Command::new("etcdctl");
         command.env("ETCDCTL_API", "3").args(["--endpoints", &self.endpoint, "lock", name]);
         let process = Process::spawn(&mut command)?;
-        // The key of its entry, which it prints once that is the first one.
-        process.line(PATIENCE)?;
+        // `etcdctl` prints the key of its entry when it holds the lock.
+        process.line(TIMEOUT)?;
         Ok(process)
     }
 
-    pub(super) fn give(mut held: Process) -> Result<()> {
+    pub(super) fn release(mut held: Process) -> Result<()> {
         held.terminate()?;
-        let ended = held.wait(PATIENCE)?;
+        let ended = held.wait(TIMEOUT)?;
         if ended.success() { Ok(()) } else { Err(format!("etcdctl: {ended}").into()) }
     }
 }

@@ -1,4 +1,4 @@
-//! The locks of each library, used alike.
+//! One interface for the locks of all libraries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -39,7 +39,8 @@ pub(super) enum Held {
 }
 
 impl Locks {
-    /// One for each task: all have the same, but for SQL, where each has a connection of its own, and etcd's RPC.
+    /// One value for each task. Tasks share a client, except with SQL (a connection each) and etcd's RPC (a lease
+    /// each).
     pub(super) async fn open(job: &Job) -> Result<Vec<Self>> {
         match (job.peer, &job.url) {
             (Peer::Ours | Peer::Etcdctl, _) | (_, None) => {
@@ -91,7 +92,7 @@ impl Locks {
         }
     }
 
-    /// Does not wait. None: somebody else has it.
+    /// Does not wait. `None`: the lock is held.
     pub(super) async fn try_acquire(&self, name: &str, ttl_ms: u64) -> Result<Option<Held>> {
         match self {
             Self::Ours(locks) => match locks.acquire(name, ttl_ms, Wait::No).await {
@@ -109,10 +110,10 @@ impl Locks {
     pub(super) async fn release(&self, held: Held) -> Result<()> {
         match (self, held) {
             (_, Held::Ours(guard)) => guard.release().await?,
-            (Self::Raw(raw), Held::Raw { name, owner }) => raw.give(&name, owner).await?,
-            (Self::Sql(sql), Held::Sql { name, owner }) => sql.give(&name, owner).await?,
-            (Self::LockRpc(lock), Held::LockRpc { key }) => lock.give(key).await?,
-            (_, Held::Etcdctl(process)) => Etcdctl::give(process)?,
+            (Self::Raw(raw), Held::Raw { name, owner }) => raw.release(&name, owner).await?,
+            (Self::Sql(sql), Held::Sql { name, owner }) => sql.release(&name, owner).await?,
+            (Self::LockRpc(lock), Held::LockRpc { key }) => lock.release(key).await?,
+            (_, Held::Etcdctl(process)) => Etcdctl::release(process)?,
             (_, Held::Rslock(guard)) => guard.release().await,
             _ => {}
         }

@@ -1,9 +1,10 @@
-//! What the libraries for Redis need beside their locks.
+//! Connections and scripts for the Redis peers.
 
+use cerrojo::Instant;
 use redis::{AsyncConnectionConfig, Script, aio::MultiplexedConnection};
 use rslock::LockManager;
 
-use super::{Job, now};
+use super::Job;
 use crate::Result;
 
 /// Two scripts on one connection.
@@ -11,10 +12,10 @@ use crate::Result;
 pub(super) struct Raw {
     connection: MultiplexedConnection,
     take: Script,
-    give: Script,
+    release: Script,
 }
 
-/// Without limits: the fleet's patience bounds all that its workers do.
+/// No timeouts here: the fleet's timeout covers its workers.
 pub(super) async fn connect(port: u16) -> Result<MultiplexedConnection> {
     let config =
         AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None);
@@ -31,7 +32,7 @@ pub(super) async fn rslock(job: &Job) -> Result<LockManager> {
     if job.tries {
         locks.set_retry(1, std::time::Duration::from_millis(1));
     }
-    // It connects when it is first used, which is not to be the first turn.
+    // rslock connects on first use, which must not count as part of a turn.
     locks.query_redis_for_key_value(b"none").await?;
     Ok(locks)
 }
@@ -41,7 +42,7 @@ impl Raw {
         Ok(Self {
             connection: connect(port).await?,
             take: Script::new("return redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])"),
-            give: Script::new(
+            release: Script::new(
                 "return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1])",
             ),
         })
@@ -49,7 +50,7 @@ impl Raw {
 
     /// The owner.
     pub(super) async fn take(&self, name: &str, ttl_ms: u64) -> Result<u64> {
-        let (mut connection, owner) = (self.connection.clone(), now());
+        let (mut connection, owner) = (self.connection.clone(), Instant::now().as_nanos());
         let mut call = self.take.key(name);
         let taken: Option<String> =
             call.arg(owner).arg(ttl_ms).invoke_async(&mut connection).await?;
@@ -57,9 +58,10 @@ impl Raw {
         Ok(owner)
     }
 
-    pub(super) async fn give(&self, name: &str, owner: u64) -> Result<()> {
+    pub(super) async fn release(&self, name: &str, owner: u64) -> Result<()> {
         let mut connection = self.connection.clone();
-        let given: bool = self.give.key(name).arg(owner).invoke_async(&mut connection).await?;
-        if given { Ok(()) } else { Err("not held any more".into()) }
+        let released: bool =
+            self.release.key(name).arg(owner).invoke_async(&mut connection).await?;
+        if released { Ok(()) } else { Err("not held any more".into()) }
     }
 }

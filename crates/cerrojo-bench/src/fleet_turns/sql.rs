@@ -1,12 +1,11 @@
-//! Locks in PostgreSQL as SQL alone makes them.
+//! PostgreSQL locks in plain SQL.
 
 use std::time::Duration;
 
-use cerrojo::clock;
+use cerrojo::{Instant, clock};
 use cerrojo_bench::peer::Peer;
 use tokio_postgres::{Client, Error, NoTls, Statement, error::SqlState};
 
-use super::now;
 use crate::Result;
 
 const UPSERT: &str = "
@@ -24,44 +23,44 @@ const TRANSACTION_LOCK: &str = "SELECT pg_advisory_xact_lock(hashtextextended($1
 /// A lock on a connection of its own, with prepared statements.
 pub(super) struct Sql {
     client: Client,
-    way: Way,
+    method: Method,
 }
 
-enum Way {
-    Upsert { take: Statement, give: Statement },
-    Serializable { read: Statement, take: Statement, give: Statement },
-    SessionAdvisory { take: Statement, give: Statement },
+enum Method {
+    Upsert { take: Statement, release: Statement },
+    Serializable { read: Statement, take: Statement, release: Statement },
+    SessionAdvisory { take: Statement, release: Statement },
     TransactionAdvisory { take: Statement },
 }
 
-/// What came of one try to take a row.
-enum Tried {
+/// The result of one attempt to take a row.
+enum Attempt {
     Taken,
     Held,
-    /// Another transaction was in the way: try again at once.
+    /// A serialization failure: retry at once.
     Raced,
 }
 
 impl Sql {
     pub(super) async fn connect(peer: Peer, url: &str) -> Result<Self> {
         let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
-        // It ends with the client, and its errors are those of the client's calls.
+        // The task ends with the client, whose calls report its errors.
         tokio::spawn(connection);
-        let way = Way::prepare(peer, &client).await?;
-        Ok(Self { client, way })
+        let method = Method::prepare(peer, &client).await?;
+        Ok(Self { client, method })
     }
 
-    /// Waits as the way waits; the owner.
+    /// Waits for the lock and returns the owner.
     pub(super) async fn take(&self, name: &str, ttl_ms: u64) -> Result<i64> {
-        let owner = now().cast_signed();
-        match &self.way {
-            Way::Upsert { .. } | Way::Serializable { .. } => {
+        let owner = Instant::now().as_nanos().cast_signed();
+        match &self.method {
+            Method::Upsert { .. } | Method::Serializable { .. } => {
                 self.take_row(name, owner, ttl_ms).await?;
             }
-            Way::SessionAdvisory { take, .. } => {
+            Method::SessionAdvisory { take, .. } => {
                 self.client.query_one(take, &[&name]).await?;
             }
-            Way::TransactionAdvisory { take } => {
+            Method::TransactionAdvisory { take } => {
                 self.client.batch_execute("BEGIN").await?;
                 self.client.query_one(take, &[&name]).await?;
             }
@@ -69,39 +68,39 @@ impl Sql {
         Ok(owner)
     }
 
-    pub(super) async fn give(&self, name: &str, owner: i64) -> Result<()> {
-        let given = match &self.way {
-            Way::Upsert { give, .. } | Way::Serializable { give, .. } => {
-                self.client.execute(give, &[&name, &owner]).await? == 1
+    pub(super) async fn release(&self, name: &str, owner: i64) -> Result<()> {
+        let released = match &self.method {
+            Method::Upsert { release, .. } | Method::Serializable { release, .. } => {
+                self.client.execute(release, &[&name, &owner]).await? == 1
             }
-            Way::SessionAdvisory { give, .. } => {
-                self.client.query_one(give, &[&name]).await?.try_get(0)?
+            Method::SessionAdvisory { release, .. } => {
+                self.client.query_one(release, &[&name]).await?.try_get(0)?
             }
-            Way::TransactionAdvisory { .. } => {
+            Method::TransactionAdvisory { .. } => {
                 self.client.batch_execute("COMMIT").await?;
                 true
             }
         };
-        if given { Ok(()) } else { Err("not held any more".into()) }
+        if released { Ok(()) } else { Err("not held any more".into()) }
     }
 
     async fn take_row(&self, name: &str, owner: i64, ttl_ms: u64) -> Result<()> {
         loop {
             match self.try_row(name, owner, ttl_ms as f64).await? {
-                Tried::Taken => return Ok(()),
-                Tried::Held => clock::sleep(until_the_next_try()).await,
-                Tried::Raced => {}
+                Attempt::Taken => return Ok(()),
+                Attempt::Held => clock::sleep(until_the_next_try()).await,
+                Attempt::Raced => {}
             }
         }
     }
 
-    async fn try_row(&self, name: &str, owner: i64, ttl_ms: f64) -> Result<Tried> {
-        match &self.way {
-            Way::Upsert { take, .. } => {
+    async fn try_row(&self, name: &str, owner: i64, ttl_ms: f64) -> Result<Attempt> {
+        match &self.method {
+            Method::Upsert { take, .. } => {
                 let row = self.client.query_opt(take, &[&name, &owner, &ttl_ms]).await?;
-                Ok(if row.is_some() { Tried::Taken } else { Tried::Held })
+                Ok(if row.is_some() { Attempt::Taken } else { Attempt::Held })
             }
-            Way::Serializable { read, take, .. } => {
+            Method::Serializable { read, take, .. } => {
                 let tried = self.read_then_insert([read, take], name, owner, ttl_ms).await;
                 self.raced_or(tried).await
             }
@@ -115,42 +114,42 @@ impl Sql {
         name: &str,
         owner: i64,
         ttl_ms: f64,
-    ) -> Result<Tried, Error> {
+    ) -> Result<Attempt, Error> {
         self.client.batch_execute("BEGIN ISOLATION LEVEL SERIALIZABLE").await?;
         let holder = self.client.query_opt(read, &[&name]).await?;
         if holder.is_none() {
             self.client.query_opt(take, &[&name, &owner, &ttl_ms]).await?;
         }
         self.client.batch_execute("COMMIT").await?;
-        Ok(if holder.is_none() { Tried::Taken } else { Tried::Held })
+        Ok(if holder.is_none() { Attempt::Taken } else { Attempt::Held })
     }
 
-    async fn raced_or(&self, tried: Result<Tried, Error>) -> Result<Tried> {
+    async fn raced_or(&self, tried: Result<Attempt, Error>) -> Result<Attempt> {
         match tried {
             Err(error) if error.code() == Some(&SqlState::T_R_SERIALIZATION_FAILURE) => {
                 self.client.batch_execute("ROLLBACK").await?;
-                Ok(Tried::Raced)
+                Ok(Attempt::Raced)
             }
             tried => Ok(tried?),
         }
     }
 }
 
-impl Way {
+impl Method {
     async fn prepare(peer: Peer, client: &Client) -> Result<Self> {
         let prepare = async |text| client.prepare(text).await;
         match peer {
             Peer::Upsert => {
-                Ok(Self::Upsert { take: prepare(UPSERT).await?, give: prepare(DELETE).await? })
+                Ok(Self::Upsert { take: prepare(UPSERT).await?, release: prepare(DELETE).await? })
             }
             Peer::Serializable => Ok(Self::Serializable {
                 read: prepare(READ).await?,
                 take: prepare(UPSERT).await?,
-                give: prepare(DELETE).await?,
+                release: prepare(DELETE).await?,
             }),
             Peer::SessionAdvisory => Ok(Self::SessionAdvisory {
                 take: prepare(SESSION_LOCK).await?,
-                give: prepare(SESSION_UNLOCK).await?,
+                release: prepare(SESSION_UNLOCK).await?,
             }),
             Peer::TransactionAdvisory => {
                 Ok(Self::TransactionAdvisory { take: prepare(TRANSACTION_LOCK).await? })
@@ -164,5 +163,5 @@ impl Way {
 /// (as redsync does), so this is the quick end of what is in use.
 fn until_the_next_try() -> Duration {
     // The clock's last digits are random enough to keep waiters apart.
-    Duration::from_micros(50_000 + now() / 1_000 % 50_001)
+    Duration::from_micros(50_000 + Instant::now().as_nanos() / 1_000 % 50_001)
 }

@@ -11,9 +11,9 @@ use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     store,
 };
 
@@ -40,8 +40,8 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     add_memory(&mut question, length);
     add_local(&mut question, length);
     question.aims = vec![
-        Aim::new("cycles", "memory, 1 task on 1 thread", Wanted::AtLeast(1e6)),
-        Aim::new("cycles", "local, 1 task on 1 thread", Wanted::AtLeast(2.0)).by(OVERWRITE),
+        Aim::new("cycles", "memory, 1 task on 1 thread", Bound::AtLeast(1e6)),
+        Aim::new("cycles", "local, 1 task on 1 thread", Bound::AtLeast(2.0)).by(OVERWRITE),
     ];
     Ok(question)
 }
@@ -71,11 +71,11 @@ fn flock_cycle(file: &mut File) -> Result<()> {
 
 fn add_memory(question: &mut Question, length: Duration) {
     for (name, tasks, runtime) in SETTINGS {
-        let play = move || {
+        let run_once = move || {
             let locks = Locker::new(Memory::new());
             runtime()?.block_on(rate(&locks, tasks, length))
         };
-        question.add(format!("memory, {name}"), play);
+        question.add(format!("memory, {name}"), run_once);
     }
 }
 
@@ -83,16 +83,16 @@ fn add_local(question: &mut Question, length: Duration) {
     let url = store::local_url(&question.folder.path().join("store"));
     for (name, tasks, runtime) in SETTINGS {
         let url = url.clone();
-        let play = move || {
+        let run_once = move || {
             let rated = async { rate(&store::open(&url).await?, tasks, length).await };
             runtime()?.block_on(rated)
         };
-        question.add(format!("local, {name}"), play);
+        question.add(format!("local, {name}"), run_once);
     }
 }
 
 /// Cycles a second of all tasks together, after a tenth of the time to warm up.
-async fn rate<B: Backend>(locks: &Locker<B>, tasks: u32, length: Duration) -> Result<Played> {
+async fn rate<B: Backend>(locks: &Locker<B>, tasks: u32, length: Duration) -> Result<Measurement> {
     cycle(locks, tasks, length / 10).await?;
     let start = Instant::now();
     let cycles = cycle(locks, tasks, length).await?;
@@ -125,7 +125,7 @@ async fn cycle_one<B: Backend>(
     Ok(cycles)
 }
 
-fn timed(length: Duration, mut work: impl FnMut() -> Result<()>) -> Result<Played> {
+fn timed(length: Duration, mut work: impl FnMut() -> Result<()>) -> Result<Measurement> {
     let start = Instant::now();
     let mut cycles = 0;
     while Instant::now().since(start) < length {
@@ -135,6 +135,6 @@ fn timed(length: Duration, mut work: impl FnMut() -> Result<()>) -> Result<Playe
     Ok(per_second(cycles, Instant::now().since(start)))
 }
 
-fn per_second(cycles: u64, took: Duration) -> Played {
-    Played::default().figure("cycles", "1/s", vec![cycles as f64 / took.as_secs_f64()])
+fn per_second(cycles: u64, took: Duration) -> Measurement {
+    Measurement::default().figure("cycles", "1/s", vec![cycles as f64 / took.as_secs_f64()])
 }

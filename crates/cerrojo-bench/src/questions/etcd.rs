@@ -1,12 +1,12 @@
-//! Our lock in etcd beside what etcd itself has to lock with.
+//! Our lock in etcd, compared with etcd's own locks.
 
 use cerrojo_bench::{fleet::Job, peer::Peer};
 use cerrojo_testbed::EtcdServer;
 
-use super::sessions::{Asked, Store, contending, cycling};
+use super::sessions::{Counters, Store, contending, cycling};
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
     harness::Question,
 };
@@ -38,23 +38,23 @@ pub(super) fn of_64_tasks(args: &Args) -> Result<Question> {
 }
 
 pub(super) fn between_2(args: &Args) -> Result<Question> {
-    let asks = "one lock, 2 processes that want it at once again";
+    let asks = "one lock, 2 processes that ask again right after each release";
     let mut question = contending::<EtcdServer>(args, ("etcd-handoff-2", asks), &CONTENDING, 2)?;
     question.aims = vec![
-        ours("hand-offs", Wanted::AtLeast(3.0)),
-        ours("99th percentile of a round's waits", Wanted::AtMost(0.2)),
+        ours("hand-offs", Bound::AtLeast(3.0)),
+        ours("99th percentile of a round's waits", Bound::AtMost(0.2)),
     ];
     Ok(question)
 }
 
 pub(super) fn among_16(args: &Args) -> Result<Question> {
-    let asks = "one lock, 16 processes that want it at once again";
+    let asks = "one lock, 16 processes that ask again right after each release";
     let mut question = contending::<EtcdServer>(args, ("etcd-handoff-16", asks), &CONTENDING, 16)?;
-    question.aims = vec![ours("hand-offs", Wanted::AtLeast(1.7))];
+    question.aims = vec![ours("hand-offs", Bound::AtLeast(1.7))];
     Ok(question)
 }
 
-fn ours(figure: &'static str, wanted: Wanted) -> Aim {
+fn ours(figure: &'static str, wanted: Bound) -> Aim {
     Aim::new(figure, Peer::Ours.name(), wanted).by(Peer::LockRpc.name())
 }
 
@@ -67,11 +67,11 @@ impl Store for EtcdServer {
         Job::in_etcd(&format!("etcd://{}", self.address()), name)
     }
 
-    fn asked(&self) -> Result<Asked> {
+    fn counters(&self) -> Result<Counters> {
         let number = |name| self.metric(name).map(|number| number as f64);
         let requests = number("grpc_server_msg_received_total")?;
         let syncs = number("etcd_disk_wal_fsync_duration_seconds_count")?;
-        Ok(Asked { requests, syncs })
+        Ok(Counters { requests, syncs })
     }
 
     fn pid(&self) -> Option<u32> {

@@ -1,21 +1,21 @@
-//! What the turns of a fleet show.
+//! Figures computed from the turns of a fleet.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use cerrojo_bench::fleet::Turn;
 
-use crate::{harness::Played, stats::Spread};
+use crate::{harness::Measurement, stats::Spread};
 
-/// How many contend for one lock.
+/// The number of waiters for one lock.
 pub(super) const WAITERS: usize = 16;
 
-/// 0 where they are served in the order in which they came.
+/// 0 if waiters are served in FIFO order.
 pub(super) const OVERTAKEN: &str = "overtaken by who asked 5 ms later";
 
-/// By when a request has certainly arrived: two that are under way at once may change places.
+/// A request has certainly arrived after this time. Two concurrent requests may arrive in any order.
 const LATER: Duration = Duration::from_millis(5);
 
-/// Without the first tenth of the time, in which all warm up.
+/// Turns per second, without the first tenth of the time, which is the warm-up.
 pub(super) fn rate(turns: &[Turn]) -> f64 {
     let start = turns.iter().map(|turn| turn.asked).min().unwrap_or_default();
     let end = turns.iter().map(|turn| turn.released).max().unwrap_or_default();
@@ -24,21 +24,21 @@ pub(super) fn rate(turns: &[Turn]) -> f64 {
     counted as f64 * 1e9 / (end - warm).max(1) as f64
 }
 
-/// Those whose lock was asked for so long after the first one's, or later.
+/// The turns that began after the warm-up.
 pub(super) fn without_start(mut turns: Vec<Turn>, warm_up: Duration) -> Vec<Turn> {
     let start = turns.iter().map(|turn| turn.asked).min().unwrap_or_default();
     turns.retain(|turn| Duration::from_nanos(turn.asked - start) >= warm_up);
     turns
 }
 
-/// Of one lock for which all contend.
-pub(super) fn of_contest(mut turns: Vec<Turn>, contenders: usize) -> Played {
+/// The figures of one contended lock.
+pub(super) fn of_contest(mut turns: Vec<Turn>, contenders: usize) -> Measurement {
     turns.sort_by_key(|turn| turn.acquired);
     let violations = turns.iter().zip(turns.iter().skip(1)).filter_map(overlap).collect();
     let warm = turns.split_off(turns.len() / 10);
     let waits: Vec<_> = warm.iter().map(|turn| (turn.acquired - turn.asked) as f64 / 1e6).collect();
     let long = Spread::of(&waits).map(|spread| spread.p99);
-    Played::default()
+    Measurement::default()
         .figure("hand-offs", "1/s", vec![hand_offs(&warm)])
         .figure("turns, repeated ones too", "1/s", vec![per_second(&warm, warm.len())])
         .figure("release to next holder", "ms", passing(&warm))
@@ -53,7 +53,7 @@ pub(super) fn overlap((one, next): (&Turn, &Turn)) -> Option<String> {
     (next.acquired < one.released).then(|| format!("two holders at once: {one:?} and {next:?}"))
 }
 
-/// Hand-offs a second; one that takes the lock again after itself is none.
+/// Hand-offs per second. Two turns in a row by one task are no hand-off.
 fn hand_offs(turns: &[Turn]) -> f64 {
     per_second(turns, passed_on(turns).count())
 }
@@ -64,10 +64,10 @@ fn passing(turns: &[Turn]) -> Vec<f64> {
     pairs.map(|(one, next)| next.acquired.saturating_sub(one.released) as f64 / 1e6).collect()
 }
 
-/// Each turn that somebody else's follows, with that one.
+/// The pairs of consecutive turns by different tasks.
 fn passed_on(turns: &[Turn]) -> impl Iterator<Item = (&Turn, &Turn)> {
     let pairs = turns.iter().zip(turns.iter().skip(1));
-    pairs.filter(|(one, next)| who(one) != who(next))
+    pairs.filter(|(one, next)| holder(one) != holder(next))
 }
 
 fn per_second(turns: &[Turn], count: usize) -> f64 {
@@ -76,7 +76,7 @@ fn per_second(turns: &[Turn], count: usize) -> f64 {
     count as f64 * 1e9 / took.max(1) as f64
 }
 
-/// How many of a hundred turns came after that of another who had asked so much later.
+/// The percentage of turns that came after a turn requested more than [`LATER`] later.
 fn overtaken(turns: &[Turn]) -> f64 {
     let (mut latest, mut count) = (0_u64, 0_u32);
     for turn in turns {
@@ -86,17 +86,17 @@ fn overtaken(turns: &[Turn]) -> f64 {
     100.0 * f64::from(count) / turns.len().max(1) as f64
 }
 
-/// Where somebody had none, as if it had been one.
+/// The most turns of a task divided by the fewest. A task without a turn counts as having one.
 fn imbalance(turns: &[Turn], contenders: usize) -> f64 {
     let mut counts = BTreeMap::new();
-    turns.iter().for_each(|turn| *counts.entry(who(turn)).or_insert(0_u32) += 1);
+    turns.iter().for_each(|turn| *counts.entry(holder(turn)).or_insert(0_u32) += 1);
     let most = counts.values().max().copied().unwrap_or(1);
     let fewest =
         if counts.len() < contenders { 1 } else { counts.values().min().copied().unwrap_or(1) };
     f64::from(most) / f64::from(fewest)
 }
 
-fn who(turn: &Turn) -> (usize, u64) {
+fn holder(turn: &Turn) -> (usize, u64) {
     (turn.process, turn.task)
 }
 

@@ -15,10 +15,10 @@ use tokio::task::JoinSet;
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
-    process::{self, Said, Worker},
+    harness::{Measurement, Question},
+    process::{self, OutputLine, Worker},
     store::{self, AnyFenced},
-    turns::{self, Hold, Place},
+    turns::{self, Hold, Target},
 };
 
 const WAITERS: u32 = 16;
@@ -26,8 +26,8 @@ const WAITERS: u32 = 16;
 /// Hand-overs at the start that do not count: not all waiters are there yet.
 const WARM_UP: usize = 32;
 
-/// A worker that says nothing for so long has failed.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// A worker that is silent for this long has failed.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const BY_FLOCK: &str = "flock(2), 16 processes";
 
@@ -35,7 +35,7 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     let asks = "from just before release to the next of 16 waiters having the lock";
     let mut question = Question::new(args, "handoff", asks)?.compared_with(BY_FLOCK, 5);
     let holds = WARM_UP + if args.quick { 400 } else { 600 };
-    let [flocked, local] = places(&question.folder);
+    let [flocked, local] = targets(&question.folder);
     let same = local.clone();
     question.add(BY_FLOCK, move || of_processes(&flocked, holds));
     question.add("local, 16 processes", move || of_processes(&local, holds));
@@ -44,36 +44,36 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     Ok(question)
 }
 
-fn places(folder: &tempfile::TempDir) -> [String; 2] {
+fn targets(folder: &tempfile::TempDir) -> [String; 2] {
     let file = folder.path().join("flocked");
     [format!("flock:{}", file.display()), store::local_url(&folder.path().join("store"))]
 }
 
-fn of_processes(place: &str, wanted: usize) -> Result<Played> {
-    let (mut workers, said) = start("take-turns", place)?;
+fn of_processes(target: &str, wanted: usize) -> Result<Measurement> {
+    let (mut workers, output) = start("take-turns", target)?;
     let mut holds = Vec::new();
     while holds.len() < wanted {
-        holds.push(hold_said(&said.recv_timeout(PATIENCE)?)?);
+        holds.push(parse_hold(&output.recv_timeout(TIMEOUT)?)?);
     }
     workers.iter_mut().for_each(Worker::finish);
-    drain(&said)?;
-    Ok(turns::played(holds, WARM_UP))
+    drain(&output)?;
+    Ok(turns::measurement(holds, WARM_UP))
 }
 
-fn start(part: &str, place: &str) -> Result<(Vec<Worker>, Receiver<Said>)> {
-    let (say, said) = mpsc::channel();
-    let start_one = |_| Worker::start(&[part, place], say.clone());
-    Ok(((0..WAITERS).map(start_one).collect::<Result<_>>()?, said))
+fn start(role: &str, target: &str) -> Result<(Vec<Worker>, Receiver<OutputLine>)> {
+    let (sender, output) = mpsc::channel();
+    let start_one = |_| Worker::start(&[role, target], sender.clone());
+    Ok(((0..WAITERS).map(start_one).collect::<Result<_>>()?, output))
 }
 
-fn hold_said(said: &Said) -> Result<(u32, Hold)> {
-    Ok((said.pid, said.line.parse()?))
+fn parse_hold(output: &OutputLine) -> Result<(u32, Hold)> {
+    Ok((output.pid, output.line.parse()?))
 }
 
-/// Until all have ended.
-fn drain(said: &Receiver<Said>) -> Result<()> {
+/// Reads until all workers have ended.
+fn drain(output: &Receiver<OutputLine>) -> Result<()> {
     loop {
-        match said.recv_timeout(PATIENCE) {
+        match output.recv_timeout(TIMEOUT) {
             Ok(_) => {}
             Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
             Err(timeout) => return Err(timeout.into()),
@@ -81,7 +81,7 @@ fn drain(said: &Receiver<Said>) -> Result<()> {
     }
 }
 
-fn of_tasks(url: &str, wanted: usize) -> Result<Played> {
+fn of_tasks(url: &str, wanted: usize) -> Result<Measurement> {
     store::two_workers()?.block_on(async {
         let locks = store::open(url).await?;
         let count = Arc::new(AtomicUsize::new(0));
@@ -93,7 +93,7 @@ fn of_tasks(url: &str, wanted: usize) -> Result<Played> {
         while let Some(own) = tasks.join_next().await {
             holds.extend(own??);
         }
-        Ok(turns::played(holds, WARM_UP))
+        Ok(turns::measurement(holds, WARM_UP))
     })
 }
 
@@ -114,42 +114,42 @@ pub(crate) fn idle_question(args: &Args) -> Result<Question> {
     let asks = "CPU of each of 16 processes that wait for a lock while nothing happens";
     let mut question = Question::new(args, "idle", asks)?.compared_with(BY_FLOCK, 3);
     let length = Duration::from_secs(if args.quick { 2 } else { 10 });
-    let [flocked, local] = places(&question.folder);
+    let [flocked, local] = targets(&question.folder);
     question.add(BY_FLOCK, move || idle(&flocked, length));
     question.add("local, 16 processes", move || idle(&local, length));
     Ok(question)
 }
 
 /// Holds the lock ourselves while the others wait.
-fn idle(place: &str, length: Duration) -> Result<Played> {
+fn idle(target: &str, length: Duration) -> Result<Measurement> {
     store::two_workers()?.block_on(async {
-        match Place::open(place).await? {
-            Place::Flock(file) => {
+        match Target::open(target).await? {
+            Target::Flock(file) => {
                 file.lock()?;
-                idle_meanwhile(place, length).await
+                idle_meanwhile(target, length).await
             }
-            Place::Lock(locks) => {
+            Target::Lock(locks) => {
                 let guard = locks.acquire(turns::NAME).await?;
-                let played = idle_meanwhile(place, length).await?;
+                let measurement = idle_meanwhile(target, length).await?;
                 guard.release().await?;
-                Ok(played)
+                Ok(measurement)
             }
         }
     })
 }
 
-async fn idle_meanwhile(place: &str, length: Duration) -> Result<Played> {
-    let (workers, said) = start("wait", place)?;
+async fn idle_meanwhile(target: &str, length: Duration) -> Result<Measurement> {
+    let (workers, output) = start("wait", target)?;
     for _ in &workers {
-        said.recv_timeout(PATIENCE)?;
+        output.recv_timeout(TIMEOUT)?;
     }
-    // Each says that it waits just before it does.
+    // Each worker reports just before it starts to wait.
     clock::sleep(Duration::from_secs(1)).await;
     let before = cpu_seconds(&workers)?;
     clock::sleep(length).await;
     let used = cpu_seconds(&workers)?.into_iter().zip(before).map(|(after, before)| after - before);
     let percent = used.map(|seconds| 100.0 * seconds / length.as_secs_f64()).collect();
-    Ok(Played::default().figure("CPU of one waiter", "%", percent))
+    Ok(Measurement::default().figure("CPU of one waiter", "%", percent))
 }
 
 fn cpu_seconds(workers: &[Worker]) -> Result<Vec<f64>> {

@@ -1,4 +1,4 @@
-//! What a held lock weighs, and a waiter.
+//! The memory of a held lock and of a waiter.
 
 use std::{sync::mpsc, time::Duration};
 
@@ -6,15 +6,15 @@ use cerrojo_testbed::{EtcdServer, ZooKeeperServer};
 
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     process::Worker,
     store,
 };
 
 /// A worker that takes longer has failed.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) fn question(args: &Args) -> Result<Question> {
     let asks = "resident memory of one process that holds many locks, or waits for them, for each";
@@ -33,28 +33,28 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     });
     let aims = [("memory", 500.0), ("local", 500.0), ("etcd", 1_000.0), ("zookeeper", 1_500.0)];
     question.aims =
-        aims.map(|(store, most)| Aim::new("a held lock", store, Wanted::AtMost(most))).into();
+        aims.map(|(store, most)| Aim::new("a held lock", store, Bound::AtMost(most))).into();
     Ok(question)
 }
 
-fn held(url: &str, count: u32) -> Result<Played> {
-    let said = said_by(&["hold-many"], url, count)?;
-    let (bytes, took) = said.split_once(' ').ok_or("a worker said nothing useful")?;
-    Ok(Played::default().figure("a held lock", "bytes", vec![bytes.parse()?]).figure(
+fn held(url: &str, count: u32) -> Result<Measurement> {
+    let output = output_of(&["hold-many"], url, count)?;
+    let (bytes, took) = output.split_once(' ').ok_or("the output of a worker is invalid")?;
+    Ok(Measurement::default().figure("a held lock", "bytes", vec![bytes.parse()?]).figure(
         "acquiring one",
         "us",
         vec![took.parse::<f64>()? * 1e6 / f64::from(count)],
     ))
 }
 
-fn held_and_waited(url: &str, count: u32) -> Result<Played> {
-    let waiter = said_by(&["wait-many"], url, count)?.parse()?;
+fn held_and_waited(url: &str, count: u32) -> Result<Measurement> {
+    let waiter = output_of(&["wait-many"], url, count)?.parse()?;
     Ok(held(url, count)?.figure("a waiter", "bytes", vec![waiter]))
 }
 
-/// In a process of its own, whose memory nothing else has grown.
-pub(super) fn said_by(role: &[&str], url: &str, count: u32) -> Result<String> {
-    let (say, said) = mpsc::channel();
-    let _worker = Worker::start(&[role, &[url, &count.to_string()]].concat(), say)?;
-    Ok(said.recv_timeout(PATIENCE)?.line)
+/// Runs the role in a new process, so that no earlier work affects its memory.
+pub(super) fn output_of(role: &[&str], url: &str, count: u32) -> Result<String> {
+    let (sender, output) = mpsc::channel();
+    let _worker = Worker::start(&[role, &[url, &count.to_string()]].concat(), sender)?;
+    Ok(output.recv_timeout(TIMEOUT)?.line)
 }

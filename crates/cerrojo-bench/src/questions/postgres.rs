@@ -20,7 +20,7 @@ use super::redis::{length, pause};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
 };
 
 const ROUNDS: u32 = 4;
@@ -30,15 +30,15 @@ fn question(
     args: &Args,
     (name, asks): (&'static str, &'static str),
     (server, peers): (&Rc<Server>, &[Peer]),
-    play: impl Fn(Peer, &Database) -> Result<Played> + 'static,
+    run_once: impl Fn(Peer, &Database) -> Result<Measurement> + 'static,
 ) -> Result<Question> {
     let mut question = Question::new(args, name, asks)?.compared_with(Peer::Upsert.name(), ROUNDS);
-    let play = Rc::new(play);
+    let run_once = Rc::new(run_once);
     for peer in peers.iter().copied() {
-        let (play, server) = (Rc::clone(&play), Rc::clone(server));
+        let (run_once, server) = (Rc::clone(&run_once), Rc::clone(server));
         match peer.missing() {
             Some(why) => question.left_out.push(why),
-            None => question.add(peer.name(), move || play(peer, &server.database()?)),
+            None => question.add(peer.name(), move || run_once(peer, &server.database()?)),
         }
     }
     Ok(question)

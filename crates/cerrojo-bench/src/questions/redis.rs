@@ -17,7 +17,7 @@ pub(super) use self::{
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
 };
 
 /// Every library that waits.
@@ -31,15 +31,15 @@ pub(super) fn question(
     args: &Args,
     (name, asks): (&'static str, &'static str),
     peers: &[Peer],
-    play: impl Fn(Peer) -> Result<Played> + 'static,
+    run_once: impl Fn(Peer) -> Result<Measurement> + 'static,
 ) -> Result<Question> {
     let mut question = Question::new(args, name, asks)?.compared_with(Peer::Rslock.name(), ROUNDS);
-    let play = Rc::new(play);
+    let run_once = Rc::new(run_once);
     for peer in peers.iter().copied() {
-        let play = Rc::clone(&play);
+        let run_once = Rc::clone(&run_once);
         match peer.missing() {
             Some(why) => question.left_out.push(why),
-            None => question.add(peer.name(), move || play(peer)),
+            None => question.add(peer.name(), move || run_once(peer)),
         }
     }
     Ok(question)

@@ -10,9 +10,9 @@ use cerrojo_testbed::EtcdServer;
 
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     store,
 };
 
@@ -27,7 +27,7 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     add_flock(&mut question, runs);
     add_cerrojo(&mut question, args, runs);
     add_etcdctl(&mut question, runs)?;
-    question.aims = vec![Aim::new("wall time", BY_US, Wanted::AtMost(2.0)).by(BY_FLOCK)];
+    question.aims = vec![Aim::new("wall time", BY_US, Bound::AtMost(2.0)).by(BY_FLOCK)];
     Ok(question)
 }
 
@@ -46,7 +46,7 @@ fn add_cerrojo(question: &mut Question, args: &Args, runs: u32) {
         Ok(cerrojo) => cerrojo,
         Err(why) => return question.left_out.push(format!("cerrojo run: {why}")),
     };
-    // The other two tell what the processes cost without a file, and what one start does.
+    // The other two lines show the cost of the processes without a store file, and of one program start.
     let lines = [
         (BY_US, vec!["--store", &url, "run", "bench/run", "--"]),
         ("cerrojo run NAME -- true, memory", vec!["--store", "memory:", "run", "bench/run", "--"]),
@@ -86,9 +86,9 @@ fn with_true(program: impl AsRef<Path>, words: &[impl AsRef<std::ffi::OsStr>]) -
     command
 }
 
-fn timed(runs: u32, command: impl Fn() -> Command) -> Result<Played> {
+fn timed(runs: u32, command: impl Fn() -> Command) -> Result<Measurement> {
     let samples = (0..runs).map(|_| wall_ms(command())).collect::<Result<Vec<_>>>()?;
-    Ok(Played::default().figure("wall time", "ms", samples))
+    Ok(Measurement::default().figure("wall time", "ms", samples))
 }
 
 fn wall_ms(mut command: Command) -> Result<f64> {

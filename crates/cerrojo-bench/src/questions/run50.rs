@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     store,
 };
 
@@ -41,8 +41,8 @@ pub(crate) fn question(args: &Args) -> Result<Question> {
     match args.cerrojo() {
         Ok(cerrojo) => {
             let within = folder.clone();
-            let play = move || by_cerrojo(&cerrojo, &Files::fresh(&within)?, size);
-            question.add("cerrojo run, local", play);
+            let run_once = move || by_cerrojo(&cerrojo, &Files::fresh(&within)?, size);
+            question.add("cerrojo run, local", run_once);
         }
         Err(why) => question.left_out.push(format!("cerrojo run: {why}")),
     }
@@ -70,25 +70,25 @@ impl Files {
         self.folder.path().join("tokens")
     }
 
-    /// The same command with the careless addition behind it.
+    /// Appends the unsynchronised increment to the command.
     fn add_one(&self, mut under: Command) -> Result<Command> {
         under.arg(std::env::current_exe()?).arg("add-one").arg(self.count()).arg(self.tokens());
         Ok(under)
     }
 }
 
-fn by_cerrojo(cerrojo: &Path, files: &Files, size: Size) -> Result<Played> {
+fn by_cerrojo(cerrojo: &Path, files: &Files, size: Size) -> Result<Measurement> {
     let url = store::local_url(&files.folder.path().join("store"));
-    let played = measure(files, size, &|| {
+    let measurement = measure(files, size, &|| {
         let mut command = Command::new(cerrojo);
         command.args(["--store", &url, "run", "bench/count", "--"]);
         files.add_one(command)
     })?;
     let tokens = fs::read_to_string(files.tokens())?;
-    Ok(played.violations(unsafe_tokens(&tokens, size)?))
+    Ok(measurement.violations(unsafe_tokens(&tokens, size)?))
 }
 
-fn by_flock(files: &Files, size: Size) -> Result<Played> {
+fn by_flock(files: &Files, size: Size) -> Result<Measurement> {
     measure(files, size, &|| {
         let mut command = Command::new("flock");
         command.arg(files.folder.path().join("flocked"));
@@ -100,13 +100,13 @@ fn measure(
     files: &Files,
     size: Size,
     command: &(dyn Fn() -> Result<Command> + Sync),
-) -> Result<Played> {
+) -> Result<Measurement> {
     let start = Instant::now();
     run_all(size, command)?;
     let took = Instant::now().since(start).as_secs_f64();
     let count: u64 = fs::read_to_string(files.count())?.trim().parse()?;
     let lost = (count != size.turns()).then(|| format!("{count} after {} additions", size.turns()));
-    Ok(Played::default()
+    Ok(Measurement::default()
         .figure("all turns", "s", vec![took])
         .figure("one turn", "ms", vec![took * 1e3 / size.turns() as f64])
         .violations(lost.into_iter().collect()))

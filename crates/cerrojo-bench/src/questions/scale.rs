@@ -5,17 +5,17 @@ use std::{any::Any, path::Path};
 use cerrojo::backend::postgres::Postgres;
 use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
 
-use super::memory::said_by;
+use super::memory::output_of;
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     load::{Measure, Samples},
     store,
 };
 
-/// The URL of an empty store, and what has to live while it is used.
+/// The URL of an empty store, and the server or folder that must outlive its use.
 type Fresh = (String, Box<dyn Any>);
 type Start = fn(&Path) -> Result<Fresh>;
 
@@ -33,10 +33,10 @@ pub(super) fn held(args: &Args) -> Result<Question> {
     let mut question = Question::new(args, "scale-held", asks)?.compared_with("", 3);
     add_stores(&mut question, args, "held", 10_000);
     question.aims = vec![
-        aim(Measure::Processor, "memory, 10000", Wanted::AtMost(0.2)),
-        aim(Measure::Processor, "local, 10000", Wanted::AtMost(1.0)),
-        aim(Measure::Processor, "redis, 10000", Wanted::AtMost(0.5)),
-        aim(Measure::ReleasesByAcquisitions, "redis, 10000", Wanted::AtLeast(1.0)),
+        aim(Measure::Processor, "memory, 10000", Bound::AtMost(0.2)),
+        aim(Measure::Processor, "local, 10000", Bound::AtMost(1.0)),
+        aim(Measure::Processor, "redis, 10000", Bound::AtMost(0.5)),
+        aim(Measure::ReleasesByAcquisitions, "redis, 10000", Bound::AtLeast(1.0)),
     ];
     Ok(question)
 }
@@ -46,9 +46,9 @@ pub(super) fn calls(args: &Args) -> Result<Question> {
     let mut question = Question::new(args, "scale-calls", asks)?;
     add_stores(&mut question, args, "held-and-called", 100_000);
     question.aims = vec![
-        aim(Measure::LongestCall, "local, 100000", Wanted::AtMost(20.0)),
-        aim(Measure::LongestCall, "redis, 100000", Wanted::AtMost(20.0)),
-        aim(Measure::LongestCall, "postgres, 100000", Wanted::AtMost(100.0)),
+        aim(Measure::LongestCall, "local, 100000", Bound::AtMost(20.0)),
+        aim(Measure::LongestCall, "redis, 100000", Bound::AtMost(20.0)),
+        aim(Measure::LongestCall, "postgres, 100000", Bound::AtMost(100.0)),
     ];
     Ok(question)
 }
@@ -75,20 +75,20 @@ fn add_stores(question: &mut Question, args: &Args, load: &'static str, count: u
         let folder = question.folder.path().to_owned();
         question.add(format!("{name}, {count}"), move || {
             let (url, _store) = start(&folder)?;
-            played(&said_by(&["load", load], &url, count)?)
+            measurement(&output_of(&["load", load], &url, count)?)
         });
     }
 }
 
-fn played(said: &str) -> Result<Played> {
-    let samples: Samples = serde_json::from_str(said)?;
-    Ok(samples.into_iter().fold(Played::default(), |played, (measure, samples)| {
+fn measurement(output: &str) -> Result<Measurement> {
+    let samples: Samples = serde_json::from_str(output)?;
+    Ok(samples.into_iter().fold(Measurement::default(), |measurement, (measure, samples)| {
         let (name, unit) = title(measure);
-        played.figure(name, unit, samples)
+        measurement.figure(name, unit, samples)
     }))
 }
 
-fn aim(measure: Measure, contestant: &str, wanted: Wanted) -> Aim {
+fn aim(measure: Measure, contestant: &str, wanted: Bound) -> Aim {
     Aim::new(title(measure).0, contestant, wanted)
 }
 

@@ -1,4 +1,4 @@
-//! Our lock in a store whose locks hang from sessions, beside others in the same store.
+//! Our lock in a store with sessions, compared with other locks in the same store.
 
 mod cycles;
 mod handoff;
@@ -12,7 +12,11 @@ use cerrojo_bench::{
 };
 
 use self::server::{Server, Work};
-pub(super) use self::{cycles::cycling, handoff::contending, server::Asked};
+pub(super) use self::{
+    cycles::cycling,
+    handoff::contending,
+    server::{Counters, Store},
+};
 use super::{
     figures::without_start,
     redis::{length, pause},
@@ -20,60 +24,45 @@ use super::{
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
 };
 
 const ROUNDS: u32 = 4;
-
-/// A store to measure.
-pub(super) trait Store: Sized + 'static {
-    /// One server, which syncs as in the field.
-    fn start() -> Result<Self>;
-
-    /// Endless turns on a lock of this name.
-    fn job(&self, name: &str) -> Job;
-
-    /// What it has been asked since it was started.
-    fn asked(&self) -> Result<Asked>;
-
-    /// The id of its process, if it runs.
-    fn pid(&self) -> Option<u32>;
-}
 
 /// A question to several peers, one after the other on one server; those that are not installed are left out. The first is the baseline.
 fn question<S: Store>(
     args: &Args,
     (name, asks): (&'static str, &'static str),
     peers: &[Peer],
-    play: impl Fn(Peer, &S) -> Result<Played> + 'static,
+    run_once: impl Fn(Peer, &S) -> Result<Measurement> + 'static,
 ) -> Result<Question> {
     let baseline = peers.first().map_or("", |peer| peer.name());
     let mut question = Question::new(args, name, asks)?.compared_with(baseline, ROUNDS);
-    let (server, play) = (Rc::<Server<S>>::default(), Rc::new(play));
+    let (server, run_once) = (Rc::<Server<S>>::default(), Rc::new(run_once));
     for peer in peers.iter().copied() {
-        let (play, server) = (Rc::clone(&play), Rc::clone(&server));
+        let (run_once, server) = (Rc::clone(&run_once), Rc::clone(&server));
         match peer.missing() {
             Some(why) => question.left_out.push(why),
-            None => question.add(peer.name(), move || play(peer, &*server.running()?)),
+            None => question.add(peer.name(), move || run_once(peer, &*server.running()?)),
         }
     }
     Ok(question)
 }
 
-/// A lock that nobody has had before: etcd remembers the places of those that were held until its history is compacted.
+/// An unused lock name. etcd remembers the old entries of a lock until its history is compacted.
 fn new_name() -> String {
     cerrojo::OwnerId::random().to_hex()
 }
 
-/// What a fleet does for some time once it has warmed up, and what that costs.
+/// Measures a fleet's turns and their cost, after a warm-up.
 fn measure<S: Store>(
     server: &S,
     (peers, job): (&[Peer], &Job),
     length: Duration,
-    played: impl FnOnce(Vec<Turn>) -> Played,
-) -> Result<Played> {
+    measurement: impl FnOnce(Vec<Turn>) -> Measurement,
+) -> Result<Measurement> {
     let mut fleet = Fleet::start(&std::env::current_exe()?, peers, job)?;
-    // Java compiles what runs often while it runs, which sixteen programs at once do for long.
+    // The JIT compilers of sixteen JVMs need a long warm-up.
     let warm_up = if peers.contains(&Peer::Curator) { length * 4 } else { length / 2 };
     fleet.go()?;
     pause(warm_up);
@@ -82,5 +71,5 @@ fn measure<S: Store>(
     let after = Work::of(server, &fleet)?;
     let turns = without_start(fleet.finish()?, warm_up);
     let count = turns.len();
-    Ok(after.of_a_turn(&before, played(turns), count))
+    Ok(after.of_a_turn(&before, measurement(turns), count))
 }

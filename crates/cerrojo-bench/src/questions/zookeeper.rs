@@ -3,10 +3,10 @@
 use cerrojo_bench::{fleet::Job, peer::Peer};
 use cerrojo_testbed::ZooKeeperServer;
 
-use super::sessions::{Asked, Store, contending, cycling};
+use super::sessions::{Counters, Store, contending, cycling};
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
     harness::Question,
 };
@@ -32,12 +32,12 @@ pub(super) fn of_64_tasks(args: &Args) -> Result<Question> {
 }
 
 pub(super) fn between_2(args: &Args) -> Result<Question> {
-    let asks = "one lock, 2 processes that want it at once again";
+    let asks = "one lock, 2 processes that ask again right after each release";
     handing_off(args, ("zookeeper-handoff-2", asks), 2)
 }
 
 pub(super) fn among_16(args: &Args) -> Result<Question> {
-    let asks = "one lock, 16 processes that want it at once again";
+    let asks = "one lock, 16 processes that ask again right after each release";
     handing_off(args, ("zookeeper-handoff-16", asks), 16)
 }
 
@@ -47,7 +47,7 @@ fn handing_off(
     processes: usize,
 ) -> Result<Question> {
     let mut question = contending::<ZooKeeperServer>(args, what, &PEERS, processes)?;
-    let ours = |least| Aim::new("hand-offs", Peer::Ours.name(), Wanted::AtLeast(least));
+    let ours = |least| Aim::new("hand-offs", Peer::Ours.name(), Bound::AtLeast(least));
     question.aims = vec![ours(1.1).by(Peer::Curator.name()), ours(1.5).by(Peer::Kazoo.name())];
     Ok(question)
 }
@@ -61,10 +61,10 @@ impl Store for ZooKeeperServer {
         Job::in_zookeeper(&format!("zookeeper://{}", self.address()), name)
     }
 
-    fn asked(&self) -> Result<Asked> {
-        let said = self.command("mntr")?;
-        let value = |name| value(&said, name).ok_or_else(|| format!("no {name} in mntr"));
-        Ok(Asked { requests: value("zk_packets_received")?, syncs: value("zk_cnt_fsynctime")? })
+    fn counters(&self) -> Result<Counters> {
+        let output = self.command("mntr")?;
+        let value = |name| value(&output, name).ok_or_else(|| format!("no {name} in mntr"));
+        Ok(Counters { requests: value("zk_packets_received")?, syncs: value("zk_cnt_fsynctime")? })
     }
 
     fn pid(&self) -> Option<u32> {
@@ -73,8 +73,8 @@ impl Store for ZooKeeperServer {
 }
 
 /// `NAME`, a tab, and the number.
-fn value(said: &str, name: &str) -> Option<f64> {
-    let mut rest = said.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
+fn value(output: &str, name: &str) -> Option<f64> {
+    let mut rest = output.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
     rest.next()?.parse().ok()
 }
 
@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn a_value_is_found_by_its_whole_name() {
-        let said = "zk_a_b\t1\nzk_a\t2.5\n";
-        assert_eq!(value(said, "zk_a"), Some(2.5));
-        assert_eq!(value(said, "zk"), None);
+        let output = "zk_a_b\t1\nzk_a\t2.5\n";
+        assert_eq!(value(output, "zk_a"), Some(2.5));
+        assert_eq!(value(output, "zk"), None);
     }
 }

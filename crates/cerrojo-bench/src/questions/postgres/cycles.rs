@@ -11,7 +11,7 @@ use super::{Database, ROUNDS, length, pause, pgbench, question};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::rate,
 };
 
@@ -41,7 +41,7 @@ pub(in super::super) fn of_64_tasks(args: &Args) -> Result<Question> {
     cycling(args, ("postgres-cycles-64", asks), 64, 3.0)
 }
 
-/// The bare upsert is that of pgbench, which is as good as without a client; that of Rust shows what the client costs.
+/// The baseline is pgbench's upsert, which has almost no client cost. The Rust upsert shows the cost of a client.
 fn cycling(
     args: &Args,
     what: (&'static str, &'static str),
@@ -49,9 +49,9 @@ fn cycling(
     wanted: f64,
 ) -> Result<Question> {
     let (server, length) = (Rc::default(), length(args, LENGTH_MS));
-    let play = move |peer, database: &_| cycles(peer, tasks, database, length);
+    let run_once = move |peer, database: &_| cycles(peer, tasks, database, length);
     let mut question =
-        question(args, what, (&server, &PEERS), play)?.compared_with(pgbench::UPSERT, ROUNDS);
+        question(args, what, (&server, &PEERS), run_once)?.compared_with(pgbench::UPSERT, ROUNDS);
     for (name, script) in pgbench::SCRIPTS {
         let server = Rc::clone(&server);
         question.add(name, move || pgbench::cycles(script, tasks, &server.database()?));
@@ -59,10 +59,10 @@ fn cycling(
     Ok(question.aiming_at("cycles", wanted))
 }
 
-fn cycles(peer: Peer, tasks: u32, database: &Database, length: Duration) -> Result<Played> {
+fn cycles(peer: Peer, tasks: u32, database: &Database, length: Duration) -> Result<Measurement> {
     let job = Job { tasks, own_names: true, ..Job::in_database(&database.url(), "bench") };
     let mut fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     fleet.go()?;
     pause(length);
-    Ok(Played::default().figure("cycles", "1/s", vec![rate(&fleet.finish()?)]))
+    Ok(Measurement::default().figure("cycles", "1/s", vec![rate(&fleet.finish()?)]))
 }

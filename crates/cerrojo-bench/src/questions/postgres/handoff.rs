@@ -10,19 +10,19 @@ use cerrojo_bench::{
 use super::{Database, length, pause, question};
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::{self, WAITERS},
 };
 
 /// SQL alone polls a row, or waits in the server for an advisory lock, as the crate does too.
 const PEERS: [Peer; 4] = [Peer::Ours, Peer::Upsert, Peer::SessionAdvisory, Peer::DistributedLock];
 
-/// Long enough for a thousand hand-offs in four rounds, of which a 99th percentile is worth something.
+/// Long enough for a thousand hand-offs in four rounds, as a 99th percentile needs.
 const LENGTH_MS: u64 = 1_400;
 
-/// The same where it is polled: then it is passed on seldom.
+/// The same for a polled lock, which has fewer hand-offs.
 const POLLED_MS: u64 = 4_500;
 const POLLED_HELD_MS: u64 = 2_000;
 
@@ -41,18 +41,18 @@ struct Contest {
 }
 
 pub(in super::super) fn by_tasks(args: &Args) -> Result<Question> {
-    let asks = "one lock, 16 tasks of one process that want it at once again";
+    let asks = "one lock, 16 tasks of one process that ask again right after each release";
     let contest = Contest { tasks: 16, ..Contest::of(args, POLLED_MS) };
     contending(args, ("postgres-handoff-tasks", asks), contest)
 }
 
 pub(in super::super) fn by_processes(args: &Args) -> Result<Question> {
-    let asks = "one lock, 16 processes that want it at once again";
+    let asks = "one lock, 16 processes that ask again right after each release";
     let contest = Contest { processes: WAITERS, ..Contest::of(args, POLLED_MS) };
     across_processes(args, ("postgres-handoff-processes", asks), contest)
 }
 
-/// What is polled is taken again by the one that has just given it back, where nobody pauses: here all pause.
+/// All tasks pause here. Without a pause, the last holder of a polled lock takes it again.
 pub(in super::super) fn held_by_processes(args: &Args) -> Result<Question> {
     let asks = "one lock, 16 processes, 2 ms held and 20 ms between";
     let (hold_ms, between_ms) = (HOLD_MS, BETWEEN_MS);
@@ -68,14 +68,14 @@ fn across_processes(
 ) -> Result<Question> {
     let mut question = contending(args, what, contest)?;
     question.aims = vec![
-        ours("hand-offs", Wanted::AtLeast(3.0)).by(Peer::Upsert.name()),
-        ours("hand-offs", Wanted::AtLeast(0.3)).by(Peer::SessionAdvisory.name()),
-        ours("release to next holder", Wanted::AtMost(5.0)),
+        ours("hand-offs", Bound::AtLeast(3.0)).by(Peer::Upsert.name()),
+        ours("hand-offs", Bound::AtLeast(0.3)).by(Peer::SessionAdvisory.name()),
+        ours("release to next holder", Bound::AtMost(5.0)),
     ];
     Ok(question)
 }
 
-fn ours(figure: &'static str, wanted: Wanted) -> Aim {
+fn ours(figure: &'static str, wanted: Bound) -> Aim {
     Aim::new(figure, Peer::Ours.name(), wanted)
 }
 
@@ -96,11 +96,11 @@ fn contending(
     what: (&'static str, &'static str),
     contest: Contest,
 ) -> Result<Question> {
-    let play = move |peer, database: &_| contend(peer, contest, database);
-    question(args, what, (&Rc::default(), &PEERS), play)
+    let run_once = move |peer, database: &_| contend(peer, contest, database);
+    question(args, what, (&Rc::default(), &PEERS), run_once)
 }
 
-fn contend(peer: Peer, contest: Contest, database: &Database) -> Result<Played> {
+fn contend(peer: Peer, contest: Contest, database: &Database) -> Result<Measurement> {
     let Contest { tasks, hold_ms, between_ms, .. } = contest;
     let job = Job { tasks, hold_ms, between_ms, ..Job::in_database(&database.url(), "bench") };
     let mut fleet = Fleet::start(&std::env::current_exe()?, &vec![peer; contest.processes], &job)?;

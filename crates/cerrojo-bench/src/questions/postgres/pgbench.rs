@@ -6,9 +6,9 @@ use std::{
 };
 
 use super::Database;
-use crate::{Result, harness::Played};
+use crate::{Result, harness::Measurement};
 
-/// Its scripts, by what they are called in tables. Each client of a run has a lock of its own.
+/// The scripts, with their names in tables. Each client of a run has its own lock.
 pub(super) const SCRIPTS: [(&str, &str); 4] = [
     (UPSERT, "upsert.sql"),
     ("pgbench: session advisory", "session_advisory.sql"),
@@ -18,21 +18,21 @@ pub(super) const SCRIPTS: [(&str, &str); 4] = [
 
 pub(super) const UPSERT: &str = "pgbench: upsert";
 
-/// It knows whole seconds only, and connecting takes of them: so many clients get one more.
+/// pgbench runs for whole seconds, connecting included. Each group of this many clients adds a second.
 const CLIENTS_OF_A_SECOND: u32 = 32;
 
 /// As many as the workers of a runtime.
 const THREADS_MAX: u32 = 2;
 
-pub(super) fn cycles(script: &str, clients: u32, database: &Database) -> Result<Played> {
+pub(super) fn cycles(script: &str, clients: u32, database: &Database) -> Result<Measurement> {
     let output = command(script, clients, database).output()?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    if !output.status.success() || !said.contains("number of failed transactions: 0 ") {
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    if !output.status.success() || !stdout.contains("number of failed transactions: 0 ") {
         let errors = String::from_utf8_lossy(&output.stderr);
-        return Err(format!("pgbench: {}\n{said}{errors}", output.status).into());
+        return Err(format!("pgbench: {}\n{stdout}{errors}", output.status).into());
     }
-    let rate = per_second(&said).ok_or("pgbench said no rate")?;
-    Ok(Played::default().figure("cycles", "1/s", vec![rate]))
+    let rate = per_second(&stdout).ok_or("pgbench printed no rate")?;
+    Ok(Measurement::default().figure("cycles", "1/s", vec![rate]))
 }
 
 fn command(script: &str, clients: u32, database: &Database) -> Command {
@@ -52,8 +52,8 @@ fn scripts() -> PathBuf {
 }
 
 /// `tps = 3361.4 (without initial connection time)`
-fn per_second(said: &str) -> Option<f64> {
-    let rate = said.lines().find_map(|line| line.strip_prefix("tps = "))?;
+fn per_second(stdout: &str) -> Option<f64> {
+    let rate = stdout.lines().find_map(|line| line.strip_prefix("tps = "))?;
     rate.split(' ').next()?.parse().ok()
 }
 
@@ -63,8 +63,8 @@ mod tests {
 
     #[test]
     fn its_rate_is_read() {
-        let said = "latency average = 0.3 ms\ntps = 3361.4 (without initial connection time)\n";
-        assert_eq!(per_second(said), Some(3361.4));
+        let stdout = "latency average = 0.3 ms\ntps = 3361.4 (without initial connection time)\n";
+        assert_eq!(per_second(stdout), Some(3361.4));
         assert_eq!(per_second("nothing"), None);
     }
 

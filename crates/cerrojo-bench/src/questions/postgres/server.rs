@@ -20,14 +20,14 @@ pub(super) struct Server {
     databases: Cell<u32>,
 }
 
-/// A fresh database; it goes when this is dropped.
+/// A fresh database, removed on drop.
 pub(super) struct Database {
     server: Rc<PostgresServer>,
     name: String,
 }
 
 impl Server {
-    /// All that came before is on the disk, so that each measurement starts alike.
+    /// A checkpoint comes first, so that each measurement starts in the same state.
     pub(super) fn database(&self) -> Result<Database> {
         let server = self.running()?;
         self.databases.set(self.databases.get() + 1);
@@ -56,7 +56,7 @@ impl Database {
 
 impl Drop for Database {
     fn drop(&mut self) {
-        // One that stays is gone with the server.
+        // If this fails, the database is removed with the server.
         drop(self.server.superuser_sql(&format!("DROP DATABASE {} WITH (FORCE)", self.name)));
     }
 }

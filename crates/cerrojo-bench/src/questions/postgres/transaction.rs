@@ -8,9 +8,9 @@ use tokio_postgres::{Client, GenericClient, NoTls, Statement};
 use super::{Database, Server, length};
 use crate::{
     Result,
-    aim::{Aim, Wanted},
+    aim::{Aim, Bound},
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     store,
 };
 
@@ -41,11 +41,11 @@ pub(in super::super) fn ask(args: &Args) -> Result<Question> {
     question.add(BARE, move || store::two_workers()?.block_on(bare(&server.database()?, length)));
     question
         .add(GUARDED, move || store::two_workers()?.block_on(guarded(&same.database()?, length)));
-    question.aims = vec![Aim::new(FIGURE, GUARDED, Wanted::AtMost(1.3)).by(BARE)];
+    question.aims = vec![Aim::new(FIGURE, GUARDED, Bound::AtMost(1.3)).by(BARE)];
     Ok(question)
 }
 
-async fn bare(database: &Database, length: Duration) -> Result<Played> {
+async fn bare(database: &Database, length: Duration) -> Result<Measurement> {
     let Account { mut client, update } = Account::open(database).await?;
     let (end, mut took) = (Instant::now() + length, Vec::new());
     while Instant::now() < end {
@@ -55,11 +55,11 @@ async fn bare(database: &Database, length: Duration) -> Result<Played> {
         transaction.commit().await?;
         took.push(milliseconds_since(begun));
     }
-    Ok(Played::default().figure(FIGURE, "ms", took))
+    Ok(Measurement::default().figure(FIGURE, "ms", took))
 }
 
 /// The lock is held all the time, as by a program that works under it.
-async fn guarded(database: &Database, length: Duration) -> Result<Played> {
+async fn guarded(database: &Database, length: Duration) -> Result<Measurement> {
     let Account { mut client, update } = Account::open(database).await?;
     let postgres = Postgres::connect(&database.url()).await?;
     let guard = Locker::new(postgres.clone()).acquire("bench").await?;
@@ -72,13 +72,13 @@ async fn guarded(database: &Database, length: Duration) -> Result<Played> {
         took.push(milliseconds_since(begun));
     }
     guard.release().await?;
-    Ok(Played::default().figure(FIGURE, "ms", took))
+    Ok(Measurement::default().figure(FIGURE, "ms", took))
 }
 
 impl Account {
     async fn open(database: &Database) -> Result<Self> {
         let (client, connection) = tokio_postgres::connect(&database.url(), NoTls).await?;
-        // It ends with the client, and its errors are those of the client's calls.
+        // The task ends with the client, whose calls report its errors.
         tokio::spawn(connection);
         client.batch_execute(TABLE).await?;
         let update = client.prepare(UPDATE).await?;

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::rate,
 };
 
@@ -64,20 +64,24 @@ fn cycling(
     Ok(question.compared_with(Peer::Rslock.name(), ROUNDS))
 }
 
-fn cycles(peer: Peer, tasks: u32, cores: Cores, length: Duration) -> Result<Played> {
+fn cycles(peer: Peer, tasks: u32, cores: Cores, length: Duration) -> Result<Measurement> {
     let redis = server::start(1)?;
     let job = Job { tasks, own_names: true, ..Job::new(&server::ports(&redis), "bench") };
     let fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     server::pin(&redis, &fleet, cores)?;
     server::reset(&redis)?;
-    let (turns, played) = server::measure(&redis, fleet, length)?;
-    let played = played.figure("cycles", "1/s", vec![rate(&turns)]);
-    if tasks == 1 { with_requests(played, &redis, turns.len()) } else { Ok(played) }
+    let (turns, measurement) = server::measure(&redis, fleet, length)?;
+    let measurement = measurement.figure("cycles", "1/s", vec![rate(&turns)]);
+    if tasks == 1 { with_requests(measurement, &redis, turns.len()) } else { Ok(measurement) }
 }
 
-fn with_requests(played: Played, redis: &[RedisServer], cycles: usize) -> Result<Played> {
+fn with_requests(
+    measurement: Measurement,
+    redis: &[RedisServer],
+    cycles: usize,
+) -> Result<Measurement> {
     let (work, cycles) = (server::work(redis)?, cycles.max(1) as f64);
-    Ok(played.figure("round trips of a cycle", "", vec![work.reads / cycles]).figure(
+    Ok(measurement.figure("round trips of a cycle", "", vec![work.reads / cycles]).figure(
         "commands of a cycle, in scripts too",
         "",
         vec![work.commands / cycles],

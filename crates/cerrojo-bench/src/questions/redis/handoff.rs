@@ -11,17 +11,17 @@ use super::{WAITING, length, pause, question, server};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::{self, WAITERS},
 };
 
-/// How long it is measured, where nothing is done with the lock.
+/// The length of a measurement in which the lock is released at once.
 const AT_ONCE_MS: u64 = 1_000;
 
 const HOLD_MS: u32 = 2;
 const BETWEEN_MS: u32 = 20;
 
-/// Who contends, and how: each of some processes with some tasks.
+/// The numbers of processes and tasks that contend, and their timing.
 #[derive(Clone, Copy)]
 pub(in super::super) struct Contest {
     nodes: usize,
@@ -33,12 +33,12 @@ pub(in super::super) struct Contest {
 }
 
 pub(in super::super) fn by_tasks(args: &Args) -> Result<Question> {
-    let asks = "one lock, 16 tasks of one process that want it at once again";
+    let asks = "one lock, 16 tasks of one process that ask again right after each release";
     contest(args, ("redis-handoff-tasks", asks), by_16_tasks(length(args, AT_ONCE_MS)))
 }
 
 pub(in super::super) fn by_processes(args: &Args) -> Result<Question> {
-    let asks = "one lock, 16 processes that want it at once again";
+    let asks = "one lock, 16 processes that ask again right after each release";
     contest(args, ("redis-handoff-processes", asks), by_16_processes(length(args, AT_ONCE_MS)))
 }
 
@@ -77,7 +77,7 @@ impl Contest {
     }
 }
 
-pub(in super::super) fn contend(peer: Peer, contest: Contest) -> Result<Played> {
+pub(in super::super) fn contend(peer: Peer, contest: Contest) -> Result<Measurement> {
     let redis = server::start(contest.nodes)?;
     let Contest { tasks, hold_ms, between_ms, .. } = contest;
     let job = Job { tasks, hold_ms, between_ms, ..Job::new(&server::ports(&redis), "bench") };

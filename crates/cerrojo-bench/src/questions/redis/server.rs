@@ -1,4 +1,4 @@
-//! Servers to measure, and what they and the kernel say of the work that was done.
+//! Redis servers for a measurement, and their counters of commands and CPU time.
 
 use std::{
     process::{Command, Stdio},
@@ -9,20 +9,20 @@ use cerrojo_bench::fleet::{Fleet, Turn};
 use cerrojo_testbed::RedisServer;
 
 use super::pause;
-use crate::{Result, harness::Played, process};
+use crate::{Result, harness::Measurement, process};
 
-/// The commands with which we ask; they are not the contestants'.
+/// The harness's own commands, which are not counted.
 const OURS: [&str; 3] = ["cmdstat_info:", "cmdstat_config|resetstat:", "cmdstat_auth:"];
 
 /// What a server did since its counters were set to zero.
 pub(super) struct Work {
     /// Commands run, those inside of scripts included.
     pub(super) commands: f64,
-    /// How often it read something from a client: with one request at a time, that is round trips.
+    /// Reads from clients. With one request at a time these are round trips.
     pub(super) reads: f64,
 }
 
-/// Fresh ones, with nothing else to do.
+/// Starts fresh, idle servers.
 pub(in super::super) fn start(count: usize) -> Result<Vec<RedisServer>> {
     Ok((0..count).map(|_| RedisServer::start()).collect::<Result<_, _>>()?)
 }
@@ -38,7 +38,7 @@ pub(super) fn reset(servers: &[RedisServer]) -> Result<()> {
     Ok(())
 }
 
-/// Of all together.
+/// The sum over all servers.
 pub(super) fn work(servers: &[RedisServer]) -> Result<Work> {
     let mut sum = Work { commands: 0.0, reads: 0.0 };
     for server in servers {
@@ -74,22 +74,22 @@ pub(super) fn cpu_seconds(servers: &[RedisServer], fleet: &Fleet) -> Result<[f64
     Ok([servers.sum::<Result<f64>>()?, all.sum::<Result<f64>>()?])
 }
 
-/// Lets the fleet work for so long. Answers its turns, and what one has cost.
+/// Runs the fleet for `length`. Returns its turns and the cost of one turn.
 pub(in super::super) fn measure(
     servers: &[RedisServer],
     mut fleet: Fleet,
     length: Duration,
-) -> Result<(Vec<Turn>, Played)> {
+) -> Result<(Vec<Turn>, Measurement)> {
     let [servers_before, clients_before] = cpu_seconds(servers, &fleet)?;
     fleet.go()?;
     pause(length);
     let [by_servers, by_clients] = cpu_seconds(servers, &fleet)?;
     let turns = fleet.finish()?;
     let us = |seconds: f64| vec![seconds * 1e6 / turns.len().max(1) as f64];
-    let played = Played::default()
+    let measurement = Measurement::default()
         .figure("CPU of a turn, server", "us", us(by_servers - servers_before))
         .figure("CPU of a turn, clients", "us", us(by_clients - clients_before));
-    Ok((turns, played))
+    Ok((turns, measurement))
 }
 
 /// Where clients and servers run.
@@ -97,7 +97,7 @@ pub(in super::super) fn measure(
 pub(in super::super) enum Cores {
     /// As the kernel chooses.
     Any,
-    /// All on one, so that no time is spent on waking another.
+    /// All on one core, so that no time is spent on waking another core.
     One,
     /// The clients on one and the servers on another.
     Apart,

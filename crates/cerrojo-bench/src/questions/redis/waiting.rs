@@ -13,7 +13,7 @@ use super::{WAITING, length, pause, question, server};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
 };
 
 /// So long that no renewal falls into a measurement.
@@ -22,15 +22,15 @@ const TTL_MS: u32 = 600_000;
 /// Longer than a measurement.
 const HOLD_MS: u32 = 120_000;
 
-/// How long it goes on before it is measured, and how long it is measured, both in milliseconds. Ours asks for the first time
-/// after 2 s, and then each 5 to 10 s: a shorter time would count the first, or miss one.
+/// The warm-up and the measurement, in milliseconds. Our waiters send their first heartbeat after 2 s, and then one
+/// every 5 to 10 s. Shorter times would count the first heartbeat, or miss one.
 const SETTLING_MS: u64 = 10_000;
 const LENGTH_MS: u64 = 7_500;
 
 /// How long it may take until everything is held.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Who waits, each of some processes with some tasks, and for how many names.
+/// The numbers of waiting processes and tasks, and whether each task has its own lock.
 #[derive(Clone, Copy)]
 struct Waiters {
     processes: usize,
@@ -43,8 +43,8 @@ struct Waiters {
 pub(in super::super) fn of_many(args: &Args) -> Result<Question> {
     let asks = "200 waiters for one held lock, 10 in each of 20 processes, while nothing happens";
     let waiters = Waiters { processes: 20, tasks: 10, own_names: false, ..Waiters::of(args) };
-    let play = move |peer| wait(peer, waiters);
-    Ok(question(args, ("redis-waiters", asks), &WAITING, play)?
+    let run_once = move |peer| wait(peer, waiters);
+    Ok(question(args, ("redis-waiters", asks), &WAITING, run_once)?
         .compared_with(Peer::Rslock.name(), 1))
 }
 
@@ -55,23 +55,23 @@ pub(in super::super) fn for_many_names(args: &Args) -> Result<Question> {
     let tasks = if args.quick { 1_000 } else { 10_000 };
     let waiters = Waiters { tasks, ..Waiters::of(args) };
     let peers = [Peer::Ours, Peer::Rslock, Peer::NodeRedlock];
-    let play = move |peer| wait(peer, waiters);
-    let mut question =
-        question(args, ("redis-names", asks), &peers, play)?.compared_with(Peer::Rslock.name(), 1);
+    let run_once = move |peer| wait(peer, waiters);
+    let mut question = question(args, ("redis-names", asks), &peers, run_once)?
+        .compared_with(Peer::Rslock.name(), 1);
     let threads = "redis-py and python-redis-lock: a thread for each wait";
     question.left_out.push(threads.to_owned());
     Ok(question)
 }
 
 impl Waiters {
-    /// One for its own name.
+    /// One task that waits for its own lock.
     fn of(args: &Args) -> Self {
         let (settling, length) = (length(args, SETTLING_MS), length(args, LENGTH_MS));
         Self { processes: 1, tasks: 1, own_names: true, settling, length }
     }
 }
 
-fn wait(peer: Peer, waiters: Waiters) -> Result<Played> {
+fn wait(peer: Peer, waiters: Waiters) -> Result<Measurement> {
     let redis = RedisServer::start()?;
     let Waiters { processes, tasks, own_names, settling, length } = waiters;
     let job = Job { own_names, ttl_ms: TTL_MS, ..Job::new(&[redis.port()], "bench") };
@@ -80,28 +80,28 @@ fn wait(peer: Peer, waiters: Waiters) -> Result<Played> {
     let mut fleet = Fleet::start(&own, &vec![peer; processes], &Job { tasks, ..job })?;
     fleet.go()?;
     pause(settling);
-    let played = measure(&redis, &fleet, length)?;
+    let measurement = measure(&redis, &fleet, length)?;
     holder.check()?;
     fleet.check()?;
-    Ok(played)
+    Ok(measurement)
 }
 
-/// Every lock is held until the answer is dropped.
+/// Every lock is held until the result is dropped.
 fn hold(peer: Peer, redis: &RedisServer, job: &Job, locks: u32) -> Result<Fleet> {
     let job = Job { tasks: locks, hold_ms: HOLD_MS, ..job.clone() };
     let mut holder = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     holder.go()?;
-    let end = Deadline::after(PATIENCE);
+    let end = Deadline::after(TIMEOUT);
     while redis.command(&["DBSIZE"])?.to_string().parse::<u32>()? < locks {
         if end.has_passed() {
-            return Err(format!("{peer} does not hold {locks} locks after {PATIENCE:?}").into());
+            return Err(format!("{peer} does not hold {locks} locks after {TIMEOUT:?}").into());
         }
         pause(Duration::from_millis(20));
     }
     Ok(holder)
 }
 
-fn measure(redis: &RedisServer, fleet: &Fleet, length: Duration) -> Result<Played> {
+fn measure(redis: &RedisServer, fleet: &Fleet, length: Duration) -> Result<Measurement> {
     let servers = std::slice::from_ref(redis);
     server::reset(servers)?;
     let before = server::cpu_seconds(servers, fleet)?;
@@ -111,7 +111,7 @@ fn measure(redis: &RedisServer, fleet: &Fleet, length: Duration) -> Result<Playe
     let percent = |before, after: f64| vec![100.0 * (after - before) / seconds];
     let [server_before, clients_before] = before;
     let commands = server::work(servers)?.commands / seconds;
-    Ok(Played::default()
+    Ok(Measurement::default()
         .figure("commands, in scripts too", "1/s", vec![commands])
         .figure("CPU of the server", "%", percent(server_before, by_server))
         .figure("CPU of all waiting processes", "%", percent(clients_before, by_clients)))

@@ -1,4 +1,4 @@
-//! How often a second a lock can be acquired and released, and what a server that stands still changes in that.
+//! Acquisitions and releases per second, with and without a frozen server.
 
 use std::time::Duration;
 
@@ -12,23 +12,23 @@ use super::{PEERS, length, question, server};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::rate,
 };
 
 const LENGTH_MS: u64 = 600;
-/// Longer than it may take until a client no longer asks the server that stands still.
+/// Longer than a client needs to stop asking the frozen server.
 const STOPPED_MS: u64 = 1_600;
 
 const OF_3_NODES: &str = "cycles, 3 nodes";
 
-/// What is measured, by how many servers there are.
+/// The names of the figures, by the number of servers.
 const FIGURES: [(usize, [&str; 3]); 2] = [
     (3, [OF_3_NODES, "cycles, 1 of 3 nodes stopped", "with 1 of 3 stopped by all well"]),
     (5, ["cycles, 5 nodes", "cycles, 1 of 5 nodes stopped", "with 1 of 5 stopped by all well"]),
 ];
 
-/// How many tasks of one process, and how long all servers are well and one is not.
+/// The number of tasks, and the lengths of the measurements without and with a frozen server.
 #[derive(Clone, Copy)]
 struct Cycling {
     tasks: u32,
@@ -57,37 +57,37 @@ fn cycling(args: &Args, what: (&'static str, &'static str), tasks: u32) -> Resul
     question(args, what, &PEERS, move |peer| in_all_states(peer, cycling))
 }
 
-fn in_all_states(peer: Peer, Cycling { tasks, well, stopped }: Cycling) -> Result<Played> {
-    let mut played = Played::default();
+fn in_all_states(peer: Peer, Cycling { tasks, well, stopped }: Cycling) -> Result<Measurement> {
+    let mut measurement = Measurement::default();
     for (nodes, [when_well, when_stopped, by_well]) in FIGURES {
         let (well, cost) = cycles(peer, tasks, &server::start(nodes)?, None, well)?;
         if when_well == OF_3_NODES {
-            played = cost;
+            measurement = cost;
         }
         let servers = server::start(nodes)?;
         let (stopped, _) = cycles(peer, tasks, &servers, servers.last(), stopped)?;
-        played = played
+        measurement = measurement
             .figure(when_well, "1/s", vec![well])
             .figure(when_stopped, "1/s", vec![stopped])
             .figure(by_well, "", vec![stopped / well]);
     }
-    Ok(played)
+    Ok(measurement)
 }
 
-/// A server that stands still does so just before the first cycle, when all are connected.
+/// The server is frozen just before the first cycle, when all clients are connected.
 fn cycles(
     peer: Peer,
     tasks: u32,
     servers: &[RedisServer],
-    stands_still: Option<&RedisServer>,
+    frozen: Option<&RedisServer>,
     length: Duration,
-) -> Result<(f64, Played)> {
+) -> Result<(f64, Measurement)> {
     let job = Job { tasks, own_names: true, ..Job::new(&server::ports(servers), "bench") };
     let fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     if tasks == 1 {
         server::pin(servers, &fleet, server::Cores::One)?;
     }
-    stands_still.map_or(Ok(()), RedisServer::freeze)?;
+    frozen.map_or(Ok(()), RedisServer::freeze)?;
     let (turns, cost) = server::measure(servers, fleet, length)?;
     Ok((rate(&turns), cost))
 }

@@ -13,12 +13,13 @@ const LENGTH_MS: u64 = 2_500;
 const NODES: usize = 3;
 
 pub(in super::super) fn by_tasks(args: &Args) -> Result<Question> {
-    let asks = "one lock on 3 nodes, 16 tasks of one process that want it at once again";
+    let asks =
+        "one lock on 3 nodes, 16 tasks of one process that ask again right after each release";
     contest(args, ("redlock-handoff-tasks", asks), by_16_tasks(length(args, LENGTH_MS)))
 }
 
 pub(in super::super) fn by_processes(args: &Args) -> Result<Question> {
-    let asks = "one lock on 3 nodes, 16 processes that want it at once again";
+    let asks = "one lock on 3 nodes, 16 processes that ask again right after each release";
     contest(args, ("redlock-handoff-processes", asks), by_16_processes(length(args, LENGTH_MS)))
 }
 

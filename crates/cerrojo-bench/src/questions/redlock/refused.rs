@@ -1,4 +1,4 @@
-//! How quickly one learns that somebody else has the lock, and what is left in the nodes of those who were refused.
+//! The rate of refused attempts, and the keys that they leave in the nodes.
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use super::{PEERS, length, pause, question, server};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::overlap,
 };
 
 const NODES: usize = 3;
 const PROCESSES: usize = 8;
-/// Long enough that most are refused, short enough that all race for it often.
+/// Long enough that most attempts are refused, and short enough for frequent races.
 const HOLD_MS: u32 = 5;
 
-/// In which what is on its way arrives, also at a node that has just gone on.
+/// The time for pending requests to arrive, also at a node that was just thawed.
 const ARRIVAL: Duration = Duration::from_millis(100);
 
-/// In which state the nodes are, and what is measured is called then.
+/// A state of the nodes, with the names of its figures.
 struct State {
     stopped: usize,
     length_ms: u64,
@@ -56,8 +56,8 @@ pub(in super::super) fn ask(args: &Args) -> Result<Question> {
     let lengths = STATES.map(|state| length(args, state.length_ms));
     let mut question = question(args, ("redlock-refused", asks), &PEERS, move |peer| {
         let states = STATES.iter().zip(lengths).filter(|(state, _)| can(peer, state));
-        states.into_iter().try_fold(Played::default(), |played, (state, length)| {
-            race(peer, length, state, played)
+        states.into_iter().try_fold(Measurement::default(), |measurement, (state, length)| {
+            race(peer, length, state, measurement)
         })
     })?;
     let endless =
@@ -66,12 +66,17 @@ pub(in super::super) fn ask(args: &Args) -> Result<Question> {
     Ok(question)
 }
 
-/// It waits for every node where the votes are split.
+/// node-redlock waits for every node when the votes are split.
 fn can(peer: Peer, state: &State) -> bool {
     peer != Peer::NodeRedlock || state.stopped == 0
 }
 
-fn race(peer: Peer, length: Duration, state: &State, played: Played) -> Result<Played> {
+fn race(
+    peer: Peer,
+    length: Duration,
+    state: &State,
+    measurement: Measurement,
+) -> Result<Measurement> {
     let servers = server::start(NODES)?;
     let job = Job { tries: true, hold_ms: HOLD_MS, ..Job::new(&server::ports(&servers), "bench") };
     let mut fleet = Fleet::start(&std::env::current_exe()?, &[peer; PROCESSES], &job)?;
@@ -82,10 +87,10 @@ fn race(peer: Peer, length: Duration, state: &State, played: Played) -> Result<P
     servers.iter().take(state.stopped).try_for_each(RedisServer::thaw)?;
     pause(ARRIVAL);
     let left = keys(&servers)?;
-    Ok(tried(played, turns, length, state).figure(state.left, "", vec![left]))
+    Ok(tried(measurement, turns, length, state).figure(state.left, "", vec![left]))
 }
 
-/// Nobody has the lock any more.
+/// Counts the keys that remain after the last release.
 fn keys(servers: &[RedisServer]) -> Result<f64> {
     let mut sum = 0.0;
     for server in servers {
@@ -94,12 +99,17 @@ fn keys(servers: &[RedisServer]) -> Result<f64> {
     Ok(sum)
 }
 
-fn tried(played: Played, turns: Vec<Turn>, length: Duration, state: &State) -> Played {
+fn tried(
+    measurement: Measurement,
+    turns: Vec<Turn>,
+    length: Duration,
+    state: &State,
+) -> Measurement {
     let (refused, mut granted): (Vec<_>, Vec<_>) = turns.into_iter().partition(Turn::was_refused);
     granted.sort_by_key(|turn| turn.acquired);
     let violations = granted.iter().zip(granted.iter().skip(1)).filter_map(overlap).collect();
     let rate = |turns: &[Turn]| vec![turns.len() as f64 / length.as_secs_f64()];
-    played
+    measurement
         .figure(state.refused, "1/s", rate(&refused))
         .figure(state.granted, "1/s", rate(&granted))
         .violations(violations)

@@ -8,13 +8,13 @@ use super::{Store, length, measure, new_name, question};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::rate,
 };
 
 const LENGTH_MS: u64 = 1_500;
 
-/// Each of so many tasks of one process has a lock of its own.
+/// Each task has its own lock.
 pub(in super::super) fn cycling<S: Store>(
     args: &Args,
     what: (&'static str, &'static str),
@@ -25,8 +25,9 @@ pub(in super::super) fn cycling<S: Store>(
     question(args, what, peers, move |peer, server: &S| cycles(peer, server, tasks, length))
 }
 
-fn cycles<S: Store>(peer: Peer, server: &S, tasks: u32, length: Duration) -> Result<Played> {
+fn cycles<S: Store>(peer: Peer, server: &S, tasks: u32, length: Duration) -> Result<Measurement> {
     let job = Job { tasks, own_names: true, ..server.job(&new_name()) };
-    let rate_of = |turns: Vec<_>| Played::default().figure("cycles", "1/s", vec![rate(&turns)]);
+    let rate_of =
+        |turns: Vec<_>| Measurement::default().figure("cycles", "1/s", vec![rate(&turns)]);
     measure(server, (&[peer], &job), length, rate_of)
 }

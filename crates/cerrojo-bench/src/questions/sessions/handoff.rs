@@ -8,14 +8,14 @@ use super::{Store, length, measure, new_name, question};
 use crate::{
     Result,
     args::Args,
-    harness::{Played, Question},
+    harness::{Measurement, Question},
     questions::figures::of_contest,
 };
 
-/// Long enough for a thousand hand-offs in all rounds also where there are a hundred a second, of which a 99th percentile is worth something.
+/// Long enough for a thousand hand-offs over all rounds at a hundred per second, as a 99th percentile needs.
 const LENGTH_MS: u64 = 2_500;
 
-/// So many processes want one lock, at once again when they have had it.
+/// The processes contend for one lock, and ask again right after each release.
 pub(in super::super) fn contending<S: Store>(
     args: &Args,
     what: (&'static str, &'static str),
@@ -26,7 +26,12 @@ pub(in super::super) fn contending<S: Store>(
     question(args, what, peers, move |peer, server: &S| contend(peer, server, processes, length))
 }
 
-fn contend<S: Store>(peer: Peer, server: &S, processes: usize, length: Duration) -> Result<Played> {
+fn contend<S: Store>(
+    peer: Peer,
+    server: &S,
+    processes: usize,
+    length: Duration,
+) -> Result<Measurement> {
     let (peers, job) = (vec![peer; processes], server.job(&new_name()));
     measure(server, (&peers, &job), length, |turns| of_contest(turns, processes))
 }

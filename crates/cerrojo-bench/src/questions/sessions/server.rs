@@ -1,29 +1,46 @@
-//! The server of a question, and what turns cost it and their takers.
+//! The server of a question, and the cost of a turn for server and clients.
 
 use std::{cell::RefCell, rc::Rc};
 
-use cerrojo_bench::{fleet::Fleet, process::cpu_seconds};
+use cerrojo_bench::{
+    fleet::{Fleet, Job},
+    process::cpu_seconds,
+};
 
-use super::Store;
-use crate::{Result, harness::Played};
+use crate::{Result, harness::Measurement};
+
+/// A store to measure.
+pub(in super::super) trait Store: Sized + 'static {
+    /// Starts one server, which syncs as in production.
+    fn start() -> Result<Self>;
+
+    /// Endless turns on a lock of this name.
+    fn job(&self, name: &str) -> Job;
+
+    /// The server's counters since its start.
+    fn counters(&self) -> Result<Counters>;
+
+    /// The server's process id, if it runs.
+    fn pid(&self) -> Option<u32>;
+}
 
 /// Started when it is first needed.
 pub(super) struct Server<S> {
     running: RefCell<Option<Rc<S>>>,
 }
 
-/// What a server counts of its work.
+/// A server's own counters.
 #[derive(Clone, Copy)]
-pub(in super::super) struct Asked {
+pub(in super::super) struct Counters {
     /// Messages that clients sent.
     pub(in super::super) requests: f64,
-    /// How often it waited for its disk.
+    /// Disk syncs.
     pub(in super::super) syncs: f64,
 }
 
 /// What a server and a fleet have done up to some instant.
 pub(super) struct Work {
-    asked: Asked,
+    counters: Counters,
     server_s: f64,
     clients_s: f64,
 }
@@ -49,18 +66,23 @@ impl Work {
         let pid = server.pid().ok_or("the server does not run")?;
         let clients = fleet.pids().into_iter().map(cpu_seconds);
         Ok(Self {
-            asked: server.asked()?,
+            counters: server.counters()?,
             server_s: cpu_seconds(pid)?,
             clients_s: clients.sum::<Result<f64>>()?,
         })
     }
 
-    /// What each of so many turns has taken of it since then.
-    pub(super) fn of_a_turn(&self, before: &Self, played: Played, turns: usize) -> Played {
+    /// Adds the cost per turn since `before`.
+    pub(super) fn of_a_turn(
+        &self,
+        before: &Self,
+        measurement: Measurement,
+        turns: usize,
+    ) -> Measurement {
         let of_one = |after: f64, before: f64| vec![(after - before) / turns.max(1) as f64];
         let us = |after: f64, before: f64| of_one(after * 1e6, before * 1e6);
-        let (now, then) = (self.asked, before.asked);
-        played
+        let (now, then) = (self.counters, before.counters);
+        measurement
             .figure("requests of a turn", "", of_one(now.requests, then.requests))
             .figure("syncs of a turn", "", of_one(now.syncs, then.syncs))
             .figure("CPU of a turn, server", "us", us(self.server_s, before.server_s))
