@@ -1,23 +1,24 @@
-//! The runs around this process, whose locks it would wait for without end.
+//! Detects a deadlock: this process would wait for a lock that an enclosing `cerrojo run` holds.
 
 use std::{env, time::Duration};
 
 use cerrojo::{AnyLocker, Error, ErrorKind, LockName, OwnerId, Result, clock};
 
-/// How long the look may take: the lock itself may be waited for for less.
+/// The time limit of the check. It is short, because the wait for the lock may be short too.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// By this `cerrojo run` tells its command who holds the locks around it: the first digits of the owner ids, the innermost last.
+/// The variable in which `cerrojo run` lists the enclosing runs: the first digits of their owner ids, the innermost
+/// last.
 pub(crate) const OWNERS: &str = "CERROJO_LOCK_HOLDERS";
 
-/// The same list with one more run.
-pub(crate) fn with(owner: OwnerId) -> String {
+/// The value of [`OWNERS`] with one more owner.
+pub(crate) fn owners_with(owner: OwnerId) -> String {
     let mut owners = owners();
     owners.push(owner.short());
     owners.join(" ")
 }
 
-/// Refuses a lock that ends only when this process has ended. Whatever else is wrong shows when the lock is asked for.
+/// Refuses a lock that an enclosing run holds. Store errors are ignored here: the acquisition reports them.
 pub(crate) async fn check(store: &AnyLocker, name: &LockName) -> Result<()> {
     let owners = owners();
     if owners.is_empty() {
@@ -26,7 +27,7 @@ pub(crate) async fn check(store: &AnyLocker, name: &LockName) -> Result<()> {
     match clock::within(LIMIT, store.holder(name)).await {
         Ok(Ok(Some(holder))) if owners.contains(&holder.owner) => {
             let message = format!(
-                "`{name}` is held by the `cerrojo run` around this command, which would wait for itself"
+                "`{name}` is held by the `cerrojo run` around this command, so waiting for it would be a deadlock"
             );
             Err(Error::new(ErrorKind::Contended, message).with_holder(Some(holder)))
         }

@@ -1,5 +1,5 @@
-//! Texts of others, as a holder's label, on their way to a terminal, a log or a file: characters that do something there instead of being seen are written
-//! as their numbers.
+//! Escapes control characters in untrusted text, such as a holder's label, before the text reaches a terminal, a log or
+//! a file.
 
 /// Text that may have several lines.
 pub(crate) fn lines(text: &str) -> String {
@@ -11,7 +11,7 @@ pub(crate) fn line(text: &str) -> String {
     escaped(text, |_| true, |c| c.escape_default().to_string())
 }
 
-/// JSON on one line, which stays the same JSON: such characters are in its strings only.
+/// One line of JSON. Its value does not change, because such characters occur only in strings.
 pub(crate) fn json(text: &str) -> String {
     escaped(text, |_| true, |c| format!("\\u{:04x}", u32::from(c)))
 }
@@ -23,7 +23,7 @@ fn escaped(
 ) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        match acts(c) && is_unwanted(c) {
+        match needs_escape(c) && is_unwanted(c) {
             true => shown += &number(c),
             false => shown.push(c),
         }
@@ -31,8 +31,9 @@ fn escaped(
     shown
 }
 
-/// Controls the terminal, ends a line, or turns the direction of what follows. All of them have numbers of four digits.
-fn acts(c: char) -> bool {
+/// Whether the character controls the terminal, ends a line or changes the text direction. All of these have four hex
+/// digits.
+fn needs_escape(c: char) -> bool {
     let turns = ['\u{61c}', '\u{200e}', '\u{200f}'].contains(&c)
         || ('\u{2028}'..='\u{202e}').contains(&c)
         || ('\u{2066}'..='\u{2069}').contains(&c);

@@ -18,31 +18,31 @@ pub(crate) enum Exit {
     Free,
     /// The command line is wrong.
     Usage,
-    /// A file of a fence holds what no fence wrote.
+    /// A fence's file has invalid contents.
     Damaged,
     /// The store is unusable.
     Store,
-    /// The operating system is out of something.
+    /// The operating system refused a resource.
     System,
-    /// The token has been overtaken.
+    /// A greater token has been admitted.
     Stale,
-    /// Nobody can read our answer.
+    /// The output could not be written.
     Output,
     /// Someone else holds the lock.
     NotAcquired,
     /// The same, with a code that the user chose.
     NotAcquiredAs(u8),
-    /// The token is of another store than those that a fence counts.
+    /// The token is from another store than the fence's.
     OtherStore,
     /// The lease ended before the child did.
     LeaseLost,
-    /// The command is there but does not run.
+    /// The command exists but cannot be executed.
     NotExecutable,
     /// There is no such command.
     NotFound,
 }
 
-/// Every way to end that has a meaning of its own, by code: the rows of [`table`].
+/// The rows of [`table`], ordered by code.
 pub(crate) const ALL: &[Exit] = &[
     Exit::Success,
     Exit::Free,
@@ -83,17 +83,17 @@ impl Exit {
             Self::Signal(_) => "the command was ended by signal N, or signal N ended the wait",
             Self::Free => "`show`, `break`: the lock is free",
             Self::Usage => "usage error",
-            Self::Damaged => "`fence`: a file of the fence is damaged, or is none",
+            Self::Damaged => "`fence`: a file of the fence is damaged, or is not a fence file",
             Self::Store => {
-                "the store is invalid, unavailable or corrupt, or what it did is unknown"
+                "the store is invalid, unavailable or corrupt, or the outcome is unknown"
             }
-            Self::System => "the operating system refused what the program needs",
+            Self::System => "the operating system refused a resource that the program needs",
             Self::Stale => "`fence`: stale, a greater token has been admitted",
             Self::Output => "the output could not be written",
             Self::NotAcquired | Self::NotAcquiredAs(_) => {
                 "not acquired: someone else holds the lock"
             }
-            Self::OtherStore => "`fence`: the token is of another store than those before",
+            Self::OtherStore => "`fence`: the token is from a different store than earlier tokens",
             Self::LeaseLost => {
                 "the lease is not held any more; `run` has ended the command because of that"
             }
@@ -143,7 +143,7 @@ impl Failure {
         Self { exit: Exit::Usage, kind: "usage", message: message.into(), source: None }
     }
 
-    /// The operating system refused something that no lock and no store has to do with.
+    /// An error of the operating system that is not about a lock or a store.
     pub(crate) fn system(what: &str, error: io::Error) -> Self {
         Self::of_io(Exit::System, "system", what.to_owned(), error)
     }
@@ -193,7 +193,7 @@ impl Failure {
         self.kind
     }
 
-    /// The error of the library, where it is one.
+    /// The library's error, if that is the cause.
     pub(crate) fn store_error(&self) -> Option<&cerrojo::Error> {
         self.source.as_deref()?.downcast_ref()
     }
@@ -204,7 +204,7 @@ impl From<cerrojo::Error> for Failure {
         let exit = match error.kind() {
             ErrorKind::Contended => Exit::NotAcquired,
             ErrorKind::Lost => Exit::LeaseLost,
-            // Names and TTLs were checked as arguments: what is invalid by now is the store's URL or place.
+            // Names and TTLs were checked as arguments, so `Invalid` is about the store's URL or folder.
             _ => Exit::Store,
         };
         let (kind, message) = (error.kind().as_str(), error.to_string());
@@ -241,7 +241,7 @@ impl fmt::Display for Failure {
 impl StdError for Failure {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self.store_error() {
-            // Its message is ours already.
+            // The failure already has this error's message.
             Some(error) => error.source(),
             None => self.source.as_deref().map(|source| source as &(dyn StdError + 'static)),
         }

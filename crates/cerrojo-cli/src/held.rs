@@ -1,12 +1,15 @@
 //! A lease that is held, of either kind of store, and what a script is told about it.
 
 use cerrojo::{
-    AnyLocker, ApproximateGuard, BoundTo, Erased, Error, ErrorKind, FencedGuard, Instant, LockName,
-    Locker, LostSignal, OwnerId, Result, Ttl,
+    AnyLocker, ApproximateGuard, BoundTo, Erased, FencedGuard, Instant, LockName, Locker,
+    LostSignal, Result, Ttl,
 };
-use serde_json::{Value, json};
 
-use crate::{args::Asking, around, output};
+use crate::{
+    args::LockArgs,
+    deadlock,
+    grant::{Grant, unknown_kind},
+};
 
 /// A lease that is held and renewed.
 pub(crate) struct Held {
@@ -14,41 +17,30 @@ pub(crate) struct Held {
     grant: Grant,
 }
 
-/// What was granted.
-#[derive(Clone)]
-pub(crate) struct Grant {
-    name: LockName,
-    owner: OwnerId,
-    token: Option<String>,
-    store_id: Option<String>,
-    ttl: Ttl,
-    valid_until: Option<Instant>,
-}
-
-/// What is asked for.
-pub(crate) struct Wanted<'a> {
+/// The parameters of an acquisition.
+pub(crate) struct LockRequest<'a> {
     pub(crate) name: &'a LockName,
     pub(crate) ttl: Ttl,
-    pub(crate) asking: &'a Asking,
+    pub(crate) lock_args: &'a LockArgs,
     pub(crate) bound_to: BoundTo,
 }
 
 impl Held {
-    pub(crate) async fn acquire(store: &AnyLocker, wanted: Wanted<'_>) -> Result<Self> {
-        around::check(store, wanted.name).await?;
-        let ttl = wanted.ttl;
+    pub(crate) async fn acquire(store: &AnyLocker, request: LockRequest<'_>) -> Result<Self> {
+        deadlock::check(store, request.name).await?;
+        let ttl = request.ttl;
         let mut held = match store {
-            AnyLocker::Fenced(locker) => Self::fenced(ask(locker, wanted).await?),
-            AnyLocker::Approximate(locker) => Self::approximate(ask(locker, wanted).await?),
+            AnyLocker::Fenced(locker) => Self::fenced(ask(locker, request).await?),
+            AnyLocker::Approximate(locker) => Self::approximate(ask(locker, request).await?),
             _ => return Err(unknown_kind()),
         };
-        // Stores grant more than was asked for, or as much; less is what a lock that was handed over begins with.
+        // A store grants at least the requested TTL. Only a lock that was handed over starts with less.
         held.grant.ttl = held.grant.ttl.max(ttl);
         Ok(held.settled().await)
     }
 
-    /// A lock that another's release has handed over is valid for a moment only, until its first renewal, which is under
-    /// way: what a command is given is the whole TTL.
+    /// Waits for the first renewal of a lock that was handed over with a short validity, so that the command gets the
+    /// whole TTL.
     async fn settled(mut self) -> Self {
         let signal = self.signal();
         let is_short = |until: Option<Instant>| {
@@ -107,72 +99,10 @@ impl Held {
     }
 }
 
-impl Grant {
-    /// Renews what `owner` holds. Whoever keeps it goes on keeping it.
-    pub(crate) async fn renew(
-        store: &AnyLocker,
-        name: &LockName,
-        owner: OwnerId,
-        ttl: Ttl,
-    ) -> Result<Self> {
-        let (valid_until, ttl, proof) = match store {
-            AnyLocker::Fenced(locker) => {
-                let renewed = locker.renew(name, owner, ttl).await?;
-                let proof = (renewed.token().to_string(), renewed.store_id().to_string());
-                (renewed.valid_until(), renewed.ttl(), Some(proof))
-            }
-            AnyLocker::Approximate(locker) => {
-                let renewed = locker.renew(name, owner, ttl).await?;
-                (renewed.valid_until(), renewed.ttl(), None)
-            }
-            _ => return Err(unknown_kind()),
-        };
-        let (token, store_id) = proof.unzip();
-        Ok(Self { name: name.clone(), owner, token, store_id, ttl, valid_until: Some(valid_until) })
-    }
-
-    pub(crate) fn name(&self) -> &LockName {
-        &self.name
-    }
-
-    pub(crate) fn owner(&self) -> OwnerId {
-        self.owner
-    }
-
-    pub(crate) fn ttl(&self) -> Ttl {
-        self.ttl
-    }
-
-    pub(crate) fn token(&self) -> Option<&str> {
-        self.token.as_deref()
-    }
-
-    pub(crate) fn store_id(&self) -> Option<&str> {
-        self.store_id.as_deref()
-    }
-
-    /// All that a script needs to go on with the lease: the only place where an owner id is shown whole.
-    pub(crate) fn json(&self) -> Value {
-        let valid_for = self.valid_until.map(Instant::remaining).unwrap_or_default();
-        json!({
-            "name": self.name.as_str(),
-            "owner": self.owner.to_hex(),
-            "token": self.token,
-            "store_id": self.store_id,
-            "valid_for_ms": output::millis(valid_for),
-            "ttl_ms": output::millis(self.ttl.get()),
-        })
-    }
-}
-
 async fn ask<T: cerrojo::Token>(
     locker: &Locker<Erased<T>>,
-    wanted: Wanted<'_>,
+    request: LockRequest<'_>,
 ) -> Result<cerrojo::Guard<T>> {
-    let acquire = locker.acquire(wanted.name).ttl(wanted.ttl).wait(wanted.asking.waiting());
-    acquire.bound_to(wanted.bound_to).await
-}
-
-fn unknown_kind() -> Error {
-    Error::new(ErrorKind::Invalid, "this kind of store is not known here")
+    let acquire = locker.acquire(request.name).ttl(request.ttl).wait(request.lock_args.waiting());
+    acquire.bound_to(request.bound_to).await
 }

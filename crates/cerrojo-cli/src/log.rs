@@ -1,4 +1,4 @@
-//! What is logged, and how much of it: CERROJO_LOG.
+//! The log filter, from CERROJO_LOG.
 
 use tracing_subscriber::{
     EnvFilter,
@@ -8,8 +8,8 @@ use tracing_subscriber::{
 use crate::{exit::Failure, stderr};
 
 const VARIABLE: &str = "CERROJO_LOG";
-/// The one driver that logs by itself. It warns of each server that it passes over, also when all goes well; and what it says at `debug` has owner
-/// ids in it.
+/// The only driver that logs by itself. It warns about each server that it skips, even when all is well, and its
+/// `debug` lines contain owner ids.
 const DRIVER: &str = "zookeeper_client";
 
 /// Logs go to stderr, so that stdout is the child's or the answer's alone.
@@ -24,7 +24,7 @@ pub(crate) fn start() -> Result<(), Failure> {
         .with_env_filter(filter)
         .with_writer(|| stderr::Log)
         .with_ansi(false)
-        // What cannot be logged is dropped: a panic here would end the task that renews.
+        // Failed log writes are ignored: a panic here would end the task that renews.
         .log_internal_errors(false)
         .with_target(false)
         .without_time()
@@ -32,7 +32,7 @@ pub(crate) fn start() -> Result<(), Failure> {
     Ok(())
 }
 
-/// An empty variable is as none.
+/// An empty variable counts as unset.
 fn filter(text: &str) -> Result<EnvFilter, String> {
     let text = match text.trim() {
         "" => "warn",
@@ -46,14 +46,14 @@ fn filter(text: &str) -> Result<EnvFilter, String> {
     Ok(filter.add_directive(driver(text)))
 }
 
-/// A word alone is a module for the filter, of which all is logged: `wran` would be one, and no warning would come. Ours are named so, and others with
-/// a level.
+/// The filter reads a single word as a module name, so the typo `wran` would hide all warnings. Only our own modules
+/// may be named without a level.
 fn is_mistyped(word: &str) -> bool {
     let is_module = word.contains(['=', '[', ':']) || word.starts_with("cerrojo");
     !is_module && word.parse::<LevelFilter>().is_err()
 }
 
-/// What the driver logs: how its connections fare, for who wants to know much, or asks for it by name.
+/// The driver logs only at a global level of `info` or more, or when the filter names it.
 fn driver(text: &str) -> Directive {
     let by_name = |part: &str| part.trim().strip_prefix(DRIVER)?.strip_prefix('=')?.parse().ok();
     let for_all = || text.parse().ok().filter(|level| *level >= LevelFilter::INFO);

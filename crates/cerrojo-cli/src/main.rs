@@ -1,26 +1,26 @@
 //! `cerrojo`: locks for the command line. The reference is `docs/cli.md`.
 
 mod args;
-mod around;
 mod background;
 mod commands;
+mod deadlock;
 mod escape;
 mod exit;
-mod family;
+mod grant;
 mod guardian;
 mod held;
 mod keeper;
 mod log;
 mod output;
+mod process_tree;
+mod runtime;
 mod signals;
 mod stderr;
 mod store;
 mod terminal;
 mod waiting;
 
-use std::{fs::File, io, process::ExitCode, time::Duration};
-
-use tokio::runtime::{Builder, Runtime};
+use std::{process::ExitCode, time::Duration};
 
 use crate::{
     args::{Args, Command},
@@ -29,15 +29,13 @@ use crate::{
     signals::Signals,
 };
 
-/// More files than the runtime opens when it starts and when it first catches signals.
-const RUNTIME_FILES: usize = 8;
-/// How long a process in the background waits for who reads what it has said.
-const SAYING_LIMIT: Duration = Duration::from_secs(5);
+/// How long a background process waits for stderr to be flushed.
+const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 
 fn main() -> ExitCode {
     if let Some(code) = guardian::hidden().or_else(keeper::hidden) {
-        // Nobody can end these by a key.
-        stderr::await_written(SAYING_LIMIT);
+        // The wait has a limit, because no key can interrupt these processes.
+        stderr::flush_blocking(FLUSH_LIMIT);
         return code;
     }
     let exit = match Args::read() {
@@ -56,24 +54,24 @@ fn main() -> ExitCode {
 fn execute(args: Args) -> Exit {
     let output = Output::new(args.json);
     let runtime = log::start()
-        .and_then(|()| runtime().map_err(|error| Failure::system("cannot start", error)));
+        .and_then(|()| runtime::start().map_err(|error| Failure::system("cannot start", error)));
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(failure) => return without_runtime(output, Err(failure)),
     };
     let exit = runtime.block_on(async {
         let hides_conflict =
-            args.command.asking().is_some_and(|asking| asking.hides_conflict(output));
+            args.command.lock_args().is_some_and(|lock_args| lock_args.hides_conflict(output));
         let exit = dispatch(args, output).await.unwrap_or_else(|failure| {
             if !(hides_conflict && failure.is_conflict()) {
                 output.failure(&failure);
             }
             failure.exit()
         });
-        until_read().await;
+        flush_stderr().await;
         exit
     });
-    // A store's thread that hangs must not keep the program: what it holds ends by its TTL.
+    // A hanging store thread must not block the exit. Its leases expire.
     runtime.shutdown_background();
     exit
 }
@@ -83,35 +81,25 @@ fn without_runtime(output: Output, outcome: Result<Exit, Failure>) -> Exit {
         output.failure(&failure);
         failure.exit()
     });
-    stderr::await_written(Duration::MAX);
+    stderr::flush_blocking(Duration::MAX);
     exit
 }
 
-/// One thread is enough: what ends a command in time is a process of its own.
-///
-/// The runtime would panic where it can open no file, so that is tried before.
-pub(crate) fn runtime() -> io::Result<Runtime> {
-    let files: io::Result<Vec<File>> =
-        (0..RUNTIME_FILES).map(|_| File::open("/dev/null")).collect();
-    drop(files?);
-    Builder::new_current_thread().enable_all().build()
-}
-
-/// Nothing is held any more: so now we wait for who reads what was said, as any program does. A signal ends that.
-async fn until_read() {
+/// Waits until stderr is flushed or a signal arrives. No lock is held any more, so waiting is safe.
+async fn flush_stderr() {
     if !stderr::is_in_use() {
         return;
     }
-    let Ok(mut signals) = Signals::catch() else { return stderr::written().await };
+    let Ok(mut signals) = Signals::catch() else { return stderr::flushed().await };
     tokio::select! {
         biased;
-        () = stderr::written() => {}
+        () = stderr::flushed() => {}
         _ = waiting::interrupt(&mut signals) => {}
     }
 }
 
 async fn dispatch(args: Args, output: Output) -> Result<Exit, Failure> {
-    let store = store::meant(args.store, args.command.makes_a_store(), output);
+    let store = store::choose_url(args.store, args.command.creates_a_store(), output);
     match args.command {
         Command::Completions(completions) => commands::completions::run(&completions),
         Command::Man(man) => commands::man::run(&man),

@@ -1,4 +1,4 @@
-//! What the program says: for people, or as JSON with one object per line.
+//! The program's output: text for people, or JSON with one object per line.
 
 use std::{
     error::Error as StdError,
@@ -8,18 +8,18 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{HolderInfo, LockName};
+use cerrojo::{HolderInfo, Instant, LockName};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 
-use crate::{escape, exit::Failure, held::Grant, stderr};
+use crate::{escape, exit::Failure, grant::Grant, stderr};
 
 /// How clap begins its messages.
 const CLAP_PREFIX: &str = "error: ";
 
-/// Which of the two it is.
+/// The output format.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) struct Output {
     json: bool,
@@ -45,36 +45,36 @@ impl Output {
         self.answer(|| format!("{name} is free"), free)
     }
 
-    /// A lock that is ours, for as long as the program runs. Its reader may take a while.
+    /// A lock that we hold for as long as the program runs. The reader may be slow.
     pub(crate) async fn held(self, grant: &Grant) -> Result<(), Failure> {
         let (name, token) = (grant.name(), grant.token());
         let json = || json!({"name": name.as_str(), "held": true, "token": token, "store_id": grant.store_id()});
         let token = token.map(|token| format!(", token {token}")).unwrap_or_default();
         let line = self.line(|| format!("{name} is held by us{token}"), json);
-        has_been_read(write(line).await)
+        ignore_broken_pipe(write(line).await)
     }
 
-    /// That a lock is likely not the one that is meant, on stderr: a space or a character that nobody sees makes another name.
+    /// Warns if outer spaces or invisible characters make the name differ from the one that the user probably means.
     pub(crate) fn check_name(self, name: &LockName) {
         let text = name.as_str();
         let unseen = ['\u{feff}', '\u{200b}', '\u{2060}'];
         if text.trim() != text || text.contains(unseen) {
             let shown = text.escape_debug();
             let message = format!(
-                "the lock `{shown}` is another one than `{}`",
+                "the lock `{shown}` is not the same as `{}`",
                 text.replace(unseen, "").trim()
             );
             self.warning(&cerrojo::Error::new(cerrojo::ErrorKind::Invalid, message));
         }
     }
 
-    /// That a lock is waited for, on stderr.
+    /// Reports on stderr that we wait for a lock.
     pub(crate) fn waiting(self, name: &LockName, holder: Option<&HolderInfo>) {
         let json = || json!({"name": name.as_str(), "holder": holder.map(holder_json)});
         self.notice(|| waiting(name, holder), || json!({"waiting": json()}));
     }
 
-    /// That the store is waited for, on stderr: who holds the lock cannot be told.
+    /// Reports on stderr that we wait for the store, so the holder is unknown.
     pub(crate) fn waiting_for_store(self, name: Option<&LockName>, error: &cerrojo::Error) {
         let why = || json!({"kind": error.kind().as_str(), "message": chain(error)});
         let json = || json!({"name": name.map(LockName::as_str), "holder": null, "error": why()});
@@ -82,10 +82,10 @@ impl Output {
     }
 
     fn notice(self, human: impl FnOnce() -> String, machine: impl FnOnce() -> Value) {
-        stderr::say(&if self.json { escape::json(&machine().to_string()) } else { human() });
+        stderr::print(&if self.json { escape::json(&machine().to_string()) } else { human() });
     }
 
-    /// One line on stdout, of whichever kind is wanted.
+    /// Prints one line on stdout, in the selected format.
     pub(crate) fn answer(
         self,
         human: impl FnOnce() -> String,
@@ -104,12 +104,12 @@ impl Output {
 
     /// Why the program could not do what it was asked, on stderr.
     pub(crate) fn failure(self, failure: &Failure) {
-        stderr::say(&self.complaint(failure));
+        stderr::print(&self.failure_text(failure));
     }
 
-    /// The same as a line.
-    pub(crate) fn complaint(self, failure: &Failure) -> String {
-        if self.json { failure_json(failure) } else { complaint(failure) }
+    /// The text that [`Output::failure`] prints.
+    pub(crate) fn failure_text(self, failure: &Failure) -> String {
+        if self.json { failure_json(failure) } else { failure_text(failure) }
     }
 
     /// Something that went wrong without changing what the program did, on stderr.
@@ -122,22 +122,22 @@ impl Output {
 
 /// Writes to stdout. A reader that has gone away, as in `cerrojo ls | head -1`, has what it wanted.
 pub(crate) fn text(text: &str) -> Result<(), Failure> {
-    has_been_read(to_stdout(text))
+    ignore_broken_pipe(to_stdout(text))
 }
 
-fn has_been_read(written: io::Result<()>) -> Result<(), Failure> {
+fn ignore_broken_pipe(written: io::Result<()>) -> Result<(), Failure> {
     match written {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Failure::output(error)),
         _ => Ok(()),
     }
 }
 
-/// Writes a line of JSON to stdout that has to reach its reader, who may take a while.
+/// Writes a line of JSON to stdout. Here a closed pipe is an error. The reader may be slow.
 pub(crate) async fn deliver(line: &str) -> Result<(), Failure> {
     write(escape::json(line) + "\n").await.map_err(Failure::output)
 }
 
-/// By a thread, so that locks are renewed and signals heard meanwhile.
+/// Writes on a thread, so that locks are renewed and signals handled meanwhile.
 async fn write(text: String) -> io::Result<()> {
     let (done, written) = oneshot::channel();
     let work = move || drop(done.send(to_stdout(&text)));
@@ -145,8 +145,8 @@ async fn write(text: String) -> io::Result<()> {
     written.await.unwrap_or_else(|gone| Err(io::Error::other(gone)))
 }
 
-/// Whether a stream was closed when the program started: the standard library puts /dev/null there, for reading and writing, where a shell's `< /dev/null`
-/// and `> /dev/null` are for one of them.
+/// Whether a stream was closed when the program started. The standard library then opens /dev/null for reading and
+/// writing. A shell's `< /dev/null` and `> /dev/null` open it for one direction only.
 pub(crate) fn was_closed(stream: impl AsFd) -> io::Result<bool> {
     let mode = rustix::fs::fcntl_getfl(&stream)? & OFlags::RWMODE;
     let device = |stat: rustix::fs::Stat| stat.st_rdev;
@@ -160,8 +160,8 @@ fn to_stdout(text: &str) -> io::Result<()> {
     stdout.flush()
 }
 
-/// A usage error has its own form by clap; everything else is one line.
-fn complaint(failure: &Failure) -> String {
+/// Clap formats usage errors. Every other failure is one line.
+fn failure_text(failure: &Failure) -> String {
     match failure.kind() {
         "usage" if failure.to_string().starts_with(CLAP_PREFIX) => failure.to_string(),
         _ => format!("cerrojo: {}", escape::line(&chain(failure))),
@@ -173,7 +173,7 @@ fn chain(error: &dyn StdError) -> String {
     let mut message = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        if !is_said(&message, error) {
+        if !is_included(&message, error) {
             message += &format!(": {error}");
         }
         cause = error.source();
@@ -181,10 +181,10 @@ fn chain(error: &dyn StdError) -> String {
     message
 }
 
-/// Whether a message has an error's text in it, or that of one of its causes, which the error may only dress up.
-fn is_said(message: &str, error: &dyn StdError) -> bool {
+/// Whether the message contains the text of the error or of one of its causes.
+fn is_included(message: &str, error: &dyn StdError) -> bool {
     message.contains(&error.to_string())
-        || error.source().is_some_and(|cause| is_said(message, cause))
+        || error.source().is_some_and(|cause| is_included(message, cause))
 }
 
 fn failure_json(failure: &Failure) -> String {
@@ -199,7 +199,7 @@ fn failure_json(failure: &Failure) -> String {
     escape::json(&json!({"error": error}).to_string())
 }
 
-/// What is waited for, as a line.
+/// The line that reports a wait for a lock.
 pub(crate) fn waiting(name: &LockName, holder: Option<&HolderInfo>) -> String {
     let holder = match holder {
         Some(holder) => holder.to_string(),
@@ -208,10 +208,10 @@ pub(crate) fn waiting(name: &LockName, holder: Option<&HolderInfo>) -> String {
     escape::line(&format!("cerrojo: waiting for `{name}`, {holder}"))
 }
 
-/// The same when the store does not say who holds it.
+/// The line that reports a wait for the store.
 pub(crate) fn waiting_for_store(error: &cerrojo::Error) -> String {
     let why = escape::line(&chain(error));
-    format!("cerrojo: the store cannot be reached yet, asking again: {why}")
+    format!("cerrojo: the store cannot be reached yet, retrying: {why}")
 }
 
 fn sentence(holder: &HolderInfo) -> String {
@@ -220,12 +220,12 @@ fn sentence(holder: &HolderInfo) -> String {
         line += &format!(", ends in {:.1} s", ends_in.as_secs_f64());
     }
     if holder.broken {
-        line += ", broken: renewed no more";
+        line += ", broken: cannot be renewed";
     }
     escape::line(&line)
 }
 
-/// Tokens are strings: a JSON number is exact only up to 2^53. What the store cannot tell is null.
+/// Tokens are strings: a JSON number is exact only up to 2^53. Fields that the store does not know are null.
 pub(crate) fn holder_json(holder: &HolderInfo) -> Value {
     json!({
         "name": holder.name.as_str(),
@@ -238,6 +238,19 @@ pub(crate) fn holder_json(holder: &HolderInfo) -> Value {
         "held_for_ms": holder.held_for.map(millis),
         "ends_in_ms": holder.ends_in.map(millis),
         "broken": holder.broken,
+    })
+}
+
+/// All that a script needs to go on with the lease: the only place where an owner id is shown whole.
+pub(crate) fn grant_json(grant: &Grant) -> Value {
+    let valid_for = grant.valid_until.map(Instant::remaining).unwrap_or_default();
+    json!({
+        "name": grant.name.as_str(),
+        "owner": grant.owner.to_hex(),
+        "token": grant.token,
+        "store_id": grant.store_id,
+        "valid_for_ms": millis(valid_for),
+        "ttl_ms": millis(grant.ttl.get()),
     })
 }
 

@@ -1,4 +1,4 @@
-//! The signals that the runner passes on, those that end a wait, and ending by one.
+//! Catching signals, and exiting by a signal.
 
 use std::{future::poll_fn, io, task::Poll};
 
@@ -22,9 +22,9 @@ const CAUGHT: [Signal; 8] = [
 #[derive(Debug)]
 pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
 
-/// News of children, from its creation on.
+/// The stream of SIGCHLD.
 ///
-/// By being caught SIGCHLD is also as usual again for what we start, should whoever started us have ignored it.
+/// Catching SIGCHLD also resets it for our children, in case our parent has ignored it.
 #[derive(Debug)]
 pub(crate) struct Children(unix::Signal);
 
@@ -38,7 +38,7 @@ impl Signals {
         caught.map(Self).map_err(|error| Failure::system("cannot catch signals", error))
     }
 
-    /// The next one. May be dropped at any time; what has arrived is not lost.
+    /// The next signal. Cancel safe.
     pub(crate) async fn next(&mut self) -> Signal {
         poll_fn(|context| {
             for (signal, stream) in &mut self.0 {
@@ -58,7 +58,7 @@ impl Children {
         caught.map(Self).map_err(|error| Failure::system("cannot catch signals", error))
     }
 
-    /// Ready when something has happened to one. May be dropped at any time.
+    /// Ready when a child has changed its state. Cancel safe.
     pub(crate) async fn changed(&mut self) {
         if self.0.recv().await.is_none() {
             std::future::pending::<()>().await;
@@ -66,21 +66,21 @@ impl Children {
     }
 }
 
-/// Ends this process by a signal, without a core dump: a shell goes on with the next line of a script when its command has exited, whatever the code, and not
-/// when it was ended by the key that was pressed. Returns where the signal cannot do it: the first process of a container gets none by default, and of
-/// some nobody knows the default.
+/// Ends this process by a signal, without a core dump. After Ctrl-C a shell aborts a script only if the command died by
+/// the signal, not if it exited with some code. Returns if the signal cannot end the process: in pid 1 of a container,
+/// or if the signal's default action is unknown.
 pub(crate) fn end_by(signal: i32) {
     if !is_first_process() && set_dumpable_behavior(DumpableBehavior::NotDumpable).is_ok() {
         drop(signal_hook::low_level::emulate_default_handler(signal));
     }
 }
 
-/// That of a container, whose end ends all others.
+/// Whether this is pid 1 of a container, whose exit ends all other processes.
 pub(crate) fn is_first_process() -> bool {
     std::process::id() == 1
 }
 
-/// Whether it would end a program that does not care.
+/// Whether the signal's default action ends a program.
 pub(crate) fn ends_a_wait(signal: Signal) -> bool {
     !matches!(signal, Signal::WINCH | Signal::TSTP)
 }
@@ -89,7 +89,7 @@ fn stream(signal: Signal) -> io::Result<unix::Signal> {
     unix::signal(SignalKind::from_raw(signal.as_raw()))
 }
 
-/// The mask of ignored signals; none where the system does not tell.
+/// The mask of ignored signals, or 0 if the system does not report it.
 fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

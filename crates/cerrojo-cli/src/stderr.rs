@@ -1,5 +1,6 @@
-//! All that goes to stderr. Who reads it may take a while, as `less` does, or a terminal after Ctrl-S; who renews, waits or gives back must not wait
-//! for that. So a thread writes, each line in one piece, and what is too much for it is dropped and counted.
+//! All output to stderr. The reader may be slow, like `less` or a terminal after Ctrl-S, and renewals, waits and
+//! releases must not block on it. So a thread writes each line in one piece. When its queue is full, lines are dropped
+//! and counted.
 
 use std::{
     io::{self, Write},
@@ -21,55 +22,55 @@ use tokio::sync::oneshot;
 
 use crate::escape;
 
-/// So many lines wait for their reader at most.
+/// The capacity of the queue, in lines.
 const LINES_MAX: usize = 1_000;
 
-/// None: there is no thread to be had.
-static WRITER: OnceLock<Option<Sender<Order>>> = OnceLock::new();
+/// `None`: the thread could not be started.
+static WRITER: OnceLock<Option<Sender<Message>>> = OnceLock::new();
 /// Lines that are not yet written.
 static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
-/// Lines that were too many, since the last one that was not.
+/// Lines dropped since the last line that was queued.
 static DROPPED: AtomicUsize = AtomicUsize::new(0);
 
-enum Order {
+enum Message {
     Write(String),
-    /// To be called once all that was said before is written.
-    Tell(Box<dyn FnOnce() + Send>),
+    /// Called when all earlier lines are written.
+    Flush(Box<dyn FnOnce() + Send>),
 }
 
-/// Says a line, or several. Waits for nobody; when stderr is gone there is nowhere left to say so.
-pub(crate) fn say(text: &str) {
+/// Prints one or more lines without blocking. Errors are ignored: there is nowhere to report them.
+pub(crate) fn print(text: &str) {
     put(&(escape::lines(text.trim_end()) + "\n"));
 }
 
-/// Writes to a terminal that keeps up, and nothing to one that does not: what it would show is old by then.
+/// Prints a status line only if the queue is empty. On a slow terminal the line would be out of date.
 pub(crate) fn show(text: &str) {
     if UNWRITTEN.load(Ordering::Relaxed) == 0 {
         put(text);
     }
 }
 
-/// Whether anything was said.
+/// Whether anything was printed.
 pub(crate) fn is_in_use() -> bool {
     WRITER.get().is_some()
 }
 
-/// Ready when all is written, or nobody will read it any more. May be dropped at any time.
-pub(crate) async fn written() {
-    let (done, told) = oneshot::channel();
-    tell(move || {
+/// Ready when all lines are written or the reader is gone. Cancel safe.
+pub(crate) async fn flushed() {
+    let (done, flushed) = oneshot::channel();
+    after_flush(move || {
         let _ = done.send(());
     });
-    let _ = told.await;
+    let _ = flushed.await;
 }
 
-/// The same for who has no runtime, and no longer than this.
-pub(crate) fn await_written(limit: Duration) {
-    let (done, told) = mpsc::sync_channel(1);
-    tell(move || {
+/// The blocking form of [`flushed`], with a time limit.
+pub(crate) fn flush_blocking(limit: Duration) {
+    let (done, flushed) = mpsc::sync_channel(1);
+    after_flush(move || {
         let _ = done.send(());
     });
-    let _ = told.recv_timeout(limit);
+    let _ = flushed.recv_timeout(limit);
 }
 
 /// Events of `tracing`, each of which comes in one piece.
@@ -86,7 +87,7 @@ impl Write for Log {
     }
 }
 
-/// As it is.
+/// Prints text without escaping.
 pub(crate) fn put(text: &str) {
     if UNWRITTEN.load(Ordering::Relaxed) >= LINES_MAX {
         DROPPED.fetch_add(1, Ordering::Relaxed);
@@ -99,12 +100,12 @@ pub(crate) fn put(text: &str) {
     }
 }
 
-fn send(writer: &Sender<Order>, text: String) {
+fn send(writer: &Sender<Message>, text: String) {
     UNWRITTEN.fetch_add(1, Ordering::Relaxed);
-    drop(writer.send(Order::Write(text)));
+    drop(writer.send(Message::Write(text)));
 }
 
-/// What stands in the place of lines that were dropped.
+/// The notice that replaces dropped lines.
 fn gap() -> String {
     match DROPPED.swap(0, Ordering::Relaxed) {
         0 => String::new(),
@@ -114,43 +115,43 @@ fn gap() -> String {
     }
 }
 
-/// At once, where nothing was said.
-fn tell(done: impl FnOnce() + Send + 'static) {
+/// Calls `done` after the flush, or at once if nothing was printed.
+fn after_flush(done: impl FnOnce() + Send + 'static) {
     match WRITER.get() {
         Some(Some(writer)) => {
             send(writer, gap());
-            drop(writer.send(Order::Tell(Box::new(done))));
+            drop(writer.send(Message::Flush(Box::new(done))));
         }
         _ => done(),
     }
 }
 
-fn start() -> Option<Sender<Order>> {
-    let (writer, orders) = mpsc::channel();
+fn start() -> Option<Sender<Message>> {
+    let (writer, messages) = mpsc::channel();
     let thread = thread::Builder::new().name("stderr".to_owned());
-    thread.spawn(move || serve(&orders)).ok().map(|_| writer)
+    thread.spawn(move || serve(&messages)).ok().map(|_| writer)
 }
 
-fn serve(orders: &Receiver<Order>) {
-    // A terminal may be set to stop those in the background that write to it: a holder would be renewed no more.
+fn serve(messages: &Receiver<Message>) {
+    // A terminal may stop background processes that write to it. A stopped holder could not renew.
     let _ = SigSet::from(Signal::SIGTTOU).thread_block();
-    for order in orders {
+    for order in messages {
         match order {
-            Order::Write(text) => {
+            Message::Write(text) => {
                 write(text.as_bytes(), None);
                 UNWRITTEN.fetch_sub(1, Ordering::Relaxed);
             }
-            Order::Tell(done) => done(),
+            Message::Flush(done) => done(),
         }
     }
 }
 
-/// In one piece where the system takes it so. Another program may have made the stream one that does not block: it is waited for, for as long as
-/// `patience` says.
-fn write(mut text: &[u8], patience: Option<&Timespec>) {
+/// Writes in one piece if the system allows. Another program may have made the stream non-blocking, so this polls for
+/// at most `timeout`.
+fn write(mut text: &[u8], timeout: Option<&Timespec>) {
     while !text.is_empty() {
         let stderr = io::stderr();
-        if !matches!(poll(&mut [PollFd::new(&stderr, PollFlags::OUT)], patience), Ok(1..)) {
+        if !matches!(poll(&mut [PollFd::new(&stderr, PollFlags::OUT)], timeout), Ok(1..)) {
             return;
         }
         match rustix::io::write(&stderr, text) {

@@ -1,44 +1,45 @@
-//! Which store is meant, and opening it.
+//! Chooses the store and connects to it.
 
-mod place;
+mod default_folder;
 
 use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
 
 use cerrojo::{AnyLocker, Deadline, Error, ErrorKind, Options, clock};
 
-use crate::{args::Asking, exit::Failure, output::Output};
+use crate::{args::LockArgs, exit::Failure, output::Output};
 
-/// How long the end of the program waits for what still has to be given back.
+/// How long the program waits at its end for pending releases.
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
-/// A store that is there again by then is not worth a word.
-const SILENCE: Duration = Duration::from_secs(2);
+/// A shorter outage of the store is not reported.
+const REPORT_DELAY: Duration = Duration::from_secs(2);
 
-/// It may stand for a secret that was not found, so it is not taken for the default place.
+/// An empty variable may come from a missing secret, so it does not select the default store.
 const EMPTY_VARIABLE: &str = "the environment variable CERROJO_STORE is set, but empty, as if a secret had not been found: give it the store's URL, or \
                               remove it for the store at the default place (unset CERROJO_STORE)";
 const EMPTY_OPTION: &str =
     "--store is empty: give it the store's URL, or leave it out for the store at the default place";
 
-/// By this `cerrojo run` tells its command which store [`CERROJO_LOCK`](LOCK) is in, unless that may be a secret.
+/// The variable in which `cerrojo run` passes the store of [`CERROJO_LOCK`](LOCK) to its command, unless the URL may
+/// contain a secret.
 pub(crate) const LOCK_STORE: &str = "CERROJO_LOCK_STORE";
-/// By this it tells which lock.
+/// The variable in which `cerrojo run` passes the lock's name.
 pub(crate) const LOCK: &str = "CERROJO_LOCK";
 
-/// The URL of the store that is meant: the one that is named; else inside of `cerrojo run` the one with the lock around it, since in another
-/// one a lock would exclude nobody; else the one at the default place. There the first who is to make it does so here, while nobody can make another
-/// one at the other usual place.
-pub(crate) async fn meant(
+/// The store's URL. A named store comes first. Inside `cerrojo run` the enclosing lock's store is next, because a lock
+/// in another store would exclude nobody. Otherwise it is the default store, which is created here under a file lock,
+/// so that no other process creates one in the other default folder.
+pub(crate) async fn choose_url(
     named: Option<String>,
-    is_to_make: bool,
+    may_create: bool,
     output: Output,
 ) -> Result<String, Failure> {
     match (named, env::var_os(LOCK)) {
         (Some(url), _) if url.is_empty() => Err(empty().into()),
         (Some(url), _) if url != "local:" => Ok(url),
         (None, Some(lock)) => env::var(LOCK_STORE).map_err(|_| unnamed_inside(&lock)),
-        _ if is_to_make => made(output).await,
-        _ => usual(output),
+        _ if may_create => create_default(output).await,
+        _ => default_url(output),
     }
 }
 
@@ -47,16 +48,16 @@ fn empty() -> Error {
     Error::new(ErrorKind::Invalid, if is_variable { EMPTY_VARIABLE } else { EMPTY_OPTION })
 }
 
-fn usual(output: Output) -> Result<String, Failure> {
-    place::usual(output).map(|folder| format!("local:{folder}"))
+fn default_url(output: Output) -> Result<String, Failure> {
+    default_folder::find(output).map(|folder| format!("local:{folder}"))
 }
 
-async fn made(output: Output) -> Result<String, Failure> {
-    let turn = place::turn_to_make();
-    let url = usual(output)?;
-    if turn.is_some() {
+async fn create_default(output: Output) -> Result<String, Failure> {
+    let creation_lock = default_folder::creation_lock();
+    let url = default_url(output)?;
+    if creation_lock.is_some() {
         connect(&url).await?;
-        place::show_the_way(&url);
+        default_folder::link_from_home(&url);
     }
     Ok(url)
 }
@@ -69,10 +70,10 @@ fn unnamed_inside(lock: &OsStr) -> Failure {
     ))
 }
 
-/// The URL, if it holds no password for certain.
+/// The URL, if it certainly contains no password.
 pub(crate) fn without_secret(url: &str) -> Option<&str> {
     let (scheme, rest) = url.split_once(':')?;
-    // What is encoded may be anything, and an ACL of ZooKeeper may have a digest of a password.
+    // Percent-encoding may hide anything, and a ZooKeeper ACL may contain a password digest.
     let lower = rest.to_ascii_lowercase();
     let has_secret_option = ["password", "digest", "%"].iter().any(|word| lower.contains(word));
     let login = rest.rsplit_once('@').map(|(login, _)| login.trim_start_matches('/'));
@@ -81,7 +82,7 @@ pub(crate) fn without_secret(url: &str) -> Option<&str> {
 }
 
 /// Whether new connections need files below the folder that the program was started in. Only PostgreSQL's certificates and passwords are read each time.
-pub(crate) fn reads_files_here(url: &str) -> bool {
+pub(crate) fn has_relative_paths(url: &str) -> bool {
     let is_whole = |path: &str| path.starts_with('/') || path.to_lowercase().starts_with("%2f");
     let is_here = |rest: &str| !is_whole(rest.trim_start_matches([' ', '=', '\'']));
     let options = ["sslrootcert", "sslcert", "sslkey", "passfile"];
@@ -93,95 +94,95 @@ pub(crate) async fn connect(url: &str) -> Result<AnyLocker, Failure> {
     Ok(cerrojo::connect(url, Options::default()).await?)
 }
 
-/// Does something in a store that acquires nothing, and leaves nothing of ours there.
-pub(crate) async fn visit<T>(
+/// Connects, runs `work`, which acquires nothing, and closes the store.
+pub(crate) async fn with<T>(
     url: &str,
     output: Output,
     work: impl AsyncFnOnce(&AnyLocker) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let store = look(url, output).await?;
+    let store = connect_if_exists(url, output).await?;
     let outcome = work(&store).await;
     close(&store, output).await;
     outcome
 }
 
-/// Makes no store: where there is none, nobody holds a lock.
-async fn look(url: &str, output: Output) -> Result<AnyLocker, Failure> {
+/// Creates no store. A missing store is treated as an empty one.
+async fn connect_if_exists(url: &str, output: Output) -> Result<AnyLocker, Failure> {
     if cerrojo::store_exists(url)? {
         return connect(url).await;
     }
-    let message = format!("there is no store at `{url}`: who first acquires a lock there makes it");
+    let message = format!("there is no store at `{url}`: the first acquisition creates it");
     output.warning(&Error::new(ErrorKind::Invalid, message));
     connect("memory:").await
 }
 
 /// Opens a store for a command that acquires: with `--fenced` it has to give tokens.
-pub(crate) async fn connect_to_ask(
+pub(crate) async fn connect_to_acquire(
     url: &str,
-    asking: &Asking,
+    lock_args: &LockArgs,
     output: Output,
 ) -> Result<AnyLocker, Failure> {
-    connect_for(url, asking, Some(std::process::id()), output).await
+    connect_for(url, lock_args, Some(std::process::id()), output).await
 }
 
 /// The same, with the process that others are shown as the holder.
 pub(crate) async fn connect_for(
     url: &str,
-    asking: &Asking,
+    lock_args: &LockArgs,
     pid: Option<u32>,
     output: Output,
 ) -> Result<AnyLocker, Failure> {
     let mut options = Options::default();
     options.identity.pid = pid;
-    let store = reach(url, options, asking, output).await?;
-    place::show_the_way(url);
-    if asking.fenced && !store.is_fenced() {
+    let store = connect_with_retries(url, options, lock_args, output).await?;
+    default_folder::link_from_home(url);
+    if lock_args.fenced && !store.is_fenced() {
         let message = "the locks of this store carry no fencing token, and --fenced asks for one";
         return Err(Error::new(ErrorKind::Invalid, message).into());
     }
     Ok(store)
 }
 
-/// One that is not there yet, or has no free connection, is asked again for as long as the lock may be waited for.
-async fn reach(
+/// Retries a store that is down or has no free connection, for as long as the wait for the lock may last.
+async fn connect_with_retries(
     url: &str,
     mut options: Options,
-    asking: &Asking,
+    lock_args: &LockArgs,
     output: Output,
 ) -> cerrojo::Result<AnyLocker> {
     let error = match cerrojo::connect(url, options.clone()).await {
-        Err(error) if may_come(url, &error) && !asking.patience().is_zero() => error,
+        Err(error) if should_retry(url, &error) && !lock_args.connect_timeout().is_zero() => error,
         answer => return answer,
     };
-    options.connect_patience = asking.patience();
+    options.connect_patience = lock_args.connect_timeout();
     tokio::select! {
         biased;
         answer = cerrojo::connect(url, options) => answer,
-        never = report(&error, output), if !asking.quiet => match never {},
+        never = report(&error, output), if !lock_args.quiet => match never {},
     }
 }
 
-/// Nobody starts the store of this machine but who uses it.
-fn may_come(url: &str, error: &Error) -> bool {
-    let may_pass = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate);
-    may_pass && !url.starts_with("local:")
+/// A `local:` store has no server that could come up later.
+fn should_retry(url: &str, error: &Error) -> bool {
+    let is_transient = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate);
+    is_transient && !url.starts_with("local:")
 }
 
-/// Says it once: the address may be wrong.
+/// Reports the outage once, because the address may be wrong.
 async fn report(error: &Error, output: Output) -> Infallible {
-    clock::sleep(SILENCE).await;
+    clock::sleep(REPORT_DELAY).await;
     output.waiting_for_store(None, error);
     std::future::pending().await
 }
 
-/// Waits a while for what still has to be given back, before the program ends.
+/// Waits a limited time for pending releases, before the program ends.
 pub(crate) async fn close(store: &AnyLocker, output: Output) {
     if let Err(error) = try_close(store).await {
         output.warning(&error);
     }
 }
 
-/// The same for who makes something of it.
+/// As [`close`], but returns the error.
 pub(crate) async fn try_close(store: &AnyLocker) -> cerrojo::Result<()> {
     store.close(Deadline::after(CLOSE_LIMIT)).await
 }
@@ -201,7 +202,7 @@ mod tests {
             ("postgres://ann@h/app?passfile=/etc/pass", false),
             ("postgres://ann@h/app?passfile=pass", true),
         ] {
-            assert_eq!(reads_files_here(url), is_here, "{url}");
+            assert_eq!(has_relative_paths(url), is_here, "{url}");
         }
     }
 

@@ -11,7 +11,7 @@ use rustix::{
     termios::{self, OptionalActions, Termios},
 };
 
-use crate::family::{self, Member};
+use crate::process_tree::{self, ProcessInfo};
 
 /// Our controlling terminal, whose foreground is lent to the command: a group in the background is stopped when it
 /// reads.
@@ -19,7 +19,7 @@ use crate::family::{self, Member};
 pub(crate) struct Terminal {
     /// None: we have none, as under cron.
     device: Option<File>,
-    /// The modes it had, while it is lent.
+    /// The terminal's earlier modes, while the command has the foreground.
     lent: Option<Termios>,
 }
 
@@ -28,15 +28,15 @@ impl Terminal {
         Self { device: File::options().read(true).write(true).open("/dev/tty").ok(), lent: None }
     }
 
-    /// Lends the foreground to a command that is about to start. One that stands in a pipeline is not
-    /// given it before it asks: others in the pipeline may need it.
+    /// Gives the foreground to a command that is about to start. A command in a pipeline gets it only on its first
+    /// access, because other commands in the pipeline may need it.
     pub(crate) fn lend_at_start(&mut self, group: Pid) {
         if io::stdin().is_terminal() && io::stdout().is_terminal() {
             self.lend(group);
         }
     }
 
-    /// Whether the foreground is the group's now. It is not ours to give when we are in the background.
+    /// Returns whether the group has the foreground now. We cannot give it away from the background.
     pub(crate) fn lend(&mut self, group: Pid) -> bool {
         let Some(device) = self.device.as_ref().filter(|_| self.is_ours()) else {
             return false;
@@ -52,18 +52,20 @@ impl Terminal {
         self.lent.is_some()
     }
 
-    /// Whether what is typed reaches us.
+    /// Whether our group is in the foreground.
     fn is_ours(&self) -> bool {
         let foreground = self.device.as_ref().map(termios::tcgetpgrp);
-        foreground.and_then(Result::ok).is_some_and(|group| Some(group) == family::our_group())
+        foreground
+            .and_then(Result::ok)
+            .is_some_and(|group| Some(group) == process_tree::our_group())
     }
 
-    /// Takes back what was lent.
+    /// Takes the foreground back.
     pub(crate) fn take_back(&mut self) {
         self.retrieve(|_, _| {});
     }
 
-    /// Takes back what was lent, in the modes that it had: its user did not come to leave it in order.
+    /// Takes the foreground back and restores the modes, which the command had no chance to do.
     pub(crate) fn take_back_and_reset(&mut self) {
         self.retrieve(|device, modes| {
             let _ = termios::tcsetattr(device, OptionalActions::Now, modes);
@@ -79,7 +81,7 @@ impl Terminal {
         let Ok(before) = block.thread_swap_mask(SigmaskHow::SIG_BLOCK) else {
             return;
         };
-        let ours = family::our_group();
+        let ours = process_tree::our_group();
         let _ = ours.map(|ours| termios::tcsetpgrp(device, ours));
         then(device, &modes);
         let _ = before.thread_set_mask();
@@ -92,7 +94,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Stops this process, and is back when it was continued. With `Whole`, its whole group, as a key would.
+/// Stops this process and returns when it is continued. `Whole` stops its whole group, as Ctrl-Z would.
 pub(crate) fn stop(job: Job) {
     let _ = match job {
         Job::Whole => process::kill_current_process_group(Signal::STOP),
@@ -100,21 +102,21 @@ pub(crate) fn stop(job: Job) {
     };
 }
 
-/// What there is to stop.
+/// The processes to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
-    /// Nobody has told the rest of our group yet.
+    /// The rest of our group has not received the stop signal.
     Whole,
-    /// The others know.
+    /// The rest of our group has received it.
     Part,
 }
 
 /// Whether a shell is there that could continue our group. Without one, a stop would be for good, and the kernel does not
 /// let a terminal stop such a group either.
-pub(crate) fn somebody_can_continue_us() -> bool {
-    let Some(us) = Member::find(process::getpid()) else { return false };
+pub(crate) fn has_job_control() -> bool {
+    let Some(us) = ProcessInfo::find(process::getpid()) else { return false };
     let mut ancestor = us.parent;
-    while let Some(member) = ancestor.and_then(Member::find) {
+    while let Some(member) = ancestor.and_then(ProcessInfo::find) {
         if member.group != us.group {
             return member.session == us.session;
         }

@@ -1,4 +1,4 @@
-//! Waiting for a lock: what ends it, and what is shown meanwhile.
+//! Waiting for a lock: interruption by signals, and progress on stderr.
 
 use std::{
     convert::Infallible,
@@ -10,25 +10,25 @@ use cerrojo::{AnyLocker, Error, HolderInfo, Instant, LockName, clock};
 use rustix::{process::Signal, termios};
 
 use crate::{
-    family,
-    held::{Held, Wanted},
+    held::{Held, LockRequest},
     output::{self, Output},
+    process_tree,
     signals::{Signals, ends_a_wait},
     stderr,
     terminal::{self, Job},
 };
 
-/// What takes no longer than this is not worth a word.
-const SILENCE: Duration = Duration::from_millis(200);
+/// A shorter wait is not reported.
+const REPORT_DELAY: Duration = Duration::from_millis(200);
 const REFRESH: Duration = Duration::from_secs(1);
-/// So long may a lock be free while others wait for it, and nothing is wrong.
+/// How long a lock with waiters may be free during a normal hand-over.
 const HANDOVER: Duration = Duration::from_secs(3);
-/// So many looks may fail, one after another, while a server is restarted.
+/// This many consecutive polls must fail before an outage is reported: a server may just be restarting.
 const FAILURES: u32 = 3;
 /// Back to the margin, and erase to the end of the line.
 const ERASE: &str = "\r\x1b[K";
 
-/// What waiting came to.
+/// The outcome of a wait.
 #[derive(Debug)]
 pub(crate) enum Waited<T> {
     Ready(T),
@@ -51,63 +51,63 @@ pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
     loop {
         match signals.next().await {
             signal if ends_a_wait(signal) => return signal,
-            Signal::TSTP if terminal::somebody_can_continue_us() => terminal::stop(Job::Part),
+            Signal::TSTP if terminal::has_job_control() => terminal::stop(Job::Part),
             _ => {}
         }
     }
 }
 
-/// Acquires the lock. Says on stderr meanwhile who holds it, if it is waited for: on a terminal each second anew, else once.
+/// Acquires the lock. While waiting, reports the holder on stderr: every second on a terminal, otherwise once.
 pub(crate) async fn acquire(
     store: &AnyLocker,
-    wanted: Wanted<'_>,
+    request: LockRequest<'_>,
     output: Output,
 ) -> cerrojo::Result<Held> {
-    let name = wanted.name;
-    let waits = !wanted.asking.nonblock && !wanted.asking.quiet;
+    let name = request.name;
+    let waits = !request.lock_args.nonblock && !request.lock_args.quiet;
     let held = tokio::select! {
         biased;
-        held = Held::acquire(store, wanted) => held,
+        held = Held::acquire(store, request) => held,
         never = display(store, name, output), if waits => match never {},
     };
     if waits && !output.is_json() && io::stderr().is_terminal() {
-        // The line of ours is gone before somebody else writes there.
-        let _ = clock::within(SILENCE, stderr::written()).await;
+        // The status line must be erased before the command writes to the terminal.
+        let _ = clock::within(REPORT_DELAY, stderr::flushed()).await;
     }
     held
 }
 
 async fn display(store: &AnyLocker, name: &LockName, output: Output) -> Infallible {
-    let looks = Looks { store, name, since: Instant::now(), failures: 0 };
-    clock::sleep(SILENCE).await;
-    // Only who has the terminal can tell when it is somebody else's: a keeper has it not.
+    let poller = HolderPoller { store, name, since: Instant::now(), failures: 0 };
+    clock::sleep(REPORT_DELAY).await;
+    // A status line needs the controlling terminal, to check for the foreground. A keeper has none.
     let is_ours = termios::tcgetpgrp(io::stderr()).is_ok();
     match is_ours && !output.is_json() {
-        true => show(looks).await,
-        false => say(looks, output).await,
+        true => show(poller).await,
+        false => report_once(poller, output).await,
     }
 }
 
-/// What is waited for.
+/// The reason for the wait.
 enum Cause {
     Holder(HolderInfo),
-    /// It does not say who holds the lock.
+    /// The store does not answer.
     Store(Error),
     /// Nobody holds the lock, for longer than it takes to hand it over.
     Unknown,
 }
 
-/// Asks the store again and again who holds the lock.
-struct Looks<'a> {
+/// Polls the store for the lock's holder.
+struct HolderPoller<'a> {
     store: &'a AnyLocker,
     name: &'a LockName,
     since: Instant,
-    /// One after another.
+    /// Consecutive failures.
     failures: u32,
 }
 
-impl Looks<'_> {
-    /// None: there is nothing to say yet. The lock may be ours in a moment, and the store back.
+impl HolderPoller<'_> {
+    /// `None`: nothing to report yet. The lock may be granted, or the store back, in a moment.
     async fn next(&mut self) -> Option<Cause> {
         match self.store.holder(self.name).await {
             Err(error) => {
@@ -123,22 +123,22 @@ impl Looks<'_> {
     }
 }
 
-/// Each cause once, and nothing more once somebody was named.
-async fn say(mut looks: Looks<'_>, output: Output) -> Infallible {
-    let (mut is_store_said, mut is_unknown_said) = (false, false);
+/// Reports each cause once, and stops after naming a holder.
+async fn report_once(mut poller: HolderPoller<'_>, output: Output) -> Infallible {
+    let (mut has_reported_store, mut has_reported_unknown) = (false, false);
     loop {
-        match looks.next().await {
+        match poller.next().await {
             Some(Cause::Holder(holder)) => {
-                output.waiting(looks.name, Some(&holder));
+                output.waiting(poller.name, Some(&holder));
                 return std::future::pending().await;
             }
-            Some(Cause::Store(error)) if !is_store_said => {
-                output.waiting_for_store(Some(looks.name), &error);
-                is_store_said = true;
+            Some(Cause::Store(error)) if !has_reported_store => {
+                output.waiting_for_store(Some(poller.name), &error);
+                has_reported_store = true;
             }
-            Some(Cause::Unknown) if !is_unknown_said => {
-                output.waiting(looks.name, None);
-                is_unknown_said = true;
+            Some(Cause::Unknown) if !has_reported_unknown => {
+                output.waiting(poller.name, None);
+                has_reported_unknown = true;
             }
             _ => {}
         }
@@ -146,16 +146,16 @@ async fn say(mut looks: Looks<'_>, output: Output) -> Infallible {
     }
 }
 
-async fn show(mut looks: Looks<'_>) -> Infallible {
-    let mut line = Line { shown: false };
+async fn show(mut poller: HolderPoller<'_>) -> Infallible {
+    let mut line = StatusLine { shown: false };
     loop {
-        let text = looks.next().await.map(|cause| match cause {
-            Cause::Holder(holder) => output::waiting(looks.name, Some(&holder)),
+        let text = poller.next().await.map(|cause| match cause {
+            Cause::Holder(holder) => output::waiting(poller.name, Some(&holder)),
             Cause::Store(error) => output::waiting_for_store(&error),
-            Cause::Unknown => output::waiting(looks.name, None),
+            Cause::Unknown => output::waiting(poller.name, None),
         });
         if let Some(text) = text {
-            let waited = Instant::now().since(looks.since).as_secs();
+            let waited = Instant::now().since(poller.since).as_secs();
             line.show(&format!("{text} (waiting for {waited} s)"));
         }
         clock::sleep(REFRESH).await;
@@ -163,17 +163,17 @@ async fn show(mut looks: Looks<'_>) -> Infallible {
 }
 
 /// One line of the terminal, rewritten in place and gone at the end.
-struct Line {
+struct StatusLine {
     shown: bool,
 }
 
-impl Line {
-    /// In the background the terminal is somebody else's.
+impl StatusLine {
+    /// Shows nothing while we are in the background.
     fn show(&mut self, text: &str) {
         let foreground = termios::tcgetpgrp(io::stderr());
-        if foreground.is_ok_and(|group| Some(group) == family::our_group()) {
+        if foreground.is_ok_and(|group| Some(group) == process_tree::our_group()) {
             let width = termios::tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col.into());
-            // Some terminals do not tell.
+            // Some terminals report no width.
             let width = if width == 0 { 80 } else { width };
             // A line that wraps could not be rewritten.
             let text: String = text.chars().take(usize::max(width, 2) - 1).collect();
@@ -183,7 +183,7 @@ impl Line {
     }
 }
 
-impl Drop for Line {
+impl Drop for StatusLine {
     fn drop(&mut self) {
         if self.shown {
             stderr::put(ERASE);

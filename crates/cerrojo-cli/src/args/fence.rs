@@ -1,4 +1,4 @@
-//! The resource's side: what refuses a holder that was overtaken.
+//! The arguments of `cerrojo fence`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -8,10 +8,10 @@ use clap::{
     builder::{PathBufValueParser, TypedValueParser},
 };
 
-use super::duration;
+use super::duration::duration;
 use crate::exit;
 
-/// Refuse whoever was overtaken: files that check the fencing token
+/// Refuse stale holders: files that check the fencing token
 #[derive(Debug, Subcommand)]
 pub(crate) enum FenceCommand {
     Admit(AdmitArgs),
@@ -20,34 +20,33 @@ pub(crate) enum FenceCommand {
     Adopt(AdoptArgs),
 }
 
-/// Ask a fence whether to let a token pass; exits with 73 when a newer one has passed already
+/// Ask a fence to admit a token; exits with 73 if a greater token was already admitted
 ///
-/// The fence is a file, made with the first token. Ask at the first access under a lock, also when that only reads.
+/// The fence is a file, created with the first token. Call this at the first access under a lock, even for a read.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct AdmitArgs {
-    /// The file with the fence's state; of a file that `fence write` writes it is FILE.fence
+    /// The fence's state file; for a file written by `fence write` this is FILE.fence
     #[arg(value_parser = file())]
     pub(crate) state: PathBuf,
 
     /// The token, as in "$CERROJO_TOKEN"
     pub(crate) token: PresentedToken,
 
-    /// The store that granted the token: tokens of another are refused
+    /// The store that granted the token: tokens of other stores are refused
     #[arg(long, value_name = "ID", env = "CERROJO_STORE_ID", hide_env_values = true)]
     pub(crate) store_id: Option<StoreId>,
 
     #[command(flatten)]
-    pub(crate) turn: TurnArgs,
+    pub(crate) busy: FenceWaitArgs,
 }
 
-/// Replace a file by what comes from stdin, if the token may pass
+/// Replace a file with the contents of stdin, if the token is admitted
 ///
-/// Under `cerrojo run` the token and the store's id come from the environment. All of stdin is read into memory
-/// before anything else is done. The file is then the old one or the new one, whatever happens, and the new one is
-/// durable when this ends.
+/// Under `cerrojo run` the token and the store id come from the environment. All of stdin is read into memory first.
+/// The replacement is atomic, and the new file is durable when this command ends.
 ///
-/// FILE.fence keeps the greatest token, FILE.fence.lock the others out meanwhile.
+/// FILE.fence stores the greatest token. FILE.fence.lock keeps other writers out during the write.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct WriteArgs {
@@ -59,30 +58,31 @@ pub(crate) struct WriteArgs {
     #[arg(long, env = "CERROJO_TOKEN", hide_env_values = true)]
     pub(crate) token: Option<PresentedToken>,
 
-    /// The store that granted the token: tokens of another are refused
+    /// The store that granted the token: tokens of other stores are refused
     #[arg(long, value_name = "ID", env = "CERROJO_STORE_ID", hide_env_values = true)]
     pub(crate) store_id: Option<StoreId>,
 
     #[command(flatten)]
-    pub(crate) turn: TurnArgs,
+    pub(crate) busy: FenceWaitArgs,
 }
 
-/// Show the greatest token that a fence has let pass, and the store it came from
+/// Show the greatest token that a fence has admitted, and the store that granted it
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct FenceShowArgs {
-    /// A file that is fenced, or the file with a fence's state
+    /// A fenced file, or a fence's state file
     #[arg(value_parser = file())]
     pub(crate) path: PathBuf,
 }
 
-/// Make a fence count the tokens of another store, after the store was replaced
+/// Make a fence accept the tokens of another store, after the store was replaced
 ///
-/// The fence forgets the greatest token of the store before, so make sure that nobody who holds one is still at work.
+/// The fence forgets the greatest token of the old store, so make sure that no holder from the old store is still
+/// working.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct AdoptArgs {
-    /// A file that is fenced, or the file with a fence's state
+    /// A fenced file, or a fence's state file
     #[arg(value_parser = file())]
     pub(crate) path: PathBuf,
 
@@ -91,22 +91,23 @@ pub(crate) struct AdoptArgs {
     pub(crate) store_id: StoreId,
 
     #[command(flatten)]
-    pub(crate) turn: TurnArgs,
+    pub(crate) busy: FenceWaitArgs,
 }
 
-/// How long to wait for those who are at the same fence.
+/// How long to wait for other users of the same fence.
 #[derive(Debug, clap::Args)]
-pub(crate) struct TurnArgs {
-    /// Wait no longer than this while someone else is at the fence, then exit with 75
+pub(crate) struct FenceWaitArgs {
+    /// Wait at most this long while another process uses the fence, then exit with 75
     #[arg(short, long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) wait: Duration,
 }
 
-/// A script with Windows line ends has one behind the last word of each line: that would be another file, with another fence.
+/// Refuses a path that ends in CR or LF. A script with Windows line ends would otherwise name another file, with
+/// another fence.
 fn file() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path: PathBuf| {
         match path.as_os_str().as_encoded_bytes().last() {
-            Some(b'\r' | b'\n') => Err("there is a line end behind it"),
+            Some(b'\r' | b'\n') => Err("the path ends with a line end"),
             _ => Ok(path),
         }
     })

@@ -1,16 +1,17 @@
-//! What `cerrojo run` is asked to do.
+//! The arguments of `cerrojo run`.
 
 use std::{ffi::OsString, time::Duration};
 
 use cerrojo::{LockName, Ttl};
+use serde::{Deserialize, Serialize};
 
-use super::{Asking, duration, ttl};
-use crate::{
-    exit::{self, Failure},
-    guardian::OnLost,
+use super::{
+    LockArgs,
+    duration::{duration, ttl},
 };
+use crate::exit::{self, Failure};
 
-/// The longest grace unless asked for.
+/// The upper bound of the default grace period.
 const GRACE_MAX: Duration = Duration::from_secs(5);
 
 /// Run a command while holding a lock
@@ -19,9 +20,9 @@ const GRACE_MAX: Duration = Duration::from_secs(5);
 /// renews the lock until the command ends, and ends as the command did: with its code, or by the same signal. Without a
 /// command it holds the lock until INT, TERM, HUP or QUIT comes, and then exits with 0.
 ///
-/// When the lease is lost, or the store cannot be reached for so long that it soon will be, the command and all that
-/// it has started are ended (TERM, then KILL) before anyone else can have the lock. A second process, the guardian, sees
-/// to that, also when this one is killed or stopped.
+/// When the lease is lost, or soon will be because the store cannot be reached, the command and all its descendants are
+/// terminated (TERM, then KILL) before anyone else can get the lock. A second process, the guardian, does this even if
+/// this process is killed or stopped.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct RunArgs {
@@ -33,13 +34,13 @@ pub(crate) struct RunArgs {
     pub(crate) ttl: Ttl,
 
     #[command(flatten)]
-    pub(crate) asking: Asking,
+    pub(crate) lock_args: LockArgs,
 
-    /// What becomes of the command when the lease is lost, or soon will be
+    /// What happens to the command when the lease is lost, or soon will be
     #[arg(long, value_name = "WHAT", value_enum, default_value = "term")]
     pub(crate) on_lost: OnLost,
 
-    /// From TERM to KILL; no more than a third of the TTL [default: a quarter of the TTL, but no more than 5s]
+    /// The time from TERM to KILL; at most a third of the TTL [default: a quarter of the TTL, but at most 5s]
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     grace: Option<Duration>,
 
@@ -48,17 +49,28 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub(crate) hold_at_least: Option<Ttl>,
 
-    /// Run this by /bin/sh
+    /// Run this string with /bin/sh
     #[arg(short = 'c', value_name = "STRING", conflicts_with = "command")]
     shell: Option<OsString>,
 
-    /// What to run, after `--`
+    /// The command to run, after `--`
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
 }
 
+/// What happens to the command when the lease is lost, or soon will be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+pub(crate) enum OnLost {
+    /// TERM, then KILL after the grace period.
+    Term,
+    /// KILL at once.
+    Kill,
+    /// Nothing: the command keeps running without the lock.
+    Ignore,
+}
+
 impl RunArgs {
-    /// What the parts alone do not tell.
+    /// Checks the rules that involve several options.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.check_command(std::env::args_os())?;
         let most = self.ttl.get() / 3;
@@ -66,20 +78,20 @@ impl RunArgs {
             return Ok(());
         }
         Err(Failure::usage(format!(
-            "--grace is {:?}, which is more than a third of the TTL ({most:?}): a command would be ended that is well renewed",
+            "--grace is {:?}, which is more than a third of the TTL ({most:?}): the command would be terminated even though renewals succeed",
             self.grace()
         )))
     }
 
-    /// In `cerrojo run deploy -- $CMD` the variable may be empty: nobody means to hold the lock until he is killed.
+    /// In `cerrojo run deploy -- $CMD` the variable may be empty. That user does not want to hold the lock forever.
     fn check_command(&self, words: impl Iterator<Item = OsString>) -> Result<(), Failure> {
         let is_asked_for = words.last().is_some_and(|last| last == "--");
         let message = match (self.words().as_deref(), self.hold_at_least) {
             (None, _) if is_asked_for => {
-                "there is no command behind `--`: was a variable empty? To hold the lock without one, leave out the `--`"
+                "there is no command after `--`: was a variable empty? To hold the lock without one, leave out the `--`"
             }
             (Some([program, ..]), _) if program.is_empty() => {
-                "the command behind `--` is an empty word: was a variable empty?"
+                "the command after `--` is an empty word: was a variable empty?"
             }
             (None, Some(_)) => "--hold-at-least is for a command, and there is none",
             _ => return Ok(()),
@@ -91,7 +103,7 @@ impl RunArgs {
         self.grace.unwrap_or_else(|| GRACE_MAX.min(self.ttl.get() / 4))
     }
 
-    /// What to run; none: nothing but to hold the lock.
+    /// The command and its arguments. `None`: only hold the lock.
     pub(crate) fn words(&self) -> Option<Vec<OsString>> {
         match &self.shell {
             Some(line) => Some(vec!["/bin/sh".into(), "-c".into(), line.clone()]),

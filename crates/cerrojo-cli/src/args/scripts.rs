@@ -1,41 +1,40 @@
-//! What scripts call: a lock in steps, and the pages made from this very command line.
+//! The arguments of `acquire`, `renew`, `release`, `completions` and `man`.
 
 use std::{convert::Infallible, fmt, io::BufRead, path::PathBuf, str::FromStr};
 
 use cerrojo::{LockName, OwnerId, Ttl};
 
-use super::{Asking, ttl};
+use super::{LockArgs, duration::ttl};
 use crate::exit::{self, Failure};
 
-/// More than any owner id: what is longer is none, and is not read to its end.
+/// Longer than any owner id. The rest of a longer line is not read.
 const OWNER_LINE_MAX_BYTES: usize = 64;
 
-/// Acquire a lock and leave it standing, for scripts
+/// Acquire a lock and exit while it stays held, for scripts
 ///
-/// Prints one JSON object, whose `owner` is what `cerrojo renew` and `cerrojo release` need. Nothing renews the
-/// lock: it ends by its TTL unless it is renewed or released.
+/// Prints one JSON object. `cerrojo renew` and `cerrojo release` need its `owner`. The lock is not renewed
+/// automatically: it expires after its TTL unless you renew or release it.
 ///
-/// With --pid the lock is kept instead: a process in the background renews it until that process has ended,
-/// and then releases it.
+/// With --pid a background process renews the lock until the given process has ended, and then releases it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct AcquireArgs {
     /// The lock
     pub(crate) name: LockName,
 
-    /// How long the lock stands unless renewed: 10ms to 24h, as 500ms, 30s, 5m, 2h or seconds
+    /// How long the lock stays held unless renewed: 10ms to 24h, as 500ms, 30s, 5m, 2h or seconds
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = ttl)]
     pub(crate) ttl: Ttl,
 
     #[command(flatten)]
-    pub(crate) asking: Asking,
+    pub(crate) lock_args: LockArgs,
 
     /// Keep the lock until this process has ended, as in --pid $$
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
     pub(crate) pid: Option<i32>,
 }
 
-/// Renew a lock that `acquire` left standing; exits with 79 when it is not held any more
+/// Renew a lock from `acquire`; exits with 79 if the lock is no longer held
 ///
 /// Prints the same JSON object as `cerrojo acquire`.
 #[derive(Debug, clap::Args)]
@@ -47,12 +46,12 @@ pub(crate) struct RenewArgs {
     #[command(flatten)]
     pub(crate) owner: OwnerArg,
 
-    /// How long the lock stands from now on, unless renewed again
+    /// How long the lock stays held from now on, unless renewed again
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = ttl)]
     pub(crate) ttl: Ttl,
 }
 
-/// Release a lock that `acquire` left standing; exits with 79 when it was not held any more
+/// Release a lock from `acquire`; exits with 79 if the lock was no longer held
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct ReleaseArgs {
@@ -63,19 +62,19 @@ pub(crate) struct ReleaseArgs {
     pub(crate) owner: OwnerArg,
 }
 
-/// Whose lock it is.
+/// The owner of a lock.
 #[derive(Debug, clap::Args)]
 pub(crate) struct OwnerArg {
     /// The owner id that `acquire` printed, or `-` to read it from stdin
     ///
-    /// Whoever knows it can renew and release, and other users can read a command line in the process list: the
-    /// environment or stdin is the place for it.
+    /// The owner id is a secret: it is enough to renew and release the lock. Other users can read a command line in the
+    /// process list, so pass the id in the environment or on stdin.
     #[arg(long, env = "CERROJO_OWNER", hide_env_values = true)]
     owner: Secret,
 }
 
 impl OwnerArg {
-    /// The owner id, from stdin when it is to be read there.
+    /// The owner id, from stdin if the argument is `-`.
     pub(crate) fn read(&self) -> Result<OwnerId, Failure> {
         match self.owner.0.as_str() {
             "-" => Secret(first_line(std::io::stdin().lock())?).owner(),
@@ -89,10 +88,10 @@ impl OwnerArg {
 struct Secret(String);
 
 impl Secret {
-    /// The message does not repeat what was given: all but one digit of it may be right.
+    /// The error does not repeat the input, which may differ from the real id in one digit only.
     fn owner(&self) -> Result<OwnerId, Failure> {
         let invalid = |error| Failure::usage(format!("--owner or CERROJO_OWNER: {error}"));
-        // Some editors and shells put a mark before the first line of a file.
+        // Some editors and shells put a byte order mark before the first line of a file.
         self.0
             .trim_start_matches('\u{feff}')
             .trim()
@@ -101,7 +100,7 @@ impl Secret {
     }
 }
 
-/// Any text will do here: what clap refuses it would repeat.
+/// Accepts any text, because clap prints a value that it refuses.
 impl FromStr for Secret {
     type Err = Infallible;
 
@@ -136,7 +135,7 @@ pub(crate) struct CompletionsArgs {
 /// Print the man page, or write one for each command
 #[derive(Debug, clap::Args)]
 pub(crate) struct ManArgs {
-    /// Write the pages of all commands into this folder, which is made if it is not there
+    /// Write the pages of all commands into this folder, which is created if missing
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
 }

@@ -17,9 +17,9 @@ pub(crate) async fn run(args: &BreakArgs, store: &str, output: Output) -> Result
     }
     let when = if args.now { Break::Now } else { Break::AtExpiry };
     let take = async |store: &AnyLocker| Ok(store.break_lock(&args.name, when).await?);
-    match store::visit(store, output, take).await? {
+    match store::with(store, output, take).await? {
         Some(mut holder) => {
-            // Some stores tell how they found it, others how they left it.
+            // Some stores report the state before the break, others the state after it.
             holder.broken = true;
             output.answer(|| sentence(&holder, when), || json(&holder, when))?;
             Ok(Exit::Success)
@@ -32,13 +32,13 @@ fn unconfirmed(args: &BreakArgs) -> Failure {
     let name = &args.name;
     Failure::usage(if args.now {
         format!(
-            "nothing was done. With --yes this frees `{name}` at once, while its holder may still be at work: \
+            "nothing was done. With --yes this frees `{name}` at once, while its holder may still be working: \
              only a fence protects then"
         )
     } else {
         format!(
             "nothing was done. With --yes this refuses `{name}` any further renewal: its holder has to stop, and the \
-             lock is free when the validity that runs has ended"
+             lock is free when the current validity has ended"
         )
     })
 }
@@ -47,16 +47,16 @@ fn sentence(holder: &HolderInfo, when: Break) -> String {
     let name = &holder.name;
     let sentence = match (when, holder.ends_in) {
         (Break::Now, _) => format!(
-            "{name} is broken and free, it was {holder}. The holder may still be at work: only a fence protects now"
+            "{name} is broken and free, it was {holder}. The holder may still be working: only a fence protects now"
         ),
         (Break::AtExpiry, Some(ends_in)) => format!(
-            "{name} is broken, {holder}. It is renewed no more and free in {:.1} s at the latest",
+            "{name} is broken, {holder}. It can no longer be renewed, and is free in {:.1} s at the latest",
             ends_in.as_secs_f64()
         ),
         (Break::AtExpiry, None) => {
             format!(
-                "{name} is broken, {holder}. It is renewed no more and free when its validity ends. The store cannot tell when that is: where \
-                 another program has locked it without an end, only --now frees it"
+                "{name} is broken, {holder}. It can no longer be renewed, and is free when its validity ends. The store cannot tell when that is: where \
+                 another program has locked it without an expiry, only --now frees it"
             )
         }
     };

@@ -1,4 +1,4 @@
-//! `cerrojo completions`: the command line, as shells want it to complete words.
+//! `cerrojo completions`: completion scripts for shells.
 
 use clap::CommandFactory;
 

@@ -42,7 +42,7 @@ async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure> {
             "nothing was done: {file} is a file whose fence is {fence}: name that"
         )));
     }
-    let fence = StateFile::at(args.state).wait(args.turn.wait);
+    let fence = StateFile::at(args.state).wait(args.busy.wait);
     let state = fence.admit(args.token, args.store_id).await?;
     output.answer(|| format!("token {} is admitted", args.token), || json(state))
 }
@@ -51,7 +51,7 @@ async fn write(args: WriteArgs, output: Output) -> Result<(), Failure> {
     let (token, store) = grant(&args)?;
     let bytes = stdin()?;
     let length_bytes = bytes.len();
-    let file = FencedFile::at(&args.file).wait(args.turn.wait);
+    let file = FencedFile::at(&args.file).wait(args.busy.wait);
     file.update(token, store, |_| bytes).await?;
     let sentence = || format!("{} is written with token {token}", args.file.display());
     output.answer(sentence, || {
@@ -68,7 +68,7 @@ fn grant(args: &WriteArgs) -> Result<(PresentedToken, StoreId), Failure> {
     })
 }
 
-/// All of it, before the fence is touched: who waits for a slow writer is not in the way of others.
+/// Reads all of stdin before the fence is locked, so that a slow pipe blocks no other writer.
 fn stdin() -> Result<Vec<u8>, Failure> {
     let unread = |error| Failure::system("nothing was written: stdin cannot be read", error);
     if !is_readable(std::io::stdin()).map_err(unread)? {
@@ -81,7 +81,7 @@ fn stdin() -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
-/// What is open for writing alone reads as if it were empty.
+/// A write-only descriptor would read as empty.
 fn is_readable(stdin: impl AsFd) -> io::Result<bool> {
     let mode = rustix::fs::fcntl_getfl(&stdin)? & OFlags::RWMODE;
     Ok(mode != OFlags::WRONLY && !output::was_closed(stdin)?)
@@ -99,7 +99,7 @@ async fn show(args: &FenceShowArgs, output: Output) -> Result<(), Failure> {
 }
 
 async fn adopt(args: &AdoptArgs, output: Output) -> Result<(), Failure> {
-    let fence = fence_at(&args.path).wait(args.turn.wait);
+    let fence = fence_at(&args.path).wait(args.busy.wait);
     if !fence.path().exists() {
         let path = args.path.display();
         return Err(Failure::usage(format!("nothing was done: there is no fence at {path}")));
@@ -108,14 +108,14 @@ async fn adopt(args: &AdoptArgs, output: Output) -> Result<(), Failure> {
     output.answer(|| sentence(&args.path, state), || json(state))
 }
 
-/// Whether nothing is left of a fence's state: those who were at the fence have left its lock.
+/// Whether the path is a state file that lost its contents. Its lock file shows that it was a fence.
 fn is_emptied(path: &Path) -> bool {
     let mut lock = path.as_os_str().to_owned();
     lock.push(".lock");
     Path::new(&lock).exists() && fs::read(path).is_ok_and(|left| left.iter().all(|byte| *byte == 0))
 }
 
-/// A file's own fence where it has one; else the path is that of a fence.
+/// The fence of the file, if the file has one. Otherwise the path is a state file itself.
 fn fence_at(path: &Path) -> StateFile {
     let of_file = StateFile::of(path);
     if of_file.path().exists() { of_file } else { StateFile::at(path) }

@@ -9,11 +9,11 @@ use crate::{
     store,
 };
 
-/// Holders asked for at once: memory is bounded, however many locks there are.
+/// Holders per request, so that memory is bounded for any number of locks.
 const PAGE: usize = 500;
 
 pub(crate) async fn run(args: &LsArgs, store: &str, output: Output) -> Result<Exit, Failure> {
-    store::visit(store, output, async |store| list(store, args.prefix(), output).await).await
+    store::with(store, output, async |store| list(store, args.prefix(), output).await).await
 }
 
 async fn list(

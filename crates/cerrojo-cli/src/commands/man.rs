@@ -11,7 +11,7 @@ use crate::{
     output,
 };
 
-/// What every page is a part of.
+/// The source named in the footer of every page.
 const SOURCE: &str = concat!("cerrojo ", env!("CARGO_PKG_VERSION"));
 
 pub(crate) fn run(args: &ManArgs) -> Result<Exit, Failure> {
@@ -26,7 +26,7 @@ pub(crate) fn run(args: &ManArgs) -> Result<Exit, Failure> {
     Ok(Exit::Success)
 }
 
-/// A page for the command and for each below it; the folder is made if it is not there.
+/// Writes a page for the command and for each subcommand. Creates the folder if it is missing.
 fn write_all(command: &Command, folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     let shown = |command: &&Command| !command.is_hide_set();
@@ -37,7 +37,7 @@ fn write_all(command: &Command, folder: &Path) -> io::Result<()> {
     fs::write(file, page(command)?)
 }
 
-/// Instead of what stands after the help, the exit codes are a section of their own.
+/// The exit codes get a section of their own, in place of the text after the help.
 fn page(command: &Command) -> io::Result<String> {
     let man = Man::new(command.clone()).source(SOURCE);
     let mut page = Vec::new();
@@ -58,7 +58,7 @@ fn exit_status() -> String {
     ".SH \"EXIT STATUS\"\n".to_owned() + &exit::ALL.iter().map(row).collect::<String>()
 }
 
-/// As typed: roff has its own idea of backquotes and dashes.
+/// Escapes backquotes and dashes, which roff would change.
 fn plain(text: &str) -> String {
     text.replace('`', "\\(ga").replace('-', "\\-")
 }

@@ -1,4 +1,4 @@
-//! `cerrojo prune`: removes from the store what is no longer needed.
+//! `cerrojo prune`: removes records that the store no longer needs.
 
 use serde_json::json;
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 pub(crate) async fn run(store: &str, output: Output) -> Result<Exit, Failure> {
-    let pruned = store::visit(store, output, async |store| Ok(store.prune().await?)).await?;
+    let pruned = store::with(store, output, async |store| Ok(store.prune().await?)).await?;
     let sentence = || match pruned {
         1 => "1 record removed".to_owned(),
         _ => format!("{pruned} records removed"),

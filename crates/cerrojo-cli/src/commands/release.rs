@@ -1,4 +1,4 @@
-//! `cerrojo release`: gives back a lock that `acquire` left standing.
+//! `cerrojo release`: releases a lock from `acquire`.
 
 use serde_json::json;
 
@@ -12,7 +12,7 @@ use crate::{
 pub(crate) async fn run(args: &ReleaseArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     let owner = args.owner.read()?;
     let name = &args.name;
-    store::visit(store, output, async |store| Ok(store.release(name, owner).await?)).await?;
+    store::with(store, output, async |store| Ok(store.release(name, owner).await?)).await?;
     let released = || json!({"name": name.as_str(), "released": true});
     output.answer(|| format!("{name} is released"), released)?;
     Ok(Exit::Success)

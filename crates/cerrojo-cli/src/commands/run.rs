@@ -1,9 +1,9 @@
 //! `cerrojo run`: a command under a lock.
 
 mod environment;
+mod exec_error;
 mod hold;
-mod not_run;
-mod parting;
+mod release;
 mod runner;
 
 use std::{
@@ -17,14 +17,14 @@ use crate::{
     args::RunArgs,
     exit::{Exit, Failure},
     guardian::{Guarded, Lease},
-    held::{Held, Wanted},
+    held::{Held, LockRequest},
     output::Output,
     signals::{Children, Signals},
     store,
     waiting::{self, Waited, unless_interrupted},
 };
 
-/// What was asked for.
+/// The arguments of a run that has a command.
 struct Run<'a> {
     args: &'a RunArgs,
     words: &'a [OsString],
@@ -39,7 +39,7 @@ pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Ex
         Some(words) => Run { args: &args, words: &words, store, output }.guarded().await,
         None => hold::run(&args, store, output).await,
     };
-    outcome.map_err(|failure| failure.with_conflict_code(args.asking.conflict_exit_code))
+    outcome.map_err(|failure| failure.with_conflict_code(args.lock_args.conflict_exit_code))
 }
 
 impl Run<'_> {
@@ -47,20 +47,20 @@ impl Run<'_> {
         let mut children = Children::watch()?;
         let signals = Signals::catch()?;
         let guarded = Guarded::start(&self.args.name, self.words)?;
-        let outcome = self.beside(&guarded, signals, &mut children).await;
-        guarded.leave(&mut children).await;
+        let outcome = self.connect_and_run(&guarded, signals, &mut children).await;
+        guarded.close(&mut children).await;
         outcome
     }
 
     /// The guardian starts while the store is opened: both are needed before the lock can be asked for.
-    async fn beside(
+    async fn connect_and_run(
         &self,
         guarded: &Guarded,
         mut signals: Signals,
         children: &mut Children,
     ) -> Result<Exit, Failure> {
-        let store = store::connect_to_ask(self.store, &self.args.asking, self.output);
-        let both = async { tokio::try_join!(store, guarded.stands()) };
+        let store = store::connect_to_acquire(self.store, &self.args.lock_args, self.output);
+        let both = async { tokio::try_join!(store, guarded.started()) };
         let (store, group) = match unless_interrupted(&mut signals, both).await {
             Waited::Ready(both) => both?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
@@ -71,7 +71,7 @@ impl Run<'_> {
             store::close(&store, self.output).await;
             runner.settled();
         }
-        runner.tell_group();
+        runner.signal_own_group();
         outcome
     }
 
@@ -81,25 +81,25 @@ impl Run<'_> {
         runner: &mut Runner<'_>,
     ) -> Result<Exit, Failure> {
         let Run { args, output, .. } = self;
-        let RunArgs { name, ttl, asking, .. } = args;
-        // Nobody's end may free what is to stand when all have ended.
+        let RunArgs { name, ttl, lock_args, .. } = args;
+        // With `--hold-at-least` the lease must outlive all processes, so it is bound to none.
         let bound_to = args.hold_at_least.map_or(runner.bound_to(), |_| BoundTo::Nothing);
-        let wanted = Wanted { name, ttl: *ttl, asking, bound_to };
+        let request = LockRequest { name, ttl: *ttl, lock_args, bound_to };
         // When a signal comes first, dropping the acquisition makes it leave the store's queue.
-        let acquire = waiting::acquire(store, wanted, *output);
+        let acquire = waiting::acquire(store, request, *output);
         let held = match runner.meanwhile(acquire).await? {
             Waited::Ready(held) => held?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
         let since = Instant::now();
         let ended = self.run_command(&held, runner).await;
-        let stands = |ended| parting::is_to_stand(args.hold_at_least, since, ended);
+        let remaining = |ended| release::remaining_hold(args.hold_at_least, since, ended);
         // The command is gone by now, so the next holder may come.
-        let parted = match ended.as_ref().ok().and_then(stands) {
-            Some(rest) => parting::leave_standing(store, held, rest, runner).await,
-            None => parting::give_back(held, runner).await,
+        let released = match ended.as_ref().ok().and_then(remaining) {
+            Some(rest) => release::after(store, held, rest, runner).await,
+            None => release::now(held, runner).await,
         };
-        self.conclude(ended, parted)
+        self.conclude(ended, released)
     }
 
     async fn run_command(&self, held: &Held, runner: &mut Runner<'_>) -> Result<Ended, Failure> {
@@ -116,14 +116,18 @@ impl Run<'_> {
             on_lost: self.args.on_lost,
         };
         let environment = environment::of_command(held.grant(), self.store, runner.command());
-        runner.go(lease, &environment)?;
+        runner.start_command(lease, &environment)?;
         Ok(runner.until_gone(&signal, valid_until).await)
     }
 
-    /// A loss is the outcome, whatever the command said; an unknown release is worth a warning.
-    fn conclude(&self, ended: Result<Ended, Failure>, parted: Result<()>) -> Result<Exit, Failure> {
+    /// A lost lease overrides the command's exit status. A release with an unknown outcome is only a warning.
+    fn conclude(
+        &self,
+        ended: Result<Ended, Failure>,
+        released: Result<()>,
+    ) -> Result<Exit, Failure> {
         let name = &self.args.name;
-        let lost = match parted {
+        let lost = match released {
             Err(error) if error.kind() == ErrorKind::Lost => Some(error),
             Err(error) => {
                 self.output.warning(&error);
@@ -135,19 +139,19 @@ impl Run<'_> {
             (Ended::ByUs, _) => Err(ended_early(name)),
             (Ended::ByItself(_), Some(error)) => Err(lost_unnoticed(name, error)),
             (Ended::ByItself(status), None) => Ok(exit_of(status)),
-            (Ended::NotRun(error), _) => Err(self.not_run(error)),
+            (Ended::ExecFailed(error), _) => Err(self.exec_error(error)),
             (Ended::WithItsGuardian, Some(_)) => Err(ended_early(name)),
             (Ended::WithItsGuardian, None) => Err(ended_with_its_guardian()),
         }
     }
 
-    fn not_run(&self, error: io::Error) -> Failure {
+    fn exec_error(&self, error: io::Error) -> Failure {
         let program = self.words.first().cloned().unwrap_or_default();
-        Failure::spawn(&program, not_run::explained(&program, error))
+        Failure::spawn(&program, exec_error::explained(&program, error))
     }
 }
 
-/// The exit code that passes a command's end on.
+/// Converts the command's exit status into ours.
 fn exit_of(status: ExitStatus) -> Exit {
     match (status.code(), status.signal()) {
         (Some(code), _) => Exit::Child(u8::try_from(code & 0xFF).unwrap_or(u8::MAX)),
@@ -170,7 +174,7 @@ fn ended_early(name: &LockName) -> Failure {
 
 fn lost_unnoticed(name: &LockName, error: Error) -> Failure {
     let message = format!(
-        "the lease of `{name}` was lost before the command ended: someone else may have been at work beside it"
+        "the lease of `{name}` was lost before the command ended: someone else may have held the lock at the same time"
     );
     lost(message).with_source(error).into()
 }

@@ -8,7 +8,7 @@ use crate::{
 };
 
 pub(crate) async fn run(args: &ShowArgs, store: &str, output: Output) -> Result<Exit, Failure> {
-    let holder = store::visit(store, output, async |store| Ok(store.holder(&args.name).await?));
+    let holder = store::with(store, output, async |store| Ok(store.holder(&args.name).await?));
     match holder.await? {
         Some(holder) => output.holder(&holder).map(|()| Exit::Success),
         None => output.free(&args.name).map(|()| Exit::Free),

@@ -1,4 +1,4 @@
-//! `cerrojo store`: what a store needs before it can be used.
+//! `cerrojo store`: sets up a store.
 
 use cerrojo::Initialized;
 use serde_json::json;
@@ -9,7 +9,7 @@ use crate::{
     output::Output,
 };
 
-/// Where there is nothing to make. A comment, so that it may stand in for SQL.
+/// Printed for a store without tables. It is a comment, so it is valid SQL.
 const NOTHING: &str = "-- this store needs no tables";
 
 pub(crate) async fn run(command: StoreCommand, url: &str, output: Output) -> Result<Exit, Failure> {
@@ -29,7 +29,7 @@ async fn init(url: &str, args: &InitArgs, output: Output) -> Result<(), Failure>
             "the tables are there and up to date; `public` means that every role of the server may use and break these locks".to_owned()
         }
         Initialized::Tables => "the tables are there and up to date".to_owned(),
-        _ => "ready: there is nothing to make in this store".to_owned(),
+        _ => "ready: there is nothing to set up in this store".to_owned(),
     }
     };
     output.answer(sentence, || json!({"tables": made == Initialized::Tables}))

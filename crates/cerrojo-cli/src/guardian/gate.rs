@@ -1,7 +1,7 @@
 //! Waits until the lock is held, and becomes the command.
 
 use std::{
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     io::{self, stdin},
     os::{
         fd::{AsFd, OwnedFd},
@@ -22,12 +22,12 @@ use rustix::{
     stdio::{dup2_stderr, dup2_stdin, dup2_stdout},
 };
 
-use super::{
-    message::{self, Go, NotRun},
-    split,
-};
+use super::message::{self, ExecFailed, Start};
 
-/// Words: the guardian's process id, the lock's name, the command.
+/// The first argument of the gate. The guardian's process id, the lock's name and the command's words follow.
+pub(super) const ARGUMENT: &str = "--gate-of";
+
+/// Arguments: the guardian's process id, the lock's name, the command.
 pub(super) fn main(words: &[OsString]) -> ExitCode {
     let Ok(gate) = stdin().as_fd().try_clone_to_owned() else {
         return ExitCode::FAILURE;
@@ -36,13 +36,13 @@ pub(super) fn main(words: &[OsString]) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let errno = error.raw_os_error().unwrap_or_default();
-            drop(message::tell(&gate, &NotRun { errno }));
+            drop(message::send(&gate, &ExecFailed { errno }));
             ExitCode::FAILURE
         }
     }
 }
 
-/// Returns only when there is no command to become: quietly when the runner has gone away.
+/// Returns only if the command is not executed: with `Ok` if the runner is gone.
 fn pass(gate: &OwnedFd, words: &[OsString]) -> io::Result<()> {
     let (guardian, words) = split(words)?;
     let (_name, words) = split(words)?;
@@ -50,7 +50,7 @@ fn pass(gate: &OwnedFd, words: &[OsString]) -> io::Result<()> {
     // Nothing runs yet, so there is nothing for a signal to end.
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     die_with(guardian.to_str().and_then(|id| id.parse().ok()))?;
-    let Some((Go { environment }, descriptors)) = message::hear_with(gate)? else {
+    let Some((Start { environment }, descriptors)) = message::receive_with(gate)? else {
         return Ok(());
     };
     take(&descriptors)?;
@@ -70,17 +70,24 @@ fn pass(gate: &OwnedFd, words: &[OsString]) -> io::Result<()> {
     Err(command.exec())
 }
 
-/// The kernel ends this process, and what it becomes, together with the guardian.
+/// Splits off the first argument. It is missing only if a user has typed the hidden option.
+fn split(words: &[OsString]) -> io::Result<(&OsStr, &[OsString])> {
+    let split = words.split_first().map(|(first, rest)| (first.as_os_str(), rest));
+    split.ok_or_else(|| io::Error::other("this option is for `cerrojo run` itself"))
+}
+
+/// Makes the kernel kill this process, and later the command, when the guardian dies.
 fn die_with(guardian: Option<i32>) -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    // Only the end of a parent that is still there is noticed.
+    // The kernel sends no signal if the parent has died already.
     match guardian == getppid().map(|parent| parent.as_raw_nonzero().get()) {
         true => Ok(()),
         false => Err(io::Error::other("the guardian is gone")),
     }
 }
 
-/// What somebody sent to the gate was not for the command, and is forgotten. What was typed is: the terminal is lent a moment before there is a command.
+/// The pending signals from the keyboard. They are meant for the command, which gets the terminal just before it
+/// starts. Other pending signals were meant for the gate and are dropped.
 fn typed_signals() -> io::Result<Vec<NixSignal>> {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
     let pending = SignalFd::with_flags(&SigSet::all(), flags)?;

@@ -17,59 +17,56 @@ use rustix::{
 };
 use tokio::{io::Interest, net::UnixStream};
 
-use super::{
-    GUARDIAN,
-    message::{self, Go, Lease, NotRun, Order, Report},
-};
+use super::message::{self, ExecFailed, Lease, Order, Report, Start};
 use crate::{
     background::this_program,
     exit::Failure,
-    family::{self, Member},
+    process_tree::{self, ProcessInfo},
     signals::Children,
 };
 
-/// How often what a dead guardian has left is looked after: no event tells of all of it.
-const LOOK: Duration = Duration::from_millis(10);
+/// How often to poll for the orphans of a dead guardian. No event covers all of them.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a guardian that has nothing left to do is waited for.
-const PATIENCE: Duration = Duration::from_secs(1);
+const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A guardian and its gate, and from [`Guarded::go`] on a command. Dropping it ends all of them.
+/// A guardian and its gate, and from [`Guarded::start_command`] on a command. Dropping it ends all of them.
 #[derive(Debug)]
 pub(crate) struct Guarded {
     guardian: Pid,
-    /// When it was started, in the system's ticks.
+    /// The guardian's start time, in clock ticks.
     since: u64,
-    /// Sockets of packets, of which the type lends no more than its registration with the runtime.
+    /// Packet sockets. `UnixStream` only registers them with the runtime.
     orders: UnixStream,
     gate: UnixStream,
     /// Whether the guardian outlives us.
-    goes_on: Cell<bool>,
+    outlives_us: Cell<bool>,
 }
 
 impl Guarded {
-    /// Starts guardian and gate. SIGCHLD has to be caught by now: one that is ignored would be ignored by them too.
+    /// Starts guardian and gate. SIGCHLD must be caught by now, or they could inherit it as ignored.
     pub(crate) fn start(name: &LockName, words: &[OsString]) -> Result<Self, Failure> {
         Self::try_start(name, words)
             .map_err(|error| Failure::system("cannot start the guardian", error))
     }
 
     fn try_start(name: &LockName, words: &[OsString]) -> io::Result<Self> {
-        // What a dead guardian leaves becomes ours.
+        // The orphans of a dead guardian become our children.
         process::set_child_subreaper(Some(process::getpid()))?;
         let (orders, theirs) = message::sockets()?;
         let (gate, its) = message::sockets()?;
-        let mut command = this_program(GUARDIAN)?;
+        let mut command = this_program(super::process::ARGUMENT)?;
         command.arg(name.as_str()).args(words).stdin(Stdio::from(theirs)).stdout(Stdio::from(its));
-        // A group of its own, so that nothing typed at a terminal reaches it.
+        // The guardian gets its own group, so that no keyboard signal reaches it.
         let guardian = Pid::from_child(&command.process_group(0).spawn()?);
         drop(command);
         let (orders, gate) = (registered(orders)?, registered(gate)?);
-        let since = Member::find(guardian).map_or(u64::MAX, |guardian| guardian.start);
-        Ok(Self { guardian, since, orders, gate, goes_on: Cell::new(false) })
+        let since = ProcessInfo::find(guardian).map_or(u64::MAX, |guardian| guardian.start);
+        Ok(Self { guardian, since, orders, gate, outlives_us: Cell::new(false) })
     }
 
-    /// Ready when the gate stands: the command's process group.
-    pub(crate) async fn stands(&self) -> Result<Pid, Failure> {
+    /// Waits until the gate is running. Returns the command's process group.
+    pub(crate) async fn started(&self) -> Result<Pid, Failure> {
         let group = match self.report().await {
             Some(Report::Started { group }) => Pid::from_raw(group),
             _ => None,
@@ -79,7 +76,7 @@ impl Guarded {
         })
     }
 
-    /// What has to be gone before the lock may be passed on early.
+    /// The processes that must be gone before the lock may pass on early.
     pub(crate) fn bound_to(&self, group: Pid) -> BoundTo {
         let ids = |pids: &[Pid]| {
             pids.iter().filter_map(|pid| pid.as_raw_nonzero().get().try_into().ok()).collect()
@@ -87,60 +84,62 @@ impl Guarded {
         BoundTo::All { processes: ids(&[process::getpid(), self.guardian]), groups: ids(&[group]) }
     }
 
-    /// The lock is held: the guardian answers for the command's end from now on, and the command may start.
-    pub(crate) fn go(&self, lease: Lease, go: &Go) -> Result<(), Failure> {
+    /// Starts the command, once the lock is held. From now on the guardian is responsible for terminating the command.
+    pub(crate) fn start_command(&self, lease: Lease, start: &Start) -> Result<(), Failure> {
         let descriptors = [stdio::stdin(), stdio::stdout(), stdio::stderr()];
-        let told = message::tell(&self.orders, &Order::Guard(lease));
-        told.and_then(|()| message::tell_with(&self.gate, go, &descriptors))
+        let sent = message::send(&self.orders, &Order::Guard(lease));
+        sent.and_then(|()| message::send_with(&self.gate, start, &descriptors))
             .map_err(|error| Failure::system("cannot start the command", error))
     }
 
-    /// The next report; none: the guardian is gone. May be dropped at any time.
+    /// The next report, or `None` if the guardian is gone. Cancel safe.
     pub(crate) async fn report(&self) -> Option<Report> {
-        let report = self.orders.async_io(Interest::READABLE, || message::hear(&self.orders)).await;
+        let report =
+            self.orders.async_io(Interest::READABLE, || message::receive(&self.orders)).await;
         report.ok().flatten()
     }
 
-    /// One that cannot be told is gone, or does not listen: [`Guarded::report`] says so, or the clock.
-    pub(crate) fn tell(&self, order: &Order) {
-        drop(message::tell(&self.orders, order));
+    /// Errors are ignored: [`Guarded::report`] or a timeout detects a guardian that is gone or stuck.
+    pub(crate) fn send(&self, order: &Order) {
+        drop(message::send(&self.orders, order));
     }
 
-    /// Ready when the gate has become the command, or could not. What comes to the gate before that is lost. May be dropped at any time.
+    /// Ready when the gate has executed the command, or failed to. Signals sent to the gate before that are lost.
+    /// Cancel safe.
     pub(crate) async fn passed_gate(&self) {
-        // It has nothing to say but why it failed, and hangs up by becoming the command.
+        // The gate only sends errors. Executing the command closes its socket.
         drop(self.gate.readable().await);
     }
 
-    /// The lease is given back, or to stand: the guardian has nothing to do with it any more.
+    /// Tells the guardian that the lease is released or detached.
     pub(crate) fn settled(&self) {
-        self.tell(&Order::Settled);
+        self.send(&Order::Settled);
     }
 
-    /// Leaves it to the guardian to give the lease back at that instant, in the background. False: it is gone, and cannot.
-    pub(crate) fn leave_lease(&self, at: Instant) -> bool {
-        let told = message::tell(&self.orders, &Order::GiveBack { at_ns: at.as_nanos() });
-        self.goes_on.set(told.is_ok());
-        told.is_ok()
+    /// Asks the guardian to release the lease at that instant, in the background. False: the guardian is gone.
+    pub(crate) fn release_at(&self, at: Instant) -> bool {
+        let sent = message::send(&self.orders, &Order::Release { at_ns: at.as_nanos() });
+        self.outlives_us.set(sent.is_ok());
+        sent.is_ok()
     }
 
-    /// Why the command never ran, if it did not. Only for after its end.
-    pub(crate) fn not_run(&self) -> Option<io::Error> {
-        let not_run: Option<NotRun> = message::hear(&self.gate).ok().flatten();
-        not_run.map(|NotRun { errno }| io::Error::from_raw_os_error(errno))
+    /// The error if the command could not be started. Call this only after the command's end.
+    pub(crate) fn exec_error(&self) -> Option<io::Error> {
+        let exec_error: Option<ExecFailed> = message::receive(&self.gate).ok().flatten();
+        exec_error.map(|ExecFailed { errno }| io::Error::from_raw_os_error(errno))
     }
 
-    /// Wakes a guardian that was stopped: it has to be there when it is needed. Called when a child has changed.
+    /// Continues a stopped guardian, which must always be able to act. Called on SIGCHLD.
     pub(crate) fn wake(&self) {
         wake(self.guardian);
     }
 
-    /// Parts from a guardian that has nothing left to do, and waits for its end: where the first process reaps nobody, as in
-    /// many a container, it would stay in the process list for good.
-    pub(crate) async fn leave(self, children: &mut Children) {
-        let Self { guardian, orders, gate, goes_on, .. } = self;
+    /// Disconnects from an idle guardian and reaps it. In many containers pid 1 reaps nothing, and the guardian would
+    /// stay a zombie.
+    pub(crate) async fn close(self, children: &mut Children) {
+        let Self { guardian, orders, gate, outlives_us, .. } = self;
         drop((orders, gate));
-        if goes_on.get() {
+        if outlives_us.get() {
             return;
         }
         let gone = async {
@@ -149,24 +148,25 @@ impl Guarded {
                 children.changed().await;
             }
         };
-        let _ = clock::within(PATIENCE, gone).await;
+        let _ = clock::within(GUARDIAN_TIMEOUT, gone).await;
     }
 
-    /// Ends a guardian that does not answer, or what a dead one has left; ready when all of it is gone.
+    /// Kills an unresponsive guardian, and the orphans of a dead one. Ready when all are gone.
     ///
-    /// The command itself dies with the guardian. Its descendants are ours by then. Whatever else descends from us was there
-    /// before, or is in our own group.
+    /// The command dies with the guardian, and its descendants become ours. Our other descendants are older than the
+    /// guardian, or are in our own group.
     pub(crate) async fn end(&self) {
         let _ = process::kill_process(self.guardian, Signal::KILL);
         while self.has_orphans() {
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL_INTERVAL).await;
         }
     }
 
     fn has_orphans(&self) -> bool {
-        let (family, ours) = (family::descendants(process::getpid()), family::our_group());
-        let is_orphan = |member: &&Member| member.start >= self.since && member.group != ours;
-        let orphans: Vec<_> = family.iter().filter(is_orphan).collect();
+        let (descendants, ours) =
+            (process_tree::descendants(process::getpid()), process_tree::our_group());
+        let is_orphan = |member: &&ProcessInfo| member.start >= self.since && member.group != ours;
+        let orphans: Vec<_> = descendants.iter().filter(is_orphan).collect();
         orphans.iter().for_each(|orphan| orphan.signal(Signal::KILL));
         orphans.iter().filter(|orphan| !is_reaped_by_us(orphan.pid)).count() > 0
     }
@@ -187,7 +187,7 @@ fn is_reaped(child: Pid) -> bool {
     !matches!(process::waitpid(Some(child), WaitOptions::NOHANG), Ok(None))
 }
 
-/// Asks for stops alone: so an end is not taken note of here, and the id stays the child's.
+/// Continues a stopped child. An exit is not reaped here, so the pid cannot be reused.
 fn wake(child: Pid) {
     let stops = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG;
     if let Ok(Some(_)) = process::waitid(WaitId::Pid(child), stops) {

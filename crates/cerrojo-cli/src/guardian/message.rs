@@ -1,4 +1,4 @@
-//! What runner, guardian and gate say to each other: one packet each, as JSON.
+//! The messages between runner, guardian and gate: one JSON packet each.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},
@@ -12,50 +12,51 @@ use rustix::{
     io::Errno,
     net::{
         AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-        SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recv, recvmsg, send, sendmsg,
+        SendAncillaryMessage, SendFlags, SocketFlags, SocketType, recv, recvmsg, sendmsg,
         socketpair,
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::ending::OnLost;
+use crate::args::OnLost;
 
 /// The longest packet. The only text in one that may be long is a store's URL.
 const PACKET_MAX: usize = 8 * 1024;
 
-/// What the runner tells the guardian.
+/// A message from the runner to the guardian.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
-    /// The lock is held: from now on the guardian answers for the command's end.
+    /// The lock is held. From now on the guardian is responsible for terminating the command.
     Guard(Lease),
-    /// The lease is valid until then; where it sleeps along with the machine, as the clock said when that had been suspended for so long.
+    /// The new end of the validity. For a lease that pauses during a suspend, also the machine's total suspend time so
+    /// far.
     Renewed { valid_until_ns: u64, suspended_ns: Option<u64> },
     /// The lease is lost.
     Lost,
-    /// For the command's group.
+    /// A signal for the command's group.
     Signal(i32),
-    /// The command is gone, and so is the lease, or it is to stand: there is nothing to give back.
+    /// The command is gone, and the lease is released or detached. There is nothing to release.
     Settled,
-    /// The command is gone, and it is the guardian's to give the lease back, in the background and not before that instant.
-    GiveBack { at_ns: u64 },
+    /// The command is gone. The guardian must release the lease in the background, not before this instant.
+    Release { at_ns: u64 },
 }
 
-/// What the guardian tells the runner.
+/// A message from the guardian to the runner.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Report {
-    /// The gate stands, as the leader of this process group.
+    /// The gate is running as the leader of this process group.
     Started { group: i32 },
     /// The command was stopped by this signal.
     Stopped { signal: i32 },
-    /// The command ended by itself, with this status as `wait` has it.
+    /// The command ended by itself, with this `wait` status.
     Ended { status: i32 },
-    /// The command was ended for the lease's sake, and all that it had started.
+    /// The guardian has terminated the command and its descendants because of the lease.
     EndedByUs,
 }
 
-/// The lease that the command runs under, with all that is needed to end the one and give back the other.
+/// All that the guardian needs to terminate the command and to release its lease.
 ///
-/// It goes by the socket, since a command line or an environment can be read by others.
+/// This is sent over the socket, because other processes can read a command line or an environment.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub(crate) store: String,
@@ -68,39 +69,39 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// As the guardian last heard.
+    /// The last validity that the guardian has received.
     pub(crate) fn valid_until(&self) -> Instant {
         Instant::from_nanos(self.valid_until_ns)
     }
 }
 
-/// What the runner tells the gate, together with stdin, stdout and stderr of the command.
+/// The runner's message to the gate, sent together with the command's stdin, stdout and stderr.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Go {
-    /// What the environment has beyond ours, and (without a value) what it has not.
+pub(crate) struct Start {
+    /// Variables to set, or to remove if the value is `None`.
     pub(crate) environment: Vec<(String, Option<String>)>,
 }
 
 /// Why the gate could not become the command.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct NotRun {
+pub(super) struct ExecFailed {
     pub(super) errno: i32,
 }
 
-/// Two ends that keep packets apart and that read as ended once the other end is gone.
+/// A socket pair that keeps packet boundaries and reports the end of the peer.
 pub(super) fn sockets() -> io::Result<(OwnedFd, OwnedFd)> {
     Ok(socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?)
 }
 
-/// Sends without waiting: what cannot be sent at once is an error.
-pub(super) fn tell(socket: impl AsFd, message: &impl Serialize) -> io::Result<()> {
+/// Sends without blocking. A full buffer is an error.
+pub(super) fn send(socket: impl AsFd, message: &impl Serialize) -> io::Result<()> {
     let packet = encode(message)?;
-    send(socket, &packet, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)?;
+    rustix::net::send(socket, &packet, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)?;
     Ok(())
 }
 
 /// Sends together with descriptors.
-pub(super) fn tell_with(
+pub(super) fn send_with(
     socket: impl AsFd,
     message: &impl Serialize,
     descriptors: &[BorrowedFd<'_>],
@@ -116,11 +117,11 @@ pub(super) fn tell_with(
 }
 
 /// The next message; none: the other end is gone.
-pub(super) fn hear<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<Option<T>> {
+pub(super) fn receive<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<Option<T>> {
     let mut packet = vec![0; PACKET_MAX];
     let mut receive = || recv(&socket, packet.as_mut_slice(), RecvFlags::empty());
     let (_, length) = match receive() {
-        // The other end is gone and has left something of ours unread. That is told once, before what it has sent.
+        // The peer is gone and left a message unread. This error comes once, before the peer's last messages.
         Err(Errno::CONNRESET) => receive()?,
         received => received?,
     };
@@ -128,7 +129,7 @@ pub(super) fn hear<T: DeserializeOwned>(socket: impl AsFd) -> io::Result<Option<
 }
 
 /// The next message with its descriptors; none: the other end is gone.
-pub(super) fn hear_with<T: DeserializeOwned>(
+pub(super) fn receive_with<T: DeserializeOwned>(
     socket: impl AsFd,
 ) -> io::Result<Option<(T, Vec<OwnedFd>)>> {
     let mut packet = vec![0; PACKET_MAX];
@@ -169,32 +170,32 @@ mod tests {
     #[test]
     fn packets_stay_apart_and_a_closed_end_reads_as_ended() {
         let (ours, theirs) = sockets().unwrap();
-        tell(&ours, &Order::Signal(15)).unwrap();
-        tell(&ours, &Order::Lost).unwrap();
+        send(&ours, &Order::Signal(15)).unwrap();
+        send(&ours, &Order::Lost).unwrap();
         drop(ours);
-        assert!(matches!(hear(&theirs), Ok(Some(Order::Signal(15)))));
-        assert!(matches!(hear(&theirs), Ok(Some(Order::Lost))));
-        assert!(matches!(hear::<Order>(&theirs), Ok(None)));
+        assert!(matches!(receive(&theirs), Ok(Some(Order::Signal(15)))));
+        assert!(matches!(receive(&theirs), Ok(Some(Order::Lost))));
+        assert!(matches!(receive::<Order>(&theirs), Ok(None)));
     }
 
     #[test]
     fn the_last_word_of_one_that_has_left_something_unread_is_heard() {
         let (ours, theirs) = sockets().unwrap();
-        tell(&ours, &Order::Signal(15)).unwrap();
-        tell(&theirs, &Report::Ended { status: 15 }).unwrap();
+        send(&ours, &Order::Signal(15)).unwrap();
+        send(&theirs, &Report::Ended { status: 15 }).unwrap();
         drop(theirs);
-        assert!(matches!(hear(&ours), Ok(Some(Report::Ended { status: 15 }))));
-        assert!(matches!(hear::<Report>(&ours), Ok(None)));
+        assert!(matches!(receive(&ours), Ok(Some(Report::Ended { status: 15 }))));
+        assert!(matches!(receive::<Report>(&ours), Ok(None)));
     }
 
     #[test]
     fn descriptors_arrive_in_order_and_are_closed_by_exec() {
         let (ours, theirs) = sockets().unwrap();
         let (reader, writer) = std::io::pipe().unwrap();
-        let go = Go { environment: vec![("CERROJO_LOCK".to_owned(), Some("x".to_owned()))] };
-        tell_with(&ours, &go, &[reader.as_fd(), writer.as_fd(), writer.as_fd()]).unwrap();
+        let start = Start { environment: vec![("CERROJO_LOCK".to_owned(), Some("x".to_owned()))] };
+        send_with(&ours, &start, &[reader.as_fd(), writer.as_fd(), writer.as_fd()]).unwrap();
         drop((reader, writer));
-        let (_, mut descriptors) = hear_with::<Go>(&theirs).unwrap().unwrap();
+        let (_, mut descriptors) = receive_with::<Start>(&theirs).unwrap().unwrap();
         assert_eq!(descriptors.len(), 3);
         for descriptor in &descriptors {
             let flags = rustix::io::fcntl_getfd(descriptor).unwrap();
@@ -211,8 +212,8 @@ mod tests {
     #[test]
     fn a_packet_that_is_too_long_is_refused_at_both_ends() {
         let (ours, theirs) = sockets().unwrap();
-        assert!(tell(&ours, &" ".repeat(PACKET_MAX)).is_err());
-        send(&ours, &vec![b' '; PACKET_MAX + 1], SendFlags::empty()).unwrap();
-        assert!(hear::<Order>(&theirs).is_err());
+        assert!(send(&ours, &" ".repeat(PACKET_MAX)).is_err());
+        rustix::net::send(&ours, &vec![b' '; PACKET_MAX + 1], SendFlags::empty()).unwrap();
+        assert!(receive::<Order>(&theirs).is_err());
     }
 }

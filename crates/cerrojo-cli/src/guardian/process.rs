@@ -26,15 +26,17 @@ use rustix::{
 };
 
 use super::{
-    GATE,
-    ending::{Ending, Step},
-    give_back::{self, give_back},
     message::{self, Lease, Order, Report},
+    release,
+    termination::{Step, Termination},
     timer::Timer,
 };
-use crate::{background::this_program, family};
+use crate::{background::this_program, process_tree};
 
-/// Not the program's own name: who kills `cerrojo` by that name leaves the guardian to end the command.
+/// The first argument of the guardian. The lock's name and the command's words follow.
+pub(super) const ARGUMENT: &str = "--guardian-of";
+/// Differs from the program's name, so that the guardian survives a kill of `cerrojo` by name and can terminate the
+/// command.
 const NAME: &CStr = c"lock-guardian";
 
 struct Guardian {
@@ -44,26 +46,26 @@ struct Guardian {
     timer: Timer,
     /// The gate, and then the command: the leader of its group, which has the same id.
     leader: Pid,
-    /// The leader's end.
+    /// The leader's exit status.
     status: Option<ExitStatus>,
-    /// Whether we had begun to end it before.
+    /// Whether the termination had begun before the leader exited.
     ended_by_us: bool,
-    /// Whether anything is left of what descends from us.
+    /// Whether any descendant is left.
     has_children: bool,
     /// Whether the runner was told that the command is gone.
-    has_told: bool,
-    /// From when on the lock is held.
-    lease: Option<(Lease, Ending)>,
-    /// Until when it is to stand, though the command is gone.
-    stands_until: Option<Instant>,
+    has_reported: bool,
+    /// Set once the lock is held.
+    lease: Option<(Lease, Termination)>,
+    /// The earliest instant for the release, after the command is gone.
+    release_at: Option<Instant>,
 }
 
-/// Words: the lock's name, the command. Stdin is the socket to the runner, stdout the gate's.
+/// Arguments: the lock's name, the command. Stdin is the socket to the runner, stdout the gate's.
 pub(super) fn main(words: &[OsString]) -> ExitCode {
     match Guardian::start(words).and_then(Guardian::run) {
         Ok(None) => ExitCode::SUCCESS,
-        Ok(Some((lease, at))) => give_back(&lease, at),
-        Err(error) => give_back::complain(&format!("the guardian cannot go on: {error}")),
+        Ok(Some((lease, at))) => release::run(&lease, at),
+        Err(error) => release::print_error(&format!("the guardian cannot go on: {error}")),
     }
 }
 
@@ -74,14 +76,14 @@ impl Guardian {
         let (runner, gate) = take_sockets()?;
         // The command inherits the runner's signal mask.
         let leader = start_gate(words, gate)?;
-        // Blocked, not handled: nobody but the runner tells the guardian what to do.
+        // Signals are blocked, not handled: only the runner controls the guardian.
         SigSet::all().thread_block()?;
         let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
         let children = SignalFd::with_flags(&SigSet::from(NixSignal::SIGCHLD), flags)?;
-        match message::tell(&runner, &Report::Started { group: leader.as_raw_nonzero().get() }) {
-            // The runner is gone already, which is heard first of all.
+        match message::send(&runner, &Report::Started { group: leader.as_raw_nonzero().get() }) {
+            // The runner is gone already. The main loop notices that first.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
-            told => told?,
+            sent => sent?,
         }
         Ok(Self {
             runner: Some(runner),
@@ -91,33 +93,34 @@ impl Guardian {
             status: None,
             ended_by_us: false,
             has_children: true,
-            has_told: false,
+            has_reported: false,
             lease: None,
-            stands_until: None,
+            release_at: None,
         })
     }
 
-    /// Ready when the command is gone. The answer: the lease, when nobody else is left to give it back, and when that is to be.
+    /// Runs until the command is gone. If the guardian must release the lease, returns the lease and the instant for
+    /// that.
     fn run(mut self) -> io::Result<Option<(Lease, Option<Instant>)>> {
         loop {
-            self.put_off();
-            self.hear_orders();
+            self.add_suspend_time();
+            self.receive_orders();
             self.reap()?;
             match self.status {
-                Some(status) if !self.has_more_to_end() => self.tell_end(status),
-                Some(_) => self.tidy(),
+                Some(status) if !self.has_more_to_end() => self.report_end(status),
+                Some(_) => self.clean_up(),
                 None => {}
             }
-            if self.has_told && (self.runner.is_none() || self.lease.is_none()) {
-                return Ok(self.lease.map(|(lease, _)| (lease, self.stands_until)));
+            if self.has_reported && (self.runner.is_none() || self.lease.is_none()) {
+                return Ok(self.lease.map(|(lease, _)| (lease, self.release_at)));
             }
-            self.look();
+            self.tick();
             self.await_event()?;
         }
     }
 
     fn await_event(&self) -> io::Result<()> {
-        self.timer.set(self.ending().and_then(Ending::due))?;
+        self.timer.set(self.termination().and_then(Termination::due))?;
         let mut events = vec![
             PollFd::new(&self.children, PollFlags::IN),
             PollFd::new(&self.timer, PollFlags::IN),
@@ -129,33 +132,33 @@ impl Guardian {
         }
     }
 
-    fn hear_orders(&mut self) {
+    fn receive_orders(&mut self) {
         while let Some(runner) = &self.runner {
-            match message::hear(runner) {
-                Ok(Some(order)) => self.obey(order),
+            match message::receive(runner) {
+                Ok(Some(order)) => self.handle(order),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                Ok(None) | Err(_) => self.part(),
+                Ok(None) | Err(_) => self.runner_gone(),
             }
         }
     }
 
-    fn obey(&mut self, order: Order) {
+    fn handle(&mut self, order: Order) {
         match (order, &mut self.lease) {
             (Order::Guard(lease), _) => {
-                let ending = Ending::of(&lease);
-                self.lease = Some((lease, ending));
+                let termination = Termination::of(&lease);
+                self.lease = Some((lease, termination));
             }
-            (Order::Renewed { valid_until_ns, suspended_ns }, Some((lease, ending))) => {
+            (Order::Renewed { valid_until_ns, suspended_ns }, Some((lease, termination))) => {
                 lease.valid_until_ns = valid_until_ns;
-                ending.renewed(Instant::from_nanos(valid_until_ns));
-                ending.sleeps_along(suspended_ns.map(Duration::from_nanos));
+                termination.renewed(Instant::from_nanos(valid_until_ns));
+                termination.set_suspended(suspended_ns.map(Duration::from_nanos));
             }
-            (Order::Lost, _) => self.begin_ending(),
-            (Order::Signal(signal), _) => self.pass_on(signal),
+            (Order::Lost, _) => self.begin_termination(),
+            (Order::Signal(signal), _) => self.forward(signal),
             (Order::Settled, _) => self.lease = None,
-            (Order::GiveBack { at_ns }, _) => {
-                give_back::be_silent();
-                self.stands_until = Some(Instant::from_nanos(at_ns));
+            (Order::Release { at_ns }, _) => {
+                release::close_stderr();
+                self.release_at = Some(Instant::from_nanos(at_ns));
                 self.runner = None;
             }
             (Order::Renewed { .. }, None) => {}
@@ -163,76 +166,78 @@ impl Guardian {
     }
 
     /// The runner is gone. Without a lease there is nothing but the gate.
-    fn part(&mut self) {
+    fn runner_gone(&mut self) {
         self.runner = None;
         match self.lease {
-            Some(_) => self.begin_ending(),
+            Some(_) => self.begin_termination(),
             None => self.act(Step::Kill),
         }
     }
 
-    fn begin_ending(&mut self) {
-        let step = self.lease.as_mut().and_then(|(_, ending)| ending.begin(Instant::now()));
+    fn begin_termination(&mut self) {
+        let step =
+            self.lease.as_mut().and_then(|(_, termination)| termination.begin(Instant::now()));
         step.into_iter().for_each(|step| self.act(step));
     }
 
-    /// What the command leaves behind would be at work beside the next holder.
-    fn tidy(&mut self) {
-        let step = self.lease.as_mut().and_then(|(_, ending)| ending.tidy(Instant::now()));
+    /// Terminates leftover processes, which would otherwise run alongside the next holder.
+    fn clean_up(&mut self) {
+        let step =
+            self.lease.as_mut().and_then(|(_, termination)| termination.clean_up(Instant::now()));
         step.into_iter().for_each(|step| self.act(step));
     }
 
-    fn put_off(&mut self) {
-        if let Some((_, ending)) = &mut self.lease {
-            ending.put_off(clock::suspended_since);
+    fn add_suspend_time(&mut self) {
+        if let Some((_, termination)) = &mut self.lease {
+            termination.add_suspend_time(clock::suspended_since);
         }
     }
 
-    /// What the clock alone brings.
-    fn look(&mut self) {
-        self.put_off();
-        let ending = self.lease.as_mut().filter(|_| !self.has_told);
-        let step = ending.and_then(|(_, ending)| ending.look(Instant::now()));
+    /// Takes the step that is due by the clock.
+    fn tick(&mut self) {
+        self.add_suspend_time();
+        let termination = self.lease.as_mut().filter(|_| !self.has_reported);
+        let step = termination.and_then(|(_, termination)| termination.tick(Instant::now()));
         step.into_iter().for_each(|step| self.act(step));
     }
 
-    /// None: there is nothing to end, or nothing any more.
-    fn ending(&self) -> Option<&Ending> {
-        self.lease.as_ref().filter(|_| !self.has_told).map(|(_, ending)| ending)
+    /// `None` before the lock is held and after the command is gone.
+    fn termination(&self) -> Option<&Termination> {
+        self.lease.as_ref().filter(|_| !self.has_reported).map(|(_, termination)| termination)
     }
 
     fn act(&self, step: Step) {
         match step {
             Step::Terminate => {
                 self.signal_all(Signal::TERM);
-                // What is stopped could not heed it.
+                // A stopped process could not handle TERM.
                 self.signal_all(Signal::CONT);
             }
             Step::Kill => self.signal_all(Signal::KILL),
         }
     }
 
-    /// The group, and what has left it.
+    /// Signals the command's group, and the descendants that have left the group.
     fn signal_all(&self, signal: Signal) {
-        let family = family::descendants(process::getpid());
+        let descendants = process_tree::descendants(process::getpid());
         let (inside, outside): (Vec<_>, Vec<_>) =
-            family.into_iter().partition(|member| member.group == Some(self.leader));
-        // Once nobody is left in it, its id may be given to others.
+            descendants.into_iter().partition(|member| member.group == Some(self.leader));
+        // The id of an empty group may be reused.
         if self.status.is_none() || !inside.is_empty() {
             let _ = process::kill_process_group(self.leader, signal);
         }
         outside.iter().for_each(|member| member.signal(signal));
     }
 
-    /// As long as the leader was not reaped, nobody else has its id.
-    fn pass_on(&self, signal: i32) {
+    /// The leader's id cannot be reused before the leader is reaped.
+    fn forward(&self, signal: i32) {
         if let (None, Some(signal)) = (self.status, Signal::from_named_raw(signal)) {
             let _ = process::kill_process_group(self.leader, signal);
         }
     }
 
-    /// Takes note of all children that have ended or stopped. Orphans of the command are ours: so when no child
-    /// is left, nothing is.
+    /// Handles all children that have exited or stopped. The command's orphans become our children, so no child means
+    /// no descendant.
     fn reap(&mut self) -> io::Result<()> {
         while self.children.read_signal()?.is_some() {}
         self.has_children = loop {
@@ -250,7 +255,7 @@ impl Guardian {
         match status.stopping_signal() {
             Some(signal) => self.report(&Report::Stopped { signal }),
             None => {
-                self.ended_by_us = self.is_ending();
+                self.ended_by_us = self.is_terminating();
                 self.status = Some(ExitStatus::from_raw(status.as_raw()));
             }
         }
@@ -261,14 +266,14 @@ impl Guardian {
         self.lease.is_some() && self.has_children
     }
 
-    fn is_ending(&self) -> bool {
-        self.ending().is_some_and(Ending::is_under_way)
+    fn is_terminating(&self) -> bool {
+        self.termination().is_some_and(Termination::is_under_way)
     }
 
-    /// The runner gives the lease back now. If it dies before it says so, that is left to us.
-    fn tell_end(&mut self, status: ExitStatus) {
-        if !self.has_told {
-            self.has_told = true;
+    /// The runner releases the lease now. If the runner dies before confirming that, the guardian releases.
+    fn report_end(&mut self, status: ExitStatus) {
+        if !self.has_reported {
+            self.has_reported = true;
             match self.ended_by_us {
                 true => self.report(&Report::EndedByUs),
                 false => self.report(&Report::Ended { status: status.into_raw() }),
@@ -276,10 +281,10 @@ impl Guardian {
         }
     }
 
-    /// A runner that does not read finds out by our end.
+    /// Errors are ignored: the runner also notices the guardian's exit.
     fn report(&self, report: &Report) {
         if let Some(runner) = &self.runner {
-            drop(message::tell(runner, report));
+            drop(message::send(runner, report));
         }
     }
 }
@@ -296,7 +301,7 @@ fn take_sockets() -> io::Result<(OwnedFd, OwnedFd)> {
 }
 
 fn start_gate(words: &[OsString], gate: OwnedFd) -> io::Result<Pid> {
-    let mut command = this_program(GATE)?;
+    let mut command = this_program(super::gate::ARGUMENT)?;
     command.arg(std::process::id().to_string()).args(words).stdin(Stdio::from(gate));
     Ok(Pid::from_child(&command.process_group(0).spawn()?))
 }

@@ -1,41 +1,31 @@
-//! When a command has to end for its lease's sake. Pure: told what happens and when, it says what to do.
+//! Decides when to terminate a command whose lease is ending. A pure state machine: events and instants in, signals
+//! out.
 //!
 //! | phase | by | becomes | and does |
 //! |---|---|---|---|
 //! | running | a renewal | running | - |
-//! | running | loss, the runner's end, or the instant at which the grace begins | ending | TERM |
-//! | running | the command's own end, with something left of what it started | ending | TERM |
-//! | ending | the instant for KILL | killing | KILL |
-//! | killing | each look | killing | KILL again: what has just been forked |
+//! | running | loss, the runner's end, or the instant at which the grace begins | terminating | TERM |
+//! | running | the command's exit, if descendants remain | terminating | TERM |
+//! | terminating | the instant for KILL | killing | KILL |
+//! | killing | each tick | killing | KILL again, for newly forked processes |
 //!
 //! The instants, on the boot-time clock: KILL at the latest a *margin* before the validity ends, TERM at the latest a
-//! *grace* before that. Ending is final: a renewal that succeeds after TERM was sent changes nothing, since a half-stopped
+//! *grace* before that. Termination is final: a renewal that succeeds after TERM was sent changes nothing, since a half-stopped
 //! command is of no use to anyone.
 
 use std::time::Duration;
 
 use cerrojo::Instant;
-use serde::{Deserialize, Serialize};
 
 use super::message::Lease;
+use crate::args::OnLost;
 
-/// The longest that what got KILL is given to be gone before the validity ends.
+/// The most time that killed processes get to disappear before the validity ends.
 const MARGIN_MAX: Duration = Duration::from_secs(1);
-/// How often what got KILL is looked after.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often KILL is repeated while processes remain.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What becomes of the command when the lease is lost, or about to be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
-pub(crate) enum OnLost {
-    /// TERM, and KILL after the grace.
-    Term,
-    /// KILL at once.
-    Kill,
-    /// Nothing: it runs on without the lock.
-    Ignore,
-}
-
-/// What is to be done to the command and all that it has started.
+/// The signal to send to the command and all its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Terminate,
@@ -45,23 +35,23 @@ pub(super) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    Ending { kill_at: Instant },
-    Killing { look_at: Instant },
+    Terminating { kill_at: Instant },
+    Killing { tick_at: Instant },
 }
 
-/// The end of one command.
+/// The termination of one command.
 #[derive(Debug)]
-pub(super) struct Ending {
+pub(super) struct Termination {
     phase: Phase,
     valid_until: Instant,
-    /// Where a suspend of the machine puts off the end: for how long it had been suspended when `valid_until` was right.
+    /// For a lease that pauses during a suspend: the machine's total suspend time when `valid_until` was computed.
     suspended: Option<Duration>,
     grace: Duration,
     margin: Duration,
     on_lost: OnLost,
 }
 
-impl Ending {
+impl Termination {
     pub(super) fn of(lease: &Lease) -> Self {
         let grace = match lease.on_lost {
             OnLost::Kill => Duration::ZERO,
@@ -86,12 +76,13 @@ impl Ending {
         self.valid_until = valid_until;
     }
 
-    pub(super) fn sleeps_along(&mut self, suspended: Option<Duration>) {
+    pub(super) fn set_suspended(&mut self, suspended: Option<Duration>) {
         self.suspended = suspended;
     }
 
-    /// To be called before the clock is looked at: a suspend ends no lease that sleeps along. `since` says for how long the machine has been suspended.
-    pub(super) fn put_off(&mut self, since: fn(Duration) -> Duration) {
+    /// Extends the validity of a lease that pauses during a suspend. Call this before reading the clock. `since` gives
+    /// the suspend time since an earlier total.
+    pub(super) fn add_suspend_time(&mut self, since: fn(Duration) -> Duration) {
         if let Some(then) = self.suspended {
             let since = since(then);
             self.valid_until = self.valid_until + since;
@@ -104,41 +95,42 @@ impl Ending {
         if self.is_under_way() || self.on_lost == OnLost::Ignore {
             return None;
         }
-        if self.on_lost == OnLost::Kill { self.kill(now) } else { self.tidy(now) }
+        if self.on_lost == OnLost::Kill { self.kill(now) } else { self.clean_up(now) }
     }
 
-    /// The command has ended by itself and left something behind, which has to be gone before the lock is given on.
-    pub(super) fn tidy(&mut self, now: Instant) -> Option<Step> {
+    /// The command has exited and left processes behind. They must be gone before the lock is released.
+    pub(super) fn clean_up(&mut self, now: Instant) -> Option<Step> {
         if self.is_under_way() {
             return None;
         }
-        self.phase = Phase::Ending { kill_at: (now + self.grace).min(self.kill_at_the_latest()) };
+        self.phase =
+            Phase::Terminating { kill_at: (now + self.grace).min(self.kill_at_the_latest()) };
         Some(Step::Terminate)
     }
 
-    /// When [`Ending::look`] has something to do unless something else happens.
+    /// When [`Termination::tick`] must be called next, if no other event comes first.
     pub(super) fn due(&self) -> Option<Instant> {
         match self.phase {
             Phase::Running if self.on_lost == OnLost::Ignore => None,
             Phase::Running => Some(self.kill_at_the_latest() - self.grace),
-            Phase::Ending { kill_at } => Some(kill_at),
-            Phase::Killing { look_at } => Some(look_at),
+            Phase::Terminating { kill_at } => Some(kill_at),
+            Phase::Killing { tick_at } => Some(tick_at),
         }
     }
 
-    /// What the clock alone brings.
-    pub(super) fn look(&mut self, now: Instant) -> Option<Step> {
+    /// The step that is due at `now`, if any.
+    pub(super) fn tick(&mut self, now: Instant) -> Option<Step> {
         if self.due().is_none_or(|due| now < due) {
             return None;
         }
         match self.phase {
             Phase::Running => self.begin(now),
-            Phase::Ending { .. } | Phase::Killing { .. } => self.kill(now),
+            Phase::Terminating { .. } | Phase::Killing { .. } => self.kill(now),
         }
     }
 
     fn kill(&mut self, now: Instant) -> Option<Step> {
-        self.phase = Phase::Killing { look_at: now + LOOK };
+        self.phase = Phase::Killing { tick_at: now + POLL_INTERVAL };
         Some(Step::Kill)
     }
 
@@ -163,8 +155,8 @@ mod tests {
     }
 
     /// A TTL of 32 s that ends at 132 s: a margin of 1 s.
-    fn ending(on_lost: OnLost) -> Ending {
-        Ending::of(&Lease {
+    fn termination(on_lost: OnLost) -> Termination {
+        Termination::of(&Lease {
             store: String::new(),
             name: String::new(),
             owner: [0; 16],
@@ -177,99 +169,99 @@ mod tests {
 
     #[test]
     fn unrenewed_it_gets_term_a_grace_before_kill_and_kill_before_the_validity_ends() {
-        let mut ending = ending(OnLost::Term);
-        assert_eq!(ending.due(), Some(at(126)));
-        assert_eq!(ending.look(at(125)), None);
-        assert!(!ending.is_under_way());
-        assert_eq!(ending.look(at(126)), Some(Step::Terminate));
-        assert!(ending.is_under_way());
-        assert_eq!(ending.due(), Some(at(131)));
-        assert_eq!(ending.look(at(130)), None);
-        assert_eq!(ending.look(at(131)), Some(Step::Kill));
+        let mut termination = termination(OnLost::Term);
+        assert_eq!(termination.due(), Some(at(126)));
+        assert_eq!(termination.tick(at(125)), None);
+        assert!(!termination.is_under_way());
+        assert_eq!(termination.tick(at(126)), Some(Step::Terminate));
+        assert!(termination.is_under_way());
+        assert_eq!(termination.due(), Some(at(131)));
+        assert_eq!(termination.tick(at(130)), None);
+        assert_eq!(termination.tick(at(131)), Some(Step::Kill));
     }
 
     #[test]
     fn a_renewal_puts_it_off() {
-        let mut ending = ending(OnLost::Term);
-        ending.renewed(at(142));
-        assert_eq!(ending.look(at(126)), None);
-        assert_eq!(ending.due(), Some(at(136)));
+        let mut termination = termination(OnLost::Term);
+        termination.renewed(at(142));
+        assert_eq!(termination.tick(at(126)), None);
+        assert_eq!(termination.due(), Some(at(136)));
     }
 
     #[test]
     fn a_suspend_puts_it_off_where_the_lease_sleeps_along() {
-        let mut ending = ending(OnLost::Term);
-        ending.put_off(|_| SECOND * 3_600);
-        assert_eq!(ending.due(), Some(at(126)));
-        ending.sleeps_along(Some(SECOND * 7));
+        let mut termination = termination(OnLost::Term);
+        termination.add_suspend_time(|_| SECOND * 3_600);
+        assert_eq!(termination.due(), Some(at(126)));
+        termination.set_suspended(Some(SECOND * 7));
         for _ in 0..2 {
-            ending.put_off(|then| SECOND * 17 - then);
-            assert_eq!(ending.due(), Some(at(136)));
+            termination.add_suspend_time(|then| SECOND * 17 - then);
+            assert_eq!(termination.due(), Some(at(136)));
         }
     }
 
     #[test]
     fn a_loss_gives_the_grace_and_no_more() {
-        let mut ending = ending(OnLost::Term);
-        assert_eq!(ending.begin(at(100)), Some(Step::Terminate));
-        assert_eq!(ending.due(), Some(at(105)));
+        let mut termination = termination(OnLost::Term);
+        assert_eq!(termination.begin(at(100)), Some(Step::Terminate));
+        assert_eq!(termination.due(), Some(at(105)));
     }
 
     #[test]
     fn a_loss_near_the_end_gives_what_is_left() {
         for now in 126..=135 {
-            let mut ending = ending(OnLost::Term);
-            assert_eq!(ending.begin(at(now)), Some(Step::Terminate));
-            assert_eq!(ending.due(), Some(at(131)), "lost at {now}");
+            let mut termination = termination(OnLost::Term);
+            assert_eq!(termination.begin(at(now)), Some(Step::Terminate));
+            assert_eq!(termination.due(), Some(at(131)), "lost at {now}");
         }
     }
 
     #[test]
     fn ending_is_final() {
-        let mut ending = ending(OnLost::Term);
-        assert_eq!(ending.begin(at(100)), Some(Step::Terminate));
-        ending.renewed(at(200));
-        assert_eq!(ending.due(), Some(at(105)));
-        assert_eq!(ending.begin(at(101)), None);
-        assert_eq!(ending.look(at(105)), Some(Step::Kill));
+        let mut termination = termination(OnLost::Term);
+        assert_eq!(termination.begin(at(100)), Some(Step::Terminate));
+        termination.renewed(at(200));
+        assert_eq!(termination.due(), Some(at(105)));
+        assert_eq!(termination.begin(at(101)), None);
+        assert_eq!(termination.tick(at(105)), Some(Step::Kill));
     }
 
     #[test]
     fn what_got_kill_is_looked_after_until_it_is_gone() {
-        let mut ending = ending(OnLost::Kill);
-        assert_eq!(ending.begin(at(100)), Some(Step::Kill));
-        assert_eq!(ending.begin(at(100)), None);
-        assert_eq!(ending.due(), Some(at(100) + LOOK));
-        assert_eq!(ending.look(at(100) + LOOK / 2), None);
-        assert_eq!(ending.look(at(101)), Some(Step::Kill));
-        assert_eq!(ending.due(), Some(at(101) + LOOK));
+        let mut termination = termination(OnLost::Kill);
+        assert_eq!(termination.begin(at(100)), Some(Step::Kill));
+        assert_eq!(termination.begin(at(100)), None);
+        assert_eq!(termination.due(), Some(at(100) + POLL_INTERVAL));
+        assert_eq!(termination.tick(at(100) + POLL_INTERVAL / 2), None);
+        assert_eq!(termination.tick(at(101)), Some(Step::Kill));
+        assert_eq!(termination.due(), Some(at(101) + POLL_INTERVAL));
     }
 
     #[test]
     fn with_kill_there_is_no_grace() {
-        let mut ending = ending(OnLost::Kill);
-        assert_eq!(ending.due(), Some(at(131)));
-        assert_eq!(ending.look(at(131)), Some(Step::Kill));
+        let mut termination = termination(OnLost::Kill);
+        assert_eq!(termination.due(), Some(at(131)));
+        assert_eq!(termination.tick(at(131)), Some(Step::Kill));
     }
 
     #[test]
     fn what_a_command_leaves_behind_gets_the_grace_also_with_ignore() {
         for on_lost in [OnLost::Term, OnLost::Ignore] {
-            let mut ending = ending(on_lost);
-            assert_eq!(ending.tidy(at(100)), Some(Step::Terminate));
-            assert_eq!(ending.tidy(at(101)), None);
-            assert_eq!(ending.due(), Some(at(105)));
-            assert_eq!(ending.look(at(105)), Some(Step::Kill));
+            let mut termination = termination(on_lost);
+            assert_eq!(termination.clean_up(at(100)), Some(Step::Terminate));
+            assert_eq!(termination.clean_up(at(101)), None);
+            assert_eq!(termination.due(), Some(at(105)));
+            assert_eq!(termination.tick(at(105)), Some(Step::Kill));
         }
     }
 
     #[test]
     fn with_ignore_nothing_ends_it() {
-        let mut ending = ending(OnLost::Ignore);
-        assert_eq!(ending.due(), None);
-        assert_eq!(ending.begin(at(100)), None);
-        assert_eq!(ending.look(at(1_000)), None);
-        assert!(!ending.is_under_way());
+        let mut termination = termination(OnLost::Ignore);
+        assert_eq!(termination.due(), None);
+        assert_eq!(termination.begin(at(100)), None);
+        assert_eq!(termination.tick(at(1_000)), None);
+        assert!(!termination.is_under_way());
     }
 
     #[test]
@@ -284,7 +276,7 @@ mod tests {
                 grace_ns: 0,
                 on_lost: OnLost::Term,
             };
-            assert_eq!(Ending::of(&lease).margin, Duration::from_millis(margin_ms));
+            assert_eq!(Termination::of(&lease).margin, Duration::from_millis(margin_ms));
         }
     }
 }

@@ -23,7 +23,7 @@ impl Timer {
         Ok(Self(timerfd_create(TimerfdClockId::Boottime, flags)?))
     }
 
-    /// Sets it anew; unread, it is not readable any more until then.
+    /// Sets the timer. The descriptor is not readable before the new instant.
     pub(super) fn set(&self, due: Option<Instant>) -> io::Result<()> {
         let it_value = due.map_or(NEVER, on_the_clock);
         let spec = Itimerspec { it_interval: NEVER, it_value };
@@ -38,7 +38,7 @@ impl AsFd for Timer {
     }
 }
 
-/// Never zero, which would disarm it.
+/// Never zero, which would disarm the timer.
 fn on_the_clock(due: Instant) -> Timespec {
     let nanos = due.as_nanos().max(1);
     Timespec {

@@ -1,4 +1,4 @@
-//! What the two processes say to each other: JSON values, one a line.
+//! The channel between a keeper and its parent: one JSON value per line.
 
 use std::{io, os::unix::net};
 
@@ -11,12 +11,12 @@ use tokio::{
     },
 };
 
-pub(crate) struct Line {
+pub(crate) struct Channel {
     incoming: Lines<BufReader<OwnedReadHalf>>,
     outgoing: OwnedWriteHalf,
 }
 
-impl Line {
+impl Channel {
     pub(crate) fn new(socket: net::UnixStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         let (incoming, outgoing) = UnixStream::from_std(socket)?.into_split();
@@ -35,7 +35,7 @@ impl Line {
         Ok(line.map(|line| serde_json::from_str(&line)).transpose()?)
     }
 
-    /// Ready when the other side is gone; it has nothing to say before.
+    /// Ready when the other side is gone. No message is expected before that.
     pub(crate) async fn hung_up(&mut self) {
         drop(self.receive::<serde_json::Value>().await);
     }

@@ -1,4 +1,4 @@
-//! The process that a lock is kept for, by a pidfd: its id may be another one's by tomorrow, the descriptor stays with it.
+//! Watches the process of `--pid` through a pidfd, which is safe from pid reuse.
 
 use std::{io, os::fd::OwnedFd};
 
@@ -11,19 +11,19 @@ use tokio::sync;
 
 use crate::exit::Failure;
 
-/// A running process.
+/// Opens the pidfd of a running process.
 pub(super) fn open(pid: i32) -> Result<OwnedFd, Failure> {
     let id = Pid::from_raw(pid).ok_or_else(|| gone(pid))?;
     // Without flags: kernels before 5.10 know none.
     let pidfd = pidfd_open(id, PidfdFlags::empty()).map_err(|error| match error {
-        // Invalid and not found are what the id of a thread gets.
+        // The id of a thread gives INVAL or NOENT.
         Errno::SRCH | Errno::INVAL | Errno::NOENT => gone(pid),
         _ => unwatchable(error.into()),
     })?;
     if has_ended(&pidfd).map_err(unwatchable)? { Err(gone(pid)) } else { Ok(pidfd) }
 }
 
-/// Also while it is a zombie.
+/// A zombie counts as ended.
 fn has_ended(pidfd: &OwnedFd) -> io::Result<bool> {
     let mut fds = [PollFd::new(pidfd, PollFlags::IN)];
     Ok(poll(&mut fds, Some(&Timespec::default()))? > 0)
@@ -37,7 +37,7 @@ fn unwatchable(error: io::Error) -> Failure {
     Failure::system("cannot watch the process of --pid", error)
 }
 
-/// A process whose end can be waited for. A thread does the waiting and goes with it.
+/// A process whose exit can be awaited. A thread polls the pidfd and ends with the process.
 pub(super) struct Watch(sync::watch::Receiver<()>);
 
 impl Watch {

@@ -1,7 +1,8 @@
-//! Where `local:` is when no folder is named: the place for state by the XDG convention. The library reads no environment, so it is found here.
+//! The default folder of `local:`, by the XDG convention. It is found here because the library reads no environment.
 //!
-//! A shell has XDG_STATE_HOME where cron has not: so there are two usual places, and one user's locks have to be in one of them. The store that is there
-//! already counts, wherever it is; and where it is by XDG_STATE_HOME, a link at the other place leads to it.
+//! A shell may have XDG_STATE_HOME while cron has not. So there are two candidate folders, and all locks of a user must
+//! be in the same one. An existing store wins. If the store is under XDG_STATE_HOME, a symbolic link in the other
+//! folder points to it.
 
 use std::{
     env,
@@ -16,22 +17,22 @@ use cerrojo::{Error, ErrorKind};
 
 use crate::{exit::Failure, output::Output};
 
-/// The usual places for one environment.
+/// The candidate folders of one environment.
 #[derive(Debug, PartialEq, Eq)]
-struct Places {
-    /// By XDG_STATE_HOME.
-    stated: Option<PathBuf>,
-    /// Where those look who have none.
+struct Candidates {
+    /// Under XDG_STATE_HOME.
+    xdg: Option<PathBuf>,
+    /// Under HOME, for processes without XDG_STATE_HOME.
     home: Option<PathBuf>,
 }
 
-/// The folder of the store at the default place.
-pub(super) fn usual(output: Output) -> Result<String, Failure> {
-    let places = Places::of(|name| env::var_os(name));
-    if let Some([stated, home]) = places.two_stores() {
-        output.warning(&Error::new(ErrorKind::Invalid, two_stores(stated, home)));
+/// The folder of the default store.
+pub(super) fn find(output: Output) -> Result<String, Failure> {
+    let candidates = Candidates::of(|name| env::var_os(name));
+    if let Some([xdg, home]) = candidates.two_stores() {
+        output.warning(&Error::new(ErrorKind::Invalid, two_stores(xdg, home)));
     }
-    places.folder().and_then(|folder| folder.to_str().map(str::to_owned)).ok_or_else(|| {
+    candidates.folder().and_then(|folder| folder.to_str().map(str::to_owned)).ok_or_else(|| {
         Failure::usage(
             "local: has no default place here, since neither XDG_STATE_HOME nor HOME is an absolute path: name a folder, as in \
              local:/var/lib/app/locks",
@@ -39,25 +40,26 @@ pub(super) fn usual(output: Output) -> Result<String, Failure> {
     })
 }
 
-/// The turn to make the first store, until dropped: of two who come at once, each would make one at another usual place. None: there is a store.
-pub(super) fn turn_to_make() -> Option<File> {
-    let places = Places::of(|name| env::var_os(name));
-    places.folder().filter(|folder| !has_store(folder))?;
-    let state = places.home.as_deref().and_then(Path::parent)?;
+/// A file lock for creating the first store. Without it two processes could each create a store, in different folders.
+/// `None`: a store exists.
+pub(super) fn creation_lock() -> Option<File> {
+    let candidates = Candidates::of(|name| env::var_os(name));
+    candidates.folder().filter(|folder| !has_store(folder))?;
+    let state = candidates.home.as_deref().and_then(Path::parent)?;
     let opened = make(state).and_then(|()| File::open(state));
-    // Where that cannot be had, nobody can make a store there either.
-    opened.and_then(|turn| turn.lock().map(|()| turn)).ok()
+    // If the lock cannot be taken, no process can create a store there either.
+    opened.and_then(|file| file.lock().map(|()| file)).ok()
 }
 
-/// Leads those who have no XDG_STATE_HOME to this store, if it is at the place of those who have one.
-pub(super) fn show_the_way(url: &str) {
-    let Places { stated: Some(stated), home: Some(home) } = Places::of(|name| env::var_os(name))
+/// If the store is under XDG_STATE_HOME, links to it from HOME, for processes without that variable.
+pub(super) fn link_from_home(url: &str) {
+    let Candidates { xdg: Some(xdg), home: Some(home) } = Candidates::of(|name| env::var_os(name))
     else {
         return;
     };
-    if is_at(url, &stated) && !is_there(&home) {
-        // Where that cannot be written, nobody can make another store either.
-        drop(make(home.parent().unwrap_or(&home)).and_then(|()| symlink(&stated, &home)));
+    if is_at(url, &xdg) && !exists(&home) {
+        // If the link cannot be written, no process can create another store there either.
+        drop(make(home.parent().unwrap_or(&home)).and_then(|()| symlink(&xdg, &home)));
     }
 }
 
@@ -69,47 +71,48 @@ fn make(folder: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(folder)
 }
 
-fn two_stores(stated: &Path, home: &Path) -> String {
+fn two_stores(xdg: &Path, home: &Path) -> String {
     format!(
-        "there is a store at {}, and one at {}, where those take their locks who have no XDG_STATE_HOME, as cron: name one of them by \
+        "there is a store at {}, and one at {}, which is used by processes without XDG_STATE_HOME, such as cron: name one of them by \
          CERROJO_STORE, or remove the one that nobody uses",
-        stated.display(),
+        xdg.display(),
         home.display()
     )
 }
 
-impl Places {
+impl Candidates {
     fn of(variable: impl Fn(&str) -> Option<OsString>) -> Self {
-        let stated =
-            variable("XDG_STATE_HOME").and_then(absolute).map(|state| state.join("cerrojo"));
+        let xdg = variable("XDG_STATE_HOME").and_then(absolute).map(|state| state.join("cerrojo"));
         let users = variable("HOME").and_then(absolute);
         let home = users.as_ref().map(|users| users.join(".local/state/cerrojo"));
-        // Below the folder for temporary files it is somebody's trial, which is to be apart.
+        // A state folder under the temporary folder belongs to a test, and stays separate.
         let temporary =
             variable("TMPDIR").and_then(absolute).unwrap_or_else(|| PathBuf::from("/tmp"));
         let are_ours = users.iter().chain(&home).all(|folder| is_ours(folder));
-        let home = match &stated {
-            Some(stated) if stated.starts_with(temporary) || !are_ours => None,
-            Some(stated) => home.filter(|home| home != stated),
+        let home = match &xdg {
+            Some(xdg) if xdg.starts_with(temporary) || !are_ours => None,
+            Some(xdg) => home.filter(|home| home != xdg),
             None => home,
         };
-        Self { stated, home }
+        Self { xdg, home }
     }
 
     fn folder(&self) -> Option<PathBuf> {
-        match (&self.stated, &self.home) {
-            (Some(stated), Some(home)) if !has_store(stated) && has_store(home) => Some(led(home)),
-            (Some(stated), _) => Some(stated.clone()),
-            (None, home) => home.as_deref().map(led),
+        match (&self.xdg, &self.home) {
+            (Some(xdg), Some(home)) if !has_store(xdg) && has_store(home) => {
+                Some(follow_link(home))
+            }
+            (Some(xdg), _) => Some(xdg.clone()),
+            (None, home) => home.as_deref().map(follow_link),
         }
     }
 
     fn two_stores(&self) -> Option<[&Path; 2]> {
-        let (stated, home) = (self.stated.as_deref()?, self.home.as_deref()?);
-        let are_two = has_store(stated)
+        let (xdg, home) = (self.xdg.as_deref()?, self.home.as_deref()?);
+        let are_two = has_store(xdg)
             && has_store(home)
-            && fs::canonicalize(stated).ok() != fs::canonicalize(home).ok();
-        are_two.then_some([stated, home])
+            && fs::canonicalize(xdg).ok() != fs::canonicalize(home).ok();
+        are_two.then_some([xdg, home])
     }
 }
 
@@ -118,7 +121,7 @@ fn absolute(path: OsString) -> Option<PathBuf> {
     Some(PathBuf::from(path)).filter(|path| path.is_absolute())
 }
 
-/// Not so for a service whose HOME is /dev/null, or that of another user: nobody shares a store with it there.
+/// False for a service whose HOME is /dev/null or belongs to another user: no store is shared there.
 fn is_ours(folder: &Path) -> bool {
     match folder.metadata() {
         Ok(found) => found.uid() == rustix::process::geteuid().as_raw(),
@@ -126,7 +129,7 @@ fn is_ours(folder: &Path) -> bool {
     }
 }
 
-fn is_there(path: &Path) -> bool {
+fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }
 
@@ -136,8 +139,8 @@ fn has_store(folder: &Path) -> bool {
         .is_some_and(|folder| cerrojo::store_exists(&format!("local:{folder}")).unwrap_or(false))
 }
 
-/// Where a link leads whose store is gone, a new one is made.
-fn led(folder: &Path) -> PathBuf {
+/// Follows a link even if its target is gone, so that the new store is created at the target.
+fn follow_link(folder: &Path) -> PathBuf {
     match fs::read_link(folder) {
         Ok(target) => folder.parent().unwrap_or(folder).join(target),
         Err(_) => folder.to_owned(),
@@ -154,7 +157,7 @@ mod tests {
             "HOME" => home.map(OsString::from),
             _ => None,
         };
-        Places::of(variable).folder()
+        Candidates::of(variable).folder()
     }
 
     #[test]
@@ -192,12 +195,12 @@ mod tests {
             (Some("/t"), "/tmp/s", false),
         ];
         for (temporary, state, is_apart) in cases {
-            let places = Places::of(|name| match name {
+            let candidates = Candidates::of(|name| match name {
                 "TMPDIR" => temporary.map(OsString::from),
                 "HOME" => Some("/h".into()),
                 _ => Some(state.into()),
             });
-            assert_eq!(places.home.is_none(), is_apart, "{temporary:?} {state}");
+            assert_eq!(candidates.home.is_none(), is_apart, "{temporary:?} {state}");
         }
     }
 }

@@ -111,7 +111,7 @@ fn a_name_that_only_looks_like_another_is_pointed_out() {
     for name in ["x ", "\u{feff}x", " x"] {
         let run = world.run(&["run", name, "--", "true"]);
         run.assert_code(0);
-        assert!(run.stderr.contains("another one than `x`"), "{run:?}");
+        assert!(run.stderr.contains("not the same as `x`"), "{run:?}");
     }
     assert_eq!(world.run(&["run", "x y", "--", "true"]).stderr, "");
 }

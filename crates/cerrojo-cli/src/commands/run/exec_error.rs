@@ -1,4 +1,4 @@
-//! Why a program did not start, where the system says only that there is no such file.
+//! Explains why a program did not start when the system only reports "no such file".
 
 use std::{
     env,
@@ -23,7 +23,7 @@ pub(super) fn explained(program: &OsStr, error: io::Error) -> io::Error {
     }
 }
 
-/// Where the system looks for it.
+/// Searches for the program as the system does.
 fn find(program: &OsStr) -> Option<PathBuf> {
     let path = Path::new(program);
     if path.components().count() > 1 {
@@ -39,7 +39,7 @@ fn first_line(path: &Path) -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// The file is there: so what it names is not.
+/// The file exists, so its interpreter or loader is missing.
 fn reason(path: &Path, line: &[u8]) -> String {
     let path = path.display();
     let Some(interpreter) = line.strip_prefix(b"#!") else {

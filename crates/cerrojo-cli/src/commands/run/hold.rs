@@ -5,7 +5,7 @@ use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, LockName};
 use crate::{
     args::RunArgs,
     exit::{Exit, Failure},
-    held::{Held, Wanted},
+    held::{Held, LockRequest},
     output::Output,
     signals::Signals,
     store,
@@ -14,14 +14,14 @@ use crate::{
 
 pub(super) async fn run(args: &RunArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     let mut signals = Signals::catch()?;
-    let connect = store::connect_to_ask(store, &args.asking, output);
+    let connect = store::connect_to_acquire(store, &args.lock_args, output);
     let store = match unless_interrupted(&mut signals, connect).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
     let outcome = under_lock(args, &store, &mut signals, output).await;
     match (outcome, store::try_close(&store).await) {
-        // It was held, and is not given back.
+        // The lock was held, and the release has failed.
         (Ok(Exit::Success), Err(error)) => Err(error.into()),
         (outcome, closed) => {
             closed.err().iter().for_each(|error| output.warning(error));
@@ -36,14 +36,14 @@ async fn under_lock(
     signals: &mut Signals,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let RunArgs { name, ttl, asking, .. } = args;
-    let wanted = Wanted { name, ttl: *ttl, asking, bound_to: BoundTo::ThisProcess };
-    let acquire = waiting::acquire(store, wanted, output);
+    let RunArgs { name, ttl, lock_args, .. } = args;
+    let request = LockRequest { name, ttl: *ttl, lock_args, bound_to: BoundTo::ThisProcess };
+    let acquire = waiting::acquire(store, request, output);
     let held = match unless_interrupted(signals, acquire).await {
         Waited::Ready(held) => held?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
-    // Who reads it may take a while: the lock is kept, and signals are heard.
+    // The reader may be slow. Meanwhile the lock is renewed and signals are handled.
     let kept = tokio::select! {
         biased;
         Err(failure) = output.held(held.grant()) => Err(failure),
@@ -53,12 +53,12 @@ async fn under_lock(
     kept?;
     match released {
         Err(error) if error.kind() == ErrorKind::Lost => Err(error.into()),
-        // What is unknown is asked again until the store is closed, which tells what came of it.
+        // A release with an unknown outcome is retried until the store is closed. Closing reports the result.
         _ => Ok(Exit::Success),
     }
 }
 
-/// A signal is how its user ends it, so it is no failure.
+/// A signal is the normal way to end the hold, so it is no failure.
 async fn until_interrupted(
     name: &LockName,
     held: &Held,

@@ -1,17 +1,14 @@
-//! What becomes of the lock when the command has ended.
+//! Releases the lock after the command has ended, or keeps it for `--hold-at-least`.
 
 use std::time::Duration;
 
 use cerrojo::{AnyLocker, Error, ErrorKind, Instant, Result, Ttl};
 
 use super::runner::{Ended, Runner};
-use crate::{
-    held::{Grant, Held},
-    output::millis,
-};
+use crate::{grant::Grant, held::Held, output::millis};
 
-/// For how long the lock is to stand after a command that was quick and had success. None: it is given back.
-pub(super) fn is_to_stand(
+/// How much longer the lock must stay held after a quick, successful command. `None`: release it now.
+pub(super) fn remaining_hold(
     at_least: Option<Ttl>,
     held_since: Instant,
     ended: &Ended,
@@ -21,8 +18,8 @@ pub(super) fn is_to_stand(
     (is_success && !rest.is_zero()).then_some(rest)
 }
 
-/// What the store does not answer to the runner, the guardian asks on: the program need not wait for it.
-pub(super) async fn give_back(held: Held, runner: &mut Runner<'_>) -> Result<()> {
+/// If the store does not answer, the guardian retries the release, so the runner need not wait.
+pub(super) async fn now(held: Held, runner: &mut Runner<'_>) -> Result<()> {
     let released = held.release().await;
     match &released {
         Err(error) if error.kind() != ErrorKind::Lost => runner.give_up_on_store(),
@@ -31,8 +28,9 @@ pub(super) async fn give_back(held: Held, runner: &mut Runner<'_>) -> Result<()>
     released
 }
 
-/// Nobody renews it any more. What stands for less than its TTL the guardian gives back, in the background, and should that be killed, the TTL.
-pub(super) async fn leave_standing(
+/// Detaches the lease. If the remaining time is less than the TTL, the guardian releases the lock on time, in the
+/// background. If the guardian is killed, the lease expires.
+pub(super) async fn after(
     store: &AnyLocker,
     held: Held,
     rest: Duration,
@@ -43,7 +41,7 @@ pub(super) async fn leave_standing(
     let grant = held.detach().await.inspect_err(|_| runner.settled())?;
     let ttl = grant.ttl().get();
     if rest <= ttl {
-        runner.leave_lease(end);
+        runner.release_at(end);
     } else {
         runner.settled();
     }
@@ -60,10 +58,8 @@ async fn renew(store: &AnyLocker, grant: &Grant, length: Duration) -> Result<()>
     renewed.map(drop).map_err(|error| match error.kind() {
         ErrorKind::Lost => error,
         kind => {
-            let message = format!(
-                "`{}` stands for no longer than its TTL, and not for --hold-at-least",
-                grant.name()
-            );
+            let message =
+                format!("`{}` stays held only for its TTL, not for --hold-at-least", grant.name());
             Error::new(kind, message).with_source(error)
         }
     })

@@ -1,5 +1,4 @@
-//! What the runner does while it waits and while the command runs: passes things on between the user, the lease and the
-//! guardian.
+//! The runner's event loop: relays signals, renewals and reports between the user, the lease and the guardian.
 
 use std::{io, os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration};
 
@@ -7,22 +6,23 @@ use cerrojo::{BoundTo, Instant, LostSignal, clock};
 use rustix::process::{self, Pid, Signal};
 
 use crate::{
+    args::OnLost,
     exit::Failure,
-    guardian::{Go, Guarded, Lease, OnLost, Order, Report},
+    guardian::{Guarded, Lease, Order, Report, Start},
     signals::{Children, Signals, is_first_process},
     terminal::{self, Job, Terminal},
     waiting::{Waited, interrupt},
 };
 
-/// How long after the end of the validity a guardian is still given to say that the command is gone.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long after the end of the validity the guardian may take to report that the command is gone.
+const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a command ended.
 #[derive(Debug)]
 pub(super) enum Ended {
     ByItself(ExitStatus),
-    /// It never ran.
-    NotRun(io::Error),
+    /// The command could not be started.
+    ExecFailed(io::Error),
     /// The lease was running out.
     ByUs,
     /// The guardian was killed, or did not answer.
@@ -38,7 +38,7 @@ enum Event {
     ChildChanged,
     /// None: the lease is lost.
     ValidUntil(Option<Instant>),
-    /// The guardian should have spoken by now.
+    /// The guardian should have reported by now.
     Overdue,
 }
 
@@ -52,9 +52,9 @@ pub(super) struct Runner<'a> {
     on_lost: OnLost,
     /// Whether the gate has become the command, so that signals reach it.
     runs: bool,
-    /// The last one that we have passed on.
-    passed_on: Option<Signal>,
-    /// The one by which a key at the terminal has ended the command.
+    /// The last signal that we forwarded.
+    forwarded: Option<Signal>,
+    /// The signal from the keyboard that ended the command.
     typed: Option<Signal>,
     has_given_up: bool,
 }
@@ -75,42 +75,42 @@ impl<'a> Runner<'a> {
             terminal,
             on_lost: OnLost::Term,
             runs: false,
-            passed_on: None,
+            forwarded: None,
             typed: None,
             has_given_up: false,
         }
     }
 
-    /// The command's first process, which is there before the command.
+    /// The command's first process. It exists, as the gate, before the command starts.
     pub(super) fn command(&self) -> Pid {
         self.group
     }
 
-    /// There is nothing for the guardian to give back.
+    /// Tells the guardian that there is nothing to release.
     pub(super) fn settled(&self) {
         self.guarded.settled();
     }
 
-    /// The lease is the guardian's to give back, if that is there and outlives us.
+    /// Leaves the release to the guardian, if the guardian is alive and can outlive us.
     pub(super) fn give_up_on_store(&mut self) {
-        self.has_given_up = !is_first_process() && self.leave_lease(Instant::now());
+        self.has_given_up = !is_first_process() && self.release_at(Instant::now());
     }
 
-    /// Whether the store need not be asked for anything more.
+    /// Whether the runner has no more calls to make to the store.
     pub(super) fn has_given_up(&self) -> bool {
         self.has_given_up
     }
 
-    /// As [`Guarded::leave_lease`].
-    pub(super) fn leave_lease(&self, at: Instant) -> bool {
-        self.guarded.leave_lease(at)
+    /// As [`Guarded::release_at`].
+    pub(super) fn release_at(&self, at: Instant) -> bool {
+        self.guarded.release_at(at)
     }
 
     pub(super) fn bound_to(&self) -> BoundTo {
         self.guarded.bound_to(self.group)
     }
 
-    /// What `work` answers, unless a signal comes first, or there is no guardian any more to run a command under.
+    /// The result of `work`, unless a signal arrives first or the guardian is gone.
     pub(super) async fn meanwhile<T>(
         &mut self,
         work: impl Future<Output = T>,
@@ -130,42 +130,42 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Starts the command. The terminal is its own before it can read.
-    pub(super) fn go(&mut self, lease: Lease, go: &Go) -> Result<(), Failure> {
+    /// Starts the command. The command gets the terminal before it can read.
+    pub(super) fn start_command(&mut self, lease: Lease, start: &Start) -> Result<(), Failure> {
         self.on_lost = lease.on_lost;
         self.terminal.lend_at_start(self.group);
-        self.guarded.go(lease, go)
+        self.guarded.start_command(lease, start)
     }
 
-    /// Ready when the command is gone; when it was ended for the lease's sake, with all that it had started.
+    /// Ready when the command and its descendants are gone.
     pub(super) async fn until_gone(&mut self, lost: &LostSignal, mut end: Instant) -> Ended {
         let mut known = Some(end);
         if lost.sleeps_along() {
-            self.tell_validity(lost, known);
+            self.send_validity(lost, known);
         }
         loop {
             match self.next(lost, known, end).await {
                 Event::Report(Some(report)) => {
-                    if let Some(ended) = self.heed(report) {
+                    if let Some(ended) = self.handle(report) {
                         return ended;
                     }
                 }
                 Event::Report(None) | Event::Overdue => return self.without_guardian().await,
                 Event::Runs => self.runs = true,
-                Event::Signal(signal) => self.pass_on(signal),
+                Event::Signal(signal) => self.forward(signal),
                 Event::ChildChanged => self.guarded.wake(),
                 Event::ValidUntil(valid_until) => {
                     known = valid_until;
                     end = valid_until.unwrap_or(end);
-                    self.tell_validity(lost, valid_until);
+                    self.send_validity(lost, valid_until);
                 }
             }
         }
     }
 
-    /// `known` is the validity that the guardian was told, `end` the last one that there was.
+    /// `known` is the validity last sent to the guardian. `end` is the last validity before any loss.
     async fn next(&mut self, lost: &LostSignal, known: Option<Instant>, end: Instant) -> Event {
-        let is_ending = known.is_none() && self.on_lost != OnLost::Ignore;
+        let is_terminating = known.is_none() && self.on_lost != OnLost::Ignore;
         tokio::select! {
             biased;
             report = self.guarded.report() => Event::Report(report),
@@ -173,11 +173,11 @@ impl<'a> Runner<'a> {
             () = self.guarded.passed_gate(), if !self.runs => Event::Runs,
             signal = self.signals.next(), if self.runs => Event::Signal(signal),
             () = self.children.changed() => Event::ChildChanged,
-            () = clock::sleep_until(end + PATIENCE), if is_ending => Event::Overdue,
+            () = clock::sleep_until(end + GUARDIAN_TIMEOUT), if is_terminating => Event::Overdue,
         }
     }
 
-    fn tell_validity(&self, lost: &LostSignal, valid_until: Option<Instant>) {
+    fn send_validity(&self, lost: &LostSignal, valid_until: Option<Instant>) {
         let suspended = lost.sleeps_along().then(clock::suspended);
         let order = match valid_until {
             Some(valid_until) => Order::Renewed {
@@ -186,10 +186,10 @@ impl<'a> Runner<'a> {
             },
             None => Order::Lost,
         };
-        self.guarded.tell(&order);
+        self.guarded.send(&order);
     }
 
-    fn heed(&mut self, report: Report) -> Option<Ended> {
+    fn handle(&mut self, report: Report) -> Option<Ended> {
         match report {
             Report::Started { .. } => None,
             Report::Stopped { signal } => {
@@ -204,7 +204,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// A command that ended in order may have meant the modes that it leaves, as `stty` does.
+    /// After a normal exit the terminal modes stay, because the command may have set them on purpose, as `stty` does.
     fn ended(&mut self, status: ExitStatus) -> Ended {
         match status.signal() {
             Some(signal) => {
@@ -213,22 +213,22 @@ impl<'a> Runner<'a> {
             }
             None => self.terminal.take_back(),
         }
-        match self.guarded.not_run() {
-            Some(error) => Ended::NotRun(error),
+        match self.guarded.exec_error() {
+            Some(error) => Ended::ExecFailed(error),
             None => Ended::ByItself(status),
         }
     }
 
-    /// Whether it was typed: only what has the terminal gets that.
+    /// The signal, if it came from the keyboard. Only the foreground group gets such signals.
     fn typed(&self, signal: i32) -> Option<Signal> {
         let signal = Signal::from_named_raw(signal);
         let is_key = matches!(signal, Some(Signal::INT | Signal::QUIT));
-        signal.filter(|_| is_key && self.terminal.is_lent() && self.passed_on != signal)
+        signal.filter(|_| is_key && self.terminal.is_lent() && self.forwarded != signal)
     }
 
-    /// Passes on to our own group what was typed: it would have had it from the terminal, had that not been lent. By that a script ends, and not only its
-    /// present line.
-    pub(super) fn tell_group(&self) {
+    /// Sends a keyboard signal to our own group, which missed it while the command had the terminal. This ends a
+    /// calling script, not just its current line.
+    pub(super) fn signal_own_group(&self) {
         if let Some(signal) = self.typed {
             let _ = process::kill_current_process_group(signal);
         }
@@ -240,31 +240,31 @@ impl<'a> Runner<'a> {
         Ended::WithItsGuardian
     }
 
-    /// A stop that nobody could undo is not passed on, as the kernel would not.
-    fn pass_on(&mut self, signal: Signal) {
-        self.passed_on = Some(signal);
-        if signal != Signal::TSTP || terminal::somebody_can_continue_us() {
-            self.guarded.tell(&Order::Signal(signal.as_raw()));
+    /// Like the kernel, this drops a stop signal if no shell could continue the job.
+    fn forward(&mut self, signal: Signal) {
+        self.forwarded = Some(signal);
+        if signal != Signal::TSTP || terminal::has_job_control() {
+            self.guarded.send(&Order::Signal(signal.as_raw()));
         }
     }
 
-    /// The command was stopped: by a key, because it wants the terminal, or by somebody who has reasons.
+    /// The command was stopped: from the keyboard, by using the terminal from the background, or by another process.
     fn stopped(&mut self, signal: i32) {
         let signal = Signal::from_named_raw(signal);
         let wants_terminal = matches!(signal, Some(Signal::TTIN | Signal::TTOU));
-        let can_stop = terminal::somebody_can_continue_us();
+        let can_stop = terminal::has_job_control();
         if wants_terminal && !self.terminal.is_lent() && self.terminal.lend(self.group) {
-            self.guarded.tell(&Order::Signal(Signal::CONT.as_raw()));
+            self.guarded.send(&Order::Signal(Signal::CONT.as_raw()));
         } else if can_stop
             && (self.terminal.is_lent() || wants_terminal || signal == Some(Signal::TSTP))
         {
             self.stop_with_command();
         } else if signal == Some(Signal::TSTP) {
-            self.guarded.tell(&Order::Signal(Signal::CONT.as_raw()));
+            self.guarded.send(&Order::Signal(Signal::CONT.as_raw()));
         }
     }
 
-    /// As one job, and on again as one.
+    /// Stops and continues together with the command, as one job.
     fn stop_with_command(&mut self) {
         let job = if self.terminal.is_lent() { Job::Whole } else { Job::Part };
         self.terminal.take_back_and_reset();
@@ -272,7 +272,7 @@ impl<'a> Runner<'a> {
         if job == Job::Whole {
             self.terminal.lend(self.group);
         }
-        self.guarded.tell(&Order::Signal(Signal::CONT.as_raw()));
+        self.guarded.send(&Order::Signal(Signal::CONT.as_raw()));
     }
 }
 

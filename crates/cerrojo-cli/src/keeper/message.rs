@@ -1,0 +1,44 @@
+//! The messages between a keeper and its parent.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    args::{AcquireArgs, LockArgs},
+    output::Output,
+};
+
+/// The lock that a keeper must acquire and keep.
+#[derive(Deserialize, Serialize)]
+pub(crate) struct KeeperOrder {
+    pub(super) store: String,
+    pub(super) name: String,
+    pub(super) ttl_ms: u64,
+    pub(super) lock_args: LockArgs,
+    pub(super) pid: i32,
+    pub(super) output: Output,
+}
+
+/// The result of the keeper's acquisition.
+#[derive(Deserialize, Serialize)]
+pub(crate) enum Answer {
+    /// A line for stdout.
+    Granted(String),
+    Refused {
+        code: u8,
+        /// A line for stderr, unless conflicts are hidden.
+        why: Option<String>,
+    },
+}
+
+impl KeeperOrder {
+    pub(crate) fn new(args: AcquireArgs, pid: i32, store: &str, output: Output) -> Self {
+        Self {
+            store: store.to_owned(),
+            name: args.name.to_string(),
+            ttl_ms: crate::output::millis(args.ttl.get()),
+            lock_args: args.lock_args,
+            pid,
+            output,
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! The async runtime of this program's processes.
+
+use std::{fs::File, io};
+
+use tokio::runtime::{Builder, Runtime};
+
+/// More files than the runtime opens when it starts and when it first catches signals.
+const RUNTIME_FILES: usize = 8;
+
+/// One thread is enough, because the guardian, a separate process, terminates the command on time.
+///
+/// Tokio panics when it runs out of descriptors, so this checks for free ones first.
+pub(crate) fn start() -> io::Result<Runtime> {
+    let files: io::Result<Vec<File>> =
+        (0..RUNTIME_FILES).map(|_| File::open("/dev/null")).collect();
+    drop(files?);
+    Builder::new_current_thread().enable_all().build()
+}
