@@ -1,70 +1,21 @@
-//! Cases, and how one becomes a trial.
+//! One case, and how it is run.
 
-use std::{
-    error::Error, fmt, future::Future, panic::Location, pin::Pin, sync::mpsc, time::Duration,
-};
+use std::{future::Future, pin::Pin, sync::mpsc, time::Duration};
 
-use libtest_mimic::{Failed, Trial};
 use tokio::runtime::{Builder, Runtime};
 
-use super::{Capabilities, Capability, Harness, cases, child, site::Site};
+use super::{
+    capability::{Capabilities, Capability},
+    child,
+    harness::Harness,
+    site::Site,
+    verdict::{Failure, Verdict},
+};
 
 /// The longest that a case may take, whatever is broken.
 const CASE_LIMIT: Duration = Duration::from_secs(120);
 /// The longest that a case's runtime may take to end.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(2);
-
-/// What a case found.
-pub(crate) type Verdict = Result<(), Failure>;
-
-/// Why a case failed, and where.
-pub(crate) struct Failure(String);
-
-impl Failure {
-    #[track_caller]
-    pub(crate) fn new(why: impl fmt::Display) -> Self {
-        let place = Location::caller();
-        Self(format!("{}:{}: {why}", place.file(), place.line()))
-    }
-}
-
-impl<E: Error> From<E> for Failure {
-    #[track_caller]
-    fn from(error: E) -> Self {
-        let mut why = error.to_string();
-        let mut source = error.source();
-        while let Some(cause) = source {
-            let cause_said = cause.to_string();
-            if !why.contains(&cause_said) {
-                why = format!("{why}: {cause_said}");
-            }
-            source = cause.source();
-        }
-        Self::new(why)
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-/// Ends the case with a failure unless the condition holds.
-macro_rules! check {
-    ($condition:expr, $($why:tt)+) => {
-        if !$condition {
-            return Err($crate::conformance::case::Failure::new(format!($($why)+)));
-        }
-    };
-}
-pub(crate) use check;
 
 /// What a case runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,7 +60,7 @@ impl<H: Harness> Case<H> {
         Self { isolated: true, ..self }
     }
 
-    fn wants(&self, can: &Capabilities) -> Option<Capability> {
+    pub(super) fn wants(&self, can: &Capabilities) -> Option<Capability> {
         self.needs.iter().copied().find(|need| !can.has(*need))
     }
 
@@ -128,7 +79,7 @@ impl<H: Harness> Case<H> {
         }
     }
 
-    fn run(self, harness: H) -> Verdict {
+    pub(super) fn run(self, harness: H) -> Verdict {
         if self.isolated {
             child::run_case(&harness, &self.name, CASE_LIMIT)
         } else {
@@ -152,29 +103,4 @@ fn supervised(run: impl FnOnce() -> Verdict + Send + 'static) -> Verdict {
             Err(Failure::new("panicked"))
         }
     }
-}
-
-/// One trial for each case that the harness's backend can be asked, named `harness::case`.
-pub fn trials<H: Harness>(harness: &H) -> Vec<Trial> {
-    let can = harness.capabilities();
-    let cases = cases::all::<H>().into_iter().filter(|case| case.wants(&can).is_none());
-    cases.map(|case| trial(harness.clone(), case)).collect()
-}
-
-fn trial<H: Harness>(harness: H, case: Case<H>) -> Trial {
-    let name = format!("{}::{}", harness.name(), case.name);
-    Trial::test(name, move || case.run(harness).map_err(Failed::from))
-}
-
-/// A table of the cases that [`trials`] leaves out for this harness, and of the capability that each needs.
-#[must_use]
-pub fn left_out<H: Harness>(harness: &H) -> String {
-    let (name, can) = (harness.name(), harness.capabilities());
-    let mut table = String::new();
-    for case in cases::all::<H>() {
-        if let Some(need) = case.wants(&can) {
-            table += &format!("left out: {name:<16} needs {need:<16} {}\n", case.name);
-        }
-    }
-    table
 }

@@ -23,14 +23,14 @@ mod waiting;
 
 pub(super) use exclusion::count_up;
 
-use super::{Harness, case::Case};
+use super::{case::Case, harness::Harness};
 
 /// A case of a module, with the capabilities that it needs.
 macro_rules! case {
     ($module:ident :: $name:ident $(, $need:ident)*) => {
         Case::new(
             stringify!($name),
-            &[$($crate::conformance::Capability::$need),*],
+            &[$($crate::conformance::capability::Capability::$need),*],
             |site| Box::pin($module::$name(site)),
         )
     };

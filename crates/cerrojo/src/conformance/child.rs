@@ -1,10 +1,8 @@
 //! Other processes: the test program again, as a puppet that does what it is told by lines of text.
 
-mod puppet;
-
 use std::{
     io::{BufRead, BufReader, Write},
-    process::{ChildStdin, Command, ExitCode, Stdio},
+    process::{ChildStdin, Command, Stdio},
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -12,10 +10,9 @@ use std::{
 use tokio::sync::mpsc;
 
 use super::{
-    Harness,
-    case::{Failure, Verdict, check},
-    cases,
-    site::{PATIENCE, soon},
+    harness::Harness,
+    patience::{PATIENCE, soon},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{Instant, Ttl};
 
@@ -23,10 +20,10 @@ use crate::{Instant, Ttl};
 const CHILD: &str = "--conformance-child";
 
 /// How often [`Child::work`] is polled, and again after each renewal.
-const BETWEEN_POLLS: Duration = Duration::from_millis(300);
+pub(super) const BETWEEN_POLLS: Duration = Duration::from_millis(300);
 
 /// What such a process is for.
-enum Role {
+pub(super) enum Role {
     /// Opens the store with this URL and does what it is told.
     Puppet(String),
     /// Runs this case on a store of its own.
@@ -42,7 +39,7 @@ impl Role {
     }
 
     /// The role for this harness in our arguments.
-    fn from_args(harness: &str, args: &[String]) -> Option<Self> {
+    pub(super) fn from_args(harness: &str, args: &[String]) -> Option<Self> {
         match args {
             [_, child, ours, role, what] if child == CHILD && ours == harness => {
                 match role.as_str() {
@@ -54,33 +51,6 @@ impl Role {
             _ => None,
         }
     }
-}
-
-/// Does the work of a process that the suite started for this harness; `None` if this process is no such.
-///
-/// To be called first in `main`, once for each harness.
-pub fn child_main<H: Harness>(harness: &H) -> Option<ExitCode> {
-    let args: Vec<String> = std::env::args().collect();
-    let verdict = match Role::from_args(&harness.name(), &args)? {
-        Role::Puppet(url) => puppet::serve(harness, &url),
-        Role::Case(name) => serve_case(harness, &name),
-    };
-    if let Err(why) = &verdict {
-        // With nobody to tell, the exit code tells.
-        drop(writeln!(std::io::stderr(), "{why}"));
-    }
-    Some(if verdict.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// The case, until it ends or whoever started this process is gone.
-fn serve_case<H: Harness>(harness: &H, name: &str) -> Verdict {
-    let case = cases::all::<H>().into_iter().find(|case| case.name == name);
-    let case = case.ok_or_else(|| Failure::new(format!("no case {name}")))?;
-    std::thread::spawn(|| {
-        drop(std::io::copy(&mut std::io::stdin(), &mut std::io::sink()));
-        std::process::exit(1);
-    });
-    case.run_here(harness.clone())
 }
 
 /// One such case after the other: a thousand tasks and their server are all that a small machine can do in time.

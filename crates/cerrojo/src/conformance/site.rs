@@ -9,18 +9,17 @@ use std::{
 use tokio::{runtime::Builder, sync::oneshot};
 
 use super::{
-    Capabilities, Harness, Instance, Severed,
-    case::Failure,
+    capability::Capabilities,
     child::Child,
     faulty::{Faults, Faulty},
+    harness::{Harness, Instance, Severed},
+    patience::PATIENCE,
+    verdict::Failure,
 };
 use crate::{
-    Guard, Instant, InvalidName, LockName, Locker, OwnerId, Result, Ttl, clock,
+    Guard, Instant, InvalidName, LockName, Locker, OwnerId, Result, Ttl,
     spi::{Acquired, Backend, Lease, Request},
 };
-
-/// How long anything may take that has no reason to wait: generous, for a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) type LeaseOf<H> = <<H as Harness>::Backend as Backend>::Lease;
 pub(crate) type GuardOf<H> = Guard<<LeaseOf<H> as Lease>::Token>;
@@ -95,29 +94,6 @@ impl<H: Harness> Site<H> {
 /// The name that most cases lock.
 pub(crate) fn job() -> Result<LockName, InvalidName> {
     "job".parse()
-}
-
-/// What has to come, within [`PATIENCE`].
-#[track_caller]
-pub(crate) fn soon<F: Future>(
-    what: &str,
-    work: F,
-) -> impl Future<Output = Result<F::Output, Failure>> + use<F> {
-    let late = Failure::new(format!("{what}: not within {PATIENCE:?}"));
-    async move { clock::within(PATIENCE, work).await.map_err(|_| late) }
-}
-
-/// Waits until `condition` holds, looking often, within [`PATIENCE`].
-#[track_caller]
-pub(crate) fn eventually(
-    what: &str,
-    mut condition: impl FnMut() -> bool,
-) -> impl Future<Output = Result<(), Failure>> {
-    soon(what, async move {
-        while !condition() {
-            clock::sleep(Duration::from_millis(2)).await;
-        }
-    })
 }
 
 /// The lease that the backend grants at once.

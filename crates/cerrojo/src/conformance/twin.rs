@@ -1,6 +1,9 @@
 //! The erased twin of a harness: the same store behind a backend whose type is forgotten.
 
-use super::{Capabilities, Harness, Instance, Severed};
+use super::{
+    capability::Capabilities,
+    harness::{Harness, Instance, Severed},
+};
 use crate::{
     Erased, Result,
     spi::{Backend, Lease},

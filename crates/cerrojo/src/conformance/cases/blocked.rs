@@ -13,9 +13,10 @@ use std::{
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
-    site::{Site, enter, job, on_own_thread, soon},
+    harness::Harness,
+    patience::soon,
+    site::{Site, enter, job, on_own_thread},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{ErrorKind, LeaseState, Locker};
 

@@ -1,9 +1,10 @@
 //! Taking a lock from its holder.
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
-    site::{Site, enter, job, soon},
+    harness::Harness,
+    patience::soon,
+    site::{Site, enter, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{Break, ErrorKind, LeaseState};
 

@@ -11,9 +11,10 @@ use std::{
 };
 
 use super::super::{
-    Harness,
-    case::{Verdict, check},
-    site::{PATIENCE, Site, enter, granted, job, soon},
+    harness::Harness,
+    patience::{PATIENCE, soon},
+    site::{Site, enter, granted, job},
+    verdict::{Verdict, check},
 };
 use crate::{
     Instant, Locker, Ttl, clock,

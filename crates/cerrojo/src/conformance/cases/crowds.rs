@@ -5,10 +5,11 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
     faulty::Call,
-    site::{GuardOf, Site, eventually, job},
+    harness::Harness,
+    patience::eventually,
+    site::{GuardOf, Site, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{
     Deadline, LeaseState, Locker, clock,

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::{
     super::{
-        Harness,
-        case::{Verdict, check},
         faulty::{Call, Fault},
-        site::{PATIENCE, Site, enter, eventually, granted, job},
+        harness::Harness,
+        patience::{PATIENCE, eventually},
+        site::{Site, enter, granted, job},
+        verdict::{Verdict, check},
     },
     owners::token_of,
 };

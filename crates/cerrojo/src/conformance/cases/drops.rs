@@ -10,9 +10,10 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
-    site::{GuardOf, Site, enter, job, on_own_thread, soon},
+    harness::Harness,
+    patience::soon,
+    site::{GuardOf, Site, enter, job, on_own_thread},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{Deadline, ErrorKind, LeaseState, clock};
 

@@ -5,9 +5,11 @@ use std::{path::Path, time::Duration};
 use tokio::task::JoinSet;
 
 use super::super::{
-    Capability, Harness,
-    case::{Failure, Verdict, check},
-    site::{PATIENCE, Scratch, Site, job, soon},
+    capability::Capability,
+    harness::Harness,
+    patience::{PATIENCE, soon},
+    site::{Scratch, Site, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{ErrorKind, Locker, clock, spi::Backend};
 

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::super::{
-    Harness,
-    case::{Verdict, check},
-    site::{PATIENCE, Site, granted, job},
+    harness::Harness,
+    patience::PATIENCE,
+    site::{Site, granted, job},
+    verdict::{Verdict, check},
 };
 use crate::{
     LeaseState, clock,

@@ -8,10 +8,11 @@ use std::{
 };
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
     faulty::{Call, Fault},
-    site::{PATIENCE, Site, enter, eventually, job, soon},
+    harness::Harness,
+    patience::{PATIENCE, eventually, soon},
+    site::{Site, enter, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{ErrorKind, Instant, LeaseState, LostSignal, clock};
 

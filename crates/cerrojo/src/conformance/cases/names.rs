@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::super::{
-    Harness,
-    case::{Verdict, check},
     faulty::Call,
+    harness::Harness,
     site::Site,
+    verdict::{Verdict, check},
 };
 use crate::{ErrorKind, LockName};
 

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
-    site::{PATIENCE, Site, enter, eventually, job, soon},
+    harness::Harness,
+    patience::{PATIENCE, eventually, soon},
+    site::{Site, enter, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{Deadline, ErrorKind, Instant, LeaseState, clock, spi::CALL_LIMIT};
 

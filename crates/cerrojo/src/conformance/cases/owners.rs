@@ -3,10 +3,11 @@
 use std::{collections::HashSet, time::Duration};
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
     faulty::{Call, Fault},
-    site::{LeaseOf, PATIENCE, Site, enter, granted, job},
+    harness::Harness,
+    patience::PATIENCE,
+    site::{LeaseOf, Site, enter, granted, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{
     Error, ErrorKind, OwnerId, Result, Token, clock,

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::super::{
-    Harness,
-    case::{Verdict, check},
-    site::{Site, enter, job, soon},
+    harness::Harness,
+    patience::soon,
+    site::{Site, enter, job},
+    verdict::{Verdict, check},
 };
 use crate::{ErrorKind, clock, spi::Wait};
 

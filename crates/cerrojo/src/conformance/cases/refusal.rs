@@ -1,9 +1,9 @@
 //! What others are told of a holder.
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
+    harness::Harness,
     site::{Site, granted, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{
     Error, HolderInfo, Identity, LockName, Locker, Options,

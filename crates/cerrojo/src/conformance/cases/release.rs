@@ -1,10 +1,11 @@
 //! Giving back: released, not held, or unknown.
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
     faulty::{Call, Fault},
-    site::{PATIENCE, Site, enter, eventually, job, soon},
+    harness::Harness,
+    patience::{PATIENCE, eventually, soon},
+    site::{Site, enter, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{Deadline, ErrorKind, Instant, LeaseState, Ttl};
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
     faulty::{Call, Fault},
-    site::{Site, eventually, job},
+    harness::Harness,
+    patience::eventually,
+    site::{Site, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{
     ErrorKind, Guard, Instant, LeaseState, Locker, LostSignal, Token, clock, spi::Backend,

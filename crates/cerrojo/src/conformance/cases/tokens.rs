@@ -6,9 +6,10 @@ use tokio::task::JoinSet;
 
 use super::{
     super::{
-        Harness,
-        case::{Failure, Verdict, check},
-        site::{PATIENCE, Site, granted, job, soon},
+        harness::Harness,
+        patience::{PATIENCE, soon},
+        site::{Site, granted, job},
+        verdict::{Failure, Verdict, check},
     },
     owners::token_of,
 };

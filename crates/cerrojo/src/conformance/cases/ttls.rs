@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::super::{
-    Harness,
-    case::{Verdict, check},
-    site::{PATIENCE, Site, enter, granted, job},
+    harness::Harness,
+    patience::PATIENCE,
+    site::{Site, enter, granted, job},
+    verdict::{Verdict, check},
 };
 use crate::{
     Instant, Ttl,

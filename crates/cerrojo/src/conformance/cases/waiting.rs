@@ -8,10 +8,11 @@ use std::{
 use tokio::task::JoinSet;
 
 use super::super::{
-    Harness,
-    case::{Failure, Verdict, check},
     faulty::{Call, Fault},
-    site::{PATIENCE, Site, enter, eventually, granted, job, soon},
+    harness::Harness,
+    patience::{PATIENCE, eventually, soon},
+    site::{Site, enter, granted, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{
     Deadline, ErrorKind, Instant, LeaseState, Locker, Wait, clock,

@@ -15,14 +15,13 @@ use std::{
 use tokio::{runtime::Builder, sync::mpsc};
 
 use super::{
-    super::{
-        Harness,
-        case::{Failure, Verdict},
-        cases::count_up,
-        faulty::{Faults, Faulty},
-        site::{FaultyLocker, GuardOf, PATIENCE, job},
-    },
-    BETWEEN_POLLS,
+    cases::count_up,
+    child::BETWEEN_POLLS,
+    faulty::{Faults, Faulty},
+    harness::Harness,
+    patience::PATIENCE,
+    site::{FaultyLocker, GuardOf, job},
+    verdict::{Failure, Verdict},
 };
 use crate::{BoundTo, Instant, LeaseState, Locker, Ttl, clock};
 

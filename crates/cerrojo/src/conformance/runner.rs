@@ -1,0 +1,66 @@
+//! The entry points of a test program: the list of trials, and the `main` of a child process.
+
+use std::{io::Write, process::ExitCode};
+
+use libtest_mimic::{Failed, Trial};
+
+use super::{
+    case::Case,
+    cases,
+    child::Role,
+    harness::Harness,
+    puppet,
+    verdict::{Failure, Verdict},
+};
+
+/// One trial for each case that the harness's backend can be asked, named `harness::case`.
+pub fn trials<H: Harness>(harness: &H) -> Vec<Trial> {
+    let can = harness.capabilities();
+    let cases = cases::all::<H>().into_iter().filter(|case| case.wants(&can).is_none());
+    cases.map(|case| trial(harness.clone(), case)).collect()
+}
+
+fn trial<H: Harness>(harness: H, case: Case<H>) -> Trial {
+    let name = format!("{}::{}", harness.name(), case.name);
+    Trial::test(name, move || case.run(harness).map_err(Failed::from))
+}
+
+/// A table of the cases that [`trials`] leaves out for this harness, and of the capability that each needs.
+#[must_use]
+pub fn left_out<H: Harness>(harness: &H) -> String {
+    let (name, can) = (harness.name(), harness.capabilities());
+    let mut table = String::new();
+    for case in cases::all::<H>() {
+        if let Some(need) = case.wants(&can) {
+            table += &format!("left out: {name:<16} needs {need:<16} {}\n", case.name);
+        }
+    }
+    table
+}
+
+/// Does the work of a process that the suite started for this harness; `None` if this process is no such.
+///
+/// To be called first in `main`, once for each harness.
+pub fn child_main<H: Harness>(harness: &H) -> Option<ExitCode> {
+    let args: Vec<String> = std::env::args().collect();
+    let verdict = match Role::from_args(&harness.name(), &args)? {
+        Role::Puppet(url) => puppet::serve(harness, &url),
+        Role::Case(name) => serve_case(harness, &name),
+    };
+    if let Err(why) = &verdict {
+        // With nobody to tell, the exit code tells.
+        drop(writeln!(std::io::stderr(), "{why}"));
+    }
+    Some(if verdict.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// The case, until it ends or whoever started this process is gone.
+fn serve_case<H: Harness>(harness: &H, name: &str) -> Verdict {
+    let case = cases::all::<H>().into_iter().find(|case| case.name == name);
+    let case = case.ok_or_else(|| Failure::new(format!("no case {name}")))?;
+    std::thread::spawn(|| {
+        drop(std::io::copy(&mut std::io::stdin(), &mut std::io::sink()));
+        std::process::exit(1);
+    });
+    case.run_here(harness.clone())
+}
