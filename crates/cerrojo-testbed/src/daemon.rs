@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{Process, time::await_that};
+use crate::{process::Process, time::await_that};
 
 /// How long it may take to start or to end.
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);

@@ -1,7 +1,8 @@
 //! A TCP proxy that breaks the network on purpose.
 
 mod connection;
-mod line;
+mod counts;
+mod pipe;
 mod pump;
 
 use std::{
@@ -18,38 +19,9 @@ use std::{
 use rustix::event::{EventfdFlags, eventfd};
 
 use self::pump::{Order, Pump};
-use crate::Port;
+use crate::port::Port;
 
-/// Which way bytes go.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// From the client to the server: requests.
-    ToServer,
-    /// From the server to the client: replies.
-    ToClient,
-}
-
-/// What went one way so far, over all connections.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Bytes {
-    /// Bytes that reached the proxy.
-    pub arrived: u64,
-    /// Bytes that it passed on.
-    pub passed: u64,
-}
-
-/// What a proxy has seen so far.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Connections that clients made.
-    pub connections_seen: u64,
-    /// Those that are open now.
-    pub connections_open: u64,
-    /// Requests.
-    pub to_server: Bytes,
-    /// Replies.
-    pub to_client: Bytes,
-}
+pub use self::counts::{Bytes, Counts, Direction};
 
 /// A TCP proxy in front of a port of 127.0.0.1, on a port of its own.
 ///
@@ -76,10 +48,10 @@ impl Proxy {
         let (orders, received) = channel();
         let own = front.number();
         let mut pump = Pump::new(front, port)?;
-        let ears = Arc::clone(&bell);
+        let pump_bell = Arc::clone(&bell);
         let thread = std::thread::Builder::new()
             .name(format!("proxy-{own}"))
-            .spawn(move || pump.run(&received, &ears))?;
+            .spawn(move || pump.run(&received, &pump_bell))?;
         Ok(Self { port: own, orders, bell, thread: Some(thread) })
     }
 
@@ -111,7 +83,7 @@ impl Proxy {
     ///
     /// See [`Proxy::delay`].
     pub fn hold(&self, direction: Direction) -> io::Result<()> {
-        self.tell(move |pump| pump.rule(direction).way = line::Way::Held)
+        self.tell(move |pump| pump.rule(direction).flow = pipe::Flow::Held)
     }
 
     /// Keeps back what goes to the server on the connections that are open now, until [`heal`](Proxy::heal): a request that comes late, after the
@@ -130,7 +102,7 @@ impl Proxy {
     ///
     /// See [`Proxy::delay`].
     pub fn swallow(&self, direction: Direction) -> io::Result<()> {
-        self.tell(move |pump| pump.rule(direction).way = line::Way::Swallowed)
+        self.tell(move |pump| pump.rule(direction).flow = pipe::Flow::Swallowed)
     }
 
     /// Ends holding and swallowing: what was kept goes first.
@@ -139,7 +111,7 @@ impl Proxy {
     ///
     /// See [`Proxy::delay`].
     pub fn flow(&self, direction: Direction) -> io::Result<()> {
-        self.tell(move |pump| pump.rule(direction).way = line::Way::Open)
+        self.tell(move |pump| pump.rule(direction).flow = pipe::Flow::Open)
     }
 
     /// Ends the connection that passes the last of that many more bytes in this direction; with 0, the one whose

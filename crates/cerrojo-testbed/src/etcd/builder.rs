@@ -3,11 +3,10 @@
 use std::{io, time::Duration};
 
 use super::{
-    EtcdServer,
     ctl::Access,
-    server::{Ports, spelled},
+    server::{EtcdServer, Ports, spelled},
 };
-use crate::Certificates;
+use crate::certificates::Certificates;
 
 /// As in the field, but shorter, so that a test need not wait for an election.
 const DEFAULTS: [(&str, &str); 6] = [
@@ -28,6 +27,23 @@ pub struct EtcdBuilder {
     access: Access,
 }
 
+impl EtcdServer {
+    /// Starts one without further options.
+    ///
+    /// # Errors
+    ///
+    /// As [`EtcdBuilder::start`].
+    pub fn start() -> io::Result<Self> {
+        Self::builder().start()
+    }
+
+    /// For one with options.
+    #[must_use]
+    pub fn builder() -> EtcdBuilder {
+        EtcdBuilder::default()
+    }
+}
+
 impl EtcdBuilder {
     /// Sets a flag of the command line, such as `auth-token-ttl`. Of two for one name the later wins.
     #[must_use]
@@ -36,7 +52,7 @@ impl EtcdBuilder {
         self
     }
 
-    /// How often a leader gives a sign of life, and how long the others wait for one, at least 5 times as long;
+    /// How often a leader sends a heartbeat, and how long the others wait for one, at least 5 times as long;
     /// whole milliseconds. 50 ms and 500 ms unless said otherwise; etcd's own are 100 ms and 1 s.
     ///
     /// No lease is granted for less than one and a half election timeouts, rounded up to a second.

@@ -3,8 +3,9 @@
 use std::{io, process::Command, time::Duration};
 
 use super::{
-    EtcdBuilder, EtcdServer, ctl,
-    server::{Ports, Status},
+    builder::EtcdBuilder,
+    ctl,
+    server::{EtcdServer, Ports, Status},
 };
 use crate::time::await_that;
 

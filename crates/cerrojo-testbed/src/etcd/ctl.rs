@@ -5,8 +5,9 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use super::EtcdServer;
 use crate::need::find;
+
+pub(super) const ROOT_PASSWORD: &str = "testbed";
 
 /// How long a command may take; more than `etcdctl` waits for an answer of its own accord.
 const LIMIT_S: &str = "60";
@@ -41,7 +42,7 @@ impl Access {
         }
         // `root` may not yet be demanded of whoever makes it.
         let run = |words: &[&str]| run(&[&["--user", ""], words].concat());
-        run(&["user", "add", &format!("root:{}", EtcdServer::ROOT_PASSWORD)])?;
+        run(&["user", "add", &format!("root:{ROOT_PASSWORD}")])?;
         run(&["user", "grant-role", "root", "root"])?;
         self.users.iter().try_for_each(|user| user.make(&run))?;
         run(&["auth", "enable"]).map(drop)
@@ -70,7 +71,7 @@ pub(super) fn command(endpoints: &str, access: &Access, words: &[&str]) -> io::R
         command.args(["--endpoints", endpoints]);
     }
     if access.is_demanded && !words.contains(&"--user") {
-        command.args(["--user", &format!("root:{}", EtcdServer::ROOT_PASSWORD)]);
+        command.args(["--user", &format!("root:{ROOT_PASSWORD}")]);
     }
     command.args(words);
     Ok(command)

@@ -9,8 +9,8 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{EtcdServer, http};
-use crate::{Port, daemon::Daemon, need::find};
+use super::{http, server::EtcdServer};
+use crate::{daemon::Daemon, need::find, port::Port};
 
 /// A private `etcd grpc-proxy`, killed when dropped.
 #[derive(Debug)]

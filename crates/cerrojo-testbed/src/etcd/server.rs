@@ -11,11 +11,10 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::{
-    EtcdBuilder,
     ctl::{self, Access},
     http,
 };
-use crate::{Certificates, Port, daemon::Daemon, need::find};
+use crate::{certificates::Certificates, daemon::Daemon, need::find, port::Port};
 
 /// A private `etcd` with a folder of its own, on ports of its own, killed when dropped.
 ///
@@ -34,23 +33,8 @@ pub struct EtcdServer {
 }
 
 impl EtcdServer {
-    /// The password of `root` where [users are demanded](EtcdBuilder::auth).
-    pub const ROOT_PASSWORD: &str = "testbed";
-
-    /// Starts one without further options.
-    ///
-    /// # Errors
-    ///
-    /// As [`EtcdBuilder::start`].
-    pub fn start() -> io::Result<Self> {
-        Self::builder().start()
-    }
-
-    /// For one with options.
-    #[must_use]
-    pub fn builder() -> EtcdBuilder {
-        EtcdBuilder::default()
-    }
+    /// The password of `root` where [users are demanded](crate::EtcdBuilder::auth).
+    pub const ROOT_PASSWORD: &str = ctl::ROOT_PASSWORD;
 
     pub(super) fn new(
         ports: Ports,
@@ -167,7 +151,7 @@ impl EtcdServer {
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`EtcdBuilder::start`].
+    /// When it does not end, or as [`EtcdBuilder::start`](crate::EtcdBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.spawn()?;

@@ -8,7 +8,14 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{APP, PostgresServer, TESTBED, account, medium::Medium, psql::Psql, template::run};
+use super::{
+    account,
+    login::{APP, TESTBED},
+    medium::Medium,
+    psql::Psql,
+    server::PostgresServer,
+    template::run,
+};
 
 /// The files of a server as they were, and where the WAL stands that it has written since: what a restore to a point in time needs.
 /// Made by [`PostgresServer::back_up`].
@@ -35,6 +42,18 @@ pub(super) struct Restore {
     wal: PathBuf,
     password: String,
     point: String,
+}
+
+impl PostgresServer {
+    /// Copies its files as they are now, to restore them to a later point in time:
+    /// [`PostgresBuilder::restored`](crate::PostgresBuilder::restored).
+    ///
+    /// # Errors
+    ///
+    /// When it does not run, or has no room.
+    pub fn back_up(&self) -> io::Result<PostgresBackup> {
+        PostgresBackup::of(self, self.data().join("pg_wal"))
+    }
 }
 
 impl PostgresBackup {

@@ -10,8 +10,8 @@ use std::{
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::{PostgresServer, account, medium::Medium, psql::Psql, url};
-use crate::{Port, daemon::Daemon, need::find};
+use super::{account, login::url, medium::Medium, psql::Psql, server::PostgresServer};
+use crate::{daemon::Daemon, need::find, port::Port};
 
 /// The database by which it speaks of itself.
 const ADMIN: &str = "pgbouncer";

@@ -6,13 +6,14 @@ use std::{
 };
 
 use super::{
-    PostgresBackup, PostgresServer, TESTBED, account,
-    backup::{Primary, Restore},
+    account,
+    backup::{PostgresBackup, Primary, Restore},
+    login::TESTBED,
     medium::Medium,
-    server::Place,
+    server::{Location, PostgresServer},
     template::Template,
 };
-use crate::{Certificates, ClockSkew, Disk, Port};
+use crate::{certificates::Certificates, disk::Disk, port::Port, shim::ClockSkew};
 
 /// Of an option that stands twice the later one counts, so the options of the builder come after these.
 const DEFAULTS: [(&str, &str); 8] = [
@@ -57,6 +58,32 @@ enum Origin {
     Template,
     Primary(Primary),
     Backup(Restore),
+}
+
+impl PostgresServer {
+    /// Starts one without further options.
+    ///
+    /// # Errors
+    ///
+    /// As [`PostgresBuilder::start`].
+    pub fn start() -> io::Result<Self> {
+        Self::builder().start()
+    }
+
+    /// For one with options.
+    #[must_use]
+    pub fn builder() -> PostgresBuilder {
+        PostgresBuilder::default()
+    }
+
+    /// Starts a read-only streaming replica of `primary`, without further options.
+    ///
+    /// # Errors
+    ///
+    /// As [`PostgresBuilder::start`], and when `primary` does not run.
+    pub fn standby_of(primary: &Self) -> io::Result<Self> {
+        Self::builder().standby_of(primary).start()
+    }
 }
 
 impl PostgresBuilder {
@@ -154,8 +181,8 @@ impl PostgresBuilder {
         };
         self.configure(folder.path(), &data, port.number())?;
         let clock = self.has_clock_skew.then(ClockSkew::new).transpose()?;
-        let place = Place { folder, data, port };
-        let server = PostgresServer::new(place, password.to_owned(), clock)?.started()?;
+        let location = Location { folder, data, port };
+        let server = PostgresServer::new(location, password.to_owned(), clock)?.started()?;
         if matches!(self.origin, Origin::Backup(_)) {
             server.await_writes()?;
         }

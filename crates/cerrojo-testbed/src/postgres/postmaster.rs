@@ -14,7 +14,10 @@ use rustix::{
     process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal},
 };
 
-use crate::{Process, process::ends_within, time::await_that};
+use crate::{
+    process::{Process, ends_within},
+    time::await_that,
+};
 
 /// How long the processes may take to stand still, or to be gone.
 const LIMIT: Duration = Duration::from_secs(20);

@@ -13,16 +13,19 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::{
-    APP, PostgresBackup, PostgresBuilder, TESTBED, account, postmaster::Postmaster, psql::Psql, url,
+    account,
+    login::{APP, TESTBED, url},
+    postmaster::Postmaster,
+    psql::Psql,
 };
-use crate::{ClockSkew, Port, time::await_that};
+use crate::{port::Port, shim::ClockSkew, time::await_that};
 
 /// How long a server may take to start, to follow or to be promoted.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Where a server is.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct Location {
     pub(super) folder: TempDir,
     pub(super) data: PathBuf,
     pub(super) port: Port,
@@ -36,48 +39,24 @@ pub(super) struct Place {
 /// whatever the options say. Where we are root it runs as the user `postgres`, as it refuses to be root.
 ///
 /// Servers of one process are copies of one cluster: they share their password and, which no two others do, their
-/// system identifier. [Fast](PostgresBuilder::fast) ones are copies of another.
+/// system identifier. [Fast](crate::PostgresBuilder::fast) ones are copies of another.
 #[derive(Debug)]
 pub struct PostgresServer {
     /// Before the folder that it works in: fields are dropped in order.
     postmaster: Mutex<Option<Postmaster>>,
-    place: Place,
+    location: Location,
     password: String,
     clock: Option<ClockSkew>,
 }
 
 impl PostgresServer {
-    /// Starts one without further options.
-    ///
-    /// # Errors
-    ///
-    /// As [`PostgresBuilder::start`].
-    pub fn start() -> io::Result<Self> {
-        Self::builder().start()
-    }
-
-    /// For one with options.
-    #[must_use]
-    pub fn builder() -> PostgresBuilder {
-        PostgresBuilder::default()
-    }
-
-    /// Starts a read-only streaming replica of `primary`, without further options.
-    ///
-    /// # Errors
-    ///
-    /// As [`PostgresBuilder::start`], and when `primary` does not run.
-    pub fn standby_of(primary: &Self) -> io::Result<Self> {
-        Self::builder().standby_of(primary).start()
-    }
-
     pub(super) fn new(
-        place: Place,
+        location: Location,
         password: String,
         clock: Option<ClockSkew>,
     ) -> io::Result<Self> {
         clock.as_ref().map_or(Ok(()), |clock| account::own(clock.folder()))?;
-        Ok(Self { postmaster: Mutex::default(), place, password, clock })
+        Ok(Self { postmaster: Mutex::default(), location, password, clock })
     }
 
     pub(super) fn started(self) -> io::Result<Self> {
@@ -88,13 +67,13 @@ impl PostgresServer {
     /// Its port on 127.0.0.1, the same over restarts.
     #[must_use]
     pub fn port(&self) -> u16 {
-        self.place.port.number()
+        self.location.port.number()
     }
 
     /// Its address, of the form `127.0.0.1:5432`.
     #[must_use]
     pub fn address(&self) -> String {
-        self.place.port.address()
+        self.location.port.address()
     }
 
     /// The password of `postgres`, and of every role of [`create_role`](Self::create_role).
@@ -113,11 +92,11 @@ impl PostgresServer {
     /// The folder of its unix socket.
     #[must_use]
     pub fn socket_dir(&self) -> &Path {
-        self.place.folder.path()
+        self.location.folder.path()
     }
 
     pub(super) fn data(&self) -> &Path {
-        &self.place.data
+        &self.location.data
     }
 
     /// The process id of its first process, if it runs.
@@ -232,7 +211,7 @@ impl PostgresServer {
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`PostgresBuilder::start`].
+    /// When it does not end, or as [`PostgresBuilder::start`](crate::PostgresBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.start_process()
@@ -262,16 +241,6 @@ impl PostgresServer {
         })
     }
 
-    /// Copies its files as they are now, to restore them to a later point in time:
-    /// [`PostgresBuilder::restored`].
-    ///
-    /// # Errors
-    ///
-    /// When it does not run, or has no room.
-    pub fn back_up(&self) -> io::Result<PostgresBackup> {
-        PostgresBackup::of(self, self.place.data.join("pg_wal"))
-    }
-
     /// Waits until it is a primary.
     pub(super) fn await_writes(&self) -> io::Result<()> {
         await_that("a server that takes writes", LIMIT, || {
@@ -283,7 +252,7 @@ impl PostgresServer {
     ///
     /// # Errors
     ///
-    /// When it was not started with [`PostgresBuilder::clock_skew`].
+    /// When it was not started with [`PostgresBuilder::clock_skew`](crate::PostgresBuilder::clock_skew).
     pub fn set_clock_nanos(&self, ahead: i64) -> io::Result<()> {
         let no_shim = || io::Error::other("the server was started without clock_skew");
         self.clock.as_ref().ok_or_else(no_shim)?.set_nanos(ahead)
@@ -294,7 +263,7 @@ impl PostgresServer {
     }
 
     fn start_process(&self) -> io::Result<()> {
-        let postmaster = Postmaster::spawn(&mut self.invocation()?, &self.place.data)?;
+        let postmaster = Postmaster::spawn(&mut self.invocation()?, &self.location.data)?;
         self.await_answer(&postmaster).map_err(|error| self.with_log(&error))?;
         *self.postmaster() = Some(postmaster);
         Ok(())
@@ -303,7 +272,7 @@ impl PostgresServer {
     fn invocation(&self) -> io::Result<Command> {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let mut command = account::command(&account::program("postgres")?)?;
-        command.arg("-D").arg(&self.place.data).stderr(log);
+        command.arg("-D").arg(&self.location.data).stderr(log);
         if let Some(clock) = &self.clock {
             clock.apply(&mut command);
         }
@@ -325,7 +294,7 @@ impl PostgresServer {
     }
 
     fn log_path(&self) -> PathBuf {
-        self.place.folder.path().join("log")
+        self.location.folder.path().join("log")
     }
 
     fn postmaster(&self) -> MutexGuard<'_, Option<Postmaster>> {

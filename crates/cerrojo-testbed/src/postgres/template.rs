@@ -12,7 +12,11 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{APP, TESTBED, account, medium::Medium};
+use super::{
+    account,
+    login::{APP, TESTBED},
+    medium::Medium,
+};
 
 /// The cluster's own folder within.
 const DATA: &str = "template";

@@ -13,7 +13,7 @@ use rustix::{
     net::{AddressFamily, SocketFlags, SocketType, connect, socket_with},
 };
 
-use super::line::{Line, Rule, Verdict};
+use super::pipe::{Pipe, Rule, Verdict};
 
 /// The rules of both directions.
 #[derive(Debug, Default)]
@@ -26,8 +26,8 @@ pub(super) struct Rules {
 pub(super) struct Connection {
     client: TcpStream,
     server: TcpStream,
-    to_server: Line,
-    to_client: Line,
+    to_server: Pipe,
+    to_client: Pipe,
 }
 
 impl Connection {
@@ -37,7 +37,7 @@ impl Connection {
         client.set_nodelay(true)?;
         let server = start_connecting(port)?;
         server.set_nodelay(true)?;
-        Ok(Self { client, server, to_server: Line::default(), to_client: Line::default() })
+        Ok(Self { client, server, to_server: Pipe::default(), to_client: Pipe::default() })
     }
 
     /// What is to be waited for. An end of which nothing is wanted is left out: it would report its hang-up again and
@@ -101,8 +101,8 @@ impl Connection {
     }
 }
 
-/// What an end is wanted for: the line that begins there, and the one that ends there.
-fn interest(from: &Line, to: &Line, to_rule: &Rule, now: Instant) -> PollFlags {
+/// What an end is wanted for: the pipe that begins there, and the one that ends there.
+fn interest(from: &Pipe, to: &Pipe, to_rule: &Rule, now: Instant) -> PollFlags {
     let mut flags = PollFlags::empty();
     flags.set(PollFlags::IN, from.wants_to_read());
     flags.set(PollFlags::OUT, to.due(to_rule).is_some_and(|due| due <= now));

@@ -11,11 +11,11 @@ use std::{
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{
-    Counts, Direction,
     connection::{Connection, Rules},
-    line::Rule,
+    counts::{Counts, Direction},
+    pipe::Rule,
 };
-use crate::{Port, time::now};
+use crate::{port::Port, time::now};
 
 /// Something to be done by the thread.
 pub(super) type Order = Box<dyn FnOnce(&mut Pump) + Send>;

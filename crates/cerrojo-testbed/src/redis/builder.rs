@@ -2,16 +2,15 @@
 
 use std::{fs, io, path::Path};
 
-use super::{RedisServer, TESTBED};
-use crate::{Certificates, ClockSkew, Port, PowerLoss};
-
-/// What a process of `redis-server` is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Role {
-    #[default]
-    Store,
-    Sentinel,
-}
+use super::{
+    login::TESTBED,
+    server::{RedisServer, Role},
+};
+use crate::{
+    certificates::Certificates,
+    port::Port,
+    shim::{ClockSkew, PowerLoss},
+};
 
 /// The options of a server that is not started yet. A copy starts another one like it.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +25,23 @@ pub struct RedisBuilder {
 
 /// The port on which the nodes of a cluster speak to each other is so much above the other one. Since Redis 7 it could be any.
 const BUS: u16 = 10_000;
+
+impl RedisServer {
+    /// Starts one without further options.
+    ///
+    /// # Errors
+    ///
+    /// As [`RedisBuilder::start`].
+    pub fn start() -> io::Result<Self> {
+        Self::builder().start()
+    }
+
+    /// For one with options.
+    #[must_use]
+    pub fn builder() -> RedisBuilder {
+        RedisBuilder::default()
+    }
+}
 
 impl RedisBuilder {
     /// Adds a line to the configuration. Of two for one option the later wins. The value stands there as it is: quote

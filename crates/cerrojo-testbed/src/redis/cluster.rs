@@ -2,7 +2,7 @@
 
 use std::{io, ops::RangeInclusive, time::Duration};
 
-use super::{RedisBuilder, RedisServer};
+use super::{builder::RedisBuilder, server::RedisServer};
 use crate::time::await_that;
 
 /// How long the nodes may take to know each other.

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use super::{RedisBuilder, RedisServer};
+use super::{builder::RedisBuilder, server::RedisServer};
 use crate::time::await_that;
 
 /// How long agreement may take.
@@ -89,7 +89,7 @@ impl Sentinels {
 
 fn sentinel(master: &RedisServer) -> io::Result<RedisServer> {
     let name = Sentinels::NAME;
-    let (user, password) = super::TESTBED;
+    let (user, password) = super::login::TESTBED;
     let sentinel = RedisServer::builder()
         .sentinel()
         .option("sentinel monitor", &format!("{name} 127.0.0.1 {} 2", master.port()))

@@ -10,11 +10,28 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{RedisBuilder, RedisClient, Reply, TESTBED, builder::Role};
-use crate::{Certificates, ClockSkew, Port, PowerLoss, daemon::Daemon, time::await_that};
+use super::{
+    client::{RedisClient, Reply},
+    login::TESTBED,
+};
+use crate::{
+    certificates::Certificates,
+    daemon::Daemon,
+    port::Port,
+    shim::{ClockSkew, PowerLoss},
+    time::await_that,
+};
 
 /// How long a server may take to synchronize.
 const LIMIT: Duration = Duration::from_secs(20);
+
+/// What a process of `redis-server` is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Role {
+    #[default]
+    Store,
+    Sentinel,
+}
 
 /// A private `redis-server` with a folder of its own, on a port of its own, killed when dropped.
 ///
@@ -34,21 +51,6 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Starts one without further options.
-    ///
-    /// # Errors
-    ///
-    /// As [`RedisBuilder::start`].
-    pub fn start() -> io::Result<Self> {
-        Self::builder().start()
-    }
-
-    /// For one with options.
-    #[must_use]
-    pub fn builder() -> RedisBuilder {
-        RedisBuilder::default()
-    }
-
     pub(super) fn new(folder: TempDir, (port, bus): (Port, Option<Port>), role: Role) -> Self {
         let daemon = Daemon::default();
         Self {
@@ -153,7 +155,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`RedisBuilder::start`].
+    /// When it does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.shut_down()?;
         self.start_process()
@@ -163,7 +165,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`RedisBuilder::start`].
+    /// When it does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
     pub fn restart_empty(&self) -> io::Result<()> {
         self.kill()?;
         fs::remove_dir_all(self.data())?;
@@ -176,7 +178,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it was not started with [`RedisBuilder::power_loss`], or its files cannot be put back.
+    /// When it was not started with [`RedisBuilder::power_loss`](crate::RedisBuilder::power_loss), or its files cannot be put back.
     pub fn lose_power(&self) -> io::Result<()> {
         let power = self.power.as_ref().ok_or_else(|| no_shim("power_loss"))?;
         self.kill()?;
@@ -187,7 +189,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it was not started with [`RedisBuilder::clock_skew`].
+    /// When it was not started with [`RedisBuilder::clock_skew`](crate::RedisBuilder::clock_skew).
     pub fn set_clock_nanos(&self, ahead: i64) -> io::Result<()> {
         self.clock.as_ref().ok_or_else(|| no_shim("clock_skew"))?.set_nanos(ahead)
     }

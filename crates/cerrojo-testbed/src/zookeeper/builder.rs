@@ -2,11 +2,8 @@
 
 use std::{fs, io, path::Path};
 
-use super::{
-    ZooKeeperServer,
-    server::{Ports, Role},
-};
-use crate::{Certificates, Port};
+use super::server::{Ports, Role, ZooKeeperServer};
+use crate::{certificates::Certificates, port::Port};
 
 /// Of an option that stands twice the later one counts, so the options of the builder come after these.
 const DEFAULTS: [(&str, &str); 9] = [
@@ -27,6 +24,23 @@ const DEFAULTS: [(&str, &str); 9] = [
 pub struct ZooKeeperBuilder {
     options: Vec<(String, String)>,
     certificates: Option<Certificates>,
+}
+
+impl ZooKeeperServer {
+    /// Starts one without further options.
+    ///
+    /// # Errors
+    ///
+    /// As [`ZooKeeperBuilder::start`].
+    pub fn start() -> io::Result<Self> {
+        Self::builder().start()
+    }
+
+    /// For one with options.
+    #[must_use]
+    pub fn builder() -> ZooKeeperBuilder {
+        ZooKeeperBuilder::default()
+    }
 }
 
 impl ZooKeeperBuilder {

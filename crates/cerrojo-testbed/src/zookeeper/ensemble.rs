@@ -2,8 +2,11 @@
 
 use std::{io, iter::zip};
 
-use super::{ZooKeeperBuilder, ZooKeeperServer, server::Role};
-use crate::{Port, daemon::LIMIT, time::await_that};
+use super::{
+    builder::ZooKeeperBuilder,
+    server::{Role, ZooKeeperServer},
+};
+use crate::{daemon::LIMIT, port::Port, time::await_that};
 
 /// The ports at which a member speaks to the others.
 #[derive(Debug)]

@@ -11,10 +11,10 @@ use std::{
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::{ZooKeeperBuilder, java, session};
+use super::{java, session};
 use crate::{
-    Port,
     daemon::{Daemon, LIMIT},
+    port::Port,
     time::await_that,
 };
 
@@ -54,21 +54,6 @@ pub struct ZooKeeperServer {
 }
 
 impl ZooKeeperServer {
-    /// Starts one without further options.
-    ///
-    /// # Errors
-    ///
-    /// As [`ZooKeeperBuilder::start`].
-    pub fn start() -> io::Result<Self> {
-        Self::builder().start()
-    }
-
-    /// For one with options.
-    #[must_use]
-    pub fn builder() -> ZooKeeperBuilder {
-        ZooKeeperBuilder::default()
-    }
-
     pub(super) fn new(folder: TempDir, ports: Ports, role: Role) -> Self {
         Self { daemon: Daemon::default(), folder, ports, role }
     }
@@ -196,7 +181,7 @@ impl ZooKeeperServer {
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`ZooKeeperBuilder::start`].
+    /// When it does not end, or as [`ZooKeeperBuilder::start`](crate::ZooKeeperBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.spawn()?;

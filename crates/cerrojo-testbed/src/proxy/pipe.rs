@@ -7,9 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::Bytes;
+use super::counts::Bytes;
 
-/// How much is kept for a line before its sender has to wait.
+/// How much is kept for a pipe before its sender has to wait.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// What one read takes at most.
@@ -17,17 +17,17 @@ const READ_BYTES_MAX: usize = 16 * 1024;
 
 /// What becomes of the bytes of a direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Flow {
     #[default]
     Open,
     Held,
     Swallowed,
 }
 
-/// What holds for all lines of a direction.
+/// What holds for all pipes of a direction.
 #[derive(Debug, Default)]
 pub(super) struct Rule {
-    pub(super) way: Way,
+    pub(super) flow: Flow,
     pub(super) delay: Duration,
     pub(super) cut_after: Option<u64>,
     pub(super) bytes: Bytes,
@@ -52,7 +52,7 @@ enum End {
     Reset,
 }
 
-/// What a connection has to do after a line moved.
+/// What a connection has to do after a pipe moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     GoOn,
@@ -69,7 +69,7 @@ struct Chunk {
 
 /// Bytes on their way from one end to the other.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct Pipe {
     chunks: VecDeque<Chunk>,
     kept_bytes: usize,
     end: Option<(End, Instant)>,
@@ -78,17 +78,17 @@ pub(super) struct Line {
     pub(super) is_stranded: bool,
 }
 
-impl Line {
+impl Pipe {
     pub(super) fn wants_to_read(&self) -> bool {
         self.end.is_none() && self.kept_bytes < KEPT_BYTES_MAX
     }
 
     /// When there is something to write, if there is.
     pub(super) fn due(&self, rule: &Rule) -> Option<Instant> {
-        if rule.way == Way::Held || self.is_closed || self.is_stranded {
+        if rule.flow == Flow::Held || self.is_closed || self.is_stranded {
             return None;
         }
-        let end = self.end.filter(|_| rule.way == Way::Open);
+        let end = self.end.filter(|_| rule.flow == Flow::Open);
         self.chunks.front().map(|chunk| chunk.due).or(end.map(|(_, due)| due))
     }
 
@@ -124,7 +124,7 @@ impl Line {
     /// Passes on what is due.
     pub(super) fn write(&mut self, to: &TcpStream, rule: &mut Rule, now: Instant) -> Verdict {
         while self.due(rule).is_some_and(|due| due <= now) {
-            if rule.way == Way::Swallowed {
+            if rule.flow == Flow::Swallowed {
                 self.forget();
                 continue;
             }
@@ -138,7 +138,7 @@ impl Line {
         Verdict::GoOn
     }
 
-    /// Whoever would get it has gone. The line that begins there tells the other end, when it flows.
+    /// Whoever would get it has gone. The pipe that begins there tells the other end, when it flows.
     fn give_up(&mut self) {
         self.forget();
         self.is_closed = true;
