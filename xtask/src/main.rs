@@ -15,16 +15,18 @@ mod commands {
 mod needs;
 mod peers;
 mod process;
+mod programs;
 mod readme;
 mod released;
+mod report;
+mod schedule;
 mod servers;
 mod steps;
 mod trials;
 
 use std::process::ExitCode;
 
-/// What a chore answers: nothing, or why it failed.
-type Outcome = Result<(), String>;
+use crate::process::Outcome;
 
 /// One command: its name, what it takes, what it does, and the code that does it.
 struct Command {
@@ -37,7 +39,7 @@ struct Command {
 const COMMANDS: &[Command] = &[
     Command {
         name: "test",
-        takes: "[ARGS of cargo test]",
+        takes: "[PROGRAM ...] [-- ARGS]",
         does: "installs what the tests need, then runs them all; what fails is tried again, alone",
         run: commands::test::run,
     },
@@ -50,12 +52,12 @@ const COMMANDS: &[Command] = &[
     Command {
         name: "long",
         takes: "[ARGS of the tests]",
-        does: "runs the long forms of races, kills and power losses, and the first release beside today's",
+        does: "runs every case on every set-up, the long forms of races, kills and power losses, and the first release beside today's",
         run: commands::long::run,
     },
     Command {
         name: "stall",
-        takes: "[ARGS of cargo test]",
+        takes: "[PROGRAM ...] [-- ARGS]",
         does: "runs the tests while the machine stands still now and then",
         run: commands::stall::run,
     },

@@ -9,7 +9,7 @@ use std::{
     process::Command,
 };
 
-use crate::{Outcome, process};
+use crate::process::{self, Outcome};
 
 /// Debian packages, the program that proves that they are there, and the tests that use it.
 struct Need {

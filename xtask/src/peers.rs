@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use crate::{Outcome, process};
+use crate::process::{self, Outcome};
 
 /// What pins the versions.
 const PINS: [&str; 3] = ["requirements.txt", "package.json", "package-lock.json"];

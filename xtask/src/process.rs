@@ -5,7 +5,8 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::Outcome;
+/// The result of a chore: nothing, or why it failed.
+pub(crate) type Outcome = Result<(), String>;
 
 /// The root of the repository.
 pub(crate) fn root() -> PathBuf {
@@ -18,6 +19,16 @@ pub(crate) fn cargo(words: &str) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(words.split_whitespace()).current_dir(root());
+    // `cargo run` has set these for xtask itself. The build script of ring watches them: if they were passed on, ring and all crates above it would be
+    // built again after each cargo command that was typed by hand.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_"]
+            .iter()
+            .any(|start| name.to_string_lossy().starts_with(start))
+        {
+            command.env_remove(name);
+        }
+    }
     command
 }
 

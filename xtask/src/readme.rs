@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{Outcome, process};
+use crate::process::{self, Outcome};
 
 /// Runs the main job on the embedded store.
 pub(crate) const RUN: &str =

@@ -3,7 +3,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use crate::{Outcome, process};
+use crate::process::{self, Outcome};
 
 /// What counts as the first release.
 const COMMIT: &str = "9c80fe4";

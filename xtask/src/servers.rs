@@ -8,7 +8,7 @@ use std::{
     process::Command,
 };
 
-use crate::{Outcome, process};
+use crate::process::{self, Outcome};
 
 /// One version of one server.
 #[derive(Debug)]

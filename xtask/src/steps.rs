@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::Outcome;
+use crate::process::Outcome;
 
 /// The steps done so far.
 #[derive(Default)]
@@ -57,7 +57,7 @@ impl Done {
 }
 
 #[allow(clippy::disallowed_methods, reason = "shown to people; nothing is decided by it")]
-fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }
 

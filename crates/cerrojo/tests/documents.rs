@@ -7,7 +7,7 @@ use std::{fs, path::Path};
 fn sources() -> String {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut text = String::new();
-    for folder in ["src", "tests", "examples"] {
+    for folder in ["src", "tests", "examples", "../cerrojo-trials"] {
         read_all(&crates.join(folder), &mut text);
     }
     text
@@ -49,7 +49,10 @@ fn faults(promise: &str, sources: &str) -> Vec<String> {
 fn exists(proof: &str, sources: &str) -> bool {
     match proof {
         "compile_fail" | "token.rs" => true,
-        file if file.ends_with(".rs") => Path::new(env!("CARGO_MANIFEST_DIR")).join(file).exists(),
+        file if file.ends_with(".rs") => {
+            let own = Path::new(env!("CARGO_MANIFEST_DIR"));
+            own.join(file).exists() || own.join("..").join(file).exists()
+        }
         test => [format!("fn {test}"), format!(" as {test}"), format!("\"{test}\"")]
             .iter()
             .any(|name| sources.contains(name)),
@@ -73,7 +76,7 @@ fn rights(text: &str) -> Vec<&str> {
 fn the_rights_on_the_page_of_redis_are_those_that_the_suite_has() {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(own.join("../../docs/backends/redis.md")).unwrap();
-    let suite = fs::read_to_string(own.join("tests/conformance/redis.rs")).unwrap();
+    let suite = fs::read_to_string(own.join("../cerrojo-trials/tests/redis/suite.rs")).unwrap();
     let (_, page) = page.split_once("\nuser ").unwrap();
     let (_, suite) = suite.split_once("const RIGHTS").unwrap();
     let (page, suite) = (page.split("```").next().unwrap(), suite.split(';').next().unwrap());

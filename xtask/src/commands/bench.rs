@@ -2,7 +2,10 @@
 
 use std::process::Command;
 
-use crate::{Outcome, peers, process};
+use crate::{
+    peers,
+    process::{self, Outcome},
+};
 
 /// Builds the comparisons for speed and runs them. Peers that cannot be installed or built are left out.
 pub(crate) fn run(args: &[String]) -> Outcome {

@@ -2,10 +2,7 @@
 
 use std::{fs, path::Path};
 
-use crate::{
-    Outcome,
-    process::{cargo, root, run as run_command},
-};
+use crate::process::{Outcome, cargo, root, run as run_command};
 
 /// What people have beside it, with the embedded store, which is a default feature.
 const OTHERS: &[(&str, &str)] = &[

@@ -4,8 +4,7 @@ use std::process::{Command, Stdio};
 
 use super::{beside, licenses, wire};
 use crate::{
-    Outcome,
-    process::{cargo, root, run as run_command},
+    process::{Outcome, cargo, root, run as run_command},
     readme, released,
     steps::Steps,
 };
@@ -32,7 +31,6 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .step("the oldest SQLite", beside::compiles)
         .step("packages", || released::packages("--no-verify"))
         .step("documentation", documentation)
-        .step("examples", || run_command(&mut cargo("build --workspace --examples --all-features")))
         .step("README: the program", readme::example_runs)
         .step("README: cargo xtask test", test_and_build)
         // It prints little, so what passed only when it was tried again still stands near the end.

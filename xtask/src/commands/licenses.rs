@@ -2,10 +2,7 @@
 
 use std::fs;
 
-use crate::{
-    Outcome,
-    process::{cargo, output, root},
-};
+use crate::process::{Outcome, cargo, output, root};
 
 pub(crate) fn are_allowed() -> Outcome {
     let rules = fs::read_to_string(root().join("deny.toml")).map_err(|error| error.to_string())?;

@@ -1,22 +1,23 @@
 //! `cargo xtask long`
 
-use crate::{Outcome, needs, process, released};
+use crate::{
+    needs,
+    process::{self, Outcome},
+    released,
+};
 
 /// The variable by which a test takes its long form.
 const LONG: &str = "CERROJO_TEST_LONG";
 
 /// The tests that have a long form: package and target.
 const TARGETS: &[(&str, &str)] = &[
-    ("cerrojo", "etcd_faults"),
-    ("cerrojo", "fenced_file"),
-    ("cerrojo", "local_kills"),
-    ("cerrojo", "local_power_loss"),
-    ("cerrojo", "local_races"),
-    ("cerrojo", "postgres_grants"),
-    ("cerrojo", "postgres_guarded"),
-    ("cerrojo", "redis_faults"),
-    ("cerrojo", "redlock_faults"),
-    ("cerrojo", "zookeeper_faults"),
+    ("cerrojo-trials", "etcd"),
+    ("cerrojo-trials", "fenced_file"),
+    ("cerrojo-trials", "local"),
+    ("cerrojo-trials", "postgres"),
+    ("cerrojo-trials", "redis"),
+    ("cerrojo-trials", "redlock"),
+    ("cerrojo-trials", "zookeeper"),
 ];
 
 /// Runs the long forms, minutes each, one after the other, and then what compares with the first release, up to the first that fails.
@@ -48,8 +49,8 @@ mod tests {
         assert_eq!(listed.collect::<BTreeSet<_>>(), with_a_long_form());
     }
 
-    /// What a source with a long form has: the variable, or `rounds(SHORT, LONG)`, which reads it.
-    const MARKS: &[&str] = &[LONG, "rounds("];
+    /// What a source with a long form has: the variable, or a call that reads it.
+    const MARKS: &[&str] = &[LONG, "rounds(", "Suite::new("];
 
     /// Every `PACKAGE/TARGET` that has a long form.
     fn with_a_long_form() -> BTreeSet<String> {
@@ -64,12 +65,19 @@ mod tests {
         long.map(|target| format!("{}/{}", stem(package), stem(&target))).collect()
     }
 
-    /// The files of a test target: itself, or those beside its `main.rs`.
+    /// The files of a test target: itself, or those beside and below its `main.rs`.
     fn sources(target: &Path) -> Vec<PathBuf> {
         if target.is_file() {
             return vec![target.to_owned()];
         }
-        if target.join("main.rs").exists() { entries(target) } else { Vec::new() }
+        if target.join("main.rs").exists() { files_below(target) } else { Vec::new() }
+    }
+
+    fn files_below(path: &Path) -> Vec<PathBuf> {
+        if path.is_file() {
+            return vec![path.to_owned()];
+        }
+        entries(path).iter().flat_map(|entry| files_below(entry)).collect()
     }
 
     fn entries(folder: &Path) -> Vec<PathBuf> {

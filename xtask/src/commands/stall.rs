@@ -3,7 +3,10 @@
 use std::{collections::HashSet, fs, process::Command, thread, time::Duration};
 
 use super::test;
-use crate::{Outcome, process};
+use crate::{
+    process::{self, Outcome},
+    programs::Program,
+};
 
 /// How long all stands still, and how long it runs before that.
 const STALL: Duration = Duration::from_millis(400);
@@ -11,7 +14,7 @@ const RUN: Duration = Duration::from_secs(5);
 
 /// Runs the tests on a machine that stands still now and then, as one does that shares its host: a test that fails only here counts on time.
 pub(crate) fn run(args: &[String]) -> Outcome {
-    let mut command = test::command(args)?;
+    let programs = test::prepare(args)?;
     thread::spawn(|| {
         loop {
             thread_sleep(RUN);
@@ -21,7 +24,11 @@ pub(crate) fn run(args: &[String]) -> Outcome {
             signal("-CONT", &all);
         }
     });
-    process::run(&mut command)
+    // One at a time and without retries: only the stalls are to make a trial fail.
+    let fails = |program: &&Program| process::run(program.command().args(&program.args)).is_err();
+    let failed: Vec<_> =
+        programs.iter().filter(fails).map(|program| program.name.as_str()).collect();
+    if failed.is_empty() { Ok(()) } else { Err(format!("failed: {}", failed.join(", "))) }
 }
 
 #[allow(clippy::disallowed_methods, reason = "a thread of its own, and no test")]

@@ -1,9 +1,9 @@
 //! `cargo xtask versions`
 
-use std::process::Command;
-
 use crate::{
-    Outcome, needs, peers, process,
+    needs, peers,
+    process::Outcome,
+    programs::{self, Program},
     servers::{SERVERS, Server},
     steps::Steps,
     trials,
@@ -12,37 +12,17 @@ use crate::{
 /// By this only the short form is run.
 const SHORT: &str = "--short";
 
-/// What is run on each version of a store: a target, and which of its trials. Of the suite the plain set-ups: with TLS, other formats and poolers it runs on the installed
-/// version.
-const SUITES: &[(&str, &[(&str, &str)])] = &[
-    (
-        "redis",
-        &[
-            ("conformance", "redis::"),
-            ("conformance", "redis+cluster::"),
-            ("conformance", "redlock::"),
-            ("redis_line", ""),
-            ("redis_faults", ""),
-            ("redlock_faults", ""),
-        ],
-    ),
-    (
-        "postgres",
-        &[
-            ("conformance", "postgres::"),
-            ("postgres_grants", ""),
-            ("postgres_line", ""),
-            ("postgres_guarded", ""),
-            ("postgres_faults", ""),
-            ("postgres_fence", ""),
-        ],
-    ),
-    ("etcd", &[("conformance", "etcd::"), ("etcd_locks", ""), ("etcd_faults", "")]),
-    (
-        "zookeeper",
-        &[("conformance", "zookeeper::"), ("zookeeper_locks", ""), ("zookeeper_faults", "")],
-    ),
+/// The programs of cerrojo-trials that run on each version of a server.
+const SUITES: &[(&str, &[&str])] = &[
+    ("redis", &["redis", "redlock"]),
+    ("postgres", &["postgres"]),
+    ("etcd", &["etcd"]),
+    ("zookeeper", &["zookeeper"]),
 ];
+
+/// Parts of the names of set-ups that run on the installed version only. That leaves the main set-ups and Redis Cluster.
+const SKIPPED: &[&str] =
+    &["-erased::", "+tls::", "+3::", "+pgbouncer::", "+sentinel::", "redlock+"];
 
 /// Runs the suite and the fault tests of stores on other versions of their servers, up to the first that fails.
 pub(crate) fn run(args: &[String]) -> Outcome {
@@ -52,13 +32,14 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     }
     let servers = meant(&wanted)?;
     needs::install()?;
+    let built = programs::build()?;
     if !flags.is_empty() {
-        return short(servers);
+        return trials::run(&short(&built, servers)?);
     }
     peers::install()?;
     let mut steps = Steps::default();
     for server in servers {
-        steps.step(server.name(), || on(server));
+        steps.step(server.name(), || whole(&built, server));
     }
     steps.finish()
 }
@@ -75,34 +56,34 @@ fn meant(wanted: &[&String]) -> Result<Vec<&'static Server>, String> {
 }
 
 /// One lock through all that a lock goes through, on an old and on a new version of each store. It is part of `cargo xtask test`.
-pub(crate) fn short<'a>(servers: impl IntoIterator<Item = &'a Server>) -> Outcome {
-    for server in servers.into_iter().filter(|server| server.is_in_short) {
-        let mut test = tests(&format!("--test versions -- {}", server.store));
-        process::run(test.envs(server.variables()?))?;
-    }
-    Ok(())
+pub(crate) fn short<'a>(
+    built: &[Program],
+    servers: impl IntoIterator<Item = &'a Server>,
+) -> Result<Vec<Program>, String> {
+    let servers = servers.into_iter().filter(|server| server.is_in_short);
+    servers.map(|server| on(built, server, "versions", vec![server.store.to_owned()])).collect()
 }
 
-/// What fails is tried once more, alone.
-fn on(server: &Server) -> Outcome {
-    let variables = server.variables()?;
-    let lacks: String = server.lacks.iter().map(|word| format!(" --skip {word}")).collect();
+fn whole(built: &[Program], server: &Server) -> Outcome {
+    let skips =
+        || SKIPPED.iter().chain(server.lacks).map(|word| format!("--skip={word}")).collect();
     let suites = SUITES.iter().filter(|(store, _)| *store == server.store);
-    suites.flat_map(|(_, suites)| *suites).try_for_each(|(target, filter)| {
-        let mut suite = tests(&format!("--test {target} -- {filter}{lacks}"));
-        trials::run(suite.envs(variables.clone()), || {
-            let mut again = tests("");
-            again.envs(variables.clone());
-            again
-        })
-    })
+    let programs =
+        suites.flat_map(|(_, targets)| *targets).map(|target| on(built, server, target, skips()));
+    trials::run(&programs.collect::<Result<Vec<_>, _>>()?)
 }
 
-/// Of the whole workspace, as all other commands test it, so that nothing is built anew.
-fn tests(words: &str) -> Command {
-    let mut command = process::cargo(&format!("test --workspace --all-features {words}"));
-    command.env("CERROJO_TEST_REQUIRE", "1");
-    command
+/// A program of cerrojo-trials that finds this version of the server first.
+fn on(
+    built: &[Program],
+    server: &Server,
+    target: &str,
+    args: Vec<String>,
+) -> Result<Program, String> {
+    let program = programs::find(built, &format!("cerrojo-trials/{target}"))?;
+    let variables =
+        server.variables()?.into_iter().map(|(name, value)| (name.into(), value)).collect();
+    Ok(Program { name: format!("{}@{}", program.name, server.name()), variables, args, ..program })
 }
 
 #[cfg(test)]

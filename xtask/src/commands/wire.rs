@@ -2,10 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use crate::{
-    Outcome,
-    process::{cargo, output, root, run as run_command},
-};
+use crate::process::{Outcome, cargo, output, root, run as run_command};
 
 /// The folder of what is said to etcd.
 const FOLDER: &str = "crates/cerrojo/src/backend/etcd/wire";

@@ -14,8 +14,6 @@
 )]
 #![cfg(target_os = "linux")]
 
-#[path = "../../../cerrojo/tests/trials/stores.rs"]
-mod stores;
 #[path = "../cli/world.rs"]
 #[allow(dead_code, reason = "each test target uses a part")]
 mod world;
@@ -27,8 +25,8 @@ use std::{
 };
 
 use cerrojo_testbed::need;
+use cerrojo_trials::stores::{Running, STORES};
 use libtest_mimic::{Arguments, Trial};
-use stores::{Running, STORES};
 use world::World;
 
 const RELEASED: &str = "CERROJO_TEST_RELEASED";

@@ -1,0 +1,75 @@
+//! Requests that arrive when nobody wants them any more.
+
+use std::time::Duration;
+
+use cerrojo::{FencedGuard, Instant, Locker};
+use cerrojo_testbed::{Direction, Proxy};
+
+use super::{
+    route::Route,
+    site::Site,
+    store::{Fenced, Store},
+    timing::{ENDLESS_MS, SLACK},
+};
+use crate::{
+    checks::kind,
+    time::{LONG, millis, ttl},
+    trial::Outcome,
+    waiter::NAME,
+};
+
+/// By so much: the lock is taken and given back by another connection meanwhile.
+const LATE: Duration = Duration::from_secs(6);
+
+pub async fn a_request_that_arrives_after_the_release_blocks_nobody<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let server = site.ports()[0];
+    let slow = Proxy::start(server)?;
+    let front = Proxy::start(slow.port())?;
+    let locks = S::open(&site.url_at(&[front.port()], "")).await?;
+    let _beside = locks.acquire("beside").ttl(ttl(ENDLESS_MS)).await?;
+    // The end of the connection comes later yet, so the request is carried out.
+    slow.delay(Direction::ToServer, LATE)?;
+    let sent = slow.counts()?.to_server.arrived;
+    let acquiring = tokio::spawn(acquired(locks.clone()));
+    let late = slow.await_counts(LONG, move |counts| counts.to_server.arrived > sent)?;
+    front.lead_to(server)?;
+    acquiring.await??.release().await?;
+    assert_eq!(site.line(NAME)?.len(), 0);
+    let arrived = late.to_server.arrived;
+    slow.await_counts(LONG, move |counts| counts.to_server.passed >= arrived)?;
+    passes_on(&site).await
+}
+
+async fn acquired(locks: Locker<impl Fenced>) -> cerrojo::Result<FencedGuard> {
+    locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG).await
+}
+
+/// All of an acquisition, also that it is given up, happens while nothing arrives.
+pub async fn an_acquisition_that_arrives_after_it_was_given_up_blocks_nobody<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let route = Route::start(&site)?;
+    let locks = S::open(&route.url(&site)).await?;
+    locks.acquire("before").ttl(ttl(ENDLESS_MS)).await?.release().await?;
+    for wait in [millis(0), millis(1_000)] {
+        route.hold()?;
+        let given_up = locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(wait).await;
+        assert!(kind(given_up).is_some(), "granted by nobody");
+        route.heal()?;
+        passes_on(&site).await?;
+    }
+    Ok(())
+}
+
+/// Others get the lock long before any session has ended, and nothing remains.
+async fn passes_on<S: Store>(site: &Site<S>) -> Outcome {
+    let (start, locks) = (Instant::now(), site.locks().await?);
+    for _ in 0..20 {
+        locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG).await?.release().await?;
+    }
+    let took = Instant::now().since(start);
+    assert!(took < SLACK, "{took:?}");
+    site.until_in_line(0).await
+}

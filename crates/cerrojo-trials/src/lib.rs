@@ -1,0 +1,24 @@
+//! The code that Cerrojo's test programs share. The programs are in `tests/`, one for each store.
+#![cfg(target_os = "linux")]
+#![allow(async_fn_in_trait, reason = "a trial runs on the thread that started it")]
+
+pub mod batched_renewals;
+mod checks;
+pub mod child;
+pub mod consensus;
+pub mod faults;
+mod named;
+pub mod queue;
+pub mod stores;
+pub mod suite;
+mod theme;
+mod time;
+mod trial;
+pub mod waiter;
+pub mod waiter_process;
+pub mod warnings;
+
+pub use checks::{check_error, goes_on, is_lost, kind, kind_of, let_go, works};
+pub use theme::{Theme, run};
+pub use time::{LONG, connected, eventually, millis, soon, ttl, until};
+pub use trial::{Outcome, bounded, rounds, runtime, trial, trial_on};

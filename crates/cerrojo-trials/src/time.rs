@@ -1,0 +1,65 @@
+//! Durations, and waiting for a condition within a time limit.
+
+use std::{future::Future, time::Duration};
+
+use cerrojo::{ErrorKind, Instant, Result, Ttl, clock};
+
+use crate::trial::Outcome;
+
+/// Longer than anything takes on a busy machine; it only bounds a trial that fails.
+pub const LONG: Duration = Duration::from_secs(40);
+
+pub fn ttl(millis: u64) -> Ttl {
+    Ttl::millis(millis).unwrap()
+}
+
+pub fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// What `work` answers, which must be within [`LONG`].
+pub async fn soon<T>(what: &str, work: impl Future<Output = T>) -> Outcome<T> {
+    clock::within(LONG, work).await.map_err(|_| format!("{what}: not within {LONG:?}").into())
+}
+
+/// Comes true within [`LONG`]; what fails meanwhile is not true yet.
+pub async fn eventually(what: &str, mut is_so: impl FnMut() -> Outcome<bool>) -> Outcome {
+    let end = Instant::now() + LONG;
+    while !is_true(is_so(), what, end)? {
+        clock::sleep(millis(10)).await;
+    }
+    Ok(())
+}
+
+/// The same, for what takes an await to see.
+pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> Outcome<bool>) -> Outcome {
+    let end = Instant::now() + LONG;
+    while !is_true(is_so().await, what, end)? {
+        clock::sleep(millis(10)).await;
+    }
+    Ok(())
+}
+
+fn is_true(seen: Outcome<bool>, what: &str, end: Instant) -> Outcome<bool> {
+    match seen {
+        Ok(true) => Ok(true),
+        seen if Instant::now() >= end => {
+            Err(format!("not within {LONG:?}: {what}: {seen:?}").into())
+        }
+        _ => Ok(false),
+    }
+}
+
+/// A busy machine may need longer than a short limit allows.
+pub async fn connected<T, F>(connect: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let mut tries = 10;
+    loop {
+        match connect().await {
+            Err(error) if error.kind() != ErrorKind::Invalid && tries > 0 => tries -= 1,
+            connected => return connected,
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Leases that others end, and requests that got lost.
+
+use std::time::Duration;
+
+use cerrojo::{
+    AnyLocker, Deadline, LeaseState, Locker, Options,
+    backend::etcd::Etcd,
+    sessions::{Session, SessionEnd, SessionStore},
+    spi::{Backend, Request},
+};
+use cerrojo_testbed::{Direction, Proxy};
+use cerrojo_trials::{LONG, Outcome, connected, is_lost, millis, ttl};
+
+use super::site::{NAME, Site};
+
+pub(crate) async fn the_url_alone_opens_a_fenced_store(site: Site) -> Outcome {
+    let url = site.url();
+    match connected(|| cerrojo::connect(&url, Options::default())).await? {
+        AnyLocker::Fenced(locks) => Ok(locks.acquire(NAME).await?.release().await?),
+        _ => Err("etcd is not fenced".into()),
+    }
+}
+
+pub(crate) async fn locks_may_have_a_session_each(site: Site) -> Outcome {
+    let url = format!("{}?sessions=per-lock", site.url());
+    let locks = Locker::new(connected(|| Etcd::connect(&url)).await?);
+    let (first, second) = (locks.acquire(NAME).await?, locks.acquire("other").await?);
+    site.revoke_lease_of(&site.line()?[0])?;
+    is_lost(&first).await?;
+    assert_eq!(second.state(), LeaseState::Held);
+    Ok(second.release().await?)
+}
+
+/// Each by a program of its own, as `cerrojo renew` and `cerrojo release` are.
+pub(crate) async fn a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease(
+    site: Site,
+) -> Outcome {
+    let (_, locks) = site.locks().await?;
+    let guard = locks.acquire(NAME).ttl(ttl(60_000)).await?;
+    let (name, owner) = (guard.name().clone(), guard.owner());
+    guard.detach().await?;
+    locks.close(Deadline::after(LONG)).await?;
+    let leases = || {
+        let keys = format!("{}!session/", site.prefix);
+        let said = site.server.etcdctl(&["get", "--prefix", "--keys-only", &keys])?;
+        Ok::<_, std::io::Error>(said.lines().filter(|key| !key.is_empty()).count())
+    };
+    for _ in 0..2 {
+        let (_, locks) = site.locks().await?;
+        locks.renew(&name, owner, ttl(60_000)).await?;
+        locks.close(Deadline::after(LONG)).await?;
+        assert_eq!((leases()?, site.line()?.len()), (1, 1));
+    }
+    let (_, locks) = site.locks().await?;
+    locks.release(&name, owner).await?;
+    locks.close(Deadline::after(LONG)).await?;
+    assert_eq!(leases()?, 0);
+    Ok(())
+}
+
+/// Requests that were under way when the caller gave up arrive late, and do nothing.
+pub(crate) async fn a_lost_request_never_comes_back(site: Site) -> Outcome {
+    let proxy = Proxy::start(site.server.port())?;
+    let url = format!("etcd://{}/{}?call_limit_ms=200", proxy.address(), site.prefix);
+    let locks = Locker::new(connected(|| Etcd::connect(&url)).await?);
+    let (_, others) = site.locks().await?;
+    let _beside = locks.acquire("other").ttl(ttl(60_000)).await?;
+    for _ in 0..5 {
+        proxy.hold(Direction::ToServer)?;
+        let answer = locks.acquire(NAME).ttl(ttl(60_000)).wait(millis(300)).await;
+        assert!(answer.is_err(), "granted while nothing arrives");
+        proxy.heal()?;
+        // Long before the TTL ends.
+        others.acquire(NAME).wait(Duration::from_secs(10)).await?.release().await?;
+    }
+    Ok(())
+}
+
+/// A place that was taken over by another session still has the name that the first one gave it.
+pub(crate) async fn a_session_withdraws_only_what_hangs_from_it(site: Site) -> Outcome {
+    let (store, _) = site.locks().await?;
+    let open = || store.store().open(ttl(60_000), SessionEnd::Closed);
+    let (first, second) = (open().await?, open().await?);
+    let request = Request::new(NAME.parse()?, ttl(60_000));
+    let (name, owner) = (request.name(), request.owner());
+    assert!(first.enter(&request).await?.is_some());
+    assert!(second.adopt(name, owner).await?.is_some());
+    assert!(!first.withdraw(name, owner).await?);
+    assert_eq!(site.line()?.len(), 1);
+    assert!(second.withdraw(name, owner).await?);
+    assert_eq!(site.line()?.len(), 0);
+    Ok(())
+}
+
+/// The lease that it makes is old when the lock comes to it, and whoever keeps the lock has sent heartbeats meanwhile.
+pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl(
+    site: Site,
+) -> Outcome {
+    let (way, slow) = (Proxy::start(site.server.port())?, Proxy::start(site.server.port())?);
+    let by = async |proxy: &Proxy| {
+        let url = format!("etcd://{}/{}?call_limit_ms=8000", proxy.address(), site.prefix);
+        connected(|| Etcd::connect(&url)).await
+    };
+    let (keeper, renewer) = (Locker::new(by(&way).await?), by(&slow).await?);
+    let guard = keeper.acquire(NAME).ttl(ttl(6_000)).await?;
+    slow.delay(Direction::ToServer, millis(1_500))?;
+    renewer.renew(&NAME.parse()?, guard.owner(), ttl(6_000)).await?;
+    way.hold(Direction::ToServer)?;
+    way.hold(Direction::ToClient)?;
+    let next = site.locks().await?.1.acquire(NAME).wait(LONG).await?;
+    assert_eq!(guard.state(), LeaseState::Lost, "two at once");
+    Ok(next.release().await?)
+}

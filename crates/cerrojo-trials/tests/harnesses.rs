@@ -1,0 +1,25 @@
+//! A backend that is added to the library fails here until it has a program that runs the conformance suite.
+
+use std::{fs, path::Path};
+
+#[test]
+fn every_backend_in_the_source_is_tested_with_its_twin() {
+    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let read = |file: &str| fs::read_to_string(own.join(file)).unwrap_or_default();
+    let entries = fs::read_dir(own.join("../cerrojo/src/backend")).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    let names = paths.map(|path| path.file_stem().unwrap().to_str().unwrap().to_owned());
+    // A stand-in for platforms where a backend does not run is no backend.
+    let backends: Vec<_> = names.filter(|name| !name.ends_with("_elsewhere")).collect();
+    assert!(backends.iter().any(|name| name == "memory"), "{backends:?}");
+    for name in backends {
+        let target = format!("name = \"{name}\"\nharness = false");
+        assert!(read("Cargo.toml").contains(&target), "{name} has no test program");
+        let files = [".rs", "/main.rs", "/suite.rs"];
+        let source = files.map(|file| read(&format!("tests/{name}{file}"))).concat();
+        // A `Suite` always has the twin of its main set-up.
+        for part in [&format!("backend::{name}::"), "impl Harness for", "Suite::", ".run_with("] {
+            assert!(source.contains(part), "the program of {name} lacks `{part}`");
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Another server continues the store: a standby that is promoted, with and without the latest grants, and a backup that is restored to a point in
+//! time, or twice. Tokens jump by the timeline, or by the clock where that is the same.
+
+use std::{sync::Arc, time::Duration};
+
+use cerrojo::{Deadline, ErrorKind, Instant, LeaseState, Locker, clock, spi::Inspect};
+use cerrojo_testbed::PostgresServer;
+use cerrojo_trials::{LONG, Outcome, soon, ttl, until};
+use tokio::task::JoinHandle;
+
+use super::site::Site;
+use crate::server::{Locks, OnServer, ROLE, connect, fast};
+
+/// The timeline is above the count.
+const TIMELINE: u64 = 1 << 40;
+
+/// A primary and its standby.
+struct Pair {
+    primary: Site,
+    standby: PostgresServer,
+}
+
+impl Pair {
+    async fn start() -> Outcome<Self> {
+        let primary = Site::alone().await?;
+        let standby = fast().standby_of(&primary.server).start()?;
+        Ok(Self { primary, standby })
+    }
+
+    /// A locker that knows both.
+    async fn locks(&self) -> Outcome<Locks> {
+        let (one, other) = (self.primary.server.port(), self.standby.port());
+        let words = format!(
+            "host=127.0.0.1,127.0.0.1 port={one},{other} user={ROLE} dbname=app sslmode=disable table={}",
+            self.primary.table
+        );
+        Ok(Locker::new(connect(&words).await?))
+    }
+
+    /// From now on nothing reaches the standby.
+    async fn cut(&self) -> Outcome {
+        self.standby.superuser_sql("ALTER SYSTEM SET primary_conninfo = ''")?;
+        self.standby.superuser_sql("SELECT pg_reload_conf()")?;
+        let receivers = "SELECT count(*) FROM pg_stat_wal_receiver";
+        until("a standby that is cut off", async || {
+            Ok(self.standby.superuser_sql(receivers)? == "0")
+        })
+        .await
+    }
+
+    fn fail_over(&self) -> Outcome {
+        self.primary.server.stop()?;
+        Ok(self.standby.promote()?)
+    }
+}
+
+pub(crate) async fn holders_and_waiters_go_on_at_a_promoted_standby_and_tokens_jump(
+    _: Site,
+) -> Outcome {
+    let pair = Pair::start().await?;
+    let (locks, others) = (pair.locks().await?, pair.locks().await?);
+    let guard = locks.acquire("a").ttl(ttl(30_000)).await?;
+    let waiter: JoinHandle<_> =
+        tokio::spawn(async move { others.acquire("a").ttl(ttl(30_000)).wait(LONG * 2).await });
+    let observer = pair.primary.session().await?;
+    until("a waiter", async || Ok(observer.waiting("a").await? == 1)).await?;
+    let latest = locks.acquire("b").await?;
+    let before = latest.token().get();
+    latest.release().await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.fail_over()?;
+    let (renewals, token) = (guard.renewals(), guard.token());
+    until("a renewal", async || Ok(guard.renewals() > renewals)).await?;
+    assert_ne!(guard.state(), LeaseState::Lost);
+    assert!(!waiter.is_finished());
+    guard.release().await?;
+    let next = soon("the waiter", waiter).await???;
+    assert!(next.token() > token);
+    assert_eq!(next.token().get() / TIMELINE, before / TIMELINE + 1);
+    Ok(next.release().await?)
+}
+
+pub(crate) async fn tokens_jump_also_where_the_standby_lacked_the_latest_grants(
+    _: Site,
+) -> Outcome {
+    let pair = Pair::start().await?;
+    let locks = pair.locks().await?;
+    locks.acquire("a").await?.release().await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.cut().await?;
+    // A standby is told of 32 numbers of a sequence at a time.
+    for _ in 0..50 {
+        locks.acquire("a").await?.release().await?;
+    }
+    let forgotten = locks.acquire("a").ttl(ttl(6_000)).await?;
+    pair.fail_over()?;
+    let next = pair.locks().await?.acquire("a").wait(LONG).await?;
+    assert!(next.token() > forgotten.token());
+    // Whoever was forgotten learns it, and can do no harm where tokens are checked.
+    clock::within(LONG, forgotten.lost()).await?;
+    next.release().await?;
+    // Those who knew the old primary go on at the new one.
+    Ok(locks.acquire("a").wait(LONG).await?.release().await?)
+}
+
+pub(crate) async fn tokens_jump_where_a_backup_is_restored_to_a_point_in_time(_: Site) -> Outcome {
+    let site = Site::alone().await?;
+    let locks = site.locks().await?;
+    let early = locks.acquire("a").await?;
+    let backup = site.server.back_up()?;
+    early.release().await?;
+    site.server.superuser_sql("SELECT pg_create_restore_point('here')")?;
+    let mut tokens = Vec::new();
+    for _ in 0..50 {
+        let guard = locks.acquire("a").wait(LONG).await?;
+        tokens.push(guard.token());
+        guard.release().await?;
+    }
+    let gone = locks.acquire("never heard of").await?;
+    site.server.stop()?;
+    let server = Arc::new(fast().restored(&backup, "here").start()?);
+    let there = Site { server, table: site.table.clone() };
+    let restored = there.locks().await?;
+    assert_eq!(restored.holder(gone.name()).await?, None);
+    for name in ["a", "never heard of"] {
+        let guard = restored.acquire(name).wait(LONG).await?;
+        assert!(tokens.iter().chain([&gone.token()]).all(|token| guard.token() > *token));
+        assert_eq!(guard.store_id(), gone.store_id());
+        guard.release().await?;
+    }
+    Ok(())
+}
+
+/// As without an archive, where neither learns of the other's timeline.
+pub(crate) async fn tokens_rise_where_a_backup_is_restored_twice_to_one_timeline(
+    _: Site,
+) -> Outcome {
+    let site = Site::alone().await?;
+    let backup = site.server.back_up()?;
+    site.server.superuser_sql("SELECT pg_create_restore_point('here')")?;
+    let mut tokens = Vec::new();
+    for _ in 0..2 {
+        let server = Arc::new(fast().restored(&backup, "here").start()?);
+        let there = Site { server, table: site.table.clone() };
+        let locks = there.locks().await?;
+        for _ in 0..50 {
+            let guard = locks.acquire("a").wait(LONG).await?;
+            tokens.push(guard.token().get());
+            guard.release().await?;
+        }
+    }
+    assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
+    assert_eq!(tokens[0] / TIMELINE, tokens[99] / TIMELINE, "not the same timeline");
+    Ok(())
+}
+
+/// As where last night's dump is restored: the server is the same one, and has not been started since.
+pub(crate) async fn tokens_rise_where_an_older_copy_of_the_database_takes_its_place(
+    _: Site,
+) -> Outcome {
+    let site = Site::alone().await?;
+    let locks = site.locks().await?;
+    let guard = locks.acquire("a").await?;
+    let store = guard.store_id();
+    guard.release().await?;
+    locks.close(Deadline::after(LONG)).await?;
+    drop(locks);
+    let sessions = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'client'";
+    until("no session", async || Ok(site.server.superuser_sql(sessions)? == "0")).await?;
+    // Nobody may be connected to what is copied.
+    let copy = "\\c postgres\nCREATE DATABASE older TEMPLATE app";
+    until("a copy", async || Ok(site.server.superuser_sql(copy).is_ok())).await?;
+    let mut tokens = Vec::new();
+    for url in [site.url(), site.url().replace("/app?", "/older?")] {
+        let locks = Locker::new(connect(&url).await?);
+        for _ in 0..20 {
+            let guard = locks.acquire("a").wait(LONG).await?;
+            assert_eq!(guard.store_id(), store);
+            tokens.push(guard.token().get());
+            guard.release().await?;
+        }
+    }
+    assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
+    Ok(())
+}
+
+pub(crate) async fn a_lease_runs_for_its_ttl_at_a_promoted_standby_whose_clock_is_ahead(
+    _: Site,
+) -> Outcome {
+    let primary = Site::alone().await?;
+    let standby = fast().clock_skew().standby_of(&primary.server).start()?;
+    standby.set_clock_nanos(300_000_000_000)?;
+    let pair = Pair { primary, standby };
+    let (locks, others) = (pair.locks().await?, pair.locks().await?);
+    let guard = locks.acquire("a").ttl(ttl(30_000)).await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.fail_over()?;
+    until("an answer of the new primary", async || {
+        let refused = others.try_acquire("a").await.map(drop).unwrap_err();
+        Ok(refused.kind() == ErrorKind::Contended)
+    })
+    .await?;
+    let renewals = guard.renewals();
+    until("a renewal", async || Ok(guard.renewals() > renewals)).await?;
+    guard.release().await?;
+    Ok(others.acquire("a").wait(LONG).await?.release().await?)
+}
+
+/// As a machine that reboots: both take writes.
+pub(crate) async fn an_old_primary_that_is_back_grants_nothing_to_who_names_both(
+    _: Site,
+) -> Outcome {
+    let pair = Pair::start().await?;
+    let witness = pair.locks().await?;
+    witness.acquire("a").await?.release().await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.fail_over()?;
+    let guard = witness.acquire("a").ttl(ttl(60_000)).wait(LONG).await?;
+    pair.primary.server.restart()?;
+    let newcomer = pair.locks().await?;
+    let refused = newcomer.try_acquire("a").await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Contended, "{refused}");
+    guard.release().await?;
+    // Who has seen the new primary waits for it.
+    pair.standby.stop()?;
+    for locks in [&witness, &newcomer] {
+        let refused = locks.acquire("a").wait(Duration::from_secs(2)).await.unwrap_err();
+        assert_eq!(refused.kind(), ErrorKind::Unavailable, "{refused}");
+    }
+    pair.standby.restart()?;
+    let next = witness.acquire("a").wait(LONG).await?;
+    assert_eq!(next.token().get() / TIMELINE, 2);
+    Ok(next.release().await?)
+}
+
+/// As one whose machine has lost power: a lease of a few seconds outlives a cut all the same.
+pub(crate) async fn a_server_that_is_silent_hardly_delays_who_was_connected(site: Site) -> Outcome {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let (port, silent, table) = (site.server.port(), silent.local_addr()?.port(), &site.table);
+    let words = format!(
+        "host=127.0.0.1,127.0.0.1 port={port},{silent} user={ROLE} dbname=app sslmode=disable table={table} application_name={table}"
+    );
+    let store = connect(&words).await?;
+    let all = format!("application_name = '{table}'");
+    let mut fastest = LONG;
+    // A machine may stand still now and then.
+    for _ in 0..8 {
+        site.server.terminate_backends(&all)?;
+        let start = Instant::now();
+        until("an answer", async || Ok(store.holder(&"a".parse()?).await.is_ok())).await?;
+        fastest = fastest.min(Instant::now().since(start));
+    }
+    assert!(fastest < Duration::from_millis(900), "{fastest:?}");
+    Ok(())
+}

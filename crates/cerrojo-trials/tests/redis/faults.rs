@@ -1,0 +1,44 @@
+//! What goes wrong with a Redis server, on the way to it, and with those who write to it: every call ends in time, a lock that
+//! is lost reads lost, and all works again once the cause is gone. Each trial has servers of its own.
+
+pub(crate) mod child;
+mod cluster;
+mod failover;
+mod hang;
+mod keys;
+mod late;
+mod outage;
+mod overtaken;
+mod refused;
+mod replicas;
+mod room;
+mod sentinels;
+mod settings;
+mod site;
+mod strangers;
+
+use cerrojo_trials::Theme;
+use libtest_mimic::Trial;
+
+pub(crate) fn theme() -> Theme {
+    Theme::new("faults", trials(), 12).needs("redis-server")
+}
+
+fn trials() -> impl Iterator<Item = Trial> {
+    let themes = [
+        cluster::trials(),
+        failover::trials(),
+        hang::trials(),
+        keys::trials(),
+        late::trials(),
+        outage::trials(),
+        overtaken::trials(),
+        refused::trials(),
+        replicas::trials(),
+        room::trials(),
+        sentinels::trials(),
+        settings::trials(),
+        strangers::trials(),
+    ];
+    themes.into_iter().flatten()
+}

@@ -1,0 +1,37 @@
+//! What goes wrong with some of the nodes of a Redlock, and what must not come of it. Each trial has nodes of its own.
+
+pub(crate) mod child;
+mod connecting;
+mod grace;
+mod leftovers;
+mod one_bad;
+mod overtaken;
+mod quorum;
+mod restarts;
+mod site;
+mod together;
+mod users;
+mod waiters;
+
+use cerrojo_trials::Theme;
+use libtest_mimic::Trial;
+
+pub(crate) fn theme() -> Theme {
+    Theme::new("faults", trials(), 12).needs("redis-server")
+}
+
+fn trials() -> impl Iterator<Item = Trial> {
+    let themes = [
+        connecting::trials(),
+        grace::trials(),
+        leftovers::trials(),
+        one_bad::trials(),
+        overtaken::trials(),
+        quorum::trials(),
+        restarts::trials(),
+        together::trials(),
+        users::trials(),
+        waiters::trials(),
+    ];
+    themes.into_iter().flatten()
+}

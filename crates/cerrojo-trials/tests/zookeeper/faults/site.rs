@@ -1,0 +1,118 @@
+//! ZooKeeper as the trials of stores that three servers keep see it.
+
+use std::{io, time::Duration};
+
+use cerrojo::{Locker, backend::zookeeper::ZooKeeper};
+use cerrojo_testbed::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer};
+use cerrojo_trials::{
+    Outcome, connected,
+    consensus::{self, Entry, Servers, Store},
+};
+
+pub(crate) type Cluster = ZooKeeperEnsemble;
+pub(crate) type Server = ZooKeeperServer;
+pub(crate) type Locks = Locker<ZooKeeper>;
+pub(crate) type Site = consensus::Site<TestedZooKeeper>;
+pub(crate) type Sites = consensus::Sites<TestedZooKeeper>;
+
+/// Followers get all that there is from whoever is elected: those of ZooKeeper 3.8 that get what they lack sometimes do not count before the next
+/// election, or the one after that (ZOOKEEPER-4685).
+pub(crate) fn builder() -> ZooKeeperBuilder {
+    ZooKeeperServer::builder().fast().option("forceSnapshotSync", "true").option("initLimit", "15")
+}
+
+pub(crate) async fn connect(url: &str) -> cerrojo::Result<ZooKeeper> {
+    connected(|| ZooKeeper::connect(url)).await
+}
+
+/// A locker with sessions of its own.
+pub(crate) async fn open(url: &str) -> cerrojo::Result<Locks> {
+    connect(url).await.map(Locker::new)
+}
+
+pub(crate) struct TestedZooKeeper;
+
+impl Store for TestedZooKeeper {
+    type Backend = ZooKeeper;
+    type Server = Server;
+    type Cluster = Cluster;
+
+    /// The shortest session that is asked for.
+    const SHORTEST: Duration = Duration::from_secs(1);
+    /// How much later than its end the servers notice that a session has ended: they look at each tick.
+    const GRAIN: Duration = Duration::from_millis(200);
+    /// Of one locker with locks of one TTL: that of their session, and one beside the locks.
+    const CONNECTIONS_MAX: u64 = 2;
+
+    fn start_server() -> io::Result<Server> {
+        builder().start()
+    }
+
+    fn start_cluster() -> io::Result<Cluster> {
+        Cluster::of(&builder())
+    }
+
+    fn url(addresses: &str, root: &str, options: &str) -> String {
+        format!("zookeeper://{addresses}/{root}?{options}")
+    }
+
+    /// Has one of several that were frozen together serve again. Only thawed, a leader of ZooKeeper 3.8 sometimes goes on to lead and never commits
+    /// anything again.
+    fn wake(server: &Server) -> io::Result<()> {
+        server.kill()?;
+        server.restart()
+    }
+
+    fn nodes(cluster: &Cluster) -> &[Server] {
+        cluster.nodes()
+    }
+
+    fn leader(cluster: &Cluster) -> io::Result<usize> {
+        cluster.leader()
+    }
+
+    async fn connect(url: &str) -> cerrojo::Result<ZooKeeper> {
+        connect(url).await
+    }
+
+    async fn until_complete(servers: &Servers<Self>) -> Outcome {
+        Ok(servers.cluster().await_complete()?)
+    }
+
+    fn entries(servers: &Servers<Self>, root: &str) -> Outcome<Vec<Entry>> {
+        let leader = match servers {
+            Servers::One(server) => server,
+            Servers::Three(ensemble) => &ensemble.nodes()[ensemble.leader()?],
+        };
+        let root = format!("/{root}/");
+        let entry = |(session, path): &(u64, String)| {
+            let (name, node) = path.strip_prefix(&root)?.split_once('/')?;
+            let sequence = node.get(node.len().checked_sub(10)?..)?.to_owned();
+            let has_moved = node.matches("-lock-").count() > 1;
+            Some((sequence, Entry { name: name.to_owned(), session: *session, has_moved }))
+        };
+        let mut entries: Vec<_> = leader.ephemerals()?.iter().filter_map(entry).collect();
+        entries.sort_by(|one, other| one.0.cmp(&other.0));
+        Ok(entries.into_iter().map(|(_, entry)| entry).collect())
+    }
+
+    fn end_session(servers: &Servers<Self>, session: u64) -> Outcome {
+        Ok(servers.nodes()[0].close_session(session)?)
+    }
+
+    fn sessions(servers: &Servers<Self>) -> Outcome<usize> {
+        let dump = servers.nodes()[0].command("dump")?;
+        let (sessions, _) = dump.split_once("ephemeral nodes").ok_or(dump.as_str())?;
+        Ok(sessions.lines().filter(|line| line.trim_start().starts_with("0x")).count())
+    }
+
+    fn watches(servers: &Servers<Self>) -> Outcome<usize> {
+        let mut watches = 0;
+        for server in servers.nodes() {
+            let said = server.command("mntr")?;
+            let count = said.lines().find_map(|line| line.strip_prefix("zk_watch_count\t"));
+            watches += count.ok_or(said.as_str())?.parse::<usize>()?;
+        }
+        Ok(watches)
+    }
+}

@@ -1,0 +1,94 @@
+//! Builds the test programs of the workspace, and says how each is started.
+
+use std::{
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use serde_json::Value;
+
+use crate::process;
+
+/// Always the whole workspace: another selection has other features, and would be built again.
+const TEST: &str = "test --workspace --all-features";
+
+/// One run of a test program.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Program {
+    /// Package and target: `cerrojo-trials/redis`, `cerrojo/lib`.
+    pub(crate) name: String,
+    /// `None` for the doctests, which only cargo can run.
+    pub(crate) executable: Option<PathBuf>,
+    /// The folder of its package.
+    pub(crate) folder: PathBuf,
+    pub(crate) variables: Vec<(OsString, OsString)>,
+    /// Filters and options for the test harness.
+    pub(crate) args: Vec<String>,
+}
+
+impl Program {
+    /// The command without [`args`](Self::args). With `CERROJO_TEST_REQUIRE` a test that lacks a program or a right fails, and is not ignored.
+    pub(crate) fn command(&self) -> Command {
+        let doctests = || process::cargo(&format!("{TEST} --doc --no-fail-fast --"));
+        let mut command = self.executable.as_ref().map_or_else(doctests, Command::new);
+        command
+            .current_dir(&self.folder)
+            .envs(self.variables.clone())
+            .env("CERROJO_TEST_REQUIRE", "1");
+        command
+    }
+
+    /// The program in one of cargo's messages, if the message is about a test program.
+    fn of(message: &str) -> Option<Self> {
+        let message: Value = serde_json::from_str(message).ok()?;
+        let text = |pointer| message.pointer(pointer)?.as_str();
+        message.pointer("/profile/test")?.as_bool().filter(|is_test| *is_test)?;
+        let folder = Path::new(text("/manifest_path")?).parent()?.to_owned();
+        let target = match text("/target/kind/0")? {
+            kind @ ("lib" | "bin") => kind,
+            _ => text("/target/name")?,
+        };
+        let name = format!("{}/{target}", folder.file_name()?.display());
+        Some(Self {
+            name,
+            executable: Some(text("/executable")?.into()),
+            folder,
+            ..Self::default()
+        })
+    }
+}
+
+/// Builds all that `cargo test` would build, examples too, and returns all that it would run.
+pub(crate) fn build() -> Result<Vec<Program>, String> {
+    let words = format!("{TEST} --no-run --message-format json-render-diagnostics");
+    let messages = process::output(&mut process::cargo(&words))?;
+    let mut programs: Vec<_> = messages.lines().filter_map(Program::of).collect();
+    programs.push(Program {
+        name: "doctests".to_owned(),
+        folder: process::root(),
+        ..Program::default()
+    });
+    programs.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(programs)
+}
+
+pub(crate) fn find(programs: &[Program], name: &str) -> Result<Program, String> {
+    let found = programs.iter().find(|program| program.name == name);
+    found.cloned().ok_or_else(|| format!("there is no test program {name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_test_programs_are_taken_from_cargos_messages() {
+        let message = r#"{"manifest_path":"/w/pack/Cargo.toml","target":{"kind":["example"],"name":"toy"},"profile":{"test":true},"executable":"/t/toy-1"}"#;
+        let name = |message: &str| Program::of(message).map(|program| program.name);
+        assert_eq!(name(message).unwrap(), "pack/toy");
+        assert_eq!(name(&message.replace("example", "lib")).unwrap(), "pack/lib");
+        assert_eq!(name(&message.replace("true", "false")), None);
+        assert_eq!(name(r#"{"reason":"build-finished"}"#), None);
+    }
+}

@@ -1,0 +1,77 @@
+//! Which test programs run side by side.
+//!
+//! A program runs several trials at once, and still keeps less than one core busy on average. So each core gets one program. With many more, trials
+//! would miss their short TTLs.
+
+use std::{panic::resume_unwind, sync::Mutex, thread};
+
+use crate::programs::Program;
+
+/// Sets how many programs run at once, beside one that only waits.
+const JOBS: &str = "CERROJO_TEST_JOBS";
+
+/// The long programs start first, so that none is left alone at the end. Neighbours run together, so heavy and light ones alternate.
+const FIRST: &[&str] = &[
+    "cerrojo-trials/zookeeper",
+    "cerrojo-trials/redis",
+    "cerrojo-trials/redlock",
+    "cerrojo-trials/postgres",
+    "cerrojo-trials/etcd",
+];
+/// These keep all cores busy. They start last, where they disturb few others.
+const LAST: &[&str] = &["cerrojo-bench/fleets", "doctests"];
+/// These have no server and hardly use a core. They run beside the others, one at a time.
+const WAITING: &[&str] =
+    &["cerrojo-trials/released_backend", "cerrojo-trials/memory", "cerrojo/write_a_backend"];
+
+pub(crate) fn jobs() -> Result<usize, String> {
+    let Ok(text) = std::env::var(JOBS) else {
+        return Ok(thread::available_parallelism().map_or(1, usize::from).min(6));
+    };
+    let jobs = text.parse().ok().filter(|jobs| *jobs > 0);
+    jobs.ok_or_else(|| format!("{JOBS} must be a number above 0, not `{text}`"))
+}
+
+/// Calls `run` once for each program.
+pub(crate) fn side_by_side<'a, T: Send>(
+    programs: &'a [Program],
+    jobs: usize,
+    run: impl Fn(&'a Program) -> T + Sync,
+) -> Vec<T> {
+    let (waiting, mut others): (Vec<_>, Vec<_>) =
+        programs.iter().partition(|program| WAITING.contains(&program.name.as_str()));
+    others.sort_by_key(|program| rank(&program.name));
+    let queue = Mutex::new(others.into_iter());
+    let next = || queue.lock().ok()?.next();
+    thread::scope(|scope| {
+        let work = || std::iter::from_fn(next).map(&run).collect::<Vec<_>>();
+        let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        let mut results: Vec<_> = waiting.into_iter().map(&run).collect();
+        for worker in workers {
+            results.extend(worker.join().unwrap_or_else(|panic| resume_unwind(panic)));
+        }
+        results
+    })
+}
+
+fn rank(name: &str) -> (bool, usize) {
+    (LAST.contains(&name), FIRST.iter().position(|first| *first == name).unwrap_or(FIRST.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_program_runs_once_and_the_long_ones_first() {
+        let mut names = [LAST[0], "other", FIRST[1], FIRST[0], WAITING[0]];
+        let programs = names.map(|name| Program { name: name.to_owned(), ..Program::default() });
+        let run = |jobs| side_by_side(&programs, jobs, |program| program.name.as_str());
+        names.reverse();
+        assert_eq!(run(1), names);
+        let mut all = run(3);
+        all.sort_unstable();
+        names.sort_unstable();
+        assert_eq!(all, names);
+    }
+}
