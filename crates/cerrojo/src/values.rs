@@ -5,5 +5,6 @@ pub(crate) mod error;
 pub(crate) mod holder;
 pub(crate) mod name;
 pub(crate) mod owner;
+pub(crate) mod presented;
 pub(crate) mod token;
 pub(crate) mod validity;

@@ -1,4 +1,4 @@
-//! What can go wrong at a fence that is kept in files.
+//! The errors of fences that are kept in files.
 
 use std::{io, path::PathBuf, time::Duration};
 
@@ -12,7 +12,7 @@ pub enum FileError {
     /// The holder has been overtaken. Nothing was changed; do nothing more for it.
     #[error(transparent)]
     Stale(#[from] Stale),
-    /// The token was granted by another store than those before: which of them is newer, nobody can say. Nothing was changed.
+    /// The token is from another store than the earlier ones, so it cannot be compared. Nothing was changed.
     ///
     /// When the store was replaced on purpose, tell the fence by `adopt`.
     #[error(
@@ -27,7 +27,7 @@ pub enum FileError {
         /// The store that was named with the token.
         presented: Option<StoreId>,
     },
-    /// Somebody else had the side lock until our deadline: one who is at work just now, or is frozen there. Nothing was changed.
+    /// Another client held the lock of the side file until our deadline. It is at work, or frozen. Nothing was changed.
     #[error("somebody else has had {} locked for {waited:?}: at work there, or frozen", path.display())]
     Busy {
         /// The side file whose lock is held.
@@ -69,7 +69,7 @@ pub enum FileError {
     /// The operating system refused. A file that was to be replaced is the old or the new, whole; the fence was never lowered.
     #[error("cannot {what} {}", path.display())]
     Io {
-        /// What was being done.
+        /// The action that failed.
         what: &'static str,
         /// To which file.
         path: PathBuf,

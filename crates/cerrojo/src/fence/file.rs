@@ -1,9 +1,8 @@
 //! A file that only the newest holder changes.
 //!
-//! Beside `FILE` stand `FILE.fence`, the [state] of its fence, and `FILE.fence.lock`, by whose lock accesses take turns; it is
-//! never removed. A crash may leave `FILE.cerrojo-draft` or `FILE.fence.cerrojo-draft`, which the next writer removes. All
-//! of them belong with the file: who moves or restores it takes `FILE.fence` along. A file without one has admitted
-//! no token yet.
+//! `FILE.fence` holds the [state] of the fence of `FILE`. Each access locks `FILE.fence.lock`, which is never removed. A crash
+//! may leave `FILE.cerrojo-draft` or `FILE.fence.cerrojo-draft`, which the next writer removes. Move and restore `FILE.fence`
+//! together with the file: a file without one has admitted no token yet.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -23,24 +22,23 @@
 //! # }
 //! ```
 //!
-//! What is not kept when a file is replaced: extended attributes and access control lists, and its other hard links, which go on to
-//! name the old file. A symbolic link is refused: name the file that it leads to. So is a file
-//! that is mounted without its folder: mount the folder.
+//! A replaced file loses its extended attributes and access control lists, and its other hard links go on to name the old file. A
+//! symbolic link is refused: name its target. So is a file that is mounted without its folder: mount the folder.
 
 use std::{path::PathBuf, time::Duration};
 
 use super::{
     FileError, PresentedToken, replace,
-    state::{self, Claim, State, StateFile},
+    state::{self, Access, State, StateFile},
 };
 use crate::StoreId;
 
 /// A file that is replaced whole, under a fence.
 ///
-/// Check and change are one step: nobody passes the fence in between, however long the change takes. Who is frozen there holds
-/// the others off until their own time limits ([`FileError::Busy`]) and corrupts nothing; when its process ends, the
-/// others go on. A crash or a power loss at any point leaves the old contents or the new, and a fence that is never lower than
-/// before, since what the fence admits is durable before the file changes.
+/// Check and change are one step: no client passes the fence in between, however long the change takes. A client that is frozen
+/// there blocks the others until their own time limits ([`FileError::Busy`]) or the end of its process, and corrupts nothing. A
+/// crash or a power loss at any point leaves the old contents or the new. The fence is never lower than before, since it is made
+/// durable before the file changes.
 ///
 /// Needs a Tokio runtime, on whose blocking threads it works.
 #[derive(Clone, Debug)]
@@ -88,7 +86,7 @@ impl FencedFile {
         change: impl FnOnce(Option<&[u8]>) -> B + Send + 'static,
     ) -> Result<(), FileError> {
         let path = self.path.clone();
-        self.access(Claim::new(token, store), move |old| {
+        self.access(Access::new(token, store), move |old| {
             replace::replace(&path, &change(old.as_deref()).into())
         })
         .await
@@ -111,7 +109,7 @@ impl FencedFile {
         token: impl Into<PresentedToken>,
         store: StoreId,
     ) -> Result<Option<Vec<u8>>, FileError> {
-        self.access(Claim::new(token, store), Ok).await
+        self.access(Access::new(token, store), Ok).await
     }
 
     /// From now on the fence counts tokens of `store`: see [`StateFile::adopt`].
@@ -127,7 +125,7 @@ impl FencedFile {
         self.fence.adopt(store).await
     }
 
-    /// What the fence remembers at this moment; waits for nobody and changes nothing.
+    /// The fence's state now. Takes no lock and changes nothing.
     ///
     /// # Errors
     ///
@@ -143,18 +141,18 @@ impl FencedFile {
     /// A path that cannot be fenced is refused before its fence is raised.
     async fn access<T: Send + 'static>(
         &self,
-        claim: Claim,
+        access: Access,
         work: impl FnOnce(Option<Vec<u8>>) -> Result<T, FileError> + Send + 'static,
     ) -> Result<T, FileError> {
         let path = self.path.clone();
         self.fence
-            .in_turn(move |fence| {
+            .locked(move |fence| {
                 replace::with_its_folder(&path)?;
                 let old = replace::contents(&path)?;
                 if old.as_deref().is_some_and(state::is_state) {
                     return Err(FileError::IsAState { path });
                 }
-                fence.pass(claim, State::default())?;
+                fence.pass(access, State::default())?;
                 work(old)
             })
             .await

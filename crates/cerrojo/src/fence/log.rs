@@ -24,7 +24,7 @@ use std::{
 
 use super::{
     FileError, PresentedToken, replace,
-    state::{Claim, State, StateFile, is_state},
+    state::{Access, State, StateFile, is_state},
 };
 use crate::StoreId;
 
@@ -114,7 +114,7 @@ impl FencedLog {
         bytes: impl Into<Vec<u8>>,
     ) -> Result<(), FileError> {
         let record = Record { token: token.into(), store, bytes: bytes.into() };
-        self.access(Claim::new(record.token, store), move |log, known| {
+        self.access(Access::new(record.token, store), move |log, known| {
             log.write(&record, known.end)
         })
         .await
@@ -136,10 +136,10 @@ impl FencedLog {
         token: impl Into<PresentedToken>,
         store: StoreId,
     ) -> Result<Records, FileError> {
-        self.access(Claim::new(token, store), |log, known| log.open_records(known.end)).await
+        self.access(Access::new(token, store), |log, known| log.open_records(known.end)).await
     }
 
-    /// The records so far, for who holds no lock and will not append because of what they say: the fence stays as it is.
+    /// The records so far, without raising the fence. For a reader that holds no lock and will not append because of them.
     ///
     /// # Errors
     ///
@@ -149,7 +149,7 @@ impl FencedLog {
     ///
     /// May be dropped at any time.
     pub async fn records(&self) -> Result<Records, FileError> {
-        self.in_turn(|log, _, known| log.open_records(known.end)).await
+        self.locked(|log, _, known| log.open_records(known.end)).await
     }
 
     /// From now on the fence counts tokens of `store`: see [`StateFile::adopt`]. Records of the store before stay.
@@ -175,30 +175,30 @@ impl FencedLog {
     ///
     /// May be dropped at any time.
     pub async fn state(&self) -> Result<State, FileError> {
-        self.in_turn(|_, fence, known| Ok(fence.load()?.at_least(known.state))).await
+        self.locked(|_, fence, known| Ok(fence.load()?.at_least(known.state))).await
     }
 
     async fn access<T: Send + 'static>(
         &self,
-        claim: Claim,
+        access: Access,
         work: impl FnOnce(&Self, Known) -> Result<T, FileError> + Send + 'static,
     ) -> Result<T, FileError> {
-        self.in_turn(move |log, fence, known| {
+        self.locked(move |log, fence, known| {
             replace::with_its_folder(&log.path)?;
             replace::with_one_name(&log.path)?;
-            fence.pass(claim, known.state)?;
+            fence.pass(access, known.state)?;
             work(log, known)
         })
         .await
     }
 
-    async fn in_turn<T: Send + 'static>(
+    async fn locked<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self, &StateFile, Known) -> Result<T, FileError> + Send + 'static,
     ) -> Result<T, FileError> {
         let log = self.clone();
         self.fence
-            .in_turn(move |fence| {
+            .locked(move |fence| {
                 let known = log.catch_up()?;
                 work(&log, fence, known)
             })
@@ -263,7 +263,7 @@ impl Known {
         while let Some((record, end)) =
             next_record(&mut reader, self.end, file_bytes).map_err(FileError::io("read", path))?
         {
-            self = Self { end, state: State::from(Claim::new(record.token, record.store)) };
+            self = Self { end, state: State::from(Access::new(record.token, record.store)) };
         }
         Ok(self)
     }

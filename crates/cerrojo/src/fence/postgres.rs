@@ -41,7 +41,7 @@ const ADOPT: &str = "SELECT \"cerrojo\".\"fence_adopt\"($1::uuid, $2)";
 const STALE: &str = "CR002";
 const OTHER_STORE: &str = "CR005";
 
-/// What says that somebody else was there at the same time.
+/// The codes of a conflict with a concurrent transaction.
 const BUSY: [SqlState; 3] = [
     SqlState::T_R_SERIALIZATION_FAILURE,
     SqlState::T_R_DEADLOCK_DETECTED,
@@ -55,7 +55,7 @@ pub enum TableError {
     /// The holder has been overtaken. Do nothing more for it.
     #[error(transparent)]
     Stale(#[from] Stale),
-    /// The token was granted by another store than those before: which of them is newer, nobody can say.
+    /// The token is from another store than the earlier ones, so it cannot be compared.
     ///
     /// When the store was replaced on purpose, tell the fence by [`FenceTable::adopt`].
     #[error(
@@ -63,7 +63,7 @@ pub enum TableError {
          replaced, the fence has to adopt the new one first"
     )]
     OtherStore {
-        /// What is guarded.
+        /// The name of the resource.
         resource: String,
         /// The store that the fence knows.
         expected: StoreId,
@@ -75,7 +75,7 @@ pub enum TableError {
         "somebody else was at the fence of {resource:?} at the same time: begin the transaction anew"
     )]
     Busy {
-        /// What is guarded.
+        /// The name of the resource.
         resource: String,
         /// The driver's error.
         source: Box<dyn StdError + Send + Sync>,
@@ -83,7 +83,7 @@ pub enum TableError {
     /// The server refused, or could not be asked.
     #[error("cannot {what}{}", said(&**source))]
     Failed {
-        /// What was being done.
+        /// The action that failed.
         what: &'static str,
         /// The driver's error.
         source: Box<dyn StdError + Send + Sync>,
@@ -156,9 +156,9 @@ impl FenceTable {
     /// back transaction raises nothing, so what was read in it may be overwritten by somebody older. At any isolation level, but not in a READ
     /// ONLY transaction, nor inside of a savepoint: to roll back to that would lower the fence again.
     ///
-    /// It waits for whoever was admitted before, older or of the same token, until that transaction ends; no longer than the session's
-    /// `lock_timeout`. Who is to be admitted to several resources goes through them in one order, as with any rows. The resource is named by
-    /// 1 to 1024 bytes without a NUL; the first token tells its fence the store.
+    /// It waits for the end of any transaction that was admitted before, for at most the session's `lock_timeout`. Pass the
+    /// fences of several resources in the same order everywhere, as with any rows. A resource's name has 1 to 1024 bytes without
+    /// a NUL. The first token sets the fence's store.
     ///
     /// # Errors
     ///
@@ -238,7 +238,7 @@ fn not_done(what: &'static str, error: tokio_postgres::Error, resource: &str) ->
     TableError::failed(what, error)
 }
 
-/// What the server said, which the driver leaves to the source, and what to do.
+/// The server's message, which the driver leaves to the source, and advice.
 fn said(error: &(dyn StdError + Send + Sync + 'static)) -> String {
     let of_server =
         error.downcast_ref::<tokio_postgres::Error>().and_then(|error| error.as_db_error());

@@ -9,7 +9,7 @@ use std::{
 
 use super::FileError;
 
-/// What the name of an unfinished file ends with.
+/// The suffix of a draft's name.
 const DRAFT: &str = ".cerrojo-draft";
 
 /// The path with `suffix` at the end of its file name.
@@ -19,7 +19,7 @@ pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// What is known of the regular file at `path`; nothing if there is none.
+/// The metadata of the regular file at `path`; `None` if there is no file.
 ///
 /// A symbolic link is refused: a file that has two names would have two fences, and to rename onto a link would
 /// leave the file behind it as it was.
@@ -48,7 +48,7 @@ pub(super) fn with_its_folder(path: &Path) -> Result<(), FileError> {
             let what = "mounted without its folder, where its fence is";
             Err(FileError::NotAFile { path: path.to_owned(), what })
         }
-        // Whatever else is wrong is found by who opens it.
+        // Opening the file reports any other error.
         _ => Ok(()),
     }
 }
@@ -72,7 +72,7 @@ pub(super) fn with_one_name(path: &Path) -> Result<(), FileError> {
     }
 }
 
-/// Elsewhere nobody can tell.
+/// Other systems cannot tell.
 #[cfg(not(unix))]
 pub(super) fn with_one_name(_: &Path) -> Result<(), FileError> {
     Ok(())
@@ -86,8 +86,7 @@ pub(super) fn contents(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
 
 /// Puts a file with these bytes in the place of the one at `path`, with its mode and owner, durably.
 ///
-/// Only for who has the fence's turn: the draft has always the same name, so what a crash has left of it is in the way
-/// of nobody.
+/// The caller holds the fence's file lock. The draft always has the same name, so crashes leave at most one.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     let old = regular(path)?;
     let draft = beside(path, DRAFT);
@@ -137,7 +136,7 @@ pub(super) fn sync_folder(_: &Path) -> Result<(), FileError> {
     Ok(())
 }
 
-/// What replaces a file that others may not read is at no time readable to them.
+/// The draft of a private file is private from its creation.
 #[cfg(unix)]
 fn make_draft(draft: &Path, old: Option<&Metadata>) -> io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt;

@@ -1,4 +1,4 @@
-//! A fence whose state is a file: what guards a resource that is no file, or several of them.
+//! A fence whose state is a file: for a resource that is no file, or for several files.
 //!
 //! The file is one line of text: the store, the greatest token, and a checksum.
 //!
@@ -6,9 +6,9 @@
 //! cerrojo-fence 1 store 0a1b2c3d4e5f60718293a4b5c6d7e8f9 highest 34 crc32 0d4a1f6e
 //! ```
 //!
-//! It is replaced whole, by a file that is synced before and a folder that is synced after. Beside it stands `STATE.lock`, which is
-//! empty: whoever looks at the fence in order to pass it has an exclusive lock on it (`flock` on Unix). It is never removed; who
-//! removes it lets two pass at once. What a crash leaves of a replacement is `STATE.cerrojo-draft`, which the next one removes.
+//! The file is replaced whole: the draft is synced before, the folder after. A client that passes the fence holds an exclusive
+//! lock (`flock` on Unix) on the empty file `STATE.lock`. Never remove that file, or two clients may pass at once. A crash may
+//! leave `STATE.cerrojo-draft`, which the next replacement removes.
 //!
 //! This needs a filesystem of one machine, or one whose locks no server takes away from a client that is still at work.
 
@@ -18,8 +18,9 @@ use std::{
 };
 
 use super::{
-    Fence, FileError, PresentedToken, replace,
-    turn::{self, Turn},
+    Fence, FileError, PresentedToken,
+    file_lock::{self, FileLock},
+    replace,
 };
 use crate::StoreId;
 
@@ -36,9 +37,9 @@ pub struct State {
     highest: u64,
 }
 
-/// A token, and the store that is said to have granted it.
+/// The token of one access, with its store if the client has named one.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
+pub(super) struct Access {
     token: PresentedToken,
     store: Option<StoreId>,
 }
@@ -66,14 +67,14 @@ impl State {
         self.highest
     }
 
-    fn admit(self, claim: Claim, path: &Path) -> Result<Self, FileError> {
-        if self != Self::default() && self.store != claim.store {
-            let (expected, presented) = (self.store, claim.store);
+    fn admit(self, access: Access, path: &Path) -> Result<Self, FileError> {
+        if self != Self::default() && self.store != access.store {
+            let (expected, presented) = (self.store, access.store);
             return Err(FileError::OtherStore { path: path.to_owned(), expected, presented });
         }
         let mut fence = Fence::resume(self.highest);
-        fence.admit(claim.token)?;
-        Ok(Self { store: claim.store, highest: fence.highest() })
+        fence.admit(access.token)?;
+        Ok(Self { store: access.store, highest: fence.highest() })
     }
 
     /// Never lowers: to adopt the store that is known already changes nothing.
@@ -114,13 +115,13 @@ pub(super) fn is_state(bytes: &[u8]) -> bool {
     bytes.starts_with(MAGIC.as_bytes())
 }
 
-impl From<Claim> for State {
-    fn from(claim: Claim) -> Self {
-        Self { store: claim.store, highest: claim.token.get() }
+impl From<Access> for State {
+    fn from(access: Access) -> Self {
+        Self { store: access.store, highest: access.token.get() }
     }
 }
 
-impl Claim {
+impl Access {
     pub(super) fn new(token: impl Into<PresentedToken>, store: impl Into<Option<StoreId>>) -> Self {
         Self { token: token.into(), store: store.into() }
     }
@@ -169,8 +170,8 @@ impl StateFile {
         token: impl Into<PresentedToken>,
         store: impl Into<Option<StoreId>>,
     ) -> Result<State, FileError> {
-        let claim = Claim::new(token, store);
-        self.in_turn(move |fence| fence.pass(claim, State::default())).await
+        let access = Access::new(token, store);
+        self.locked(move |fence| fence.pass(access, State::default())).await
     }
 
     /// From now on the fence counts tokens of `store`, from the first: the store before it was replaced.
@@ -186,14 +187,14 @@ impl StateFile {
     ///
     /// As [`StateFile::admit`].
     pub async fn adopt(&self, store: StoreId) -> Result<State, FileError> {
-        self.in_turn(move |fence| {
+        self.locked(move |fence| {
             let old = fence.load()?;
             fence.save(old, old.adopt(store))
         })
         .await
     }
 
-    /// What the fence remembers at this moment; waits for nobody and changes nothing.
+    /// The fence's state now. Takes no lock and changes nothing.
     ///
     /// # Errors
     ///
@@ -204,29 +205,29 @@ impl StateFile {
     /// May be dropped at any time.
     pub async fn state(&self) -> Result<State, FileError> {
         let fence = self.clone();
-        turn::blocking(move || fence.load()).await
+        file_lock::blocking(move || fence.load()).await
     }
 
     /// Does `work`, which may block, while nobody else is at this fence.
-    pub(super) async fn in_turn<T: Send + 'static>(
+    pub(super) async fn locked<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Self) -> Result<T, FileError> + Send + 'static,
     ) -> Result<T, FileError> {
-        let turn = Turn::take(replace::beside(&self.path, ".lock"), self.wait).await?;
+        let file_lock = FileLock::take(replace::beside(&self.path, ".lock"), self.wait).await?;
         let fence = self.clone();
-        turn::blocking(move || {
+        file_lock::blocking(move || {
             let done = work(&fence);
-            drop(turn);
+            drop(file_lock);
             done
         })
         .await
     }
 
-    /// Admits, given that `seen` has been admitted already. Only for who has the turn.
-    pub(super) fn pass(&self, claim: Claim, seen: State) -> Result<State, FileError> {
+    /// Admits the access, given that `seen` has been admitted already. The caller holds the file lock.
+    pub(super) fn pass(&self, access: Access, seen: State) -> Result<State, FileError> {
         replace::with_its_folder(&self.path)?;
         let old = self.load()?;
-        self.save(old, old.at_least(seen).admit(claim, &self.path)?)
+        self.save(old, old.at_least(seen).admit(access, &self.path)?)
     }
 
     pub(super) fn load(&self) -> Result<State, FileError> {
@@ -251,7 +252,7 @@ impl StateFile {
 
     fn save(&self, old: State, new: State) -> Result<State, FileError> {
         if old == new {
-            // Whoever wrote it may have died before it was durable.
+            // The last writer may have died before the state was durable.
             replace::sync_folder(&self.path)?;
         } else {
             replace::replace(&self.path, new.to_line().as_bytes())?;
@@ -303,29 +304,29 @@ mod tests {
             let refused = admit(state, claim(9, other));
             assert!(matches!(refused, Err(FileError::OtherStore { .. })), "{other:?}");
         }
-        assert!(matches!(admit(state, claim(4, a)), Err(FileError::Stale(_))));
-        let unnamed = admit(State::default(), claim(5, None)).unwrap();
-        assert!(matches!(admit(unnamed, claim(5, a)), Err(FileError::OtherStore { .. })));
+        assert!(matches!(admit(state, access(4, a)), Err(FileError::Stale(_))));
+        let unnamed = admit(State::default(), access(5, None)).unwrap();
+        assert!(matches!(admit(unnamed, access(5, a)), Err(FileError::OtherStore { .. })));
     }
 
     #[test]
     fn to_adopt_a_new_store_starts_anew_and_to_adopt_the_same_lowers_nothing() {
         let [a, b] = stores();
-        let state = State::from(claim(5, a));
+        let state = State::from(access(5, a));
         assert_eq!(state.adopt(a), state);
         let adopted = state.adopt(b);
         assert_eq!((adopted.highest(), adopted.store()), (0, Some(b)));
-        assert!(admit(adopted, claim(1, b)).is_ok());
-        assert!(matches!(admit(adopted, claim(9, a)), Err(FileError::OtherStore { .. })));
+        assert!(admit(adopted, access(1, b)).is_ok());
+        assert!(matches!(admit(adopted, access(9, a)), Err(FileError::OtherStore { .. })));
     }
 
     #[test]
     fn what_is_seen_raises_a_state_of_the_same_store_only() {
         let [a, b] = stores();
-        let state = State::from(claim(5, a));
-        assert_eq!(state.at_least(claim(7, a).into()).highest(), 7);
-        assert_eq!(state.at_least(claim(3, a).into()).highest(), 5);
-        assert_eq!(state.at_least(claim(7, b).into()), state);
+        let state = State::from(access(5, a));
+        assert_eq!(state.at_least(access(7, a).into()).highest(), 7);
+        assert_eq!(state.at_least(access(3, a).into()).highest(), 5);
+        assert_eq!(state.at_least(access(7, b).into()), state);
         assert_eq!(state.at_least(State::default()), state);
         assert_eq!(State::default().at_least(state), state);
     }

@@ -1,4 +1,4 @@
-//! The line in which tasks of one process wait for one name, so that the store sees one waiter of each process.
+//! The queue in which the tasks of one locker wait for a name, so that the store sees one waiter of each locker.
 //!
 //! This is also where a lease could be passed from one task to the next without asking the store:
 //! docs/decisions/0003-local-hand-over.md says how.
@@ -12,40 +12,40 @@ use tokio::sync::Notify;
 
 use crate::{LockName, runtime::scheduling::let_others_take_it};
 
-/// The lines of one locker, for each name that somebody here has or asks for. Mostly nobody waits.
+/// The names that tasks of this locker hold or ask for, each with its waiters. Most names have none.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    lines: Mutex<HashMap<LockName, Option<Box<Line>>>>,
+    names: Mutex<HashMap<LockName, Option<Box<Waiters>>>>,
 }
 
-/// Those who wait behind the one whose turn it is, by the order in which they came.
+/// The tasks that wait behind the one whose turn it is.
 #[derive(Debug, Default)]
-struct Line {
-    places: BTreeMap<u64, Arc<Notify>>,
+struct Waiters {
+    by_arrival: BTreeMap<u64, Arc<Notify>>,
     last: u64,
 }
 
-/// The head of one line; the next in line comes when it is dropped.
+/// The right to ask the store for one name. It passes to the next waiter when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Turn {
     queue: Arc<Queue>,
     name: LockName,
 }
 
-/// Standing in a line.
-struct Place<'a> {
+/// One task in the queue.
+struct Waiter<'a> {
     queue: &'a Queue,
     name: &'a LockName,
     number: u64,
-    called: Arc<Notify>,
+    woken: Arc<Notify>,
     /// Whether the turn has been taken.
-    is_over: bool,
+    has_turn: bool,
 }
 
 impl Queue {
     /// Our turn, if nobody is before us.
     pub(crate) fn free_turn(self: &Arc<Self>, name: &LockName) -> Option<Turn> {
-        match self.lines().entry(name.clone()) {
+        match self.names().entry(name.clone()) {
             Entry::Vacant(free) => {
                 free.insert(None);
             }
@@ -58,45 +58,45 @@ impl Queue {
     ///
     /// # Cancel safety
     ///
-    /// Dropping leaves the line.
+    /// Dropping the future leaves the queue.
     pub(crate) async fn turn(self: &Arc<Self>, name: &LockName) -> Turn {
-        if let Some(mut place) = self.enter(name) {
-            place.called.notified().await;
-            place.is_over = true;
+        if let Some(mut waiter) = self.enter(name) {
+            waiter.woken.notified().await;
+            waiter.has_turn = true;
         }
         Turn { queue: Arc::clone(self), name: name.clone() }
     }
 
     /// None: nobody is before us.
-    fn enter<'a>(&'a self, name: &'a LockName) -> Option<Place<'a>> {
-        match self.lines().entry(name.clone()) {
+    fn enter<'a>(&'a self, name: &'a LockName) -> Option<Waiter<'a>> {
+        match self.names().entry(name.clone()) {
             Entry::Vacant(free) => {
                 free.insert(None);
                 None
             }
-            Entry::Occupied(mut line) => {
-                let line = line.get_mut().get_or_insert_default();
-                line.last += 1;
-                let (number, called) = (line.last, Arc::<Notify>::default());
-                line.places.insert(number, Arc::clone(&called));
-                Some(Place { queue: self, name, number, called, is_over: false })
+            Entry::Occupied(mut waiters) => {
+                let waiters = waiters.get_mut().get_or_insert_default();
+                waiters.last += 1;
+                let (number, woken) = (waiters.last, Arc::<Notify>::default());
+                waiters.by_arrival.insert(number, Arc::clone(&woken));
+                Some(Waiter { queue: self, name, number, woken, has_turn: false })
             }
         }
     }
 
-    /// Calls the next, or takes the line away.
+    /// Wakes the next waiter, or removes the name.
     fn pass_on(&self, name: &LockName) {
-        let mut lines = self.lines();
-        let Some((name, Some(mut line))) = lines.remove_entry(name) else { return };
-        let Some((_, next)) = line.places.pop_first() else { return };
-        lines.insert(name, Some(line));
-        drop(lines);
+        let mut names = self.names();
+        let Some((name, Some(mut waiters))) = names.remove_entry(name) else { return };
+        let Some((_, next)) = waiters.by_arrival.pop_first() else { return };
+        names.insert(name, Some(waiters));
+        drop(names);
         next.notify_one();
         let_others_take_it();
     }
 
-    fn lines(&self) -> MutexGuard<'_, HashMap<LockName, Option<Box<Line>>>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
+    fn names(&self) -> MutexGuard<'_, HashMap<LockName, Option<Box<Waiters>>>> {
+        self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -106,16 +106,16 @@ impl Drop for Turn {
     }
 }
 
-/// Whoever leaves when its turn has just come passes it on.
-impl Drop for Place<'_> {
+/// A waiter that leaves just as its turn comes passes the turn on.
+impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        if self.is_over {
+        if self.has_turn {
             return;
         }
-        let mut lines = self.queue.lines();
-        let line = lines.get_mut(self.name).and_then(Option::as_mut);
-        let left = line.and_then(|line| line.places.remove(&self.number));
-        drop(lines);
+        let mut names = self.queue.names();
+        let waiters = names.get_mut(self.name).and_then(Option::as_mut);
+        let left = waiters.and_then(|waiters| waiters.by_arrival.remove(&self.number));
+        drop(names);
         if left.is_none() {
             self.queue.pass_on(self.name);
         }
@@ -152,7 +152,7 @@ mod tests {
         let second = second.await;
         drop(third);
         drop(second);
-        assert!(queue.lines().is_empty());
+        assert!(queue.names().is_empty());
     }
 
     #[tokio::test]
@@ -166,6 +166,6 @@ mod tests {
         drop(first);
         drop(second);
         drop(poll(third.as_mut()).unwrap());
-        assert!(queue.lines().is_empty());
+        assert!(queue.names().is_empty());
     }
 }

@@ -1,5 +1,5 @@
-//! Leases whose keepers end with their runtime, as when `main` returns while a guard lives, or has just been dropped: they are given back by a
-//! thread with a runtime and connections of its own, for which the end of the program waits a little.
+//! Releases the leases whose keeper has ended with its runtime, as when `main` returns. A thread with its own runtime and
+//! connections does that, and the end of the program waits a little for it.
 
 use std::{
     sync::{Arc, Mutex, PoisonError, mpsc},
@@ -8,105 +8,53 @@ use std::{
 };
 
 use tokio::{
-    runtime::{self, Handle},
+    runtime,
     sync::mpsc::{UnboundedReceiver, UnboundedSender, error::SendError, unbounded_channel},
 };
 
-use super::{Shared, held::Held};
 use crate::{
     LockName, OwnerId, Result,
     clock::{self, Elapsed, Instant},
-    spi::{Backend, Request},
+    spi::Backend,
 };
 
 /// For how long the end of a runtime may be held up, by all its leases together.
 pub(super) const LIMIT: Duration = Duration::from_secs(2);
 
 /// How many runtimes that have ended are remembered.
-const ENDINGS_MAX: usize = 64;
+const RUNTIMES_MAX: usize = 64;
 
-/// To give a lease back, until it is done. Where the runtime ends before, a thread does it.
-pub(super) struct Duty<B: Backend>(Option<Owed<B>>);
-
-enum Owed<B: Backend> {
-    /// What an owner may have got.
-    Asked(Arc<Shared<B>>, Left),
-    /// A lease that was granted.
-    Held(Arc<Held<B>>),
-}
-
-/// What an owner may have at the store.
+/// A lease or a waiter that may be left in the store.
 #[derive(Clone, Debug)]
-struct Left {
-    name: LockName,
-    owner: OwnerId,
-    /// Not only asked for.
-    is_granted: bool,
+pub(super) struct Leftover {
+    pub(super) name: LockName,
+    pub(super) owner: OwnerId,
+    /// False for a pending acquisition.
+    pub(super) is_granted: bool,
 }
 
-impl<B: Backend> Duty<B> {
-    /// Of somebody who asks for a lease.
-    pub(super) fn asks(shared: &Arc<Shared<B>>, request: &Request) -> Self {
-        let (name, owner) = (request.name().clone(), request.owner());
-        Self(Some(Owed::Asked(Arc::clone(shared), Left { name, owner, is_granted: false })))
-    }
-
-    /// Of whoever acts on a lease.
-    pub(super) fn of(held: &Arc<Held<B>>) -> Self {
-        Self(Some(Owed::Held(Arc::clone(held))))
-    }
-
-    /// Nothing is to be given back any more.
-    pub(super) fn is_done(&mut self) {
-        self.0 = None;
-    }
-}
-
-/// Work runs to its end, unless its runtime does not.
-impl<B: Backend> Drop for Duty<B> {
-    fn drop(&mut self) {
-        match self.0.take() {
-            None => {}
-            Some(Owed::Asked(shared, left)) => {
-                // A runtime that ends drops its tasks as if they ran.
-                let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
-                shared.rescue.give_back(&shared, runtime, left);
-            }
-            // Nobody gives back what the guard sees to, what is lost, or is to stand.
-            Some(Owed::Held(held)) => {
-                let is_ours = held.is_left_to_keeper();
-                if is_ours && !held.is_lost() && !held.published.stands() {
-                    let (name, owner) = (held.name().clone(), held.published.owner);
-                    let left = Left { name, owner, is_granted: true };
-                    held.shared.rescue.give_back(&held.shared, Some(held.runtime), left);
-                }
-            }
-        }
-    }
-}
-
-/// Gives back what runtimes have left.
+/// Releases the leftovers of runtimes that have ended.
 #[derive(Debug)]
 pub(crate) struct Rescue {
-    /// Its leases are not those of a process that was forked from it, whose memory has them too.
+    /// The process that owns the leases. A forked child has them in its memory too, and must not release them.
     pub(super) process: u32,
-    /// Of the runtimes that ended last.
-    last: Mutex<Vec<Ending>>,
+    /// The runtimes that ended last.
+    last: Mutex<Vec<EndedRuntime>>,
 }
 
 /// A runtime that has ended.
 #[derive(Debug)]
-struct Ending {
+struct EndedRuntime {
     runtime: Option<runtime::Id>,
-    /// For how long its leases may still hold up whoever ends it.
+    /// How much longer its leases may delay its end.
     patience: Duration,
-    /// To the thread that gives back, as long as it runs.
-    orders: UnboundedSender<Order>,
+    /// The inbox of the shutdown thread.
+    jobs: UnboundedSender<Job>,
 }
 
 #[derive(Debug)]
-struct Order {
-    left: Left,
+struct Job {
+    leftover: Leftover,
     /// Dropped when there is no more to wait for.
     done: mpsc::SyncSender<()>,
 }
@@ -118,52 +66,52 @@ impl Default for Rescue {
 }
 
 impl Rescue {
-    /// Waits for it, as long as there is patience. After that the thread goes on alone, while the process lives.
-    fn give_back<B: Backend>(
+    /// Waits for the release, within [`LIMIT`]. After that the thread goes on alone, while the process lives.
+    pub(super) fn give_back<B: Backend>(
         &self,
-        shared: &Arc<Shared<B>>,
+        backend: &Arc<B>,
         runtime: Option<runtime::Id>,
-        left: Left,
+        leftover: Leftover,
     ) {
         if std::process::id() != self.process {
             return;
         }
-        // Locked while it waits: what threads wait side by side counts once.
+        // Locked during the wait, so that the time of threads that wait side by side counts once.
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut ending = match last.iter().position(|ending| ending.runtime == runtime) {
+        let mut ended = match last.iter().position(|ended| ended.runtime == runtime) {
             Some(known) => last.remove(known),
-            None => Ending { runtime, patience: LIMIT, orders: start(shared) },
+            None => EndedRuntime { runtime, patience: LIMIT, jobs: start(backend) },
         };
         let (done, is_done) = mpsc::sync_channel(0);
-        if let Err(SendError(order)) = ending.orders.send(Order { left, done }) {
-            ending.orders = start(shared);
-            // Where there is no thread, the TTL ends it.
-            drop(ending.orders.send(order));
+        if let Err(SendError(job)) = ended.jobs.send(Job { leftover, done }) {
+            ended.jobs = start(backend);
+            // If no thread can be started, the TTL ends the lease.
+            drop(ended.jobs.send(job));
         }
         let asked_at = Instant::now();
-        // Whether it worked changes nothing here: else the TTL ends it.
-        let _ = is_done.recv_timeout(ending.patience);
-        ending.patience = ending.patience.saturating_sub(Instant::now().since(asked_at));
-        last.truncate(ENDINGS_MAX - 1);
-        last.insert(0, ending);
+        // If the release fails, the TTL ends the lease.
+        let _ = is_done.recv_timeout(ended.patience);
+        ended.patience = ended.patience.saturating_sub(Instant::now().since(asked_at));
+        last.truncate(RUNTIMES_MAX - 1);
+        last.insert(0, ended);
     }
 }
 
 /// Starts the thread. It ends when it has had nothing to do for a while.
-fn start<B: Backend>(shared: &Arc<Shared<B>>) -> UnboundedSender<Order> {
-    let (orders, told) = unbounded_channel();
-    let shared = Arc::clone(shared);
+fn start<B: Backend>(backend: &Arc<B>) -> UnboundedSender<Job> {
+    let (jobs, inbox) = unbounded_channel();
+    let backend = Arc::clone(backend);
     let work = move || {
         let runtime = runtime::Builder::new_current_thread().enable_all().build();
         let Ok(runtime) = runtime else { return };
-        runtime.block_on(obey(&shared.backend, told));
+        runtime.block_on(release_leftovers(&*backend, inbox));
         runtime.shutdown_background();
     };
     drop(thread::Builder::new().name("cerrojo-shutdown".to_owned()).spawn(work));
-    orders
+    jobs
 }
 
-async fn obey<B: Backend>(backend: &B, mut told: UnboundedReceiver<Order>) {
+async fn release_leftovers<B: Backend>(backend: &B, mut inbox: UnboundedReceiver<Job>) {
     let backend = match clock::within(LIMIT, backend.anew()).await {
         Ok(Ok(Some(backend))) => backend,
         outcome => {
@@ -171,9 +119,9 @@ async fn obey<B: Backend>(backend: &B, mut told: UnboundedReceiver<Order>) {
             return;
         }
     };
-    while let Some(Order { left, done }) = next(&mut told).await {
-        let given_back = left.give_back(&backend).await;
-        tell!(debug, lock = %left.name, ?given_back, "given back after the end of its runtime");
+    while let Some(Job { leftover, done }) = next(&mut inbox).await {
+        let given_back = leftover.give_back(&backend).await;
+        tell!(debug, lock = %leftover.name, ?given_back, "given back after the end of its runtime");
         drop(done);
         if given_back.is_err() {
             return;
@@ -181,16 +129,16 @@ async fn obey<B: Backend>(backend: &B, mut told: UnboundedReceiver<Order>) {
     }
 }
 
-async fn next(told: &mut UnboundedReceiver<Order>) -> Option<Order> {
-    if let Ok(order) = clock::within(LIMIT, told.recv()).await {
-        return order;
+async fn next(inbox: &mut UnboundedReceiver<Job>) -> Option<Job> {
+    if let Ok(job) = clock::within(LIMIT, inbox.recv()).await {
+        return job;
     }
-    // From here on another thread is started. What came until then is still done.
-    told.close();
-    told.recv().await
+    // Later jobs start another thread. Jobs that are in the inbox already are still done.
+    inbox.close();
+    inbox.recv().await
 }
 
-impl Left {
+impl Leftover {
     /// An error: the store does not answer.
     async fn give_back<B: Backend>(&self, backend: &B) -> Result<Result<()>, Elapsed> {
         let given_back = async {

@@ -1,4 +1,4 @@
-//! What a keeper publishes of its lease, and how it is read.
+//! The status of a lease: the keeper publishes it, guards and signals read it.
 
 use std::{
     sync::{
@@ -35,12 +35,12 @@ pub(crate) struct Status {
     pub(crate) valid_until: Instant,
     pub(crate) renewals: u64,
     pub(crate) ttl: Ttl,
-    /// Where a suspend of the machine puts off the end: for how long it had been suspended when `valid_until` was right.
+    /// If a suspend delays the end of the lease: the machine's total suspended time when `valid_until` was set.
     suspended: Option<Duration>,
 }
 
 impl Status {
-    fn put_off(&mut self) {
+    fn add_suspended_time(&mut self) {
         if let Some(then) = self.suspended {
             let since = clock::suspended_since(then);
             self.valid_until = self.valid_until + since;
@@ -57,18 +57,18 @@ impl Status {
     }
 }
 
-/// The keeper's side and everybody else's, of one lease.
+/// The published status of one lease.
 ///
-/// Status and clock are read as one, under the lock; and nothing is published once the validity is over. So nobody
-/// sees lost and then held.
+/// Status and clock are read together under the mutex, and nothing is published once the validity is over. So no reader sees lost
+/// and then held.
 #[derive(Debug)]
 pub(crate) struct Published {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
     status: Mutex<Status>,
     changed: Notify,
-    /// Whether the lease outlives its guard: nobody has the one of a take-up yet, or it is being detached.
-    stands: AtomicBool,
+    /// Whether the lease outlives its guard: it is being detached, or it was resumed and the caller has no guard yet.
+    is_detached: AtomicBool,
 }
 
 impl Published {
@@ -76,16 +76,16 @@ impl Published {
         let status =
             Status { state: LeaseState::Held, valid_until, renewals: 0, ttl, suspended: None };
         let (status, changed) = (Mutex::new(status), Notify::new());
-        Self { name, owner, status, changed, stands: AtomicBool::new(false) }
+        Self { name, owner, status, changed, is_detached: AtomicBool::new(false) }
     }
 
-    /// The same for a lease that [sleeps along](crate::spi::Lease::suspended) with the machine.
+    /// Marks a lease whose TTL [pauses](crate::spi::Lease::suspended) while the machine is suspended.
     pub(crate) fn sleeping_along(self, sleeps: bool) -> Self {
         self.lock().0.suspended = sleeps.then(clock::suspended);
         self
     }
 
-    /// Ready when the validity is over, whatever is published meanwhile but a renewal.
+    /// Ready when the validity is over. Only a renewal delays that.
     pub(crate) async fn validity_ends(&self) {
         while let Some(until) = self.coming_end() {
             clock::sleep_until(until).await;
@@ -104,7 +104,7 @@ impl Published {
         Status { state: status.state_at(now), ..*status }
     }
 
-    /// Changes the status, unless the lease is lost. False: it was, and is.
+    /// Changes the status. False: the lease is lost, and stays so.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Status)) -> bool {
         let (mut status, now) = self.lock();
         let lost = status.state_at(now) == LeaseState::Lost;
@@ -118,19 +118,19 @@ impl Published {
         !lost
     }
 
-    pub(crate) fn stands(&self) -> bool {
-        self.stands.load(Ordering::Acquire)
+    pub(crate) fn is_detached(&self) -> bool {
+        self.is_detached.load(Ordering::Acquire)
     }
 
-    pub(crate) fn let_stand(&self) {
-        self.stands.store(true, Ordering::Release);
+    pub(crate) fn mark_detached(&self) {
+        self.is_detached.store(true, Ordering::Release);
     }
 
     /// The status, and the time to judge it by: read first, so that a suspend in between does not count as time that has passed.
     fn lock(&self) -> (MutexGuard<'_, Status>, Instant) {
         let mut status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        status.put_off();
+        status.add_suspended_time();
         (status, now)
     }
 }
@@ -155,11 +155,11 @@ impl LostSignal {
     }
 
     pub(crate) fn accept(&self) {
-        self.0.stands.store(false, Ordering::Release);
+        self.0.is_detached.store(false, Ordering::Release);
     }
 
-    pub(crate) fn let_stand(&self) {
-        self.0.let_stand();
+    pub(crate) fn mark_detached(&self) {
+        self.0.mark_detached();
     }
 
     /// The state by the clock, now.
@@ -180,7 +180,8 @@ impl LostSignal {
         self.0.read().ttl
     }
 
-    /// Whether the end of the validity is put off by as long as the machine is suspended, as on the embedded store, whose users all sleep along.
+    /// Whether the validity pauses while the machine is suspended. It does on the embedded store, whose clients are all suspended
+    /// together.
     #[must_use]
     pub fn sleeps_along(&self) -> bool {
         self.0.read().suspended.is_some()
@@ -192,8 +193,8 @@ impl LostSignal {
         self.0.read().renewals
     }
 
-    /// Ready once [`valid_until`](Self::valid_until) is another one than `known`: after a renewal, the loss or the
-    /// release. Says which.
+    /// Waits until [`valid_until`](Self::valid_until) differs from `known`, and returns it. A renewal, the loss and the release
+    /// change it.
     ///
     /// Never ready again after `None`, which is final.
     ///

@@ -1,4 +1,4 @@
-//! What operators see: metrics by the `metrics` facade and events by `tracing`.
+//! The names of the metrics, which go to the `metrics` facade.
 //!
 //! Labels are few and of few values; the lock name is one only where [`Options::label_lock_name`] says so.
 //!
@@ -16,7 +16,7 @@ pub const ACQUISITIONS: &str = "cerrojo_acquisitions_total";
 pub const WAIT: &str = "cerrojo_wait_seconds";
 /// Histogram: seconds from the grant to the release or loss.
 pub const HOLD: &str = "cerrojo_hold_seconds";
-/// Gauge: acquisitions under way.
+/// Gauge: pending acquisitions.
 pub const WAITERS: &str = "cerrojo_waiters";
 /// Counter: renewals that failed without saying that the lease is gone.
 pub const RENEWALS_FAILED: &str = "cerrojo_renewals_failed_total";
@@ -28,13 +28,13 @@ pub const LOST: &str = "cerrojo_lost_total";
 const METADATA: Metadata<'static> =
     Metadata::new("cerrojo::watched", Level::INFO, Some(module_path!()));
 
-/// What one locker counts. The keys of what each acquisition counts are made once, since mostly nobody listens.
+/// The metrics of one locker. The keys that each acquisition needs are made once.
 #[derive(Debug)]
 pub(crate) struct Meters {
     backend: &'static str,
     /// Whether the lock name is a label.
     names_locks: bool,
-    under_way: Key,
+    pending: Key,
     granted: Key,
     waited: Key,
     held: Key,
@@ -46,14 +46,14 @@ impl Meters {
         Self {
             backend,
             names_locks,
-            under_way: key(WAITERS, backend, &[]),
+            pending: key(WAITERS, backend, &[]),
             granted: key(ACQUISITIONS, backend, &[granted, ("reason", "none")]),
             waited: key(WAIT, backend, &[granted]),
             held: key(HOLD, backend, &[]),
         }
     }
 
-    /// What `work` does with the key for this lock.
+    /// Calls `work` with the key for this lock.
     fn with<T>(&self, key: &Key, lock: &LockName, work: impl FnOnce(&Key) -> T) -> T {
         match self.names_locks {
             false => work(key),
@@ -73,13 +73,13 @@ impl Meters {
         self.with(key, lock, histogram).record(length);
     }
 
-    /// Counts an acquisition as under way, until it has ended or is dropped.
-    pub(crate) fn acquisition<'a>(&'a self, lock: &'a LockName) -> Acquisition<'a> {
+    /// Counts an acquisition as pending, until it has ended or is dropped.
+    pub(crate) fn acquisition<'a>(&'a self, lock: &'a LockName) -> AcquisitionTimer<'a> {
         let gauge = |key: &Key| with_recorder(|all| all.register_gauge(key, &METADATA));
-        let under_way = self.with(&self.under_way, lock, gauge);
-        under_way.increment(1.0);
+        let pending = self.with(&self.pending, lock, gauge);
+        pending.increment(1.0);
         let (start, end) = (Instant::now(), ("cancelled", "none"));
-        Acquisition { meters: self, lock, under_way, start, end }
+        AcquisitionTimer { meters: self, lock, pending, start, end }
     }
 
     pub(crate) fn hold(&self, lock: &LockName, held: Duration) {
@@ -106,15 +106,15 @@ fn key(name: &'static str, backend: &'static str, more: &[(&'static str, &'stati
 }
 
 /// One acquisition, from its call to its answer. Dropped without an answer, it was cancelled.
-pub(crate) struct Acquisition<'a> {
+pub(crate) struct AcquisitionTimer<'a> {
     meters: &'a Meters,
     lock: &'a LockName,
-    under_way: metrics::Gauge,
+    pending: metrics::Gauge,
     start: Instant,
     end: (&'static str, &'static str),
 }
 
-impl Acquisition<'_> {
+impl AcquisitionTimer<'_> {
     pub(crate) fn answered<T>(mut self, result: Result<T>) -> Result<T> {
         self.end = match &result {
             Ok(_) => ("granted", "none"),
@@ -124,10 +124,10 @@ impl Acquisition<'_> {
     }
 }
 
-impl Drop for Acquisition<'_> {
+impl Drop for AcquisitionTimer<'_> {
     fn drop(&mut self) {
         let Self { meters, lock, end: (outcome, reason), .. } = *self;
-        self.under_way.decrement(1.0);
+        self.pending.decrement(1.0);
         let waited = Instant::now().since(self.start);
         if outcome == "granted" {
             meters.count(&meters.granted, lock);

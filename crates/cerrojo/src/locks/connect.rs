@@ -152,7 +152,7 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
     }
 }
 
-/// Whether there is a store where a URL points, for who wants to look and to make nothing: false where [`connect`] would make one.
+/// Whether a store exists at a URL: false if [`connect`] would create one.
 ///
 /// That is so of `local:` alone. Whether a server has a store, [`connect`] says. Does no I/O but to look at a folder.
 ///
@@ -221,7 +221,7 @@ fn postgres(url: &str, grant_to: &[&str]) -> crate::backend::postgres::Builder {
     grant_to.iter().fold(builder, |builder, role| builder.grant_to(*role))
 }
 
-/// Refuses roles, where there are none, and what is no store.
+/// Refuses an unknown scheme, and roles for a store that has none.
 fn without_roles(url: &str, grant_to: &[&str]) -> Result<()> {
     let scheme = scheme_of(url);
     if !there().any(|row| row.names.contains(&scheme)) {

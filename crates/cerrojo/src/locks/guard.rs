@@ -1,94 +1,26 @@
 //! The user's side of a grant.
 
-use std::{fmt, future::Future, pin::pin, sync::Arc, task::Poll};
+use std::{fmt, future::Future, pin::pin, task::Poll};
 
-use tokio::sync::oneshot;
-
+#[cfg(doc)]
+use crate::ErrorKind;
 use crate::{
-    Claim, Error, ErrorKind, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId,
-    Result, StoreId, Token, Ttl, clock::Instant, keeper::errand::Errand,
+    Claim, Error, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId, Result,
+    StoreId, Token, Ttl,
+    clock::Instant,
+    keeper::{EndMode, Hold, lost_error},
 };
 
-/// How a hold ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum How {
-    /// The lease is given back.
-    Release,
-    /// It stands until its TTL ends.
-    Detach,
-}
-
-/// What the keeper hears from a guard that ends. Nobody waits for the answer of one that was dropped.
-#[derive(Debug)]
-pub(crate) struct Farewell {
-    how: How,
-    reply: Option<oneshot::Sender<Result<()>>>,
-}
-
-impl Farewell {
-    /// Of a guard that was dropped.
-    pub(crate) const DROPPED: Self = Self { how: How::Release, reply: None };
-
-    /// Of a guard that waits for the answer.
-    pub(crate) fn answered(how: How) -> (Self, oneshot::Receiver<Result<()>>) {
-        let (reply, answer) = oneshot::channel();
-        (Self { how, reply: Some(reply) }, answer)
-    }
-
-    pub(crate) fn how(&self) -> How {
-        self.how
-    }
-
-    pub(crate) fn answer(self, result: Result<()>) {
-        if let Some(reply) = self.reply {
-            // The caller may have gone: there is nobody to tell then.
-            drop(reply.send(result));
-        }
-    }
-}
-
-/// What keeps a guard's lease.
-pub(crate) trait Keeps: Send + Sync {
-    /// The guard ends, and waits for the answer.
-    fn end(self: Arc<Self>, how: How) -> Ending;
-
-    /// The guard was dropped.
-    fn guard_goes(self: Arc<Self>);
-}
-
-/// Who ends the hold.
-pub(crate) enum Ending {
-    /// The guard's own task.
-    Here(Errand<Result<()>>),
-    /// The keeper, who answers.
-    There(oneshot::Receiver<Result<()>>),
-}
-
-/// A held lock. Dropping it gives the lock back in the background.
+/// A held lock. Dropping the guard releases the lock in the background.
 ///
-/// It may be dropped anywhere: in or outside of a runtime, during a panic, after shutdown. When the runtime ends, as `main` returns, the end of
-/// the program waits for up to 2 s until locks of dropped guards have been given back. Only a program that is ended from outside, or by
-/// [`std::process::exit`], leaves them to their TTL. Locks are not re-entrant: acquiring a name again while holding it waits for oneself.
+/// A guard may be dropped anywhere: in or outside of a runtime, during a panic, after shutdown. When the runtime ends, as `main`
+/// returns, the program waits up to 2 s for the releases. Only a program that is killed, or calls [`std::process::exit`], leaves
+/// its locks to their TTL. Locks are not re-entrant: acquiring a name again while holding it is a deadlock.
 #[must_use = "dropping the guard gives the lock back"]
 #[clippy::has_significant_drop]
 pub struct Guard<T: Token> {
     grant: T::Grant,
     hold: Hold,
-}
-
-/// What ties a guard to its keeper.
-struct Hold {
-    signal: LostSignal,
-    /// None once the hold has been ended.
-    kept: Option<Arc<dyn Keeps>>,
-}
-
-impl Drop for Hold {
-    fn drop(&mut self) {
-        if let Some(kept) = self.kept.take() {
-            kept.guard_goes();
-        }
-    }
 }
 
 /// A held lock with a fencing token: for correctness, together with a [fence](crate::fence) at the resource.
@@ -98,22 +30,22 @@ pub type FencedGuard = Guard<FencingToken>;
 pub type ApproximateGuard = Guard<NoToken>;
 
 impl<T: Token> Guard<T> {
-    pub(crate) fn new(grant: T::Grant, signal: LostSignal, kept: Arc<dyn Keeps>) -> Self {
-        Self { grant, hold: Hold { signal, kept: Some(kept) } }
+    pub(crate) fn new((grant, hold): (T::Grant, Hold)) -> Self {
+        Self { grant, hold }
     }
 
-    /// Says that whoever asked for it has it. One that was taken up and never got there leaves its lease standing.
+    /// Records that the caller has the guard. A resumed lease whose guard never got there is not released.
     pub(crate) fn accept(&self) {
         self.hold.signal.accept();
     }
 
-    /// What is locked.
+    /// The name of the lock.
     pub fn name(&self) -> &LockName {
         self.hold.signal.name()
     }
 
-    /// Who holds it: with this id, [`Locker::resume`](crate::Locker::resume) and
-    /// [`Locker::release`](crate::Locker::release) act on the lease from anywhere. A secret.
+    /// The owner id, a secret. With it [`Locker::resume`](crate::Locker::resume) and [`Locker::release`](crate::Locker::release)
+    /// act on the lease from anywhere.
     pub fn owner(&self) -> OwnerId {
         self.hold.signal.owner()
     }
@@ -191,7 +123,7 @@ impl<T: Token> Guard<T> {
         .await
     }
 
-    /// Gives the lock back now, and says whether that worked: `Ok` means released.
+    /// Releases the lock and waits for the store's answer.
     ///
     /// # Errors
     ///
@@ -203,36 +135,23 @@ impl<T: Token> Guard<T> {
     /// Once polled, the release goes on in the background when this is dropped; before that, dropping it drops the
     /// guard, which releases too.
     pub async fn release(self) -> Result<()> {
-        self.end(How::Release).await
+        self.hold.end(EndMode::Release).await
     }
 
-    /// Lets the lease stand until its TTL ends: nothing renews or releases it any more, but whoever has its
-    /// [owner id](Guard::owner) still can. One that was handed over by another's release a moment ago is renewed first, so that it
-    /// stands for the whole TTL.
+    /// Leaves the lease in the store until its TTL ends. This process no longer renews or releases it, but any process with the
+    /// [owner id](Guard::owner) can. A lease that was just handed over with a short TTL is renewed first.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`]: it was not held any more. Any other: that failed, and the lease is released, or where it was
-    /// [taken up](crate::Locker::resume), or the runtime that kept it has ended, its TTL ends it.
+    /// [`ErrorKind::Lost`]: it was not held any more. After any other error the lease is released. If it was
+    /// [resumed](crate::Locker::resume), or its runtime has ended, its TTL ends it instead.
     ///
     /// # Cancel safety
     ///
     /// Once polled it takes effect also when this is dropped; before that, dropping it drops the guard, which releases.
     pub async fn detach(self) -> Result<()> {
-        self.hold.signal.let_stand();
-        self.end(How::Detach).await
-    }
-
-    async fn end(mut self, how: How) -> Result<()> {
-        let answer = match self.hold.kept.take().map(|kept| kept.end(how)) {
-            Some(Ending::Here(errand)) => errand.await,
-            Some(Ending::There(answer)) => answer.await.ok(),
-            None => None,
-        };
-        answer.unwrap_or_else(|| match self.hold.signal.state() {
-            LeaseState::Lost => Err(lost_error(self.name())),
-            _ => Err(unkept(self.name())),
-        })
+        self.hold.signal.mark_detached();
+        self.hold.end(EndMode::Detach).await
     }
 
     fn lost_error(&self) -> Error {
@@ -251,7 +170,7 @@ impl Guard<FencingToken> {
         self.grant.store
     }
 
-    /// What this holder shows to a resource that asks the store itself, such as a guarded transaction.
+    /// The holder's proof of its grant, for a resource that asks the store itself, such as a guarded transaction.
     pub fn claim(&self) -> Claim {
         let (name, owner) = (self.name().clone(), self.owner());
         Claim { name, owner, token: self.token(), store: self.store_id() }
@@ -278,20 +197,4 @@ impl<T: Token> fmt::Debug for Guard<T> {
             .field("state", &self.state())
             .finish_non_exhaustive()
     }
-}
-
-fn unkept(name: &LockName) -> Error {
-    Error::new(
-        ErrorKind::Indeterminate,
-        format!(
-            "the runtime that kept `{name}` has ended: the lock is free when its TTL ends, or sooner"
-        ),
-    )
-}
-
-pub(crate) fn lost_error(name: &LockName) -> Error {
-    Error::new(
-        ErrorKind::Lost,
-        format!("the lease of `{name}` is lost: stop touching what it protects"),
-    )
 }

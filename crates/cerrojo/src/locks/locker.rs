@@ -1,4 +1,4 @@
-//! Where locks are asked for.
+//! The locker: acquires locks from one store.
 
 use std::{
     future::{Future, IntoFuture},
@@ -12,16 +12,17 @@ use std::{
 use futures_util::future::{Either, select};
 use tracing::Instrument;
 
+use super::options::check_label;
 use crate::{
     Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId, Renewed,
     Result, Ttl,
     clock::{self, Deadline},
     keeper::{
-        self, Acquisition, Shared, Start, TokenOf,
+        Acquisition, Granted, Shared, Start,
         queue::{Queue, Turn},
     },
     runtime::flag::Flag,
-    spi::{Backend, BoundTo, Break, CALL_LIMIT, CancelHandle, Lease, Request, Wait},
+    spi::{Backend, BoundTo, Break, CALL_LIMIT, CancelHandle, Lease, Request, TokenOf, Wait},
 };
 
 /// Acquires locks from one store. Cheap to clone; clones share everything.
@@ -51,11 +52,12 @@ pub struct Locker<B> {
 #[derive(Debug)]
 struct Inner<B> {
     shared: Arc<Shared<B>>,
-    /// That of the options, shared by all requests.
+    /// Shared by all requests.
     identity: Arc<Identity>,
     queue: Arc<Queue>,
     closed: Flag,
-    under_way: AtomicUsize,
+    pending: AtomicUsize,
+    waiters_max: usize,
 }
 
 impl<B> Clone for Locker<B> {
@@ -73,11 +75,12 @@ impl<B: Backend> Locker<B> {
     /// A locker with these options. Does no I/O.
     pub fn with_options(backend: B, options: Options) -> Self {
         let inner = Inner {
-            identity: Arc::new(options.identity.clone()),
-            shared: Arc::new(Shared::new(backend, options)),
+            shared: Arc::new(Shared::new(backend, options.for_keeper())),
+            identity: Arc::new(options.identity),
+            waiters_max: options.waiters_max,
             queue: Arc::default(),
             closed: Flag::default(),
-            under_way: AtomicUsize::new(0),
+            pending: AtomicUsize::new(0),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -125,15 +128,16 @@ impl<B: Backend> Locker<B> {
         self.acquire(name).wait(Wait::No)
     }
 
-    /// Takes up a lease by its [owner id](Guard::owner), wherever it was acquired, and keeps it from now on with this TTL.
+    /// Resumes a lease by its [owner id](Guard::owner), wherever it was acquired, and renews it from now on with this TTL.
     ///
-    /// The owner stays the same, and so do its id and its token: this is for a holder that goes on elsewhere. Whoever kept the lease before
-    /// should have [let it stand](Guard::detach); a release by either ends it for both. Only to lengthen it, [renew](Locker::renew) it.
+    /// The owner id and the token stay the same: this is for a holder that goes on in another process. The earlier process should
+    /// have [detached](Guard::detach) the lease, since a release by either ends it for both. To lengthen a lease only once,
+    /// [renew](Locker::renew) it.
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] when this owner does not hold `name`; else as [`Locker::acquire`]. A take-up that fails leaves the lease
-    /// standing.
+    /// [`ErrorKind::Lost`] when this owner does not hold `name`; else as [`Locker::acquire`]. A failure does not release the
+    /// lease.
     ///
     /// # Cancel safety
     ///
@@ -154,8 +158,8 @@ impl<B: Backend> Locker<B> {
         Ok(guard)
     }
 
-    /// Renews a lease by its [owner id](Guard::owner), wherever it was acquired: it ends `ttl` from now, or later if it was renewed for longer
-    /// before. Whoever keeps it goes on keeping it.
+    /// Renews a lease by its [owner id](Guard::owner), wherever it was acquired. It ends `ttl` from now, or later if an earlier
+    /// renewal said so. The lease's keeper goes on keeping it.
     ///
     /// # Errors
     ///
@@ -171,11 +175,11 @@ impl<B: Backend> Locker<B> {
         ttl: Ttl,
     ) -> Result<Renewed<TokenOf<B>>> {
         let lease = limited("renew", self.backend().renew(name, owner, ttl)).await?;
-        let validity = keeper::validity(&lease, self.inner.shared.options.drift);
+        let validity = self.inner.shared.validity(&lease);
         Ok(Renewed::new(lease.grant(), lease.ttl(), validity.until))
     }
 
-    /// Gives back the lease of an owner, wherever it was acquired.
+    /// Releases the lease of an owner, wherever it was acquired.
     ///
     /// # Errors
     ///
@@ -208,7 +212,7 @@ impl<B: Backend> Locker<B> {
                 format!("not all locks were released in time: {open} left, which the TTL frees");
             Error::new(ErrorKind::Indeterminate, message).with_source(elapsed)
         })?;
-        // No lock depends on it: what is not ended in time ends by itself.
+        // No lock depends on this: a session that is not ended in time expires.
         let _ = clock::until(deadline.instant(), self.backend().close()).await;
         Ok(())
     }
@@ -226,7 +230,7 @@ impl<B: Backend> Locker<B> {
         limited("list", self.backend().list(after, limit)).await
     }
 
-    /// Who holds `name`; `None` when nobody does.
+    /// The holder of `name`; `None` when the lock is free.
     ///
     /// # Errors
     ///
@@ -239,7 +243,7 @@ impl<B: Backend> Locker<B> {
         limited("show", self.backend().holder(name)).await
     }
 
-    /// Takes `name` from its holder, who reads lost at its next renewal; says who that was.
+    /// Takes `name` from its holder, which reads lost at its next renewal. Returns that holder.
     ///
     /// # Errors
     ///
@@ -256,7 +260,7 @@ impl<B: Backend> Locker<B> {
         Ok(broken)
     }
 
-    /// Removes from the store what is no longer needed, and says how many records that were.
+    /// Removes records that are no longer needed from the store, and returns their number.
     ///
     /// # Errors
     ///
@@ -273,7 +277,7 @@ impl<B: Backend> Locker<B> {
         &self.inner.shared.backend
     }
 
-    /// Asks the store in this task. One that takes long goes on by itself; when the caller goes away, the request is withdrawn, and another task tidies up.
+    /// Asks the store in the caller's task. Dropping the future cancels the request, and another task cleans up.
     fn ask(
         &self,
         name: &LockName,
@@ -282,36 +286,36 @@ impl<B: Backend> Locker<B> {
         turn: Option<Turn>,
     ) -> Result<impl Future<Output = Result<Guard<TokenOf<B>>>>> {
         let runtime = tokio::runtime::Handle::try_current().map_err(no_runtime)?;
-        let withdraw = Withdraw(Some(request.cancel_handle()));
+        let cancel = CancelOnDrop(Some(request.cancel_handle()));
         let shared = Arc::clone(&self.inner.shared);
         let acquisition = Acquisition { start, shared, request, turn }.begin(runtime);
-        Ok(self.answer(name, acquisition, withdraw))
+        Ok(self.answer(name, acquisition, cancel))
     }
 
-    /// Apart from [`Locker::ask`], so that the future has no room for the request.
+    /// Apart from [`Locker::ask`], so that the future does not store the request.
     async fn answer(
         &self,
         name: &LockName,
-        acquisition: impl Future<Output = Option<Result<Guard<TokenOf<B>>>>> + Unpin,
-        mut withdraw: Withdraw,
+        acquisition: impl Future<Output = Option<Result<Granted<B>>>> + Unpin,
+        mut cancel: CancelOnDrop,
     ) -> Result<Guard<TokenOf<B>>> {
         // Not `select!`, which may yield first: the acquisition begins on the runtime for which it was made.
         let Either::Left((answer, _)) = select(acquisition, pin!(self.inner.closed.wait())).await
         else {
             return Err(closed());
         };
-        withdraw.0 = None;
-        answer.unwrap_or_else(|| {
+        cancel.0 = None;
+        answer.map(|granted| granted.map(Guard::new)).unwrap_or_else(|| {
             let message = format!("the runtime ended while `{name}` was being acquired");
             Err(Error::new(ErrorKind::Indeterminate, message))
         })
     }
 
-    fn place(&self) -> Result<UnderWay<'_>> {
-        let (count, max) = (&self.inner.under_way, self.inner.shared.options.waiters_max);
+    fn count_pending(&self) -> Result<Pending<'_>> {
+        let (count, max) = (&self.inner.pending, self.inner.waiters_max);
         let one_more = |count| (count < max).then(|| count + 1);
         let counted = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
-        counted.map(|_| UnderWay(count)).map_err(|_| {
+        counted.map(|_| Pending(count)).map_err(|_| {
             let message =
                 format!("as many acquisitions are under way as Options::waiters_max allows: {max}");
             Error::new(ErrorKind::Unavailable, message)
@@ -319,19 +323,19 @@ impl<B: Backend> Locker<B> {
     }
 }
 
-/// Counts as an acquisition until it is dropped.
-struct UnderWay<'a>(&'a AtomicUsize);
+/// Counts as a pending acquisition until it is dropped.
+struct Pending<'a>(&'a AtomicUsize);
 
-impl Drop for UnderWay<'_> {
+impl Drop for Pending<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// Withdraws the request when the caller goes away before the answer.
-struct Withdraw(Option<CancelHandle>);
+/// Cancels the request when the caller goes away before the answer.
+struct CancelOnDrop(Option<CancelHandle>);
 
-impl Drop for Withdraw {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
         if let Some(request) = self.0.take() {
             request.cancel();
@@ -365,7 +369,7 @@ impl<B: Backend> Acquire<'_, B> {
         self
     }
 
-    /// What must have ended before a store may pass the lease on early. Default: this process.
+    /// The processes that must have ended before a store may pass the lease on early. Default: this process.
     pub fn bound_to(mut self, bound_to: BoundTo) -> Self {
         self.bound_to = bound_to;
         self
@@ -374,29 +378,29 @@ impl<B: Backend> Acquire<'_, B> {
     async fn run(self) -> Result<Guard<TokenOf<B>>> {
         let (name, locker) = (self.name?, self.locker);
         let shared = &locker.inner.shared;
-        shared.options.check()?;
+        check_label(&locker.inner.identity)?;
         let acquisition = shared.meters.acquisition(&name);
         let request = || {
             let request = Request::of(Arc::clone(&locker.inner.identity), name.clone(), self.ttl);
             request.with_wait(self.wait).with_bound_to(self.bound_to.clone())
         };
         let span = tracing::debug_span!("acquire", lock = %name, ttl = ?self.ttl);
-        let obtaining = pin!(locker.obtain(&name, self.wait, request));
+        let obtaining = pin!(locker.valid_guard(&name, self.wait, request));
         acquisition.answered(obtaining.instrument(span).await)
     }
 }
 
 impl<B: Backend> Locker<B> {
     /// A guard that is valid as it is handed out: one whose validity passed on the way here is given back.
-    async fn obtain(
+    async fn valid_guard(
         &self,
         name: &LockName,
         wait: Wait,
         request: impl Fn() -> Request,
     ) -> Result<Guard<TokenOf<B>>> {
-        let _place = self.place()?;
-        if matches!(wait, Wait::No) && self.inner.shared.rounds.is_behind() {
-            // Whoever drops a guard and tries the same lock at once finds it free, where the store is as quick as that.
+        let _pending = self.count_pending()?;
+        if matches!(wait, Wait::No) && self.inner.shared.schedule.has_backlog() {
+            // Lets the release of a guard that was just dropped go first.
             tokio::task::yield_now().await;
         }
         loop {
@@ -418,31 +422,31 @@ impl<B: Backend> Locker<B> {
         }
     }
 
-    /// Our place in this process's line; none for a request that does not wait.
+    /// Waits behind the other tasks of this locker. A request that does not wait needs no turn.
     async fn turn(&self, name: &LockName, wait: Wait) -> Result<Option<Turn>> {
         if matches!(wait, Wait::No) {
             return Ok(None);
         }
         match self.inner.queue.free_turn(name) {
-            None => Box::pin(self.turn_in_line(name, wait)).await.map(Some),
+            None => Box::pin(self.wait_for_turn(name, wait)).await.map(Some),
             free => Ok(free),
         }
     }
 
-    async fn turn_in_line(&self, name: &LockName, wait: Wait) -> Result<Turn> {
+    async fn wait_for_turn(&self, name: &LockName, wait: Wait) -> Result<Turn> {
         let turn = self.inner.queue.turn(name);
         tokio::select! {
             biased;
             () = self.inner.closed.wait() => Err(closed()),
             turn = wait.bound(turn) => match turn {
                 Some(turn) => Ok(turn),
-                None => Err(self.refused_in_line(name).await),
+                None => Err(self.refused_in_queue(name).await),
             },
         }
     }
 
     /// The deadline passed behind others of this process.
-    async fn refused_in_line(&self, name: &LockName) -> Error {
+    async fn refused_in_queue(&self, name: &LockName) -> Error {
         let holder = self.holder(name).await.ok().flatten();
         Error::new(ErrorKind::Contended, format!("`{name}` is taken")).with_holder(holder)
     }

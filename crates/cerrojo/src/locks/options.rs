@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use crate::{Drift, Error, ErrorKind, Identity, Result};
+use crate::{Drift, Error, ErrorKind, Identity, Result, keeper::Settings};
 
 /// How a locker behaves; the defaults suit most.
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// What is taken off the TTL for clocks of different rates. Default: 1 % plus 2 ms.
+    /// The part of the TTL that is not trusted, since clocks run at different rates. Default: 1 % plus 2 ms.
     pub drift: Drift,
     /// The grid on which renewals fall together, 0 to 1 s. Default: 20 ms. For short TTLs a twelfth of the TTL.
     pub tick: Duration,
-    /// What others see of this process. Default: its pid, and the host name on Linux.
+    /// How other clients see this process. Default: its pid, and the host name on Linux.
     pub identity: Identity,
     /// How long acquire goes on asking a store that answers only errors, when it waits without a deadline.
     /// Default: 30 s. With a deadline it is the deadline.
@@ -20,7 +20,7 @@ pub struct Options {
     /// How long [`connect`](crate::connect) goes on asking a store that cannot be reached, or has no free connection. Default: zero, so that a wrong address
     /// is noticed at once. For a program that starts together with its store.
     pub connect_patience: Duration,
-    /// How many acquisitions may be under way at once; one more is [`ErrorKind::Unavailable`]. Default: 100,000.
+    /// How many acquisitions may be pending at once; one more is [`ErrorKind::Unavailable`]. Default: 100,000.
     pub waiters_max: usize,
     /// Whether metrics carry the lock name. Default: no, since names may be many.
     pub label_lock_name: bool,
@@ -41,17 +41,22 @@ impl Default for Options {
 }
 
 impl Options {
-    /// What is shown of a holder is kept by the store, so it has a bound.
-    pub(crate) fn check(&self) -> Result<()> {
-        let (max, label) = (Identity::LABEL_MAX_BYTES, self.identity.label.as_deref());
-        match label.unwrap_or_default().len() {
-            0..=Identity::LABEL_MAX_BYTES => Ok(()),
-            bytes => {
-                let message = format!("a label has at most {max} bytes, this one has {bytes}");
-                Err(Error::new(ErrorKind::Invalid, message))
-            }
-        }
+    pub(crate) fn for_keeper(&self) -> Settings {
+        let Self { drift, tick, outage_patience, label_lock_name, .. } = *self;
+        Settings { drift, tick, outage_patience, label_lock_name }
     }
+}
+
+/// The store keeps a holder's label, so its length has a bound.
+pub(super) fn check_label(identity: &Identity) -> Result<()> {
+    let (max, bytes) = (Identity::LABEL_MAX_BYTES, identity.label.as_deref().map_or(0, str::len));
+    if bytes <= max {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::Invalid,
+        format!("a label has at most {max} bytes, this one has {bytes}"),
+    ))
 }
 
 fn this_process() -> Identity {

@@ -1,4 +1,4 @@
-//! What a renewal by an owner id answers.
+//! The result of a renewal by owner id.
 
 use std::{fmt, time::Duration};
 

@@ -166,7 +166,7 @@ pub async fn sleep(length: Duration) {
     sleep_until(Instant::now() + length).await;
 }
 
-/// What `work` answers, if it answers before `due`.
+/// The output of `work`, if it is ready before `due`.
 ///
 /// # Errors
 ///
@@ -175,7 +175,7 @@ pub fn until<F: Future>(due: Instant, work: F) -> impl Future<Output = Result<F:
     Limited { work: Some(work), limit: sleep_until(due) }
 }
 
-/// What `work` answers, if it answers within `limit`.
+/// The output of `work`, if it is ready within `limit`.
 ///
 /// # Errors
 ///

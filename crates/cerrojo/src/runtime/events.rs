@@ -1,6 +1,7 @@
-//! Events for whoever listens by `tracing`.
+//! Events and spans for `tracing`.
 //!
-//! A listener may panic, as `tracing-subscriber` does when it writes to a terminal that has gone. That must end no task that renews, waits or gives back.
+//! A subscriber may panic, as `tracing-subscriber` does when its terminal has gone. That must not end a task that renews, waits
+//! or releases.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -10,7 +11,7 @@ use std::{
 
 use tracing::Span;
 
-/// `tell!(warn, ...)` is `tracing::warn!(...)`, whatever becomes of its listener.
+/// `tell!(warn, ...)` is `tracing::warn!(...)`, but survives a panic of the subscriber.
 macro_rules! tell {
     ($level:ident, $($event:tt)+) => {
         $crate::runtime::events::tell(|| tracing::$level!($($event)+))
@@ -18,13 +19,13 @@ macro_rules! tell {
 }
 
 pub(crate) fn tell(event: impl FnOnce()) {
-    // The panic has been told by its hook.
+    // The panic hook has reported the panic already.
     drop(catch_unwind(AssertUnwindSafe(event)));
 }
 
 type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The work within a span, whatever becomes of its listener.
+/// Runs the work within a span, and survives a panic of the subscriber.
 pub(crate) fn within<T: 'static>(span: Option<Span>, work: Boxed<T>) -> Boxed<T> {
     match span {
         Some(span) => Box::pin(Spanned { work, span }),
@@ -32,7 +33,7 @@ pub(crate) fn within<T: 'static>(span: Option<Span>, work: Boxed<T>) -> Boxed<T>
     }
 }
 
-/// None: nobody listens.
+/// `None`: the span is disabled.
 pub(crate) fn span(make: impl FnOnce() -> Span) -> Option<Span> {
     quietly(make).filter(|span| !span.is_disabled())
 }

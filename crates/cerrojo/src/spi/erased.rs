@@ -1,4 +1,4 @@
-//! The dyn twin of spi.rs, for a backend chosen at run time.
+//! The three traits behind `dyn`, for a backend chosen at run time.
 
 use std::{fmt::Debug, future::Future, pin::Pin, time::Duration};
 
@@ -63,7 +63,7 @@ trait DynLease<T: Token>: Debug + Send + 'static {
     fn may_end(&mut self) -> bool;
 }
 
-/// A backend whose type is forgotten, but not what its locks promise.
+/// A backend of any type. `T` still says whether its locks are fenced.
 #[derive(Debug)]
 pub struct Erased<T: Token>(Box<dyn DynBackend<T>>);
 

@@ -1,19 +1,19 @@
-//! What a holder shows to a resource that asks the store itself.
+//! A holder's proof of its grant, for a resource that asks the store itself.
 
 use crate::{FencingToken, LockName, OwnerId, StoreId};
 
-/// A fenced grant, by whom and for what: [`FencedGuard::claim`](crate::FencedGuard::claim).
+/// A fenced grant with its lock name and owner: [`FencedGuard::claim`](crate::FencedGuard::claim).
 ///
-/// It has the owner id in it, which `Debug` shows only the beginning of.
+/// `Debug` shows only the beginning of the owner id.
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// What is locked.
+    /// The name of the lock.
     pub name: LockName,
-    /// Who holds it. A secret.
+    /// The owner id. A secret.
     pub owner: OwnerId,
-    /// By which token.
+    /// The fencing token.
     pub token: FencingToken,
-    /// Who counted it.
+    /// The store that granted the token.
     pub store: StoreId,
 }

@@ -78,14 +78,14 @@ impl Error {
         self
     }
 
-    /// Adds the error that this one already tells in its own words. Whoever prints all causes reads each text once: the source is the first that is not told.
+    /// Adds a cause whose text is in the message already. `source` skips such causes, so a report has each text once.
     pub(crate) fn telling(self, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
         let mut error = self.with_source(source);
         error.0.is_source_told = true;
         error
     }
 
-    /// Adds who holds the lock.
+    /// Adds the holder of the lock.
     #[must_use]
     pub fn with_holder(mut self, holder: Option<HolderInfo>) -> Self {
         self.0.holder = holder;
@@ -98,7 +98,7 @@ impl Error {
         self.0.kind
     }
 
-    /// Who held the lock when the request was refused, where the store can tell.
+    /// The holder of the lock when the request was refused, if the store can tell.
     #[must_use]
     pub fn holder(&self) -> Option<&HolderInfo> {
         self.0.holder.as_ref()

@@ -1,4 +1,4 @@
-//! Who has a lease, as the store can tell.
+//! Holders and waiters, as a store reports them.
 
 use std::{
     fmt::{self, Write},
@@ -7,7 +7,7 @@ use std::{
 
 use crate::{LockName, OwnerId};
 
-/// What a process says of itself when it asks for a lock; shown to others, never used to decide.
+/// A process's description of itself. It is shown to other clients, and decides nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     /// The machine's host name.
@@ -23,17 +23,17 @@ impl Identity {
     pub const LABEL_MAX_BYTES: usize = 256;
 }
 
-/// What a store tells about the present holder of a lock.
+/// A store's report on a holder of a lock.
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HolderInfo {
-    /// What is held.
+    /// The name of the lock.
     pub name: LockName,
-    /// The first eight digits of the owner id: whoever has all of it could release.
+    /// The first eight digits of the owner id. The whole id is a secret.
     pub owner: String,
     /// The fencing token, from a fenced store.
     pub token: Option<u64>,
-    /// What the holder said of itself.
+    /// The holder's host, process and label.
     pub identity: Identity,
     /// How long it has been held, by the store's clock.
     pub held_for: Option<Duration>,
@@ -59,7 +59,7 @@ impl HolderInfo {
     }
 }
 
-/// One line. What would act on a terminal in the holder's own texts is shown as its number.
+/// One line. Control characters in the holder's texts are escaped.
 impl fmt::Display for HolderInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "held by {}", Shown(self.identity.host.as_deref().unwrap_or("an unknown host")))?;
@@ -79,7 +79,7 @@ impl fmt::Display for HolderInfo {
     }
 }
 
-/// A text of a stranger's.
+/// Untrusted text, displayed with escapes.
 struct Shown<'a>(&'a str);
 
 impl fmt::Display for Shown<'_> {

@@ -1,4 +1,4 @@
-//! What is locked.
+//! The name of the lock.
 
 use std::{fmt, str::FromStr, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Who asks: random ids of acquisitions and of stores.
+//! Random ids of acquisitions and of stores.
 
 use std::{fmt, str::FromStr};
 
@@ -9,8 +9,8 @@ pub struct InvalidId;
 
 /// The 128-bit random id of one acquisition, checked by the store on every renewal and release.
 ///
-/// Whoever knows it can renew and release, so `Debug` and [`OwnerId::short`] show its first eight digits
-/// only. [`OwnerId::to_hex`] is the whole of it, for a store to keep.
+/// The id is enough to renew and release, so `Debug` and [`OwnerId::short`] show only its first eight digits. [`OwnerId::to_hex`]
+/// returns the whole id, for a store to keep.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OwnerId([u8; 16]);
 

@@ -1,4 +1,4 @@
-//! What a grant carries: a fencing token, or nothing.
+//! The two kinds of grant: with a fencing token, or without.
 
 use std::{fmt::Debug, num::NonZeroU64};
 
@@ -8,9 +8,9 @@ mod sealed {
     pub trait Sealed {}
 }
 
-/// What kind of promise a lock makes. Exactly two kinds exist: [`FencingToken`] and [`NoToken`].
+/// The kind of promise that a lock makes. Exactly two kinds exist: [`FencingToken`] and [`NoToken`].
 pub trait Token: sealed::Sealed + Copy + Debug + Send + Sync + Unpin + 'static {
-    /// What the store says with each grant of this kind.
+    /// The data that the store returns with each grant of this kind.
     type Grant: Copy + Debug + Send + Sync + Unpin + 'static;
 
     /// The number in the grant, where there is one: for displays and logs.
@@ -50,7 +50,7 @@ pub struct FencingToken(NonZeroU64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoToken(());
 
-/// What a fenced store says with each grant: the number it ordered the grant by, and its own id.
+/// The data that a fenced store returns with each grant: the grant's number, and the store's id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FencedGrant {
     /// Greater than every number granted before for this name; at most [`FencingToken::MAX`].

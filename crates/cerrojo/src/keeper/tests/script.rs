@@ -127,13 +127,15 @@ impl Script {
 
     /// Begins an acquisition. Answers what ends when all of it has been given back, and the answer to the one who asks.
     pub(super) fn serve(&self, wait: Wait, turn: Option<Turn>) -> (JoinHandle<()>, Reply) {
-        let shared = Arc::new(Shared::new(Scripted(self.clone()), Options::default()));
+        let shared = Arc::new(Shared::new(Scripted(self.clone()), Options::default().for_keeper()));
         let request = Request::new(name(), self.ttl).with_wait(wait);
         let open = shared.open.clone();
         let acquisition = Acquisition { start: Start::Acquire, shared, request, turn };
         let acquisition = acquisition.begin(Handle::current());
         let (reply, answer) = oneshot::channel();
-        tokio::spawn(async { drop(reply.send(acquisition.await.unwrap())) });
+        tokio::spawn(async {
+            drop(reply.send(acquisition.await.unwrap().map(ApproximateGuard::new)))
+        });
         open.close();
         (tokio::spawn(async move { open.wait().await }), answer)
     }

@@ -1,12 +1,13 @@
 //! While a lease is held: renewed, failed, refused, session ended, validity ended.
 
 use super::{
-    super::Backoff,
+    super::calls::pauses,
     script::{Call, Fails, Hangs, Script, TIMER, VALIDITY, Works, WorksAfter, millis, secs},
 };
 use crate::{
     ErrorKind, LeaseState,
     clock::{self, Instant},
+    runtime::backoff::Backoff,
     spi::CALL_LIMIT,
 };
 
@@ -240,16 +241,16 @@ async fn renewals_of_many_leases_fall_on_one_tick() {
 #[test]
 fn backoff_grows_from_a_thirtieth_to_a_sixth_and_never_beyond_five_seconds() {
     for (ttl, most) in [(millis(600), millis(100)), (secs(30), secs(5)), (secs(86_400), secs(5))] {
-        let mut backoff = Backoff::default();
-        let first = backoff.next(ttl);
+        let (mut backoff, pauses) = (Backoff::default(), pauses(ttl.try_into().unwrap()));
+        let first = backoff.next(pauses);
         assert!(
             first <= (ttl / 30).min(most) && first >= (ttl / 30).min(most) / 2,
             "{first:?} of {ttl:?}"
         );
         for _ in 0..100 {
-            assert!(backoff.next(ttl) <= most);
+            assert!(backoff.next(pauses) <= most);
         }
-        assert!(backoff.next(ttl) >= most / 2);
+        assert!(backoff.next(pauses) >= most / 2);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Who may look at a fence and change what it guards: one at a time, among all processes.
+//! The lock that lets one process at a time pass a fence and change its resource.
 
 use std::{
     fs::{File, OpenOptions, TryLockError},
@@ -10,26 +10,23 @@ use std::{
 use super::{FileError, replace};
 use crate::{
     clock::{self, Deadline},
-    runtime::rng,
+    runtime::backoff::{Backoff, Pauses},
 };
 
-/// The first pause of a waiter, which doubles up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(1);
-
-/// How late a waiter can be to see that the lock is free.
-const LONGEST_PAUSE: Duration = Duration::from_millis(20);
+/// Between attempts to take the lock. The longest is how late a waiter may see that it is free.
+const PAUSES: Pauses = Pauses::millis(1, 20);
 
 /// An exclusive lock on a side file. The kernel gives it back when the process ends, however that comes about.
 #[derive(Debug)]
-pub(super) struct Turn(File);
+pub(super) struct FileLock(File);
 
-impl Turn {
+impl FileLock {
     /// Waits for the lock on the file at `path`, for no longer than `wait`. Cancel safe.
     ///
     /// A blocking lock could neither be cancelled nor end at a deadline, so the lock is tried again and again: that
     /// waits for nobody, and needs no thread of its own.
     pub(super) async fn take(path: PathBuf, wait: Duration) -> Result<Self, FileError> {
-        let (deadline, mut pause) = (Deadline::after(wait), FIRST_PAUSE);
+        let (deadline, mut backoff) = (Deadline::after(wait), Backoff::default());
         let reopen = || {
             let path = path.clone();
             blocking(move || open(&path))
@@ -41,17 +38,16 @@ impl Turn {
                 Ok(()) if stands_at(&file, &path) => return Ok(Self(file)),
                 Err(TryLockError::Error(error)) => return Err(FileError::io("lock", path)(error)),
                 _ if is_last => return Err(FileError::Busy { path, waited: wait }),
-                // Somebody has removed it, and others lock the one that came after it.
+                // The file was removed, and other processes lock its successor.
                 Ok(()) => file = reopen().await?,
-                Err(TryLockError::WouldBlock) => pause_until(deadline, pause).await,
+                Err(TryLockError::WouldBlock) => pause_until(deadline, backoff.next(PAUSES)).await,
             }
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 }
 
 /// Not left to the closing of the file: a child that is being started may have a copy of it for a moment.
-impl Drop for Turn {
+impl Drop for FileLock {
     fn drop(&mut self) {
         if let Err(error) = self.0.unlock() {
             tell!(warn, %error, "the lock of a fence is given back by closing it only");
@@ -59,7 +55,7 @@ impl Drop for Turn {
     }
 }
 
-/// To lock is enough to read, so that who may only read the fenced file can wait for its turn too.
+/// A read-only descriptor can be locked, so a user who may only read the fenced file can take the lock too.
 fn open(path: &Path) -> Result<File, FileError> {
     replace::regular(path)?;
     match File::open(path) {
@@ -76,7 +72,7 @@ fn stands_at(file: &File, path: &Path) -> bool {
     both.is_ok_and(|(ours, there)| (ours.dev(), ours.ino()) == (there.dev(), there.ino()))
 }
 
-/// Elsewhere nobody can tell.
+/// Other systems cannot tell.
 #[cfg(not(unix))]
 fn stands_at(_: &File, _: &Path) -> bool {
     true
@@ -88,11 +84,10 @@ fn make(path: &Path) -> Result<File, FileError> {
 }
 
 async fn pause_until(deadline: Deadline, pause: Duration) {
-    let pause = rng::jitter(pause).min(deadline.instant().remaining());
-    clock::sleep(pause).await;
+    clock::sleep(pause.min(deadline.instant().remaining())).await;
 }
 
-/// Runs what blocks on a thread of its own. Once begun it goes on to its end, also when nobody waits for it any more.
+/// Runs blocking work on a thread of its own. Once begun, the work runs to its end, also when the future is dropped.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, FileError> + Send + 'static,
 ) -> Result<T, FileError> {

@@ -6,57 +6,63 @@ use tokio::runtime::Handle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    Backoff, Shared, TokenOf, attempt_limit,
-    held::{Origin, hold},
-    is_known,
-    shutdown::Duty,
-    validity,
+    calls::{attempt_limit, is_known, wait_for_retry},
+    cleanup::Cleanup,
+    hold::{Granted, Origin, start_hold},
+    inline_task::InlineTask,
+    queue::Turn,
+    shared::Shared,
 };
 use crate::{
-    Error, ErrorKind, Guard, LockName, Options, Result,
+    Error, ErrorKind, LockName, Result,
     clock::{self, Instant},
-    keeper::{errand::Errand, queue::Turn},
-    runtime::{rng, scheduling::let_others_take_it},
+    runtime::{
+        backoff::{Backoff, Pauses},
+        scheduling::let_others_take_it,
+    },
     spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request, Wait},
 };
 
-/// How often a grant that came too late is asked for anew before that is an error.
+/// Between attempts to acquire from a store that fails.
+const OUTAGE_PAUSES: Pauses = Pauses::millis(20, 1_000);
+
+/// How many grants may come too late before the acquisition fails.
 const LATE_GRANTS_MAX: u32 = 3;
 
-/// How a lease is come by.
+/// How a hold begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     /// By a new grant.
     Acquire,
-    /// By taking up what the request's owner holds.
+    /// By resuming the lease that the request's owner holds.
     Resume,
 }
 
-/// One acquisition.
+/// A pending acquisition.
 #[derive(Debug)]
 pub(crate) struct Acquisition<B: Backend> {
     pub(crate) start: Start,
     pub(crate) shared: Arc<Shared<B>>,
     pub(crate) request: Request,
-    /// Held until the lease has been given back: who is next in this process then asks the store.
+    /// Kept until the lease is released. Then the next task of this locker asks the store.
     pub(crate) turn: Option<Turn>,
 }
 
 impl<B: Backend> Acquisition<B> {
-    /// Its work is done also when the caller goes away: a grant that comes late is given back.
-    pub(crate) fn begin(self, runtime: Handle) -> Errand<Result<Guard<TokenOf<B>>>> {
-        let (open, rounds) = (self.shared.open.token(), Arc::clone(&self.shared.rounds));
+    /// The work goes on when the caller drops it, so a grant that comes late is released.
+    pub(crate) fn begin(self, runtime: Handle) -> InlineTask<Result<Granted<B>>> {
+        let (open, schedule) = (self.shared.open.token(), Arc::clone(&self.shared.schedule));
         let kept_on = runtime.id();
         let Self { start, shared, mut request, turn } = self;
         let work = async move {
-            let (name, stood_alone) = (request.name().clone(), start == Start::Resume);
+            let (name, is_resumed) = (request.name().clone(), start == Start::Resume);
             let lease = match start {
                 Start::Acquire => obtain(&shared, &mut request, &open).await,
                 Start::Resume => Box::pin(resume(&shared, &request)).await,
             }?;
-            Ok(hold(&shared, kept_on, lease, Origin { name, turn, open, stood_alone }))
+            Ok(start_hold(&shared, kept_on, lease, Origin { name, turn, open, is_resumed }))
         };
-        Errand::new(runtime, rounds, Box::pin(work))
+        InlineTask::new(runtime, schedule, Box::pin(work))
     }
 }
 
@@ -65,7 +71,7 @@ async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::
     let resumed = clock::within(CALL_LIMIT, shared.backend.resume(name, owner, request.ttl()));
     resumed.await.unwrap_or_else(|elapsed| {
         let message =
-            format!("it is unknown whether `{name}` was taken up: the store did not answer");
+            format!("it is unknown whether `{name}` was resumed: the store did not answer");
         Err(Error::new(ErrorKind::Indeterminate, message).with_source(elapsed))
     })
 }
@@ -86,31 +92,30 @@ async fn obtain<B: Backend>(
     open: &TaskTrackerToken,
 ) -> Result<B::Lease> {
     for _ in 0..LATE_GRANTS_MAX {
-        let mut duty = Duty::asks(shared, request);
+        let mut cleanup = Cleanup::of_request(shared, request);
         let mut lease = match acquire(shared, request).await {
             Ok(Acquired::Granted(lease)) => lease,
             Ok(Acquired::Refused(refusal)) => {
-                duty.is_done();
+                cleanup.disarm();
                 return Err(contended(request.name(), refusal));
             }
-            Err(Failure { error, is_in_doubt }) => {
-                if is_in_doubt {
+            Err(Failure { error, may_be_granted }) => {
+                if may_be_granted {
                     let (shared, request) = (Arc::clone(shared), request.clone());
-                    drop(tokio::spawn(give_back_later(shared, request, duty, open.clone())));
+                    drop(tokio::spawn(give_back_later(shared, request, cleanup, open.clone())));
                     let_others_take_it();
                 } else {
-                    duty.is_done();
+                    cleanup.disarm();
                 }
                 return Err(error);
             }
         };
-        if is_fresh(&lease, &shared.options) || Box::pin(freshen(&mut lease, &shared.options)).await
-        {
-            duty.is_done();
+        if is_fresh(shared, &lease) || Box::pin(freshen(shared, &mut lease)).await {
+            cleanup.disarm();
             return Ok(lease);
         }
         Box::pin(give_up(lease, request.name())).await;
-        duty.is_done();
+        cleanup.disarm();
         *request = request.with_new_owner();
         if request.is_cancelled() {
             break;
@@ -129,15 +134,15 @@ async fn obtain<B: Backend>(
 struct Failure {
     error: Error,
     /// Whether the store may have granted one all the same.
-    is_in_doubt: bool,
+    may_be_granted: bool,
 }
 
-/// Asks the store; what failed without being wrong is asked again by the same owner while waiting lasts.
+/// Asks the store. After a transient error the same owner retries, while the request waits.
 async fn acquire<B: Backend>(
     shared: &Shared<B>,
     request: &Request,
 ) -> Result<Acquired<B::Lease>, Failure> {
-    let patience = shared.options.outage_patience;
+    let patience = shared.settings.outage_patience;
     let mut outage: Option<Outage> = None;
     loop {
         let error = match shared.backend.acquire(request).await {
@@ -145,30 +150,30 @@ async fn acquire<B: Backend>(
             Ok(answer) => return Ok(answer),
         };
         let outage = outage.get_or_insert_with(|| Outage::new(Instant::now()));
-        outage.is_in_doubt |= error.kind() == ErrorKind::Indeterminate;
+        outage.may_be_granted |= error.kind() == ErrorKind::Indeterminate;
         if !error.kind().may_pass() || outage.is_over(request, patience) {
-            let is_settled = Box::pin(give_back(shared, request)).await || !outage.is_in_doubt;
-            return Err(Failure { error, is_in_doubt: !is_settled });
+            let is_settled = Box::pin(give_back(shared, request)).await || !outage.may_be_granted;
+            return Err(Failure { error, may_be_granted: !is_settled });
         }
         tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");
         Box::pin(outage.pause(request)).await;
     }
 }
 
-/// Errors of acquire, one after another.
+/// A series of failed attempts to acquire.
 struct Outage {
     since: Instant,
-    pause: Duration,
+    backoff: Backoff,
     /// Whether the store may have granted something all the same.
-    is_in_doubt: bool,
+    may_be_granted: bool,
 }
 
 impl Outage {
     fn new(since: Instant) -> Self {
-        Self { since, pause: Duration::from_millis(20), is_in_doubt: false }
+        Self { since, backoff: Backoff::default(), may_be_granted: false }
     }
 
-    /// Whether asking again has no place: the request does not wait, or not any more, or for too long in vain.
+    /// Whether to stop: the request waits no longer, or it has no deadline and the store has failed for too long.
     fn is_over(&self, request: &Request, patience: Duration) -> bool {
         let in_vain =
             matches!(request.wait(), Wait::Forever) && Instant::now().since(self.since) >= patience;
@@ -176,12 +181,11 @@ impl Outage {
     }
 
     async fn pause(&mut self, request: &Request) {
-        request.while_waiting(clock::sleep(rng::jitter(self.pause))).await;
-        self.pause = (self.pause * 2).min(Duration::from_secs(1));
+        request.while_waiting(clock::sleep(self.backoff.next(OUTAGE_PAUSES))).await;
     }
 }
 
-/// After an error the owner may hold the lock or stand in the queue. False: perhaps it still does.
+/// After an error the owner may hold the lock or wait in the store's queue. False: that may still be so.
 async fn give_back<B: Backend>(shared: &Shared<B>, request: &Request) -> bool {
     let given = shared.backend.give_back(request.name(), request.owner());
     match clock::within(CALL_LIMIT, given).await {
@@ -193,32 +197,31 @@ async fn give_back<B: Backend>(shared: &Shared<B>, request: &Request) -> bool {
     }
 }
 
-/// Asks on until a TTL has passed: by then it has ended by itself.
+/// Retries for one TTL. By then the lease has ended by itself.
 async fn give_back_later<B: Backend>(
     shared: Arc<Shared<B>>,
     request: Request,
-    mut duty: Duty<B>,
+    mut cleanup: Cleanup<B>,
     _open: TaskTrackerToken,
 ) {
-    let ttl = request.ttl().get();
-    let (end, mut backoff) = (Instant::now() + ttl, Backoff::default());
-    while Instant::now() < end {
-        clock::sleep(backoff.next(ttl)).await;
+    let ttl = request.ttl();
+    let (end, mut backoff) = (Instant::now() + ttl.get(), Backoff::default());
+    while wait_for_retry(&mut backoff, ttl, end).await {
         if give_back(&shared, &request).await {
             break;
         }
     }
-    duty.is_done();
+    cleanup.disarm();
 }
 
-fn is_fresh<L: Lease>(lease: &L, options: &Options) -> bool {
-    validity(lease, options.drift).is_fresh(Instant::now())
+fn is_fresh<B: Backend>(shared: &Shared<B>, lease: &B::Lease) -> bool {
+    shared.validity(lease).is_fresh(Instant::now())
 }
 
-/// Renews until at least half of the TTL is left (design: invariant 5). False: it cannot be used.
-async fn freshen<L: Lease>(lease: &mut L, options: &Options) -> bool {
+/// Renews until at least half of the TTL is left (invariant 5). False: the lease cannot be used.
+async fn freshen<B: Backend>(shared: &Shared<B>, lease: &mut B::Lease) -> bool {
     for _ in 0..LATE_GRANTS_MAX {
-        if is_fresh(lease, options) {
+        if is_fresh(shared, lease) {
             return true;
         }
         match clock::within(attempt_limit(lease), lease.renew()).await {
@@ -226,10 +229,10 @@ async fn freshen<L: Lease>(lease: &mut L, options: &Options) -> bool {
             _ => {}
         }
     }
-    !validity(lease, options.drift).has_ended(Instant::now())
+    !shared.validity(lease).has_ended(Instant::now())
 }
 
-/// One owner-checked release of what we cannot use.
+/// One attempt to release a lease that cannot be used.
 async fn give_up<L: Lease>(mut lease: L, name: &LockName) {
     if let Ok(Err(error)) = clock::within(CALL_LIMIT, lease.release()).await {
         tell!(debug, lock = %name, %error, "an unusable grant was not given back");

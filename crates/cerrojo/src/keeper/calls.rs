@@ -1,0 +1,94 @@
+//! Single calls to the store: their time limits, the meaning of their results, and the pauses before they are retried.
+
+use std::time::Duration;
+
+use crate::{
+    Error, ErrorKind, LockName, Result, Ttl,
+    clock::{self, Instant},
+    runtime::backoff::{Backoff, Pauses},
+    spi::{CALL_LIMIT, Lease},
+};
+
+/// The longest pause before a retry, so that a long lease is not left alone for hours.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// The outcome of a renewal.
+#[derive(Debug)]
+pub(super) enum Renewal {
+    Renewed,
+    /// Whether the lease is still ours is unknown.
+    Failed(Error),
+    Lost(Cause),
+}
+
+/// Why a lease is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Refused,
+    /// The store at this address is not the one that granted the lease.
+    AnotherStore,
+    SessionEnded,
+    ValidityEnded,
+}
+
+impl Cause {
+    pub(super) fn as_str(self) -> &'static str {
+        match self {
+            Self::Refused => "refused",
+            Self::AnotherStore => "another_store",
+            Self::SessionEnded => "session_ended",
+            Self::ValidityEnded => "validity_ended",
+        }
+    }
+}
+
+/// One attempt, for a lease that is about to be detached.
+pub(super) async fn renew_once<L: Lease>(lease: &mut L, name: &LockName) -> Result<()> {
+    match renew(lease).await {
+        Renewal::Failed(error) => Err(error),
+        Renewal::Lost(_) => Err(lost_error(name)),
+        Renewal::Renewed => Ok(()),
+    }
+}
+
+/// One attempt, with a time limit.
+pub(super) async fn renew<L: Lease>(lease: &mut L) -> Renewal {
+    match clock::within(attempt_limit(lease), lease.renew()).await {
+        Ok(Ok(())) => Renewal::Renewed,
+        Ok(Err(error)) if error.kind() == ErrorKind::Lost => Renewal::Lost(Cause::Refused),
+        Ok(Err(error)) if error.kind() == ErrorKind::Corrupt => Renewal::Lost(Cause::AnotherStore),
+        Ok(Err(error)) => Renewal::Failed(error),
+        Err(elapsed) => Renewal::Failed(
+            Error::new(ErrorKind::Indeterminate, "a renewal had no answer in time")
+                .with_source(elapsed),
+        ),
+    }
+}
+
+/// A renewal that takes longer is given up, so that there is time for another.
+pub(super) fn attempt_limit<L: Lease>(lease: &L) -> Duration {
+    (lease.ttl().get() / 3).max(Duration::from_millis(100)).min(CALL_LIMIT)
+}
+
+/// Whether a release has a known outcome: released, or not held.
+pub(super) fn is_known(result: &Result<()>) -> bool {
+    result.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost)
+}
+
+/// The pauses between failed renewals or releases of one lease.
+pub(super) fn pauses(ttl: Ttl) -> Pauses {
+    Pauses { first: ttl.get() / 30, max: (ttl.get() / 6).min(PAUSE_MAX) }
+}
+
+/// Sleeps until a release may be retried. False: `end` has come, and the lease ends by itself.
+pub(super) async fn wait_for_retry(backoff: &mut Backoff, ttl: Ttl, end: Instant) -> bool {
+    clock::sleep(backoff.next(pauses(ttl)).min(end.remaining())).await;
+    Instant::now() < end
+}
+
+pub(crate) fn lost_error(name: &LockName) -> Error {
+    Error::new(
+        ErrorKind::Lost,
+        format!("the lease of `{name}` is lost: stop touching what it protects"),
+    )
+}

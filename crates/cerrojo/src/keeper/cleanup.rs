@@ -1,0 +1,66 @@
+//! Releases a lease when the work that should have done so is dropped with its runtime.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+
+use super::{record::Record, shared::Shared, shutdown::Leftover};
+use crate::spi::{Backend, Request};
+
+/// Releases a lease on the shutdown thread when it is dropped, unless it was disarmed.
+pub(super) struct Cleanup<B: Backend>(Option<Subject<B>>);
+
+enum Subject<B: Backend> {
+    /// A request that the store may have granted.
+    Requested(Arc<Shared<B>>, Leftover),
+    /// A lease that was granted.
+    Granted(Arc<Record<B>>),
+}
+
+impl<B: Backend> Cleanup<B> {
+    /// For work that acquires a lease.
+    pub(super) fn of_request(shared: &Arc<Shared<B>>, request: &Request) -> Self {
+        let (name, owner) = (request.name().clone(), request.owner());
+        Self(Some(Subject::Requested(
+            Arc::clone(shared),
+            Leftover { name, owner, is_granted: false },
+        )))
+    }
+
+    /// For work on a held lease.
+    pub(super) fn of(record: &Arc<Record<B>>) -> Self {
+        Self(Some(Subject::Granted(Arc::clone(record))))
+    }
+
+    /// The work has ended, and nothing is left to release.
+    pub(super) fn disarm(&mut self) {
+        self.0 = None;
+    }
+}
+
+/// Work is only dropped before its end when its runtime ends.
+impl<B: Backend> Drop for Cleanup<B> {
+    fn drop(&mut self) {
+        match self.0.take() {
+            None => {}
+            Some(Subject::Requested(shared, leftover)) => {
+                // A runtime that ends drops its tasks within its own context.
+                let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
+                shared.rescue.give_back(&shared.backend, runtime, leftover);
+            }
+            // A lease stays if its guard still lives, or if it is lost or detached.
+            Some(Subject::Granted(record)) => {
+                let is_ours = record.on_keeper_exit();
+                if is_ours && !record.is_lost() && !record.published.is_detached() {
+                    let (name, owner) = (record.name().clone(), record.published.owner);
+                    let leftover = Leftover { name, owner, is_granted: true };
+                    record.shared.rescue.give_back(
+                        &record.shared.backend,
+                        Some(record.runtime),
+                        leftover,
+                    );
+                }
+            }
+        }
+    }
+}

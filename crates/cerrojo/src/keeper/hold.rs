@@ -1,0 +1,271 @@
+//! A hold, from the grant to the end of its guard: starts the record, and decides which task does each piece of work on it.
+
+use std::{
+    sync::{Arc, Mutex, TryLockError},
+    time::Duration,
+};
+
+use tokio::{
+    runtime::{self, Handle},
+    sync::oneshot,
+};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::{
+    calls::lost_error,
+    cleanup::Cleanup,
+    inline_task::InlineTask,
+    queue::Turn,
+    record::{EndMode, EndRequest, Kept, Message, Record, Slot},
+    release,
+    renewal::keep,
+    schedule::{Scheduled, Ticket, Work},
+    shared::Shared,
+    status::{LostSignal, Published},
+};
+use crate::{
+    Error, ErrorKind, LeaseState, LockName, Result, Token,
+    clock::Instant,
+    runtime::{backoff::Backoff, events, scheduling::let_others_take_it},
+    spi::{Backend, Lease, TokenOf},
+};
+
+/// When a provisional lease is renewed to its whole TTL. A lease that is released sooner saves that call.
+const SETTLED_AFTER: Duration = Duration::from_millis(20);
+
+/// When the keeper begins to listen for the end of a lease, if the store reports it.
+const WATCHED_AFTER: Duration = Duration::from_millis(2);
+
+/// The two parts of a guard.
+pub(crate) type Granted<B> = (<TokenOf<B> as Token>::Grant, Hold);
+
+/// A guard's link to the keeper. Dropping it releases the lease.
+pub(crate) struct Hold {
+    pub(crate) signal: LostSignal,
+    /// None once the hold has been ended.
+    kept: Option<Arc<dyn AnyRecord>>,
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        if let Some(kept) = self.kept.take() {
+            kept.on_guard_drop();
+        }
+    }
+}
+
+impl Hold {
+    pub(crate) async fn end(mut self, mode: EndMode) -> Result<()> {
+        let answer = match self.kept.take().map(|kept| kept.end(mode)) {
+            Some(Ending::InCaller(task)) => task.await,
+            Some(Ending::InKeeper(answer)) => answer.await.ok(),
+            None => None,
+        };
+        answer.unwrap_or_else(|| match self.signal.state() {
+            LeaseState::Lost => Err(lost_error(self.signal.name())),
+            _ => Err(orphaned(self.signal.name())),
+        })
+    }
+}
+
+/// A [`Record`] without the type of its backend.
+trait AnyRecord: Send + Sync {
+    /// The guard ends, and waits for the answer.
+    fn end(self: Arc<Self>, mode: EndMode) -> Ending;
+
+    /// The guard was dropped.
+    fn on_guard_drop(self: Arc<Self>);
+}
+
+/// The task that ends the hold.
+enum Ending {
+    /// The guard's own task.
+    InCaller(InlineTask<Result<()>>),
+    /// The keeper, which sends the result here.
+    InKeeper(oneshot::Receiver<Result<()>>),
+}
+
+/// Where a lease comes from.
+pub(super) struct Origin {
+    pub(super) name: LockName,
+    pub(super) turn: Option<Turn>,
+    pub(super) open: TaskTrackerToken,
+    pub(super) is_resumed: bool,
+}
+
+/// Makes the record of a new lease and schedules its first renewal.
+pub(super) fn start_hold<B: Backend>(
+    shared: &Arc<Shared<B>>,
+    runtime: runtime::Id,
+    lease: B::Lease,
+    origin: Origin,
+) -> Granted<B> {
+    let Origin { name, turn, open, is_resumed } = origin;
+    let (validity, grant) = (shared.validity(&lease), lease.grant());
+    let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
+    let published = Arc::new(published.sleeping_along(lease.suspended().is_some()));
+    if is_resumed {
+        published.mark_detached();
+    }
+    let record = Arc::new(Record {
+        shared: Arc::clone(shared),
+        published: Arc::clone(&published),
+        runtime,
+        slot: Mutex::new(Slot::InUse { message: None, waker: None }),
+    });
+    tell!(debug, lock = %published.name, token = record.token_of(&lease), "acquired");
+    let mut kept = Kept {
+        granted_at: lease.counted_from(),
+        renew_at: validity.renew_at(shared.settings.tick),
+        lease,
+        backoff: Backoff::default(),
+        is_resumed,
+        due: None,
+        _turn: turn,
+        _open: open,
+    };
+    let first = kept.first_due();
+    // There is no guard yet, so parking cannot fail.
+    drop(record.park(kept, first));
+    (grant, Hold { signal: LostSignal::new(published), kept: Some(record) })
+}
+
+impl<L: Lease> Kept<L> {
+    /// When the lease is first due. Most leases are released before that.
+    fn first_due(&mut self) -> Instant {
+        if self.lease.is_provisional() {
+            self.renew_at = Instant::now() + SETTLED_AFTER;
+        } else if self.lease.may_end() {
+            return self.renew_at.min(Instant::now() + WATCHED_AFTER);
+        }
+        self.renew_at
+    }
+}
+
+impl<B: Backend> Record<B> {
+    fn span(&self) -> Option<tracing::Span> {
+        events::span(|| tracing::debug_span!("lease", lock = %self.name()))
+    }
+
+    /// Takes the lease out, for the guard's own task.
+    fn take(&self) -> Option<Kept<B::Lease>> {
+        let mut slot = self.slot();
+        match std::mem::replace(&mut *slot, Slot::Ended) {
+            Slot::Parked(kept) => Some(kept),
+            other => {
+                *slot = other;
+                None
+            }
+        }
+    }
+
+    /// Leaves the end of the hold to the keeper.
+    fn send_to_keeper(self: Arc<Self>, end_request: EndRequest) {
+        let mut slot = self.slot();
+        match std::mem::replace(&mut *slot, Slot::Ended) {
+            Slot::Parked(kept) => {
+                drop(slot);
+                let (runtime, due) = (self.runtime, kept.due);
+                let shared = Arc::clone(&self.shared);
+                let (cleanup, span) = (Cleanup::of(&self), self.span());
+                let work = Box::pin(release::end_in_keeper(self, kept, end_request, cleanup));
+                let work = events::within(span, work);
+                // If the runtime has ended, the work is dropped, which runs its clean-up.
+                drop(shared.schedule.submit(runtime, due, work));
+            }
+            Slot::InUse { waker, .. } => {
+                *slot =
+                    Slot::InUse { message: Some(Message::EndRequest(end_request)), waker: None };
+                drop(slot);
+                if let Some(waker) = waker {
+                    waker.wake();
+                    let_others_take_it();
+                }
+            }
+            Slot::Orphaned => {
+                drop(slot);
+                drop(Cleanup::of(&self));
+            }
+            Slot::Ended => {
+                drop(slot);
+                end_request.answer(Err(lost_error(self.name())));
+            }
+        }
+    }
+}
+
+impl<B: Backend> AnyRecord for Record<B> {
+    fn end(self: Arc<Self>, mode: EndMode) -> Ending {
+        // Another runtime may have no timers, or may end before the release does.
+        let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
+        if let Some(runtime) = here
+            && let Some(mut kept) = self.take()
+        {
+            self.unschedule(&mut kept);
+            let (cleanup, span) = (Cleanup::of(&self), self.span());
+            let schedule = Arc::clone(&self.shared.schedule);
+            let work = events::within(span, release::end_in_caller(self, kept, mode, cleanup));
+            return Ending::InCaller(InlineTask::new(runtime, schedule, work));
+        }
+        let (end_request, answer) = EndRequest::with_reply(mode);
+        self.send_to_keeper(end_request);
+        Ending::InKeeper(answer)
+    }
+
+    fn on_guard_drop(self: Arc<Self>) {
+        self.send_to_keeper(EndRequest::DROPPED);
+    }
+}
+
+impl<B: Backend> Scheduled for Record<B> {
+    fn on_due(self: Arc<Self>, ticket: Ticket) -> Option<Work<()>> {
+        let mut slot = self.slot();
+        match std::mem::replace(&mut *slot, Slot::Ended) {
+            Slot::Parked(kept) => {
+                *slot = Slot::InUse { message: None, waker: None };
+                drop(slot);
+                let (cleanup, span) = (Cleanup::of(&self), self.span());
+                Some(events::within(span, keep(self, kept, ticket, cleanup)))
+            }
+            Slot::InUse { message, waker } => {
+                let message = message.or(Some(Message::Due(ticket)));
+                *slot = Slot::InUse { message, waker: None };
+                drop(slot);
+                if let Some(waker) = waker {
+                    waker.wake();
+                }
+                None
+            }
+            other => {
+                *slot = other;
+                None
+            }
+        }
+    }
+
+    /// From now on the guard must release the lease. The turn passes to the next task at once.
+    fn on_shutdown(self: Arc<Self>) {
+        // If the lease is just being parked on a runtime that is ending, the guard finds that out by itself.
+        let mut slot = match self.slot.try_lock() {
+            Err(TryLockError::WouldBlock) => return,
+            Err(TryLockError::Poisoned(slot)) => slot.into_inner(),
+            Ok(slot) => slot,
+        };
+        let before = std::mem::replace(&mut *slot, Slot::Orphaned);
+        if !matches!(before, Slot::Parked(_)) {
+            *slot = before;
+            return;
+        }
+        drop(slot);
+        drop(before);
+    }
+}
+
+fn orphaned(name: &LockName) -> Error {
+    Error::new(
+        ErrorKind::Indeterminate,
+        format!(
+            "the runtime that kept `{name}` has ended: the lock is free when its TTL ends, or sooner"
+        ),
+    )
+}

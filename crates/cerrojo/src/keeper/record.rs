@@ -1,0 +1,219 @@
+//! The record of a held lease, which its guard and the keeper share.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Poll, Waker},
+};
+
+use tokio::{runtime, sync::oneshot};
+use tokio_util::task::task_tracker::TaskTrackerToken;
+
+use super::{
+    calls::Cause,
+    queue::Turn,
+    schedule::{Due, Ticket},
+    shared::Shared,
+    status::Published,
+};
+use crate::{
+    LeaseState, LockName, Result,
+    clock::Instant,
+    runtime::backoff::Backoff,
+    spi::{Backend, Lease, TokenOf},
+};
+
+/// The shared state of one lease. A task takes the lease out of the slot to use it, so a lease has one call at a time.
+pub(super) struct Record<B: Backend> {
+    pub(super) shared: Arc<Shared<B>>,
+    pub(super) published: Arc<Published>,
+    /// The runtime whose keeper renews the lease.
+    pub(super) runtime: runtime::Id,
+    pub(super) slot: Mutex<Slot<B::Lease>>,
+}
+
+/// Where the lease is.
+pub(super) enum Slot<L> {
+    /// In the slot, until it is due or the guard ends.
+    Parked(Kept<L>),
+    /// With the keeper, which receives messages here.
+    InUse { message: Option<Message>, waker: Option<Waker> },
+    /// The keeper has ended with its runtime. The guard gives the lease back.
+    Orphaned,
+    /// The guard or the lease has ended.
+    Ended,
+}
+
+/// A message for the keeper while it uses the lease.
+pub(super) enum Message {
+    /// The lease is due.
+    Due(Ticket),
+    EndRequest(EndRequest),
+}
+
+/// How a hold ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EndMode {
+    /// The lease is given back.
+    Release,
+    /// The lease stays in the store until its TTL ends.
+    Detach,
+}
+
+/// A guard's request to end its hold.
+#[derive(Debug)]
+pub(super) struct EndRequest {
+    mode: EndMode,
+    reply: Option<oneshot::Sender<Result<()>>>,
+}
+
+impl EndRequest {
+    /// The request of a dropped guard, which waits for no reply.
+    pub(super) const DROPPED: Self = Self { mode: EndMode::Release, reply: None };
+
+    /// The request of a guard that waits for the reply.
+    pub(super) fn with_reply(mode: EndMode) -> (Self, oneshot::Receiver<Result<()>>) {
+        let (reply, answer) = oneshot::channel();
+        (Self { mode, reply: Some(reply) }, answer)
+    }
+
+    pub(super) fn mode(&self) -> EndMode {
+        self.mode
+    }
+
+    pub(super) fn answer(self, result: Result<()>) {
+        if let Some(reply) = self.reply {
+            // The caller may have gone.
+            drop(reply.send(result));
+        }
+    }
+}
+
+/// A lease with the keeper's state for it.
+pub(super) struct Kept<L> {
+    pub(super) lease: L,
+    pub(super) granted_at: Instant,
+    pub(super) renew_at: Instant,
+    pub(super) backoff: Backoff,
+    /// The lease was resumed, so another process may rely on the TTL that it had before.
+    pub(super) is_resumed: bool,
+    pub(super) due: Option<Due>,
+    /// Record until the lease has been given back: who is next in this process then asks the store.
+    pub(super) _turn: Option<Turn>,
+    /// Keeps `Locker::close` waiting.
+    pub(super) _open: TaskTrackerToken,
+}
+
+/// A lease that cannot be parked, since its guard has ended.
+pub(super) type Refused<L> = Box<(Kept<L>, EndRequest)>;
+
+impl<B: Backend> Record<B> {
+    pub(super) fn name(&self) -> &LockName {
+        &self.published.name
+    }
+
+    pub(super) fn slot(&self) -> MutexGuard<'_, Slot<B::Lease>> {
+        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Puts the lease into the slot until `at`. Returns the lease instead if the guard has ended meanwhile.
+    pub(super) fn park(
+        self: &Arc<Self>,
+        mut kept: Kept<B::Lease>,
+        at: Instant,
+    ) -> Result<(), Refused<B::Lease>> {
+        let mut slot = self.slot();
+        match std::mem::replace(&mut *slot, Slot::Ended) {
+            Slot::InUse { message: Some(Message::EndRequest(end_request)), .. } => {
+                Err(Box::new((kept, end_request)))
+            }
+            _ => {
+                kept.due = self.shared.schedule.add(self.runtime, at, Arc::clone(self) as _);
+                *slot = Slot::Parked(kept);
+                Ok(())
+            }
+        }
+    }
+
+    /// Schedules [`Message::Due`] for `at`. The keeper goes on using the lease meanwhile.
+    pub(super) fn wake_at(self: &Arc<Self>, kept: &mut Kept<B::Lease>, at: Instant) {
+        kept.due = self.shared.schedule.add(self.runtime, at, Arc::clone(self) as _);
+    }
+
+    /// Takes the lease off the schedule.
+    pub(super) fn unschedule(&self, kept: &mut Kept<B::Lease>) {
+        if let Some(due) = kept.due.take() {
+            self.shared.schedule.remove(self.runtime, due);
+        }
+    }
+
+    /// The next message.
+    pub(super) async fn message(&self) -> Message {
+        self.receive(|_| true).await
+    }
+
+    /// Waits for the end of the guard.
+    pub(super) async fn end_request(&self) -> EndRequest {
+        match self.receive(|message| matches!(message, Message::EndRequest(_))).await {
+            Message::EndRequest(end_request) => end_request,
+            Message::Due(_) => EndRequest::DROPPED,
+        }
+    }
+
+    async fn receive(&self, is_wanted: impl Fn(&Message) -> bool + Send) -> Message {
+        std::future::poll_fn(|context| {
+            let mut slot = self.slot();
+            let Slot::InUse { message, waker } = &mut *slot else { return Poll::Pending };
+            match message.take() {
+                Some(received) if is_wanted(&received) => {
+                    if matches!(received, Message::EndRequest(_)) {
+                        *slot = Slot::Ended;
+                    }
+                    Poll::Ready(received)
+                }
+                _ => {
+                    *waker = Some(context.waker().clone());
+                    Poll::Pending
+                }
+            }
+        })
+        .await
+    }
+
+    /// The lease has gone: nothing is left for the guard to end.
+    pub(super) fn mark_ended(&self) {
+        *self.slot() = Slot::Ended;
+    }
+
+    /// The keeper ends with its runtime. True: the keeper must release the lease. False: the guard lives, and will release it.
+    pub(super) fn on_keeper_exit(&self) -> bool {
+        let mut slot = self.slot();
+        let is_left = match &*slot {
+            Slot::InUse { message, .. } => matches!(message, Some(Message::EndRequest(_))),
+            _ => true,
+        };
+        if !is_left {
+            *slot = Slot::Orphaned;
+        }
+        is_left
+    }
+
+    pub(super) fn is_lost(&self) -> bool {
+        self.published.read().state == LeaseState::Lost
+    }
+
+    pub(super) fn token_of(&self, lease: &B::Lease) -> Option<u64> {
+        <TokenOf<B> as crate::Token>::number(&lease.grant())
+    }
+
+    pub(super) fn declare_lost(&self, lease: &B::Lease, cause: Cause) {
+        // Lost already if the validity is over.
+        let _ = self.published.change(|status| status.state = LeaseState::Lost);
+        let token = self.token_of(lease);
+        tell!(warn, lock = %self.name(), token, cause = cause.as_str(), "lost");
+        self.shared.meters.lost(self.name(), cause.as_str());
+    }
+
+    pub(super) fn count_hold(&self, kept: &Kept<B::Lease>) {
+        self.shared.meters.hold(self.name(), Instant::now().since(kept.granted_at));
+    }
+}

@@ -1,0 +1,177 @@
+//! The keeper's work on a lease that is due: renew it, listen for its end, and declare its loss.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    calls::{Cause, Renewal, lost_error, pauses, renew},
+    cleanup::Cleanup,
+    record::{EndRequest, Kept, Message, Record},
+    release::{abandon, end_in_keeper},
+    schedule::{Ticket, Work},
+};
+use crate::{
+    Error, LeaseState,
+    clock::{self, Instant},
+    runtime::backoff::Backoff,
+    spi::{Backend, Lease},
+};
+
+/// How keeping ended.
+enum End {
+    Asked(EndRequest),
+    Lost(Cause),
+}
+
+/// Renews the lease if it is time, and parks it again. If the store reports the end of a lease, this future keeps the lease and
+/// listens.
+pub(super) fn keep<B: Backend>(
+    record: Arc<Record<B>>,
+    mut kept: Kept<B::Lease>,
+    ticket: Ticket,
+    mut cleanup: Cleanup<B>,
+) -> Work<()> {
+    let mut ticket = Some(ticket);
+    // The future of an async function would store the lease twice.
+    Box::pin(async move {
+        let end = loop {
+            if Instant::now() >= record.next_due(&kept) {
+                // Boxed, so that a lease that only waits does not carry the memory of a renewal.
+                if let Some(end) = Box::pin(record.renew(&mut kept)).await {
+                    break end;
+                }
+            }
+            drop(ticket.take());
+            let next = record.next_due(&kept);
+            if !kept.lease.may_end() {
+                match record.park(kept, next) {
+                    Ok(()) => return cleanup.disarm(),
+                    Err(back) => {
+                        let (lease, end_request) = *back;
+                        kept = lease;
+                        break End::Asked(end_request);
+                    }
+                }
+            }
+            record.wake_at(&mut kept, next);
+            let message = tokio::select! {
+                biased;
+                message = record.message() => Some(message),
+                () = kept.lease.ended() => None,
+            };
+            match message {
+                Some(Message::Due(next)) => ticket = Some(next),
+                Some(Message::EndRequest(end_request)) => break End::Asked(end_request),
+                None => break record.lost(&kept.lease, Cause::SessionEnded),
+            }
+        };
+        record.unschedule(&mut kept);
+        match end {
+            End::Asked(end_request) => {
+                Box::pin(end_in_keeper(record, kept, end_request, cleanup)).await
+            }
+            End::Lost(cause) => {
+                cleanup.disarm();
+                Box::pin(clean_up_after_loss(record, kept, cause)).await;
+            }
+        }
+    })
+}
+
+/// Releases a lost lease, but not before the validity or the guard ends. The user's work may still be stopping, and a broken lock
+/// is not yet free.
+async fn clean_up_after_loss<B: Backend>(
+    record: Arc<Record<B>>,
+    mut kept: Kept<B::Lease>,
+    cause: Cause,
+) {
+    record.count_hold(&kept);
+    let until = record.shared.validity(&kept.lease).until;
+    match clock::until(until, record.end_request()).await {
+        Ok(end_request) => {
+            abandon(&record, &mut kept, cause).await;
+            end_request.answer(Err(lost_error(record.name())));
+        }
+        Err(clock::Elapsed) => {
+            record.mark_ended();
+            abandon(&record, &mut kept, cause).await;
+        }
+    }
+}
+
+impl<B: Backend> Record<B> {
+    /// The next renewal, or the end of the validity.
+    fn next_due(&self, kept: &Kept<B::Lease>) -> Instant {
+        kept.renew_at.min(self.published.read().valid_until)
+    }
+
+    /// One attempt. `None`: the hold goes on.
+    async fn renew(&self, kept: &mut Kept<B::Lease>) -> Option<End> {
+        let renewal = tokio::select! {
+            biased;
+            end_request = self.end_request() => return Some(End::Asked(end_request)),
+            // Races the renewal: a store that hangs cannot delay the end of validity.
+            () = self.published.validity_ends() => Renewal::Lost(Cause::ValidityEnded),
+            renewal = renew(&mut kept.lease) => renewal,
+        };
+        match renewal {
+            Renewal::Renewed if self.publish_renewal(&kept.lease) => {
+                kept.backoff = Backoff::default();
+                kept.renew_at =
+                    self.shared.validity(&kept.lease).renew_at(self.shared.settings.tick);
+            }
+            Renewal::Renewed => return Some(self.lost(&kept.lease, Cause::ValidityEnded)),
+            Renewal::Failed(error) => {
+                self.at_risk(&kept.lease, &error);
+                kept.renew_at = Instant::now() + self.pause(kept);
+            }
+            Renewal::Lost(cause) => return Some(self.lost(&kept.lease, cause)),
+        }
+        None
+    }
+
+    /// The pause before a retry. Pauses shrink towards the end of the validity, to find a store that is back by then.
+    fn pause(&self, kept: &mut Kept<B::Lease>) -> Duration {
+        let until = self.shared.validity(&kept.lease).until;
+        let ttl = kept.lease.ttl();
+        kept.backoff.next(pauses(ttl)).min((until.remaining() / 3).max(pauses(ttl).first))
+    }
+
+    /// False if the old validity is over: the user may have read lost already, and lost is final.
+    fn publish_renewal(&self, lease: &B::Lease) -> bool {
+        let (until, ttl) = (self.shared.validity(lease).until, lease.ttl());
+        self.published.change(|status| {
+            status.state = LeaseState::Held;
+            status.valid_until = until;
+            status.ttl = ttl;
+            status.renewals += 1;
+        })
+    }
+
+    fn at_risk(&self, lease: &B::Lease, error: &Error) {
+        self.trace_risk(lease, error);
+        self.shared.meters.renewal_failed(self.name());
+        let mut before = LeaseState::AtRisk;
+        self.published.change(|status| {
+            before = std::mem::replace(&mut status.state, LeaseState::AtRisk);
+        });
+        if before == LeaseState::Held {
+            self.shared.meters.at_risk(self.name());
+        }
+    }
+
+    /// Warns only when most of the validity has gone. Otherwise each cron job would send a mail at each restart of the store.
+    fn trace_risk(&self, lease: &B::Lease, error: &Error) {
+        let (lock, token) = (self.name(), self.token_of(lease));
+        let until = self.shared.validity(lease).until;
+        if until.remaining() > lease.certain_for() / 3 {
+            tell!(info, %lock, token, %error, "a renewal failed; trying again");
+        } else {
+            tell!(warn, %lock, token, %error, "renewals fail; trying again until the validity ends");
+        }
+    }
+
+    fn lost(&self, lease: &B::Lease, cause: Cause) -> End {
+        self.declare_lost(lease, cause);
+        End::Lost(cause)
+    }
+}

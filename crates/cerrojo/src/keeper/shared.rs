@@ -1,0 +1,46 @@
+//! The state that all leases of one locker share.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio_util::task::TaskTracker;
+
+use super::{schedule::Schedule, shutdown::Rescue, watched::Meters};
+use crate::{
+    Drift, clock,
+    spi::{Backend, Lease},
+    values::validity::Validity,
+};
+
+/// The keeper's part of the user's [`Options`](crate::Options).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Settings {
+    pub(crate) drift: Drift,
+    pub(crate) tick: Duration,
+    pub(crate) outage_patience: Duration,
+    pub(crate) label_lock_name: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shared<B> {
+    pub(crate) backend: Arc<B>,
+    pub(super) settings: Settings,
+    pub(crate) meters: Meters,
+    /// Counts acquisitions and leases, until they have ended.
+    pub(crate) open: TaskTracker,
+    pub(crate) schedule: Arc<Schedule>,
+    pub(super) rescue: Rescue,
+}
+
+impl<B: Backend> Shared<B> {
+    pub(crate) fn new(backend: B, settings: Settings) -> Self {
+        let meters = Meters::new(backend.kind(), settings.label_lock_name);
+        let (open, schedule, rescue) = (TaskTracker::new(), Arc::default(), Rescue::default());
+        Self { backend: Arc::new(backend), settings, meters, open, schedule, rescue }
+    }
+
+    pub(crate) fn validity(&self, lease: &B::Lease) -> Validity {
+        // Where a suspend delays the end of a lease, the TTL counts from that much later.
+        let suspended = lease.suspended().map(clock::suspended_since).unwrap_or_default();
+        Validity::new(lease.counted_from() + suspended, lease.certain_for(), self.settings.drift)
+    }
+}

@@ -1,0 +1,155 @@
+//! A store that grants leases.
+
+use std::{fmt::Debug, time::Duration};
+
+use super::{Inspect, Lease, Request};
+#[cfg(doc)]
+use crate::ErrorKind;
+use crate::{HolderInfo, LockName, OwnerId, Result, Ttl};
+
+/// The longest that a call may take before its outcome counts as unknown, unless a backend sets less.
+pub const CALL_LIMIT: Duration = Duration::from_secs(5);
+
+pub(crate) type TokenOf<B> = <<B as Backend>::Lease as Lease>::Token;
+
+/// A store's answer to a [`Request`].
+#[derive(Debug)]
+pub enum Acquired<L> {
+    /// The request's owner holds the lock.
+    Granted(L),
+    /// Another owner held the lock until waiting was over, or the request was cancelled.
+    Refused(Refusal),
+}
+
+/// Why a lock was not granted, as far as the store can tell.
+#[derive(Debug, Default)]
+pub struct Refusal {
+    pub(crate) holder: Option<HolderInfo>,
+    pub(crate) why: Option<Box<dyn std::error::Error + Send + Sync>>,
+}
+
+impl Refusal {
+    /// A refusal because of this holder.
+    #[must_use]
+    pub fn by(holder: Option<HolderInfo>) -> Self {
+        Self { holder, why: None }
+    }
+
+    /// The same refusal with the reason that the user finds as the error's source.
+    #[must_use]
+    pub fn because(self, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
+        Self { why: Some(why.into()), ..self }
+    }
+
+    /// The holder, if the store can tell.
+    #[must_use]
+    pub fn holder(&self) -> Option<&HolderInfo> {
+        self.holder.as_ref()
+    }
+}
+
+/// A store that grants leases.
+///
+/// Constructors do no I/O; a `connect` may.
+pub trait Backend: Inspect + Debug + Send + Sync + 'static {
+    /// The store's lease. Its token type says whether the locks are fenced or approximate.
+    type Lease: Lease;
+
+    /// The backend's short name, for labels and messages: `local`, `redis`.
+    fn kind(&self) -> &'static str;
+
+    /// Grants a lease, waiting as the request says.
+    ///
+    /// The request's end of waiting may be overrun by one call to the store, no more. A request that waits leaves
+    /// the store's queue when it ends in any way.
+    ///
+    /// # Errors
+    ///
+    /// See the [module](super). After an error the owner may hold the lock: the core calls
+    /// [`Backend::give_back`] or asks again.
+    ///
+    /// # Cancel safety
+    ///
+    /// The future is dropped only when the runtime shuts down; [`Request::cancelled`] tells it to stop. The caller's task polls
+    /// it first. Another task takes over when the call is slow or the caller has gone.
+    fn acquire(
+        &self,
+        request: &Request,
+    ) -> impl Future<Output = Result<Acquired<Self::Lease>>> + Send;
+
+    /// Removes the lease and the waiter of `owner`: the clean-up after an acquire whose outcome is unknown.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when it held nothing. Any other: unknown; the core asks again, or the TTL ends the lease.
+    fn give_back(&self, name: &LockName, owner: OwnerId)
+    -> impl Future<Output = Result<()>> + Send;
+
+    /// Resumes the lease that `owner` holds, acquired anywhere, and sets its TTL to `ttl` in the same step.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when it does not hold the lock: like a renewal it never re-creates.
+    fn resume(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        ttl: Ttl,
+    ) -> impl Future<Output = Result<Self::Lease>> + Send;
+
+    /// Renews a lease by its owner id, so that it ends `ttl` from now or later. The lease's keeper goes on keeping it. Dropping
+    /// the returned lease changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// As [`Backend::resume`].
+    fn renew(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        ttl: Ttl,
+    ) -> impl Future<Output = Result<Self::Lease>> + Send {
+        async move {
+            let mut lease = self.resume(name, owner, ttl).await?;
+            lease.detach().await?;
+            Ok(lease)
+        }
+    }
+
+    /// Opens the same store with new connections, to release the leases of a runtime that has ended. A backend that needs no
+    /// runtime returns a clone. Default: `None`, and such leases end by their TTL.
+    ///
+    /// # Errors
+    ///
+    /// As when the store was first opened.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    fn anew(&self) -> impl Future<Output = Result<Option<Self>>> + Send
+    where
+        Self: Sized,
+    {
+        std::future::ready(Ok(None))
+    }
+
+    /// Ends the backend's own sessions and leaves all queues. [`Locker::close`](crate::Locker::close) calls it when all leases
+    /// are released. Default: nothing.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, the remaining sessions expire by themselves.
+    fn close(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Releases a lease by its owner id. Unlike [`Backend::give_back`] it reads the lease first and names the state that it has
+    /// seen, so a late release does not undo a renewal.
+    ///
+    /// # Errors
+    ///
+    /// As [`Backend::give_back`].
+    fn release(&self, name: &LockName, owner: OwnerId) -> impl Future<Output = Result<()>> + Send {
+        self.give_back(name, owner)
+    }
+}

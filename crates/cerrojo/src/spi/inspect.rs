@@ -1,0 +1,51 @@
+//! Listing, breaking and pruning locks.
+
+use crate::{HolderInfo, LockName, Result};
+
+/// When a broken lock becomes free.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Break {
+    /// No renewal is taken any more; free when the holder releases, or at the end of the TTL that runs.
+    AtExpiry,
+    /// Free at once. The holder may still be at work: only a fence protects.
+    Now,
+}
+
+/// The operator's calls. Every store has them, so that every command works on every store.
+pub trait Inspect {
+    /// The holders of up to `limit` locks, by name, from the first name after `after`.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn list(
+        &self,
+        after: Option<&LockName>,
+        limit: usize,
+    ) -> impl Future<Output = Result<Vec<HolderInfo>>> + Send;
+
+    /// The holder of `name`; `None` when the lock is free.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn holder(&self, name: &LockName) -> impl Future<Output = Result<Option<HolderInfo>>> + Send;
+
+    /// Takes `name` from its holder, which reads lost at its next renewal. Returns that holder.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked, or it is unknown what it did.
+    fn break_lock(
+        &self,
+        name: &LockName,
+        when: Break,
+    ) -> impl Future<Output = Result<Option<HolderInfo>>> + Send;
+
+    /// Removes records that are no longer needed, and returns their number. Tokens still never repeat.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn prune(&self) -> impl Future<Output = Result<u64>> + Send;
+}

@@ -1,0 +1,124 @@
+//! One grant of a store.
+
+use std::{fmt::Debug, time::Duration};
+
+use crate::{Error, ErrorKind, LockName, OwnerId, Result, Token, Ttl, clock::Instant};
+
+/// One grant. Owns whatever keeps it alive: a connection, a session, an owner id.
+pub trait Lease: Debug + Send + 'static {
+    /// [`FencingToken`](crate::FencingToken) or [`NoToken`](crate::NoToken).
+    type Token: Token;
+
+    /// The request's owner. If the backend made several attempts, the owner of the last one.
+    fn owner(&self) -> OwnerId;
+
+    /// For a fenced lock, the grant's number and the store's id. The core mints the token from them.
+    fn grant(&self) -> <Self::Token as Token>::Grant;
+
+    /// An instant certainly not later than the moment at which the store began the present TTL.
+    ///
+    /// For our own request: just before it left. For a grant that another client's release handed to us: just
+    /// before the last request of this waiter left that the store answered "still waiting", never
+    /// the arrival of the news.
+    fn counted_from(&self) -> Instant;
+
+    /// The TTL that the store granted, not the one asked for.
+    fn ttl(&self) -> Ttl;
+
+    /// Whether the present TTL is a short one, to begin with: a grant that another client's release handed over. The first
+    /// renewal sets the whole, and is sent soon, 20 ms after the guard has been handed out.
+    fn is_provisional(&self) -> bool {
+        false
+    }
+
+    /// Whether the store ends the lease one TTL after its last renewal, whatever this process does. If so, the keeper sends no
+    /// release after the validity has ended: another process may have renewed for the same owner. Default: false, as for a lease
+    /// in a shared session, which the keeper then [abandons](Lease::abandon).
+    fn ends_by_itself(&self) -> bool {
+        false
+    }
+
+    /// For a lease whose TTL pauses while the machine is suspended: the value of [`clock::suspended`](crate::clock::suspended) at
+    /// [`counted_from`](Lease::counted_from). Default: `None`, the TTL runs on.
+    fn suspended(&self) -> Option<Duration> {
+        None
+    }
+
+    /// For how long from [`counted_from`](Lease::counted_from) on the store certainly keeps the lease: the TTL, or less where a renewal that
+    /// the store has answered may yet be forgotten.
+    fn certain_for(&self) -> Duration {
+        self.ttl().get()
+    }
+
+    /// Sets the TTL anew, if the lease is still this owner's.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when the store says that it is not; every other error is unknown.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn renew(&mut self) -> impl Future<Output = Result<()>> + Send;
+
+    /// Releases the lease, if it is still this owner's. May be called twice.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when it was not held any more;
+    /// [`ErrorKind::Indeterminate`] when that is unknown.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn release(&mut self) -> impl Future<Output = Result<()>> + Send;
+
+    /// Releases a lost lease, unless it has changed since the store's last answer. Another process may have renewed it for the
+    /// same owner.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lease::release`]; the outcome is not asked for again.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn abandon(&mut self) -> impl Future<Output = Result<()>> + Send {
+        self.release()
+    }
+
+    /// Makes the lease independent of this process: it lasts for one TTL from now, and no longer. Default: nothing, which is
+    /// right for a store without sessions.
+    ///
+    /// # Errors
+    ///
+    /// As [`Lease::renew`]. The lease is released then, or if it was resumed, dropped.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    fn detach(&mut self) -> impl Future<Output = Result<()>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Ready when the store itself reports that the lease has ended, such as by its session's end.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn ended(&mut self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
+    /// Whether [`ended`](Lease::ended) can ever be ready. If not, the keeper does not listen. Default: true unless the future of
+    /// `ended` has no size, as the default one.
+    fn may_end(&mut self) -> bool {
+        size_of_val(&self.ended()) > 0
+    }
+}
+
+/// The error for an owner that does not hold the lock.
+#[must_use]
+pub fn not_held(name: &LockName) -> Error {
+    Error::new(ErrorKind::Lost, format!("`{name}` is not held by this owner any more"))
+}

@@ -1,0 +1,231 @@
+//! A request for a lock, as a backend receives it.
+
+use std::{sync::Arc, time::Duration};
+
+use crate::{Identity, LockName, OwnerId, Ttl, clock::Deadline, runtime::flag::Flag};
+
+/// How long a request waits for a lock that someone else holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wait {
+    /// Not at all: one attempt.
+    No,
+    /// Until the deadline.
+    Until(Deadline),
+    /// Until granted or cancelled.
+    Forever,
+}
+
+impl Wait {
+    /// Whether waiting is over.
+    #[must_use]
+    pub fn is_over(&self) -> bool {
+        match self {
+            Self::No => true,
+            Self::Until(deadline) => deadline.has_passed(),
+            Self::Forever => false,
+        }
+    }
+
+    /// The output of `work`, or `None` when waiting is over first.
+    ///
+    /// # Cancel safety
+    ///
+    /// As cancel safe as `work`.
+    pub async fn bound<F: Future>(&self, work: F) -> Option<F::Output> {
+        match self {
+            Self::No => None,
+            Self::Until(deadline) => crate::clock::until(deadline.instant(), work).await.ok(),
+            Self::Forever => Some(work.await),
+        }
+    }
+}
+
+impl From<Deadline> for Wait {
+    fn from(deadline: Deadline) -> Self {
+        Self::Until(deadline)
+    }
+}
+
+/// The deadline that far from now.
+impl From<Duration> for Wait {
+    fn from(wait: Duration) -> Self {
+        Self::Until(Deadline::after(wait))
+    }
+}
+
+/// The processes that must have ended before a store may pass a lease on before its TTL ends.
+///
+/// Only a store that can prove an end (the local one) makes use of it; for all others the TTL decides.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum BoundTo {
+    /// The process that acquires.
+    #[default]
+    ThisProcess,
+    /// All of these processes and process groups, by their ids in this process's namespace.
+    All {
+        /// Process ids.
+        processes: Vec<u32>,
+        /// Process group ids.
+        groups: Vec<u32>,
+    },
+    /// Nothing: only release and the TTL end it.
+    Nothing,
+}
+
+/// One acquisition, as a backend sees it.
+#[derive(Clone, Debug)]
+pub struct Request {
+    name: LockName,
+    owner: OwnerId,
+    ttl: Ttl,
+    wait: Wait,
+    identity: Arc<Identity>,
+    bound_to: BoundTo,
+    withdrawn: Arc<Flag>,
+}
+
+/// Cancels a [`Request`].
+#[derive(Clone, Debug)]
+pub struct CancelHandle(Arc<Flag>);
+
+impl Request {
+    /// One attempt at `name`, by an owner that is new.
+    #[must_use]
+    pub fn new(name: LockName, ttl: Ttl) -> Self {
+        Self::of(Arc::default(), name, ttl)
+    }
+
+    /// A new request with this identity.
+    pub(crate) fn of(identity: Arc<Identity>, name: LockName, ttl: Ttl) -> Self {
+        Self {
+            name,
+            owner: OwnerId::random(),
+            ttl,
+            wait: Wait::No,
+            identity,
+            bound_to: BoundTo::default(),
+            withdrawn: Arc::default(),
+        }
+    }
+
+    /// The same request with waiting.
+    #[must_use]
+    pub fn with_wait(mut self, wait: impl Into<Wait>) -> Self {
+        self.wait = wait.into();
+        self
+    }
+
+    /// The same request by this owner: to retry after a lost reply, or to resume the owner's lease.
+    #[must_use]
+    pub fn with_owner(mut self, owner: OwnerId) -> Self {
+        self.owner = owner;
+        self
+    }
+
+    /// The same request with this identity.
+    #[must_use]
+    pub fn with_identity(mut self, identity: impl Into<Arc<Identity>>) -> Self {
+        self.identity = identity.into();
+        self
+    }
+
+    /// The same request with its lease bound to these processes.
+    #[must_use]
+    pub fn with_bound_to(mut self, bound_to: BoundTo) -> Self {
+        self.bound_to = bound_to;
+        self
+    }
+
+    /// The same request by a new owner: an owner that was released is never acquired with again.
+    #[must_use]
+    pub(crate) fn with_new_owner(&self) -> Self {
+        Self { owner: OwnerId::random(), ..self.clone() }
+    }
+
+    /// The name of the lock.
+    #[must_use]
+    pub fn name(&self) -> &LockName {
+        &self.name
+    }
+
+    /// The owner that asks.
+    #[must_use]
+    pub fn owner(&self) -> OwnerId {
+        self.owner
+    }
+
+    /// The TTL asked for; the store may grant another.
+    #[must_use]
+    pub fn ttl(&self) -> Ttl {
+        self.ttl
+    }
+
+    /// How long to wait.
+    #[must_use]
+    pub fn wait(&self) -> &Wait {
+        &self.wait
+    }
+
+    /// The identity that other clients see.
+    #[must_use]
+    pub fn identity(&self) -> &Arc<Identity> {
+        &self.identity
+    }
+
+    /// The processes that must have ended before a store may pass a lease on before its TTL ends.
+    #[must_use]
+    pub fn bound_to(&self) -> &BoundTo {
+        &self.bound_to
+    }
+
+    /// Ready once the request is cancelled. The backend then leaves the queue, and returns a refusal or a lease, which the keeper
+    /// releases.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn cancelled(&self) {
+        self.withdrawn.wait().await;
+    }
+
+    /// Whether the request is cancelled.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        self.withdrawn.is_set()
+    }
+
+    /// Whether the caller still waits: the wait is not over, and the request is not cancelled.
+    #[must_use]
+    pub fn is_waiting(&self) -> bool {
+        !self.wait.is_over() && !self.is_cancelled()
+    }
+
+    /// The output of `work`, or `None` when the wait is over or the request is cancelled first.
+    ///
+    /// # Cancel safety
+    ///
+    /// As cancel safe as `work`.
+    pub fn while_waiting<F: Future>(&self, work: F) -> impl Future<Output = Option<F::Output>> {
+        // Boxed: thousands may wait, and each nested future would store the work again.
+        let work = Box::pin(work);
+        async {
+            tokio::select! {
+                output = self.wait.bound(work) => output,
+                () = self.cancelled() => None,
+            }
+        }
+    }
+
+    /// A handle that cancels this request.
+    #[must_use]
+    pub fn cancel_handle(&self) -> CancelHandle {
+        CancelHandle(Arc::clone(&self.withdrawn))
+    }
+}
+
+impl CancelHandle {
+    /// Cancels the request.
+    pub fn cancel(&self) {
+        self.0.set();
+    }
+}
