@@ -8,7 +8,8 @@
 //! holder 34 reads, the late write of holder 33 still passes, and 34 then writes over it from what it read.
 //!
 //! [`Fence`] is the check itself. Ready for use are [a file](mod@file), [a log](mod@log), [a bare fence](mod@state) whose state
-//! is a file, and with the feature `postgres` a table for data in PostgreSQL.
+//! is a file, and with the feature `postgres` a table for data in PostgreSQL. Each takes the grant
+//! [in the same way](Under): `file.under(&guard).read()`.
 
 mod check;
 mod error;
@@ -19,6 +20,7 @@ pub mod log;
 pub mod postgres;
 mod replace;
 pub mod state;
+mod under;
 
-pub use self::{check::Fence, error::FileError};
-pub use crate::values::presented::{NotAToken, PresentedToken, Stale};
+pub use self::{check::Fence, error::FileError, under::Under};
+pub use crate::values::presented::{NotAToken, PresentedGrant, PresentedToken, Stale};

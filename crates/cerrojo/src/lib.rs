@@ -44,12 +44,20 @@ pub use keeper::{
     watched,
 };
 pub use kit::sessions;
+#[cfg(feature = "blocking")]
+pub use locks::blocking;
 pub use locks::{
-    connect::{AnyLocker, Initialized, connect, init_store, init_store_sql, store_exists},
+    acquire::Acquire,
+    any_guard::{AnyGuard, LockGuard},
+    any_locker::AnyLocker,
+    connect::{Initialized, connect, init_store, init_store_sql, store_exists},
+    fenced_locker::{ApproximateStore, FencedLocker, FencedStore},
     guard::{ApproximateGuard, FencedGuard, Guard},
-    locker::{Acquire, Locker},
+    locker::Locker,
     options::Options,
-    renewed::Renewed,
+    renewed::{AnyRenewed, Renewed},
+    request::LockRequest,
+    terms::{IntoLockName, IntoTtl},
 };
 pub use runtime::clock::{self, Deadline, Instant};
 pub use spi::{
@@ -59,7 +67,7 @@ pub use spi::{
 pub use values::{
     claim::Claim,
     error::{Error, ErrorKind, Result},
-    holder::{HolderInfo, Identity},
+    holder::{HolderInfo, Identity, WaiterInfo},
     name::{InvalidName, LockName},
     owner::{InvalidId, OwnerId, StoreId},
     token::{FencedGrant, FencingToken, NoToken, Token},

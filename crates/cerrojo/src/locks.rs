@@ -1,7 +1,16 @@
 //! The user's side: lockers, guards, options, and opening a store by its URL.
 
+pub(crate) mod acquire;
+pub(crate) mod any_guard;
+pub(crate) mod any_locker;
+#[cfg(feature = "blocking")]
+pub mod blocking;
 pub(crate) mod connect;
+pub(crate) mod fenced_locker;
+mod forward;
 pub(crate) mod guard;
 pub(crate) mod locker;
 pub(crate) mod options;
 pub(crate) mod renewed;
+pub(crate) mod request;
+pub(crate) mod terms;

@@ -16,8 +16,8 @@
 //!     Some(old) => [old, b"I"].concat(),
 //!     None => b"I".to_vec(),
 //! };
-//! file.update(guard.token(), guard.store_id(), add_one).await?;
-//! # assert_eq!(file.read(guard.token(), guard.store_id()).await?.as_deref(), Some(b"I".as_slice()));
+//! file.under(&guard).update(add_one).await?;
+//! # assert_eq!(file.under(&guard).read().await?.as_deref(), Some(b"I".as_slice()));
 //! # Ok(())
 //! # }
 //! ```

@@ -11,7 +11,7 @@
 //! fence.init(&mut client, &["app"]).await?;      // once
 //!
 //! let transaction = client.transaction().await?;
-//! fence.admit(&transaction, guard.store_id(), "account/7", guard.token()).await?;
+//! fence.under(&guard).admit(&transaction, "account/7").await?;
 //! transaction.execute("UPDATE account SET balance = balance - 10 WHERE id = 7", &[]).await?;
 //! transaction.commit().await?;
 //! # Ok(())

@@ -3,24 +3,12 @@
 use futures_util::future::BoxFuture;
 
 use crate::{
-    Error, ErrorKind, FencingToken, HolderInfo, LockName, Locker, NoToken, Options, OwnerId,
-    Result,
+    AnyLocker, Erased, Error, ErrorKind, FencedLocker, FencedStore, Locker, Options, Result,
     backend::memory::Memory,
-    clock::{self, Deadline, Instant},
+    clock::{self, Instant},
     kit::typed,
     runtime::backoff::{Backoff, Pauses},
-    spi::{Backend, Break, Lease, erased::Erased},
 };
-
-/// A locker whose backend was chosen at run time. The caller matches, and so says which promise suffices.
-#[non_exhaustive]
-#[derive(Clone, Debug)]
-pub enum AnyLocker {
-    /// For correctness: every grant carries a fencing token.
-    Fenced(Locker<Erased<FencingToken>>),
-    /// For efficiency: there may be two holders at times.
-    Approximate(Locker<Erased<NoToken>>),
-}
 
 /// One scheme of URLs.
 struct Scheme {
@@ -244,18 +232,12 @@ fn knows(first: &str, scheme: &str) -> bool {
     row.is_some_and(|row| row.names.contains(&scheme))
 }
 
-fn fenced<B: Backend<Lease: Lease<Token = FencingToken>>>(
-    backend: B,
-    options: Options,
-) -> AnyLocker {
+fn fenced(backend: impl FencedStore, options: Options) -> AnyLocker {
     AnyLocker::Fenced(Locker::with_options(Erased::new(backend), options))
 }
 
 #[cfg(feature = "redis")]
-fn approximate<B: Backend<Lease: Lease<Token = NoToken>>>(
-    backend: B,
-    options: Options,
-) -> AnyLocker {
+fn approximate(backend: impl crate::ApproximateStore, options: Options) -> AnyLocker {
     AnyLocker::Approximate(Locker::with_options(Erased::new(backend), options))
 }
 
@@ -287,106 +269,24 @@ fn invalid(message: String) -> Error {
 }
 
 impl AnyLocker {
-    /// Whether its locks carry fencing tokens.
-    #[must_use]
-    pub fn is_fenced(&self) -> bool {
-        matches!(self, Self::Fenced(_))
+    /// [`connect`] with default [`Options`]. Errors and cancel safety are the same.
+    pub async fn connect(url: &str) -> Result<Self> {
+        connect(url, Options::default()).await
     }
+}
 
-    /// See [`Locker::list`].
+impl FencedLocker {
+    /// [`connect`] with default [`Options`], for code that needs fencing tokens.
     ///
     /// # Errors
     ///
-    /// As there.
+    /// [`ErrorKind::Invalid`] for an approximate store; else as [`connect`].
     ///
     /// # Cancel safety
     ///
-    /// As there.
-    pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        match self {
-            Self::Fenced(locker) => locker.list(after, limit).await,
-            Self::Approximate(locker) => locker.list(after, limit).await,
-        }
-    }
-
-    /// See [`Locker::holder`].
-    ///
-    /// # Errors
-    ///
-    /// As there.
-    ///
-    /// # Cancel safety
-    ///
-    /// As there.
-    pub async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        match self {
-            Self::Fenced(locker) => locker.holder(name).await,
-            Self::Approximate(locker) => locker.holder(name).await,
-        }
-    }
-
-    /// See [`Locker::break_lock`].
-    ///
-    /// # Errors
-    ///
-    /// As there.
-    ///
-    /// # Cancel safety
-    ///
-    /// As there.
-    pub async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        match self {
-            Self::Fenced(locker) => locker.break_lock(name, when).await,
-            Self::Approximate(locker) => locker.break_lock(name, when).await,
-        }
-    }
-
-    /// See [`Locker::prune`].
-    ///
-    /// # Errors
-    ///
-    /// As there.
-    ///
-    /// # Cancel safety
-    ///
-    /// As there.
-    pub async fn prune(&self) -> Result<u64> {
-        match self {
-            Self::Fenced(locker) => locker.prune().await,
-            Self::Approximate(locker) => locker.prune().await,
-        }
-    }
-
-    /// See [`Locker::release`].
-    ///
-    /// # Errors
-    ///
-    /// As there.
-    ///
-    /// # Cancel safety
-    ///
-    /// As there.
-    pub async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        match self {
-            Self::Fenced(locker) => locker.release(name, owner).await,
-            Self::Approximate(locker) => locker.release(name, owner).await,
-        }
-    }
-
-    /// See [`Locker::close`].
-    ///
-    /// # Errors
-    ///
-    /// As there.
-    ///
-    /// # Cancel safety
-    ///
-    /// As there.
-    pub async fn close(&self, deadline: Deadline) -> Result<()> {
-        match self {
-            Self::Fenced(locker) => locker.close(deadline).await,
-            Self::Approximate(locker) => locker.close(deadline).await,
-        }
+    /// May be dropped at any time.
+    pub async fn connect(url: &str) -> Result<Self> {
+        AnyLocker::connect(url).await?.into_fenced()
     }
 }
 

@@ -5,10 +5,11 @@ use std::{fmt, future::Future, pin::pin, task::Poll};
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
-    Claim, Error, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId, Result,
-    StoreId, Token, Ttl,
+    Claim, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId, Result, StoreId,
+    Token, Ttl,
     clock::Instant,
     keeper::{EndMode, Hold, lost_error},
+    values::presented::{PresentedGrant, PresentedToken},
 };
 
 /// A held lock. Dropping the guard releases the lock in the background.
@@ -16,11 +17,11 @@ use crate::{
 /// A guard may be dropped anywhere: in or outside of a runtime, during a panic, after shutdown. When the runtime ends, as `main`
 /// returns, the program waits up to 2 s for the releases. Only a program that is killed, or calls [`std::process::exit`], leaves
 /// its locks to their TTL. Locks are not re-entrant: acquiring a name again while holding it is a deadlock.
-#[must_use = "dropping the guard gives the lock back"]
+#[must_use = "dropping the guard releases the lock"]
 #[clippy::has_significant_drop]
 pub struct Guard<T: Token> {
     grant: T::Grant,
-    hold: Hold,
+    pub(super) hold: Hold,
 }
 
 /// A held lock with a fencing token: for correctness, together with a [fence](crate::fence) at the resource.
@@ -107,20 +108,7 @@ impl<T: Token> Guard<T> {
     ///
     /// As cancel safe as `work`. The lock stays held until the guard is released or dropped.
     pub async fn run<F: Future>(&self, work: F) -> Result<F::Output> {
-        let mut work = pin!(work);
-        let mut lost = pin!(self.lost());
-        std::future::poll_fn(|context| {
-            if lost.as_mut().poll(context).is_ready() || self.state() == LeaseState::Lost {
-                return Poll::Ready(Err(self.lost_error()));
-            }
-            let output = std::task::ready!(work.as_mut().poll(context));
-            Poll::Ready(if self.state() == LeaseState::Lost {
-                Err(self.lost_error())
-            } else {
-                Ok(output)
-            })
-        })
-        .await
+        run_until_lost(&self.hold.signal, work).await
     }
 
     /// Releases the lock and waits for the store's answer.
@@ -152,10 +140,6 @@ impl<T: Token> Guard<T> {
     pub async fn detach(self) -> Result<()> {
         self.hold.signal.mark_detached();
         self.hold.end(EndMode::Detach).await
-    }
-
-    fn lost_error(&self) -> Error {
-        lost_error(self.name())
     }
 }
 
@@ -189,6 +173,19 @@ impl From<&FencedGuard> for Claim {
     }
 }
 
+/// For fences: hand them the guard itself.
+impl From<&FencedGuard> for PresentedGrant {
+    fn from(guard: &FencedGuard) -> Self {
+        (guard.token(), guard.store_id()).into()
+    }
+}
+
+impl From<&FencedGuard> for PresentedToken {
+    fn from(guard: &FencedGuard) -> Self {
+        guard.token().into()
+    }
+}
+
 impl<T: Token> fmt::Debug for Guard<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Guard")
@@ -197,4 +194,21 @@ impl<T: Token> fmt::Debug for Guard<T> {
             .field("state", &self.state())
             .finish_non_exhaustive()
     }
+}
+
+/// See [`Guard::run`].
+pub(super) async fn run_until_lost<F: Future>(signal: &LostSignal, work: F) -> Result<F::Output> {
+    let (mut work, mut lost) = (pin!(work), pin!(signal.lost()));
+    std::future::poll_fn(|context| {
+        if lost.as_mut().poll(context).is_ready() {
+            return Poll::Ready(Err(lost_error(signal.name())));
+        }
+        check_not_lost(signal)?;
+        work.as_mut().poll(context).map(|output| check_not_lost(signal).map(|()| output))
+    })
+    .await
+}
+
+pub(super) fn check_not_lost(signal: &LostSignal) -> Result<()> {
+    if signal.state() == LeaseState::Lost { Err(lost_error(signal.name())) } else { Ok(()) }
 }

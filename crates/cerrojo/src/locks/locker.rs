@@ -1,8 +1,7 @@
 //! The locker: acquires locks from one store.
 
 use std::{
-    future::{Future, IntoFuture},
-    pin::{Pin, pin},
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -12,17 +11,20 @@ use std::{
 use futures_util::future::{Either, select};
 use tracing::Instrument;
 
-use super::options::check_label;
+use super::{
+    options::check_label,
+    terms::{IntoLockName, Terms},
+};
 use crate::{
     Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId, Renewed,
-    Result, Ttl,
+    Result, Ttl, WaiterInfo,
     clock::{self, Deadline},
     keeper::{
         Acquisition, Granted, Shared, Start,
         queue::{Queue, Turn},
     },
     runtime::flag::Flag,
-    spi::{Backend, BoundTo, Break, CALL_LIMIT, CancelHandle, Lease, Request, TokenOf, Wait},
+    spi::{Backend, Break, CALL_LIMIT, CancelHandle, Lease, Request, TokenOf, Wait},
 };
 
 /// Acquires locks from one store. Cheap to clone; clones share everything.
@@ -83,49 +85,6 @@ impl<B: Backend> Locker<B> {
             pending: AtomicUsize::new(0),
         };
         Self { inner: Arc::new(inner) }
-    }
-
-    /// Acquires `name`: await the answer, or set a [`ttl`](Acquire::ttl) and a [`wait`](Acquire::wait) first.
-    ///
-    /// Unless said otherwise the TTL is 30 s, renewed in the background for as long as the guard lives, and
-    /// it waits until granted or dropped. Tasks of one process are served in order; what the order is between processes
-    /// is the backend's to say.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Contended`] when waiting was over, with [who holds it](Error::holder);
-    /// [`ErrorKind::Invalid`] for a bad name, before any I/O, and outside of a Tokio runtime;
-    /// [`ErrorKind::Unavailable`], [`ErrorKind::Indeterminate`] or [`ErrorKind::Corrupt`] when the store fails. Nothing is
-    /// held after an error, but after an indeterminate one the name may stay locked for a TTL.
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time: the waiter leaves the store's queue, and a grant that comes late is given back.
-    pub fn acquire<N>(&self, name: N) -> Acquire<'_, B>
-    where
-        N: TryInto<LockName>,
-        N::Error: Into<Error>,
-    {
-        let wait = Wait::Forever;
-        let name = name.try_into().map_err(Into::into);
-        Acquire { locker: self, name, ttl: Ttl::default(), wait, bound_to: BoundTo::default() }
-    }
-
-    /// Acquires `name` only if it is free now. The same as `acquire(name).wait(Wait::No)`.
-    ///
-    /// # Errors
-    ///
-    /// As [`Locker::acquire`]; [`ErrorKind::Contended`] when it is not free.
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`Locker::acquire`].
-    pub fn try_acquire<N>(&self, name: N) -> Acquire<'_, B>
-    where
-        N: TryInto<LockName>,
-        N::Error: Into<Error>,
-    {
-        self.acquire(name).wait(Wait::No)
     }
 
     /// Resumes a lease by its [owner id](Guard::owner), wherever it was acquired, and renews it from now on with this TTL.
@@ -243,6 +202,51 @@ impl<B: Backend> Locker<B> {
         limited("show", self.backend().holder(name)).await
     }
 
+    /// [`Locker::holder`] for a name that is text: `locks.holder_of("report")`.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] for a bad name; else as [`Locker::holder`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn holder_of(&self, name: impl IntoLockName) -> Result<Option<HolderInfo>> {
+        self.holder(&name.into_lock_name()?).await
+    }
+
+    /// All holders of `name`. An exclusive lock has one at most.
+    ///
+    /// # Errors
+    ///
+    /// As [`Locker::holder_of`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn holders(&self, name: impl IntoLockName) -> Result<Vec<HolderInfo>> {
+        limited("holders", self.backend().holders(&name.into_lock_name()?)).await
+    }
+
+    /// The waiters in the store's queue for `name`, the next one first; at most the first [`WaiterInfo::LISTED_MAX`].
+    ///
+    /// The tasks of one locker queue up inside their process, and only the first of them asks the store. So the others are not
+    /// listed. A waiter that has died is listed until the store notices that.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] from a store that cannot list its waiters; else as [`Locker::holder_of`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn waiters(&self, name: impl IntoLockName) -> Result<Vec<WaiterInfo>> {
+        let mut waiters =
+            limited("waiters", self.backend().waiters(&name.into_lock_name()?)).await?;
+        waiters.truncate(WaiterInfo::LISTED_MAX);
+        Ok(waiters)
+    }
+
     /// Takes `name` from its holder, which reads lost at its next renewal. Returns that holder.
     ///
     /// # Errors
@@ -343,54 +347,21 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// An acquisition that has not started yet: await it.
-#[must_use = "nothing is acquired until this is awaited"]
-#[derive(Debug)]
-pub struct Acquire<'a, B> {
-    locker: &'a Locker<B>,
-    name: Result<LockName>,
-    ttl: Ttl,
-    wait: Wait,
-    bound_to: BoundTo,
-}
-
-impl<B: Backend> Acquire<'_, B> {
-    /// The length of the lease, renewed at each third of it. Default: 30 s.
-    ///
-    /// After a crash it is how long others wait; while the store is away it is how long the holder may work on.
-    pub fn ttl(mut self, ttl: Ttl) -> Self {
-        self.ttl = ttl;
-        self
-    }
-
-    /// How long to wait: a [`Duration`](std::time::Duration) from now, a [`Deadline`], or a [`Wait`]. Default: [`Wait::Forever`].
-    pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
-        self.wait = wait.into();
-        self
-    }
-
-    /// The processes that must have ended before a store may pass the lease on early. Default: this process.
-    pub fn bound_to(mut self, bound_to: BoundTo) -> Self {
-        self.bound_to = bound_to;
-        self
-    }
-
-    async fn run(self) -> Result<Guard<TokenOf<B>>> {
-        let (name, locker) = (self.name?, self.locker);
-        let shared = &locker.inner.shared;
-        check_label(&locker.inner.identity)?;
-        let acquisition = shared.meters.acquisition(&name);
-        let request = || {
-            let request = Request::of(Arc::clone(&locker.inner.identity), name.clone(), self.ttl);
-            request.with_wait(self.wait).with_bound_to(self.bound_to.clone())
-        };
-        let span = tracing::debug_span!("acquire", lock = %name, ttl = ?self.ttl);
-        let obtaining = pin!(locker.valid_guard(&name, self.wait, request));
-        acquisition.answered(obtaining.instrument(span).await)
-    }
-}
-
 impl<B: Backend> Locker<B> {
+    /// Every way to acquire ends here.
+    pub(super) async fn acquire_on(&self, terms: Terms) -> Result<Guard<TokenOf<B>>> {
+        let (name, ttl, wait) = (terms.name?, terms.ttl?, terms.wait);
+        check_label(&self.inner.identity)?;
+        let timer = self.inner.shared.meters.acquisition(&name);
+        let request = || {
+            let request = Request::of(Arc::clone(&self.inner.identity), name.clone(), ttl);
+            request.with_wait(wait).with_bound_to(terms.bound_to.clone())
+        };
+        let span = tracing::debug_span!("acquire", lock = %name, ?ttl);
+        let guard = pin!(self.valid_guard(&name, wait, request));
+        timer.answered(guard.instrument(span).await)
+    }
+
     /// A guard that is valid as it is handed out: one whose validity passed on the way here is given back.
     async fn valid_guard(
         &self,
@@ -449,15 +420,6 @@ impl<B: Backend> Locker<B> {
     async fn refused_in_queue(&self, name: &LockName) -> Error {
         let holder = self.holder(name).await.ok().flatten();
         Error::new(ErrorKind::Contended, format!("`{name}` is taken")).with_holder(holder)
-    }
-}
-
-impl<'a, B: Backend> IntoFuture for Acquire<'a, B> {
-    type Output = Result<Guard<TokenOf<B>>>;
-    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send + 'a>>;
-
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.run())
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{FencingToken, StoreId, Token, Ttl, clock::Instant};
+use super::forward::forward;
+use crate::{FencingToken, NoToken, StoreId, Token, Ttl, clock::Instant};
 
 /// A lease that was [renewed by its owner id](crate::Locker::renew). Dropping this changes nothing.
 pub struct Renewed<T: Token> {
@@ -55,5 +56,41 @@ impl<T: Token> fmt::Debug for Renewed<T> {
             .field("token", &T::number(&self.grant))
             .field("valid_until", &self.valid_until)
             .finish()
+    }
+}
+
+/// A lease that an [`AnyLocker`](crate::AnyLocker) has renewed by its owner id.
+#[derive(Debug)]
+pub enum AnyRenewed {
+    /// From a fenced store.
+    Fenced(Renewed<FencingToken>),
+    /// From an approximate store.
+    Approximate(Renewed<NoToken>),
+}
+
+impl AnyRenewed {
+    forward! { Renewed:
+        fn ttl() -> Ttl;
+        fn valid_until() -> Instant;
+        fn remaining() -> Duration;
+    }
+
+    /// The fencing token; `None` from an approximate store.
+    #[must_use]
+    pub fn token(&self) -> Option<FencingToken> {
+        self.as_fenced().map(Renewed::token)
+    }
+
+    /// The id of the store that granted the token; `None` from an approximate store.
+    #[must_use]
+    pub fn store_id(&self) -> Option<StoreId> {
+        self.as_fenced().map(Renewed::store_id)
+    }
+
+    fn as_fenced(&self) -> Option<&Renewed<FencingToken>> {
+        match self {
+            Self::Fenced(renewed) => Some(renewed),
+            Self::Approximate(_) => None,
+        }
     }
 }

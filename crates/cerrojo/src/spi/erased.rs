@@ -3,7 +3,7 @@
 use std::{fmt::Debug, future::Future, pin::Pin, time::Duration};
 
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Token, Ttl,
+    HolderInfo, LockName, OwnerId, Result, Token, Ttl, WaiterInfo,
     clock::Instant,
     spi::{Acquired, Backend, Break, Inspect, Lease, Request},
 };
@@ -43,6 +43,8 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
         name: &'a LockName,
         when: Break,
     ) -> BoxFuture<'a, Result<Option<HolderInfo>>>;
+    fn holders<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Vec<HolderInfo>>>;
+    fn waiters<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Vec<WaiterInfo>>>;
     fn prune(&self) -> BoxFuture<'_, Result<u64>>;
 }
 
@@ -155,6 +157,14 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
         Box::pin(Inspect::break_lock(self, name, when))
     }
 
+    fn holders<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Vec<HolderInfo>>> {
+        Box::pin(Inspect::holders(self, name))
+    }
+
+    fn waiters<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Vec<WaiterInfo>>> {
+        Box::pin(Inspect::waiters(self, name))
+    }
+
     fn prune(&self) -> BoxFuture<'_, Result<u64>> {
         Box::pin(Inspect::prune(self))
     }
@@ -265,6 +275,14 @@ impl<T: Token> Inspect for Erased<T> {
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         self.0.break_lock(name, when).await
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.0.holders(name).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.0.waiters(name).await
     }
 
     async fn prune(&self) -> Result<u64> {

@@ -1,6 +1,6 @@
 //! Listing, breaking and pruning locks.
 
-use crate::{HolderInfo, LockName, Result};
+use crate::{Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo};
 
 /// When a broken lock becomes free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +30,26 @@ pub trait Inspect {
     ///
     /// When the store could not be asked.
     fn holder(&self, name: &LockName) -> impl Future<Output = Result<Option<HolderInfo>>> + Send;
+
+    /// All holders of `name`. Default: the one of [`Inspect::holder`].
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    fn holders(&self, name: &LockName) -> impl Future<Output = Result<Vec<HolderInfo>>> + Send {
+        let holder = self.holder(name);
+        async { Ok(holder.await?.into_iter().collect()) }
+    }
+
+    /// The waiters for `name`, the next one first. The list may end after [`WaiterInfo::LISTED_MAX`].
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked. Default: [`ErrorKind::Invalid`], for a store without a queue.
+    fn waiters(&self, name: &LockName) -> impl Future<Output = Result<Vec<WaiterInfo>>> + Send {
+        let message = format!("this store cannot list the waiters for `{name}`");
+        std::future::ready(Err(Error::new(ErrorKind::Invalid, message)))
+    }
 
     /// Takes `name` from its holder, which reads lost at its next renewal. Returns that holder.
     ///

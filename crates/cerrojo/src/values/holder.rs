@@ -59,6 +59,27 @@ impl HolderInfo {
     }
 }
 
+/// A store's report on a waiter for a lock.
+#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WaiterInfo {
+    /// Eight digits that tell waiters apart. On all stores but Redlock they are the beginning of the owner id.
+    pub id: String,
+    /// The waiter's host, process and label, as far as the store keeps them.
+    pub identity: Identity,
+}
+
+impl WaiterInfo {
+    /// The greatest number of waiters that one call lists.
+    pub const LISTED_MAX: usize = 1_000;
+
+    /// The waiter that asks as `owner`.
+    #[must_use]
+    pub fn new(owner: &OwnerId, identity: Identity) -> Self {
+        Self { id: owner.short(), identity }
+    }
+}
+
 /// One line. Control characters in the holder's texts are escaped.
 impl fmt::Display for HolderInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

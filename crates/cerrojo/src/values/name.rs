@@ -89,6 +89,14 @@ impl TryFrom<String> for LockName {
     }
 }
 
+impl TryFrom<&String> for LockName {
+    type Error = InvalidName;
+
+    fn try_from(text: &String) -> Result<Self, InvalidName> {
+        text.parse()
+    }
+}
+
 impl From<&LockName> for LockName {
     fn from(name: &LockName) -> Self {
         name.clone()

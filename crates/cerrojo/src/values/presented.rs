@@ -2,11 +2,22 @@
 
 use std::{num::NonZeroU64, str::FromStr};
 
-use crate::FencingToken;
+use crate::{Claim, Error, ErrorKind, FencingToken, StoreId};
 
 /// A token as a resource received it, not yet admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PresentedToken(NonZeroU64);
+
+/// A token with the id of the store that granted it. Every fence takes one, by its method `under`.
+///
+/// It is made from `&guard`, from a pair `(token, store_id)`, or [from text](Self::parse).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct PresentedGrant {
+    /// The fencing token.
+    pub token: PresentedToken,
+    /// The store that granted the token.
+    pub store: StoreId,
+}
 
 /// Why a number or a text cannot be a token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -60,5 +71,43 @@ impl FromStr for PresentedToken {
 impl std::fmt::Display for PresentedToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         std::fmt::Display::fmt(&self.0, f)
+    }
+}
+impl PresentedGrant {
+    /// Reads a token and a store id that came as text: in headers, in files, or in `CERROJO_TOKEN` and `CERROJO_STORE_ID`.
+    ///
+    /// Spaces, line ends, quotes and a byte-order mark around them are ignored.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`], which says which of the two is wrong.
+    pub fn parse(token: &str, store_id: &str) -> Result<Self, Error> {
+        let is_around = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}');
+        let invalid = |message| Error::new(ErrorKind::Invalid, message);
+        let bad_token = |_| invalid(NotAToken(token.escape_debug().to_string()).to_string());
+        let bad_store =
+            |_| invalid(format!("a store id is 32 hexadecimal digits, not {store_id:?}"));
+        Ok(Self {
+            token: token.trim_matches(is_around).parse().map_err(bad_token)?,
+            store: store_id.trim_matches(is_around).parse().map_err(bad_store)?,
+        })
+    }
+}
+
+impl<T: Into<PresentedToken>> From<(T, StoreId)> for PresentedGrant {
+    fn from((token, store): (T, StoreId)) -> Self {
+        Self { token: token.into(), store }
+    }
+}
+
+impl From<&Claim> for PresentedGrant {
+    fn from(claim: &Claim) -> Self {
+        (claim.token, claim.store).into()
+    }
+}
+
+impl From<PresentedGrant> for PresentedToken {
+    fn from(grant: PresentedGrant) -> Self {
+        grant.token
     }
 }

@@ -1,0 +1,122 @@
+//! A locker of either kind.
+
+use futures_util::{TryFutureExt, future::BoxFuture};
+
+use super::{any_guard::not_fenced, forward::forward, request::Grants, terms::Terms};
+use crate::{
+    AnyGuard, AnyRenewed, Break, Deadline, Erased, FencedLocker, FencingToken, HolderInfo,
+    IntoLockName, IntoTtl, LockName, LockRequest, Locker, NoToken, OwnerId, Result, Wait,
+    WaiterInfo,
+};
+
+/// A locker whose backend was chosen at run time. Each [guard](AnyGuard) says which promise the store makes.
+///
+/// Code that needs a fencing token calls [`into_fenced`](Self::into_fenced) once, at its start.
+#[non_exhaustive]
+#[derive(Clone, Debug)]
+pub enum AnyLocker {
+    /// For correctness: every grant carries a fencing token.
+    Fenced(Locker<Erased<FencingToken>>),
+    /// For efficiency: there may be two holders at times.
+    Approximate(Locker<Erased<NoToken>>),
+}
+
+impl AnyLocker {
+    /// Whether its locks carry fencing tokens.
+    #[must_use]
+    pub fn is_fenced(&self) -> bool {
+        matches!(self, Self::Fenced(_))
+    }
+
+    /// The same locker with guards that have a token.
+    ///
+    /// # Errors
+    ///
+    /// [`Invalid`](crate::ErrorKind::Invalid) for an approximate store.
+    pub fn into_fenced(self) -> Result<FencedLocker> {
+        match self {
+            Self::Fenced(locker) => Ok(locker.into()),
+            Self::Approximate(_) => Err(not_fenced()),
+        }
+    }
+
+    /// See [`Locker::acquire`], also for errors and cancel safety.
+    pub fn acquire(&self, name: impl IntoLockName) -> LockRequest<'_, AnyGuard> {
+        LockRequest::new(self, name)
+    }
+
+    /// See [`Locker::try_acquire`], also for errors and cancel safety.
+    pub fn try_acquire(&self, name: impl IntoLockName) -> LockRequest<'_, AnyGuard> {
+        self.acquire(name).wait(Wait::No)
+    }
+
+    /// See [`Locker::with`], also for errors and cancel safety.
+    pub async fn with<T>(
+        &self,
+        name: impl IntoLockName,
+        work: impl AsyncFnOnce(&AnyGuard) -> T,
+    ) -> Result<T> {
+        self.acquire(name).with(work).await
+    }
+
+    /// See [`Locker::resume`], also for errors and cancel safety.
+    pub async fn resume(
+        &self,
+        name: impl IntoLockName,
+        owner: OwnerId,
+        ttl: impl IntoTtl,
+    ) -> Result<AnyGuard> {
+        let (name, ttl) = (&name.into_lock_name()?, ttl.into_ttl()?);
+        match self {
+            Self::Fenced(locker) => locker.resume(name, owner, ttl).await.map(AnyGuard::Fenced),
+            Self::Approximate(locker) => {
+                locker.resume(name, owner, ttl).await.map(AnyGuard::Approximate)
+            }
+        }
+    }
+
+    /// See [`Locker::renew`], also for errors and cancel safety.
+    pub async fn renew(
+        &self,
+        name: impl IntoLockName,
+        owner: OwnerId,
+        ttl: impl IntoTtl,
+    ) -> Result<AnyRenewed> {
+        let (name, ttl) = (&name.into_lock_name()?, ttl.into_ttl()?);
+        match self {
+            Self::Fenced(locker) => locker.renew(name, owner, ttl).await.map(AnyRenewed::Fenced),
+            Self::Approximate(locker) => {
+                locker.renew(name, owner, ttl).await.map(AnyRenewed::Approximate)
+            }
+        }
+    }
+
+    forward! { Locker:
+        async fn release(name: &LockName, owner: OwnerId) -> Result<()>;
+        async fn list(after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>>;
+        async fn holder(name: &LockName) -> Result<Option<HolderInfo>>;
+        async fn holder_of(name: impl IntoLockName) -> Result<Option<HolderInfo>>;
+        async fn holders(name: impl IntoLockName) -> Result<Vec<HolderInfo>>;
+        async fn waiters(name: impl IntoLockName) -> Result<Vec<WaiterInfo>>;
+        async fn break_lock(name: &LockName, when: Break) -> Result<Option<HolderInfo>>;
+        async fn prune() -> Result<u64>;
+        async fn close(deadline: Deadline) -> Result<()>;
+    }
+}
+
+impl From<FencedLocker> for AnyLocker {
+    fn from(locker: FencedLocker) -> Self {
+        Self::Fenced(Locker::clone(&locker))
+    }
+}
+
+impl Grants<AnyGuard> for AnyLocker {
+    fn grant(&self, terms: Terms) -> BoxFuture<'_, Result<AnyGuard>> {
+        match self {
+            Self::Fenced(locker) => Box::pin(locker.acquire_on(terms).map_ok(AnyGuard::Fenced)),
+            Self::Approximate(locker) => {
+                Box::pin(locker.acquire_on(terms).map_ok(AnyGuard::Approximate))
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! A held lock of a blocking locker.
+
+use std::{fmt, ops::Deref, sync::Arc};
+
+use tokio::runtime::{Builder, Handle};
+
+use super::thread::LockerThread;
+use crate::{
+    Claim, Error, ErrorKind, LockGuard, Result, Wait,
+    locks::guard::{check_not_lost, run_until_lost},
+    values::presented::{PresentedGrant, PresentedToken},
+};
+
+/// A held lock. Dropping it releases the lock, and waits for the store's answer, for 5 s at most.
+///
+/// It has the methods of the async guard `G` too, such as `token`, `state` and `remaining`.
+#[must_use = "dropping the guard releases the lock"]
+#[clippy::has_significant_drop]
+pub struct Guard<G: LockGuard> {
+    /// `None` only while `self` is consumed.
+    inner: Option<G>,
+    thread: Arc<LockerThread>,
+}
+
+/// A held lock with a fencing token.
+pub type FencedGuard = Guard<crate::FencedGuard>;
+
+/// A held lock of either kind.
+pub type AnyGuard = Guard<crate::AnyGuard>;
+
+impl<G: LockGuard> Guard<G> {
+    pub(super) fn new(inner: G, thread: &Arc<LockerThread>) -> Self {
+        Self { inner: Some(inner), thread: Arc::clone(thread) }
+    }
+
+    /// Reads the clock and the state of the lease. Call it between the steps of the work. Does no I/O.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`]: stop the work.
+    pub fn check(&self) -> Result<()> {
+        self.thread.runtime()?;
+        check_not_lost(&self.lost_signal())
+    }
+
+    /// Sleeps for as long as `wait` says, but wakes as soon as the lease is lost.
+    ///
+    /// # Errors
+    ///
+    /// As [`Guard::check`].
+    pub fn sleep(&self, wait: impl Into<Wait>) -> Result<()> {
+        let (signal, wait) = (self.lost_signal(), wait.into());
+        self.thread.call(async move { Ok(wait.bound(signal.lost()).await) })?;
+        self.check()
+    }
+
+    /// Runs async `work` on this thread, as [`crate::Guard::run`] does. This is how blocking code passes a fence:
+    /// `guard.run(log.under(&guard).append("paid"))??`.
+    ///
+    /// The work gets a Tokio runtime for this one call, so it cannot delay a renewal.
+    ///
+    /// # Errors
+    ///
+    /// As [`crate::Guard::run`]; [`ErrorKind::Invalid`] on a thread of a Tokio runtime.
+    pub fn run<F: Future>(&self, work: F) -> Result<F::Output> {
+        self.check()?;
+        if Handle::try_current().is_ok() {
+            let message = "a blocking guard cannot run async work on a thread of a Tokio runtime: use the async guard there";
+            return Err(Error::new(ErrorKind::Invalid, message));
+        }
+        let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| {
+            Error::new(ErrorKind::Unavailable, "cannot start a runtime for the work")
+                .with_source(error)
+        })?;
+        let output = runtime.block_on(run_until_lost(&self.lost_signal(), work));
+        runtime.shutdown_background();
+        output
+    }
+
+    /// See [`crate::Guard::release`], also for errors.
+    pub fn release(mut self) -> Result<()> {
+        self.end(crate::Guard::release)
+    }
+
+    /// See [`crate::Guard::detach`], also for errors.
+    pub fn detach(mut self) -> Result<()> {
+        self.end(crate::Guard::detach)
+    }
+
+    fn end<F>(&mut self, end: fn(crate::ApproximateGuard) -> F) -> Result<()>
+    where
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        let Some(inner) = self.inner.take() else { return Ok(()) };
+        if let Err(forked) = self.thread.runtime() {
+            // The lease is the parent's, and the parent's thread may have held a mutex at the fork.
+            std::mem::forget(inner);
+            return Err(forked);
+        }
+        self.thread.call(end(inner.without_token()))
+    }
+}
+
+impl<G: LockGuard> Drop for Guard<G> {
+    fn drop(&mut self) {
+        // The keeper retries a release that has failed.
+        drop(self.end(crate::Guard::release));
+    }
+}
+
+impl<G: LockGuard> Deref for Guard<G> {
+    type Target = G;
+
+    fn deref(&self) -> &G {
+        self.inner.as_ref().unwrap_or_else(|| unreachable!("a guard is not used after its end"))
+    }
+}
+
+impl<G: LockGuard + fmt::Debug> fmt::Debug for Guard<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        G::fmt(self, f)
+    }
+}
+
+impl From<&FencedGuard> for PresentedGrant {
+    fn from(guard: &FencedGuard) -> Self {
+        Self::from(&**guard)
+    }
+}
+
+impl From<&FencedGuard> for PresentedToken {
+    fn from(guard: &FencedGuard) -> Self {
+        Self::from(&**guard)
+    }
+}
+
+impl From<&FencedGuard> for Claim {
+    fn from(guard: &FencedGuard) -> Self {
+        Self::from(&**guard)
+    }
+}

@@ -1,0 +1,183 @@
+//! A locker whose calls block.
+
+use std::sync::Arc;
+
+use super::{guard::Guard, thread::LockerThread};
+use crate::{
+    AnyRenewed, Break, Deadline, HolderInfo, IntoLockName, IntoTtl, LockGuard, LockName, Options,
+    OwnerId, Result, Wait, WaiterInfo,
+    locks::{
+        any_guard::unless_lost,
+        request::Grants,
+        terms::{Terms, setters},
+    },
+};
+
+/// Acquires locks from one store. Cheap to clone, and shared by any number of threads.
+#[derive(Debug)]
+pub struct Locker<G> {
+    locker: crate::AnyLocker,
+    /// Gives a guard the type that this locker promises.
+    narrow: fn(crate::AnyGuard) -> Result<G>,
+    thread: Arc<LockerThread>,
+}
+
+/// A locker on a store of either kind.
+pub type AnyLocker = Locker<crate::AnyGuard>;
+
+/// A locker whose guards have fencing tokens.
+pub type FencedLocker = Locker<crate::FencedGuard>;
+
+/// Opens the store that a URL names, with default [`Options`]. See [`crate::connect`], also for errors.
+pub fn connect(url: &str) -> Result<AnyLocker> {
+    connect_with(url, Options::default())
+}
+
+/// [`connect`] with these options.
+pub fn connect_with(url: &str, options: Options) -> Result<AnyLocker> {
+    let (thread, locker) = LockerThread::start(url.to_owned(), options)?;
+    Ok(Locker { locker, narrow: Ok, thread: Arc::new(thread) })
+}
+
+impl AnyLocker {
+    /// Whether its locks carry fencing tokens.
+    #[must_use]
+    pub fn is_fenced(&self) -> bool {
+        self.locker.is_fenced()
+    }
+
+    /// See [`crate::AnyLocker::into_fenced`], also for errors.
+    pub fn into_fenced(self) -> Result<FencedLocker> {
+        let locker = self.locker.into_fenced()?.into();
+        Ok(Locker { locker, narrow: crate::AnyGuard::into_fenced, thread: self.thread })
+    }
+}
+
+impl<G> Clone for Locker<G> {
+    fn clone(&self) -> Self {
+        Self { locker: self.locker.clone(), narrow: self.narrow, thread: Arc::clone(&self.thread) }
+    }
+}
+
+impl<G: LockGuard> Locker<G> {
+    /// Waits until `name` is granted, with a TTL of 30 s. See [`crate::Locker::acquire`], also for errors.
+    pub fn acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
+        self.request(name).acquire()
+    }
+
+    /// See [`crate::Locker::try_acquire`], also for errors.
+    pub fn try_acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
+        self.request(name).wait(Wait::No).acquire()
+    }
+
+    /// See [`crate::Locker::with`], also for errors. A loss cannot stop the work: it should [check](Guard::check) between its steps.
+    pub fn with<T>(&self, name: impl IntoLockName, work: impl FnOnce(&Guard<G>) -> T) -> Result<T> {
+        self.request(name).with(work)
+    }
+
+    /// An acquisition with settings: `locks.request(name).ttl(ttl).wait(wait).acquire()`.
+    pub fn request(&self, name: impl IntoLockName) -> LockRequest<'_, G> {
+        LockRequest { locker: self, terms: Terms::new(name) }
+    }
+
+    /// See [`crate::Locker::resume`], also for errors.
+    pub fn resume(
+        &self,
+        name: impl IntoLockName,
+        owner: OwnerId,
+        ttl: impl IntoTtl,
+    ) -> Result<Guard<G>> {
+        let (locker, name, ttl) = (self.locker.clone(), name.into_lock_name()?, ttl.into_ttl()?);
+        self.guard(self.thread.call(async move { locker.resume(name, owner, ttl).await })?)
+    }
+
+    /// See [`crate::Locker::renew`], also for errors.
+    pub fn renew(
+        &self,
+        name: impl IntoLockName,
+        owner: OwnerId,
+        ttl: impl IntoTtl,
+    ) -> Result<AnyRenewed> {
+        let (locker, name, ttl) = (self.locker.clone(), name.into_lock_name()?, ttl.into_ttl()?);
+        self.thread.call(async move { locker.renew(name, owner, ttl).await })
+    }
+
+    /// See [`crate::Locker::release`], also for errors.
+    pub fn release(&self, name: impl IntoLockName, owner: OwnerId) -> Result<()> {
+        let (locker, name) = (self.locker.clone(), name.into_lock_name()?);
+        self.thread.call(async move { locker.release(&name, owner).await })
+    }
+
+    /// See [`crate::Locker::holder`], also for errors.
+    pub fn holder(&self, name: impl IntoLockName) -> Result<Option<HolderInfo>> {
+        let (locker, name) = (self.locker.clone(), name.into_lock_name()?);
+        self.thread.call(async move { locker.holder(&name).await })
+    }
+
+    /// See [`crate::Locker::holders`], also for errors.
+    pub fn holders(&self, name: impl IntoLockName) -> Result<Vec<HolderInfo>> {
+        let (locker, name) = (self.locker.clone(), name.into_lock_name()?);
+        self.thread.call(async move { locker.holders(name).await })
+    }
+
+    /// See [`crate::Locker::waiters`], also for errors.
+    pub fn waiters(&self, name: impl IntoLockName) -> Result<Vec<WaiterInfo>> {
+        let (locker, name) = (self.locker.clone(), name.into_lock_name()?);
+        self.thread.call(async move { locker.waiters(name).await })
+    }
+
+    /// See [`crate::Locker::list`], also for errors.
+    pub fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
+        let (locker, after) = (self.locker.clone(), after.cloned());
+        self.thread.call(async move { locker.list(after.as_ref(), limit).await })
+    }
+
+    /// See [`crate::Locker::break_lock`], also for errors.
+    pub fn break_lock(&self, name: impl IntoLockName, when: Break) -> Result<Option<HolderInfo>> {
+        let (locker, name) = (self.locker.clone(), name.into_lock_name()?);
+        self.thread.call(async move { locker.break_lock(&name, when).await })
+    }
+
+    /// See [`crate::Locker::prune`], also for errors.
+    pub fn prune(&self) -> Result<u64> {
+        let locker = self.locker.clone();
+        self.thread.call(async move { locker.prune().await })
+    }
+
+    /// See [`crate::Locker::close`], also for errors.
+    pub fn close(&self, deadline: Deadline) -> Result<()> {
+        let locker = self.locker.clone();
+        self.thread.call(async move { locker.close(deadline).await })
+    }
+
+    fn guard(&self, guard: crate::AnyGuard) -> Result<Guard<G>> {
+        Ok(Guard::new((self.narrow)(guard)?, &self.thread))
+    }
+}
+
+/// An acquisition that has not started yet.
+#[must_use = "nothing is acquired until `acquire` or `with` is called"]
+#[derive(Debug)]
+pub struct LockRequest<'a, G> {
+    locker: &'a Locker<G>,
+    terms: Terms,
+}
+
+impl<G: LockGuard> LockRequest<'_, G> {
+    setters!();
+
+    /// [`Locker::acquire`] with these settings.
+    pub fn acquire(self) -> Result<Guard<G>> {
+        let (locker, terms) = (self.locker.locker.clone(), self.terms);
+        self.locker.guard(self.locker.thread.call(async move { locker.grant(terms).await })?)
+    }
+
+    /// [`Locker::with`] with these settings.
+    pub fn with<T>(self, work: impl FnOnce(&Guard<G>) -> T) -> Result<T> {
+        let guard = self.acquire()?;
+        guard.check()?;
+        let output = work(&guard);
+        guard.check()?;
+        unless_lost(guard.release(), output)
+    }
+}

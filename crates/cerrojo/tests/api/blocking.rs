@@ -1,0 +1,80 @@
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    thread,
+    time::Duration,
+};
+
+use cerrojo::{Break, Deadline, ErrorKind, Result, Wait, blocking, fence::log::FencedLog};
+
+fn locks() -> blocking::FencedLocker {
+    blocking::connect("memory:").unwrap().into_fenced().unwrap()
+}
+
+#[test]
+fn threads_lose_no_update() {
+    let (shared, count) = (locks(), AtomicU64::new(0));
+    let add = |_: &_| {
+        let before = count.load(Relaxed);
+        thread::yield_now();
+        count.store(before + 1, Relaxed);
+    };
+    thread::scope(|scope| {
+        for locks in [shared.clone(), shared, locks(), locks()] {
+            scope.spawn(move || (0..50).for_each(|_| locks.with("count", add).unwrap()));
+        }
+    });
+    assert_eq!(count.into_inner(), 200);
+}
+
+#[test]
+fn a_guard_outlives_its_locker_is_renewed_and_releases_when_dropped() -> Result<()> {
+    let guard = locks().request("renewed").ttl(Duration::from_secs(6)).acquire()?;
+    while guard.renewals() < 2 {
+        guard.sleep(Duration::from_millis(50))?;
+    }
+    let other = locks();
+    assert_eq!(other.try_acquire("renewed").unwrap_err().kind(), ErrorKind::Contended);
+    drop(guard);
+    assert_eq!(other.holder("renewed")?, None);
+    Ok(())
+}
+
+#[test]
+fn a_loss_ends_the_sleep_and_fails_the_work() {
+    let locks = locks();
+    let outcome = locks.request("broken").ttl(Duration::from_secs(3)).with(|guard| {
+        locks.break_lock("broken", Break::Now).unwrap();
+        assert_eq!(guard.sleep(Wait::Forever).unwrap_err().kind(), ErrorKind::Lost);
+    });
+    assert_eq!(outcome.unwrap_err().kind(), ErrorKind::Lost);
+}
+
+#[test]
+fn a_detached_lease_is_resumed_and_passes_a_fence() -> Result<(), Box<dyn std::error::Error>> {
+    let (folder, first) = (tempfile::tempdir()?, locks().acquire("resumed")?);
+    let (log, owner, token) =
+        (FencedLog::at(folder.path().join("log")), first.owner(), first.token());
+    first.detach()?;
+    let guard = locks().resume("resumed", owner, Duration::from_secs(60))?;
+    guard.run(log.under(&guard).append("paid"))??;
+    assert_eq!(guard.run(log.state())??.highest(), token.get());
+    Ok(guard.release()?)
+}
+
+#[test]
+fn closing_ends_a_wait_on_another_thread() -> Result<()> {
+    let (_guard, waiting) = (locks().acquire("closed")?, locks());
+    thread::scope(|scope| {
+        let waiter = scope.spawn(|| waiting.acquire("closed").unwrap_err().kind());
+        waiting.close(Deadline::after(Duration::from_secs(60)))?;
+        assert_eq!(waiter.join().unwrap(), ErrorKind::Unavailable);
+        Ok(())
+    })
+}
+
+#[tokio::test]
+async fn inside_of_a_runtime_nothing_panics() {
+    let guard = locks().acquire("inside").unwrap();
+    assert_eq!(guard.run(async {}).unwrap_err().kind(), ErrorKind::Invalid);
+    assert_eq!(blocking::connect("nothing:").unwrap_err().kind(), ErrorKind::Invalid);
+}
