@@ -1,4 +1,4 @@
-//! What the command gets, and that it is alone.
+//! The command's environment, and mutual exclusion.
 
 use std::{fs::File, process::Stdio};
 

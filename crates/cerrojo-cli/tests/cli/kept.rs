@@ -70,7 +70,7 @@ impl Drop for Keeper {
     }
 }
 
-/// A lock that is kept, and what keeps it.
+/// A kept lock and its keeper.
 struct Kept {
     answer: Value,
     owner: String,
@@ -283,7 +283,7 @@ fn a_keeper_has_a_session_of_its_own_and_nothing_of_its_callers() {
         let target = fs::read_link(descriptor.unwrap().path()).unwrap_or_default();
         assert!(!target.ends_with("seven"), "a descriptor of the caller's");
     }
-    // Whoever reads it to its end would wait for the keeper.
+    // A reader that reads to the end would wait for the keeper.
     let stderr = || fs::read_link(format!("/proc/{keeper}/fd/2")).unwrap_or_default();
     eventually("it leaves stderr", || stderr() == std::path::Path::new("/dev/null"));
     assert_eq!(fs::read_to_string(format!("/proc/{keeper}/comm")).unwrap(), "lock-keeper\n");

@@ -6,10 +6,10 @@ use rustix::process::Signal;
 
 use crate::world::{Running, World};
 
-/// What a holder does until it is ended: `sentinel` stays locked until all its processes are gone.
+/// The holder's command. `sentinel` stays locked until all its processes are gone.
 const STUBBORN: &str = "exec 9> sentinel; flock -n 9 || exit 9; echo $CERROJO_TOKEN > token; trap '' TERM; \
                         touch ready; i=0; while [ $i -lt 600 ]; do sleep 0.05; i=$((i + 1)); done";
-/// The leader ends at once when told to; what it has started does not.
+/// The leader exits at once on TERM, but its descendants do not.
 const STUBBORN_GRANDCHILD: &str = "exec 9> sentinel; flock -n 9 || exit 9; echo $CERROJO_TOKEN > token; \
                                    (trap '' TERM; touch ready; i=0; while [ $i -lt 600 ]; do sleep 0.05; \
                                    i=$((i + 1)); done) & wait";

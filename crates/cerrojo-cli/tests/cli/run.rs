@@ -1,4 +1,4 @@
-//! What `run` can be asked for beside a command, and what it says while it waits.
+//! The options of `run`, and its messages while it waits.
 
 use rustix::process::Signal;
 
@@ -26,7 +26,7 @@ fn without_a_command_the_lock_is_held_until_a_signal_comes() {
         let holder = fresh(&world, &["run", "x"]);
         eventually("it holds", || world.run(&["show", "x"]).code() == 0);
         world.run_script(&["x", "-n"], "true").assert_code(75);
-        // It is held a moment before it is said.
+        // The lock is held a moment before the line is printed.
         eventually("it says so", || !holder.told().is_empty());
         holder.signal(signal);
         let run = holder.finish();
@@ -82,7 +82,7 @@ fn holder_pid(said: &str, before: &str) -> u32 {
     digits.unwrap().parse().unwrap()
 }
 
-/// In a container the first process may reap nobody: then what it inherits stays for good.
+/// In a container the first process may reap nothing, so its inherited children stay zombies.
 #[test]
 fn the_guardian_is_gone_before_the_runner() {
     let world = World::new();

@@ -17,7 +17,7 @@ use crate::{
     world::{Running, World, answer, as_owner, eventually},
 };
 
-/// What a shell script needs to read an answer with.
+/// Shell code that reads a field of the output.
 const FIELD: &str = r#"field() { sed "s/.*\"$1\":\"\([^\"]*\)\".*/\1/"; }"#;
 
 /// A lock that is left standing, and its owner id.
@@ -113,7 +113,7 @@ fn renew_and_release_say_79_when_it_is_not_held_by_this_owner() {
     both(&stranger, 79, 79);
     both(&owner, 0, 0);
     both(&owner, 79, 79);
-    // Broken at expiry it is still this owner's to give back.
+    // The owner can still release a lock that is broken at expiry.
     let (_, owner) = acquire(&world, &["x"]);
     world.run(&["break", "x", "--yes"]).assert_code(0);
     both(&owner, 79, 0);

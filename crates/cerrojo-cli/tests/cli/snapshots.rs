@@ -1,4 +1,4 @@
-//! What people and programs read, word by word.
+//! Snapshots of the program's output.
 //!
 //! The files are in tests/snapshots; `CERROJO_UPDATE_SNAPSHOTS=1` writes them anew.
 
@@ -32,7 +32,7 @@ fn pages(world: &World, command: &[&str]) -> String {
     text
 }
 
-/// What a help page lists as commands; `help` itself is everywhere and of clap's making.
+/// The commands that a help page lists, without clap's own `help`.
 fn commands(help: &str) -> impl Iterator<Item = &str> {
     let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let lines = lines.take_while(|line| !line.is_empty());
@@ -172,7 +172,7 @@ fn compare(name: &str, text: &str) {
     assert_eq!(text, wanted, "{name}: CERROJO_UPDATE_SNAPSHOTS=1 writes the snapshots anew");
 }
 
-/// Hides what differs from run to run: who, where and when.
+/// Masks the ids, paths and times that differ from run to run.
 fn mask(text: &str) -> String {
     let digit = |c: char| c.is_ascii_digit();
     let decimal = |c: char| c.is_ascii_digit() || c == '.';

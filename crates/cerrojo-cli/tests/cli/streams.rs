@@ -1,4 +1,4 @@
-//! Who reads what the program says: nobody, later, or somebody whose terminal must not be harmed.
+//! Output to absent readers, slow readers and terminals.
 
 use std::{
     fs::File,
@@ -118,7 +118,7 @@ fn a_stderr_that_takes_nothing_changes_nothing() {
     }
 }
 
-/// A program that asks for something once an hour throws the answer away. Who throws it away by `subprocess.DEVNULL` and who has closed stdout look the same.
+/// A program that acquires once an hour discards the output. `subprocess.DEVNULL` looks the same as a closed stdout.
 #[test]
 fn a_lock_whose_answer_is_thrown_away_stands_until_its_ttl() {
     let world = World::new();
@@ -131,7 +131,7 @@ fn a_lock_whose_answer_is_thrown_away_stands_until_its_ttl() {
     }
 }
 
-/// What is written in parts mixes with the lines of others.
+/// A line that is written in parts would mix with the lines of other processes.
 #[test]
 fn each_line_is_written_in_one_piece() {
     let world = World::new();

@@ -1,4 +1,4 @@
-//! What is said of a lock that somebody else holds, and when nothing is.
+//! The messages about a lock that somebody else holds.
 
 use std::process::{Command, Stdio};
 

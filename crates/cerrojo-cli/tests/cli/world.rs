@@ -32,7 +32,7 @@ pub(crate) struct Running {
     output: TempDir,
 }
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug)]
 pub(crate) struct Finished {
     pub(crate) status: ExitStatus,
@@ -141,7 +141,7 @@ impl Drop for World {
 impl Running {
     pub(crate) fn start(mut command: Command) -> Self {
         let output = tempfile::tempdir().unwrap();
-        // Files, not pipes: whoever else has them open cannot make the reading hang.
+        // Files, not pipes: another process that has them open cannot block the read.
         command.stdout(File::create(output.path().join("stdout")).unwrap());
         command.stderr(File::create(output.path().join("stderr")).unwrap());
         Self { child: command.spawn().unwrap(), output }
@@ -183,12 +183,12 @@ impl Running {
         is_in("SigCgt:", self.id(), signal)
     }
 
-    /// What it has written to stdout so far.
+    /// The process's stdout so far.
     pub(crate) fn told(&self) -> String {
         self.written("stdout")
     }
 
-    /// What it has written to stderr so far.
+    /// The process's stderr so far.
     pub(crate) fn said(&self) -> String {
         self.written("stderr")
     }
@@ -214,7 +214,7 @@ impl Running {
     }
 }
 
-/// Ends what a failed test has left, and with it its child: TERM is passed on, KILL is not.
+/// Ends the process of a failed test, and its child: TERM is forwarded, KILL is not.
 impl Drop for Running {
     fn drop(&mut self) {
         let done = |child: &mut Child| !matches!(child.try_wait(), Ok(None));
@@ -244,14 +244,14 @@ impl Finished {
     }
 }
 
-/// What a run has printed, which has worked.
+/// The output of a successful run.
 #[track_caller]
 pub(crate) fn answer(run: &Finished) -> Value {
     run.assert_code(0);
     serde_json::from_str(&run.stdout).unwrap_or_else(|error| panic!("{error}: {run:?}"))
 }
 
-/// A subcommand by an owner, who stands in the environment.
+/// A subcommand with the owner id in its environment.
 pub(crate) fn as_owner(world: &World, owner: &str, arguments: &[&str]) -> Finished {
     let mut command = world.command();
     command.args(arguments).env("CERROJO_OWNER", owner);

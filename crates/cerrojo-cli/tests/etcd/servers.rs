@@ -10,18 +10,18 @@ use serde_json::Value;
 
 use crate::world::World;
 
-/// Who may do what needs be below [`TRIALS`], and nothing else.
+/// A user with the needed permissions below [`TRIALS`], and no others.
 const USER: &str = "client";
 const PASSWORD: &str = "hush-hush";
 const TRIALS: &str = "trials/";
-/// What the binary says when the password is another one.
+/// The message for a wrong password.
 pub(crate) const WRONG_PASSWORD: &str = "invalid user ID or password";
-/// What it says when there is no server.
+/// The message for a missing server.
 pub(crate) const NOT_THERE: &str = "refused";
 /// Whether the store knows when a lease ends.
 pub(crate) const TELLS_END: bool = true;
 
-/// The one that is shared; it is started by whoever asks first.
+/// The shared server, started on first use.
 #[derive(Default)]
 pub(crate) struct Servers(Shared<EtcdServer>);
 

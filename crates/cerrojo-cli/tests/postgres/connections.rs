@@ -1,4 +1,4 @@
-//! A server whose connections do not suffice for all who wait.
+//! A server with too few connections for all waiters.
 
 use crate::{
     served::Trials,

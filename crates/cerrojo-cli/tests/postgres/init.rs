@@ -1,4 +1,4 @@
-//! `cerrojo store init`: who may make the tables, how often, and what is said where they are missing.
+//! `cerrojo store init`: its permissions, repeated runs, and the error for missing tables.
 
 use cerrojo_testbed::PostgresServer;
 use serde_json::Value;
@@ -73,7 +73,7 @@ fn init_without_the_right_says_which_it_takes(servers: &Servers) {
     refused.assert_code(69);
     assert!(refused.stderr.contains("CREATE on the database"), "{refused:?}");
     assert_eq!(site.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'SCHEMA'"), "0");
-    // Who only uses a store need not be able to replace it, unless it is of another version.
+    // A role that only uses a store needs no right to replace it, unless the store is of another version.
     let site = servers.store();
     let run = site.world.run(&["store", "init"]);
     run.assert_code(0);
@@ -112,7 +112,7 @@ fn a_role_that_does_not_exist_makes_nothing(servers: &Servers) {
     assert_eq!(site.sql("SELECT count(*) FROM pg_namespace WHERE nspname = 'SCHEMA'"), "0");
 }
 
-/// It is printed by somebody who reaches no server.
+/// Printing needs no server.
 fn printed_sql(servers: &Servers) {
     let site = servers.bare();
     let nowhere = format!("postgres://u:hush-hush@127.0.0.1:1/app?schema={}", site.schema);

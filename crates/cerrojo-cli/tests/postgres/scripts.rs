@@ -1,4 +1,4 @@
-//! What is only here.
+//! Script tests that are specific to PostgreSQL.
 
 use crate::{
     served::Trials,

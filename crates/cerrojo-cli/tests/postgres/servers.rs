@@ -17,14 +17,14 @@ pub(crate) const CLIENT: &str = "client";
 /// Has no rights at all.
 pub(crate) const STRANGER: &str = "stranger";
 
-/// What the binary says when the password is another one.
+/// The message for a wrong password.
 pub(crate) const WRONG_PASSWORD: &str = "password or pg_hba.conf is wrong";
-/// What it says when there is no server.
+/// The message for a missing server.
 pub(crate) const NOT_THERE: &str = "refused";
 /// Whether the store knows when a lease ends.
 pub(crate) const TELLS_END: bool = true;
 
-/// The one that is shared; it is started by whoever asks first.
+/// The shared server, started on first use.
 #[derive(Default)]
 pub(crate) struct Servers(Shared<PostgresServer>);
 
@@ -60,7 +60,7 @@ impl Site {
         Self::on(Arc::new(start(&builder()))).with_tables()
     }
 
-    /// On one that has few connections to give.
+    /// On a server with few connections.
     pub(crate) fn cramped(connections: u32) -> Self {
         let builder = builder().option("max_connections", &connections.to_string());
         Self::on(Arc::new(start(&builder))).with_tables()
@@ -85,12 +85,12 @@ impl Site {
         url(&self.server, role, &self.schema)
     }
 
-    /// The store for who may make it.
+    /// The store's URL for the role that may create it.
     pub(crate) fn owner(&self) -> World {
         World::on(self.url(OWNER))
     }
 
-    /// What the server answers to SQL in which `SCHEMA` is ours.
+    /// Runs SQL in which `SCHEMA` means our schema, and returns the result.
     pub(crate) fn sql(&self, text: &str) -> String {
         let answer = self.server.superuser_sql(&text.replace("SCHEMA", &self.schema)).unwrap();
         answer.trim().to_owned()

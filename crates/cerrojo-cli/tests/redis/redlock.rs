@@ -22,7 +22,7 @@ pub(crate) const TRIALS: Trials = &[
 /// The options of servers that were started a moment ago, on a machine that may be busy.
 const AT_ONCE: &str = "restart_grace_ms=0&node_limit_ms=1000";
 
-/// Servers whose user may do what the documentation says that it must, and no more.
+/// Servers whose user has exactly the documented permissions.
 fn started(options: &str) -> (Vec<RedisServer>, World) {
     let rights =
         format!("on >{PASSWORD} ~cerrojo:* &cerrojo:* {} +config|get +script|load", rights());
@@ -102,7 +102,7 @@ fn redlock_says_that_new_servers_have_no_vote_yet(_: &Servers) {
     assert!(refused.stderr.contains("no quorum"), "{refused:?}");
     assert!(refused.stderr.contains("no vote for another"), "{refused:?}");
     assert!(refused.stderr.contains("restarted"), "{refused:?}");
-    // Who waits gets it when the grace has passed.
+    // A waiter gets the lock after the grace period.
     let (_servers, world) = started("ttl_max_ms=3000&node_limit_ms=100");
     world.run_script(&["x", "--ttl", "3s"], "true").assert_code(0);
 }

@@ -1,4 +1,4 @@
-//! What an answer is without a token.
+//! The output for a lock without a token.
 
 use serde_json::Value;
 

@@ -7,9 +7,9 @@ use crate::world::World;
 
 /// The password of every server here.
 pub(crate) const PASSWORD: &str = "hush-hush";
-/// What the binary says when it is another one.
+/// The message for a wrong password.
 pub(crate) const WRONG_PASSWORD: &str = "user or password is wrong";
-/// What it says when there is no server.
+/// The message for a missing server.
 pub(crate) const NOT_THERE: &str = "refused";
 /// Whether the store knows when a lease ends.
 pub(crate) const TELLS_END: bool = true;

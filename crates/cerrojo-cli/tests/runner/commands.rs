@@ -9,7 +9,7 @@ use rustix::{fs::FlockOperation, process::Signal};
 
 use crate::{
     Proof,
-    processes::Cast,
+    processes::RunProcesses,
     world::{Running, World, eventually},
 };
 
@@ -35,10 +35,10 @@ fn world() -> World {
     world
 }
 
-fn held(world: &World, options: &[&str], script: &str) -> (Running, Cast) {
+fn held(world: &World, options: &[&str], script: &str) -> (Running, RunProcesses) {
     let runner = world.start_script(options, script);
     world.await_file("ready");
-    let cast = Cast::of(&runner);
+    let cast = RunProcesses::of(&runner);
     (runner, cast)
 }
 
@@ -50,7 +50,7 @@ fn enters_alone(world: &World, next: Running) {
     assert!(token(&next.stdout) > token(&world.read("token")));
 }
 
-/// Whoever has the turn of the embedded store keeps all others out of it.
+/// A process with the embedded store's write lock blocks all other processes.
 fn store_goes_away() {
     const TTL: Duration = Duration::from_secs(16);
     let world = world();

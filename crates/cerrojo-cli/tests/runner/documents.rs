@@ -1,4 +1,4 @@
-//! What docs/runner.md shows works.
+//! The examples of docs/runner.md work.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 

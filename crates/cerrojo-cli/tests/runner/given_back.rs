@@ -1,4 +1,4 @@
-//! The lock is free when the command has ended, whatever befalls those who give it back. On a store that sees no processes: all that frees a lock there
+//! The lock is free when the command has ended, whatever happens to runner and guardian. On a store that sees no processes: all that frees a lock there
 //! is a word, or the end of a TTL that nobody waits for.
 
 use std::{
@@ -11,7 +11,7 @@ use rustix::process::Signal;
 
 use crate::{
     Proof,
-    processes::Cast,
+    processes::RunProcesses,
     world::{Running, World, eventually},
 };
 
@@ -45,7 +45,7 @@ fn runner_dies_behind_the_command() {
     let (_server, world) = on_redis();
     let runner = world.start_script(LONG, STAYS);
     world.await_file("ready");
-    let cast = Cast::of(&runner);
+    let cast = RunProcesses::of(&runner);
     cast.runner.signal(Signal::STOP);
     eventually("a runner that stands still", || cast.runner.is_stopped());
     cast.command.signal(Signal::KILL);
@@ -61,7 +61,7 @@ fn both_are_killed() {
     for _ in 0..10 {
         let runner = world.start_script(LONG, STAYS);
         world.await_file("ready");
-        let cast = Cast::of(&runner);
+        let cast = RunProcesses::of(&runner);
         cast.command.signal(Signal::KILL);
         cast.runner.signal(Signal::KILL);
         is_free_soon(&world);
@@ -146,7 +146,7 @@ fn stands_longer_than_its_ttl() {
     assert!(start.elapsed() >= AT_LEAST, "free too early");
 }
 
-/// It ends just before its first renewal, when the rest is shorter than the TTL, and what is left of that still shorter.
+/// The command ends just before the first renewal. The remaining hold is less than the TTL, but more than the validity.
 fn stands_after_a_longer_job() {
     let (_server, world) = on_redis();
     const AT_LEAST: Duration = Duration::from_millis(10_500);

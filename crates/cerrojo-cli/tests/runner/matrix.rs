@@ -9,7 +9,7 @@ use std::{
 use rustix::process::Signal;
 
 use crate::{
-    processes::{Cast, Process},
+    processes::{Process, RunProcesses},
     world::{Finished, Running, World, eventually},
 };
 
@@ -67,9 +67,9 @@ enum Grandchild {
     LeftAlone,
 }
 
-struct Line(Phase, Target, &'static [Shape], &'static [Signal], Then);
+struct Rule(Phase, Target, &'static [Shape], &'static [Signal], Then);
 
-/// One combination and what is to come of it.
+/// One combination and its expected outcome.
 pub(crate) struct Row {
     phase: Phase,
     target: Target,
@@ -91,33 +91,33 @@ const BOTH: &[Shape] = &[Plain, WithGrandchild];
 /// While waiting nothing of the command is there yet, whatever its shape.
 const ANY: &[Shape] = &[Plain];
 
-const MATRIX: &[Line] = &[
-    Line(Waiting, Runner, ANY, POLITE, Ends(Code::OfSignal, Ended)),
-    Line(Waiting, Runner, ANY, KILL, Ends(Code::OfSignal, Ended)),
-    Line(Waiting, Runner, ANY, STOP, LosesItsTurn),
-    Line(Waiting, Guardian, ANY, POLITE, GoesOn),
-    Line(Waiting, Guardian, ANY, KILL, Ends(Code::Is(71), Ended)),
-    Line(Waiting, Guardian, ANY, STOP, GoesOn),
-    Line(Waiting, Command, ANY, POLITE, GoesOn),
-    Line(Waiting, Command, ANY, KILL, Ends(Code::Is(71), Ended)),
-    Line(Waiting, Command, ANY, STOP, GoesOn),
-    Line(Waiting, RunnerAndGuardian, ANY, KILL, Ends(Code::OfSignal, Ended)),
-    Line(Holding, Runner, BOTH, POLITE, Ends(Code::OfSignal, Ended)),
-    Line(Holding, Runner, BOTH, KILL, Ends(Code::OfSignal, Ended)),
-    Line(Holding, Runner, BOTH, STOP, IsEndedInTime),
-    Line(Holding, Guardian, BOTH, POLITE, GoesOn),
-    Line(Holding, Guardian, BOTH, KILL, Ends(Code::Is(71), Ended)),
-    Line(Holding, Guardian, BOTH, STOP, GoesOn),
-    Line(Holding, Command, BOTH, POLITE, Ends(Code::OfSignal, Ended)),
-    Line(Holding, Command, BOTH, KILL, Ends(Code::OfSignal, Ended)),
-    Line(Holding, Command, BOTH, STOP, GoesOn),
-    Line(Holding, RunnerAndGuardian, BOTH, KILL, Ends(Code::OfSignal, LeftAlone)),
-    Line(Holding, RunnerAndGuardian, BOTH, STOP, OutlivesItsLease),
+const MATRIX: &[Rule] = &[
+    Rule(Waiting, Runner, ANY, POLITE, Ends(Code::OfSignal, Ended)),
+    Rule(Waiting, Runner, ANY, KILL, Ends(Code::OfSignal, Ended)),
+    Rule(Waiting, Runner, ANY, STOP, LosesItsTurn),
+    Rule(Waiting, Guardian, ANY, POLITE, GoesOn),
+    Rule(Waiting, Guardian, ANY, KILL, Ends(Code::Is(71), Ended)),
+    Rule(Waiting, Guardian, ANY, STOP, GoesOn),
+    Rule(Waiting, Command, ANY, POLITE, GoesOn),
+    Rule(Waiting, Command, ANY, KILL, Ends(Code::Is(71), Ended)),
+    Rule(Waiting, Command, ANY, STOP, GoesOn),
+    Rule(Waiting, RunnerAndGuardian, ANY, KILL, Ends(Code::OfSignal, Ended)),
+    Rule(Holding, Runner, BOTH, POLITE, Ends(Code::OfSignal, Ended)),
+    Rule(Holding, Runner, BOTH, KILL, Ends(Code::OfSignal, Ended)),
+    Rule(Holding, Runner, BOTH, STOP, IsEndedInTime),
+    Rule(Holding, Guardian, BOTH, POLITE, GoesOn),
+    Rule(Holding, Guardian, BOTH, KILL, Ends(Code::Is(71), Ended)),
+    Rule(Holding, Guardian, BOTH, STOP, GoesOn),
+    Rule(Holding, Command, BOTH, POLITE, Ends(Code::OfSignal, Ended)),
+    Rule(Holding, Command, BOTH, KILL, Ends(Code::OfSignal, Ended)),
+    Rule(Holding, Command, BOTH, STOP, GoesOn),
+    Rule(Holding, RunnerAndGuardian, BOTH, KILL, Ends(Code::OfSignal, LeftAlone)),
+    Rule(Holding, RunnerAndGuardian, BOTH, STOP, OutlivesItsLease),
 ];
 
 /// A trial each.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
-    MATRIX.iter().flat_map(|Line(phase, target, shapes, signals, then)| {
+    MATRIX.iter().flat_map(|Rule(phase, target, shapes, signals, then)| {
         shapes.iter().flat_map(move |shape| {
             let row = |signal: &Signal| Row {
                 phase: *phase,
@@ -139,7 +139,7 @@ const WITH_GRANDCHILD: &str = "ulimit -c 0; exec 9> group; flock -n 9 || exit 9;
                    while [ -e stay ]; do sleep 0.05 8>&-; done' & \
      while [ ! -e there ]; do sleep 0.02 9>&-; done; touch ready; while [ -e stay ]; do sleep 0.05 9>&-; done; wait";
 
-/// What the next holder looks at first: whether it is alone.
+/// The next holder first checks that it is alone.
 const NEXT: &str =
     "flock -n group true || exit 8; flock -n away true || exit 7; echo $CERROJO_TOKEN";
 const ONLY_THE_GRANDCHILD_IS_THERE: i32 = 7;
@@ -171,7 +171,7 @@ impl Row {
     fn prove_holding(&self, world: &World) {
         let runner = self.start(world);
         world.await_file("ready");
-        let cast = Cast::of(&runner);
+        let cast = RunProcesses::of(&runner);
         let grandchild = self.has_grandchild().then(|| Process::written(world, "grandchild"));
         let next = world.start_script(LONG, NEXT);
         self.send(&cast);
@@ -207,7 +207,7 @@ impl Row {
     fn prove_waiting(&self, world: &World) {
         let holder = world.hold("x");
         let runner = self.start(world);
-        let cast = Cast::of(&runner);
+        let cast = RunProcesses::of(&runner);
         eventually("it says that it waits", || !runner.said().is_empty());
         eventually("the gate blocks signals", || cast.command.blocks(Signal::TERM));
         let next = world.start_script(LONG, NEXT);
@@ -251,21 +251,21 @@ impl Row {
         };
         let script = if self.has_grandchild() { WITH_GRANDCHILD } else { PLAIN };
         command.arg("run").args(options).args(["--", "sh", "-c", script]);
-        // As a shell's job: what stops its group does not stop the tests.
+        // Like a shell's job: stopping its group does not stop the tests.
         command.process_group(0);
         Running::start(command)
     }
 
-    fn send(&self, cast: &Cast) {
+    fn send(&self, cast: &RunProcesses) {
         self.targets(cast).for_each(|process| process.signal(self.signal));
     }
 
-    /// What was stopped goes on.
-    fn wake(&self, cast: &Cast) {
+    /// Continues the stopped processes.
+    fn wake(&self, cast: &RunProcesses) {
         self.targets(cast).for_each(|process| process.signal(Signal::CONT));
     }
 
-    fn targets<'a>(&self, cast: &'a Cast) -> impl Iterator<Item = &'a Process> {
+    fn targets<'a>(&self, cast: &'a RunProcesses) -> impl Iterator<Item = &'a Process> {
         let targets = match self.target {
             Runner => [Some(&cast.runner), None],
             Guardian => [Some(&cast.guardian), None],
@@ -292,7 +292,7 @@ fn leave(world: &World) {
     std::fs::remove_file(world.path("stay")).unwrap();
 }
 
-/// The next holder was alone, or alone but for who may be there, and its token is greater.
+/// The next holder was alone, except for allowed survivors, and its token is greater.
 #[track_caller]
 fn assert_next(world: &World, next: &Finished, fate: Grandchild, grandchild: Option<&Process>) {
     if let (LeftAlone, Some(grandchild)) = (fate, grandchild) {
@@ -305,7 +305,7 @@ fn assert_next(world: &World, next: &Finished, fate: Grandchild, grandchild: Opt
     assert!(token(&next.stdout) > token(&world.read("token")));
 }
 
-fn gone(cast: &Cast) {
+fn gone(cast: &RunProcesses) {
     for (who, process) in
         [("runner", &cast.runner), ("guardian", &cast.guardian), ("command", &cast.command)]
     {

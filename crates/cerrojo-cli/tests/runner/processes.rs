@@ -1,4 +1,4 @@
-//! Who takes part in a run, and who is left of it.
+//! The processes of a run.
 
 use std::fs;
 
@@ -12,18 +12,18 @@ pub(crate) struct Process {
     started: u64,
 }
 
-/// What the kernel says of a process.
+/// The kernel's state of a process.
 struct Stat {
     state: char,
     parent: i32,
     started: u64,
 }
 
-/// The processes of one run. What is left of them is killed at the end.
-pub(crate) struct Cast {
+/// The processes of one run. Survivors are killed at the end.
+pub(crate) struct RunProcesses {
     pub(crate) runner: Process,
     pub(crate) guardian: Process,
-    /// The command, or what is to become it.
+    /// The gate, and later the command.
     pub(crate) command: Process,
 }
 
@@ -105,8 +105,8 @@ fn all() -> impl Iterator<Item = i32> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-impl Cast {
-    /// Ready once the guardian has started what becomes the command.
+impl RunProcesses {
+    /// Ready once the guardian has started the gate.
     pub(crate) fn of(running: &Running) -> Self {
         let runner = Process::of(i32::try_from(running.id()).unwrap()).unwrap();
         let both = || {
@@ -120,7 +120,7 @@ impl Cast {
     }
 }
 
-impl Drop for Cast {
+impl Drop for RunProcesses {
     fn drop(&mut self) {
         for process in [&self.guardian, &self.command] {
             process.signal(Signal::KILL);

@@ -1,4 +1,4 @@
-//! What comes while a command is being started, and what keeps it from it.
+//! Signals and failures during the start of a command.
 
 use std::{
     fs,
@@ -14,7 +14,7 @@ use rustix::process::Signal;
 
 use crate::{
     Proof,
-    processes::Cast,
+    processes::RunProcesses,
     world::{Finished, Running, World, eventually},
 };
 
@@ -42,12 +42,12 @@ fn assert_ended_by_term(run: &Finished) {
     assert_eq!(run.status.signal(), Some(Signal::TERM.as_raw()), "{run:?}");
 }
 
-/// What is to become the command stands still, so that the signal comes before it has.
+/// The gate is stopped, so that the signal arrives before the command is executed.
 fn signal_at_the_gate() {
     let world = World::new();
     let holder = world.hold("x");
     let run = start(&world);
-    let cast = Cast::of(&run);
+    let cast = RunProcesses::of(&run);
     eventually("it says that it waits", || !run.said().is_empty());
     eventually("the gate blocks signals", || cast.command.blocks(Signal::TERM));
     cast.command.signal(Signal::STOP);

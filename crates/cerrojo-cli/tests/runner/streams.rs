@@ -1,4 +1,4 @@
-//! What goes through a run: lines, descriptors, and the places it is started from.
+//! The streams and descriptors of a run, and the environments that it starts in.
 
 use std::{
     fs::{self, File},

@@ -112,7 +112,7 @@ impl<'a> Terminal<'a> {
         }
     }
 
-    /// The shell has the terminal: what was typed before might be dropped by a program that puts it back in order.
+    /// Waits until the shell has the terminal. A program that resets the terminal may drop earlier input.
     #[track_caller]
     fn prompts(&self, prompt: &str) {
         self.awaits(prompt, |screen| last_line(screen).ends_with(prompt));
@@ -226,7 +226,7 @@ fn ctrl_c_while_waiting() {
     assert!(!world.path("entered").exists());
 }
 
-/// What is to become the command has the terminal already, and stands still.
+/// The gate already has the terminal, and is stopped.
 fn ctrl_c_at_the_gate() {
     let world = World::new();
     let holder = world.hold("x");
@@ -297,7 +297,7 @@ fn ctrl_c_at_a_make() {
     assert!(!world.path("second").exists());
 }
 
-/// As bash does for any command: who has a code of his own has dealt with it.
+/// As in bash: a command that exits with its own code has handled the key.
 fn ctrl_c_that_is_heeded() {
     let world = World::new();
     let line =
@@ -311,7 +311,7 @@ fn ctrl_c_that_is_heeded() {
     assert!(world.path("second").exists());
 }
 
-/// What a supervisor sends is for one process.
+/// A supervisor's signal is for one process.
 fn int_for_the_runner() {
     let world = World::new();
     let line = format!("trap 'touch told' INT\n$CERROJO run x -- {SLEEPER}");
@@ -344,7 +344,7 @@ fn ctrl_z() {
     let command = Process::written(&world, "pid");
     assert!(command.is_stopped());
     terminal.types("fg");
-    // The terminal is in order for it by then; what is typed before goes to the shell.
+    // By then the command has the terminal. Earlier input would go to the shell.
     eventually("the command goes on", || !command.is_stopped());
     terminal.types("one line");
     terminal.sees("got:one line");

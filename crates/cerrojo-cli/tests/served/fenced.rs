@@ -1,4 +1,4 @@
-//! What an answer is with a token, where the store has one.
+//! The output for a lock with a token.
 
 use serde_json::Value;
 

@@ -1,5 +1,5 @@
-//! What is the same on stores on servers, whichever they are. A target's `servers` says how a trial gets a store of its
-//! own, and what its server tells.
+//! Tests for all stores on servers. A target's `servers` module gives each trial its own store,
+//! and has the server's messages.
 
 #[allow(dead_code, reason = "not all stores have tokens")]
 pub(crate) mod fenced;

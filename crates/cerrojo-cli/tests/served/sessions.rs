@@ -13,7 +13,7 @@ pub(crate) const TRIALS: Trials = &[
     ("the_ttl_that_is_told_is_the_one_that_was_granted", the_ttl_that_is_told),
 ];
 
-/// With such a TTL what is left would be seen for an hour.
+/// With this TTL a leftover would be visible for an hour.
 fn nothing_is_left_when_a_program_has_ended(_: &Servers) {
     let site = Site::alone();
     let world = &site.world;

@@ -11,14 +11,14 @@ use serde_json::Value;
 use crate::world::World;
 
 const PASSWORD: &str = "hush-hush";
-/// What the binary says when the password is another one.
+/// The message for a wrong password.
 pub(crate) const WRONG_PASSWORD: &str = "password";
-/// What it says when there is no server.
+/// The message for a missing server.
 pub(crate) const NOT_THERE: &str = "no available hosts";
 /// Whether the store knows when a lease ends.
 pub(crate) const TELLS_END: bool = false;
 
-/// The one that is shared; it is started by whoever asks first.
+/// The shared server, started on first use.
 #[derive(Default)]
 pub(crate) struct Servers(Shared<ZooKeeperServer>);
 
@@ -40,7 +40,7 @@ impl Site {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
         let root = format!("/trial-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
         let world = World::on(format!("zookeeper://client:{PASSWORD}@{}{root}", server.address()));
-        // What is there is this user's from now on.
+        // From now on the path belongs to this user.
         world.run(&["store", "init"]).assert_code(0);
         Self { server, root, world }
     }
