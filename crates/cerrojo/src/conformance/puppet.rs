@@ -122,6 +122,7 @@ impl<H: Harness> Puppet<H> {
 }
 
 fn say(line: &str) -> Verdict {
+    #[expect(clippy::disallowed_methods, reason = "a child process of the suite answers on stdout")]
     let mut output = std::io::stdout().lock();
     writeln!(output, "{line}")?;
     output.flush()?;

@@ -49,6 +49,7 @@ pub fn child_main<H: Harness>(harness: &H) -> Option<ExitCode> {
     };
     if let Err(why) = &verdict {
         // With nobody to tell, the exit code tells.
+        #[expect(clippy::disallowed_methods, reason = "the suite is a program")]
         drop(writeln!(std::io::stderr(), "{why}"));
     }
     Some(if verdict.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -144,6 +144,7 @@ pub(crate) struct Scratch(PathBuf);
 impl Scratch {
     pub(crate) fn new() -> std::io::Result<Self> {
         let name = format!("cerrojo-conformance-{}", OwnerId::random().to_hex());
+        #[expect(clippy::disallowed_methods, reason = "the suite is a program")]
         let folder = std::env::temp_dir().join(name);
         std::fs::create_dir(&folder)?;
         Ok(Self(folder))
