@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use cerrojo::{
-    AnyLocker, Deadline, Erased, Guard, Instant, LeaseState, Locker, Options, Token, clock,
-};
+use cerrojo::{AnyGuard, AnyLocker, Deadline, Instant, LeaseState, clock};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
@@ -59,20 +57,14 @@ pub(crate) enum Measure {
 /// The output of the process, printed as JSON.
 pub(crate) type Samples = Vec<(Measure, Vec<f64>)>;
 
-type Locks<T> = Locker<Erased<T>>;
-
 pub(crate) fn run(job: &Job) -> Result<()> {
     let runtime = store::two_workers()?;
     let samples = runtime.block_on(async {
-        let (mut fenced, mut approximate) = (Vec::new(), Vec::new());
+        let mut lockers = Vec::new();
         for _ in 0..job.lockers() {
-            match cerrojo::connect(&job.url, Options::default()).await? {
-                AnyLocker::Fenced(locks) => fenced.push(locks),
-                AnyLocker::Approximate(locks) => approximate.push(locks),
-                _ => return Err("a store of a third kind".into()),
-            }
+            lockers.push(AnyLocker::connect(&job.url).await?);
         }
-        if fenced.is_empty() { job.on(&approximate).await } else { job.on(&fenced).await }
+        job.on(&lockers).await
     })?;
     stdio::print_line(&serde_json::to_string(&samples)?)
 }
@@ -86,7 +78,7 @@ impl Job {
         }
     }
 
-    async fn on<T: Token>(&self, lockers: &[Locks<T>]) -> Result<Samples> {
+    async fn on(&self, lockers: &[AnyLocker]) -> Result<Samples> {
         let (first, last) = lockers.first().zip(lockers.last()).ok_or("too few waiters")?;
         match self.load {
             Load::Held | Load::HeldAndCalled => self.hold(first).await,
@@ -95,7 +87,7 @@ impl Job {
         }
     }
 
-    async fn hold<T: Token>(&self, locks: &Locks<T>) -> Result<Samples> {
+    async fn hold(&self, locks: &AnyLocker) -> Result<Samples> {
         cycles(locks, "bench/warm-up").await?;
         let when_empty = cycles(locks, "bench/empty").await?;
         let start = Instant::now();
@@ -123,7 +115,7 @@ fn name(number: u32) -> String {
     format!("bench/many/{number}")
 }
 
-async fn acquire_all<T: Token>(locks: &Locks<T>, count: u32) -> Result<Vec<Guard<T>>> {
+async fn acquire_all(locks: &AnyLocker, count: u32) -> Result<Vec<AnyGuard>> {
     let mut tasks = JoinSet::new();
     for task in 0..TASKS {
         let locks = locks.clone();
@@ -139,7 +131,7 @@ async fn acquire_all<T: Token>(locks: &Locks<T>, count: u32) -> Result<Vec<Guard
 }
 
 /// Releases per second, until the store has confirmed them all.
-async fn drop_all<T: Token>(locks: &Locks<T>, held: Vec<Guard<T>>) -> Result<f64> {
+async fn drop_all(locks: &AnyLocker, held: Vec<AnyGuard>) -> Result<f64> {
     let (start, count) = (Instant::now(), held.len());
     drop(held);
     locks.close(Deadline::after(Duration::from_secs(60))).await?;
@@ -147,7 +139,7 @@ async fn drop_all<T: Token>(locks: &Locks<T>, held: Vec<Guard<T>>) -> Result<f64
 }
 
 /// Cycles per second of one task.
-async fn cycles<T: Token>(locks: &Locks<T>, name: &str) -> Result<f64> {
+async fn cycles(locks: &AnyLocker, name: &str) -> Result<f64> {
     let (start, mut count) = (Instant::now(), 0);
     while Instant::now().since(start) < CYCLING {
         locks.acquire(name).await?.release().await?;
@@ -164,7 +156,7 @@ async fn processor_percent() -> Result<f64> {
 }
 
 /// How long each acquisition and each release of another lock takes, until all leases have been renewed.
-async fn calls_ms<T: Token>(locks: Locks<T>) -> cerrojo::Result<Vec<f64>> {
+async fn calls_ms(locks: AnyLocker) -> cerrojo::Result<Vec<f64>> {
     let (end, mut took) = (Deadline::after(RENEWAL_PERIOD), Vec::new());
     while !end.has_passed() {
         let asked = Instant::now();
@@ -178,25 +170,21 @@ async fn calls_ms<T: Token>(locks: Locks<T>) -> cerrojo::Result<Vec<f64>> {
 }
 
 /// All names become free at once.
-async fn wait_for_names<T: Token>(
-    holder: &Locks<T>,
-    locks: &Locks<T>,
-    count: u32,
-) -> Result<Samples> {
+async fn wait_for_names(holder: &AnyLocker, locks: &AnyLocker, count: u32) -> Result<Samples> {
     let held = acquire_all(holder, count).await?;
     hand_off(held, (0..count).map(|number| (locks.clone(), name(number)))).await
 }
 
-async fn wait_for_one<T: Token>(holder: &Locks<T>, lockers: &[Locks<T>]) -> Result<Samples> {
+async fn wait_for_one(holder: &AnyLocker, lockers: &[AnyLocker]) -> Result<Samples> {
     let held = acquire_all(holder, 1).await?;
     let waiters = (0..WAITERS_OF_A_LOCKER).flat_map(|_| lockers);
     hand_off(held, waiters.map(|locks| (locks.clone(), name(0)))).await
 }
 
 /// From the end of the holds until each waiter has had its lock, which it drops at once.
-async fn hand_off<T: Token>(
-    held: Vec<Guard<T>>,
-    waiters: impl Iterator<Item = (Locks<T>, String)>,
+async fn hand_off(
+    held: Vec<AnyGuard>,
+    waiters: impl Iterator<Item = (AnyLocker, String)>,
 ) -> Result<Samples> {
     let mut tasks = JoinSet::new();
     for (locks, name) in waiters {

@@ -1,21 +1,10 @@
-//! Lockers to measure.
+//! The URL of a local store, and the runtimes that measurements run on.
 
 use std::path::Path;
 
-use cerrojo::{AnyLocker, Erased, FencingToken, Locker, Options};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::Result;
-
-/// A locker as a program gets it that takes its store's URL from a setting.
-pub(crate) type AnyFenced = Locker<Erased<FencingToken>>;
-
-pub(crate) async fn open(url: &str) -> Result<AnyFenced> {
-    match cerrojo::connect(url, Options::default()).await? {
-        AnyLocker::Fenced(locks) => Ok(locks),
-        _ => Err(format!("{url} is not a fenced store").into()),
-    }
-}
 
 pub(crate) fn local_url(folder: &Path) -> String {
     format!("local:{}", folder.display())

@@ -2,13 +2,9 @@
 
 use std::{fs::File, str::FromStr, time::Duration};
 
-use cerrojo::{Instant, clock};
+use cerrojo::{FencedLocker, Instant, clock};
 
-use crate::{
-    Result,
-    harness::Measurement,
-    store::{self, AnyFenced},
-};
+use crate::{Result, harness::Measurement};
 
 /// The lock that all contend for.
 pub(crate) const NAME: &str = "bench/one";
@@ -19,7 +15,7 @@ const HOLD: Duration = Duration::from_millis(1);
 /// The lock on which workers take turns.
 pub(crate) enum Target {
     Flock(File),
-    Lock(AnyFenced),
+    Lock(FencedLocker),
 }
 
 /// One hold as its holder saw it, in nanoseconds of the boot-time clock, which all processes share.
@@ -36,7 +32,7 @@ impl Target {
     pub(crate) async fn open(text: &str) -> Result<Self> {
         match text.strip_prefix("flock:") {
             Some(file) => Ok(Self::Flock(File::create(file)?)),
-            None => Ok(Self::Lock(store::open(text).await?)),
+            None => Ok(Self::Lock(FencedLocker::connect(text).await?)),
         }
     }
 
@@ -56,7 +52,7 @@ async fn hold_flock(file: &File) -> Result<Hold> {
     Ok(Hold { token: 0, acquired, released })
 }
 
-pub(crate) async fn hold_lock(locks: &AnyFenced) -> Result<Hold> {
+pub(crate) async fn hold_lock(locks: &FencedLocker) -> Result<Hold> {
     let guard = locks.acquire(NAME).await?;
     let token = guard.token().get();
     let (acquired, released) = hold().await;

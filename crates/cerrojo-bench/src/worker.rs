@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{FencedGuard, Instant, clock};
+use cerrojo::{FencedGuard, FencedLocker, Instant, clock};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     args::{Many, Role},
     fleet_turns, load, process,
     stdio::{at_end_of_input, print_line},
-    store::{self, AnyFenced},
+    store,
     turns::Target,
 };
 
@@ -56,7 +56,7 @@ async fn wait(target: &str) -> Result<()> {
 
 /// Prints bytes for each lock held, and the seconds that it took to acquire them all.
 async fn hold_many(many: &Many) -> Result<()> {
-    let locks = store::open(&many.url).await?;
+    let locks = FencedLocker::connect(&many.url).await?;
     locks.acquire("bench/warm-up").await?.release().await?;
     let (start, before) = (Instant::now(), process::resident_bytes()?);
     let held = acquired(&locks, "held", many.count).await?;
@@ -68,7 +68,7 @@ async fn hold_many(many: &Many) -> Result<()> {
 }
 
 /// Each role has its own lock names, because the leases of the previous role may not have expired.
-async fn acquired(locks: &AnyFenced, role: &str, count: u32) -> Result<Vec<FencedGuard>> {
+async fn acquired(locks: &FencedLocker, role: &str, count: u32) -> Result<Vec<FencedGuard>> {
     let mut held = Vec::new();
     for number in 0..count {
         held.push(locks.acquire(format!("bench/{role}/{number}")).await?);
@@ -78,7 +78,8 @@ async fn acquired(locks: &AnyFenced, role: &str, count: u32) -> Result<Vec<Fence
 
 /// Prints bytes for each waiter, once they all wait.
 async fn wait_many(many: &Many) -> Result<()> {
-    let (holder, locks) = (store::open(&many.url).await?, store::open(&many.url).await?);
+    let (holder, locks) =
+        (FencedLocker::connect(&many.url).await?, FencedLocker::connect(&many.url).await?);
     let held = acquired(&holder, "waited", many.count).await?;
     locks.acquire("bench/warm-up").await?.release().await?;
     let before = process::resident_bytes()?;

@@ -1,63 +1,52 @@
-//! The facts of a lease that scripts and commands are given.
+//! The JSON object that `acquire` and `renew` print: the only output with a whole owner id.
 
-use cerrojo::{AnyLocker, Error, ErrorKind, Instant, LockName, OwnerId, Result, Ttl};
+use cerrojo::{AnyGuard, AnyRenewed, FencingToken, Instant, LockName, OwnerId, StoreId, Ttl};
+use serde_json::{Value, json};
 
-/// A lease, as a script or a command sees it.
-#[derive(Clone)]
+use crate::output::millis;
+
+/// All that a script needs to continue with a lease.
 pub(crate) struct Grant {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
-    pub(crate) token: Option<String>,
-    pub(crate) store_id: Option<String>,
     pub(crate) ttl: Ttl,
-    pub(crate) valid_until: Option<Instant>,
+    token: Option<FencingToken>,
+    store_id: Option<StoreId>,
+    valid_until: Option<Instant>,
 }
 
 impl Grant {
-    /// Renews what `owner` holds. Whoever keeps it goes on keeping it.
-    pub(crate) async fn renew(
-        store: &AnyLocker,
-        name: &LockName,
-        owner: OwnerId,
-        ttl: Ttl,
-    ) -> Result<Self> {
-        let (valid_until, ttl, proof) = match store {
-            AnyLocker::Fenced(locker) => {
-                let renewed = locker.renew(name, owner, ttl).await?;
-                let proof = (renewed.token().to_string(), renewed.store_id().to_string());
-                (renewed.valid_until(), renewed.ttl(), Some(proof))
-            }
-            AnyLocker::Approximate(locker) => {
-                let renewed = locker.renew(name, owner, ttl).await?;
-                (renewed.valid_until(), renewed.ttl(), None)
-            }
-            _ => return Err(unknown_kind()),
-        };
-        let (token, store_id) = proof.unzip();
-        Ok(Self { name: name.clone(), owner, token, store_id, ttl, valid_until: Some(valid_until) })
+    pub(crate) fn acquired(guard: &AnyGuard, requested: Ttl) -> Self {
+        Self {
+            name: guard.name().clone(),
+            owner: guard.owner(),
+            // A store grants at least the requested TTL. Only a lock that was handed over starts with less.
+            ttl: guard.ttl().max(requested),
+            token: guard.token(),
+            store_id: guard.store_id(),
+            valid_until: guard.valid_until(),
+        }
     }
 
-    pub(crate) fn name(&self) -> &LockName {
-        &self.name
+    pub(crate) fn renewed(name: &LockName, owner: OwnerId, renewed: &AnyRenewed) -> Self {
+        Self {
+            name: name.clone(),
+            owner,
+            ttl: renewed.ttl(),
+            token: renewed.token(),
+            store_id: renewed.store_id(),
+            valid_until: Some(renewed.valid_until()),
+        }
     }
 
-    pub(crate) fn owner(&self) -> OwnerId {
-        self.owner
+    pub(crate) fn json(&self) -> Value {
+        json!({
+            "name": self.name.as_str(),
+            "owner": self.owner.to_hex(),
+            "token": self.token.map(|token| token.to_string()),
+            "store_id": self.store_id.map(|id| id.to_string()),
+            "valid_for_ms": millis(self.valid_until.map(Instant::remaining).unwrap_or_default()),
+            "ttl_ms": millis(self.ttl.get()),
+        })
     }
-
-    pub(crate) fn ttl(&self) -> Ttl {
-        self.ttl
-    }
-
-    pub(crate) fn token(&self) -> Option<&str> {
-        self.token.as_deref()
-    }
-
-    pub(crate) fn store_id(&self) -> Option<&str> {
-        self.store_id.as_deref()
-    }
-}
-
-pub(crate) fn unknown_kind() -> Error {
-    Error::new(ErrorKind::Invalid, "this kind of store is not known here")
 }

@@ -8,7 +8,6 @@ mod escape;
 mod exit;
 mod grant;
 mod guardian;
-mod held;
 mod keeper;
 mod log;
 mod output;

@@ -8,13 +8,13 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{HolderInfo, Instant, LockName};
+use cerrojo::{AnyGuard, HolderInfo, LockName};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 
-use crate::{escape, exit::Failure, grant::Grant, stderr};
+use crate::{escape, exit::Failure, stderr};
 
 /// How clap begins its messages.
 const CLAP_PREFIX: &str = "error: ";
@@ -46,10 +46,12 @@ impl Output {
     }
 
     /// A lock that we hold for as long as the program runs. The reader may be slow.
-    pub(crate) async fn held(self, grant: &Grant) -> Result<(), Failure> {
-        let (name, token) = (grant.name(), grant.token());
-        let json = || json!({"name": name.as_str(), "held": true, "token": token, "store_id": grant.store_id()});
-        let token = token.map(|token| format!(", token {token}")).unwrap_or_default();
+    pub(crate) async fn held(self, guard: &AnyGuard) -> Result<(), Failure> {
+        let (name, token) = (guard.name(), guard.token().map(|token| token.to_string()));
+        let store_id = guard.store_id().map(|id| id.to_string());
+        let json =
+            || json!({"name": name.as_str(), "held": true, "token": token, "store_id": store_id});
+        let token = token.as_ref().map(|token| format!(", token {token}")).unwrap_or_default();
         let line = self.line(|| format!("{name} is held by us{token}"), json);
         ignore_broken_pipe(write(line).await)
     }
@@ -238,19 +240,6 @@ pub(crate) fn holder_json(holder: &HolderInfo) -> Value {
         "held_for_ms": holder.held_for.map(millis),
         "ends_in_ms": holder.ends_in.map(millis),
         "broken": holder.broken,
-    })
-}
-
-/// All that a script needs to go on with the lease: the only place where an owner id is shown whole.
-pub(crate) fn grant_json(grant: &Grant) -> Value {
-    let valid_for = grant.valid_until.map(Instant::remaining).unwrap_or_default();
-    json!({
-        "name": grant.name.as_str(),
-        "owner": grant.owner.to_hex(),
-        "token": grant.token,
-        "store_id": grant.store_id,
-        "valid_for_ms": millis(valid_for),
-        "ttl_ms": millis(grant.ttl.get()),
     })
 }
 

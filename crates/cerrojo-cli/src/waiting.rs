@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyLocker, Error, HolderInfo, Instant, LockName, clock};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, HolderInfo, Instant, LockName, Ttl, clock};
 use rustix::{process::Signal, termios};
 
 use crate::{
-    held::{Held, LockRequest},
+    args::LockArgs,
+    deadlock,
     output::{self, Output},
     process_tree,
     signals::{Signals, ends_a_wait},
@@ -27,6 +28,14 @@ const HANDOVER: Duration = Duration::from_secs(3);
 const FAILURES: u32 = 3;
 /// Back to the margin, and erase to the end of the line.
 const ERASE: &str = "\r\x1b[K";
+
+/// The parameters of an acquisition.
+pub(crate) struct Acquisition<'a> {
+    pub(crate) name: &'a LockName,
+    pub(crate) ttl: Ttl,
+    pub(crate) lock_args: &'a LockArgs,
+    pub(crate) bound_to: BoundTo,
+}
 
 /// The outcome of a wait.
 #[derive(Debug)]
@@ -60,21 +69,38 @@ pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
 /// Acquires the lock. While waiting, reports the holder on stderr: every second on a terminal, otherwise once.
 pub(crate) async fn acquire(
     store: &AnyLocker,
-    request: LockRequest<'_>,
+    request: Acquisition<'_>,
     output: Output,
-) -> cerrojo::Result<Held> {
+) -> cerrojo::Result<AnyGuard> {
     let name = request.name;
     let waits = !request.lock_args.nonblock && !request.lock_args.quiet;
-    let held = tokio::select! {
+    let guard = tokio::select! {
         biased;
-        held = Held::acquire(store, request) => held,
+        guard = acquire_with_full_ttl(store, request) => guard,
         never = display(store, name, output), if waits => match never {},
     };
     if waits && !output.is_json() && io::stderr().is_terminal() {
         // The status line must be erased before the command writes to the terminal.
         let _ = clock::within(REPORT_DELAY, stderr::flushed()).await;
     }
-    held
+    guard
+}
+
+/// A lock that was handed over starts with a short validity. This waits for its first renewal, so that the command
+/// gets the whole TTL.
+async fn acquire_with_full_ttl(
+    store: &AnyLocker,
+    request: Acquisition<'_>,
+) -> cerrojo::Result<AnyGuard> {
+    let Acquisition { name, ttl, lock_args, bound_to } = request;
+    deadlock::check(store, name).await?;
+    let guard = store.acquire(name).ttl(ttl).wait(lock_args.waiting()).bound_to(bound_to).await?;
+    let (signal, enough) = (guard.signal(), guard.ttl().max(ttl).get() / 2);
+    let mut valid_until = signal.valid_until();
+    while valid_until.is_some_and(|until| until.remaining() < enough) {
+        valid_until = signal.valid_until_changes(valid_until).await;
+    }
+    Ok(guard)
 }
 
 async fn display(store: &AnyLocker, name: &LockName, output: Output) -> Infallible {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cerrojo::{ApproximateGuard, ErrorKind, Wait};
+use cerrojo::{AnyGuard, AnyLocker, ErrorKind};
 use cerrojo_bench::peer::Peer;
 use cerrojo_testbed::Process;
 use rslock::{LockError, LockGuard, LockManager};
@@ -10,7 +10,7 @@ use rslock::{LockError, LockGuard, LockManager};
 use super::{
     Job,
     etcd::{Etcdctl, LockRpc},
-    ours::Ours,
+    ours,
     redis::{self, Raw},
     sql::Sql,
 };
@@ -19,7 +19,7 @@ use crate::Result;
 /// A library's lock, as one task uses it.
 #[derive(Clone)]
 pub(super) enum Locks {
-    Ours(Ours),
+    Ours(AnyLocker),
     Raw(Raw),
     Rslock(LockManager),
     Sql(Arc<Sql>),
@@ -29,7 +29,7 @@ pub(super) enum Locks {
 }
 
 pub(super) enum Held {
-    Ours(ApproximateGuard),
+    Ours(AnyGuard),
     Raw { name: String, owner: u64 },
     Rslock(LockGuard),
     Sql { name: String, owner: i64 },
@@ -64,7 +64,7 @@ impl Locks {
 
     async fn of_all(job: &Job) -> Result<Self> {
         match job.peer {
-            Peer::Ours => Ok(Self::Ours(Ours::connect(job).await?)),
+            Peer::Ours => Ok(Self::Ours(ours::connect(job).await?)),
             Peer::Raw => Ok(Self::Raw(Raw::connect(job.one_node()?).await?)),
             Peer::Rslock => Ok(Self::Rslock(redis::rslock(job).await?)),
             Peer::Etcdctl => Ok(Self::Etcdctl(Etcdctl::of(job)?)),
@@ -76,7 +76,9 @@ impl Locks {
     /// Waits as the library waits; raw scripts do not.
     pub(super) async fn acquire(&self, name: &str, ttl_ms: u64) -> Result<Held> {
         match self {
-            Self::Ours(locks) => Ok(Held::Ours(locks.acquire(name, ttl_ms, Wait::Forever).await?)),
+            Self::Ours(locks) => {
+                Ok(Held::Ours(locks.acquire(name).ttl(Duration::from_millis(ttl_ms)).await?))
+            }
             Self::Raw(raw) => {
                 Ok(Held::Raw { name: name.to_owned(), owner: raw.take(name, ttl_ms).await? })
             }
@@ -95,10 +97,12 @@ impl Locks {
     /// Does not wait. `None`: the lock is held.
     pub(super) async fn try_acquire(&self, name: &str, ttl_ms: u64) -> Result<Option<Held>> {
         match self {
-            Self::Ours(locks) => match locks.acquire(name, ttl_ms, Wait::No).await {
-                Err(error) if error.kind() == ErrorKind::Contended => Ok(None),
-                tried => Ok(Some(Held::Ours(tried?))),
-            },
+            Self::Ours(locks) => {
+                match locks.try_acquire(name).ttl(Duration::from_millis(ttl_ms)).await {
+                    Err(error) if error.kind() == ErrorKind::Contended => Ok(None),
+                    tried => Ok(Some(Held::Ours(tried?))),
+                }
+            }
             Self::Rslock(locks) => match locks.lock(name, Duration::from_millis(ttl_ms)).await {
                 Err(LockError::Unavailable) => Ok(None),
                 tried => Ok(Some(Held::Rslock(LockGuard { lock: tried? }))),

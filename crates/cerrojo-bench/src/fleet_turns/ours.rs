@@ -1,46 +1,16 @@
-//! Our own locks, of either kind.
+//! Connects Cerrojo to the servers of a job.
 
-use std::time::Duration;
-
-use cerrojo::{AnyLocker, ApproximateGuard, Erased, Locker, NoToken, Options, Ttl, Wait};
+use cerrojo::AnyLocker;
 
 use super::{Job, redis};
-use crate::{Result, store::AnyFenced};
+use crate::Result;
 
-#[derive(Clone)]
-pub(super) enum Ours {
-    Fenced(AnyFenced),
-    Approximate(Locker<Erased<NoToken>>),
-}
-
-impl Ours {
-    pub(super) async fn connect(job: &Job) -> Result<Self> {
-        let url = match &job.url {
-            Some(url) => format!("{url}?{}", format(job)),
-            None => redis_url(job),
-        };
-        match cerrojo::connect(&url, Options::default()).await? {
-            AnyLocker::Fenced(locks) => Ok(Self::Fenced(locks)),
-            AnyLocker::Approximate(locks) => Ok(Self::Approximate(locks)),
-            _ => Err("a store of a third kind".into()),
-        }
-    }
-
-    /// Without what a fenced lock promises beyond, which no turn has a use for.
-    pub(super) async fn acquire(
-        &self,
-        name: &str,
-        ttl_ms: u64,
-        wait: Wait,
-    ) -> cerrojo::Result<ApproximateGuard> {
-        let ttl = Ttl::try_from(Duration::from_millis(ttl_ms))?;
-        match self {
-            Self::Fenced(locks) => {
-                Ok(locks.acquire(name).ttl(ttl).wait(wait).await?.into_approximate())
-            }
-            Self::Approximate(locks) => locks.acquire(name).ttl(ttl).wait(wait).await,
-        }
-    }
+pub(super) async fn connect(job: &Job) -> Result<AnyLocker> {
+    let url = match &job.url {
+        Some(url) => format!("{url}?{}", format(job)),
+        None => redis_url(job),
+    };
+    Ok(AnyLocker::connect(&url).await?)
 }
 
 fn format(job: &Job) -> String {

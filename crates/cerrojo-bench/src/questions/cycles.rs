@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{Instant, LockName, Locker, backend::memory::Memory, spi::Backend};
+use cerrojo::{FencedLocker, Instant, LockName, Locker, backend::memory::Memory, spi::Backend};
 use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::{
@@ -84,7 +84,7 @@ fn add_local(question: &mut Question, length: Duration) {
     for (name, tasks, runtime) in SETTINGS {
         let url = url.clone();
         let run_once = move || {
-            let rated = async { rate(&store::open(&url).await?, tasks, length).await };
+            let rated = async { rate(&*FencedLocker::connect(&url).await?, tasks, length).await };
             runtime()?.block_on(rated)
         };
         question.add(format!("local, {name}"), run_once);

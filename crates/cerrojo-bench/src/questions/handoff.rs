@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::clock;
+use cerrojo::{FencedLocker, clock};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     args::Args,
     harness::{Measurement, Question},
     process::{self, OutputLine, Worker},
-    store::{self, AnyFenced},
+    store,
     turns::{self, Hold, Target},
 };
 
@@ -83,7 +83,7 @@ fn drain(output: &Receiver<OutputLine>) -> Result<()> {
 
 fn of_tasks(url: &str, wanted: usize) -> Result<Measurement> {
     store::two_workers()?.block_on(async {
-        let locks = store::open(url).await?;
+        let locks = FencedLocker::connect(url).await?;
         let count = Arc::new(AtomicUsize::new(0));
         let mut tasks = JoinSet::new();
         for task in 0..WAITERS {
@@ -99,7 +99,7 @@ fn of_tasks(url: &str, wanted: usize) -> Result<Measurement> {
 
 async fn take_turns(
     task: u32,
-    locks: AnyFenced,
+    locks: FencedLocker,
     count: Arc<AtomicUsize>,
     wanted: usize,
 ) -> Result<Vec<(u32, Hold)>> {

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use cerrojo::{AnyLocker, BoundTo, clock};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Ttl, clock};
 
 use crate::{
     args::AcquireArgs,
     exit::{Exit, Failure},
-    held::{Held, LockRequest},
+    grant::Grant,
     keeper::{Answer, Keeper, KeeperOrder},
     output::{self, Output},
     signals::Signals,
     stderr, store,
-    waiting::{self, Waited, unless_interrupted},
+    waiting::{self, Acquisition, Waited, unless_interrupted},
 };
 
 /// How long the program waits at its end for a keeper to release its lock.
@@ -46,7 +46,9 @@ async fn acquire_and_detach(
     // Dropping the acquisition makes it leave the store's queue.
     let outcome = match unless_interrupted(&mut signals, acquire).await {
         Waited::Interrupted(signal) => Ok(signal.into()),
-        Waited::Ready(Ok(held)) => print_grant(held, &store, &mut signals, output).await,
+        Waited::Ready(Ok(guard)) => {
+            print_grant(guard, args.ttl, &store, &mut signals, output).await
+        }
         Waited::Ready(Err(error)) => Err(error.into()),
     };
     store::close(&store, output).await;
@@ -54,22 +56,24 @@ async fn acquire_and_detach(
 }
 
 /// The lease is bound to no process, because the user has named none.
-fn request(args: &AcquireArgs) -> LockRequest<'_> {
+fn request(args: &AcquireArgs) -> Acquisition<'_> {
     let (name, ttl, lock_args) = (&args.name, args.ttl, &args.lock_args);
-    LockRequest { name, ttl, lock_args, bound_to: BoundTo::Nothing }
+    Acquisition { name, ttl, lock_args, bound_to: BoundTo::Nothing }
 }
 
 /// Prints the grant. If that fails, the caller has no owner id to release with, so the lock is released here.
 async fn print_grant(
-    held: Held,
+    guard: AnyGuard,
+    ttl: Ttl,
     store: &AnyLocker,
     signals: &mut Signals,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let grant = held.detach().await?;
-    let outcome = deliver(&output::grant_json(&grant).to_string(), signals).await;
+    let grant = Grant::acquired(&guard, ttl);
+    guard.detach().await?;
+    let outcome = deliver(&grant.json().to_string(), signals).await;
     if !matches!(outcome, Ok(Exit::Success))
-        && let Err(error) = store.release(grant.name(), grant.owner()).await
+        && let Err(error) = store.release(&grant.name, grant.owner).await
     {
         output.warning(&error);
     }

@@ -52,7 +52,7 @@ async fn write(args: WriteArgs, output: Output) -> Result<(), Failure> {
     let bytes = stdin()?;
     let length_bytes = bytes.len();
     let file = FencedFile::at(&args.file).wait(args.busy.wait);
-    file.update(token, store, |_| bytes).await?;
+    file.under((token, store)).update(|_| bytes).await?;
     let sentence = || format!("{} is written with token {token}", args.file.display());
     output.answer(sentence, || {
         json!({"token": token.to_string(), "store_id": store.to_string(), "length_bytes": length_bytes})

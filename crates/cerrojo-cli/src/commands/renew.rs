@@ -1,5 +1,7 @@
 //! `cerrojo renew`: renews a lock from `acquire`.
 
+use cerrojo::AnyLocker;
+
 use crate::{
     args::RenewArgs,
     exit::{Exit, Failure},
@@ -10,8 +12,8 @@ use crate::{
 
 pub(crate) async fn run(args: &RenewArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     let owner = args.owner.read()?;
-    let renew = async |store: &_| Ok(Grant::renew(store, &args.name, owner, args.ttl).await?);
-    let grant = store::with(store, output, renew).await?;
-    output::deliver(&output::grant_json(&grant).to_string()).await?;
+    let renew = async |store: &AnyLocker| Ok(store.renew(&args.name, owner, args.ttl).await?);
+    let grant = Grant::renewed(&args.name, owner, &store::with(store, output, renew).await?);
+    output::deliver(&grant.json().to_string()).await?;
     Ok(Exit::Success)
 }

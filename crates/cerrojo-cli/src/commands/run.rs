@@ -10,18 +10,17 @@ use std::{
     ffi::OsString, io, os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration,
 };
 
-use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, Instant, LockName, Result};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Instant, LockName, Result};
 
 use self::runner::{Ended, Runner};
 use crate::{
     args::RunArgs,
     exit::{Exit, Failure},
     guardian::{Guarded, Lease},
-    held::{Held, LockRequest},
     output::Output,
     signals::{Children, Signals},
     store,
-    waiting::{self, Waited, unless_interrupted},
+    waiting::{self, Acquisition, Waited, unless_interrupted},
 };
 
 /// The arguments of a run that has a command.
@@ -84,38 +83,42 @@ impl Run<'_> {
         let RunArgs { name, ttl, lock_args, .. } = args;
         // With `--hold-at-least` the lease must outlive all processes, so it is bound to none.
         let bound_to = args.hold_at_least.map_or(runner.bound_to(), |_| BoundTo::Nothing);
-        let request = LockRequest { name, ttl: *ttl, lock_args, bound_to };
+        let request = Acquisition { name, ttl: *ttl, lock_args, bound_to };
         // When a signal comes first, dropping the acquisition makes it leave the store's queue.
         let acquire = waiting::acquire(store, request, *output);
-        let held = match runner.meanwhile(acquire).await? {
-            Waited::Ready(held) => held?,
+        let guard = match runner.meanwhile(acquire).await? {
+            Waited::Ready(guard) => guard?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
         let since = Instant::now();
-        let ended = self.run_command(&held, runner).await;
+        let ended = self.run_command(&guard, runner).await;
         let remaining = |ended| release::remaining_hold(args.hold_at_least, since, ended);
         // The command is gone by now, so the next holder may come.
         let released = match ended.as_ref().ok().and_then(remaining) {
-            Some(rest) => release::after(store, held, rest, runner).await,
-            None => release::now(held, runner).await,
+            Some(rest) => release::after(store, guard, *ttl, rest, runner).await,
+            None => release::now(guard, runner).await,
         };
         self.conclude(ended, released)
     }
 
-    async fn run_command(&self, held: &Held, runner: &mut Runner<'_>) -> Result<Ended, Failure> {
-        let signal = held.signal();
+    async fn run_command(
+        &self,
+        guard: &AnyGuard,
+        runner: &mut Runner<'_>,
+    ) -> Result<Ended, Failure> {
+        let signal = guard.signal();
         let valid_until = signal.valid_until().ok_or_else(|| lost_at_once(&self.args.name))?;
         let nanos = |length: Duration| u64::try_from(length.as_nanos()).unwrap_or(u64::MAX);
         let lease = Lease {
             store: self.store.to_owned(),
             name: self.args.name.to_string(),
-            owner: *held.grant().owner().as_bytes(),
+            owner: *guard.owner().as_bytes(),
             valid_until_ns: valid_until.as_nanos(),
             ttl_ns: nanos(self.args.ttl.get()),
             grace_ns: nanos(self.args.grace()),
             on_lost: self.args.on_lost,
         };
-        let environment = environment::of_command(held.grant(), self.store, runner.command());
+        let environment = environment::of_command(guard, self.store, runner.command());
         runner.start_command(lease, &environment)?;
         Ok(runner.until_gone(&signal, valid_until).await)
     }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyLocker, BoundTo, Deadline, LockName, Ttl, clock};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Deadline, LockName, Ttl, clock};
 use serde_json::Value;
 
 use super::{
@@ -20,8 +20,9 @@ use super::{
 use crate::{
     background::close_inherited,
     exit::{Exit, Failure},
-    held::{Held, LockRequest},
-    output, stderr, store, waiting,
+    grant::Grant,
+    stderr, store,
+    waiting::{self, Acquisition},
 };
 
 /// Differs from the program's name, so that keepers survive a kill of `cerrojo` by name.
@@ -89,14 +90,14 @@ async fn acquire_and_keep(
 ) -> io::Result<()> {
     let name = order.name()?;
     // Whatever comes first: dropping the acquisition makes it leave the store's queue.
-    let held = tokio::select! {
+    let guard = tokio::select! {
         biased;
         () = watch.ended() => Err(watch::gone(order.pid)),
         () = channel.hung_up() => return Ok(()),
-        held = waiting::acquire(store, order.request(&name)?, order.output) => held.map_err(Failure::from),
+        guard = waiting::acquire(store, order.request(&name)?, order.output) => guard.map_err(Failure::from),
     };
-    match held {
-        Ok(held) => hand_out_and_keep(order, held, channel, watch).await,
+    match guard {
+        Ok(guard) => hand_out_and_keep(order, guard, channel, watch).await,
         Err(failure) => channel.send(&order.refusal(failure)).await,
     }
 }
@@ -104,20 +105,20 @@ async fn acquire_and_keep(
 /// Keeps the lock only if the parent confirms the grant.
 async fn hand_out_and_keep(
     order: &KeeperOrder,
-    held: Held,
+    guard: AnyGuard,
     channel: &mut Channel,
     watch: &mut Watch,
 ) -> io::Result<()> {
-    let answered = channel.send(&order.grant(&held)).await;
+    let answered = channel.send(&order.grant(&guard)?).await;
     if answered.is_ok() && matches!(channel.receive::<bool>().await, Ok(Some(true))) {
         close_stderr().await?;
         tokio::select! {
             () = watch.ended() => {}
-            () = held.lost() => {}
+            () = guard.lost() => {}
         }
     }
     // The result cannot be reported any more. An unknown outcome is retried until the store is closed.
-    drop(held.release().await);
+    drop(guard.release().await);
     Ok(())
 }
 
@@ -138,20 +139,20 @@ impl KeeperOrder {
     }
 
     /// The lease is bound to both processes. If only the keeper dies, the lock stays held until its TTL ends.
-    fn request<'a>(&'a self, name: &'a LockName) -> io::Result<LockRequest<'a>> {
+    fn request<'a>(&'a self, name: &'a LockName) -> io::Result<Acquisition<'a>> {
         let watched = u32::try_from(self.pid).map_err(io::Error::other)?;
         let processes = vec![watched, std::process::id()];
         let bound_to = BoundTo::All { processes, groups: Vec::new() };
-        Ok(LockRequest { name, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
+        Ok(Acquisition { name, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
     }
 
-    fn grant(&self, held: &Held) -> Answer {
-        let mut grant = output::grant_json(held.grant());
+    fn grant(&self, guard: &AnyGuard) -> io::Result<Answer> {
+        let mut grant = Grant::acquired(guard, self.ttl()?).json();
         if let Value::Object(grant) = &mut grant {
             grant.insert("kept_until_pid".to_owned(), self.pid.into());
             grant.insert("keeper_pid".to_owned(), std::process::id().into());
         }
-        Answer::Granted(grant.to_string())
+        Ok(Answer::Granted(grant.to_string()))
     }
 
     fn refusal(&self, failure: Failure) -> Answer {

@@ -2,11 +2,11 @@
 
 use std::{env, process};
 
+use cerrojo::AnyGuard;
 use rustix::process::Pid;
 
 use crate::{
     deadlock,
-    grant::Grant,
     guardian::Start,
     store::{self, LOCK, LOCK_STORE},
 };
@@ -19,14 +19,14 @@ const SERVICE_BY_PIDFD: &str = "LISTEN_PIDFDID";
 
 /// A nested `cerrojo` should use the same store, but the command must not see a password in the store's URL. Values
 /// from an enclosing `cerrojo run` describe another lock and are replaced.
-pub(super) fn of_command(grant: &Grant, url: &str, command: Pid) -> Start {
+pub(super) fn of_command(guard: &AnyGuard, url: &str, command: Pid) -> Start {
     let ours = [
-        (LOCK, Some(grant.name().to_string())),
-        ("CERROJO_TOKEN", grant.token().map(str::to_owned)),
-        ("CERROJO_STORE_ID", grant.store_id().map(str::to_owned)),
+        (LOCK, Some(guard.name().to_string())),
+        ("CERROJO_TOKEN", guard.token().map(|token| token.to_string())),
+        ("CERROJO_STORE_ID", guard.store_id().map(|id| id.to_string())),
         ("CERROJO_STORE", None),
         (LOCK_STORE, store::without_secret(url).map(str::to_owned)),
-        (deadlock::OWNERS, Some(deadlock::owners_with(grant.owner()))),
+        (deadlock::OWNERS, Some(deadlock::owners_with(guard.owner()))),
     ];
     let environment = ours.into_iter().chain(of_service(command));
     Start { environment: environment.map(|(name, value)| (name.to_owned(), value)).collect() }

@@ -1,15 +1,14 @@
 //! `cerrojo run NAME` without a command: holds the lock until a signal comes.
 
-use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, LockName};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, LockName};
 
 use crate::{
     args::RunArgs,
     exit::{Exit, Failure},
-    held::{Held, LockRequest},
     output::Output,
     signals::Signals,
     store,
-    waiting::{self, Waited, unless_interrupted},
+    waiting::{self, Acquisition, Waited, unless_interrupted},
 };
 
 pub(super) async fn run(args: &RunArgs, store: &str, output: Output) -> Result<Exit, Failure> {
@@ -37,19 +36,19 @@ async fn under_lock(
     output: Output,
 ) -> Result<Exit, Failure> {
     let RunArgs { name, ttl, lock_args, .. } = args;
-    let request = LockRequest { name, ttl: *ttl, lock_args, bound_to: BoundTo::ThisProcess };
+    let request = Acquisition { name, ttl: *ttl, lock_args, bound_to: BoundTo::ThisProcess };
     let acquire = waiting::acquire(store, request, output);
-    let held = match unless_interrupted(signals, acquire).await {
-        Waited::Ready(held) => held?,
+    let guard = match unless_interrupted(signals, acquire).await {
+        Waited::Ready(guard) => guard?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
     // The reader may be slow. Meanwhile the lock is renewed and signals are handled.
     let kept = tokio::select! {
         biased;
-        Err(failure) = output.held(held.grant()) => Err(failure),
-        kept = until_interrupted(name, &held, signals) => kept,
+        Err(failure) = output.held(&guard) => Err(failure),
+        kept = until_interrupted(name, &guard, signals) => kept,
     };
-    let released = held.release().await;
+    let released = guard.release().await;
     kept?;
     match released {
         Err(error) if error.kind() == ErrorKind::Lost => Err(error.into()),
@@ -61,10 +60,10 @@ async fn under_lock(
 /// A signal is the normal way to end the hold, so it is no failure.
 async fn until_interrupted(
     name: &LockName,
-    held: &Held,
+    guard: &AnyGuard,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
-    match unless_interrupted(signals, held.lost()).await {
+    match unless_interrupted(signals, guard.lost()).await {
         Waited::Interrupted(_) => Ok(()),
         Waited::Ready(()) => {
             let message = format!("the lease of `{name}` is lost: someone else may hold the lock");

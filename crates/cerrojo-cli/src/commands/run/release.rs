@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use cerrojo::{AnyLocker, Error, ErrorKind, Instant, Result, Ttl};
+use cerrojo::{AnyGuard, AnyLocker, Error, ErrorKind, Instant, Result, Ttl};
 
 use super::runner::{Ended, Runner};
-use crate::{grant::Grant, held::Held, output::millis};
+use crate::{grant::Grant, output::millis};
 
 /// How much longer the lock must stay held after a quick, successful command. `None`: release it now.
 pub(super) fn remaining_hold(
@@ -19,8 +19,8 @@ pub(super) fn remaining_hold(
 }
 
 /// If the store does not answer, the guardian retries the release, so the runner need not wait.
-pub(super) async fn now(held: Held, runner: &mut Runner<'_>) -> Result<()> {
-    let released = held.release().await;
+pub(super) async fn now(guard: AnyGuard, runner: &mut Runner<'_>) -> Result<()> {
+    let released = guard.release().await;
     match &released {
         Err(error) if error.kind() != ErrorKind::Lost => runner.give_up_on_store(),
         _ => runner.settled(),
@@ -32,14 +32,16 @@ pub(super) async fn now(held: Held, runner: &mut Runner<'_>) -> Result<()> {
 /// background. If the guardian is killed, the lease expires.
 pub(super) async fn after(
     store: &AnyLocker,
-    held: Held,
+    guard: AnyGuard,
+    requested: Ttl,
     rest: Duration,
     runner: &Runner<'_>,
 ) -> Result<()> {
     let end = Instant::now() + rest;
-    let valid_until = held.signal().valid_until();
-    let grant = held.detach().await.inspect_err(|_| runner.settled())?;
-    let ttl = grant.ttl().get();
+    let valid_until = guard.valid_until();
+    let grant = Grant::acquired(&guard, requested);
+    guard.detach().await.inspect_err(|_| runner.settled())?;
+    let ttl = grant.ttl.get();
     if rest <= ttl {
         runner.release_at(end);
     } else {
@@ -54,12 +56,12 @@ pub(super) async fn after(
 
 async fn renew(store: &AnyLocker, grant: &Grant, length: Duration) -> Result<()> {
     let ttl = Ttl::millis(millis(length)).map_err(Error::from)?;
-    let renewed = Grant::renew(store, grant.name(), grant.owner(), ttl).await;
+    let renewed = store.renew(&grant.name, grant.owner, ttl).await;
     renewed.map(drop).map_err(|error| match error.kind() {
         ErrorKind::Lost => error,
         kind => {
             let message =
-                format!("`{}` stays held only for its TTL, not for --hold-at-least", grant.name());
+                format!("`{}` stays held only for its TTL, not for --hold-at-least", grant.name);
             Error::new(kind, message).with_source(error)
         }
     })
