@@ -1,14 +1,14 @@
 //! etcd: **fenced** locks on a consensus.
 //!
-//! A place in the line of a lock is a key that goes with a lease; the one that was made first has the lock. What is promised
-//! (docs/backends/etcd.md has all of it):
+//! An entry in a lock's queue is a key with a lease. The oldest key holds the lock. The main guarantees (all are in
+//! docs/backends/etcd.md):
 //!
-//! * The revision that made the key is the fencing token: the cluster's majority has agreed on it.
-//! * Whoever is granted a lock has proved in one transaction that its key is there, hangs from its live lease, and is the first.
-//! * Waiters are served in the order in which they came, and each watches only the one before it.
-//! * One connection for any number of locks and waiters, to one member at a time; another one is asked when that fails.
-//! * [`Etcd::held_key`]: writes into the same etcd that only the holder can make, whatever the clocks say.
-//! * `etcdctl lock` and programs with the `concurrency` package of etcd's own client stand in the same line.
+//! * The fencing token is the revision that created the key. A majority of the cluster has agreed on it.
+//! * Before a grant, one transaction proves that the key exists, has a live lease, and is first.
+//! * Waiters are served in order of arrival, and each watches only its predecessor.
+//! * One connection serves all locks and waiters. When its member fails, another member is used.
+//! * [`Etcd::held_key`] makes writes to the same etcd that only the holder can make, whatever the clocks say.
+//! * `etcdctl lock` and users of etcd's `concurrency` package share the queue.
 //!
 //! The recipe is that of the `concurrency` package; the proof before a grant, and how late requests are kept from taking effect, are our own.
 

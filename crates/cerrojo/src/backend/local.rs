@@ -3,15 +3,16 @@
 //! A store is a folder (mode 0700) with the database `locks.db` (0600), the file `turn` by which writers take
 //! turns, and the sockets in `wake/` by which a release wakes the next waiter.
 //!
-//! What makes it right, in short (docs/backends/local.md has all of it):
+//! Why it is correct (details are in docs/backends/local.md):
 //!
-//! * Every holder is on this machine, and TTLs run on `CLOCK_BOOTTIME`, which starts anew with it. A suspend puts off their ends, since all
-//!   have slept. A grant, renewal or release is a commit that survives SIGKILL but is not synced.
-//! * Only the token counter must outlive a power loss: tokens are granted below a mark that was fully synced
-//!   before, and after a reboot counting goes on above that mark. They rise to the wall clock, so a restored store repeats none.
-//! * The end of a lease rises with each renewal. What takes a lease away names the end that it has seen, so it may come late.
-//! * A lease is passed on before its TTL has ended only with proof that what it is bound to is gone.
-//! * The state of waiting is in the store; a lost wake-up costs [`TICK`] at most.
+//! * Every holder is on this machine. TTLs run on `CLOCK_BOOTTIME`, which restarts with it. A suspend extends them,
+//!   since all processes sleep. A grant, renewal or release is a commit that survives SIGKILL but is not synced.
+//! * Only the token counter must survive a power loss. Tokens are granted below a synced mark, and continue above it
+//!   after a reboot. They follow the wall clock, so a restored store repeats none.
+//! * Each renewal raises the end of a lease. A release or break names the end that it has read, so a late one does
+//!   nothing.
+//! * A lease is passed on before its end only with proof that its processes have gone.
+//! * The queues are in the store, so a lost wake-up costs [`TICK`] at most.
 
 mod backend;
 mod config;

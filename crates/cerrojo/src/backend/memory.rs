@@ -69,7 +69,7 @@ pub struct MemoryLease {
     ends_at: Instant,
 }
 
-/// What the store says of an owner's lease.
+/// The grant and the end of a lease.
 type Answer = (FencedGrant, Instant);
 
 /// While it lives, the store answers nobody: a network that is cut.
@@ -180,8 +180,8 @@ impl Tables {
         Ok((grant, expires_at))
     }
 
-    /// Has the owner's lease end a TTL from now, or later; none: it has none, or a broken one. The end rises with each renewal, so that who has seen
-    /// the last one is told by it.
+    /// Extends the owner's lease to at least a TTL from now. `None`: it is not held, or broken. Each renewal raises the
+    /// end, so the end identifies the renewal.
     fn prolong(
         &mut self,
         name: &LockName,
@@ -194,7 +194,7 @@ impl Tables {
         Some((own.grant, own.expires_at))
     }
 
-    /// Releases what nobody has renewed since.
+    /// Releases the lease unless it has been renewed since.
     fn abandon(&mut self, name: &LockName, owner: OwnerId, ends_at: Instant) -> bool {
         let now = Instant::now();
         let own = self.own(name, owner, now).filter(|own| own.expires_at == ends_at);
@@ -209,7 +209,7 @@ impl Tables {
         was_own
     }
 
-    /// Ends the lease and calls the next in line.
+    /// Ends the lease and wakes the next waiter.
     fn free(&mut self, name: &LockName) {
         self.held.remove(name);
         self.call_first(name);
@@ -263,7 +263,7 @@ impl Record {
     }
 }
 
-/// Standing in the store's line; leaves it when dropped.
+/// A waiter in the store's queue. It leaves the queue when dropped.
 struct InLine<'a> {
     store: &'a Store,
     request: &'a Request,
@@ -278,7 +278,7 @@ impl<'a> InLine<'a> {
         Self { store, request, called }
     }
 
-    /// Until called, the holder's end, or nobody waits any more. False: the last.
+    /// Waits for a wake-up or the end of the holder's TTL. False: the request has ended.
     async fn next_chance(&self, holder: &HolderInfo) -> bool {
         let ends_in = holder.ends_in.unwrap_or(Duration::from_secs(1));
         let chance = async {

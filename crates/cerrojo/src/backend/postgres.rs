@@ -1,6 +1,6 @@
 //! PostgreSQL: **fenced** locks in the database that you already run.
 //!
-//! A lock table with a token. What is promised (docs/backends/postgres.md has all of it):
+//! A lock table with a token. The main guarantees (all are in docs/backends/postgres.md):
 //!
 //! * Each operation is one statement in one transaction: one round trip, one commit. It is decided by the server's clock alone.
 //! * Every grant locks the name's row first, and takes its token under that lock: the WAL timeline in the high bits, one sequence in the low ones.

@@ -4,12 +4,11 @@
 //! to two holders; so can a pause of the holder or a jump of the server's clock. Where a double run would corrupt data, take a fenced
 //! store. What this one does promise (docs/backends/redis.md has all of it):
 //!
-//! * Acquire, renew and release are one script each: one atomic step, one round trip, checked for the owner.
-//!   No key of ours is ever without an expiry.
-//!   Those of the same moment travel together, one script for many names.
-//! * Waiters stand in a line in the server, in the order in which they came, and ask seldom: a release makes the first of them
-//!   the owner and tells it by a push, in the same script.
-//! * One connection for everything; every call has a time limit.
+//! * Acquire, renew and release are one script each: atomic, one round trip, checked for the owner. Concurrent calls
+//!   are batched into one script. Every key has an expiry.
+//! * Waiters queue in the server in order of arrival, and rarely poll. A release makes the first waiter the owner and
+//!   notifies it, in the same script.
+//! * One connection serves everything, and every call has a time limit.
 //!
 //! The single-server lock is the one of the Redis documentation (SET with NX and PX, and a release that compares); the
 //! line with its provisional hand-over is our own.

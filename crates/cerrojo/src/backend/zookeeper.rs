@@ -1,15 +1,16 @@
 //! ZooKeeper: fenced locks on a consensus.
 //!
-//! The recipe is that of ZooKeeper's documentation: each who wants a lock makes an ephemeral sequential node below the lock's, the first of them has
-//! it, and each watches the one before. What is ours (docs/backends/zookeeper.md has all of it):
+//! The recipe is from ZooKeeper's documentation. Each client creates an ephemeral sequential node below the lock's
+//! node. The first one holds the lock, and each watches its predecessor. Our additions (details are in
+//! docs/backends/zookeeper.md):
 //!
-//! * The fencing token is the number of the transaction that made the holder's node. All transactions of the servers have one line of numbers, so it rises
-//!   over everything that the data survive.
-//! * A lock is valid for two thirds of the session's timeout, counted from before a sign of life left that the leader took part in. Being disconnected is a
-//!   risk, not a loss.
-//! * A request is repeated without being made twice: the leader's order shows what the first one did.
-//! * Curator's `InterProcessMutex` and kazoo's `Lock` in the same place exclude ours: [`Format`].
-//! * One connection for each TTL in use, and one more.
+//! * The fencing token is the id of the transaction that created the holder's node. It rises as long as the data
+//!   survive.
+//! * A lock is valid for two thirds of the session timeout, from before a heartbeat that reached the leader. A
+//!   disconnect is a risk, not a loss.
+//! * A retry never takes effect twice: the leader's order shows what the first request did.
+//! * Curator's `InterProcessMutex` and kazoo's `Lock` on the same path exclude ours: see [`Format`].
+//! * There is one connection for each TTL in use, and one more.
 
 mod backend;
 mod config;

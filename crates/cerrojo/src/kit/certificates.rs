@@ -10,7 +10,7 @@ use rustls::pki_types::{
     pem::{self, PemObject},
 };
 
-/// A file that is not there, or not what it should be.
+/// A file that is missing or malformed.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read {path}: {error}")]
 pub(crate) struct Unreadable {
@@ -29,7 +29,6 @@ impl Unreadable {
     }
 }
 
-/// Whom we trust, as rustls has it.
 #[cfg(any(feature = "etcd", feature = "redis"))]
 pub(crate) fn roots(ca: Option<&Path>) -> Result<rustls::RootCertStore, Unreadable> {
     let mut roots = rustls::RootCertStore::empty();
@@ -37,7 +36,7 @@ pub(crate) fn roots(ca: Option<&Path>) -> Result<rustls::RootCertStore, Unreadab
     Ok(roots)
 }
 
-/// Whom we trust: the authorities in this file, or those that the system trusts.
+/// The authorities in this file, or else those that the system trusts.
 pub(crate) fn trusted(ca: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, Unreadable> {
     match ca {
         Some(path) => chain(path),

@@ -1,20 +1,20 @@
-//! Which cryptography is used where the program has made no choice.
+//! The cryptography provider to use if the program has chosen none.
 
 #[cfg(feature = "redis")]
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
 
-/// What the program has chosen, or else `ring`. Nothing is set: the choice for the process is the program's, also later.
+/// The program's provider, or else `ring`. Installs nothing, so the program can still choose later.
 #[cfg(feature = "redis")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
 
-/// For a driver that takes no other than the process's, and would set one itself: `ring`, unless a choice was made before, which stays.
+/// Installs `ring` unless a provider is installed. For drivers that use only the process's provider.
 pub(crate) fn choose() {
     if CryptoProvider::get_default().is_none() {
-        // Somebody else was quicker, if this fails.
+        // Fails only if another thread was faster.
         drop(ring::default_provider().install_default());
     }
 }

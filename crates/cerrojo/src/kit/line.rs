@@ -1,5 +1,4 @@
-//! Those of this process who stand in a store's line, and how they are told: for stores that keep the line themselves and can
-//! push a word to whoever stands in it.
+//! The waiters of this process, for stores that keep the queue themselves and can notify a waiter.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -14,10 +13,10 @@ use crate::{
     runtime::rng,
 };
 
-/// How many early words are remembered.
+/// How many early notifications are kept.
 const EARLY_MAX: usize = 1_024;
 
-/// When each waiter of this process asks the server again, or what it was given: it is told by pushes.
+/// Routes the store's notifications to the waiters of this process.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters(Mutex<Told>);
 
@@ -25,30 +24,30 @@ pub(crate) struct Waiters(Mutex<Told>);
 struct Told {
     /// By the owner as the store writes it.
     waiting: HashMap<Vec<u8>, Arc<watch::Sender<News>>>,
-    /// What was said to those who had not taken their place here yet: the answer that sends them here came just before.
+    /// Notifications that arrived between the store's answer and the registration of their waiter.
     early: VecDeque<(Vec<u8>, News)>,
 }
 
-/// What a waiter knows.
+/// The sum of a waiter's notifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct News {
-    /// When it asks again.
+    /// When the waiter asks again.
     due: Instant,
     yours: Option<Yours>,
 }
 
-/// A lock that another's release has handed over.
+/// A lock that another client's release has handed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Yours {
-    /// For so long, to begin with.
+    /// The provisional TTL.
     pub(crate) ttl: Duration,
-    /// When the request left to which this is the answer.
+    /// When the waiter sent the request that this answers.
     pub(crate) asked: Instant,
-    /// The number by which the store ordered the grant, where it is told.
+    /// The store's number for the grant, if the store sends one.
     pub(crate) number: Option<u64>,
 }
 
-/// One waiter's place, until it is dropped.
+/// One waiter. It is registered until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Place {
     waiters: Arc<Waiters>,
@@ -58,15 +57,18 @@ pub(crate) struct Place {
 }
 
 impl Waiters {
-    /// What the store says to one of them: `yours MS ASKED OWNER`, it is handed over for so long; `granted MS ASKED NUMBER OWNER`, the same
-    /// with the grant's number; `free 0 ASKED OWNER`, ask now; `wake MS ASKED OWNER`, ask in so many ms. What is not understood is nobody's.
+    /// Handles a message from the store. Unknown messages are ignored.
+    /// * `yours MS ASKED OWNER`: the lock is handed over for MS milliseconds.
+    /// * `granted MS ASKED NUMBER OWNER`: the same, with the number of the grant.
+    /// * `free 0 ASKED OWNER`: ask now.
+    /// * `wake MS ASKED OWNER`: ask in MS milliseconds.
     pub(crate) fn hear(&self, message: &[u8]) {
         if let Some((news, owner)) = read(message) {
             self.tell(owner, news);
         }
     }
 
-    /// A place for one whom the server has sent into the line. What it was told since then is not lost.
+    /// Registers a waiter that the store has queued. It gets the notification that came early, if any.
     pub(crate) fn enter(self: &Arc<Self>, owner: Vec<u8>) -> Place {
         let mut told = self.told();
         let at = told.early.iter().position(|(early, _)| *early == owner);
@@ -87,7 +89,7 @@ impl Waiters {
         }
     }
 
-    /// After a cut nobody knows what was missed. Many are spread a little.
+    /// Makes all waiters ask again, with jitter: a broken connection may have lost notifications.
     pub(crate) fn wake_all(&self) {
         let told = self.told();
         let count = u32::try_from(told.waiting.len()).unwrap_or(u32::MAX);
@@ -97,7 +99,6 @@ impl Waiters {
         }
     }
 
-    /// How many there are.
     #[cfg(feature = "postgres")]
     pub(crate) fn count(&self) -> usize {
         self.told().waiting.len()
@@ -108,7 +109,7 @@ impl Waiters {
     }
 }
 
-/// To ask later than anything.
+/// No notification yet.
 const NOTHING: News = News { due: Instant::from_nanos(u64::MAX), yours: None };
 
 impl News {
@@ -116,7 +117,7 @@ impl News {
         Self { due: Instant::now() + after, yours: None }
     }
 
-    /// Whether that is anything new.
+    /// Returns whether anything has changed.
     fn add(&mut self, other: Self) -> bool {
         let before = *self;
         self.due = self.due.min(other.due);
@@ -126,17 +127,17 @@ impl News {
 }
 
 impl Place {
-    /// Forgets when to ask: what comes from now on is news.
+    /// Forgets the notifications so far.
     pub(crate) fn listen(&self) {
         self.tell.send_modify(|news| *news = NOTHING);
     }
 
-    /// Asks again by itself after so long, unless it is told to ask earlier.
+    /// Schedules the next request. A notification may bring it forward.
     pub(crate) fn ask_again_in(&self, after: Duration) {
         self.tell.send_if_modified(|known| known.add(News::due_in(after)));
     }
 
-    /// Ready when it is time to ask, or when there is no more need to. May be dropped at any time.
+    /// Waits until the next request is due, or the lock is handed over. Cancel safe.
     pub(crate) async fn due(&mut self) -> Option<Yours> {
         loop {
             let News { due, yours } = *self.news.borrow_and_update();
@@ -145,7 +146,7 @@ impl Place {
             }
             tokio::select! {
                 () = clock::sleep_until(due) => return None,
-                // The sender is in here, so it is there.
+                // Cannot fail: `self` has the sender.
                 changed = self.news.changed() => drop(changed),
             }
         }

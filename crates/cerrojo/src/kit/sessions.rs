@@ -1,19 +1,22 @@
-//! Stores whose locks hang from sessions, in a line that the store keeps: what etcd, ZooKeeper and others of their kind have in
-//! common, written once. For authors of such backends.
+//! The common part of stores with sessions, such as etcd and ZooKeeper. For authors of such backends.
 //!
-//! A process has a **session** at the store, which ends when it has shown no sign of life for a TTL. For each lock that it wants it makes an
-//! **entry**, which goes with the session. The store puts the entries of one lock name in the order in which they came; whose entry is first has the
-//! lock. So waiters are served in order, each watches only the one before it, and the store's own number of an entry is its fencing token.
-//! This is the recipe of ZooKeeper's documentation ("Locks") and of etcd's `concurrency` package.
+//! A process has a **session** at the store. The session ends after a TTL without a heartbeat. For each lock that the
+//! process wants, it creates an **entry**, which ends with the session. The store queues the entries of a lock name in
+//! order of arrival, and the first entry holds the lock. Each waiter watches only its predecessor. The store's number
+//! of an entry is the fencing token. This is the recipe of ZooKeeper's documentation ("Locks") and of etcd's
+//! `concurrency` package.
 //!
-//! A backend says how one store does it: [`SessionStore`] and [`Session`]. [`Sessions`] is the rest, and is a [`Backend`]:
+//! A backend implements [`SessionStore`] and [`Session`]. [`Sessions`] makes a [`Backend`](crate::spi::Backend) of
+//! them:
 //!
-//! * one session for each TTL that the store grants, at most [`SESSIONS_MAX`], or [one for each lock](Sharing::PerLock);
-//! * one sign of life at a time for all that hangs from a session;
-//! * an entry is retried, found again by its owner after a lost reply, and removed in any case: what could not be removed at once is tried
-//!   again until it has gone, or its session has;
-//! * a lock that is left standing, or renewed by its owner id, moves to a session of its own, and one that is taken up moves to a session of whoever
-//!   does it: never to one that is shorter than where it stands. Whoever keeps it follows it there, and takes it home when that promise is nearly over.
+//! * There is one session for each TTL that the store grants, at most [`SESSIONS_MAX`], or
+//!   [one for each lock](Sharing::PerLock).
+//! * One heartbeat serves all entries of a session.
+//! * After a lost reply, an entry is found again by its owner. A removal that fails is retried until the entry or its
+//!   session has gone.
+//! * A lock that is detached, or renewed by its owner id, moves to a session of its own. A resumed lock moves to a
+//!   session of the resuming process. Neither move shortens the TTL. The keeper follows the lock, and moves it back
+//!   shortly before the longer promise ends.
 
 mod home;
 mod lease;
@@ -38,16 +41,6 @@ use std::{
 
 use tokio::sync::Semaphore;
 
-pub use home::Home;
-pub use lease::SessionLease;
-#[cfg(feature = "zookeeper")]
-pub(crate) use waiting::WAITING;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-pub(crate) use {
-    note::Note,
-    spelling::{read, spelled},
-};
-
 use self::{
     lease::{Hanging, Length},
     live::{Carrying, Live, What},
@@ -60,42 +53,56 @@ use crate::{
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
 
-/// The most sessions that locks share. With as many TTLs in use, a lock with another one gets the next longer of them, or else the longest.
+pub use home::Home;
+pub use lease::SessionLease;
+#[cfg(feature = "zookeeper")]
+pub(crate) use waiting::WAITING;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+pub(crate) use {
+    note::Note,
+    spelling::{read, spelled},
+};
+
+/// The most sessions that locks share. Beyond that, a lock with a new TTL gets the next longer session, or else the
+/// longest.
 pub const SESSIONS_MAX: usize = 16;
 
 /// How much the entries of a session may [weigh](SessionStore::weight) together.
 pub const WEIGHT_MAX: usize = 512 * 1024;
 
-/// After how long a waiter looks by itself, in case that a word of the store was lost.
+/// How often a waiter checks its position, in case a notification was lost.
 const LOOK_AGAIN: Duration = Duration::from_secs(20);
-/// How long it is waited for the end of sessions that nobody needs any more.
+/// How long `close` waits for unused sessions to end.
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
-/// How many sessions, or entries, one request may outlive without a pause, and without waiting at all.
+/// How many attempts a request makes without a pause when its session or entry disappears.
 const TRIES_MAX: u32 = 3;
 /// How many entries of waiters change their session at a time.
 const MOVING_MAX: usize = 32;
-/// Between sessions, after so many.
+/// The pause before each further attempt.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A store that keeps entries in order, each hanging from a session.
+/// A store that keeps entries in order. Each entry belongs to a session.
 ///
-/// Every call has a time limit of the store's own. Errors are as [`Backend`] has them; [`ErrorKind::Lost`] from a [`Session`] says that it has ended.
+/// The store sets a time limit on every call. Errors are those of [`Backend`](crate::spi::Backend). [`ErrorKind::Lost`]
+/// from a [`Session`] means that the session has ended.
 pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
-    /// What entries hang from.
+    /// The store's session.
     type Session: Session;
 
-    /// As [`Backend::kind`].
+    /// As [`Backend::kind`](crate::spi::Backend::kind).
     fn kind(&self) -> &'static str;
 
-    /// Who counts the tokens.
+    /// The id of the store that counts the tokens.
     fn id(&self) -> StoreId;
 
-    /// Where its sessions live, and whatever serves them. `None`, as unless said otherwise: on the runtime that has opened them, and they end with it.
+    /// The runtime of the sessions and their tasks. With `None`, the default, a session runs on the runtime that opened
+    /// it, and ends with that runtime.
     fn home(&self) -> Option<&Home> {
         None
     }
 
-    /// Ends what the store has at the servers for its own sake, beside the sessions that were [opened](Self::open). Nothing, unless said otherwise.
+    /// Frees the store's own resources at the servers, apart from the [opened](Self::open) sessions. Does nothing by
+    /// default.
     ///
     /// # Cancel safety
     ///
@@ -104,14 +111,14 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
         std::future::ready(())
     }
 
-    /// What an entry for this name adds to what the store has to do at once when a session ends. With [`WEIGHT_MAX`] a session takes no more entries, and
-    /// others get another one. Nothing, unless said otherwise.
+    /// How much work an entry for this name adds to the end of its session; 0 by default. A session that has reached
+    /// [`WEIGHT_MAX`] takes no more entries, and another one is opened.
     fn weight(&self, name: &LockName) -> usize {
         let _ = name;
         0
     }
 
-    /// Opens a session that outlives its last sign of life by `ttl`, or by more where the store grants nothing shorter.
+    /// Opens a session that outlives its last heartbeat by `ttl`, or by more if the store grants nothing shorter.
     ///
     /// # Errors
     ///
@@ -123,7 +130,7 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
     fn open(&self, ttl: Ttl, end: SessionEnd)
     -> impl Future<Output = Result<Self::Session>> + Send;
 
-    /// Removes the entry that `owner` has for `name`, whatever session it hangs from. False: there is none.
+    /// Removes the entry of `owner` for `name`, in any session. False: there is none.
     ///
     /// # Errors
     ///
@@ -138,29 +145,30 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
 /// When a session ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionEnd {
-    /// With [`Session::close`], and a TTL after the last sign of life.
+    /// With [`Session::close`], or a TTL after the last heartbeat.
     Closed,
-    /// A TTL after a lock came to it: nobody closes it, and it gives no later sign of life. What is left standing hangs from such a one.
+    /// A TTL after a lock moved into it. Such a session holds a detached lock: it is never closed and gets no more
+    /// heartbeats.
     Ttl,
 }
 
-/// Where an entry stands.
+/// The position of an entry in its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// First: its owner has the lock. Proved by the store, together with the entry's being there and hanging from this session.
+    /// The owner holds the lock. The store has proved that the entry exists, belongs to this session and is first.
     First,
-    /// Behind another one.
+    /// Behind another entry.
     Behind,
-    /// It is not there any more, hangs from another session, or its lock was [broken](Break).
+    /// The entry was removed, belongs to another session, or its lock was [broken](crate::Break).
     Gone,
 }
 
-/// A lock that its owner holds, as a look has found it.
+/// The entry by which an owner holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing<E> {
-    /// Its entry, which may hang from any session.
+    /// The entry, which may belong to any session.
     pub entry: E,
-    /// For how long that session outlives a sign of life, or more.
+    /// The TTL of that session, or more.
     pub ttl: Ttl,
 }
 
@@ -169,10 +177,10 @@ pub struct Standing<E> {
 /// All futures may be dropped at any time, unless said otherwise. A call that was dropped, or whose outcome is unknown, may still take effect, but
 /// never after a later call for the same owner.
 pub trait Session: Debug + Send + Sync + 'static {
-    /// A place in the line of one lock name.
+    /// An entry in the queue of one lock name.
     type Entry: Debug + Send + Sync + 'static;
 
-    /// For how long it outlives its last sign of life, as the store granted it.
+    /// How long the session outlives its last heartbeat, as the store granted it.
     fn ttl(&self) -> Ttl;
 
     /// As [`Lease::certain_for`](crate::spi::Lease::certain_for).
@@ -180,7 +188,7 @@ pub trait Session: Debug + Send + Sync + 'static {
         self.ttl().get()
     }
 
-    /// Shows a sign of life. Answers an instant not later than the one from which the store counts the TTL anew.
+    /// Sends a heartbeat. Returns an instant that is not later than the store's restart of the TTL.
     ///
     /// # Errors
     ///
@@ -190,42 +198,44 @@ pub trait Session: Debug + Send + Sync + 'static {
     /// Ready when the store says that the session has ended, however often it is asked.
     fn ended(&self) -> impl Future<Output = ()> + Send;
 
-    /// Makes an entry for the request's owner, or finds the one that it has made before. `None`: the lock is not free, the request does not wait, and
-    /// there is no entry. A store that can only make an entry and look then does just that.
+    /// Creates an entry for the request's owner, or finds its earlier one. `None`: the lock is held, the request does
+    /// not wait, and there is no entry. A store may also create an entry in every case.
     fn enter(
         &self,
         request: &Request,
     ) -> impl Future<Output = Result<Option<(Self::Entry, Place)>>> + Send;
 
-    /// Where the entry stands now.
+    /// Reads the entry's position.
     fn look(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Place>> + Send;
 
-    /// Waits until the one before the entry has gone, then looks.
+    /// Waits until the entry's predecessor has gone, then reads the position.
     fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Place>> + Send;
 
-    /// The fencing token of whoever has the lock by this entry.
+    /// The fencing token of this entry.
     fn number(&self, entry: &Self::Entry) -> NonZeroU64;
 
-    /// Removes just this entry. False: it is not there any more, or does not hang from this session.
+    /// Removes this entry only. False: it has gone, or belongs to another session.
     fn leave(&self, entry: &Self::Entry) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Removes whatever the owner has for this name in this session, also what a lost request may yet make. False: nothing.
+    /// Removes the owner's entries for this name in this session, including one that a lost request may still create.
+    /// False: there were none.
     fn withdraw(
         &self,
         name: &LockName,
         owner: OwnerId,
     ) -> impl Future<Output = Result<bool>> + Send;
 
-    /// Has the lock that the owner holds, from whatever session, hang from this one, with the same token. `None`: it holds none, or one that was broken.
+    /// Moves the owner's lock from any session to this one, with the same token. `None`: the lock is not held, or is
+    /// broken.
     fn adopt(
         &self,
         name: &LockName,
         owner: OwnerId,
     ) -> impl Future<Output = Result<Option<Self::Entry>>> + Send;
 
-    /// The lock that the owner holds, from whatever session it hangs. `None`: it holds none, or one that was broken.
+    /// Finds the owner's lock in any session. `None`: the lock is not held, or is broken.
     ///
-    /// Where a store does not say otherwise, it hangs from this session afterwards.
+    /// The default implementation also moves the lock to this session.
     fn held(
         &self,
         name: &LockName,
@@ -237,22 +247,22 @@ pub trait Session: Debug + Send + Sync + 'static {
         }
     }
 
-    /// Has this entry, of whatever session, hang from this one, if it is still as it was last seen. False: it is not.
+    /// Moves this entry from any session to this one. False: the entry has changed since it was last read.
     ///
-    /// Goes together with [`held`](Session::held): a store has either both or none of its own.
+    /// Implement both this and [`held`](Session::held), or neither.
     fn take(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<bool>> + Send {
         let _ = entry;
         std::future::ready(Ok(true))
     }
 
-    /// Ends the session and with it all its entries, if the store can be told so; otherwise the TTL does. Ready when the store has answered.
+    /// Ends the session and its entries, and waits for the store's answer. If that fails, the TTL ends them.
     fn close(&self) -> impl Future<Output = ()> + Send;
 }
 
 /// Which locks share a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sharing {
-    /// All with the same TTL: one sign of life serves them all.
+    /// All locks with the same TTL: one heartbeat serves them.
     #[default]
     PerTtl,
     /// None: each lock has its own, and the end of one session concerns one lock. Where a session needs a connection, so does each lock.
@@ -261,7 +271,7 @@ pub enum Sharing {
 
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 impl Sharing {
-    /// What the option `sessions` of a URL says.
+    /// Parses the URL option `sessions`.
     pub(crate) fn named(text: Option<&str>) -> crate::kit::url::Parsed<Self> {
         match text {
             None | Some("per-ttl") => Ok(Self::PerTtl),
@@ -288,19 +298,20 @@ struct Inner<S: SessionStore> {
     store: Arc<S>,
     pool: Arc<Pool<S>>,
     sharing: Sharing,
-    /// In which sessions an owner may have an entry that it knows nothing of. Each asks again or gives back.
+    /// The owners with a request whose outcome is unknown. Each will retry or give back.
     doubts: Mutex<Doubts<S>>,
-    /// So many entries change their session at a time.
+    /// Limits how many entries change their session at a time.
     moving: Semaphore,
 }
 
 type Doubts<S> = HashMap<OwnerId, Doubt<<S as SessionStore>::Session>>;
 
-/// Where an owner may have an entry.
+/// The sessions in which an owner may have an entry.
 #[derive(Debug)]
 struct Doubt<S: Session> {
     sessions: Vec<Arc<Live<S>>>,
-    /// The entry may hang from another session than it was made in. Not every store finds it again then, and the owner would wait behind itself.
+    /// The entry may have left the session that created it. Not every store finds it again then, and the owner would
+    /// deadlock behind its own entry.
     has_moved: bool,
 }
 
@@ -310,7 +321,7 @@ impl<S: Session> Default for Doubt<S> {
     }
 }
 
-/// Where the entry of a request hangs, or is to.
+/// The slot of a request's entry in a session.
 type Room<S> = Carrying<<S as SessionStore>::Session>;
 
 impl<S: SessionStore> Sessions<S> {
@@ -337,18 +348,18 @@ impl<S: SessionStore> Sessions<S> {
     }
 }
 
-/// What became of a request.
+/// The result of one attempt.
 enum Outcome<S: SessionStore> {
     Granted(SessionLease<S>),
     Refused,
-    /// The entry has gone without our doing, with its session or alone: it begins anew.
+    /// The entry has disappeared, alone or with its session. The request starts again.
     Gone,
 }
 
-/// What a request has found.
+/// The state of a request after it has joined the queue.
 enum Entered<S: SessionStore> {
     Done(Outcome<S>),
-    /// Somebody else was there before.
+    /// Another entry is ahead.
     Behind(<S::Session as Session>::Entry),
 }
 
@@ -390,14 +401,15 @@ impl<S: SessionStore> Inner<S> {
         live.carry(self.store.weight(request.name()))
     }
 
-    /// The owner asks again, or gives back. If it does neither, what it may have ends with a TTL.
+    /// Records that the owner may have an entry here. Unless it retries or gives back, the entry is removed after a
+    /// TTL.
     fn doubt(&self, live: Arc<Live<S::Session>>, request: &Request) {
         let end = Instant::now() + live.session.ttl().get();
         live.remove_at(all_of(request), end);
         self.doubts().entry(request.owner()).or_default().sessions.push(live);
     }
 
-    /// If the owner may have an entry that it knows nothing of, it may have moved to there, unless it was made there.
+    /// Records whether an uncertain entry may be in another session than `made_in`.
     fn doubt_moves(&self, request: &Request, made_in: &Weak<Live<S::Session>>) {
         if let Some(doubt) = self.doubts().get_mut(&request.owner()) {
             let is_other = |live| !made_in.ptr_eq(&Arc::downgrade(live));
@@ -409,7 +421,7 @@ impl<S: SessionStore> Inner<S> {
         self.doubts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What comes of work for a request in one session. `None`: the session has ended.
+    /// Runs one step of a request in a session. `None`: the session has ended.
     ///
     /// The work is boxed, so that a waiter has memory for its present step alone.
     async fn in_session<T>(
@@ -418,7 +430,7 @@ impl<S: SessionStore> Inner<S> {
         request: &Request,
         work: Pin<Box<impl Future<Output = Result<T>>>>,
     ) -> Result<Option<T>> {
-        // For the case that this is not waited for any more: the session may live on.
+        // In case this future is dropped: the session may live on.
         let left = live.left(all_of(request), Instant::now());
         let done = work.await;
         left.settle();
@@ -437,7 +449,7 @@ impl<S: SessionStore> Inner<S> {
     }
 
     async fn enter(self: &Arc<Self>, live: &Room<S>, request: &Request) -> Result<Entered<S>> {
-        // In one flight.
+        // In one round trip.
         let (entered, beaten) =
             tokio::join!(live.session.enter(request), live.beat_lately(Duration::ZERO));
         let Some((entry, place)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
@@ -490,7 +502,7 @@ impl<S: SessionStore> Inner<S> {
     }
 }
 
-/// What is there now, and not once more later.
+/// Removes the owner's entries now, and cancels their scheduled removals.
 async fn remove_all<S: Session>(live: &Live<S>, name: &LockName, owner: OwnerId) -> Result<bool> {
     let left = live.left(What::AllOf(owner, name.clone()), Instant::now());
     live.spare(owner).await;
@@ -505,7 +517,7 @@ async fn leave<S: Session>(live: &Live<S>, request: &Request, entry: S::Entry) -
     live.remove(What::Entry(request.owner(), entry)).await.map(drop)
 }
 
-/// Where the entry stands once there are news, or it is time to look. The session lives on meanwhile.
+/// The entry's position after the next notification or periodic check. Sends heartbeats meanwhile.
 async fn next_place<S: Session>(live: &Live<S>, entry: &mut S::Entry) -> Result<Place> {
     let news = clock::within(LOOK_AGAIN + rng::jitter(LOOK_AGAIN / 4), live.session.news(entry));
     let place = tokio::select! {
@@ -542,7 +554,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
             match outcome {
                 Outcome::Granted(lease) => return Ok(Acquired::Granted(lease)),
                 Outcome::Refused => {
-                    // That it is refused is certain; who has it is a courtesy.
+                    // The refusal is certain even if the holder cannot be read.
                     let holder = Box::pin(inner.store.holder(request.name())).await;
                     return Ok(Acquired::Refused(Refusal::by(holder.unwrap_or_default())));
                 }
@@ -578,15 +590,15 @@ impl<S: SessionStore> Backend for Sessions<S> {
         if was_there { Ok(()) } else { Err(not_held(name)) }
     }
 
-    /// What has a home is served there, whatever runtime has ended.
+    /// A store with a runtime of its own outlives the caller's runtime.
     async fn anew(&self) -> Result<Option<Self>> {
         Ok(self.inner.store.home().map(|_| self.clone()))
     }
 
-    /// The sessions that nobody else uses, such as a locker on the same store.
+    /// Closes the sessions that have no other user, such as another locker.
     async fn close(&self) {
         let closed = async { tokio::join!(self.inner.pool.close(), self.inner.store.close()) };
-        // What a store that does not answer has left ends by its TTL.
+        // If the store does not answer, the TTL ends the sessions.
         let _ = clock::within(CLOSE_LIMIT, closed).await;
     }
 }

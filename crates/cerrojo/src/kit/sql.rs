@@ -1,11 +1,11 @@
-//! What tables and functions in the user's database are called. Pure.
+//! The names of tables and functions in the user's database.
 
 use crate::{Error, ErrorKind, Result};
 
 /// So that the longest name that is made of it fits PostgreSQL's 63 bytes.
 const LEN_MAX: usize = 40;
 
-/// What is appended to the name of a table for what belongs to it.
+/// The suffixes of the objects that belong to a table.
 const TAKEN: [&str; 5] = ["_waiter", "_token", "_store", "_answer", "_holding"];
 
 /// A schema, and the table in it whose name all others begin with.
@@ -13,7 +13,7 @@ const TAKEN: [&str; 5] = ["_waiter", "_token", "_store", "_answer", "_holding"];
 pub(crate) struct Names {
     schema: String,
     table: String,
-    /// The table as the files of SQL have it.
+    /// The table's name in the SQL files.
     written: &'static str,
 }
 
@@ -37,7 +37,7 @@ impl Names {
     /// The text with these names in place of those that the files have.
     pub(crate) fn fill_in(&self, text: &str) -> String {
         let (written, table) = (format!("\"{}", self.written), format!("\"{}", self.table));
-        // Each once, also where the one is called what the other stands for.
+        // Replace each name once, even if the schema has the table's default name or the reverse.
         let parts: Vec<_> =
             text.split("\"cerrojo\"").map(|part| part.replace(&written, &table)).collect();
         parts.join(&format!("\"{}\"", self.schema))
@@ -61,7 +61,7 @@ fn checked(what: &str, name: String) -> Result<String, String> {
     }
 }
 
-/// A role as SQL has it.
+/// Quotes a role for SQL.
 pub(crate) fn quoted_role(role: &str) -> Result<String> {
     if role.is_empty() || role.contains('\0') {
         return Err(Error::new(ErrorKind::Invalid, "a role's name is not empty"));

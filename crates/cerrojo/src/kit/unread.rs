@@ -1,7 +1,8 @@
 //! The answers to a batch that their callers have not read yet.
 //!
-//! These callers are ready to run, and may ask again at once. If the next batch left with the first of them, most batches would have one request. So it
-//! waits until they have run. It never waits for the store, and a caller that is alone waits for nobody.
+//! These callers are ready to run, and may ask again at once. If the next batch left with the first of them, most
+//! batches would have one request. So the batch waits until they have run. It never waits for the store, and a single
+//! caller is never delayed.
 
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
@@ -18,7 +19,7 @@ const WAIT_MAX: Duration = Duration::from_millis(1);
 #[derive(Debug)]
 pub(crate) struct Unread(Mutex<TaskTracker>);
 
-/// Travels with an answer, and is dropped when that is read.
+/// Sent with an answer, and dropped when the answer is read.
 pub(crate) type Receipt = Option<TaskTrackerToken>;
 
 impl Default for Unread {
@@ -44,7 +45,7 @@ impl Unread {
     pub(crate) async fn wait(&self) {
         let answers = self.answers().clone();
         if !answers.is_empty() && clock::within(WAIT_MAX, answers.wait()).await.is_err() {
-            // Nobody waits for these again.
+            // Later batches do not wait for these answers.
             *self.answers() = none();
         }
     }

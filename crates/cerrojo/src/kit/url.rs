@@ -1,6 +1,6 @@
-//! What the URLs of stores on servers have in common: `scheme://login@host:port,host:port/path?option=value&option=value`.
+//! The URL of a store: `scheme://login@host:port,host:port/path?option=value&option=value`.
 //!
-//! Whatever is wrong is told in words that never repeat a login.
+//! No error message repeats a login.
 #![cfg_attr(
     not(any(feature = "etcd", feature = "redis", feature = "zookeeper")),
     expect(dead_code, reason = "PostgreSQL has a form of its own, with the same parts")
@@ -10,12 +10,12 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use percent_encoding::percent_decode_str;
 
-use crate::kit::typed::{is_for_a_shell, plain};
+use super::typed::{is_for_a_shell, plain};
 
-/// What was read, or what is wrong with it.
+/// A parsed value, or an error message.
 pub(crate) type Parsed<T> = Result<T, String>;
 
-/// A URL taken apart, and not decoded yet but for its options.
+/// The parts of a URL. Only the options are decoded.
 pub(crate) struct Url<'a> {
     pub(crate) scheme: &'a str,
     pub(crate) login: Option<&'a str>,
@@ -25,8 +25,7 @@ pub(crate) struct Url<'a> {
     pub(crate) options: Options,
 }
 
-/// Refuses what nobody means who names a store: it would be another one than that of who has typed the same. The text may hold a password, so it
-/// is not repeated.
+/// Refuses invisible characters: two URLs that look the same must name the same store.
 pub(crate) fn checked(text: &str) -> Parsed<()> {
     let encoded = text.to_ascii_lowercase();
     if let Some(code) = ["%0a", "%0d", "%ef%bb%bf"].iter().find(|code| encoded.contains(**code)) {
@@ -37,7 +36,7 @@ pub(crate) fn checked(text: &str) -> Parsed<()> {
     plain(text)
 }
 
-/// A password that is not part of a URL. One that was read from a file may have the file's last line end behind it.
+/// Checks a password that is given outside a URL. One from a file often ends with a line break.
 pub(crate) fn checked_password(password: &str) -> Parsed<&str> {
     match password.ends_with(['\r', '\n']) || password.starts_with('\u{feff}') {
         true => Err(
@@ -74,13 +73,13 @@ impl<'a> Url<'a> {
     }
 }
 
-/// What is wrong where a password was pasted in as it is.
+/// The advice for a password that is not encoded.
 const CUT: &str = "a password with / ? # @ or % in it is percent-encoded: %2F %3F %23 %40 %25";
 
-/// Where a part of a password may stand that nobody has taken for one; there nothing is repeated.
+/// Where a part of an unencoded password may be. Messages do not repeat such text.
 #[derive(Clone, Copy, Debug, Default)]
 struct Secrets {
-    /// Behind the hosts: a slash or a question mark in a password ends them, and its @ comes later.
+    /// After the hosts: a `/` or `?` in a password ends the hosts, and the `@` comes later.
     may_be_cut: bool,
     /// Among the options: one that is a password ends at its first &.
     has_option: bool,
@@ -92,7 +91,7 @@ impl Secrets {
         Self { may_be_cut, has_option: query.contains("password=") }
     }
 
-    /// `word` in its sentence, or the sentence without it.
+    /// The message with `word` if it is safe to show, otherwise without it.
     fn told(self, word: &str, with: impl FnOnce(&str) -> String, without: &str) -> String {
         match self {
             Self { may_be_cut: false, has_option: false } => with(word),
@@ -102,13 +101,13 @@ impl Secrets {
     }
 }
 
-/// A part of a URL as the text that it means.
+/// Percent-decodes a part of a URL.
 pub(crate) fn decoded(text: &str) -> Parsed<String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded.map(|text| text.into_owned()).map_err(|_| "a part of the URL is not UTF-8".to_owned())
 }
 
-/// A host, without the brackets of an IPv6 address, and its port, or else this one.
+/// A host, without the brackets of an IPv6 address, and its port. `port` is the default.
 pub(crate) fn address(text: &str, port: u16) -> Parsed<(String, u16)> {
     let wrong = || format!("`{text}` is no host:port");
     let (host, port) = match text.rsplit_once(':') {
@@ -122,7 +121,7 @@ pub(crate) fn address(text: &str, port: u16) -> Parsed<(String, u16)> {
     if host.is_empty() { Err(wrong()) } else { Ok((decoded(host)?, port)) }
 }
 
-/// How long a call may take.
+/// Checks the time limit of a call.
 pub(crate) fn checked_limit(limit: Duration) -> Parsed<Duration> {
     match (Duration::from_millis(10)..=Duration::from_secs(60)).contains(&limit) {
         true => Ok(limit),
@@ -130,7 +129,7 @@ pub(crate) fn checked_limit(limit: Duration) -> Parsed<Duration> {
     }
 }
 
-/// Files in PEM form; without a CA those that the system trusts.
+/// PEM files. Without `ca`, the system's root certificates are trusted.
 #[cfg_attr(
     all(
         feature = "zookeeper",
@@ -144,7 +143,7 @@ pub(crate) struct Tls {
     pub(crate) client: Option<(PathBuf, PathBuf)>,
 }
 
-/// What stands behind the question mark. Each option is taken once; what nobody takes is a mistake.
+/// The query of a URL. Each option is taken once; an option that is left over is an error.
 pub(crate) struct Options {
     given: BTreeMap<String, String>,
     secrets: Secrets,
@@ -165,7 +164,7 @@ impl Options {
         Ok(Self { given, secrets })
     }
 
-    /// Why the path is wrong, with the path if that is certainly no part of a password.
+    /// The message for a wrong path. It shows the path only if that cannot be part of a password.
     #[cfg(any(test, feature = "redis"))]
     pub(crate) fn wrong_path(&self, path: &str, why: &str) -> String {
         self.secrets.told(path, |path| format!("`{path}` {why}"), &format!("the path {why}"))
@@ -191,13 +190,13 @@ impl Options {
         Ok(Tls { ca: path(self.take("ca")), client })
     }
 
-    /// `call_limit_ms`, or else this.
+    /// The option `call_limit_ms`.
     pub(crate) fn call_limit(&mut self, default: Duration) -> Parsed<Duration> {
         let millis = self.number("call_limit_ms")?;
         checked_limit(millis.map_or(default, Duration::from_millis))
     }
 
-    /// Nothing that nobody has taken. `known` are the options that there are.
+    /// Fails if an option is left over. `known` lists the valid options.
     pub(crate) fn nothing_left(&self, known: &str) -> Parsed<()> {
         let told = |name: &str| format!("no option `{name}` here; there are {known}");
         let without = || format!("an option is none of {known}");

@@ -1,7 +1,7 @@
-//! Signs of life for a lease, also by way of `etcd grpc-proxy`.
+//! Heartbeats for a lease, also through `etcd grpc-proxy`.
 //!
-//! That proxy does not pass them on. As long as a client's stream is open it shows signs of life of its own, in rounds of half a second, and gives the
-//! client the next answer that it gets. That may be one to what it sent for an earlier stream.
+//! The proxy does not forward heartbeats. While a client's stream is open, it sends its own every half second, and
+//! gives the client the next answer. That answer may belong to an earlier stream.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -15,10 +15,10 @@ use super::{
 };
 use crate::{Ttl, clock::Instant};
 
-/// Between two signs of life of a proxy, until the first is answered.
+/// The interval of a proxy's heartbeats, until the first is answered.
 const ROUND: Duration = Duration::from_millis(500);
 
-/// A lease that lives as long as somebody shows it.
+/// Sends the heartbeats of one lease.
 #[derive(Debug)]
 pub(super) struct Alive {
     lease: i64,
@@ -29,11 +29,11 @@ pub(super) struct Alive {
     is_owed: AtomicBool,
 }
 
-/// What a sign of life has come to.
+/// The result of a heartbeat.
 pub(super) struct Kept {
     /// From when the TTL counts, or earlier.
     pub(super) since: Instant,
-    /// The term of the raft in which it was heard.
+    /// The Raft term of the answer.
     pub(super) term: u64,
 }
 
@@ -65,7 +65,7 @@ impl Alive {
         self.kept(asked, LeaseKeepAliveResponse { ttl, ..kept })
     }
 
-    /// Of an answer to what was asked then.
+    /// Reads the answer to a request that was sent at `asked`.
     fn kept(&self, asked: Instant, answer: LeaseKeepAliveResponse) -> Result<Kept, EtcdError> {
         let left = u64::try_from(answer.ttl).ok().filter(|left| *left > 0);
         let left = left.map(Duration::from_secs).ok_or(EtcdError::SessionEnded)?;

@@ -31,16 +31,16 @@ pub struct EtcdStore {
     id: StoreId,
 }
 
-/// What the store and its sessions share.
+/// The state that the store and its sessions share.
 pub(super) struct Inner {
     pub(super) link: Arc<Link>,
     pub(super) batches: Batches,
     pub(super) watches: Watches,
     pub(super) space: Space,
     pub(super) notes: Notes,
-    /// Where it is, for people.
+    /// The cluster's address, for messages.
     pub(super) place: String,
-    /// Whoever ends leases from which nothing hangs any more.
+    /// The tasks that revoke empty leases.
     ending: TaskTracker,
 }
 
@@ -65,13 +65,13 @@ impl Inner {
         })
     }
 
-    /// Ends the lease that a lock hung from, if nobody else does: only one lock ever hangs from such a one.
+    /// Revokes the lease if it belonged to a detached lock. Such a lease has no other lock and no other user.
     pub(super) fn end_if_it_stands(&self, lease: i64) {
         let (link, key) = (Arc::clone(&self.link), self.space.session(lease));
         self.link.home.spawn(self.ending.track_future(async move {
             let session = link.ask(RangeRequest::one(&key)).await;
             if session.is_ok_and(|it| it.one().is_some_and(|it| it.value == STANDS)) {
-                // Otherwise its TTL does.
+                // If this fails, the TTL ends the lease.
                 drop(link.ask(LeaseRevokeRequest { id: lease }).await);
             }
         }));
@@ -122,7 +122,7 @@ impl EtcdStore {
         Ok(EtcdSession::new(Arc::clone(&self.inner), granted.id, ttl, kind))
     }
 
-    /// What is renewed or taken up just then is looked at again: its owner wants it removed.
+    /// Retries if the entry is renewed or resumed meanwhile.
     async fn remove_place(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
         let read = RangeRequest::all(&self.inner.space.line(name));
         loop {
@@ -135,7 +135,7 @@ impl EtcdStore {
         }
     }
 
-    /// Just this one, if it is still as it was seen.
+    /// Deletes this key, if it has not changed since it was read.
     pub(super) async fn delete(&self, place: &KeyValue) -> Result<bool, EtcdError> {
         let delete = TxnRequest::remove(&place.key, place.mod_revision);
         let is_done = self.inner.batches.ask(delete).await?.succeeded;

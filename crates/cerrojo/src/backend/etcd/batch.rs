@@ -1,4 +1,4 @@
-//! Transactions that are due together travel together: as one, in which each decides for itself.
+//! Sends concurrent transactions as one. Each keeps its own conditions.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -19,9 +19,9 @@ use crate::{
     kit::unread::{Receipt, Unread},
 };
 
-/// How many batches are under way at the same time. With one the cluster and we take turns; with more than two each has few transactions.
+/// How many batches are in flight. With one, client and cluster take turns; with more than two, batches are small.
 const SENDERS_MAX: usize = 2;
-/// The same while many want a place in one line, of which a batch takes one.
+/// The same while many requests join one queue, since a batch takes only one of them.
 const SENDERS_MAX_OF_CROWDS: usize = 8;
 /// How many transactions are in one. A server takes 128 requests at once, unless set otherwise.
 const BATCH_MAX: usize = 64;
@@ -44,13 +44,13 @@ struct Queue {
 struct Waiting {
     items: VecDeque<Item>,
     senders: usize,
-    /// Whether the last batch has left others of its lines behind.
+    /// Whether the last batch had to leave out requests for its queues.
     is_crowded: bool,
 }
 
 struct Item {
     txn: TxnRequest,
-    /// In which line it takes a place. Two places that are made in one batch would have the same number.
+    /// The queue that it joins. Two entries from one batch would have the same revision.
     line: Option<Keys>,
     tell: oneshot::Sender<(Result<TxnResponse, EtcdError>, Receipt)>,
 }
@@ -65,7 +65,7 @@ impl Batches {
         self.send(txn, None).await
     }
 
-    /// The same of one that takes a place in this line.
+    /// Sends a transaction that joins this queue.
     pub(super) async fn enter(
         &self,
         txn: TxnRequest,
@@ -80,7 +80,7 @@ impl Batches {
             let (link, sender) = (Arc::clone(&self.link), Sender(Some(Arc::clone(&self.queue))));
             self.link.home.spawn(sender.work(link));
         }
-        // One that was not sent when this ends never is.
+        // A transaction that is not sent by then is never sent.
         let answer = clock::within(self.limit, answer).await;
         answer.map_err(|_| EtcdError::NoAnswer(self.limit))?.map_err(|_| EtcdError::Abandoned)?.0
     }
@@ -103,7 +103,7 @@ impl Queue {
 }
 
 impl Waiting {
-    /// Those that have waited the longest, without those that nobody waits for any more.
+    /// The oldest requests that are still wanted.
     fn next(&mut self) -> Vec<Item> {
         let (mut batch, mut later) = (Vec::new(), VecDeque::new());
         let mut lines = HashSet::new();
@@ -122,7 +122,7 @@ impl Waiting {
     }
 }
 
-/// Whoever sends until nothing is left. None: it has said that it goes.
+/// A task that sends until nothing is left. `None`: it is no longer counted.
 struct Sender(Option<Arc<Queue>>);
 
 impl Drop for Sender {
@@ -143,7 +143,7 @@ impl Sender {
         }
     }
 
-    /// Goes when there is none: under the same lock, so that whoever comes then calls another one.
+    /// Without a batch the sender ends, under the same lock, so that the next request starts a new sender.
     fn next(&mut self) -> Option<Vec<Item>> {
         let mut waiting = self.0.as_ref()?.lock();
         let batch = waiting.next();
@@ -163,7 +163,7 @@ async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
     if batch.len() > 1 {
         let parts = batch.iter().map(|item| RequestOp::from(item.txn.clone()));
         match ask(link, TxnRequest::default().then(parts)).await {
-            // One of them is the reason, or that they are so many.
+            // The cause is one of the transactions, or their number.
             Err(error) if error.is_refusal() => {
                 let second = batch.split_off(batch.len() / 2);
                 Box::pin(send(link, unread, batch)).await;

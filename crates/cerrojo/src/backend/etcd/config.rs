@@ -47,7 +47,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// A user and a password, which is never shown.
+/// A user and a password. The password is never shown.
 #[derive(Clone)]
 pub(super) struct Login {
     pub(super) user: String,
@@ -65,8 +65,8 @@ impl Builder {
         Self(parse(url))
     }
 
-    /// What all keys of ours begin with, `cerrojo/` unless set: just this text, which is mostly to end with a slash. With an empty one, or that of
-    /// another program, locks are shared with `etcdctl lock` and what else follows the recipe of etcd's own client.
+    /// The prefix of all keys, `cerrojo/` by default. It is used as given, and should usually end with a slash. With an
+    /// empty prefix, or another program's, locks are shared with `etcdctl lock` and other users of etcd's recipe.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self(self.0.and_then(|config| Ok(Config { space: Space::new(prefix.into())?, ..config })))
@@ -139,7 +139,7 @@ fn address(text: &str) -> Parsed<Address> {
     url::address(text, PORT).map(|(host, port)| Address { host, port })
 }
 
-/// A path is a folder; the option is just what it says.
+/// A path gets a final slash; the option is used as given.
 fn prefix(path: &str, options: &mut Options) -> Parsed<String> {
     match (path.trim_end_matches('/'), options.take("prefix")) {
         ("", None) => Ok(PREFIX.to_owned()),

@@ -31,13 +31,13 @@ use super::{
 };
 use crate::clock;
 
-/// The longest answer, in bytes: more than etcd recommends as the most that is ever written at once, and than a line of 50,000 waiters has.
+/// The longest answer, in bytes. It is more than etcd's recommended request limit, and than a queue of 50,000 waiters.
 pub(super) const ANSWER_MAX: usize = 16 << 20;
 
 /// Calls go over it at the same time, and any number of watches in one stream.
 pub(super) struct Connection {
     calls: Grpc<Sender>,
-    /// What proves who we are, where users are demanded.
+    /// The authentication token, if the cluster requires a login.
     token: Option<MetadataValue<Ascii>>,
     silence: Silence,
     /// How long the member may leave all calls unanswered.
@@ -47,7 +47,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// `ended` is cancelled when the connection has.
+    /// `ended` is cancelled when the connection ends.
     pub(super) fn new(
         sender: SendRequest<Body>,
         origin: Uri,
@@ -68,12 +68,12 @@ impl Connection {
         Self { token: Some(token), ..self }
     }
 
-    /// What the member answers, unless it is silent for too long or the connection ends.
+    /// Makes a call. Fails if the member is silent for too long or the connection ends.
     pub(super) async fn ask<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
         self.ask_up_to(ANSWER_MAX, question).await
     }
 
-    /// The same, if the answer has no more bytes: of a longer one only the length is heard.
+    /// The same, with a limit on the size of the answer.
     pub(super) async fn ask_up_to<Q: Call>(
         &self,
         bytes: usize,
@@ -97,11 +97,11 @@ impl Connection {
         }
     }
 
-    /// The same with a request that stays open until it is answered. Who takes its time for that is not silent.
+    /// The same on a stream that stays open until the answer comes. A slow answer does not count as silence.
     pub(super) async fn ask_openly<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
         let (mut calls, path) = (self.calls.clone(), PathAndQuery::from_static(Q::PATH));
         let (open, questions) = mpsc::unbounded_channel();
-        // It is received here.
+        // Cannot fail: the receiver is here.
         drop(open.send(question));
         let request = self.request(UnboundedReceiverStream::new(questions));
         let work = async {
@@ -109,7 +109,8 @@ impl Connection {
             let mut answers = calls.streaming(request, path, codec).await?.into_inner();
             let answer = answers.message().await?.ok_or(EtcdError::Answer("none"))?;
             drop(open);
-            // Until the other side has done with it: `etcd grpc-proxy` takes the next one for the same otherwise, and is in no hurry.
+            // Wait for the stream's end. Otherwise `etcd grpc-proxy` confuses the next stream with this one, and delays
+            // it.
             drop(answers.message().await);
             Ok(answer)
         };
@@ -119,7 +120,7 @@ impl Connection {
         }
     }
 
-    /// The answers to all that is sent: the first comes after the first request.
+    /// Opens the stream of watches. The first answer follows the first request.
     pub(super) async fn watch(
         &self,
         requests: UnboundedReceiver<WatchRequest>,
@@ -129,7 +130,7 @@ impl Connection {
         Ok(calls.streaming(requests, path, ProstCodec::default()).await?.into_inner())
     }
 
-    /// A member without a leader is to say so, rather than to answer with what it remembers.
+    /// A member without a leader must fail instead of answering from stale data.
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
@@ -143,7 +144,7 @@ impl Connection {
     async fn silent(&self) {
         loop {
             let left = self.limit.saturating_sub(self.silence.length());
-            // Also when nothing is left: what came while this process did not run is heard first.
+            // Sleep even if no time is left, to read the answers that came while this process was paused.
             clock::sleep(left.max(self.limit / 10)).await;
             if left.is_zero() && self.silence.length() >= self.limit {
                 return;
@@ -151,12 +152,12 @@ impl Connection {
         }
     }
 
-    /// Whoever comes later takes another one; what is under way goes on.
+    /// New calls take another connection. Calls in flight continue.
     pub(super) fn leave(&self) {
         self.is_left.store(true, Ordering::Release);
     }
 
-    /// What is under way ends too, and it is unknown how.
+    /// Calls in flight end too, with an unknown outcome.
     pub(super) fn end(&self) {
         self.ended.cancel();
     }

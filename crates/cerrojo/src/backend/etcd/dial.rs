@@ -32,7 +32,7 @@ use crate::{
     kit::{certificates, url::Tls},
 };
 
-/// How many calls that were given up are remembered, so that their late answers are no offence.
+/// How many cancelled calls are remembered, so that their late answers are no protocol error.
 const GIVEN_UP_MAX: usize = 10_000;
 
 /// Knows how members are reached.
@@ -54,7 +54,7 @@ impl Dial {
         })
     }
 
-    /// A connection on which we are known. The caller bounds the time it takes.
+    /// Connects and logs in. The caller sets the time limit.
     pub(super) async fn connect(&self, member: &Address) -> Result<Connection, EtcdError> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let wrong = |error| EtcdError::Dial { place: member.to_string(), error };
@@ -65,7 +65,7 @@ impl Dial {
         Ok(made.with_token(token.map_err(|_| EtcdError::Answer("a token"))?))
     }
 
-    /// Whether a member speaks TLS to whom we speak without.
+    /// Whether the member uses TLS although we do not.
     pub(super) async fn meets_tls(&self, member: &Address) -> bool {
         if self.tls.is_some() {
             return false;
@@ -99,7 +99,7 @@ impl Dial {
         // Ends with its runtime too, and says so.
         tokio::spawn(async move {
             tokio::select! {
-                // Whoever waits for an answer is told why there is none.
+                // The pending calls get the error.
                 _ = driver => {}
                 () = given_up.cancelled() => {}
             }
@@ -109,7 +109,7 @@ impl Dial {
     }
 }
 
-/// Whether it answers by TLS at all. That nobody is trusted ends it before anything is said.
+/// Whether the member answers a TLS handshake. No certificate is trusted, so no data is sent.
 async fn greet_by_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
     let trusts_nobody = client_config()?.with_root_certificates(RootCertStore::empty());
     let tls = TlsConnector::from(Arc::new(trusts_nobody.with_no_client_auth()));
@@ -129,7 +129,7 @@ fn client_config() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, EtcdErr
         .map_err(EtcdError::Tls)
 }
 
-/// What the kernel notices by itself: a host that has gone, and a network that is cut.
+/// Lets the kernel detect a dead host or a broken network.
 fn connector(limit: Duration) -> HttpConnector {
     let mut connector = HttpConnector::new();
     let idle = limit.max(Duration::from_secs(1));

@@ -1,4 +1,4 @@
-//! A place in a line.
+//! An entry in a lock's queue.
 
 use std::{
     fmt,
@@ -16,22 +16,22 @@ use crate::{
     kit::sessions::{Note, Place},
 };
 
-/// A place in the line of a lock. Who holds thousands of locks has as many of them.
+/// An entry in a lock's queue. It is small, because a process may have thousands.
 #[derive(Clone)]
 pub struct Entry {
     pub(super) key: Box<[u8]>,
-    /// From which it hangs.
+    /// The lease of the key.
     pub(super) lease: i64,
-    /// The revision that made it, by which places are ordered.
+    /// The revision that created the key. It orders the queue.
     pub(super) number: NonZeroU64,
-    /// The one that changed it last, and what stands in it, as far as we know.
+    /// The last known revision that changed the key.
     pub(super) changed: i64,
     pub(super) note: Arc<[u8]>,
-    /// The key of the one before.
+    /// The predecessor's key.
     pub(super) before: Option<Box<[u8]>>,
-    /// Whether it was seen to be the first. It is so for as long as it is there: who comes later is behind it.
+    /// An entry that was first once stays first: later entries queue behind it.
     pub(super) is_first: bool,
-    /// Whether it was found by its owner id, and so may hang from a lease that is there for nothing else.
+    /// Whether it was found by its owner id, and so may have a lease of its own.
     pub(super) may_stand: bool,
 }
 
@@ -49,7 +49,7 @@ impl Entry {
             .map(|entry| Self { changed: found.mod_revision, ..entry })
     }
 
-    /// One that this revision has made, in this lease.
+    /// An entry that this revision has created, in this lease.
     pub(super) fn made(
         (key, lease): (&[u8], i64),
         revision: i64,
@@ -61,7 +61,7 @@ impl Entry {
         Ok(Self { key, lease, number, changed, note, before, is_first: false, may_stand: false })
     }
 
-    /// All places in its line.
+    /// The keys of its queue.
     pub(super) fn line(&self) -> Keys {
         line_of(&self.key)
     }
@@ -76,7 +76,7 @@ impl Entry {
         if self.is_first { Place::First } else { Place::Behind }
     }
 
-    /// It was looked at, and changed by that revision.
+    /// Records the result of a read.
     pub(super) fn saw(&mut self, changed: i64, note: &[u8]) {
         self.changed = changed;
         if *self.note != *note {
@@ -85,11 +85,11 @@ impl Entry {
     }
 }
 
-/// What stands in new places. It is mostly the same for all of a process, and there once.
+/// Caches the content of new entries, which is usually the same within a process.
 #[derive(Default)]
 pub(super) struct Notes(Mutex<Option<Written>>);
 
-/// Of whom, and what.
+/// An identity and its encoding.
 type Written = (Arc<Identity>, Arc<[u8]>);
 
 impl Notes {

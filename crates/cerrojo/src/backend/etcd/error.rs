@@ -40,7 +40,7 @@ pub(super) enum EtcdError {
     NotSent,
     #[error("whoever was sending the request has gone with its runtime")]
     Abandoned,
-    /// What a member answered.
+    /// An error from a member.
     #[error("{}", .0.message())]
     Refused(Status),
     #[error("the connection broke: {}", whole(.0))]
@@ -69,7 +69,7 @@ pub(super) enum EtcdError {
     NotOurs(LockName),
 }
 
-/// With all that caused it.
+/// The message with all its causes.
 fn whole(error: &(dyn StdError + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     let mut texts: Vec<_> = causes.map(ToString::to_string).collect();
@@ -77,7 +77,7 @@ fn whole(error: &(dyn StdError + 'static)) -> String {
     texts.join(": ")
 }
 
-/// What the wire says of a call. Where it has a cause on this side, no member has said it.
+/// A status with a local cause did not come from a member.
 impl From<Status> for EtcdError {
     fn from(status: Status) -> Self {
         match status.source() {
@@ -93,21 +93,21 @@ impl From<Status> for EtcdError {
 #[error("the request was not sent")]
 pub(super) struct NotSent;
 
-/// With what etcd's own errors begin. Whatever stands in between may answer with the same codes, also after the request was done.
+/// The prefix of etcd's own errors. A proxy may use the same codes even after the request was executed.
 const OF_ETCD: &str = "etcdserver: ";
-/// What a member says that has no leader: nothing was done.
+/// The errors of a member without a leader: nothing was done.
 const NO_LEADER: [&str; 2] = ["etcdserver: no leader", "etcdserver: leader changed"];
-/// What it says before it does anything, and may do later.
+/// Temporary refusals: nothing was done.
 const NOT_NOW: [&str; 2] = ["etcdserver: too many requests", "etcdserver: not capable"];
-/// Each member looks after it has written whether there was room: so what it answers with this was done, or was not.
+/// A member checks its quota after the write, so the outcome is unknown.
 const NO_ROOM: &str = "etcdserver: mvcc: database space exceeded";
-/// What it says of a request that is more than it writes at once.
+/// The request is larger than etcd writes at once.
 const TOO_MUCH: &str = "etcdserver: request is too large";
-/// What is said of a request that is longer than a server takes at all; or by a proxy of an answer, but none to what writes is as long.
+/// The request is larger than a server reads. A proxy also says this of answers, but no answer to a write is so long.
 const TOO_LARGE: &str = "grpc: received message larger than max";
-/// What is said on this side of an answer.
+/// The client's error for an answer that is too long.
 const TOO_LONG: &str = "decoded message length too large";
-/// What it says of a token that has expired, or is from before users were changed.
+/// The authentication token has expired, or the users have changed.
 const OLD_TOKEN: [&str; 2] =
     ["etcdserver: invalid auth token", "etcdserver: revision of auth store is old"];
 
@@ -159,7 +159,7 @@ impl EtcdError {
         matches!(self, Self::NotSent | Self::Broken(_))
     }
 
-    /// Whether there was no room. It may have been done, but never will be.
+    /// Whether the database is full. The request may have been done, but cannot be done later.
     pub(super) fn is_of_room(&self) -> bool {
         match self {
             Self::Shared(error) => error.is_of_room(),
@@ -226,13 +226,13 @@ impl EtcdError {
 fn kind_of(status: &Status) -> ErrorKind {
     let said = status.message();
     match status.code() {
-        // Whoever says this has not let the request in.
+        // The request was not admitted.
         Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented => ErrorKind::Invalid,
         _ if said.starts_with(TOO_LARGE) => ErrorKind::Invalid,
         _ if !said.starts_with(OF_ETCD) => ErrorKind::Indeterminate,
         // Only leases are looked for.
         Code::NotFound => ErrorKind::Lost,
-        // Looked at before anything is done.
+        // Checked before anything is done.
         Code::InvalidArgument | Code::FailedPrecondition => ErrorKind::Invalid,
         Code::OutOfRange => ErrorKind::Unavailable,
         _ if NO_LEADER.contains(&said) || NOT_NOW.contains(&said) => ErrorKind::Unavailable,
@@ -259,16 +259,16 @@ fn advice(status: &Status) -> &'static str {
     }
 }
 
-/// Why the two sides cannot come to an agreement: another authority, a certificate that is missing, no TLS at all.
+/// The TLS error, if any: a wrong authority, a missing certificate, or no TLS at all.
 fn of_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
     let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
     error.downcast_ref().or_else(|| inner?.downcast_ref())
 }
 
-/// Whether the server has closed the connection instead of an answer to the first word. It does so too while it ends.
+/// Whether the server closed the connection during the handshake. It also does that while it shuts down.
 fn is_eof(error: &(dyn StdError + 'static)) -> bool {
     let error = error.downcast_ref::<io::Error>();
-    // A server that does not understand a greeting hangs up, or resets the connection.
+    // A server that does not understand the handshake closes or resets the connection.
     let hung_up = [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset];
     error.is_some_and(|error| hung_up.contains(&error.kind()))
 }

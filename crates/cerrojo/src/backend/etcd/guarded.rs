@@ -11,13 +11,15 @@ use super::{
 };
 use crate::{Claim, Result, fence::Stale, kit::sessions::SessionStore};
 
-/// The key that a lock is held by: it is there just as long as the lock is held.
+/// The key that holds a lock. It exists exactly as long as the lock is held.
 ///
-/// A transaction that compares its create revision is done only by the holder, whatever the clocks say: [`HeldKey::write`] is such a one, and
-/// [`key`](HeldKey::key) and [`create_revision`](HeldKey::create_revision) are for one by a client of your own.
+/// Only the holder can commit a transaction that compares the key's create revision, whatever the clocks say.
+/// [`HeldKey::write`] is such a transaction. Use [`key`](HeldKey::key) and
+/// [`create_revision`](HeldKey::create_revision) with a client of your own.
 ///
-/// **A write that was given up changes nothing later.** When the outcome of one is unknown, the next one, whatever it writes, first sees to it that
-/// the other is done by then or never. So an [empty](Writes::new) one makes final what is read after it, and so does [`Etcd::held_key`].
+/// **An abandoned write changes nothing later.** After a write with an unknown outcome, the next write first makes sure
+/// that the earlier one is either done or never will be. So reads are final after an [empty](Writes::new) write, and
+/// after [`Etcd::held_key`].
 #[derive(Clone)]
 pub struct HeldKey {
     store: Arc<Inner>,
@@ -33,9 +35,9 @@ impl fmt::Debug for HeldKey {
     }
 }
 
-/// What is to be written, all of it or nothing.
+/// Changes that are written atomically.
 ///
-/// No key may stand there twice, and a server takes 128 changes at once and 1.5 MB, unless it is set otherwise.
+/// No key may appear twice. By default a server takes 128 changes and 1.5 MB at once.
 #[derive(Clone, Default)]
 #[must_use = "nothing is written before `HeldKey::write`"]
 pub struct Writes(Vec<RequestOp>);
@@ -47,18 +49,18 @@ impl fmt::Debug for Writes {
 }
 
 impl Writes {
-    /// Nothing yet.
+    /// No changes.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// And gives this key this value.
+    /// Sets a key.
     pub fn put(mut self, key: impl AsRef<[u8]>, value: impl Into<Vec<u8>>) -> Self {
         self.0.push(RequestOp::put(key.as_ref(), value.into(), 0));
         self
     }
 
-    /// And deletes this key, if it is there.
+    /// Deletes a key, if it exists.
     pub fn delete(mut self, key: impl AsRef<[u8]>) -> Self {
         self.0.push(RequestOp::delete(key.as_ref()));
         self
@@ -66,7 +68,7 @@ impl Writes {
 }
 
 impl HeldKey {
-    /// The key itself. It has the owner id in it, a secret: whoever knows that can release.
+    /// The key. Keep it secret: it contains the owner id, which is enough to release the lock.
     #[must_use]
     pub fn key(&self) -> &[u8] {
         &self.key
@@ -131,7 +133,7 @@ impl HeldKey {
         }
     }
 
-    /// One that no lost write knows.
+    /// A version that no lost write names.
     async fn version(&self) -> Result<i64, EtcdError> {
         let (version, anew) = self.versions.latest().await;
         if anew.is_none() {
@@ -147,7 +149,7 @@ fn created(claim: &Claim) -> i64 {
     claim.token.get().cast_signed()
 }
 
-/// Why the claim is none any more.
+/// Why the claim is no longer valid.
 fn refused(claim: &Claim, holder: Option<KeyValue>) -> EtcdError {
     let presented = claim.token.get();
     let highest = holder.map_or(0, |holder| holder.create_revision.cast_unsigned());
@@ -160,7 +162,7 @@ fn refused(claim: &Claim, holder: Option<KeyValue>) -> EtcdError {
 impl Etcd {
     /// The key that the lock is held by, for writes that only its holder can make. Two round trips, once for each grant.
     ///
-    /// Writes for the same grant that were given up before are done by then or never.
+    /// Earlier abandoned writes of the same grant are then either done or never will be.
     ///
     /// # Errors
     ///
@@ -186,7 +188,7 @@ async fn find(store: &Arc<Inner>, claim: Claim) -> Result<HeldKey, EtcdError> {
     Ok(HeldKey { store: Arc::clone(store), claim, key, versions })
 }
 
-/// Gives the key that the lock is held by another version, and nothing else. Answers both.
+/// Gives the holder's key a new version and changes nothing else. Returns key and version.
 async fn write_anew(store: &Inner, claim: &Claim) -> Result<(Vec<u8>, i64), EtcdError> {
     let read = RangeRequest::first_made(&store.space.line(&claim.name));
     let is_claimed = |first: &KeyValue| {

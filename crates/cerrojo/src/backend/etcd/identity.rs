@@ -1,11 +1,11 @@
 //! Which store is behind a connection.
 //!
-//! A cluster that is restored from a snapshot goes back in its revisions, by which fencing tokens are counted, and mostly has the same cluster id as
-//! before. But no entry of its log raises the revision by more than one: so the log's index is never less ahead of the revision than it was before,
-//! unless it began anew. How far it was ahead stands beside the store's id.
+//! A restore from a snapshot sets back the revisions, which are the fencing tokens, and usually keeps the cluster id.
+//! But no log entry raises the revision by more than one. So the lead of the log index over the revision never shrinks,
+//! unless the log has restarted. That lead is stored beside the store's id.
 //!
-//! After enough of other programs' leases the new log is as far ahead as the old one was. Who has seen a later revision notices all the same, and takes
-//! the id away, so that whoever comes later does too.
+//! Other programs' leases can rebuild the lead. A client that has seen a later revision still detects the restore. It
+//! deletes the id, so that later clients detect it too.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ use crate::{ErrorKind, StoreId};
 /// A revision is seen a little before the index of its entry.
 const SLACK: i64 = 8;
 
-/// What stands in the store's own key.
+/// The content of the store's own key.
 #[derive(Debug, Serialize, Deserialize)]
 struct Record {
     store: String,
@@ -29,7 +29,7 @@ struct Record {
     ahead: i64,
 }
 
-/// What a member tells of the store.
+/// The store's state, as one member reports it.
 #[derive(Debug)]
 pub(super) struct About {
     record: Option<Record>,
@@ -43,7 +43,7 @@ pub(super) struct About {
 
 impl About {
     pub(super) async fn ask(connection: &Connection, space: &Space) -> Result<Self, EtcdError> {
-        // Whoever has answered this knows all that was written before.
+        // A linearizable read: the member knows all earlier writes.
         let answer = connection.ask(RangeRequest::one(&space.store())).await?;
         let header = answer.header.unwrap_or_default();
         let key = answer.one();
@@ -56,7 +56,7 @@ impl About {
         })
     }
 
-    /// What all that is answered later is not below, in the same cluster.
+    /// No later answer of the same cluster has a lower revision.
     pub(super) fn revision(&self) -> i64 {
         self.revision
     }
@@ -71,15 +71,15 @@ impl About {
     }
 }
 
-/// Has the member agree with the others on a change of nothing: then it knows all that was written before. Before 3.5.28 one that stood still may answer a
-/// read with what was true before.
+/// Commits an empty change, so that the member knows all earlier writes. Before 3.5.28 a member may answer a read with
+/// stale data after a pause.
 pub(super) async fn catch_up(connection: &Connection, space: &Space) -> Result<(), EtcdError> {
     // There is no such session.
     let nothing = DeleteRangeRequest { key: space.session(0) };
     connection.ask(nothing).await.map(drop)
 }
 
-/// Takes the id from a store that was restored, for whoever comes later and has not seen what was there before.
+/// Deletes the id of a restored store, so that new clients detect the restore.
 pub(super) async fn disown(
     connection: &Connection,
     space: &Space,
@@ -103,14 +103,14 @@ async fn index(connection: &Connection) -> Result<Option<i64>, EtcdError> {
     }
 }
 
-/// The store's id; it gets one if it has none. Of several who give it one at the same time the first does.
+/// Reads the store's id, or creates it. In a race the first writer wins.
 pub(super) async fn establish(link: &Link, space: &Space) -> Result<StoreId, EtcdError> {
     loop {
         let about = About::ask(&*link.connection().await?, space).await?;
         if let Some(store) = about.store() {
             return Ok(store);
         }
-        // A later revision than that of the index: it was further ahead, if anything.
+        // The revision is read after the index, so the lead is not overestimated.
         let later = link.ask(RangeRequest::one(&space.store())).await?.revision();
         let record = Record {
             store: StoreId::random().to_string(),

@@ -1,4 +1,4 @@
-//! Who holds what, and taking it away.
+//! Listing and breaking locks.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,7 +28,7 @@ impl EtcdStore {
 
     async fn find_holder(&self, name: &LockName) -> Result<Option<HolderInfo>, EtcdError> {
         let Some(first) = self.first(name).await? else { return Ok(None) };
-        // No more than a courtesy: also when this fails there is a holder. What has less than a second left says none.
+        // Best effort: there is a holder even if this fails. A lease with less than a second left reports none.
         let lease = self.inner.link.ask(LeaseTimeToLiveRequest { id: first.lease }).await;
         let seconds = lease.ok().and_then(|lease| u64::try_from(lease.ttl).ok());
         let seconds = seconds.filter(|seconds| *seconds > 0);
@@ -36,7 +36,7 @@ impl EtcdStore {
         Ok(Some(HolderInfo { ends_in, ..shown(name, &first) }))
     }
 
-    /// Reads all keys of all locks, as they were at one time: names are in another order than their keys. Remembers no more than are wanted.
+    /// Reads all keys at one revision, because keys and names sort differently. Keeps only `limit` of them.
     async fn find_all(
         &self,
         after: Option<&LockName>,
@@ -47,7 +47,7 @@ impl EtcdStore {
         let mut count = PAGE.0;
         loop {
             page.limit = i64::try_from(count).unwrap_or(i64::MAX);
-            // Long answers take long, and whoever else uses the connection waits for them.
+            // A long answer delays the other users of the connection.
             let bytes = if count > 1 { PAGE.1 * 2 } else { ANSWER_MAX };
             let found = match self.inner.link.ask_up_to(bytes, page.clone()).await {
                 // Another program's keys may be large.
@@ -93,7 +93,7 @@ impl EtcdStore {
         }
     }
 
-    /// From whoever has it at the first look. Who comes later has not been meant.
+    /// Breaks the grant that the first read finds, and no later one.
     async fn take_away(
         &self,
         name: &LockName,
@@ -126,7 +126,7 @@ impl EtcdStore {
     }
 }
 
-/// What the holder's key tells. Another program's says no more than its lease.
+/// Describes the holder of a key. Of another program's key only the lease is known.
 fn shown(name: &LockName, first: &KeyValue) -> HolderInfo {
     let note = Note::read(&first.value);
     let owner = owner_of(&first.key);
@@ -154,7 +154,7 @@ impl Inspect for EtcdStore {
         self.take_away(name, when).await.map_err(|error| self.failed(error))
     }
 
-    /// Leases take with them what hangs from them: nothing is left to be removed.
+    /// There is nothing to prune: keys end with their leases.
     async fn prune(&self) -> Result<u64> {
         Ok(0)
     }

@@ -1,7 +1,7 @@
-//! What our keys are called.
+//! The names of our keys.
 //!
-//! A place in the line of a lock is `PREFIX NAME / LEASE / OWNER`, its name [spelled](spelled) without a slash, the lease in hexadecimal digits. For
-//! etcd's own client it is `PREFIX NAME / LEASE`. Both look at all that begins with `PREFIX NAME /`.
+//! An entry's key is `PREFIX NAME / LEASE / OWNER`. The name is encoded without slashes, the lease is hexadecimal.
+//! etcd's own client uses `PREFIX NAME / LEASE`. Both read all keys that begin with `PREFIX NAME /`.
 
 use super::wire::{KeyValue, Keys};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 /// The longest prefix, in bytes.
 const PREFIX_BYTES_MAX: usize = 256;
 
-/// All that begins with one prefix. No lock's name is spelled with an exclamation mark.
+/// All keys with one prefix. No encoded lock name contains `!`.
 #[derive(Clone, Debug)]
 pub(super) struct Space(String);
 
@@ -32,32 +32,32 @@ impl Space {
         &self.0
     }
 
-    /// Where the store's id is.
+    /// The key of the store's id.
     pub(super) fn store(&self) -> Vec<u8> {
         format!("{}!store", self.0).into_bytes()
     }
 
-    /// What is there as long as the session is.
+    /// The key that exists as long as the session.
     pub(super) fn session(&self, lease: i64) -> Vec<u8> {
         format!("{}!session/{lease:x}", self.0).into_bytes()
     }
 
-    /// All places in the line of a lock.
+    /// The keys of a lock's queue.
     pub(super) fn line(&self, name: &LockName) -> Keys {
         Keys::beginning_with(format!("{}{}/", self.0, spelled(name)).as_bytes())
     }
 
-    /// A place in it.
+    /// The key of one entry.
     pub(super) fn place(&self, name: &LockName, lease: i64, owner: OwnerId) -> Vec<u8> {
         format!("{}{}/{lease:x}/{}", self.0, spelled(name), owner.to_hex()).into_bytes()
     }
 
-    /// All of them.
+    /// All keys of the store.
     pub(super) fn all(&self) -> Keys {
         Keys::beginning_with(self.0.as_bytes())
     }
 
-    /// Which lock a key is a place for, if it is one.
+    /// The lock that a key is an entry of, if any.
     pub(super) fn lock_of(&self, key: &KeyValue) -> Option<LockName> {
         let behind = std::str::from_utf8(&key.key).ok()?.strip_prefix(&self.0)?;
         let (name, _) = behind.split_once('/')?;
@@ -65,14 +65,14 @@ impl Space {
     }
 }
 
-/// All places in the line in which this one of ours is.
+/// The keys of the queue that this entry of ours is in.
 pub(super) fn line_of(place: &[u8]) -> Keys {
     let slashes = place.iter().enumerate().rev().filter(|(_, byte)| **byte == b'/');
     let end = slashes.map(|(at, _)| at + 1).nth(1);
     Keys::beginning_with(end.and_then(|end| place.get(..end)).unwrap_or(place))
 }
 
-/// Who has this place; none for one that another program made.
+/// The owner of an entry. `None` for another program's.
 pub(super) fn owner_of(key: &[u8]) -> Option<OwnerId> {
     let (_, owner) = std::str::from_utf8(key).ok()?.rsplit_once('/')?;
     owner.parse().ok()

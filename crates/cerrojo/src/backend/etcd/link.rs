@@ -30,7 +30,7 @@ use crate::{
 /// How long nobody dials after no member has let us in, at first and at most.
 const REST: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
-/// One round of dialing, and what came of it. Whoever comes meanwhile waits for the same.
+/// One connection attempt and its result. Concurrent callers share it.
 type Attempt = watch::Receiver<Option<Result<Arc<Connection>, Failure>>>;
 
 /// Why no member has let us in.
@@ -42,22 +42,22 @@ struct Failure {
 }
 
 pub(super) struct Link {
-    /// Where the connection lives, and all that serves it.
+    /// Runs the connection and its tasks.
     pub(super) home: Home,
     to: Arc<Cluster>,
     limit: Duration,
     attempt: Mutex<Attempt>,
 }
 
-/// Where to dial, and whom to expect there.
+/// The members to connect to, and the store to expect.
 struct Cluster {
     dial: Dial,
     members: Vec<Address>,
-    /// Which member is next, counted on and on.
+    /// The next member to try, modulo their number.
     next: AtomicUsize,
     space: Space,
     store: OnceLock<StoreId>,
-    /// The highest revision that a member has told.
+    /// The highest revision that a member has reported.
     seen: AtomicI64,
     limit: Duration,
 }
@@ -76,7 +76,7 @@ impl Link {
             seen: AtomicI64::new(0),
             limit: config.call_limit,
         });
-        // Closed: nobody dials.
+        // A closed channel: no attempt is running.
         let (_, attempt) = watch::channel(None);
         Ok(Self {
             home: Home::start().map_err(EtcdError::Home)?,
@@ -86,23 +86,23 @@ impl Link {
         })
     }
 
-    /// From now on no member of another store will do.
+    /// From now on members of another store are refused.
     pub(super) fn expect(&self, store: StoreId) {
         self.to.store.get_or_init(|| store);
     }
 
-    /// A member has told this revision: one that tells less is of a cluster that was restored.
+    /// Records a revision. A member that later reports a lower one has been restored.
     pub(super) fn see(&self, revision: i64) {
         self.to.seen.fetch_max(revision, Ordering::AcqRel);
     }
 
-    /// What the cluster answers, from a member that has a leader. What was certainly not done is asked of the next one.
+    /// Calls a member that has a leader. A call that certainly did nothing is retried on the next member.
     pub(super) async fn ask<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
-        // Boxed: what a call takes does not add up in those who make many.
+        // Boxed, to keep the callers' futures small.
         Box::pin(self.ask_any(ANSWER_MAX, question)).await
     }
 
-    /// The same, if the answer has no more bytes.
+    /// The same, with a limit on the size of the answer.
     pub(super) async fn ask_up_to<Q: Call>(
         &self,
         bytes: usize,
@@ -128,7 +128,7 @@ impl Link {
         }
     }
 
-    /// The same of a call whose request stays open until it is answered, which may take so much longer.
+    /// The same on a stream that stays open until the answer comes. `longer` is added to the time limit.
     pub(super) async fn ask_openly<Q: Call>(
         &self,
         question: Q,
@@ -143,7 +143,7 @@ impl Link {
         clock::until(end, work).await.ok()
     }
 
-    /// The present connection, or a new one. May be dropped at any time: dialing goes on, for the next who asks.
+    /// The current connection, or a new one. Cancel safe: the attempt continues for the next caller.
     pub(super) async fn connection(&self) -> Result<Arc<Connection>, EtcdError> {
         loop {
             let mut attempt = self.attempt();
@@ -151,7 +151,7 @@ impl Link {
             match made {
                 Some(Ok(connection)) => return Ok(connection),
                 Some(Err(failure)) => return Err(EtcdError::Shared(failure.error)),
-                // Whoever dialed has panicked.
+                // The connecting task has panicked.
                 None => {}
             }
         }
@@ -173,7 +173,7 @@ impl Link {
     }
 }
 
-/// In a task of its own: whoever asked first may go away.
+/// Connects in a task, because the first caller may be cancelled.
 fn start(home: &Home, to: Arc<Cluster>, rest: Duration) -> Attempt {
     let (tell, attempt) = watch::channel(None);
     home.spawn(async move {
@@ -188,7 +188,7 @@ fn start(home: &Home, to: Arc<Cluster>, rest: Duration) -> Attempt {
 }
 
 impl Cluster {
-    /// A connection to the next member that lets us in; why the last one did not, if none does.
+    /// Connects to the next member that accepts us. Fails with the last member's error.
     async fn any_member(&self) -> Result<Connection, EtcdError> {
         let mut failure = EtcdError::DialTooSlow(self.limit);
         for _ in &self.members {
@@ -203,7 +203,7 @@ impl Cluster {
         Err(failure)
     }
 
-    /// What is wrong with a member that did not let us in: nothing was asked of it yet that may have been done.
+    /// Explains a failed connection attempt. No request was sent yet, so no outcome is unknown.
     async fn why_not(&self, member: &Address, error: EtcdError) -> EtcdError {
         let place = member.to_string();
         if error.is_of_end() && self.dial.meets_tls(member).await {
@@ -215,7 +215,7 @@ impl Cluster {
         }
     }
 
-    /// It has a leader, and is of the store that we know.
+    /// Connects, and checks that the member has a leader and belongs to our store.
     async fn one_member(&self, member: &Address) -> Result<Connection, EtcdError> {
         let connection = self.dial.connect(member).await?;
         let seen = self.seen.load(Ordering::Acquire);

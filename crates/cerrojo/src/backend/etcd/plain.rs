@@ -1,7 +1,7 @@
-//! Transactions, and what is asked plainly instead.
+//! Plain requests in place of transactions.
 //!
-//! A server without room takes no transaction before 3.4.20 and 3.5.7, not even one that only reads or deletes; and 3.5 before 3.5.7 may end when one
-//! is given up that only reads. Plain requests are free of both.
+//! Before 3.4.20 and 3.5.7 a full server refuses every transaction, even one that only reads or deletes. And 3.5 before
+//! 3.5.7 may crash when a read-only transaction is cancelled. Plain requests have neither problem.
 
 use super::{
     error::EtcdError,
@@ -21,7 +21,7 @@ pub(super) async fn ask(link: &Link, txn: TxnRequest) -> Result<TxnResponse, Etc
     }
 }
 
-/// In two steps. Nobody changes the key in between: for that there is no room either.
+/// In two steps. The key cannot change in between, because the database is full.
 async fn remove(link: &Link, removal: Removal) -> Result<TxnResponse, EtcdError> {
     let Removal { key, changed } = removal;
     let found = link.ask(RangeRequest::one(&key)).await?;

@@ -16,14 +16,14 @@ use crate::{Ttl, clock::Instant};
 pub(super) type NoRoom = Arc<EtcdError>;
 
 impl EtcdSession {
-    /// What is renewed by it stays where it is.
+    /// A session for a full database. A lock that it renews stays in its old lease.
     pub(super) fn without_lease(store: Arc<Inner>, ttl: Ttl, why: EtcdError) -> Self {
         let mut session = Self::new(store, 0, ttl, STANDS);
         session.no_room = Some(Arc::new(why));
         session
     }
 
-    /// Has the TTL of a lock begin anew in the lease that it hangs from: one of the same length, which nobody ends before.
+    /// Restarts the TTL of the lock's current lease. That must be a detached lease of the same length.
     pub(super) async fn stay(&self, entry: &Entry, no_room: &NoRoom) -> Result<bool, EtcdError> {
         let link = &self.store.link;
         let key = self.store.space.session(entry.lease);

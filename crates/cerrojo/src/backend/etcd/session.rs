@@ -1,4 +1,4 @@
-//! A session: a lease, from which places in lines hang.
+//! A session: an etcd lease and its entries.
 
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
@@ -24,31 +24,31 @@ use crate::{
     spi::Request,
 };
 
-/// What stands in the key of a session that nobody closes; in that of others nothing.
+/// The value of a detached session's key. Other sessions have an empty value.
 pub(super) const STANDS: &[u8] = b"stands";
-/// How often a sign of life is repeated because the leader has changed meanwhile.
+/// How often a heartbeat is sent while the leader keeps changing.
 const BEATS_MAX: u32 = 5;
-/// Between looks at whether a session has ended, while they fail.
+/// The pause after a failed watch or check.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A lease, and a key of its own that goes with it.
 ///
-/// A request for a place says which version of that key it knows. What a request that got lost may yet do is undone beforehand by writing the key
-/// anew: whatever knows an older version does nothing.
+/// Each request for an entry names the version of that key. After a lost request the key is rewritten, so the lost
+/// request does nothing if it arrives later.
 #[derive(Debug)]
 pub struct EtcdSession {
     pub(super) store: Arc<Inner>,
     lease: i64,
     pub(super) ttl: Ttl,
     key: Vec<u8>,
-    /// What stands in it.
+    /// The value of the key.
     kind: &'static [u8],
     pub(super) no_room: Option<NoRoom>,
     alive: Arc<Alive>,
     versions: Arc<Versions>,
 }
 
-/// A lock on its way into the session, until it is known what became of it.
+/// A move into the session whose outcome is not known yet.
 struct Moving<'a> {
     session: &'a EtcdSession,
     line: &'a Keys,
@@ -70,10 +70,10 @@ impl Drop for Moving<'_> {
     }
 }
 
-/// What a transaction did that showed a version of the session's key.
+/// The result of a transaction that names a version of the session's key.
 enum Shown {
     Done(TxnResponse),
-    /// Not all was as it was to be, but the version was right.
+    /// The version was right, but another condition failed.
     Not(TxnResponse),
     /// The version was an old one.
     Outdated,
@@ -105,7 +105,7 @@ impl EtcdSession {
         error.at(&self.store.place)
     }
 
-    /// Does it, in a line, if the session's key is as we know it, and writes that anew where a lost request may yet do something.
+    /// Runs `txn` if the session's key has the known version. Rewrites the key if a lost request may still arrive.
     async fn show(&self, mut txn: TxnRequest, line: &Keys) -> Result<Shown, EtcdError> {
         let (version, anew) = self.versions.latest().await;
         let pending = self.versions.pending(version);
@@ -165,8 +165,8 @@ impl EtcdSession {
         }
     }
 
-    /// Proves that the entry is there and hangs from this session, and finds the one before it, in one step. Whoever was first is looked at alone: the server
-    /// walks past all that were ever in a line, and a process may have thousands of locks to renew.
+    /// Proves that the entry exists in this session, and finds its predecessor, in one step. A holder reads only its
+    /// own key: a range read scans every key that was ever in the queue.
     async fn find(&self, entry: &mut Entry) -> Result<Place, EtcdError> {
         let look = match entry.is_first {
             true => RangeRequest::one(&entry.key),
@@ -187,7 +187,7 @@ impl EtcdSession {
         Ok(if is_broken(&entry.note) { Place::Gone } else { place })
     }
 
-    /// Watches the one before from now on, and looks whether it has gone before that.
+    /// Watches the predecessor, then checks that it had not gone before.
     async fn await_turn(&self, entry: &mut Entry) -> Result<Place, EtcdError> {
         let Some(before) = entry.before.clone() else { return self.find(entry).await };
         let watch = self.store.watches.of(&before, Haste::Waiter).await;
@@ -199,12 +199,12 @@ impl EtcdSession {
             clock::sleep(rng::jitter(PAUSE)).await;
             return Ok(place);
         };
-        // Where the watch broke it is the same: the next one is made after this look.
+        // A broken watch is handled alike: a new one follows this read.
         let (Ok(()) | Err(Broken)) = watch.gone().await;
         self.find(entry).await
     }
 
-    /// As it was last seen: what was taken up since is somebody's. That it was written anew or broken makes no difference.
+    /// Removes the entry unless it has moved since it was read. A rewrite or a break does not prevent that.
     async fn remove(&self, entry: &Entry) -> Result<bool, EtcdError> {
         let mut changed = entry.changed;
         loop {
@@ -233,11 +233,11 @@ impl EtcdSession {
         Ok(was_there)
     }
 
-    /// All places in a line, with whatever lost requests have made; they make nothing any more.
+    /// Reads a queue at a point after which no lost request can change it.
     async fn settled(&self, line: &Keys) -> Result<Vec<KeyValue>, EtcdError> {
         let read = TxnRequest::read(RangeRequest::all(line));
         loop {
-            // Where there is no room, nothing can be written.
+            // Avoid a write: the database may be full.
             if !self.versions.is_doubtful() {
                 return self.ask(read).await?.found().next_all();
             }
@@ -247,7 +247,7 @@ impl EtcdSession {
         }
     }
 
-    /// The place that is first, if the owner has it and it is not broken.
+    /// The first entry, if it is the owner's and not broken.
     async fn find_held(&self, name: &LockName, owner: OwnerId) -> Result<Option<Entry>, EtcdError> {
         let line = self.store.space.line(name);
         let read = TxnRequest::read(RangeRequest::first_made(&line));
@@ -258,7 +258,7 @@ impl EtcdSession {
         Ok(held.map(|held| Entry { may_stand: held.lease != self.lease, is_first: true, ..held }))
     }
 
-    /// The same, with the TTL of the lease that it hangs from.
+    /// The same, with the TTL of its lease.
     async fn find_standing(
         &self,
         name: &LockName,
@@ -269,7 +269,7 @@ impl EtcdSession {
             return Ok(Some(Standing { entry, ttl: self.ttl }));
         }
         let about = self.store.link.ask(LeaseTimeToLiveRequest { id: entry.lease }).await?;
-        // One that has just ended took the place along.
+        // If the lease has just ended, so has the entry.
         let ttl = u64::try_from(about.granted_ttl).ok().and_then(|ttl| Ttl::secs(ttl).ok());
         Ok(ttl.map(|ttl| Standing { entry, ttl }))
     }
@@ -299,8 +299,8 @@ impl EtcdSession {
         }
     }
 
-    /// A move that was given up may come when little is left of this lease, and whoever keeps the lock looks too late. So it comes no more; and if it was
-    /// done, the lease begins anew.
+    /// An abandoned move could arrive just before this lease ends, and the keeper would notice too late. So this blocks
+    /// the move, and restarts the TTL in case it was done.
     async fn stay_behind(self, line: Keys) {
         let end = Instant::now() + self.ttl.get();
         while Instant::now() < end {
@@ -325,7 +325,7 @@ impl EtcdSession {
         }
     }
 
-    /// Whether the session's key is there, or was not yet made; and in which term of the raft that was so.
+    /// Whether the session's key exists or was never created, and the Raft term of that answer.
     async fn lives(&self) -> Result<(bool, u64), EtcdError> {
         let version = self.versions.newest();
         let answer = self.store.link.ask(RangeRequest::one(&self.key)).await?;
@@ -333,7 +333,7 @@ impl EtcdSession {
         Ok((version == 0 || answer.one().is_some(), term))
     }
 
-    /// A leader that was deposed may yet answer, and forget the sign of life. So the same one has to prove afterwards that it leads.
+    /// A deposed leader may answer a heartbeat that is then forgotten. So a read must confirm the same term.
     async fn show_life(&self) -> Result<Instant, EtcdError> {
         for _ in 0..BEATS_MAX {
             let kept = self.alive.show(&self.store.link).await?;
@@ -364,7 +364,7 @@ impl Session for EtcdSession {
     }
 
     async fn ended(&self) {
-        // Nothing hangs from it before its key does.
+        // The session has no entries before it has its key.
         self.versions.first().await;
         loop {
             let watch = self.store.watches.of(&self.key, Haste::None).await;

@@ -7,17 +7,16 @@ use std::{
 
 use crate::clock::Instant;
 
-/// A member that answers slowly is not silent, and one that nobody asks is not either. Calls that were given up early count with the time that
-/// they waited.
+/// A slow member is not silent, nor is an idle one. A cancelled call counts with the time that it waited.
 #[derive(Debug)]
 pub(super) struct Silence(Mutex<Unanswered>);
 
 #[derive(Debug)]
 struct Unanswered {
     calls: usize,
-    /// From when on they wait, without an answer to any.
+    /// Since when the pending calls have had no answer.
     since: Instant,
-    /// How long others have waited before.
+    /// How long earlier calls have waited.
     before: Duration,
 }
 
@@ -29,7 +28,7 @@ impl Default for Silence {
 }
 
 impl Silence {
-    /// A call waits, until the answer is dropped.
+    /// Counts a call until the guard is dropped.
     pub(super) fn begins(&self) -> Waiting<'_> {
         let mut unanswered = self.lock();
         if unanswered.calls == 0 {

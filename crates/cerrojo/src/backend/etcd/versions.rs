@@ -1,7 +1,7 @@
-//! Requests that got lost and may arrive late, told by the version of a key that they know.
+//! Stops lost requests from taking effect late, by the version of a key.
 //!
-//! All requests compare the version. When one got lost, the key is written anew before the next is done, or by it: then whatever knows an older
-//! version does nothing.
+//! Every request compares the version. After a lost request the key is rewritten, before the next request or by it. A
+//! request with an older version then does nothing.
 
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -11,7 +11,7 @@ use super::error::EtcdError;
 #[derive(Debug, Default)]
 pub(super) struct Versions {
     known: watch::Sender<Known>,
-    /// Whoever has it writes the key anew for all.
+    /// Held while the key is rewritten.
     anew: Mutex<()>,
 }
 
@@ -19,7 +19,7 @@ pub(super) struct Versions {
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
     newest: i64,
-    /// With which a request got lost.
+    /// The newest version that a lost request names.
     lost: i64,
 }
 
@@ -53,7 +53,7 @@ impl Versions {
         drop(self.known.subscribe().wait_for(|known| known.newest != 0).await);
     }
 
-    /// The newest version, and if a lost request may yet do something the right to write another one.
+    /// The newest version. If a lost request names it, also the right to rewrite the key.
     pub(super) async fn latest(&self) -> (i64, Option<MutexGuard<'_, ()>>) {
         if !self.is_doubtful() {
             return (self.newest(), None);
@@ -62,13 +62,13 @@ impl Versions {
         (self.newest(), self.is_doubtful().then_some(anew))
     }
 
-    /// A request that knows this version is on its way.
+    /// Tracks a request that names this version.
     pub(super) fn pending(&self, version: i64) -> Pending<'_> {
         Pending { versions: self, version, is_known: false }
     }
 }
 
-/// A request whose outcome is unknown until somebody says otherwise.
+/// A request that counts as lost unless it is answered.
 pub(super) struct Pending<'a> {
     versions: &'a Versions,
     version: i64,

@@ -24,12 +24,12 @@ use super::{
 };
 use crate::clock;
 
-/// Whoever wants to know when keys go.
+/// Reports the deletion of keys.
 pub(super) struct Watches {
     link: Arc<Link>,
-    /// How often the member is asked whether it still answers, and how long it may take for the first answer.
+    /// The interval of probes, and the time limit for the first answer.
     limit: Duration,
-    /// What it is asked for that.
+    /// The probe.
     question: RangeRequest,
     stream: Mutex<Option<Arc<Stream>>>,
 }
@@ -45,38 +45,38 @@ struct Stream {
     waiters: AtomicUsize,
 }
 
-/// What is known of a key.
+/// The state of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
 enum Seen {
     Nothing,
-    /// That it will be told when it goes.
+    /// The server has confirmed the watch.
     Watched,
     Gone,
 }
 
-/// Why a watch tells nothing any more: its stream has ended.
+/// The stream of a watch has ended.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Broken;
 
-/// How soon it must be noticed that a member stands still.
+/// How soon a stalled member must be detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Haste {
-    /// Somebody waits for a lock.
+    /// A waiter depends on the watch.
     Waiter,
-    /// The next sign of life will notice it.
+    /// The next heartbeat is soon enough.
     None,
 }
 
 /// A watch of one key. It ends when this is dropped.
 ///
-/// The server has a new watch begin with the next revision. If a key, whichever, is written just then, that is in the past, and the server serves such a watch
-/// ten times a second only, until it has caught up. So there are two at first: that both have such bad luck is rare.
+/// A new watch starts at the next revision. If any key is written just then, the watch is behind, and the server serves
+/// it only ten times a second until it has caught up. So there are two watches at first: both are rarely behind.
 pub(super) struct Watch {
     first: Option<OneWatch>,
     second: OneWatch,
 }
 
-/// How long both are there. By then each has caught up.
+/// How long both watches are kept. By then each has caught up.
 const CAUGHT_UP: Duration = Duration::from_millis(250);
 
 struct OneWatch {
@@ -91,7 +91,7 @@ impl Watches {
         Self { link, limit, question: RangeRequest::one(&space.store()), stream: Mutex::default() }
     }
 
-    /// A watch of this key from now on: of whatever happens to it after this has answered.
+    /// Watches this key. Every deletion after the return is reported.
     pub(super) async fn of(&self, key: &[u8], haste: Haste) -> Result<Watch, Broken> {
         let first = self.begin(key, haste)?;
         let mut second = self.begin(key, haste)?;
@@ -130,7 +130,7 @@ impl Watches {
     }
 }
 
-/// Tells all who watch that nothing will be told, whatever ends it.
+/// Breaks all watches when the stream ends, for any reason.
 struct Ending(Arc<Stream>);
 
 impl Drop for Ending {
@@ -143,7 +143,7 @@ impl Stream {
     /// None: it has ended.
     fn watch(self: &Arc<Self>, key: &[u8], haste: Haste) -> Option<OneWatch> {
         let (tell, seen) = watch::channel(Seen::Nothing);
-        // Until the request is sent: `etcd grpc-proxy` heeds no numbers of ours, and counts from 0 in the order of the requests.
+        // Locked until the request is sent: `etcd grpc-proxy` ignores our ids, and numbers the requests from 0.
         let mut watches = self.lock();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         watches.as_mut()?.insert(id, tell);
@@ -163,7 +163,7 @@ impl Stream {
     }
 
     fn send(&self, request: RequestUnion) {
-        // Whoever watches learns of the end by itself.
+        // The watches notice the end of the stream by themselves.
         drop(self.requests.send(WatchRequest { request_union: Some(request) }));
     }
 
@@ -187,7 +187,7 @@ impl Stream {
         }
     }
 
-    /// Passes on what comes, until it ends.
+    /// Dispatches events until the stream ends.
     async fn hear(&self, mut answers: Streaming<WatchResponse>) -> Result<(), EtcdError> {
         while let Some(answer) = answers.message().await? {
             // One that was refused, as with a token that has expired, is tried again in another stream.
@@ -210,8 +210,8 @@ impl Stream {
         }
     }
 
-    /// A member that stands still says nothing, and neither does one that has nothing to say. So as long as somebody waits for a lock it is asked
-    /// something, now and then. Ready when the stream is of no further use.
+    /// Probes the member while there are waiters, because a stalled member looks like an idle one. Ready when the
+    /// stream is no longer usable or needed.
     async fn look_after(&self, connection: &Connection, limit: Duration) -> Result<(), EtcdError> {
         while !self.end_unused() {
             clock::sleep(limit).await;
@@ -226,7 +226,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Whoever comes later begins another one.
+    /// The next watch opens a new stream.
     fn end_unused(&self) -> bool {
         let mut watches = self.lock();
         let is_unused = watches.as_ref().is_none_or(HashMap::is_empty);

@@ -1,12 +1,10 @@
-//! What is said to etcd, and how transactions are put together. The messages themselves are made of `wire/etcd.proto` by
-//! `cargo xtask wire`.
+//! etcd's messages, and builders for transactions. `cargo xtask wire` generates the messages from `wire/etcd.proto`.
 
 #[allow(unreachable_pub, clippy::all, reason = "made by a program")]
 mod etcd;
 
 use std::vec;
 
-pub(super) use self::etcd::*;
 use self::{
     compare::{CompareResult, CompareTarget, TargetUnion},
     range_request::{SortOrder, SortTarget},
@@ -15,6 +13,7 @@ use self::{
 };
 use super::error::EtcdError;
 
+pub(super) use self::etcd::*;
 /// A message that etcd answers.
 pub(super) trait Call: prost::Message + Clone + 'static {
     type Answer: prost::Message + Default + 'static;
@@ -22,7 +21,7 @@ pub(super) trait Call: prost::Message + Clone + 'static {
     const PATH: &'static str;
 }
 
-/// All keys that begin alike.
+/// All keys with one prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Keys {
     start: Vec<u8>,
@@ -30,7 +29,6 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// With this text.
     pub(super) fn beginning_with(prefix: &[u8]) -> Self {
         let mut end = prefix.to_vec();
         match end.last_mut() {
@@ -74,17 +72,16 @@ impl RangeRequest {
         Self { key: keys.start.clone(), range_end: keys.end.clone(), ..Self::default() }
     }
 
-    /// This key.
     pub(super) fn one(key: &[u8]) -> Self {
         Self { key: key.to_vec(), ..Self::default() }
     }
 
-    /// The one that was made before all others.
+    /// The oldest key.
     pub(super) fn first_made(keys: &Keys) -> Self {
         Self { limit: 1, ..Self::all(keys) }.by_age(SortOrder::Ascend)
     }
 
-    /// Those that were made last, the last one first.
+    /// The newest keys, newest first.
     pub(super) fn last_made(keys: &Keys, limit: i64) -> Self {
         Self { limit, ..Self::all(keys) }.by_age(SortOrder::Descend)
     }
@@ -99,16 +96,16 @@ impl RangeResponse {
         self.header.unwrap_or_default().revision
     }
 
-    /// What a read has found that finds one at most.
+    /// The first key of the result.
     pub(super) fn one(self) -> Option<KeyValue> {
         self.kvs.into_iter().next()
     }
 }
 
-/// What deletes a key that is as it was seen.
+/// The deletion of a key that has not changed.
 pub(super) struct Removal {
     pub(super) key: Vec<u8>,
-    /// By which revision.
+    /// The revision of its last change.
     pub(super) changed: i64,
 }
 
@@ -118,7 +115,7 @@ impl From<RangeRequest> for RequestOp {
     }
 }
 
-/// What it compares is what was there before all that it is sent with.
+/// A nested transaction compares the state from before the whole batch.
 impl From<TxnRequest> for RequestOp {
     fn from(txn: TxnRequest) -> Self {
         Self { request: Some(Request::RequestTxn(txn)) }
@@ -130,13 +127,13 @@ impl RequestOp {
         RangeRequest::one(key).into()
     }
 
-    /// Lease 0: it stays.
+    /// With lease 0 the key is permanent.
     pub(super) fn put(key: &[u8], value: Vec<u8>, lease: i64) -> Self {
         let put = PutRequest { key: key.to_vec(), value, lease, ignore_lease: false };
         Self { request: Some(Request::RequestPut(put)) }
     }
 
-    /// Of a key that is there, which goes with the same lease as before.
+    /// Changes an existing key and keeps its lease.
     pub(super) fn change(key: &[u8], value: Vec<u8>) -> Self {
         let put = PutRequest { key: key.to_vec(), value, lease: 0, ignore_lease: true };
         Self { request: Some(Request::RequestPut(put)) }
@@ -149,7 +146,7 @@ impl RequestOp {
 }
 
 impl TxnRequest {
-    /// Only reads. What it answers is the newest that there is.
+    /// A linearizable read.
     pub(super) fn read(read: RangeRequest) -> Self {
         Self::default().then([read.into()])
     }
@@ -160,7 +157,7 @@ impl TxnRequest {
         delete.otherwise([RequestOp::get(key)])
     }
 
-    /// What it reads, if it does nothing else.
+    /// The read, if the transaction is nothing else.
     pub(super) fn only_read(&self) -> Option<&RangeRequest> {
         match (&*self.compare, &*self.success) {
             ([], [RequestOp { request: Some(Request::RequestRange(read)) }]) => Some(read),
@@ -168,7 +165,7 @@ impl TxnRequest {
         }
     }
 
-    /// What it deletes, if it is a [removal](Self::remove).
+    /// The deletion, if the transaction is a [removal](Self::remove).
     pub(super) fn removal(&self) -> Option<Removal> {
         let [Compare { target_union: Some(TargetUnion::ModRevision(changed)), key, .. }] =
             &*self.compare
@@ -179,7 +176,7 @@ impl TxnRequest {
         is_removal.then(|| Removal { key: key.clone(), changed: *changed })
     }
 
-    /// Whether it does something if all is as it compares.
+    /// Whether it writes when its conditions hold.
     pub(super) fn writes(&self) -> bool {
         self.success.iter().any(|it| !matches!(it.request, Some(Request::RequestRange(_))))
     }
@@ -218,7 +215,7 @@ impl TxnResponse {
         })
     }
 
-    /// What its reads have found, in their order.
+    /// The results of its reads, in order.
     pub(super) fn found(self) -> Found {
         Found(self.responses.into_iter())
     }
@@ -228,7 +225,7 @@ impl TxnResponse {
 pub(super) struct Found(vec::IntoIter<ResponseOp>);
 
 impl Found {
-    /// What the next read has found.
+    /// The result of the next read.
     pub(super) fn next_all(&mut self) -> Result<Vec<KeyValue>, EtcdError> {
         let found = self.0.find_map(|answer| match answer.response {
             Some(Response::ResponseRange(range)) => Some(range.kvs),
@@ -237,7 +234,7 @@ impl Found {
         found.ok_or(EtcdError::Answer("less than was asked for"))
     }
 
-    /// What the last read has found, which finds one at most.
+    /// The first key of the last read.
     pub(super) fn last_one(mut self) -> Result<Option<KeyValue>, EtcdError> {
         let mut last = self.next_one()?;
         while let Ok(next) = self.next_one() {
@@ -246,7 +243,7 @@ impl Found {
         Ok(last)
     }
 
-    /// The same of one that finds one at most.
+    /// The first key of the next read.
     pub(super) fn next_one(&mut self) -> Result<Option<KeyValue>, EtcdError> {
         Ok(self.next_all()?.into_iter().next())
     }

@@ -35,7 +35,7 @@ pub(super) struct Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // Else its socket is that of the process from which this one was forked.
+        // After a fork the socket belongs to the parent.
         if !self.is_inherited() {
             self.waiters.end();
         }
@@ -67,7 +67,7 @@ impl Inner {
         error.at(self.folder.path())
     }
 
-    /// Ends the owner's lease as it was seen last. Renewed since then, it is asked for again: the owner wants it ended.
+    /// Releases the lease with the end `seen`. Retries if the lease has been renewed since.
     pub(super) async fn release(
         &self,
         name: &LockName,
@@ -89,7 +89,7 @@ impl Inner {
         self.store_id
     }
 
-    /// What proves the end of this process.
+    /// The proof by which others detect the end of this process.
     pub(super) fn own_proof(&self) -> Option<Arc<str>> {
         self.waiters.standing().proof
     }
@@ -188,7 +188,7 @@ impl Local {
         LocalLease { store, name, owner, granted, ttl, sent }
     }
 
-    /// A lease that somebody has by its owner id, after a step that says what was granted.
+    /// Runs a step on an existing lease, and returns that lease.
     async fn taken_up(
         &self,
         name: &LockName,
@@ -203,7 +203,7 @@ impl Local {
         }
     }
 
-    /// Stands in the store's line until granted, or until nobody waits any more.
+    /// Waits in the store's queue until the lock is granted or the request ends.
     async fn wait_in_line(&self, request: &Request, mut ask: Ask) -> Result<Acquired<LocalLease>> {
         let place = InLine::enter(&self.inner, request)?;
         ask.line = Some(self.inner.waiters.standing());
@@ -223,7 +223,7 @@ impl Local {
     }
 }
 
-/// Standing in line; leaves it in the store too when dropped.
+/// A waiter in the store's queue. It leaves the queue when dropped.
 struct InLine {
     store: Arc<Inner>,
     waiter: Waiter,
@@ -241,7 +241,7 @@ impl InLine {
         Ok(Self { store: Arc::clone(store), waiter, name, owner })
     }
 
-    /// Until called, until the holder's TTL ends, or until nobody waits any more. False: one last attempt.
+    /// Waits for a wake-up or the end of the holder's TTL. False: the request has ended, and makes one last attempt.
     async fn next_chance(&self, request: &Request, held: &Held) -> bool {
         if let Some(proof) = &held.proof {
             self.store.waiters.watch(proof, &self.store.machine);
@@ -301,7 +301,7 @@ impl Backend for Local {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<LocalLease> {
-        // A take-up that fails must not make the lease depend on this process, so it is bound to it only once it is taken up.
+        // Renew first, bind second: a failed resume must not bind the lease to this process.
         let lease = self.renew(name, owner, ttl).await?;
         let (asked, proof) = (name.clone(), self.inner.own_proof());
         let step =
@@ -322,14 +322,14 @@ impl Backend for Local {
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        // No lease ever had this end: the answer is the look.
+        // No lease ends at 0, so the first attempt only reads the real end.
         self.inner.release(name, owner, 0).await
     }
 }
 
 impl Inspect for Local {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        // Before every name stands the empty text, which is none.
+        // The empty text sorts before every name.
         let after = after.map(|name| name.as_str().to_owned()).unwrap_or_default();
         self.inner.call(move |tables| tables.list(&after, limit)).await
     }

@@ -55,7 +55,7 @@ impl Builder {
 }
 
 impl Local {
-    /// Whether there is a store in the folder that a URL names. One that cannot be looked at counts as such: to open it says why.
+    /// Whether the URL's folder has a store. An unreadable folder counts as one: opening it reports the error.
     pub(crate) fn is_at_url(path: &str) -> Result<bool> {
         let looked = std::fs::metadata(folder_of(path)?.join("locks.db"));
         Ok(!looked.is_err_and(|error| error.kind() == io::ErrorKind::NotFound))
@@ -64,8 +64,7 @@ impl Local {
 
 /// The folder that a URL names after `local:`.
 ///
-/// There is no default here: the place by the XDG convention depends on the environment, which the library does not
-/// read. The command line does.
+/// There is no default. The XDG folder depends on the environment, which only the command line reads.
 pub(super) fn folder_of(path: &str) -> Result<PathBuf> {
     match wrong(path) {
         Some(why) => Err(Error::new(ErrorKind::Invalid, format!("local: {why}"))),
@@ -73,7 +72,7 @@ pub(super) fn folder_of(path: &str) -> Result<PathBuf> {
     }
 }
 
-/// What makes a path another one than was meant, or another one for each process.
+/// Finds mistakes that would name an unintended folder, or a different one in each process.
 fn wrong(path: &str) -> Option<String> {
     if path.is_empty() {
         return Some("needs a folder, as in local:/var/lib/app/locks".to_owned());

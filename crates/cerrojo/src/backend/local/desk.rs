@@ -1,4 +1,4 @@
-//! What the one thread of an open store does: it alone touches the database.
+//! The database thread of an open store. No other thread touches the database.
 //!
 //! Requests that are due together are one transaction. Writers of all processes take turns by a blocking lock on the
 //! file `turn`: fair enough, and without the sleeps of SQLite's busy handler.
@@ -25,13 +25,13 @@ use crate::StoreId;
 
 type Outcome<T> = Result<T, LocalError>;
 
-/// What the thread works with.
+/// The state of the thread.
 pub(super) struct Desk {
     folder: Folder,
     turn: Arc<File>,
     tables: Tables,
     caller: Caller,
-    /// The files that were opened: others at their paths would be another store, or half of one.
+    /// The files that were opened. Other files at their paths would belong to another store.
     files: Files,
     upkeep: Upkeep,
 }
@@ -106,7 +106,7 @@ impl Desk {
         }
     }
 
-    /// Until there are requests, however long that takes; false: there will be none. The files of an idle store are looked after, too.
+    /// Waits for requests, and maintains the files meanwhile. False: the store is closed.
     fn wait(&mut self, queue: &mut Queue) -> bool {
         while !queue.look() {
             match queue.wait(upkeep::TOUCH) {
@@ -152,7 +152,7 @@ impl Desk {
         (completions, committed)
     }
 
-    /// After some errors SQLite rolls the whole batch back by itself: what comes later must not commit alone.
+    /// After some errors SQLite rolls back the whole batch. Later jobs must not commit alone.
     fn run_job(&mut self, job: Job) -> Option<Completion> {
         if self.tables.is_in_batch() {
             job(Ok(&mut self.tables))
@@ -161,7 +161,7 @@ impl Desk {
         }
     }
 
-    /// What a committed batch leads to: wake-ups, sockets to remove, and more tokens in reserve.
+    /// After a commit: sends wake-ups, removes dead sockets, and reserves more tokens.
     fn follow_up(&mut self) {
         loop {
             let news = self.tables.take_news();
@@ -198,11 +198,11 @@ fn refuse(batch: Vec<Job>, error: LocalError) -> (Vec<Completion>, BatchOutcome<
 
 /// A connection that has read the database, and which file that was.
 ///
-/// Where another thread was in SQLite when this process was forked, SQLite hangs. So it does here, and not with the turn of all.
+/// SQLite hangs if another thread was inside it during a fork. It had better hang here than while holding the turn.
 fn look(folder: &Folder) -> Option<(Connection, FileId)> {
     let file = folder.database_in_use()?;
     let db = connection(folder).ok()?;
-    // What is wrong with it is said by whoever opens it.
+    // Opening the tables reports any error.
     drop(db.query_row("SELECT count(*) FROM sqlite_schema", [], |_| Ok(())));
     Some((db, file))
 }

@@ -128,7 +128,7 @@ impl LocalError {
     }
 }
 
-/// What SQLite's answer means; it has rolled back, except for some failures of the commit itself.
+/// Classifies an error of SQLite. It has rolled back, except after some failures of the commit itself.
 fn kind_of(error: &rusqlite::Error, otherwise: ErrorKind) -> ErrorKind {
     match error.sqlite_error_code() {
         Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => ErrorKind::Corrupt,
@@ -161,7 +161,7 @@ fn advice_for_io(kind: io::ErrorKind) -> &'static str {
 fn advice_for_sql(code: Option<ErrorCode>) -> &'static str {
     match code {
         Some(ErrorCode::DiskFull) => "; the disk is full: make room",
-        // What SQLite answers when there is no room for its shared memory.
+        // SQLite reports this when there is no space for its shared memory.
         Some(ErrorCode::SystemIoFailure) => "; the disk fails or is full: see to it and make room",
         Some(ErrorCode::ReadOnly | ErrorCode::CannotOpen | ErrorCode::PermissionDenied) => {
             "; it must be writable by this user: choose another folder with local:PATH"

@@ -14,7 +14,7 @@ use rustix::{
 
 use super::error::LocalError;
 
-/// What is in the folder of a store.
+/// The files of a store.
 const DATABASE: &str = "locks.db";
 const LOG: &str = "locks.db-wal";
 const INDEX: &str = "locks.db-shm";
@@ -23,9 +23,9 @@ const WAKE: &str = "wake";
 /// Of a store that was being made.
 const JOURNAL: &str = "locks.db-journal";
 
-/// The room that the write-ahead log takes before it is begun anew: renewals and releases then need none on a full disk.
+/// The space reserved for the write-ahead log, so that renewals and releases work on a full disk.
 pub(super) const LOG_ROOM: u64 = 4_352 * 1_024;
-/// Where there is not as much, some of it serves for a while.
+/// The smallest reservation that is worth making.
 const LOG_ROOM_MIN: u64 = 64 * 1_024;
 
 /// Device and inode.
@@ -35,8 +35,8 @@ pub(super) type Files = [FileId; 3];
 
 /// Filesystems that several machines may have mounted: their clocks and process ids say nothing to each other.
 ///
-/// The numbers are the kernel's, from `linux/magic.h` and statfs(2), and those that GNU coreutils knows (`src/stat.c`, marked "remote"). What lies above
-/// another filesystem on the same machine, as overlayfs does, is none of them.
+/// The numbers are from `linux/magic.h`, statfs(2), and GNU coreutils (`src/stat.c`, marked "remote"). Local stacked
+/// filesystems such as overlayfs are not included.
 const SHARED_FILESYSTEMS: &[(u64, &str)] = &[
     (0x6969, "NFS"),
     (0x517B, "SMB"),
@@ -70,7 +70,7 @@ const SHARED_FILESYSTEMS: &[(u64, &str)] = &[
 pub(super) struct Folder(PathBuf);
 
 impl Folder {
-    /// Makes the folder where it is not there, for this user alone, and checks what it stands on.
+    /// Creates the folder for this user only, if it is missing, and checks its filesystem.
     pub(super) fn prepare(path: PathBuf) -> Result<Self, LocalError> {
         let made = make_private(&path)?;
         check_filesystem(&path)?;
@@ -116,7 +116,7 @@ impl Folder {
         }
     }
 
-    /// Takes away a database that could not be made whole.
+    /// Removes a database whose creation has failed.
     pub(super) fn remove_database(&self) {
         for suffix in ["", "-wal", "-shm"] {
             let mut path = self.database().into_os_string();
@@ -134,7 +134,8 @@ impl Folder {
         fs::metadata(self.0.join(LOG)).map_or(0, |metadata| metadata.len())
     }
 
-    /// Takes the room that the write-ahead log will need, or as much of it as there is. SQLite has no locks on that file, so it may be opened.
+    /// Reserves as much space for the write-ahead log as possible. SQLite has no locks on that file, so it may be
+    /// opened.
     pub(super) fn reserve_log(&self) {
         let Ok(log) = OpenOptions::new().write(true).open(self.0.join(LOG)) else {
             return;
@@ -155,7 +156,7 @@ impl Folder {
         }
     }
 
-    /// Gives all files the time of now, by their names: opening them would cost SQLite its locks.
+    /// Updates the timestamps of all files, by name: opening them would drop SQLite's locks.
     pub(super) fn touch(&self) {
         let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
         let now = Timestamps { last_access: now, last_modification: now };
@@ -172,7 +173,7 @@ impl Folder {
         File::open(&path).map_err(|error| LocalError::Io { what: "open", path, error })
     }
 
-    /// Which files stand at the paths of the database now.
+    /// The files that are now at the database's paths.
     pub(super) fn files(&self) -> Result<Files, LocalError> {
         let id = |name| metadata(&self.0.join(name)).map(|metadata| id_of(&metadata));
         Ok([id(DATABASE)?, id(LOG)?, id(INDEX)?])
@@ -198,7 +199,7 @@ impl Folder {
         absolute.parent().map_or(Ok(()), sync)
     }
 
-    /// A folder that holds nothing but the store is closed to others, as when it was made by hand, or a volume's files were given to a group.
+    /// Makes the folder private if it contains only the store. It may have been made by hand, or given to a group.
     fn keep_others_out(&self) -> Result<(), LocalError> {
         let metadata = metadata(&self.0)?;
         let (owner, user) = (metadata.uid(), rustix::process::geteuid().as_raw());
@@ -209,7 +210,7 @@ impl Folder {
         if mode & 0o077 == 0 {
             return Ok(());
         }
-        // What anybody can write to, anybody may have written.
+        // A world-writable folder may already have been tampered with.
         if mode & 0o002 != 0 || !self.has_only_a_store_of(user) {
             return Err(LocalError::NotPrivate { path: self.0.clone(), mode: mode & 0o777 });
         }
@@ -243,7 +244,7 @@ fn make_private(path: &Path) -> Result<bool, LocalError> {
     match fs::metadata(path) {
         Ok(metadata) if metadata.is_dir() => return Ok(false),
         Ok(_) => return Err(LocalError::NotAFolder(path.to_owned())),
-        // Making it says what is wrong, if anything is.
+        // Creating the folder reports any error.
         Err(_) => {}
     }
     let failed = |error| LocalError::Io { what: "make the folder", path: path.to_owned(), error };

@@ -27,7 +27,7 @@ pub struct LocalLease {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
     at: Instant,
-    /// For how long the machine had been suspended. All who use the store sleep with it: its leases last longer by that.
+    /// The machine's total suspend time. A suspend extends the leases of this store.
     suspended_ns: u64,
 }
 
@@ -41,7 +41,7 @@ impl Sent {
 }
 
 impl LocalLease {
-    /// Asks for what sets the TTL anew.
+    /// Awaits a call that restarts the TTL.
     async fn prolong(
         &mut self,
         asked: impl Future<Output = Result<Option<Granted>>>,
@@ -53,7 +53,7 @@ impl LocalLease {
         Ok(())
     }
 
-    /// A lease is that of the process which acquired it: it may be free as soon as that has ended, whoever was forked from it.
+    /// A lease belongs to the process that acquired it. It may end with that process, even if a forked child lives on.
     fn check_process(&self) -> Result<()> {
         if !self.store.is_inherited() {
             return Ok(());

@@ -1,10 +1,10 @@
-//! What this machine and this process are: boot, namespaces.
+//! The boot and the namespaces of this process.
 
 use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 use super::error::LocalError;
 
-/// What must be the same for two processes to compare clocks and process ids.
+/// Two processes can compare clocks and process ids only if these are equal.
 #[derive(Clone, Debug)]
 pub(super) struct Machine {
     /// Changes with each boot, and may be another one in each container. None where /proc shows processes only: then any boot may be another one.

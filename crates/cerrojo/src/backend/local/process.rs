@@ -1,4 +1,4 @@
-//! Proof that a process has ended. Whatever is not proof means that it lives.
+//! Proof that a process has ended. Without proof it counts as alive.
 
 use std::{fs, os::fd::OwnedFd};
 
@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use super::machine::Machine;
 use crate::spi::BoundTo;
 
-/// What must be gone before a lease may be passed on early: all of it.
+/// The processes and groups that must all be gone before a lease is passed on early.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Proof {
-    /// Where the ids below mean something.
+    /// The namespace of the ids below.
     pid_namespace: u64,
     pub(super) processes: Vec<Process>,
     groups: Vec<i32>,
@@ -29,7 +29,7 @@ pub(super) struct Process {
     start: u64,
 }
 
-/// How a process stands.
+/// The state of a process.
 #[derive(Debug)]
 pub(super) enum Life {
     Gone,
@@ -40,7 +40,7 @@ pub(super) enum Life {
 }
 
 impl Proof {
-    /// What a request is bound to; `None`: nothing can prove its end, or one of the processes is unknown by now.
+    /// `None`: the request is bound to nothing, or one of its processes cannot be found.
     pub(super) fn of(bound_to: &BoundTo, machine: &Machine) -> Option<Self> {
         let (pids, groups) = match bound_to {
             BoundTo::ThisProcess => (vec![std::process::id()], vec![]),

@@ -1,7 +1,7 @@
 //! The requests that wait for the thread of an open store.
 //!
-//! Renewals come by the thousand. So calls go before them, and wait for one portion of them at most; and after each batch of calls it is the turn of
-//! a portion of renewals.
+//! Renewals come in thousands. So batches of calls and of renewals alternate, and a call waits for one batch of
+//! renewals at most.
 
 use std::{
     collections::VecDeque,
@@ -22,21 +22,21 @@ const CALLS_MAX: usize = 64;
 /// How many renewals make one: for so many a call may have to wait.
 const RENEWALS_MAX: usize = 256;
 
-/// A job, and which place it has.
+/// A job and its priority.
 pub(super) enum Request {
     Call(Job),
     Renewal(Job),
 }
 
-/// Where requests come in.
+/// The sending side of the queue.
 #[derive(Debug)]
 pub(super) struct Entrance {
     requests: Sender<Request>,
-    /// A channel with a bound would write all of its places when it is made: that took most of the time of opening a store.
+    /// Counted here, because a bounded channel initialises all its slots, which makes opening a store slow.
     waiting: Arc<AtomicUsize>,
 }
 
-/// What has come in and was not served yet.
+/// The requests that are not served yet.
 pub(super) struct Queue {
     requests: Receiver<Request>,
     waiting: Arc<AtomicUsize>,
@@ -70,7 +70,7 @@ impl Entrance {
 }
 
 impl Queue {
-    /// Whether anything is to be served by now.
+    /// Collects new requests. Returns whether there is work.
     pub(super) fn look(&mut self) -> bool {
         while let Ok(request) = self.requests.try_recv() {
             self.take(request);
@@ -97,7 +97,7 @@ impl Queue {
         }
     }
 
-    /// What is to be one transaction.
+    /// The jobs of the next transaction.
     pub(super) fn batch(&mut self) -> Vec<Job> {
         let is_turn_of_renewals = self.calls_were_served && !self.renewals.is_empty();
         self.calls_were_served = !(self.calls.is_empty() || is_turn_of_renewals);

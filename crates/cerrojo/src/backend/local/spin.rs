@@ -1,4 +1,4 @@
-//! A short look before blocking: an answer usually comes within microseconds, and being woken costs more.
+//! Spins briefly before blocking: an answer usually comes within microseconds, and a wake-up costs more.
 
 use std::{
     sync::atomic::{AtomicU32, Ordering},
@@ -7,13 +7,13 @@ use std::{
 
 use crate::clock::Instant;
 
-/// The longest look.
+/// The longest spin.
 const LOOK: Duration = Duration::from_micros(100);
-/// How many looks are left out after one that was in vain, since on a busy machine looking is a waste; and before the first, since a program that asks twice
-/// and ends has better things to do.
+/// How many spins are skipped after one that failed, and at the start. Spinning is a waste on a busy machine, and in a
+/// short program.
 const PAUSE: u32 = 7;
 
-/// Looks for an answer, and learns whether that is worth it.
+/// Spins for an answer, and learns whether that pays.
 #[derive(Debug)]
 pub(super) struct Spin {
     left_out: AtomicU32,
@@ -26,9 +26,9 @@ impl Default for Spin {
 }
 
 impl Spin {
-    /// What `look` finds within [`LOOK`], if it is worth looking.
+    /// Polls for up to [`LOOK`], unless this spin is skipped.
     pub(super) fn find<T>(&self, mut look: impl FnMut() -> Option<T>) -> Option<T> {
-        // A race on the counter costs a look more or less.
+        // A race on the counter costs one spin more or less.
         let left_out = self.left_out.load(Ordering::Relaxed);
         if left_out > 0 {
             self.left_out.store(left_out - 1, Ordering::Relaxed);

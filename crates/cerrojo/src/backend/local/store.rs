@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use record::signed;
 use rusqlite::{CachedStatement, Connection, Params, config::DbConfig, params};
 
 use super::{error::LocalError, folder::LOG_ROOM, machine::Machine, wake::PeerId};
 use crate::{LockName, OwnerId, StoreId};
 
-/// A longer write-ahead log is worked off when the store is opened: the first to open it has to read all of it.
+/// A longer write-ahead log is checkpointed on opening, because the first process to open it must read all of it.
 const LOG_LONG_BYTES: u64 = 256 * 1_024;
 
-/// A statement that stands in a file of its own.
+/// The statement in this SQL file.
 macro_rules! sql {
     ($name:literal) => {
         include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/backend/local/sql/", $name, ".sql"))
@@ -27,14 +28,13 @@ mod tokens;
 
 pub(super) use leases::{Ask, Granted, Held, Parting};
 pub(super) use line::{Standing, Waiting};
-use record::signed;
 pub(super) use record::{nanos, write_identity, write_proof};
 
 /// "CERR": marks the file as ours.
 const APPLICATION_ID: i64 = 0x4345_5252;
 const SCHEMA: i64 = 1;
 
-/// What later versions have added to the schema: its name, how to look for it, and how to make it.
+/// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
 const ADDED: [(&str, &str, &str); 2] = [
     ("lease_never_shorter", "SELECT count(*) FROM sqlite_schema WHERE name = ?1", sql!("complete")),
     (
@@ -55,18 +55,18 @@ pub(super) struct Tables {
     now: u64,
     /// Whether the batch has come near the synced mark.
     tokens_low: bool,
-    /// For how long the machine had been suspended when the tables were known to be right. None: they do not tell yet.
+    /// The machine's total suspend time that the tables account for. `None`: not read yet.
     suspended: Option<Duration>,
     /// Whether the batch is one step, which then needs no savepoint.
     alone: bool,
-    /// What follows once the batch is committed.
+    /// Applied once the batch is committed.
     news: News,
 }
 
-/// What a batch leads to outside of the tables.
+/// The effects of a batch outside the tables.
 #[derive(Debug, Default)]
 pub(super) struct News {
-    /// Who may enter.
+    /// The waiters to wake.
     pub(super) wakes: Vec<Wake>,
     /// Processes that were found to be gone: their sockets go too.
     pub(super) gone: Vec<PeerId>,
@@ -145,7 +145,7 @@ impl Tables {
         Ok(())
     }
 
-    /// Moves a long write-ahead log into the database. Whoever reads it meanwhile keeps it as it is: the next opener tries again.
+    /// Checkpoints a long write-ahead log. A concurrent reader prevents that; the next process tries again.
     pub(super) fn work_off_log(&self, log_bytes: u64) -> Outcome<()> {
         if log_bytes > LOG_LONG_BYTES {
             self.db.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?;
@@ -153,7 +153,7 @@ impl Tables {
         Ok(())
     }
 
-    /// Learns which store this is and how it stands, and notes another boot.
+    /// Reads the store's id and state, and records a new boot.
     fn recognise(&mut self) -> Outcome<()> {
         let (store_id, boot_id, time_ns, left) = self.db.query_row(sql!("store"), [], |row| {
             let boot_id: String = row.get(1)?;
@@ -170,7 +170,7 @@ impl Tables {
         if same_boot { Ok(()) } else { self.note_boot(same_clock) }
     }
 
-    /// Adds what a store of the first release has not.
+    /// Upgrades a store of the first release.
     fn complete(&mut self) -> Outcome<()> {
         for (what, there, add) in ADDED {
             let is_there: bool = self.db.query_row(there, [what], |row| row.get(0))?;
@@ -197,8 +197,8 @@ impl Tables {
         Ok(())
     }
 
-    /// The machine was started anew, or this is another container on it, or one where the boot cannot be told: nothing tells which. So no lease ends by it, and tokens go on above the
-    /// synced mark, since a power loss may have taken grants back.
+    /// The boot id is new or unknown. That may be a reboot or just another container, so no lease ends. Tokens continue
+    /// above the synced mark, because a power loss may have undone grants.
     fn note_boot(&mut self, same_clock: bool) -> Outcome<()> {
         self.tokens_low = true;
         self.synced(|tables| {
@@ -238,7 +238,7 @@ impl Tables {
         if self.is_in_batch() {
             return self.run("COMMIT").map_err(LocalError::into_commit);
         }
-        // The one step has said why.
+        // The single step has already reported the error.
         if self.alone { Ok(()) } else { Err(LocalError::RolledBack) }
     }
 

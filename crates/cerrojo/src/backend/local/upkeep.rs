@@ -1,4 +1,4 @@
-//! What an open store does for its files: it keeps cleaners away from them, and room for renewals on a disk that gets full.
+//! Protects the store's files from temp cleaners, and reserves disk space for renewals.
 
 use std::{fs::File, time::Duration};
 
@@ -7,9 +7,9 @@ use rustix::fs::{FlockOperation, flock};
 use super::{error::LocalError, folder::Folder};
 use crate::clock::Instant;
 
-/// How often the files are given the time of now. Cleaners of temporary folders go by days.
+/// How often the timestamps are updated. Cleaners of temporary folders count in days.
 pub(super) const TOUCH: Duration = Duration::from_secs(60 * 60);
-/// How often the room for the write-ahead log is looked after, if there are requests: whoever cuts the log off gives it up.
+/// How often a busy store reserves the log's space again: truncating the log frees it.
 const RESERVE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl Upkeep {
         Ok(upkeep)
     }
 
-    /// Does what is due.
+    /// Runs the tasks that are due.
     pub(super) fn look_after(&mut self, folder: &Folder) {
         let now = Instant::now();
         if now >= self.reserve_at {
@@ -37,7 +37,7 @@ impl Upkeep {
             self.reserve_at = now + RESERVE;
         }
         if now >= self.touch_at {
-            // A cleaner at work has it for itself: then the next time will do.
+            // Fails while a cleaner holds the lock. The next round tries again.
             let locked = flock(&self.folder, FlockOperation::NonBlockingLockShared);
             tell!(trace, ?locked, "the folder is kept from cleaners");
             folder.touch();

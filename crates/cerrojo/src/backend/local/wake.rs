@@ -1,8 +1,8 @@
-//! How a process learns that one of its waiters may enter: one socket and one thread, however many wait.
+//! Wakes the waiters of this process, with one socket and one thread for all of them.
 //!
-//! A release sends the owner ids that may enter to the socket of their process. The same thread watches
-//! the processes that hold what is waited for (a pidfd is readable when its process ends), and every [`TICK`] it
-//! gives a sign of life and looks at the tables itself, so that a lost wake-up costs no more than that.
+//! A release sends the next waiter's owner id to the socket of its process. The thread also watches the holders'
+//! processes by pidfd. Every [`TICK`] it records a heartbeat and reads the tables, so a lost wake-up costs no more than
+//! that.
 
 use std::{
     collections::HashMap,
@@ -30,9 +30,9 @@ use super::{
 };
 use crate::{OwnerId, spi::BoundTo};
 
-/// How often a process with waiters gives a sign of life and looks for what it was not told.
+/// How often a process with waiters records a heartbeat and checks for missed wake-ups.
 pub const TICK: Duration = Duration::from_millis(500);
-/// How long a sign of life lasts: for so long a stopped process at the head of a line holds the others up.
+/// How long a heartbeat is valid. A stopped process at the head of a queue delays the others for so long.
 pub(super) const PEER_LIVES: Duration = Duration::from_secs(2);
 /// How many holders' processes one process watches; beyond that their TTLs and the tick decide.
 const WATCHED_MAX: usize = 256;
@@ -121,7 +121,7 @@ impl Caller {
         Ok(Self { sockets, socket })
     }
 
-    /// Tells every process whose waiters may enter; the processes that cannot be reached are gone.
+    /// Sends the wake-ups. Returns the processes that cannot be reached, which have gone.
     pub(super) fn tell(&self, wakes: &[Wake]) -> Vec<PeerId> {
         let mut by_peer: HashMap<PeerId, Vec<u8>> = HashMap::new();
         for wake in wakes {
@@ -145,7 +145,7 @@ impl Caller {
             Err(error) => {
                 !matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound)
             }
-            // Else sent, or its queue is full and it will look by itself.
+            // A process with a full socket buffer also counts as reached: its tick reads the tables.
             Ok(_) => true,
         })
     }
@@ -169,7 +169,7 @@ struct State {
     ended: bool,
 }
 
-/// One waiter: told by its [`Notify`]; leaves when dropped.
+/// One waiter. It is registered until it is dropped.
 #[derive(Debug)]
 pub(super) struct Waiter {
     waiters: Arc<Waiters>,
@@ -189,7 +189,7 @@ impl Waiters {
         self.standing.clone()
     }
 
-    /// Starts to listen for `owner`, before it stands in line: so no call is missed.
+    /// Registers `owner` before it joins the queue, so that no wake-up is missed.
     pub(super) fn enter(
         self: &Arc<Self>,
         owner: OwnerId,
@@ -222,12 +222,12 @@ impl Waiters {
         })
     }
 
-    /// Watches for the end of the processes that hold what is waited for.
+    /// Watches for the end of a holder's processes.
     pub(super) fn watch(&self, proof: &Proof, machine: &Machine) {
         if !proof.can_be_seen_from(machine) {
             return;
         }
-        // It ended since the look at the tables. One of several that has ended is no news.
+        // The holder has ended since the tables were read.
         if proof.all_gone(machine) {
             self.call_all();
         } else if self.watch_each(&proof.processes) {
@@ -260,7 +260,7 @@ impl Waiters {
         self.state().waiting.values().for_each(|called| called.notify_one());
     }
 
-    /// Makes the listener look at what has changed, by an empty message to its socket.
+    /// Wakes the listener with an empty message.
     fn stir_listener(&self) {
         let sent = UnixDatagram::unbound().and_then(|socket| {
             socket.set_nonblocking(true)?;
@@ -331,7 +331,7 @@ impl Listener {
         }
     }
 
-    /// Blocks until there is a message, a watched process ends, or a tick has passed. True: a tick, or an end.
+    /// Blocks until a message comes, a watched process ends, or a tick has passed. True: a tick.
     fn wait(&self, waiters: &Waiters) -> bool {
         let (idle, watched) = copies_of_watched(waiters);
         let mut fds = vec![PollFd::new(&self.socket, PollFlags::IN)];
@@ -362,7 +362,7 @@ impl Listener {
         }
     }
 
-    /// The sign of life, and the look at the tables for what a wake-up did not tell.
+    /// Records a heartbeat, and reads the tables for missed wake-ups.
     fn look_after(&self, waiters: &Arc<Waiters>) {
         let (standing, waiters) = (waiters.standing(), Arc::downgrade(waiters));
         self.worker.send(move |tables: &mut Tables| {
@@ -378,7 +378,7 @@ impl Listener {
 }
 
 impl Waiters {
-    /// Calls those that may enter, and those that the tables do not know any more: they stand in line anew.
+    /// Wakes the waiters whose lock is free, and those that the tables have lost, which then queue again.
     fn take_note(&self, looked: &[Waiting], machine: &Machine) {
         let known: HashMap<OwnerId, &Waiting> =
             looked.iter().map(|waiting| (waiting.owner, waiting)).collect();

@@ -31,7 +31,7 @@ use crate::{
 const CLOSING_MAX: Duration = Duration::from_secs(1);
 
 type Outcome<T> = Result<T, LocalError>;
-/// What befell a whole batch.
+/// The result of a whole batch.
 pub(super) type BatchOutcome<T> = Result<T, Arc<LocalError>>;
 /// Says how a request ended, once the commit is known.
 pub(super) type Completion = Box<dyn FnOnce(BatchOutcome<()>) + Send>;
@@ -42,7 +42,7 @@ pub(super) type Job = Box<dyn FnOnce(BatchOutcome<&mut Tables>) -> Option<Comple
 #[derive(Debug)]
 pub(super) struct Worker {
     line: Arc<Line>,
-    /// Behind `line`: the thread ends once that is dropped.
+    /// Dropped after the channel, whose end stops the thread.
     _thread: Thread,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Worker {
 #[derive(Clone, Debug)]
 pub(super) struct WeakWorker(std::sync::Weak<Line>);
 
-/// The line of requests before the thread.
+/// The channel to the thread.
 #[derive(Debug)]
 struct Line {
     entrance: Entrance,
@@ -111,7 +111,7 @@ impl Drop for CallerCount<'_> {
 #[derive(Debug)]
 struct Progress {
     state: AtomicU8,
-    /// Later the thread does not start it either: when a process that stood still runs on, the caller may not have noticed yet.
+    /// The thread starts no request after this. After a pause of the process, the caller may not have timed out yet.
     due: Instant,
 }
 
@@ -202,7 +202,7 @@ impl Worker {
         self.ask(Request::Call, |tables| tables.step(step)).await
     }
 
-    /// The same for a renewal: one of many. Whatever becomes of it, what it has changed is right, so nothing need be undone.
+    /// The same for a renewal. It needs no savepoint: each of its changes is valid alone.
     pub(super) async fn renew<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
@@ -220,7 +220,7 @@ impl Worker {
         let (reply, mut answer) = oneshot::channel();
         let (_count, alone) = CallerCount::enter(&self.line.callers);
         let request = request(job(Arc::clone(&progress), step, reply));
-        // A keeper that looked for the answer to each renewal would send them one by one.
+        // A keeper that spun for each renewal would send them one by one.
         let looks = alone && matches!(request, Request::Call(_));
         self.line.enqueue(request)?;
         if looks && let Some(answer) = self.line.spin.find(|| answer.try_recv().ok()) {

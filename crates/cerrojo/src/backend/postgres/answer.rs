@@ -1,4 +1,4 @@
-//! What the store's functions answer, as values.
+//! The answers of the store's functions, as values.
 
 use std::{num::NonZeroU64, time::Duration};
 
@@ -12,8 +12,8 @@ use crate::{HolderInfo, Identity, LockName};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Granted {
     pub(super) number: NonZeroU64,
-    /// Until when, by the server's clock. It rises with each renewal, so a request names by it the state of the lease that it means. None: not told,
-    /// as by a store of the first release.
+    /// The end of the lease by the server's clock. Each renewal raises it, so it identifies the lease's state. `None`:
+    /// not reported, as by a store of the first release.
     pub(super) ends_us: Option<i64>,
 }
 
@@ -22,17 +22,17 @@ pub(super) struct Granted {
 pub(super) enum Answer {
     Granted(Granted),
     Held(Held),
-    /// The lease does not stand as the request has named it, and nothing was done.
+    /// The lease has another end than the request named. Nothing was done.
     Renewed(Held),
     Released,
     Gone(Present),
-    /// Somebody's transaction holds the row: ask again.
+    /// Another transaction holds the row: retry.
     Busy,
     /// It reached the store after its time limit, or its clock has jumped: nothing was done, ask again.
     Late,
 }
 
-/// Who has a lock that the request's owner does not have.
+/// The current holder of a lock that the request's owner does not hold.
 #[derive(Clone, Debug)]
 pub(super) enum Present {
     Holder(Held),
@@ -41,7 +41,7 @@ pub(super) enum Present {
     Untold,
 }
 
-/// Who has it, as the store tells.
+/// The holder, as the store reports it.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Held {
     pub(super) owner: String,
@@ -116,7 +116,7 @@ fn wrong(what: &str) -> PgError {
     PgError::Answer(what.to_owned())
 }
 
-/// One row of arrays, with the place of each request among those that were asked.
+/// Reads one row of arrays. Each answer comes with the index of its request.
 pub(super) fn of_batch(row: &Row) -> Result<Vec<(usize, Answer)>, PgError> {
     let requests: Vec<i64> = row.try_get("requests").map_err(PgError::Call)?;
     let outcomes: Vec<String> = row.try_get("outcomes").map_err(PgError::Call)?;

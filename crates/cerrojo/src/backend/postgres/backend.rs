@@ -24,11 +24,11 @@ use crate::{
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
 
-/// A renewal is given a sixth of its TTL, and this at least: a server that is merely slow does not get another connection to make.
+/// The shortest time limit of a renewal, so that a slow server is not burdened with reconnects.
 const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(250);
-/// How long a request that does not wait asks again for a name whose row somebody's transaction holds.
+/// How long a request that does not wait retries while another transaction holds the row.
 const BUSY_PATIENCE: Duration = Duration::from_secs(1);
-/// Between two such requests, at first and at most.
+/// The pause between requests while another transaction holds the row.
 const BUSY_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 /// Locks in one PostgreSQL database. Clones share three connections.
@@ -37,7 +37,7 @@ pub struct Postgres {
     pub(super) inner: Arc<Inner>,
 }
 
-/// What all leases and waiters of a store share.
+/// The state that all leases and waiters of a store share.
 #[derive(Debug)]
 pub(super) struct Inner {
     /// The server and the table as messages name them.
@@ -68,8 +68,8 @@ impl Inner {
         self.workers.ask(ask, self.call_limit).await.map_err(|error| error.at(&self.place))
     }
 
-    /// Asks until the row is nobody's, within `limit`. The last time, too, there is time for an answer: past its limit a request's connection
-    /// is given up, and others' requests with it.
+    /// Retries while the row is busy, within `limit`. The last attempt also has time for its answer: a timeout closes
+    /// the connection, and fails other requests too.
     async fn ask_until_free(
         &self,
         ask: Ask,
@@ -88,7 +88,7 @@ impl Inner {
         }
     }
 
-    /// What a renewal is given: after two without an answer there is time for a third, on a new connection.
+    /// The time limit of a renewal. After two timeouts there is time for a third attempt, on a new connection.
     pub(super) fn renewal_limit(&self, ttl: Ttl) -> Duration {
         (ttl.get() / 6).max(RENEWAL_LIMIT_MIN).min(self.call_limit)
     }
@@ -109,7 +109,7 @@ impl Inner {
         }
     }
 
-    /// Takes back what the owner holds or waits for, also if it has been renewed since `ends_us`. False: it did not hold the lock.
+    /// Removes the owner's lease or queue entry, even if it was renewed since `ends_us`.
     pub(super) async fn release(
         &self,
         name: &LockName,
@@ -255,7 +255,7 @@ impl Postgres {
         }
     }
 
-    /// Stands in the store's line until granted, or until nobody waits any more.
+    /// Waits in the store's queue until the lock is granted or the request ends.
     async fn wait_in_line(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
         let Inner { waiters, ears, .. } = &*self.inner;
         let mut place = None;
@@ -271,7 +271,7 @@ impl Postgres {
             pause = Pause::default();
             let place =
                 place.get_or_insert_with(|| waiters.enter(request.owner().to_hex().into_bytes()));
-            // What has been said since then was not said to us.
+            // If the channel has changed, notifications may have been missed.
             let is_deaf = channel != ears.channel();
             place.ask_again_in(match is_deaf {
                 true => Duration::ZERO,
@@ -295,7 +295,7 @@ impl Postgres {
         }
     }
 
-    /// None: the news say too little, or come from before the store's latest answer, by which it was not ours any more; the store is asked.
+    /// `None`: the notification is incomplete, or older than the store's last refusal. The waiter then asks the store.
     fn handed_over(
         &self,
         request: &Request,
@@ -313,7 +313,7 @@ impl Postgres {
         self.lease(request, granted, (yours.asked, ttl)).map(Some)
     }
 
-    /// Waiting is over, and all that was learned is that somebody's transaction holds the row.
+    /// Waiting is over, and another transaction still holds the row.
     async fn busy_to_the_end(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
         self.leave(request).await;
         if request.is_cancelled() {
@@ -322,12 +322,11 @@ impl Postgres {
         Err(self.inner.busy(request.name()).await.at(&self.inner.place))
     }
 
-    /// What cannot be taken back now ends by itself: a place by its lease, a lock that has just been handed over by its
-    /// short expiry. Answers who has the lock.
+    /// Leaves the queue and returns the holder. If that fails, the entry or a provisional grant expires by itself.
     async fn leave(&self, request: &Request) -> Present {
         match self.inner.release_whole(request.name(), request.owner(), None).await {
             Ok(Answer::Gone(present)) => present,
-            // It was ours for a moment, and is the next one's.
+            // The lock was ours for a moment, and has been passed on.
             Ok(_) => Present::Nobody,
             Err(error) => {
                 tell!(debug, lock = %request.name(), %error, "could not leave the line");
@@ -350,7 +349,7 @@ impl Backend for Postgres {
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
         if request.is_waiting() {
-            // Boxed: what does not wait does not carry its memory.
+            // Boxed, to keep the future small for requests that do not wait.
             return Box::pin(self.wait_in_line(request)).await;
         }
         self.try_once(request).await
@@ -364,7 +363,7 @@ impl Backend for Postgres {
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        // No lease ends then: the store tells how it stands.
+        // No lease ends at 0, so the first attempt only reads the real end.
         let unseen = self.inner.workers.tells_ends().then_some(0);
         match self.inner.release(name, owner, unseen).await? {
             true => Ok(()),
@@ -417,7 +416,7 @@ impl Inspect for Postgres {
     }
 }
 
-/// Without the login.
+/// The servers and the table, for messages. Has no login.
 pub(super) fn place(config: &Config) -> String {
     let server = &config.server;
     let ports = server.get_ports();

@@ -1,4 +1,4 @@
-//! Requests that travel together: one statement, one transaction, one commit.
+//! A batch of requests: one statement, one transaction, one commit.
 
 use std::{
     error::Error,
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{Identity, LockName, OwnerId, Ttl, clock::Instant, kit::sql::Names};
 
-/// What is asked of one name.
+/// A request for one name.
 #[derive(Clone, Debug)]
 pub(super) struct Ask {
     pub(super) name: LockName,
@@ -32,7 +32,7 @@ pub(super) enum What {
     Acquire {
         ttl: Ttl,
         identity: std::sync::Arc<Identity>,
-        /// Where a waiter hears, empty where it does not; none for one that does not wait.
+        /// The waiter's notification channel; empty if it polls. `None`: the request does not wait.
         channel: Option<String>,
         asked: Instant,
     },
@@ -40,12 +40,12 @@ pub(super) enum What {
         ttl: Ttl,
     },
     Release {
-        /// The lease that is meant, by its end; none: whatever the owner has.
+        /// The end of the lease to release. `None`: any lease or queue entry of the owner.
         ends_us: Option<i64>,
     },
 }
 
-/// The functions, in the order in which a statement runs them: what lasts least comes first.
+/// The functions, in the order in which a statement runs them.
 const FUNCTIONS: [Function; 4] = [
     Function { name: "acquire", arrays: 6, numbers: 3 },
     Function { name: "renew", arrays: 3, numbers: 1 },
@@ -61,7 +61,7 @@ struct Function {
     numbers: usize,
 }
 
-/// Secrets: the driver shows the parameters of prepared statements to whoever listens.
+/// Hides the owner ids: the driver logs the parameters of prepared statements.
 #[derive(Default)]
 struct Owners(Vec<String>);
 
@@ -90,11 +90,11 @@ impl ToSql for Owners {
 /// The columns of one function's requests.
 #[derive(Default)]
 struct Columns {
-    /// Where each request stands among all.
+    /// The index of each request in the batch.
     places: Vec<usize>,
     names: Vec<String>,
     owners: Owners,
-    /// TTLs in ms; for what is given back, ends in µs.
+    /// TTLs in ms; for releases, ends in µs.
     times: Vec<i64>,
     identities: Vec<String>,
     channels: Vec<Option<String>>,
@@ -137,7 +137,7 @@ pub(super) struct Batch {
     numbers: [i64; 3],
 }
 
-/// What holds for a batch as a whole.
+/// The parameters of a whole batch.
 pub(super) struct Terms {
     /// The tables that are to grant.
     pub(super) table: i64,
@@ -209,7 +209,7 @@ impl Batch {
         parameters
     }
 
-    /// What the server's clock showed meanwhile.
+    /// The server's clock during the batch.
     pub(super) fn clock(rows: &[Row], read_at: Instant) -> Option<ServerClock> {
         let micros = rows.last()?.try_get("clock_us").ok()?;
         Some(ServerClock { read_at, micros })

@@ -18,8 +18,8 @@ use crate::{
 /// How waiters learn that they have been made the owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Listen {
-    /// By LISTEN on one more connection to the same address. Where that is not heard, behind a pooler in transaction mode, they
-    /// poll, and a warning says so once.
+    /// By LISTEN on one more connection to the same address. If no notifications arrive, as behind a pooler in
+    /// transaction mode, waiters poll and one warning is logged.
     #[default]
     Here,
     /// By LISTEN on a connection to the server itself, past the pooler that the others go through.
@@ -37,7 +37,7 @@ pub enum Listen {
 /// Everything that a store is made of.
 #[derive(Clone, Debug)]
 pub(super) struct Config {
-    /// What the driver reads itself. Hides its password.
+    /// The driver's own settings. Its `Debug` hides the password.
     pub(super) server: tokio_postgres::Config,
     pub(super) password: Password,
     pub(super) tls: Tls,
@@ -47,14 +47,14 @@ pub(super) struct Config {
 }
 
 impl Config {
-    /// The configurations by which a server is looked for, one for each host, with the password of now.
+    /// One configuration for each host, with the current password.
     pub(super) fn servers(&self) -> std::result::Result<Vec<tokio_postgres::Config>, PgError> {
         let mut servers = hosts::each(&self.server, self.tls.mode);
         self.password.tell(&mut servers)?;
         Ok(servers)
     }
 
-    /// Where waiters are told.
+    /// The configuration of the listener's connection.
     pub(super) fn for_listening(&self) -> Self {
         let Listen::At { host, port } = &self.listen else {
             return self.clone();
@@ -115,7 +115,8 @@ impl Builder {
 
     /// Where the password comes from, asked anew for each connection: for one that is rotated, or a token that expires.
     ///
-    /// It answers at once, as from memory or a small file. What has to be fetched over a network is best kept fresh by a task of your own.
+    /// `source` must return at once, as from memory or a small file. Refresh a password from the network in a task of
+    /// your own.
     ///
     /// ```no_run
     /// # use cerrojo::backend::postgres::Postgres;
@@ -198,7 +199,7 @@ impl Builder {
         super::init::init(&config, &roles?).await
     }
 
-    /// What [`Builder::init`] would run, for somebody to read and apply.
+    /// The SQL that [`Builder::init`] would run, to review and apply by hand.
     ///
     /// # Errors
     ///

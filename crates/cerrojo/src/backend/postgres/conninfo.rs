@@ -1,4 +1,4 @@
-//! A text that says which server it is and how it is reached: a URL, or keywords and values, as libpq reads them.
+//! Connection strings as libpq reads them: a URL, or keywords and values.
 
 use std::{
     collections::BTreeMap,
@@ -49,7 +49,7 @@ pub(super) fn parse(text: &str) -> Parsed<Config> {
     Ok(Config { server, password, tls, names, listen, call_limit })
 }
 
-/// What libpq would take for granted, and what a lock cannot do without.
+/// Applies libpq's defaults, and the settings that locks need.
 fn settle(server: &mut tokio_postgres::Config, mode: Mode, call_limit: Duration) {
     if server.get_hosts().is_empty() {
         // TLS and errors need a name.
@@ -72,7 +72,7 @@ fn settle(server: &mut tokio_postgres::Config, mode: Mode, call_limit: Duration)
     server.keepalives(true).keepalives_idle(idle).keepalives_interval(idle).keepalives_retries(2);
 }
 
-/// What was read, by the driver and by us.
+/// A parsed connection string: the driver's part and ours.
 struct Said {
     server: tokio_postgres::Config,
     options: Options,
@@ -124,7 +124,7 @@ impl Said {
         Ok(Self { server, options })
     }
 
-    /// What is said already counts, and then what the service has.
+    /// Fills in the settings of the service. Explicit settings win.
     fn ask_service(&mut self) -> Parsed<()> {
         let file = self.options.path("servicefile");
         let Some(name) = self.options.take("service").filter(|name| !name.is_empty()) else {
@@ -138,7 +138,7 @@ impl Said {
             self.options.0.entry(name).or_insert(value);
         }
         hosts::fill_in(&mut self.server, &server);
-        // Nobody can tell whether these were said: what differs from the driver's default was.
+        // A value counts as explicit if it differs from the driver's default.
         if self.server.get_channel_binding() == ChannelBinding::Prefer {
             self.server.channel_binding(server.get_channel_binding());
         }
@@ -169,7 +169,7 @@ impl Said {
     }
 }
 
-/// The driver's own words are about keys, ports and numbers; the text it read is not among them.
+/// The driver's message is safe to show: it does not repeat the text.
 fn unreadable(error: &tokio_postgres::Error) -> String {
     let why = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
     format!("neither a URL nor keywords and values, as libpq has them: {why}")
@@ -182,7 +182,7 @@ fn is_torn(head: &str) -> bool {
     host.contains('@') || path.rsplit_once('@').is_some_and(|(_, host)| host.contains('/'))
 }
 
-/// Whether it may be so where something else is wrong, too.
+/// A weaker test, for a text that has already failed to parse.
 fn is_perhaps_torn(text: &str) -> bool {
     let behind = text.split_once("://").map_or(text, |(_, behind)| behind);
     behind.split_once(['/', '?']).is_some_and(|(_, rest)| rest.contains('@'))
@@ -217,12 +217,12 @@ fn value(text: &str) -> Parsed<(String, &str)> {
     }
 }
 
-/// What the driver does not read.
+/// The options that the driver does not read.
 #[derive(Default)]
 struct Options(BTreeMap<String, String>);
 
 impl Options {
-    /// Keeps what is ours, and answers what is the driver's.
+    /// Keeps an option of ours, and returns the value of one for the driver.
     fn sort(&mut self, name: &str, value: &str) -> Parsed<Option<String>> {
         match keywords::reader(name, value)? {
             Reader::Driver(value) => return Ok(Some(value)),

@@ -1,4 +1,4 @@
-//! Connections to the server, and everything that is done with one: within a time limit, or it is given up.
+//! Connections to the server. Every call has a time limit.
 
 use std::{
     future::{Future, poll_fn},
@@ -36,7 +36,7 @@ type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
 /// A parameter with its type: a statement need not be prepared for it.
 pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
-/// One connection. It moves only while somebody waits for something here: there is no task of its own behind it.
+/// One connection. It has no task: it makes progress only while one of its methods is awaited.
 pub(super) struct Wire {
     client: Client,
     connection: Connection<Socket, Stream>,
@@ -50,10 +50,10 @@ pub(super) struct Wire {
     is_over: bool,
 }
 
-/// What the server says beside its answers.
+/// Receives the server's notices and notifications.
 struct Heard {
     ear: Ear,
-    /// Whether a commit since the latest question may be on no standby.
+    /// Whether a commit of the last call may be on no standby.
     is_unconfirmed: bool,
 }
 
@@ -65,12 +65,12 @@ impl Heard {
     }
 }
 
-/// Hears what the server says of its own accord.
+/// Handles the server's asynchronous messages.
 pub(super) type Ear = Box<dyn FnMut(AsyncMessage) + Send>;
 
 impl Wire {
-    /// A connection that is there within the limit, or never. Of several servers that take writes it leads to the one with the newest timeline: the others
-    /// were primaries before a failover, and are back. Once one is there, the others have `others` to answer.
+    /// Connects within the time limit. Among several writable servers it takes the one with the newest timeline: the
+    /// others are old primaries. After the first success, the rest have `others` to answer.
     pub(super) async fn dial(config: &Config, others: Duration) -> Result<Self, PgError> {
         let tls = config.tls.connector()?;
         let (servers, limit) = (config.servers()?, config.dial_limit());
@@ -86,7 +86,7 @@ impl Wire {
         newest
     }
 
-    /// The same, to a store of locks: says which.
+    /// Connects, and identifies the lock store.
     pub(super) async fn dial_store(
         config: &Config,
         others: Duration,
@@ -114,13 +114,13 @@ impl Wire {
         let (tls, timeline) = (tls.clone(), 0);
         let mut wire =
             Self { client, connection, heard, tls, timeline, is_direct: false, is_over: false };
-        // Whoever dials has a limit for all of it.
+        // The caller sets the time limit.
         let told = wire.drive(Instant::from_nanos(u64::MAX), greeting::timeline).await?;
         (wire.timeline, wire.is_direct) = told;
         Ok(wire)
     }
 
-    /// What `work` answers, before `end`. After an error of the connection itself it is of no further use.
+    /// Runs `work` until `end`. After an error of the connection itself, the connection is unusable.
     pub(super) async fn drive<'a, T, F>(
         &'a mut self,
         end: Instant,
@@ -133,7 +133,7 @@ impl Wire {
         self.heard.is_unconfirmed = false;
         let mut work = pin!(work(&self.client));
         let both = poll_fn(|cx| {
-            // First what has arrived, then whoever waits for it, then what it sends.
+            // First read, then poll the work, then write.
             let cut = poll_connection(&mut self.connection, cx, &mut self.heard);
             if let Poll::Ready(answer) = work.as_mut().poll(cx) {
                 return Poll::Ready(answer);
@@ -169,7 +169,7 @@ impl Wire {
         .await
     }
 
-    /// The same for what is asked again and again: it is prepared, unless a [pooler](super::pooled) may have another connection do it the next time.
+    /// The same for a frequent statement. It is prepared, except behind a pooler, which may switch connections.
     pub(super) async fn repeat(
         &mut self,
         end: Instant,
@@ -217,17 +217,16 @@ impl Wire {
         .await
     }
 
-    /// From now on this hears it.
     pub(super) fn hear_with(&mut self, ear: Ear) {
         self.heard.ear = ear;
     }
 
-    /// Hears until the connection is cut. May be dropped at any time.
+    /// Receives messages until the connection breaks. Cancel safe.
     pub(super) async fn hear(&mut self) -> PgError {
         poll_fn(|cx| poll_connection(&mut self.connection, cx, &mut self.heard)).await
     }
 
-    /// Says good-bye, so that the server's log has no complaint, as soon as all is answered; how it ended then.
+    /// Closes cleanly once all requests are answered. Returns how the connection ended.
     pub(super) async fn closed(self) -> PgError {
         let Self { client, mut connection, mut heard, is_over, .. } = self;
         if is_over {
@@ -237,7 +236,7 @@ impl Wire {
         poll_fn(|cx| poll_connection(&mut connection, cx, &mut heard)).await
     }
 
-    /// Asks the server, on a connection that does not count, to end what is under way here. Not a [pooler](super::pooled).
+    /// Sends a cancel request for the running statement, except through a pooler.
     pub(super) fn cancel(&self) -> impl Future<Output = ()> + Send + use<> {
         let (token, tls) = (self.client.cancel_token(), self.tls.clone());
         let is_direct = self.is_direct;
@@ -268,13 +267,13 @@ async fn connect_by(
     };
     tell!(debug, error = %first, "connecting again, with TLS instead of without or the other way round");
     match server.clone().ssl_mode(other).connect(tls.clone()).await {
-        // That is not the way, so the first error tells more.
+        // The fallback was refused too, so the first error is more useful.
         Err(second) if is_shut_out(&second) || is_of_tls(&second) => Err(first),
         connected => connected,
     }
 }
 
-/// What is better than nothing: the newer of two connections, or the later of two failures.
+/// The newer of two connections, or the later of two failures.
 fn newer(one: Result<Wire, PgError>, other: Result<Wire, PgError>) -> Result<Wire, PgError> {
     match (one, other) {
         (Ok(one), Ok(other)) if one.timeline < other.timeline => Ok(other),
@@ -299,7 +298,7 @@ fn poll_connection(
     }
 }
 
-/// Whether pg_hba.conf lets nobody in who comes like this.
+/// Whether pg_hba.conf refuses this kind of connection.
 fn is_shut_out(error: &tokio_postgres::Error) -> bool {
     error.code() == Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
 }

@@ -1,23 +1,23 @@
-//! What a server or a pooler says that leaves it open whether a statement was done. Pure.
+//! Which errors of a server or pooler leave the outcome of a statement unknown.
 //!
-//! An error undoes its transaction; but the end of a connection may be told after the commit, and a pooler knows only that its connection is gone. So
-//! what is not certainly "nothing was done" is open.
+//! An error rolls back its transaction. But a connection may end after the commit, and a pooler knows only that its
+//! connection has gone. So the outcome is unknown unless it is certain that nothing was done.
 
 use tokio_postgres::error::{DbError, Severity};
 
-/// SQLSTATEs, or how they begin, of whoever does not know: connections that broke, where PgBouncer's own words all have 08P01, and statements and
-/// transactions of which the server itself says so.
+/// The SQLSTATE prefixes of unknown outcomes: connection errors (PgBouncer always uses 08P01), and "statement
+/// completion unknown".
 const OPEN: [&str; 2] = ["08", "40003"];
 /// Ends of a connection that was idle: no statement was under way.
 const IDLE: [&str; 2] = ["25P03", "57P05"];
-/// How PgBouncer's words begin to a client whose statement has reached no server.
+/// PgBouncer's messages for a statement that has reached no server.
 const NOT_PASSED_ON: [&str; 4] = [
     "query_wait_timeout",
     "client_login_timeout",
     "server login has been failing",
     "pgbouncer cannot connect to server",
 ];
-/// Where the server gives up waiting for its synchronous standbys. Its words are in the language of `lc_messages`; this is not.
+/// The routine in which the server stops waiting for synchronous standbys. Unlike the message, it is not translated.
 const GIVES_UP_STANDBYS: &str = "SyncRepWaitForLSN";
 
 /// Whether the statement that failed so may have been done.
@@ -25,7 +25,7 @@ pub(super) fn is_open(error: &DbError) -> bool {
     leaves_open(error.code().code(), is_end(error), error.message())
 }
 
-/// Whether the connection on which this was said is of no further use.
+/// Whether this error ends the connection.
 pub(super) fn is_end(error: &DbError) -> bool {
     let is_fatal = match error.parsed_severity() {
         Some(severity) => matches!(severity, Severity::Fatal | Severity::Panic),

@@ -82,7 +82,7 @@ pub(super) enum PgError {
     #[error("somebody's transaction holds the row of `{name}`{by}")]
     Busy {
         name: String,
-        /// Whose it is, where that is known: after a colon.
+        /// A colon and the blocking transactions, if they are known.
         by: String,
     },
     #[error(
@@ -110,7 +110,7 @@ pub(super) const LOST: &str = "CR003";
 const NEWER: &str = "CR004";
 const OTHER_TABLES: &str = "CR006";
 
-/// What will never work until somebody changes something.
+/// Errors that no retry can mend.
 const NEVER: [SqlState; 13] = [
     SqlState::INVALID_PASSWORD,
     SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
@@ -127,12 +127,11 @@ const NEVER: [SqlState; 13] = [
     SqlState::DUPLICATE_TABLE,
 ];
 
-/// What a server says that does not let us in.
+/// The errors of a refused login.
 const LOGIN: [SqlState; 2] =
     [SqlState::INVALID_PASSWORD, SqlState::INVALID_AUTHORIZATION_SPECIFICATION];
 
-/// After which all connections are greeted anew: a primary that has become a standby, for another one is the primary now; and tables
-/// that were dropped, for those that come after them are another store.
+/// Errors after which all connections are replaced: the primary has become a standby, or the tables were dropped.
 const ANOTHER: [&str; 5] = ["25006", "42883", "42P01", "3F000", OTHER_TABLES];
 
 impl PgError {
@@ -146,7 +145,7 @@ impl PgError {
         }
     }
 
-    /// The same of the first connection: a standby there was named by mistake, one that is there later is a failover under way.
+    /// The same for the first connection. A standby is a mistake then; later it is a failover in progress.
     pub(super) fn at_first(self, place: &str) -> Error {
         let message = format!("postgres at {place}: {self}{}", self.advice());
         let kind = if self.is_standby() { ErrorKind::Invalid } else { self.kind() };
@@ -190,7 +189,7 @@ impl PgError {
         }
     }
 
-    /// Whether the connection is as good as before: the server has answered, if by an error.
+    /// Whether the connection is still usable after this error.
     pub(super) fn leaves_connection(&self) -> bool {
         match self {
             Self::Call(error) => error
@@ -200,7 +199,7 @@ impl PgError {
         }
     }
 
-    /// Whether the server says by it that it ends the connection.
+    /// Whether the server ends the connection with this error.
     pub(super) fn is_end(&self) -> bool {
         match self {
             Self::Dial(error) | Self::Call(error) => error.as_db_error().is_some_and(doubt::is_end),
@@ -208,7 +207,7 @@ impl PgError {
         }
     }
 
-    /// Whether another store may be there, or comes to be.
+    /// Whether the primary or the tables may have changed.
     pub(super) fn doubts_store(&self) -> bool {
         match self {
             Self::Call(error) => error.code().is_some_and(|code| ANOTHER.contains(&code.code())),
@@ -216,7 +215,7 @@ impl PgError {
         }
     }
 
-    /// Whether a row was not to be had in time.
+    /// Whether the wait for a row lock has timed out.
     pub(super) fn is_impatience(&self) -> bool {
         matches!(self, Self::Call(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE))
     }
@@ -265,7 +264,7 @@ impl PgError {
         }
     }
 
-    /// A function of the server's own that is not for everyone there.
+    /// The built-in function that the role may not execute.
     fn refused_function(&self) -> Option<&str> {
         match self {
             Self::Shared(error) => error.refused_function(),
@@ -298,7 +297,7 @@ impl PgError {
     }
 }
 
-/// What the server or the system said, which the driver leaves to the source.
+/// The message of the server or the system, which the driver keeps in the error's source.
 fn said(error: &tokio_postgres::Error) -> String {
     match error.as_db_error() {
         Some(said) => {
@@ -345,7 +344,7 @@ pub(super) fn is_of_tls(error: &tokio_postgres::Error) -> bool {
     error.to_string().contains("TLS") || io_cause(error).is_some_and(is_of_rustls)
 }
 
-/// What is said there is not to be understood.
+/// Whether the peer speaks another protocol.
 fn is_of_another_kind(error: &tokio_postgres::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, Other};
     io_cause(error).is_some_and(|cause| {

@@ -5,20 +5,20 @@ use tokio_postgres::{Client, types::Type};
 use super::{error::PgError, pooled, schema::VERSION, server_clock::ServerClock};
 use crate::{StoreId, clock::Instant, kit::sql::Names};
 
-/// What the server tells of itself.
+/// The result of the handshake.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct About {
     pub(super) store: StoreId,
-    /// What a request for a grant shows.
+    /// The table's OID, which each acquire names.
     pub(super) table: i64,
     pub(super) clock: ServerClock,
-    /// Whether the store tells until when leases run, and takes requests that name it. That of the first release does not.
+    /// Whether the store reports the ends of leases, and takes requests that name them. The first release does not.
     pub(super) tells_ends: bool,
-    /// Whether it tells whose transactions hold a row. That of earlier versions does not.
+    /// Whether the store reports which transactions hold a row. Earlier versions do not.
     pub(super) names_blockers: bool,
 }
 
-/// The timeline of the WAL that the server writes, 0 for a standby; and whether it is the server itself that we speak to.
+/// The server's WAL timeline (0 for a standby), and whether the connection is direct, without a pooler.
 pub(super) async fn timeline(client: &Client) -> Result<(i64, bool), PgError> {
     let statement = include_str!("sql/timeline.sql");
     // A pooler connects only then.
@@ -29,7 +29,7 @@ pub(super) async fn timeline(client: &Client) -> Result<(i64, bool), PgError> {
     Ok((row.try_get("timeline").map_err(PgError::Call)?, is_direct))
 }
 
-/// Refuses what cannot be used: no store, one of another version or from another cluster, a standby, an encoding that would fold names.
+/// Refuses a missing store, one of another version or cluster, a standby, and an encoding that would fold names.
 pub(super) async fn greet(client: &Client, names: &Names) -> Result<About, PgError> {
     let statement = names.fill_in(include_str!("sql/greet.sql"));
     // A pooler connects only then.

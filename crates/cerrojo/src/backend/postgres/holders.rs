@@ -1,4 +1,4 @@
-//! Who holds what, and taking it from them.
+//! Listing, breaking and pruning locks.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::{
 /// How many rows one step of pruning looks at.
 const PRUNE_STEP: i64 = 1_000;
 
-/// How long an error waits for the names in it.
+/// The time limit for finding the blocking transactions.
 const BLOCKERS_LIMIT: Duration = Duration::from_millis(250);
 
 /// The token and the end of no lease.
@@ -57,7 +57,7 @@ impl Inner {
         rows.first().map(|row| Held::of_row(row).map(|(name, held)| held.info(name))).transpose()
     }
 
-    /// That nobody got at the name's row, and whose transaction it is that holds it, if the store tells at once.
+    /// The error for a busy row. It names the blocking transactions if the store reports them quickly.
     pub(super) async fn busy(&self, name: &LockName) -> PgError {
         let told = async {
             match self.workers.names_blockers() {
@@ -75,8 +75,7 @@ impl Inner {
         PgError::Busy { name: name.as_str().to_owned(), by }
     }
 
-    /// Says who had it: the one that was there when it was asked for. It is looked for first, and broken as it was seen; the next holder is not meant. Asks
-    /// again while somebody's transaction holds the row.
+    /// Breaks the grant that the first read finds, and no later one. Returns its holder. Retries while the row is busy.
     pub(super) async fn break_until_free(
         &self,
         name: &LockName,

@@ -1,4 +1,4 @@
-//! The servers that one URL names: each is asked by a configuration of its own, so that one that is stopped keeps nobody from the next.
+//! The servers of one URL. Each has its own configuration, so that a stalled server does not delay the next.
 
 use tokio_postgres::{
     Config,
@@ -27,7 +27,7 @@ pub(super) fn each(server: &Config, mode: Mode) -> Vec<Config> {
     servers
 }
 
-/// What is asked of a host first. A unix socket has no TLS.
+/// The TLS mode of the first attempt. A unix socket has no TLS.
 pub(super) fn ssl_mode(mode: Mode, host: Option<&Host>) -> SslMode {
     match (host, mode) {
         #[cfg(unix)]
@@ -65,7 +65,7 @@ pub(super) fn moved(server: &Config, host: &Host, port: u16, mode: Mode) -> Conf
     there
 }
 
-/// Whatever a login has that is not set yet.
+/// Copies the login settings that are not set yet.
 pub(super) fn fill_in(there: &mut Config, from: &Config) {
     if let (None, Some(user)) = (there.get_user(), from.get_user()) {
         there.user(user);

@@ -13,7 +13,7 @@ use crate::{Result, clock::Instant};
 
 pub(super) async fn init(config: &Config, quoted_roles: &[String]) -> Result<()> {
     match make(config, quoted_roles).await {
-        // Whoever may only use a store is told that all is there, if it is.
+        // A role without the right to create succeeds if the store is up to date.
         Err(error) if error.lacks_right() && quoted_roles.is_empty() => {
             match is_up_to_date(config).await {
                 Ok(true) => Ok(()),

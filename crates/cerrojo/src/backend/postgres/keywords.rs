@@ -1,17 +1,17 @@
-//! The keywords of libpq, and what becomes of each here.
+//! How each keyword of libpq is handled.
 
-/// Who reads a keyword.
+/// The reader of a keyword.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reader {
     /// This store.
     Store,
-    /// The driver, perhaps in words of its own.
+    /// The driver, with this value.
     Driver(String),
-    /// Nobody: it changes nothing here.
+    /// The keyword has no effect here.
     Nobody,
 }
 
-/// Those that the driver does not know, or not all of.
+/// The keywords that the driver does not fully support.
 const OWN: [&str; 11] = [
     "schema",
     "table",

@@ -1,4 +1,4 @@
-//! A lease, and what it asks of the server.
+//! A lease of the PostgreSQL store.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ pub struct PostgresLease {
     /// The one asked for.
     pub(super) whole_ttl: Ttl,
     pub(super) counted_from: Instant,
-    /// As the store has last told of it. One that was handed over does not know it until its first renewal, which is soon.
+    /// The end that the store last reported. A handed-over lease learns it at its first renewal.
     pub(super) ends_us: Option<i64>,
 }
 
@@ -59,7 +59,7 @@ impl Lease for PostgresLease {
             return Err(not_held(&self.name));
         };
         self.ends_us = granted.ends_us;
-        // A late request of ours may have been granted it anew, by a token that nobody was told: this grant has ended.
+        // A late request of ours may have got a new grant, with another token. This grant has ended then.
         if granted.number != self.grant.number {
             return Err(not_held(&self.name));
         }

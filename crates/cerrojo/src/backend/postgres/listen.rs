@@ -1,4 +1,4 @@
-//! Hears on one connection that waiters of this process have been made owners.
+//! The listener: one connection that receives the notifications for all waiters of a store.
 
 use std::{
     sync::{
@@ -27,22 +27,22 @@ use crate::{
     runtime::rng,
 };
 
-/// How often the connection is tried.
+/// How often the connection is checked.
 const HEARTBEAT: Duration = Duration::from_secs(10);
-/// How long it rests after a failure, at first and at most.
+/// The pause before reconnecting, at first and at most.
 const REST: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(10));
-/// How long it rests where nothing is heard, in the end: a server that was busy is heard when it is asked again.
+/// The longest pause if no notifications arrive. The server may only have been busy.
 const REST_UNHEARD: Duration = Duration::from_secs(60);
-/// How long a waiter that hears nothing leaves between its requests: at least, at most, and for each that waits in this process.
+/// The polling interval without notifications: at least, at most, and for each waiter of this process.
 const POLL: (Duration, Duration, Duration) =
     (Duration::from_millis(100), Duration::from_secs(1), Duration::from_millis(1));
-/// What we say to ourselves to learn whether it is heard.
+/// The payload of the test notification.
 const HELLO: &str = "hello";
-/// Whoever notifies waits for all others who do, and they may be waiting for a standby: the connection is not to be lost by that.
+/// NOTIFY waits for all other notifiers, which may wait for a standby. The lock timeout saves the connection then.
 const SAY: &str =
     "SELECT pg_catalog.set_config('lock_timeout', $3, true), pg_catalog.pg_notify($1, $2)";
 
-/// The ears of a store's waiters.
+/// Owns the listening task, which ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Ears {
     shared: Arc<Shared>,
@@ -78,7 +78,7 @@ impl Ears {
         Self { shared: Arc::new(shared), _ends: ended.drop_guard() }
     }
 
-    /// Where a waiter is told; empty where it cannot be. Begins to listen with the first who asks.
+    /// The notification channel; empty while notifications do not arrive. The first call starts the task.
     pub(super) fn channel(&self) -> String {
         if self.shared.config.listen != Listen::No
             && let Some(running) = Running::start(&self.shared)
@@ -92,7 +92,7 @@ impl Ears {
         self.shared.hears.load(Ordering::Relaxed)
     }
 
-    /// When a waiter asks again that the store has told to do so in `after`.
+    /// The pause before a waiter's next request, if the store has suggested `after`.
     pub(super) fn ask_again_in(&self, after: Duration) -> Duration {
         if self.hears() {
             return after;
@@ -121,7 +121,7 @@ impl Drop for Running {
 }
 
 impl Shared {
-    /// Nobody knows what was missed until now: everybody asks once, and is told where to be told from now on.
+    /// On a change all waiters ask again: they may have missed notifications, and must update their channel.
     fn set(&self, hears: bool) {
         if self.hears.swap(hears, Ordering::Relaxed) != hears {
             self.waiters.wake_all();
@@ -168,9 +168,9 @@ async fn listen(running: Running) {
 /// How listening ended.
 enum Heard {
     Until(PgError),
-    /// Connected, but deaf: a pooler in transaction mode says OK to LISTEN.
+    /// Connected, but no notifications arrive: a pooler in transaction mode accepts LISTEN.
     Nothing(PgError),
-    /// Or there was nobody to say something to ourselves.
+    /// Also if the test notification could not be sent.
     NotConnected(PgError),
 }
 
@@ -206,13 +206,13 @@ async fn listen_once(shared: &Arc<Shared>) -> Heard {
     }
 }
 
-/// A pooler lends the connection that listens to others from now on: most likely once more to us, who asked it last.
+/// A pooler lends the listening connection to other clients. Our next statement most likely gets it again.
 async fn unlisten(shared: &Shared, wire: &mut Wire) {
     let end = Instant::now() + shared.config.call_limit;
     drop(wire.run(end, &format!("UNLISTEN \"{}\"", shared.channel)).await);
 }
 
-/// Says something to ourselves by one of the other connections.
+/// Sends the test notification on a worker's connection, and waits for it.
 async fn hello(shared: &Shared, wire: &mut Wire, greeted: &Notify) -> Result<(), PgError> {
     let Some(workers) = shared.workers.upgrade() else {
         return Err(PgError::Closed);

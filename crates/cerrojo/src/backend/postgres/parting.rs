@@ -1,7 +1,7 @@
-//! The end of a connection on which a request may be under way still.
+//! Closes a connection that may still have a request in flight.
 //!
-//! A server does not notice that its client has gone while it waits: for a row, for the lock that NOTIFY takes, for a standby. Its process would stay there, and
-//! count among the connections. So the server is asked to end the request, too.
+//! A server does not notice a dead client while it waits for a row, for NOTIFY's lock or for a standby. Its process
+//! would keep a connection slot. So the request is cancelled too.
 
 use std::{pin::pin, time::Duration};
 
@@ -11,18 +11,19 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::{dial::Wire, error::PgError};
 use crate::clock::{self, Instant};
 
-/// How long a request is left alone after it was sent. To end its wait for a standby makes it take effect here, though it may be on no standby; and if it hands a lock
-/// over, the next holder is told then. What was handed over longer ago than half of its 2 s is renewed before it is used, and that waits for a standby again.
+/// The least age of a request that is cancelled. Cancelling a wait for a standby commits locally, and notifies the next
+/// holder of a hand-over. After half of its 2 s a hand-over is renewed before use, and that renewal waits for a standby
+/// again.
 const UNTOUCHED: Duration = Duration::from_millis(1_500);
-/// How long the server may take to end it. Past it there is no way to the server, or it stands still.
+/// The time limit for cancelling. After that the server is unreachable or stalled.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// The connection that a worker had before, while it is being ended: there is one at most.
+/// The task that closes a worker's previous connection. There is one at most.
 #[derive(Default)]
 pub(super) struct Parting(Option<JoinHandle<()>>);
 
 impl Parting {
-    /// Ends this one too, when the earlier one has gone. Its latest request was sent at `asked`, and is `under_way` until then.
+    /// Waits for the previous task, then closes this connection. Its last request was sent at `asked`.
     pub(super) async fn with(&mut self, wire: Wire, asked: Instant, under_way: TaskTrackerToken) {
         if let Some(earlier) = self.0.take() {
             drop(earlier.await);
@@ -34,7 +35,7 @@ impl Parting {
     }
 }
 
-/// Says good-bye when the request has been answered, or has been ended.
+/// Closes the connection once its request is answered or cancelled.
 pub(super) async fn part(wire: Wire, asked: Instant) {
     let cancel = wire.cancel();
     let mut closed = pin!(wire.closed());
@@ -42,7 +43,7 @@ pub(super) async fn part(wire: Wire, asked: Instant) {
     let cancelled = async {
         match clock::until(end, &mut closed).await {
             Ok(why) if is_answered(&why) => {}
-            // The server may be waiting behind a way that is cut.
+            // The network may be broken while the server still waits.
             Ok(_) => {
                 clock::sleep_until(end).await;
                 cancel.await;
@@ -56,7 +57,7 @@ pub(super) async fn part(wire: Wire, asked: Instant) {
     let _ = clock::until(end.max(Instant::now()) + LIMIT, cancelled).await;
 }
 
-/// Whether nothing of ours is left at the server: it has closed the connection as we asked, or has said why it does so itself.
+/// Whether the request has ended at the server: it closed the connection cleanly, or with an error of its own.
 fn is_answered(why: &PgError) -> bool {
     match why {
         PgError::Closed => true,

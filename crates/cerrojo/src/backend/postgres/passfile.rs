@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-/// Whom a password is wanted for.
+/// The login that needs a password.
 pub(super) struct Wanted<'a> {
     pub(super) host: &'a str,
     pub(super) port: u16,
@@ -10,7 +10,7 @@ pub(super) struct Wanted<'a> {
     pub(super) user: &'a str,
 }
 
-/// What stands in one. It has passwords in it, so there is no way to show it.
+/// The content of a passfile. It has no `Debug`, because it contains passwords.
 pub(super) struct Passfile(String);
 
 impl Passfile {

@@ -1,4 +1,4 @@
-//! Where the password comes from. It is read for each connection anew: passwords are rotated, and tokens in their place expire.
+//! The source of the password. It is read for each connection, because passwords rotate and tokens expire.
 
 use std::{
     error::Error as StdError,
@@ -26,7 +26,7 @@ pub(super) enum Password {
     Settled,
     /// A file of the form of `.pgpass`, and the server that is looked for there.
     File(PathBuf, Box<tokio_postgres::Config>),
-    /// What a panic in there leaves is its owner's concern, and no reason to keep a whole store out of `catch_unwind`.
+    /// The user's callback. It does not make the whole store unsafe for `catch_unwind`.
     From(Arc<AssertUnwindSafe<Source>>),
 }
 
@@ -41,7 +41,7 @@ impl fmt::Debug for Password {
 }
 
 impl Password {
-    /// Gives each server the one of now. What is settled stays.
+    /// Gives each server the current password.
     pub(super) fn tell(&self, servers: &mut [tokio_postgres::Config]) -> Result<(), PgError> {
         match self {
             Self::Settled => Ok(()),
@@ -57,8 +57,8 @@ impl Password {
     }
 }
 
-/// A host without a line of its own has the password of the URL's first one, as other servers of a cluster do, and the one behind a pooler. A first one that is a socket in
-/// any folder may also stand there as `localhost`.
+/// A host without a line of its own gets the password of the URL's first host. If that is a socket, `localhost` matches
+/// it too.
 fn tell_by_file(
     path: &Path,
     first: &tokio_postgres::Config,

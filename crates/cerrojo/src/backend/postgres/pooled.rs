@@ -1,6 +1,7 @@
-//! Whether a pooler stands between us and the server.
+//! Detects a pooler between us and the server.
 //!
-//! It gives its clients keys of its own by which a request is cancelled, and PgBouncer 1.18 ends altogether when many do so. So nothing is cancelled there.
+//! A pooler gives its clients cancel keys of its own. PgBouncer 1.18 exits when many clients cancel, so nothing is
+//! cancelled through a pooler.
 
 use std::{
     io,
@@ -15,19 +16,19 @@ use tokio_postgres::{
     tls::{ChannelBinding, TlsConnect, TlsStream},
 };
 
-/// What the server's process would be told to have the request of `token` ended: its length, a code, the process id, a secret.
+/// A cancel request: its length, a code, the process id, a secret.
 const MESSAGE_BYTES: usize = 16;
 const PROCESS_ID: std::ops::Range<usize> = 8..12;
 
 /// Whether the key is that of this process of the server.
 pub(super) async fn is_key_of(process: i32, token: &CancelToken) -> bool {
     let heard = Heard::default();
-    // The driver tells the process id to nobody but who is asked to cancel.
+    // The driver reveals the process id only in a cancel request.
     let told = token.cancel_query_raw(heard.clone(), Plain).await;
     told.is_ok() && heard.process_id() == Some(process)
 }
 
-/// Somebody who hears what is said, and agrees to TLS without any.
+/// An in-memory stream that records what is written, and pretends to accept TLS.
 #[derive(Clone, Default)]
 struct Heard(Arc<Mutex<Vec<u8>>>);
 

@@ -1,4 +1,4 @@
-//! What is to be asked of the server, and by whom: requests wait here until a connection takes them, as many at a time as there are.
+//! The requests that wait for a connection, which takes them in batches.
 
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
@@ -23,9 +23,9 @@ use crate::{
     kit::unread::{Receipt, Unread},
 };
 
-/// How many requests travel together at most.
+/// The largest batch.
 const ROWS_MAX: usize = 64;
-/// How many renewals do: the server has as many done in a few ms.
+/// The largest batch of renewals. The server needs a few ms for it.
 const RENEWALS_MAX: usize = 500;
 
 /// Where an answer goes.
@@ -34,7 +34,7 @@ pub(super) struct Promise<T> {
     answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
     /// Lanes are in this order.
     since: Instant,
-    /// Past it nobody listens.
+    /// The caller's deadline.
     pub(super) until: Instant,
     is_sent: Arc<AtomicBool>,
 }
@@ -49,7 +49,7 @@ impl<T> Promise<T> {
         drop(self.answer.send((answer, receipt)));
     }
 
-    /// What is sent with no time left for an answer costs the connection.
+    /// A request that is sent after its deadline would cost the connection.
     fn is_wanted(&self, now: Instant) -> bool {
         !self.answer.is_closed() && now < self.until
     }
@@ -59,7 +59,7 @@ impl<T> Promise<T> {
     }
 }
 
-/// A statement that travels alone.
+/// A statement that is not batched.
 #[derive(Debug)]
 pub(super) struct Query {
     pub(super) statement: String,
@@ -80,7 +80,7 @@ pub(super) enum Job {
     /// The same, alone, and waiting for its row.
     Patient(Ask, Promise<Answer>),
     Query(Query, Promise<Vec<Row>>),
-    /// Nothing but whether there is a connection.
+    /// Only checks that there is a connection.
     Hello(Promise<()>),
 }
 
@@ -117,19 +117,19 @@ impl Job {
     }
 }
 
-/// What may travel together.
+/// Jobs of one kind may share a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// Alone, and waiting for its row: one at a time, since the other connection is for those who do not wait.
+    /// Alone, and waiting for its row. One at a time, so that the other connection stays free.
     Patient,
     /// Alone.
     Query,
     Acquire,
     /// Apart from those that acquire, since these need not wait for the disk.
     Release,
-    /// Of a place in a line, or of a lock that was just handed over. That one ends soon, so it does not stand behind the other releases.
+    /// The release of a queue entry or a provisional grant. Such a grant ends soon, so it skips the other releases.
     Leave,
-    /// Thousands come at once where many locks are held: no other call stands behind all of them.
+    /// Thousands may come at once, and other calls must not wait for all of them.
     Renewal,
 }
 
@@ -159,14 +159,14 @@ impl Kind {
     }
 }
 
-/// Each name that stands in a lane or is under way.
+/// Each name that is in a lane or in flight.
 type Names = HashMap<LockName, Chain>;
 
-/// What else is asked about a name: requests for one name keep their order.
+/// The further requests for a name. They keep their order.
 #[derive(Debug, Default)]
 struct Chain {
     behind: VecDeque<Job>,
-    /// Whether a connection has the request before them. Else that stands in its lane.
+    /// Whether the request before them is in flight. Otherwise it is in its lane.
     is_under_way: bool,
 }
 
@@ -179,9 +179,9 @@ fn is_free(job: &Job, names: &Names) -> bool {
 struct Lane {
     kind: Kind,
     waiting: VecDeque<Job>,
-    /// Whether a connection has the latest of them that were taken.
+    /// Whether the last batch of this lane is in flight.
     is_taken: bool,
-    /// The kinds take turns: which was its latest.
+    /// The number of this lane's last turn.
     turn: u64,
 }
 
@@ -198,7 +198,7 @@ impl Lane {
     }
 }
 
-/// What a connection takes at a time: one query, or requests for different names, which nobody else asks about meanwhile.
+/// The work that a connection takes: one query, or requests for different names. It reserves these names.
 #[derive(Debug)]
 pub(super) struct Load {
     queue: Arc<Queue>,
@@ -227,7 +227,7 @@ impl Drop for Load {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     state: Mutex<State>,
-    /// Tells the connection that was busy last: it is the warmer one.
+    /// Wakes the connection that was busy last: its caches are warm.
     arrived: Notify,
     pub(super) unread: Unread,
 }
@@ -254,7 +254,7 @@ impl State {
         self.lanes.iter().any(|lane| !lane.waiting.is_empty())
     }
 
-    /// What waits for its row has its name only once it is taken: others that ask for it need not wait for that.
+    /// A job that waits for its row reserves its name only when it is taken, so that it does not delay others.
     fn add(&mut self, job: Job) {
         let name = job.name().filter(|_| Kind::of(&job) != Kind::Patient);
         match name.map(|name| self.names.entry(name.clone())) {
@@ -267,7 +267,7 @@ impl State {
         }
     }
 
-    /// With what is asked next about a name. It has waited already, so it goes before younger ones in its lane.
+    /// Moves the next request for a name into its lane, before younger requests.
     fn go_on(&mut self, name: &LockName) {
         let Some(chain) = self.names.get_mut(name) else { return };
         chain.is_under_way = false;
@@ -278,7 +278,7 @@ impl State {
         }
     }
 
-    /// Of the kind that has waited longest for its turn.
+    /// Takes a batch from the lane that has waited longest.
     fn take(&mut self) -> Option<(Kind, Vec<Job>)> {
         let now = Instant::now();
         loop {
@@ -367,7 +367,7 @@ impl Queue {
         }
     }
 
-    /// What can be asked now. May be dropped at any time.
+    /// Waits for the next batch. Cancel safe.
     pub(super) async fn take(self: &Arc<Self>) -> Load {
         loop {
             self.unread.wait().await;
@@ -378,7 +378,7 @@ impl Queue {
         }
     }
 
-    /// Ready when there is something to ask, which is left to those who can. May be dropped at any time.
+    /// Waits until there is work, and leaves it to a connected worker. Cancel safe.
     pub(super) async fn has_work(&self) {
         while !self.state().has_work() {
             self.arrived.notified().await;
@@ -403,7 +403,7 @@ impl Queue {
     }
 }
 
-/// As messages say it.
+/// Rounds for messages.
 fn to_millis(length: Duration) -> Duration {
     Duration::from_millis(u64::try_from((length.as_micros() + 500) / 1_000).unwrap_or(u64::MAX))
 }

@@ -1,11 +1,11 @@
-//! A statement that a connection asks again and again.
+//! A statement that is prepared once a connection has used it often.
 
 use tokio_postgres::Statement;
 
-/// The how many-th time it is prepared. That takes a round trip, of which who asks for one lock has no use.
+/// The use at which a statement is prepared. A client that takes one lock would not gain from it.
 const PREPARED_AT: u32 = 4;
 
-/// As the server knows it: by its text, or by the name that it was prepared under.
+/// A statement's text, and its prepared form.
 pub(super) struct Repeated {
     pub(super) text: String,
     pub(super) prepared: Option<Statement>,

@@ -27,7 +27,7 @@ pub(super) fn text(names: &Names) -> String {
     names.fill_in(&FILES.concat())
 }
 
-/// The rights of those who use locks, for one role more.
+/// Grants a role the rights to use locks.
 pub(super) fn grant(names: &Names, quoted_role: &str) -> String {
     names.fill_in(GRANT).replace("\"a_role\"", quoted_role)
 }

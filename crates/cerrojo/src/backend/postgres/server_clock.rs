@@ -1,8 +1,7 @@
-//! What the server's clock shows at least, so that a request says until when it may still be done.
+//! A lower bound on the server's clock, so that a request can carry a deadline.
 //!
-//! A statement that was late, in the network or in a server that was stopped, would otherwise be carried out after its asker has given
-//! it up, and has given back what it might have got. Only the server's own clock decides; one that jumps makes requests late, or
-//! late ones pass.
+//! Otherwise a delayed statement could run after its caller has given up and released. Only the server's clock decides.
+//! If it jumps, requests are refused as late, or late ones pass.
 
 use std::time::Duration;
 
@@ -20,8 +19,8 @@ pub(super) struct ServerClock {
 }
 
 impl ServerClock {
-    /// What the server's clock shows at our instant `until`, or a little earlier: never later, so that what was given up by then is not done. After a long
-    /// rest it may be so much earlier that the first request is late; its answer brings a new reading, and it is asked again.
+    /// The server's time at our instant `until`, or earlier, never later. After a long idle time the first request may
+    /// so be refused as late. Its answer brings a new reading, and it is retried.
     pub(super) fn at(self, until: Instant) -> i64 {
         let ahead = until.since(self.read_at);
         self.micros.saturating_add(micros(ahead - ahead / DRIFT))

@@ -1,4 +1,4 @@
-//! Removes rows of locks that nobody uses any more, a few at a time, while the store is in use.
+//! Prunes unused rows in small steps while the store is in use.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use crate::{clock::Instant, kit::sql::Names, runtime::rng};
 
 /// How many rows one step looks at.
 const STEP: i64 = 500;
-/// How long a row has been free that is removed: one that is used again soon stays.
+/// How long a row must have been free. A row that is reused soon stays.
 const IDLE_MS: i64 = 60_000;
-/// How long it rests when there was little to remove, and when there is more.
+/// The pause after a step that removed nothing, and after one that removed rows.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(1));
 
-/// What one step found.
+/// The result of one step.
 #[derive(Debug)]
 pub(super) struct Swept {
     pub(super) removed: u64,
-    /// Behind which name to go on; none: all have been looked at.
+    /// The name after which to continue. `None`: the end of the table.
     pub(super) last: Option<String>,
 }
 
-/// Where it stands.
+/// The progress of pruning.
 #[derive(Debug)]
 pub(super) struct Sweep {
     after: String,
@@ -36,7 +36,7 @@ impl Default for Sweep {
 }
 
 impl Sweep {
-    /// One step, if it is time for one. Answers whether the connection is of further use.
+    /// Runs a step if one is due. Returns whether the connection is still usable.
     pub(super) async fn go_on(&mut self, wire: &mut Wire, config: &Config) -> bool {
         if Instant::now() < self.due {
             return true;

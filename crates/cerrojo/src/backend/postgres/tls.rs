@@ -24,9 +24,9 @@ pub(super) enum Mode {
     Allow,
     /// If the server offers it.
     Prefer,
-    /// Encrypted, but whoever answers is believed; with a root certificate the same as verify-ca.
+    /// Encrypted, but not verified. With a root certificate the same as verify-ca.
     Require,
-    /// Certified by one whom we trust.
+    /// Signed by a trusted authority.
     VerifyCa,
     /// And for this very host.
     VerifyFull,
@@ -63,7 +63,7 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    /// What the driver makes connections with; not used where the mode is to have none.
+    /// The driver's TLS connector.
     pub(super) fn connector(&self) -> Result<MakeRustlsConnect, PgError> {
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))

@@ -1,4 +1,4 @@
-//! Whether a server is who it says: as much of that as the `sslmode` asks for.
+//! Verifies a server's certificate, as far as `sslmode` asks.
 
 use std::{path::Path, sync::Arc};
 
@@ -25,7 +25,7 @@ use super::{
 };
 use crate::kit::certificates;
 
-/// For what webpki refuses certificates that libpq takes. Whatever else it says counts.
+/// The errors with which webpki refuses certificates that libpq accepts. Its other errors are final.
 const OF_FORM: [&str; 2] = ["CaUsedAsEndEntity", "UnsupportedCertVersion"];
 
 /// Checks what the mode asks for. That the other side has the certificate's key is always checked.
@@ -44,12 +44,12 @@ struct Authorities {
 }
 
 impl Verifier {
-    /// Believes whoever answers.
+    /// Accepts any certificate.
     pub(super) fn of_anybody(provider: Arc<CryptoProvider>) -> Self {
         Self { authorities: None, provider }
     }
 
-    /// Believes those who are certified by an authority of this file, or by one that the system trusts.
+    /// Accepts certificates from the authorities in this file, or else from those that the system trusts.
     pub(super) fn of_certified(
         provider: Arc<CryptoProvider>,
         file: Option<&Path>,
@@ -66,8 +66,8 @@ impl Verifier {
 }
 
 impl Authorities {
-    /// What webpki refuses may be good by the rules of libpq. What it takes is good, though libpq may refuse it: each certificate of the file is trusted for
-    /// what it has signed, be it an intermediate authority or one that has expired.
+    /// Tries webpki, then libpq's rules. Unlike libpq, webpki trusts each certificate of the file as an issuer, even an
+    /// intermediate or expired one.
     fn check(
         &self,
         (algorithms, now): (&WebPkiSupportedAlgorithms, UnixTime),

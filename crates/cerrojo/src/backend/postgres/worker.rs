@@ -1,4 +1,4 @@
-//! Those who ask the server: two tasks with a connection each, however many locks there are.
+//! The workers: two tasks with one connection each, however many locks there are.
 
 use std::{
     collections::HashMap,
@@ -35,14 +35,14 @@ use crate::{
 
 /// While one has a batch under way, the other collects the next.
 const WORKERS: usize = 2;
-/// How long the other servers have to answer whoever had a connection before: leases wait for the next one, and a failover was seen then.
+/// How long a reconnect waits for the other servers. It is short, because leases wait for the connection.
 const OTHERS_LIMIT_AGAIN: Duration = Duration::from_millis(250);
 /// How long a request that is alone waits for its row: a few commits of others.
 const PATIENCE: Duration = Duration::from_millis(50);
 /// How long nobody dials after it has failed, at first and at most.
 const REST: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
-/// The way to the server. It is given up when this is dropped.
+/// Owns the worker tasks, which end when this is dropped.
 #[derive(Debug)]
 pub(super) struct Workers {
     shared: Arc<Shared>,
@@ -58,13 +58,13 @@ struct Shared {
     tells_ends: AtomicBool,
     /// See [`About::names_blockers`].
     names_blockers: AtomicBool,
-    /// Of all connections so far. Who has seen a timeline takes nothing from an older one.
+    /// The newest timeline of any connection. Older ones are refused.
     newest_timeline: AtomicI64,
-    /// Which of the tasks there are: those of a runtime that has ended are gone.
+    /// Which tasks are running. A task ends with its runtime.
     tasks: [AtomicBool; WORKERS],
-    /// How many of them have a connection, or are about to.
+    /// How many workers are connected or connecting.
     hopes: AtomicUsize,
-    /// Sent when one connection has learned that the store may be another one: all of them are greeted anew.
+    /// Makes all workers reconnect when one of them learns that the store may have changed.
     doubt: watch::Sender<()>,
     /// Requests that the server may be working on.
     under_way: TaskTracker,
@@ -123,7 +123,7 @@ impl Workers {
         Self { shared: Arc::new(shared), _ends: ended.drop_guard() }
     }
 
-    /// Within the limit. A name whose row somebody's transaction holds is waited for a little, alone, and is busy then.
+    /// Sends a request within `limit`. If its row is busy, it is sent once more alone, and waits briefly for the row.
     pub(super) async fn ask(&self, ask: Ask, limit: Duration) -> Result<Answer, PgError> {
         self.start();
         let until = Instant::now() + limit;
@@ -143,10 +143,10 @@ impl Workers {
         self.shared.queue.query(Query { statement, parameters }, until).await
     }
 
-    /// Ready when a store of locks has let us in.
+    /// Waits for the first connection to the store.
     pub(super) async fn connect(&self) -> Result<(), PgError> {
         self.start();
-        // Long enough for the reason why not.
+        // Long enough to get the real error.
         self.shared.queue.hello(Instant::now() + 3 * self.shared.config.dial_limit()).await
     }
 
@@ -154,7 +154,8 @@ impl Workers {
         &self.shared.config
     }
 
-    /// Ready when the server works on nothing of ours any more: what is given up is ended there. A program that ended earlier would leave it.
+    /// Waits until the server has finished or cancelled all our requests. A program that exits earlier leaves them
+    /// running.
     pub(super) async fn rest(&self) {
         self.shared.under_way.close();
         self.shared.under_way.wait().await;
@@ -206,7 +207,7 @@ impl Drop for Running {
     }
 }
 
-/// A connection, or one that is being made: others count on it.
+/// Counts a worker as connected or connecting, until dropped.
 struct Hope(Arc<Shared>);
 
 impl Hope {
@@ -296,14 +297,14 @@ impl Worker {
                 drop(hope);
                 tell!(debug, %error, "no connection");
                 self.fail_all(error);
-                // Whoever asks meanwhile is told the same, if nobody else can ask for it.
+                // New requests wait for the next attempt, or for the other worker.
                 clock::sleep(self.rest).await;
                 self.rest = (self.rest * 2).min(REST.1);
             }
         }
     }
 
-    /// Unless another has a connection, or may get one: then that one is enough.
+    /// Fails the queued requests, unless another worker is connected or connecting.
     fn fail_all(&self, error: PgError) {
         let error = Arc::new(error);
         while self.shared.hopes.load(Ordering::Relaxed) == 0
@@ -373,7 +374,7 @@ async fn ask_for(
 ) -> bool {
     let (asks, promises): (Vec<_>, Vec<_>) = asks.into_iter().unzip();
     promises.iter().for_each(Promise::note_sent);
-    // Nobody's request is late because of a neighbour's: the connection is given up at the first limit.
+    // The earliest deadline applies to the batch, so that no request runs after its own.
     let until = promises.iter().map(|promise| promise.until).min();
     let until = until.unwrap_or_else(Instant::now);
     let About { table, clock, .. } = connected.about;

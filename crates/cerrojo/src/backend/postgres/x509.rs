@@ -1,8 +1,8 @@
 //! Certificates as PostgreSQL's own manual makes them: of X.509 version 1, or an authority's in the place of a server's, and with the host's name
 //! nowhere but in the common name. OpenSSL takes them, and so libpq; webpki does not.
 //!
-//! Beside that nothing is taken here which webpki refuses: an authority says that it is one, and whatever restricts a certificate in a way that is not
-//! read here is a reason to refuse it.
+//! There are no other exceptions to webpki's rules. An authority must be marked as one, and an unknown restriction is a
+//! reason to refuse.
 
 use rustls::{
     CertificateError::{
@@ -35,7 +35,7 @@ use x509_cert::{
 /// The longest way from a server's certificate to one that is trusted.
 const MAX_STEPS: u8 = 6;
 
-/// Critical extensions that are read here; whoever does not know a critical one has to refuse the certificate.
+/// The critical extensions that are read here. Any other critical extension must be refused.
 const KNOWN: [ObjectIdentifier; 4] =
     [BasicConstraints::OID, KeyUsage::OID, ExtendedKeyUsage::OID, SubjectAltName::OID];
 
@@ -86,11 +86,11 @@ fn read(certificate: &CertificateDer<'_>) -> Option<Certificate> {
     Certificate::from_der(certificate).ok()
 }
 
-/// Whom a user trusts, and at which time.
+/// The trusted certificates, and the time of the check.
 pub(super) struct Trust<'a> {
     /// Where a chain of certificates may end.
     pub(super) roots: Vec<CertificateDer<'a>>,
-    /// What may stand in between, beside what the server shows.
+    /// Intermediate certificates, beside those that the server sends.
     pub(super) others: Vec<CertificateDer<'a>>,
     pub(super) algorithms: &'a Algorithms,
     pub(super) now: UnixTime,
@@ -169,7 +169,7 @@ impl<'a> Trust<'a> {
 /// Whether a chain may end there, as OpenSSL has it: with one that names itself as its issuer, and is in force. One that says that it is no authority
 /// certifies nobody but itself.
 fn is_root(certificate: &CertificateDer<'_>, is_shown: bool, now: UnixTime) -> bool {
-    // What cannot be read here is webpki's to judge.
+    // webpki judges a certificate that cannot be read here.
     read(certificate).is_none_or(|certificate| {
         let is_in_force = check_time(&certificate, now).is_ok();
         let certificate = &certificate.tbs_certificate;

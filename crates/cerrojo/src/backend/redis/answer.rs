@@ -1,4 +1,4 @@
-//! What the scripts answer.
+//! The answers of the scripts, as values.
 
 use std::time::Duration;
 
@@ -6,24 +6,24 @@ use redis::Value;
 
 use super::{error::RedisError, format::Seen};
 
-/// What `acquire.lua` answers.
+/// The answer of `acquire.lua`.
 #[derive(Debug)]
 pub(in crate::backend) enum Answer {
     Granted(Stamp),
     Refused(Refusal),
 }
 
-/// What tells one state of a lease from all others: by the server's clock in ms, and 0 where it is not known.
+/// Identifies the state of a lease. In ms by the server's clock; 0 if unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::backend) struct Stamp {
-    /// The same for as long as the grant stands.
+    /// The start of the grant.
     pub(in crate::backend) since: u64,
-    /// It rises with each renewal, whoever makes it.
+    /// Each renewal raises it, from any process.
     pub(in crate::backend) ends: u64,
 }
 
 impl Stamp {
-    /// The same of a grant with this TTL in ms, where only its start was told.
+    /// Computes the end from the TTL, if the server reported only the start.
     pub(in crate::backend) fn with_ttl(self, ttl_ms: u64) -> Self {
         let ends = if self.ends == 0 && self.since > 0 {
             self.since.saturating_add(ttl_ms)
@@ -49,7 +49,7 @@ pub(in crate::backend) fn is_grant(answer: &Value) -> bool {
     }
 }
 
-/// A grant that only says since when it stands, in ms since 1970: anything less is none.
+/// The short form of a grant: its start in ms since 1970.
 fn since(answer: &Value) -> Option<u64> {
     match answer {
         Value::Int(since @ 2..) => u64::try_from(*since).ok(),
@@ -80,7 +80,7 @@ pub(in crate::backend) fn of_acquire(answer: Value) -> Result<Answer, RedisError
     Ok(Answer::Refused(Refusal { ask_again_in: Duration::from_millis(positive(again)), seen }))
 }
 
-/// What `release.lua` answers.
+/// The answer of `release.lua`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::backend) enum GivenBack {
     Done,
@@ -110,7 +110,7 @@ pub(in crate::backend) fn is_done(answer: &Value) -> bool {
     *answer == Value::Int(1)
 }
 
-/// What `holder.lua` answers, and `break.lua` unless it is done.
+/// Reads the answer of `holder.lua`, or of a `break.lua` that did nothing.
 pub(in crate::backend) fn of_look(answer: Value) -> Result<Option<Seen>, RedisError> {
     let parts: Result<[Value; 3], _> = match answer {
         Value::Nil => return Ok(None),
@@ -131,7 +131,7 @@ fn bytes(value: Value) -> Result<Option<Vec<u8>>, RedisError> {
     }
 }
 
-/// 0 for what is none.
+/// 0 for any other value.
 fn number(value: &Value) -> u64 {
     match value {
         Value::Int(number) => positive(*number),

@@ -33,17 +33,16 @@ use crate::{
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
 
-/// How long a lock that was handed over is the waiter's before it has said that it is there.
+/// The provisional TTL of a handed-over lock, until the waiter renews it.
 pub(in crate::backend) const PROVISIONAL: Duration = Duration::from_secs(2);
-/// After how long a waiter asks again though it has heard nothing.
+/// How long a waiter goes without a notification before it asks again.
 pub const TICK: Duration = Duration::from_secs(10);
-/// How long a waiter keeps its place without a sign of life.
+/// How long a waiter stays in the queue without a heartbeat.
 pub(in crate::backend) const PLACE: Duration = Duration::from_secs(30);
-/// The same as [`TICK`] for the first in line of a foreign format, where nobody tells of a release.
+/// As [`TICK`], for the first waiter in a foreign format, where a release sends no notification.
 pub(in crate::backend) const POLL: Duration = Duration::from_millis(50);
 
-/// A renewal is given a sixth of its TTL, and this at least: after two without an answer there is time for a third, on a
-/// new connection.
+/// The shortest time limit of a renewal.
 const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(100);
 
 /// Locks on one logical Redis server. Clones share one connection.
@@ -52,10 +51,9 @@ pub struct Redis {
     inner: Arc<Inner>,
 }
 
-/// What all leases and waiters of a store share.
+/// The state that all leases and waiters of a store share.
 #[derive(Debug)]
 pub(super) struct Inner {
-    /// What it was opened with.
     config: Config,
     /// The server as messages name it.
     place: String,
@@ -102,7 +100,7 @@ impl Inner {
         })
     }
 
-    /// One node of several has some of the locks only, and sends who asks for others away. Whoever may not ask for that goes without.
+    /// Refuses a single node of a larger cluster, which has only some of the locks. Skipped if the user may not ask.
     async fn check_it_has_all_slots(&self) -> Result<(), RedisError> {
         if !self.is_shard.load(Ordering::Relaxed) {
             return Ok(());
@@ -122,7 +120,7 @@ impl Inner {
         Ok(Keys::of(self.config.format, &self.config.space, name))
     }
 
-    /// What every script is given first.
+    /// A call with the arguments that every script starts with.
     fn call(&self, script: &Script, keys: &[&str], owner: &[u8]) -> Cmd {
         let mut call = script.call(keys);
         call.arg(owner).arg(millis(PROVISIONAL)).arg(&self.flags);
@@ -137,7 +135,7 @@ impl Inner {
         self.link.run(script, call).await.map_err(|error| error.at(&self.place))
     }
 
-    /// One request for the lock. One that waits stands in the line afterwards, unless it is granted.
+    /// One request for the lock. A waiting request that is refused joins the queue.
     async fn ask(
         &self,
         keys: &Keys,
@@ -181,7 +179,7 @@ impl Inner {
         call
     }
 
-    /// What is shown of the holder: a foreign format has no room for it.
+    /// The holder's identity. A foreign format has no room for it.
     fn details_of(&self, request: &Request) -> Vec<u8> {
         match self.config.format.is_foreign() {
             true => Vec::new(),
@@ -189,7 +187,7 @@ impl Inner {
         }
     }
 
-    /// A lock that is free may be had together with others.
+    /// Tries a batch first, which can take a free lock.
     async fn ask_among_others(
         &self,
         keys: &Keys,
@@ -250,7 +248,7 @@ impl Inner {
         answer::of_renew(&turn.run(&script::RENEW, &call).await?)
     }
 
-    /// Gives back the lease, whoever has renewed it. False: the owner did not hold the lock.
+    /// Releases the lease, even if another process has renewed it.
     ///
     /// Each request names the end that was seen last: one that comes late does nothing to a lease that was renewed since.
     pub(super) async fn release(
@@ -269,7 +267,7 @@ impl Inner {
         Err(RedisError::Restless(TRIES).at(&self.place))
     }
 
-    /// Gives back the lease if it ends then.
+    /// Releases the lease if it has this end.
     pub(super) async fn release_once(
         &self,
         keys: &Keys,
@@ -291,7 +289,7 @@ impl Inner {
             let head = self.config.format.owner(owner);
             Errand::new(What::GiveBack, keys.first_two(), &head).with(ends, &self.flags)
         };
-        // Who does not know when it ends has to be told first.
+        // Without a known end, the single script must report it first.
         if ends > 0 {
             match turn.ask_together(&script::TOGETHER, errand).await? {
                 Some(1..) => return Ok(GivenBack::Done),
@@ -304,8 +302,8 @@ impl Inner {
         answer::of_release(&turn.run(&script::RELEASE, &call).await?)
     }
 
-    /// Takes back what the owner holds or waits for, whatever it is: nobody knows of this owner but us. False: it did not hold the
-    /// lock.
+    /// Removes the owner's lease or queue entry unconditionally: no other process knows this owner. False: it did not
+    /// hold the lock.
     async fn take_back(&self, keys: &Keys, owner: OwnerId) -> Result<bool> {
         let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
         let answer = self.link.run_at_once(&script::RELEASE, call.arg("")).await;
@@ -399,7 +397,7 @@ impl Redis {
         }
     }
 
-    /// Stands in the store's line until granted, or until nobody waits any more.
+    /// Waits in the store's queue until the lock is granted or the request ends.
     async fn wait_in_line(
         &self,
         keys: &Keys,
@@ -410,7 +408,7 @@ impl Redis {
         loop {
             place.ask_again_in(refusal.ask_again_in);
             match request.while_waiting(place.due()).await {
-                // A grant that replicas have to have is asked for once more.
+                // With `replicas`, the waiter asks again so that they acknowledge the grant.
                 Some(Some(yours)) if self.inner.replicas.is_none() => {
                     let ttl = Ttl::try_from(yours.ttl).unwrap_or(request.ttl());
                     let lease = self.lease(request, yours.asked, (ttl, stamp_of(yours)));
@@ -426,7 +424,7 @@ impl Redis {
         }
     }
 
-    /// The lock may have changed hands since the last refusal, so the holder is asked for anew: behind the leave, and in the same time.
+    /// Leaves the queue. Reads the holder in the same round trip, since it may have changed.
     async fn give_up(
         &self,
         keys: &Keys,
@@ -443,8 +441,7 @@ impl Redis {
         }
     }
 
-    /// What cannot be taken back now ends by itself: a place by its lease, a lock that has just been handed over by its
-    /// short expiry.
+    /// If this fails, the entry or a provisional grant expires by itself.
     async fn leave(&self, keys: &Keys, request: &Request) {
         if let Err(error) = self.inner.take_back(keys, request.owner()).await {
             tell!(debug, lock = %request.name(), %error, "could not leave the line");
@@ -471,7 +468,7 @@ impl Backend for Redis {
         let waits = request.is_waiting();
         match self.attempt(&keys, request, waits).await? {
             Ok(lease) => Ok(Acquired::Granted(lease)),
-            // Boxed: what does not wait does not carry its memory.
+            // Boxed, to keep the future small for requests that do not wait.
             Err(refusal) if waits => Box::pin(self.wait_in_line(&keys, request, refusal)).await,
             Err(refusal) => Ok(self.refused(request, &refusal)),
         }
@@ -553,7 +550,7 @@ impl Inspect for Redis {
     }
 }
 
-/// A server that may forget a lock is worth a word; one that was named, and is a replica, is a mistake.
+/// Warns about a server that may forget locks. Refuses a replica that the URL names directly.
 fn inspects(place: String, is_named: bool, is_shard: Arc<AtomicBool>) -> Inspects {
     Arc::new(move |info| {
         is_shard.store(is_named && info.is_shard(), Ordering::Relaxed);
@@ -568,18 +565,18 @@ fn stamp_of(yours: Yours) -> Stamp {
     Stamp { ends, since: ends.saturating_sub(millis(yours.ttl)) }
 }
 
-/// How long a renewal may take.
+/// The time limit of a renewal. After two timeouts there is time for a third attempt, on a new connection.
 fn limit_of(ttl: Ttl) -> Duration {
     (ttl.get() / 6).max(RENEWAL_LIMIT_MIN)
 }
 
-/// What `lua/line.lua` reads.
+/// The flags for `lua/line.lua`.
 fn flags(config: &Config, is_cluster: bool) -> String {
     let flags = [('f', config.format.is_foreign()), ('o', config.overtakes), ('c', is_cluster)];
     flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect()
 }
 
-/// Without the login.
+/// The servers, for messages. Has no login.
 pub(in crate::backend) fn place(servers: &Servers) -> String {
     let join = |addresses: &[(String, u16)]| {
         addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",")

@@ -1,4 +1,4 @@
-//! A break means the holder who is there when it is asked for: it looks first, and then takes the lock from that one.
+//! Breaks a lock: reads the holder first, and then breaks that grant only.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,21 +6,21 @@ use redis::Cmd;
 
 use super::{answer, error::RedisError, format::Seen, link::Link, script};
 
-/// How often a lease that is renewed just then is tried again.
+/// How often a release or break is tried while the lease keeps being renewed.
 pub(in crate::backend) const TRIES: u32 = 16;
 
-/// What is asked of a server, or of each of several.
+/// The calls of a break, for one server or several.
 #[derive(Debug)]
 pub(in crate::backend) struct Breaking {
     /// A call of [`script::HOLDER`].
     pub(in crate::backend) look: Cmd,
-    /// One of [`script::BREAK`], but for what was seen.
+    /// A call of [`script::BREAK`], still without the state that was read.
     pub(in crate::backend) take: Cmd,
     pub(in crate::backend) owner_len: usize,
 }
 
 impl Breaking {
-    /// Whom the lock was taken from; `None`: nobody had it, or whoever had it has given it back meanwhile, or is not meant.
+    /// Returns the broken grant. `None`: the lock is free, was released meanwhile, or `is_meant` refuses its holder.
     pub(in crate::backend) async fn of(
         &self,
         link: &Arc<Link>,

@@ -1,4 +1,4 @@
-//! What is particular to a cluster: its driver never asks again by itself, so what a slot that moves answers is dealt with here.
+//! Redis Cluster. The driver's retries are off, so redirects for moving slots are handled here.
 
 use std::{
     sync::{
@@ -26,7 +26,7 @@ const PAUSES: [Duration; 5] = [
     Duration::from_millis(80),
 ];
 
-/// The driver's connections to all nodes, shared by all who have a clone.
+/// The driver's connections to all nodes. Clones share them.
 #[derive(Clone)]
 pub(super) struct Shards {
     driver: ClusterConnection,
@@ -56,7 +56,7 @@ impl Shards {
         Self { driver, dial: Arc::new(dial.clone()), _in_use: Arc::new(in_use) }
     }
 
-    /// Asks the node that has the command's key. One that says that the slot is elsewhere, or moves, has done nothing.
+    /// Calls the node that has the command's key. A redirect means that nothing was done, so the call is retried.
     pub(super) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
         for pause in PAUSES {
             match self.ask_once(command).await {
@@ -78,7 +78,7 @@ impl Shards {
         }
     }
 
-    /// Keys that have left their slot's old home are asked for in the next one, which the driver may not know yet.
+    /// Follows an ASK redirect to the slot's new node, which the driver may not know yet.
     async fn ask_next_home(&self, asked: RedisError, command: &Cmd) -> RedisResult<Value> {
         let next = asked.redirect_node().and_then(|(node, _)| address(node));
         let Some(next) = next else { return Err(asked) };
@@ -103,7 +103,8 @@ fn address(text: &str) -> Option<Address> {
     Some((host.to_owned(), port.parse().ok()?))
 }
 
-/// Of an answer to CLUSTER SLOTS, `[[first, last, [host, port, ...], replicas...], ...]`, each once. Who names no host is reached as before.
+/// The distinct masters in an answer to CLUSTER SLOTS: `[[first, last, [host, port, ...], replicas...], ...]`. `host`
+/// is the default.
 pub(super) fn masters(slots: &Value, host: &str) -> Vec<Address> {
     let Value::Array(slots) = slots else { return Vec::new() };
     let master = |slot: &Value| {

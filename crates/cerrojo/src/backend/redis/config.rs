@@ -30,7 +30,7 @@ pub(in crate::backend) struct Config {
     pub(in crate::backend) db: i64,
     pub(in crate::backend) tls: Option<Tls>,
     pub(in crate::backend) format: Format,
-    /// What all keys and channels of ours begin with.
+    /// The prefix of all keys and channels.
     pub(in crate::backend) space: String,
     pub(in crate::backend) overtakes: bool,
     pub(in crate::backend) replicas: usize,
@@ -38,7 +38,7 @@ pub(in crate::backend) struct Config {
 }
 
 impl Config {
-    /// For who has named one node of a cluster.
+    /// The message for a URL that names one node of a cluster.
     pub(super) fn advice_for_cluster(&self) -> String {
         let scheme = if self.tls.is_some() { "rediss" } else { "redis" };
         let address = match &self.servers {
@@ -99,13 +99,13 @@ impl Builder {
         Self(parse(url))
     }
 
-    /// Whose form keys and values have.
+    /// The format of keys and values.
     #[must_use]
     pub fn format(self, format: Format) -> Self {
         self.set(|config| config.format = format)
     }
 
-    /// What all keys and channels of ours begin with, `cerrojo` unless set: visible ASCII without braces, colon or space.
+    /// The prefix of all keys and channels, `cerrojo` by default: visible ASCII without braces, colon or space.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self(
@@ -164,7 +164,7 @@ impl Builder {
     }
 }
 
-/// What does not go together.
+/// Refuses settings that conflict.
 fn check(config: Config) -> Result<Config> {
     let is_cluster = matches!(config.servers, Servers::Cluster(_));
     let why = if is_cluster && config.replicas > 0 {

@@ -29,10 +29,10 @@ use super::{
 };
 use crate::kit::url::Tls;
 
-/// Hears what the server pushes. Must not block.
+/// Handles the server's push messages. Must not block.
 pub(in crate::backend) type Ear = Arc<dyn Fn(PushInfo) + Send + Sync>;
 
-/// One connection, shared by all who have a clone.
+/// One connection. Clones share it.
 #[derive(Clone)]
 pub(in crate::backend) struct Connection {
     shared: Arc<Shared>,
@@ -53,7 +53,8 @@ impl Connection {
         Self { shared: Arc::new(Shared { to, ended }) }
     }
 
-    /// Whether it is known to be cut; in a cluster, where the driver mends single connections, only when the driver's runtime has ended.
+    /// Whether the connection is known to be closed. A cluster's driver reconnects by itself, and ends only with its
+    /// runtime.
     pub(in crate::backend) fn has_ended(&self) -> bool {
         self.shared.ended.load(Ordering::Relaxed)
     }
@@ -61,12 +62,12 @@ impl Connection {
     pub(in crate::backend) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
         match &self.shared.to {
             To::One(one) => one.ask(command).await,
-            // Boxed: what it may take to find a slot that moves is no burden to all other calls.
+            // Boxed, to keep the future small outside clusters.
             To::Cluster(cluster) => Box::pin(async { cluster.clone().ask(command).await }).await,
         }
     }
 
-    /// `None` in a cluster, whose slots go separate ways.
+    /// Counts a call as in flight. `None` in a cluster, which has no batches.
     pub(super) fn set_out(&self) -> Option<UnderWay> {
         match &self.shared.to {
             To::One(one) => Some(one.set_out()),
@@ -74,7 +75,7 @@ impl Connection {
         }
     }
 
-    /// As [`One::ask_together`]; `None` in a cluster.
+    /// Adds a call to the next batch. `None` in a cluster.
     pub(super) fn ask_together(
         &self,
         script: &'static Script,
@@ -94,7 +95,7 @@ impl Connection {
     }
 }
 
-/// Makes connections that hear one channel.
+/// Makes connections.
 #[derive(Clone)]
 pub(in crate::backend) struct Dial {
     way: Way,
@@ -133,7 +134,7 @@ impl Dial {
         matches!(self.way, Way::Cluster(..))
     }
 
-    /// A connection that hears a channel, if one is given. The caller bounds the time it takes.
+    /// Connects, and subscribes to the channel if one is given. The caller sets the time limit.
     pub(in crate::backend) async fn dial(
         &self,
         hears: Option<&(Ear, String)>,
@@ -148,13 +149,13 @@ impl Dial {
                 To::One(sentinels.connect(&self.reach, &self.settings, way).await?)
             }
             Way::Cluster(client, _) => {
-                // That a single node is gone is no end.
+                // The loss of one node does not end the connection.
                 let connect = |patience| {
                     let config = ClusterConfig::new().set_connection_timeout(patience);
                     let config = config.set_push_sender(heard_by(ear, &Arc::default()));
                     client.get_async_connection_with_config(config)
                 };
-                // The driver waits for all that were named, and then for all that there are: one that hangs is not to take up the whole limit.
+                // The driver waits for all seed nodes, then for all others. One stalled node must not use up the limit.
                 let driver = match connect(self.limit / 5).await {
                     // They may all be far away.
                     Err(_) => connect(self.limit).await,
@@ -175,7 +176,7 @@ impl Dial {
         Ok(connection)
     }
 
-    /// One node of a cluster alone. Where its address has no host, it is where the first one is that was named.
+    /// Connects to one node. An address without a host means the host of the first seed node.
     pub(super) async fn node(&self, (host, port): &Address) -> Result<One, RedisError> {
         let first = match &self.way {
             Way::Cluster(_, nodes) => nodes.first().map(|(first, _)| first),
@@ -186,14 +187,14 @@ impl Dial {
         self.reach.connect(&place, &self.settings, patient()).await
     }
 
-    /// The same as a connection for everybody.
+    /// Connects to one node of a cluster.
     pub(super) async fn dial_node(&self, address: &Address) -> Result<Connection, RedisError> {
         let to = To::One(self.node(address).await?);
         Ok(Connection::new(to, Arc::default()))
     }
 
-    /// Of a cluster the driver says only that it has no node. Mostly the nodes announce addresses that cannot be reached from here, or for which they have
-    /// no certificate; so these are tried.
+    /// Finds out why the driver reaches no node. Usually the nodes announce addresses that are unreachable or not in
+    /// their certificates, so these are tried.
     async fn why(&self, error: redis::RedisError) -> RedisError {
         let nodes = match &self.way {
             Way::Cluster(_, nodes) if error.kind() == ErrorKind::ClusterConnectionNotFound => nodes,
@@ -227,7 +228,7 @@ impl std::fmt::Debug for Dial {
     }
 }
 
-/// Also where nobody is to hear anything: by it a connection that was closed while nothing was asked is known to be.
+/// Needed even without a listener, to detect that an idle connection has closed.
 fn heard_by(
     ear: Option<&Ear>,
     ended: &Arc<AtomicBool>,
@@ -260,7 +261,7 @@ fn with_login(settings: RedisConnectionInfo, login: &Login) -> RedisConnectionIn
     }
 }
 
-/// Never asks again by itself: what a lost answer means is decided by the core.
+/// A driver without retries: the core decides what a lost answer means.
 fn cluster(config: &Config, addresses: &[Address]) -> Result<ClusterClient, RedisError> {
     let limit = config.call_limit;
     let tcp = TcpSettings::default()

@@ -1,4 +1,4 @@
-//! How what the server pushes reaches the waiters of this process.
+//! Passes the server's push messages to the waiters of this process.
 
 use std::sync::Arc;
 
@@ -7,7 +7,6 @@ use redis::{PushInfo, PushKind, Value};
 use super::dial::Ear;
 use crate::kit::line::Waiters;
 
-/// What hears the server for them.
 pub(in crate::backend) fn ear(waiters: &Arc<Waiters>) -> Ear {
     let waiters = Arc::downgrade(waiters);
     Arc::new(move |info| {
@@ -19,7 +18,7 @@ pub(in crate::backend) fn ear(waiters: &Arc<Waiters>) -> Ear {
 
 fn hear(waiters: &Waiters, info: &PushInfo) {
     match (&info.kind, info.data.as_slice()) {
-        // After a cut nobody knows what was missed.
+        // Notifications may have been lost.
         (PushKind::Disconnection, _) => waiters.wake_all(),
         (PushKind::Message, [_channel, Value::BulkString(message)]) => waiters.hear(message),
         _ => {}

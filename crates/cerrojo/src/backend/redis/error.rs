@@ -78,7 +78,7 @@ impl RedisError {
         Error::new(self.kind(), self.message(place)).telling(self)
     }
 
-    /// The same of the first connection: a replica there was named by mistake, one that is there later is a failover under way.
+    /// The same for the first connection. A replica is a mistake then; later it is a failover in progress.
     pub(in crate::backend) fn at_first(self, place: &str) -> Error {
         Error::new(self.kind_at_first(), self.message(place)).telling(self)
     }
@@ -101,7 +101,7 @@ impl RedisError {
         Self::Elsewhere { what, place: format!("{host}:{port}"), error: Box::new(self) }
     }
 
-    /// Whether the server's memory is.
+    /// Whether the server's memory is full.
     pub(in crate::backend) fn is_full(&self) -> bool {
         matches!(self, Self::Call(error) if code(error) == "OOM")
     }
@@ -168,7 +168,7 @@ impl RedisError {
     }
 }
 
-/// Why a server may say nothing to a greeting.
+/// Why a server may not answer the handshake.
 const NOT_HEARD: &str =
     "; it may be stopped or slow, the network may be cut, or only one side speaks TLS";
 
@@ -213,7 +213,8 @@ fn kind_of_call(error: &redis::RedisError) -> ErrorKind {
     }
 }
 
-/// Up to Redis 6.2 what refuses a command inside of a script stands within the words: `ERR Error running script (...): @user_script: 1: -OOM command ...`.
+/// The error code. Up to Redis 6.2, the code of a command in a script is inside the text:
+/// `ERR Error running script (...): @user_script: 1: -OOM command ...`.
 fn code(error: &redis::RedisError) -> &str {
     let said = error.detail().filter(|said| said.starts_with("Error running script"));
     let inner = said.and_then(|said| {
@@ -225,7 +226,7 @@ fn code(error: &redis::RedisError) -> &str {
     inner.copied().or(error.code()).unwrap_or_default()
 }
 
-/// Whether it is an answer, and none that only says "later": to one who may not ask, or of a server that does not know the command.
+/// Whether the server refuses for good, as for a missing right or an unknown command.
 pub(super) fn refuses(error: &redis::RedisError) -> bool {
     error.code().is_some_and(|code| !["LOADING", "BUSY", "TRYAGAIN"].contains(&code))
 }
@@ -234,18 +235,18 @@ fn has_too_many_clients(error: &redis::RedisError) -> bool {
     described(error).contains("max number of clients")
 }
 
-/// Whether what answers does not speak the protocol.
+/// Whether the peer speaks another protocol.
 fn is_garbled(error: &redis::RedisError) -> bool {
     error.kind() == Driver::Parse
 }
 
-/// Whether the two sides cannot come to an agreement: another authority, a certificate that is missing, no TLS at all.
+/// Whether TLS failed: a wrong authority, a missing certificate, or no TLS at all.
 fn is_of_tls(error: &redis::RedisError) -> bool {
     let cause = io_error(error).and_then(io::Error::get_ref);
     cause.is_some_and(|cause| cause.is::<rustls::Error>())
 }
 
-/// Whether somebody was there, and ended the connection.
+/// Whether the peer accepted the connection and then closed it.
 pub(super) fn was_hung_up_on(error: &redis::RedisError) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     let kind = io_error(error).map(io::Error::kind);

@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 
 use crate::{HolderInfo, Identity, LockName, OwnerId};
 
-/// Whose form the lock's key and value have, so that fleets can be mixed.
+/// The format of a lock's key and value, so that fleets can be mixed.
 ///
 /// A foreign format is plainer: its holders are not named, and as its clients poll, waiting costs more and is
 /// less fair. What each library is known to do is as of the version in docs/backends/redis.md.
@@ -44,7 +44,7 @@ impl Format {
         self != Self::Cerrojo
     }
 
-    /// What stands before the name in a lock's key.
+    /// The text before the name in a lock's key.
     fn prefix(self) -> &'static str {
         match self {
             Self::RedLockNet => "redlock:",
@@ -83,7 +83,7 @@ impl Format {
 /// The keys of one lock: all in one slot of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::backend) struct Keys {
-    /// The lock, the line and what the waiters want, one behind the other.
+    /// The keys of the lock, the queue and the waiters' requests, concatenated.
     text: String,
     /// Where the first two end.
     ends: [usize; 2],
@@ -122,7 +122,7 @@ impl Keys {
         [lock, line]
     }
 
-    /// All that a script needs that does not care for the line. What it does not name may be elsewhere while a slot of a cluster moves.
+    /// For scripts that do not need the queue. The other keys may be on another node while a slot moves.
     pub(super) fn lock(&self) -> [&str; 1] {
         let [lock, ..] = self.all();
         [lock]
@@ -172,7 +172,7 @@ pub(in crate::backend) fn name_of(format: Format, space: &str, key: &str) -> Opt
     name.parse().ok()
 }
 
-/// What the server says of a lock that is held.
+/// A held lock, as the server reports it.
 #[derive(Debug)]
 pub(in crate::backend) struct Seen {
     pub(in crate::backend) pttl: i64,
@@ -208,7 +208,7 @@ pub(in crate::backend) fn details(identity: &Identity) -> Vec<u8> {
     serde_json::to_vec(&details).unwrap_or_default()
 }
 
-/// Who that is; `None` when it is no lock of this format.
+/// Describes the holder. `None` if the value is no lock of this format.
 pub(in crate::backend) fn holder(
     format: Format,
     name: &LockName,
@@ -237,7 +237,7 @@ fn shown(owner: &[u8]) -> String {
     owner.iter().take(4).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// `SINCE DETAILS`. What cannot be read is not shown.
+/// Reads `SINCE DETAILS`, and skips the parts that are malformed.
 fn fill_in(info: &mut HolderInfo, text: &[u8], at: u64) {
     let text = String::from_utf8_lossy(text);
     let Some((since, details)) = text.split_once(' ') else {

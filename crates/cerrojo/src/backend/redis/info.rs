@@ -1,4 +1,4 @@
-//! What a server tells of itself.
+//! A server's answer to INFO.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,7 +22,7 @@ impl Info {
         Self { text, syncs: None }
     }
 
-    /// The same with the answer to CONFIG GET of what begins or ends the names of its append-only file's settings.
+    /// Adds the answer to `CONFIG GET *append*`.
     pub(in crate::backend) fn with_settings(self, answer: Value) -> Self {
         let settings: Option<BTreeMap<String, String>> =
             FromRedisValue::from_redis_value(answer).ok();
@@ -45,12 +45,12 @@ impl Info {
         self.get("run_id")
     }
 
-    /// What history it had before the present one; `None` unless it was promoted since it was started.
+    /// The previous replication id. `None` unless the server was promoted since its start.
     pub(in crate::backend) fn former_history(&self) -> Option<&str> {
         self.get("master_replid2").filter(|id| id.contains(|digit| digit != '0'))
     }
 
-    /// At least so long: it is told in whole seconds.
+    /// A lower bound: the server reports whole seconds.
     pub(in crate::backend) fn uptime(&self) -> Option<Duration> {
         let seconds: u64 = self.get("uptime_in_seconds")?.parse().ok()?;
         Some(Duration::from_secs(seconds.saturating_sub(1)))
@@ -79,7 +79,7 @@ impl Info {
         self.get("role") == Some("slave")
     }
 
-    /// Says by the log what is no reason to refuse the server, but may cost locks.
+    /// Logs the settings that are allowed, but may cost locks.
     pub(in crate::backend) fn warn(&self, place: &str) {
         if let Some(policy) = self.evicts() {
             tell!(warn, place, policy, "the server may evict locks when its memory is full");
@@ -100,7 +100,7 @@ impl Info {
         }
     }
 
-    /// By which policy it takes away what is still in use, if it does.
+    /// The eviction policy, if the server evicts keys.
     fn evicts(&self) -> Option<&str> {
         let policy = self.get("maxmemory_policy").filter(|policy| *policy != "noeviction")?;
         (self.get("maxmemory") != Some("0")).then_some(policy)
@@ -111,7 +111,7 @@ impl Info {
         self.get("min_slaves_good_slaves")?.parse().ok()
     }
 
-    /// Whether its version is an earlier one. One that is not told is none.
+    /// Whether the version is known and older.
     fn is_before(&self, major: u32) -> bool {
         let version = self.get("redis_version").and_then(|version| version.split('.').next());
         version.and_then(|version| version.parse::<u32>().ok()).is_some_and(|own| own < major)

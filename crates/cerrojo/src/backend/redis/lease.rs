@@ -1,4 +1,4 @@
-//! A lease, and what it asks of the server.
+//! A lease of the Redis store.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub struct RedisLease {
     /// The one asked for.
     pub(super) whole_ttl: Ttl,
     pub(super) counted_from: Instant,
-    /// By the server's last answer: what ends at another time was renewed by somebody else since.
+    /// From the server's last answer. Another end means that another process has renewed the lease.
     pub(super) stamp: Stamp,
 }
 

@@ -1,4 +1,4 @@
-//! The one connection that all locks of a store share: made anew when it is gone, and never asked without a time limit.
+//! The connection that all locks of a store share. It is replaced when it breaks, and every call has a time limit.
 
 use std::{
     sync::{
@@ -27,25 +27,24 @@ const TIMEOUTS_MAX: u32 = 2;
 /// How long nobody dials after it has failed, at first and at most.
 const REST: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
-/// What is done with a new connection before it is used.
+/// The steps that prepare a new connection.
 #[derive(Clone, Default)]
 pub(in crate::backend) struct Greeting {
-    /// What hears what the server pushes, and on which channel.
+    /// The listener and its channel.
     pub(in crate::backend) hears: Option<(Ear, String)>,
-    /// Looks at what the server tells of itself, and may refuse it.
+    /// Checks the server's INFO, and may refuse the server.
     pub(in crate::backend) inspects: Option<Inspects>,
-    /// Whether that is to say if the server syncs.
+    /// Whether to read the server's sync settings too.
     pub(in crate::backend) asks_settings: bool,
-    /// What is asked of the server once it is known what it tells of itself.
+    /// A further query, after INFO.
     pub(in crate::backend) asks: Option<Arc<dyn Asks>>,
-    /// What the server is to know from the start: a call to one that does not know its script is sent twice, and who ends
-    /// meanwhile does not send it again.
+    /// The scripts to preload. A call of an unknown script must be sent twice, and the process may exit in between.
     pub(in crate::backend) loads: Vec<&'static Script>,
 }
 
 pub(in crate::backend) type Inspects = Arc<dyn Fn(&Info) -> Result<(), RedisError> + Send + Sync>;
 
-/// A question to each new connection's server.
+/// A query for the server of each new connection.
 pub(in crate::backend) trait Asks: Send + Sync {
     fn question(&self, info: &Info) -> Cmd;
 
@@ -53,7 +52,7 @@ pub(in crate::backend) trait Asks: Send + Sync {
     fn hear(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError>;
 }
 
-/// Several questions on one connection within one time limit.
+/// Several calls on one connection within one time limit.
 pub(in crate::backend) struct Turn<'a> {
     link: &'a Link,
     on: Numbered,
@@ -61,7 +60,7 @@ pub(in crate::backend) struct Turn<'a> {
     under_way: Option<UnderWay>,
 }
 
-/// A connection, and which one it is of those of a link.
+/// A connection and its generation.
 pub(in crate::backend) type Numbered = (Connection, u64);
 
 pub(in crate::backend) struct Link {
@@ -71,7 +70,7 @@ pub(in crate::backend) struct Link {
     state: RwLock<State>,
     /// How many calls in a row had no answer.
     timeouts: AtomicU32,
-    /// How often somebody has dialed.
+    /// Counts the finished connection attempts.
     dialed: watch::Sender<u64>,
 }
 
@@ -91,7 +90,7 @@ struct Failure {
     until: Instant,
 }
 
-/// Whoever dials for all: when it has gone with its runtime, others may.
+/// The running connection attempt. When it is dropped, even with its runtime, another may start.
 struct Dialing(Arc<Link>);
 
 impl Drop for Dialing {
@@ -148,7 +147,8 @@ async fn run_text(
 }
 
 impl Turn<'_> {
-    /// What the script for many answers for this one, if others are under way with whom it can travel: 0 if it did nothing. `None`: there are none.
+    /// Sends the call in a batch; an answer of 0 means that nothing was done. `None`: too few calls are in flight for a
+    /// batch.
     pub(in crate::backend) async fn ask_together(
         &mut self,
         script: &'static Script,
@@ -162,7 +162,7 @@ impl Turn<'_> {
         self.link.bounded_on(&mut self.on, self.limit, work).await.map(Some)
     }
 
-    /// The next question has the whole time limit again.
+    /// Restarts the time limit.
     pub(in crate::backend) fn begin_anew(&mut self) {
         self.limit.1 = Instant::now() + self.limit.0;
     }
@@ -173,7 +173,7 @@ impl Turn<'_> {
         call: &Cmd,
     ) -> Result<Value, RedisError> {
         let work = async |connection: &mut Connection| run(connection, script, call).await;
-        // Boxed: calls that travel together do not carry its memory.
+        // Boxed, to keep the future small for batched calls.
         Box::pin(self.link.bounded_on(&mut self.on, self.limit, work)).await
     }
 
@@ -195,12 +195,12 @@ impl Link {
         self.dial.is_cluster()
     }
 
-    /// Of a call that sets none of its own.
+    /// The default time limit of a call.
     pub(super) fn limit(&self) -> Duration {
         self.limit
     }
 
-    /// What the script answers. After an error it may still run, but before whatever is asked later on this connection.
+    /// Runs a script. After an error it may still run, but before any later call on this connection.
     pub(in crate::backend) async fn run(
         self: &Arc<Self>,
         script: &Script,
@@ -218,7 +218,7 @@ impl Link {
         self.bounded(limit, async |connection| run(connection, script, call).await).await
     }
 
-    /// The same in one step: from a server that hangs nobody hears that it does not know the script.
+    /// The same with the script's text: a stalled server cannot report that it does not know the hash.
     pub(super) async fn run_at_once(
         self: &Arc<Self>,
         script: &Script,
@@ -227,7 +227,7 @@ impl Link {
         self.bounded(self.limit, async |connection| run_text(connection, script, call).await).await
     }
 
-    /// For several questions within one limit.
+    /// For several calls within one limit.
     pub(in crate::backend) async fn turn(
         self: &Arc<Self>,
         limit: Duration,
@@ -305,7 +305,7 @@ impl Link {
         self.timeouts.load(Ordering::Relaxed) > 0 || self.read().failure.is_some()
     }
 
-    /// Without a connection there is one for those who come later: nobody waits for it here.
+    /// The current connection. Without one, starts an attempt and fails at once.
     pub(in crate::backend) fn connected_now(self: &Arc<Self>) -> Result<Numbered, RedisError> {
         if let Some(present) = self.present() {
             return Ok(present);
@@ -326,7 +326,7 @@ impl Link {
         connected.unwrap_or(Err(RedisError::DialTooSlow(limit)))
     }
 
-    /// The present connection, or a new one. May be dropped at any time: dialing goes on, for the next who asks.
+    /// The current connection, or a new one. Cancel safe: the attempt continues for the next caller.
     pub(in crate::backend) async fn connection(self: &Arc<Self>) -> Result<Numbered, RedisError> {
         if let Some(present) = self.present() {
             return Ok(present);
@@ -336,7 +336,7 @@ impl Link {
             return Ok(present);
         }
         self.start_dialing()?;
-        // The sender is in here, so it is there.
+        // Cannot fail: `self` has the sender.
         drop(dialed.changed().await);
         match (self.present(), &self.read().failure) {
             (Some(present), _) => Ok(present),
@@ -351,11 +351,11 @@ impl Link {
         Some((connection, state.generation))
     }
 
-    /// One dials for all. A server that refuses is not asked at once again by each of a thousand tasks.
+    /// Starts one attempt for all callers, unless the pause after a failure is still running.
     fn start_dialing(self: &Arc<Self>) -> Result<(), RedisError> {
         let mut state = self.write();
         let failure = state.failure.as_ref();
-        // Who comes while it is tried again does not wait for it.
+        // After a failure, other callers do not wait for the retry.
         if let Some(failure) = failure.filter(|f| state.is_dialing || Instant::now() < f.until) {
             return Err(RedisError::Resting(Arc::clone(&failure.error)));
         }
@@ -414,7 +414,7 @@ impl Link {
         asks.hear(&info, answer.as_ref())
     }
 
-    /// Looks at the server as at a new connection's: it may have changed since. One that would be refused is given up.
+    /// Repeats the checks of the handshake, and drops the connection if the server now fails them.
     pub(in crate::backend) async fn look_again(&self) {
         let Some((mut connection, generation)) = self.present() else {
             return;
@@ -440,7 +440,7 @@ impl Link {
         }
     }
 
-    /// A user who may not ask goes without.
+    /// Empty if the user may not ask.
     async fn info(&self, connection: &mut Connection) -> Result<Info, RedisError> {
         let told = permitted(connection.ask(&redis::cmd("INFO")).await)?;
         let info = told.map(|told| Info::of(&told)).unwrap_or_default();
@@ -470,7 +470,7 @@ impl Link {
         }
     }
 
-    /// Gives the connection up when it is of no further use. In a cluster the driver mends those to single nodes.
+    /// Drops the connection if it is no longer usable. A cluster's driver reconnects by itself.
     fn note<T>(&self, generation: u64, answer: &Result<T, RedisError>) {
         let is_useless = match answer {
             Err(RedisError::NoAnswer(_)) => {
@@ -478,7 +478,7 @@ impl Link {
             }
             Err(error) => error.ends_connection(),
             Ok(_) => {
-                // Read first: those who all write would wait for each other.
+                // Read first, to avoid contention on the counter.
                 if self.timeouts.load(Ordering::Relaxed) > 0 {
                     self.timeouts.store(0, Ordering::Relaxed);
                 }

@@ -1,7 +1,7 @@
 //! Grants that count only once replicas have them.
 //!
-//! WAIT speaks of what was written before on the same connection, and keeps that connection busy: on the one that all
-//! share it would stall everybody. So there are a few for this alone.
+//! WAIT covers the earlier writes of its connection, and blocks that connection. So these grants have a few connections
+//! of their own.
 
 use std::{
     sync::{
@@ -39,7 +39,7 @@ impl Replicas {
         Self { wanted, limit, links: std::array::from_fn(link), next: AtomicUsize::default() }
     }
 
-    /// What the script answers; if `is_grant` says so of it, not before enough replicas have it too.
+    /// Runs the script. If the answer is a grant, waits until enough replicas have it.
     ///
     /// After an error the lock may be the owner's: it is to be given back.
     pub(super) async fn run(

@@ -40,7 +40,7 @@ async fn keys_on(link: &Link, on: &mut Numbered, pattern: &str) -> Result<Vec<St
         let answer = link.ask_on(on, link.limit(), &step(cursor, pattern)).await?;
         let (next, found): (u64, Vec<Vec<u8>>) =
             FromRedisValue::from_redis_value(answer).map_err(odd)?;
-        // What is not UTF-8 is no key of a lock.
+        // The key of a lock is always UTF-8.
         keys.extend(found.into_iter().filter_map(|key| String::from_utf8(key).ok()));
         cursor = next;
         if cursor == 0 {

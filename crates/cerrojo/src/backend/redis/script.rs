@@ -6,7 +6,7 @@ use redis::{Arg, Cmd, RedisResult, ServerErrorKind, ToRedisArgs};
 
 use super::dial::Connection;
 
-/// For how many words, and bytes in them, a call has room from the start: for all but the longest names.
+/// The initial capacity of a call, in arguments and bytes. It fits all but the longest names.
 const ROOM: (usize, usize) = (16, 512);
 
 /// A script's text and the hash by which a server that has seen it knows it.
@@ -36,7 +36,7 @@ impl Script {
         Self { text: text.to_owned(), hash: redis::Script::new(text).get_hash().to_owned() }
     }
 
-    /// One for many locks, in which the script that releases one lock is a function.
+    /// A batch script, which includes the release script as a function.
     pub(in crate::backend) fn for_many(release: &Self, text: &str) -> Self {
         let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/many.lua"));
         let release = &release.text;
@@ -50,21 +50,21 @@ impl Script {
         command
     }
 
-    /// The same for so many keys that are still to be named, with room for so many words, and bytes in them.
+    /// The same before the keys are added, with this capacity in arguments and bytes.
     pub(super) fn call_for(&self, keys: usize, room: (usize, usize)) -> Cmd {
         let mut command = Cmd::with_capacity(room.0, room.1);
         command.arg("EVALSHA").arg(&self.hash).arg(keys);
         command
     }
 
-    /// Has the server remember it.
+    /// The command that loads the script.
     pub(super) fn load(&self) -> Cmd {
         let mut command = redis::cmd("SCRIPT");
         command.arg("LOAD").arg(&self.text);
         command
     }
 
-    /// The same call for a server that does not: after SCRIPT FLUSH, a restart or a failover.
+    /// The same call with the script's text, as needed after SCRIPT FLUSH, a restart or a failover.
     pub(in crate::backend) fn with_text(&self, call: &Cmd) -> Cmd {
         let mut command = redis::cmd("EVAL");
         command.arg(&self.text);
@@ -77,7 +77,7 @@ impl Script {
     }
 }
 
-/// Locks are scripts: a server or a user without them is refused before anything is locked that could not be given back.
+/// Checks that the user may run scripts, before it takes a lock that it could not release.
 pub(super) async fn prove(connection: &mut Connection) -> RedisResult<()> {
     let script = Script::new("return 1");
     let no_keys: [&str; 0] = [];
@@ -91,7 +91,7 @@ pub(super) async fn prove(connection: &mut Connection) -> RedisResult<()> {
     }
 }
 
-/// The same call of a script that can do without the line, where its keys may be on other nodes than the lock's.
+/// The same call with the lock's key only, while the queue's keys may be on another node.
 pub(super) fn with_lock_alone(call: &Cmd) -> Cmd {
     let words: Vec<_> = call.args_iter().collect();
     let (head, rest) = words.split_at(words.len().min(2));

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::clock::{self, Instant};
 
-/// Some Sentinels, and of which master they are asked.
+/// The Sentinels, and the name of their master.
 #[derive(Clone)]
 pub(super) struct Sentinels {
     pub(super) addresses: Vec<Address>,
@@ -21,7 +21,7 @@ pub(super) struct Sentinels {
     pub(super) login: RedisConnectionInfo,
 }
 
-/// What one of the questions that run at the same time has come to.
+/// The result of one of the concurrent requests.
 enum Heard {
     /// `None`: that Sentinel knows no master of this name.
     Named(Option<Address>),
@@ -29,7 +29,7 @@ enum Heard {
     Failed(Rank, RedisError),
 }
 
-/// Which of several errors tells most, the last one first.
+/// How useful an error is, in rising order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Sentinel,
@@ -40,9 +40,11 @@ enum Rank {
 type Asked<'a> = FuturesUnordered<Pin<Box<dyn Future<Output = Heard> + Send + 'a>>>;
 
 impl Sentinels {
-    /// A connection to the master. All are asked at once, and whomever one of them names is tried: a Sentinel that hangs delays nobody for long.
+    /// Connects to the master. All Sentinels are asked at once, and each master that they name is tried. So a stalled
+    /// Sentinel causes little delay.
     ///
-    /// Where the network has parted, so that there are two masters, all who reach both have to take the same one: the one that most Sentinels name.
+    /// A network partition can give two masters. Clients that reach both must agree, so they take the one that most
+    /// Sentinels name.
     pub(super) async fn connect(
         &self,
         reach: &Reach,
@@ -50,7 +52,7 @@ impl Sentinels {
         (config, limit): (impl Fn() -> AsyncConnectionConfig + Sync, Duration),
     ) -> Result<One, RedisError> {
         let start = Instant::now();
-        // Whoever waits for the connection gives up at the limit, and is to hear why there is none.
+        // End before the caller's limit, so that it gets the real error.
         let (soon, end) = (start + limit / 8, start + limit * 9 / 10);
         let asked = self.addresses.iter().map(|address| Box::pin(self.ask(reach, address)) as _);
         let mut asked: Asked<'_> = asked.collect();
@@ -72,7 +74,7 @@ impl Sentinels {
                 Heard::Failed(rank, error) => note(&mut why, rank, error),
             }
         }
-        // By their addresses where as many name one as the other: everybody is to take the same.
+        // The address breaks a tie, so that all clients agree.
         let chosen = masters.into_iter().max_by(|(a, _), (b, _)| {
             votes(&named, a).cmp(&votes(&named, b)).then_with(|| a.cmp(b))
         });
@@ -151,7 +153,7 @@ async fn try_master(
     match one.ask(question.arg("replication")).await {
         Ok(answer) if Info::of(&answer).is_replica() => failed(RedisError::Replica),
         Err(error) if error.code().is_none() => failed(RedisError::Dial(error)),
-        // Who may not ask is told by its first write.
+        // A user who may not ask finds out at the first write.
         _ => Heard::Connected(master, one),
     }
 }

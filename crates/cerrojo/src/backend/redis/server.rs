@@ -27,10 +27,10 @@ use crate::{
     kit::{certificates, cryptography, url::Tls},
 };
 
-/// How long a server is listened to that has hung up on us before.
+/// How long to wait for the error message of a server that closes connections.
 const LAST_WORDS: Duration = Duration::from_millis(300);
 
-/// How much of what it says then is read, in bytes.
+/// How many bytes of that message are read.
 const WORDS_MAX: u64 = 2_048;
 
 /// Where a server is.
@@ -78,7 +78,7 @@ impl One {
         self.together.ask(self, script, errand)
     }
 
-    /// The same of the node to which the slot of the command's key is on its way.
+    /// Sends the command after ASKING, to a node that imports its slot.
     pub(super) async fn ask_ahead(&mut self, command: &Cmd) -> RedisResult<Value> {
         let mut both = redis::pipe();
         both.cmd("ASKING").add_command(command.clone());
@@ -116,8 +116,8 @@ impl Reach {
         }
     }
 
-    /// A server that takes nobody in says why before it is asked, and hangs up: one with too many clients, or in protected mode. The driver
-    /// loses these words. One that speaks TLS says none.
+    /// Reads why a server refuses connections, as with too many clients or in protected mode. The driver loses this
+    /// message. A TLS server sends none.
     async fn last_words(&self, to: &Place) -> Option<redis::RedisError> {
         if self.tls.is_some() {
             return None;

@@ -1,7 +1,7 @@
-//! Calls that are ready at the same moment travel together: one script for many names.
+//! Batches concurrent calls: one script for many names.
 //!
-//! Who is alone asks alone, at once. While several others are under way a call goes on a list, and whoever is the first there has all of it sent once
-//! those have run who can. The task that sends belongs to the connection: who is dropped takes nobody else's answer along.
+//! A single call is sent at once. While several are in flight, new calls go on a list, which is sent once the ready
+//! tasks have run. The sending task belongs to the connection, so a cancelled caller does not affect the others.
 
 use std::{
     future::poll_fn,
@@ -31,15 +31,15 @@ use crate::{
 
 /// How many names one script serves at most. The server does nothing else meanwhile, for about 3 µs each.
 const NAMES_MAX: usize = 128;
-/// So many calls at a time go each by itself: together they would be no quicker. One task alone has as many under way on the slowest node of Redlock.
+/// Up to so many concurrent calls are not batched: it would be no faster. A single task has as many in flight on the
+/// slowest Redlock node.
 const ALONE_MAX: usize = 3;
 /// How many names are worth a script of their own while more are still coming.
 const EARLY_MIN: usize = 8;
-/// How long the next of several scripts that only renew waits for the one before, at most: calls of others come in between, and where
-/// answers take long they are not waited for.
+/// How long a batch of renewals waits at most for the previous one, so that other calls get in between.
 const PACE: Duration = Duration::from_millis(1);
 
-/// What is asked for one name, in the order in which the script does it.
+/// The operation on one name, in the script's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::backend) enum What {
     Take,
@@ -47,7 +47,7 @@ pub(in crate::backend) enum What {
     Renew,
 }
 
-/// One name's part of such a script: `lua/together.lua` says what its words mean.
+/// One name's part of a batch. `lua/together.lua` explains the arguments.
 #[derive(Debug)]
 pub(in crate::backend) struct Errand {
     what: What,
@@ -58,7 +58,7 @@ pub(in crate::backend) struct Errand {
 /// The calls that are under way on one connection, and those that are to be sent.
 #[derive(Debug)]
 pub(super) struct Together {
-    /// Where the connection lives: nothing is sent without it.
+    /// The runtime of the connection.
     home: Handle,
     limit: Duration,
     /// Whether the server is a node of a cluster that has all slots: no script may name keys of two.
@@ -74,11 +74,11 @@ struct Due {
     tell: oneshot::Sender<(RedisResult<u64>, Receipt)>,
 }
 
-/// Somebody's call is under way until this is dropped.
+/// Counts a call as in flight until it is dropped.
 #[derive(Debug)]
 pub(in crate::backend) struct UnderWay(Arc<Together>);
 
-/// The list is to be sent. If it never is, as when the runtime ends, all who are on it hear so.
+/// The duty to send the list. If it is dropped, as when the runtime ends, all calls on the list fail.
 struct ToSend(Option<Arc<Together>>);
 
 impl Errand {
@@ -109,7 +109,7 @@ impl Together {
     pub(super) fn new(limit: Duration) -> Arc<Self> {
         let (under_way, due) = (AtomicUsize::new(0), Mutex::default());
         let (home, has_slots) = (Handle::current(), AtomicBool::new(false));
-        // Those who ask have limits of their own, and end sooner.
+        // The callers have shorter limits of their own.
         Arc::new(Self {
             home,
             limit: limit * 2,
@@ -125,7 +125,7 @@ impl Together {
         UnderWay(Arc::clone(self))
     }
 
-    /// What the script answers for this one; 0, and it has to ask alone.
+    /// The script's answer for this call. With 0 the caller must ask alone.
     pub(super) fn ask(
         self: &Arc<Self>,
         one: &One,
@@ -216,7 +216,7 @@ impl Drop for ToSend {
     }
 }
 
-/// Sends one script for all of them, but for those who do not wait any more.
+/// Sends one script for the calls that are still wanted.
 async fn send(together: Arc<Together>, one: One, script: &'static Script, mut due: Vec<Due>) {
     let asked = clock::within(together.limit, ask(&one, script, &mut due)).await;
     let Ok(Some(mut answers)) = asked else { return };
@@ -229,17 +229,18 @@ async fn send(together: Arc<Together>, one: One, script: &'static Script, mut du
     for Due { errand, tell } in due {
         let answer = match &mut answers {
             Ok(answers) => number(answers.next().as_ref()),
-            // Whose fault it is each finds out alone. But a release that may have been done would find nothing then.
+            // Each call retries alone, to find the one at fault. But a release that may have been done would find
+            // nothing then.
             Err(error) if errand.what != What::GiveBack && error.code().is_some() => Ok(0),
             Err(error) if was_refused(error) => Ok(0),
             Err(error) => Err(error.clone()),
         };
-        // Who has been dropped meanwhile has no use for it.
+        // The caller may have gone.
         drop(tell.send((answer, receipt.clone())));
     }
 }
 
-/// An answer for each. None: nobody waits any more. A server that does not know the script is sent its text.
+/// One answer for each call. `None`: all callers have gone. A server that does not know the script gets its text.
 async fn ask(
     one: &One,
     script: &Script,

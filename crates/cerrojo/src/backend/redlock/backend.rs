@@ -10,17 +10,6 @@ use futures_util::FutureExt;
 use redis::Cmd;
 
 use super::{
-    super::redis::{
-        Format,
-        backend::{POLL, TICK, millis, place},
-        config::Config,
-        dial::Dial,
-        ear::ear,
-        error::RedisError,
-        format::{self, Keys},
-        link::{Greeting, Link},
-        script::Script,
-    },
     ballot::{Asked, Late, Nodes, Poll, Tally, hear_out, until_decided, until_decided_and_longer},
     config::{Builder, Settings},
     lease::RedlockLease,
@@ -32,17 +21,28 @@ use super::{
 };
 use crate::{
     Drift, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerId, Result, Ttl,
+    backend::redis::{
+        Format,
+        backend::{POLL, TICK, millis, place},
+        config::Config,
+        dial::Dial,
+        ear::ear,
+        error::RedisError,
+        format::{self, Keys},
+        link::{Greeting, Link},
+        script::Script,
+    },
     clock::Instant,
     kit::line::{Place, Waiters},
     runtime::rng,
     spi::{Acquired, Backend, Inspect, Refusal, Request, not_held},
 };
 
-/// How long a round that nobody won waits before the next, at first and at most.
+/// The pause after a round without a winner, at first and at most.
 const RETRY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(250));
-/// How soon who waits for a node's grace looks whether another one is back.
+/// While a node is in quarantine: how often a waiter checks whether a failed node is back.
 const BACK: Duration = Duration::from_secs(1);
-/// How many owners are remembered for whom a release was sent.
+/// How many released owners are remembered.
 const SPENT_MAX: usize = 1_024;
 
 /// Locks on a majority of independent Redis servers. Clones share one connection for each.
@@ -51,7 +51,7 @@ pub struct Redlock {
     pub(super) inner: Arc<Inner>,
 }
 
-/// What all leases and waiters of a store share.
+/// The state that all leases and waiters of a store share.
 #[derive(Debug)]
 pub(super) struct Inner {
     pub(super) nodes: Vec<Arc<Node>>,
@@ -60,14 +60,14 @@ pub(super) struct Inner {
     pub(super) format: Format,
     pub(super) space: String,
     settings: Settings,
-    /// What the nodes' connections are made of.
+    /// The configuration of each node.
     configs: Vec<Config>,
     pub(super) call_limit: Duration,
-    /// Request owners for whom a release was sent, the latest first.
+    /// The owners that were released, newest first.
     spent: Mutex<VecDeque<OwnerId>>,
 }
 
-/// One wait: all its rounds have the same place in the nodes' lines.
+/// One wait. All its rounds use the same entry in the nodes' queues.
 struct Waiting {
     /// None: it does not wait.
     id: Option<Vec<u8>>,
@@ -75,7 +75,7 @@ struct Waiting {
     failed_rounds: u32,
 }
 
-/// Who wants or has which lock, and for how long.
+/// The lock, owner and TTL of an acquire or a renewal.
 #[derive(Clone, Copy)]
 pub(super) struct Claim<'a> {
     pub(super) name: &'a LockName,
@@ -91,7 +91,7 @@ struct Failed {
     took: Duration,
 }
 
-/// What is to be taken back, and behind what.
+/// The parameters of a release.
 #[derive(Clone)]
 pub(super) struct GivenBack<'a> {
     pub(super) which: Which,
@@ -102,12 +102,12 @@ pub(super) struct GivenBack<'a> {
     pub(super) late: &'a Late,
 }
 
-/// What becomes of a place and of the others when something is taken back.
+/// How a release treats the queue.
 #[derive(Clone, Copy)]
 pub(super) enum Then<'a> {
-    /// The asker tries again, from its place.
+    /// Keep the entry and wake no waiter: the caller tries again.
     Hush,
-    /// The place is left, if there is one, and the first waiter called.
+    /// Remove this entry, if any, and wake the first waiter.
     Call(Option<&'a [u8]>),
 }
 
@@ -149,7 +149,7 @@ impl Inner {
         Nodes(self.nodes.len())
     }
 
-    /// What every script is given first.
+    /// A call with the arguments that every script starts with.
     pub(super) fn call(&self, script: &Script, name: &LockName, owner: &[u8]) -> Cmd {
         script::call(script, &self.keys(name), owner)
     }
@@ -158,7 +158,7 @@ impl Inner {
         Keys::of(self.format, &self.space, name)
     }
 
-    /// Asks for votes; with a place it waits.
+    /// A request for votes. With a waiter id it joins the queues.
     fn ask_for(&self, claim: &Claim<'_>, place: Option<&[u8]>) -> Arc<Ask> {
         let details = match self.format {
             Format::Cerrojo => format::details(claim.identity),
@@ -208,7 +208,7 @@ impl Inner {
         asked.collect()
     }
 
-    /// What the majority says; nothing when too many do not say.
+    /// Collects answers until a majority agrees or all have answered.
     async fn poll(&self, mut asked: Asked<Result<bool, RedisError>>) -> Poll {
         let mut poll = Poll::new(self.count());
         until_decided(&mut asked, |number, answer| poll.count(number, answer)).await;
@@ -237,7 +237,7 @@ impl Inner {
             let (call, late) = (Arc::clone(&call), late.until_over(node.number));
             async move {
                 let (call, which) = &*call;
-                // What takes back a vote that may still be cast goes behind it at once, in one step: the process may end.
+                // Send the release right behind a pending vote, because the process may exit.
                 let Some(over) = late else { return node.release(limit, call, which).await };
                 match node.release(limit, call, which).await {
                     Ok(true) => Ok(true),
@@ -250,7 +250,7 @@ impl Inner {
         })
     }
 
-    /// Takes back what the owner holds. False: a majority did not know it.
+    /// Releases on all nodes. Lost if no majority held the lock.
     pub(super) async fn release(&self, given_back: GivenBack<'_>) -> Result<bool> {
         let name = given_back.name;
         let asked = self.ask_to_release(0..self.nodes.len(), given_back);
@@ -258,7 +258,7 @@ impl Inner {
         self.answer("release", name, &poll)
     }
 
-    /// For who has only the owner id.
+    /// For a caller that has only the owner id.
     async fn release_by_owner(&self, name: &LockName, owner: OwnerId, which: Which) -> Result<()> {
         let (ttl, late) = (self.settings.ttl_max, &Late::default());
         let then = Then::Call(None);
@@ -268,8 +268,8 @@ impl Inner {
         }
     }
 
-    /// Lengthens the lease where the owner has the lock; and where a majority says that it has, gives it back to those who have
-    /// lost it. That does not count in this round. The version that it has then; `None`: it is not the owner's.
+    /// Renews the lease. If a majority confirms it, restores it on the nodes that have lost it; these do not count in
+    /// this round. Returns the new version, or `None` if the lock is lost.
     pub(super) async fn renew(&self, claim: &Claim<'_>) -> Result<Option<Version>> {
         let Claim { name, owner, ttl, .. } = *claim;
         let version = Version::next();
@@ -281,7 +281,7 @@ impl Inner {
             async move { node.renew(limit, &call).await }
         });
         let mut poll = Poll::new(self.count());
-        // Who has lost the lock is not always among the first.
+        // A node that has lost the lock may answer after the majority.
         let patience = limit.min(ttl.get() / 20);
         until_decided_and_longer(&mut asked, patience, |number, answer| poll.count(number, answer))
             .await;
@@ -293,13 +293,13 @@ impl Inner {
                 let ask = Arc::clone(&ask);
                 async move { node.put_back(limit, &ask).await }
             });
-            // Heard out here: a release that comes later must find it.
+            // Awaited, so that a later release finds the restored lock.
             self.poll(asked).await;
         }
         Ok(renewed.then_some(version))
     }
 
-    /// One round of votes. What it has taken is given back unless it is a grant.
+    /// One round of votes. Unless the lock is granted, the votes are released.
     async fn round(
         self: &Arc<Self>,
         request: &Request,
@@ -343,9 +343,9 @@ impl Inner {
         left >= self.settings.validity_min()
     }
 
-    /// Gives back a failed round everywhere: on each node behind the call that it answers, or may still answer.
+    /// Releases a failed round on all nodes, on each after its vote.
     ///
-    /// Ready when those have it back that voted, so that the next round does not meet this one.
+    /// Waits for the nodes that voted, so that the next round does not conflict with this one.
     async fn withdraw(&self, request: &Request, owner: OwnerId, late: &Late) {
         if owner == request.owner() {
             self.note_spent(owner);
@@ -359,7 +359,7 @@ impl Inner {
         until_decided(&mut voters, |_, _| false).await;
     }
 
-    /// An owner for whom a release was sent never asks again.
+    /// An owner that was released never acquires again.
     fn owner_of_round(&self, request: &Request) -> OwnerId {
         let spent = self.spent.lock().unwrap_or_else(PoisonError::into_inner);
         if spent.contains(&request.owner()) { OwnerId::random() } else { request.owner() }
@@ -395,7 +395,8 @@ impl Waiting {
         Self { id, place: None, failed_rounds: 0 }
     }
 
-    /// After how long to vote again, unless called earlier; `None`: what is lacking does not come with time.
+    /// The pause before the next round, unless a notification comes first. `None`: too few nodes vote, and no
+    /// quarantine will end that.
     fn again_in(&mut self, failed: &Failed, format: Format) -> Option<Duration> {
         let Failed { tally, took, .. } = failed;
         if let Some(from) = tally.quorum_from() {
@@ -405,11 +406,11 @@ impl Waiting {
         let free_in = tally.free_in_ms()?;
         if tally.holder(format.owner_len()).is_some() {
             self.failed_rounds = 0;
-            // Nobody tells us of another library's release.
+            // Another library's release sends no notification.
             let look = if format.is_foreign() { POLL } else { TICK };
             return Some(Duration::from_millis(free_in + 1).min(rng::jitter(look)));
         }
-        // Nobody has a majority: all back off by chance, from about a round trip on, and further each time.
+        // No client has a majority: exponential back-off with jitter, from about one round trip.
         let pause =
             (*took).clamp(RETRY.0, RETRY.1 / 16) * 2_u32.saturating_pow(self.failed_rounds.min(16));
         self.failed_rounds += 1;
@@ -451,7 +452,7 @@ impl Redlock {
         Ok(Self { inner })
     }
 
-    /// Rounds until one is granted, or until nobody waits any more.
+    /// Runs rounds until the lock is granted or the request ends.
     async fn rounds(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
         let (inner, mut waiting) = (&self.inner, Waiting::of(request));
         let mut owner = inner.owner_of_round(request);
@@ -488,7 +489,7 @@ impl Redlock {
         due
     }
 
-    /// What cannot be taken back now ends by itself.
+    /// If this fails, the entries expire by themselves.
     async fn leave(&self, request: &Request, owner: OwnerId, waiting: &Waiting, late: &Late) {
         let Some(id) = &waiting.id else {
             return;
@@ -500,7 +501,8 @@ impl Redlock {
         }
     }
 
-    /// Who has it when a wait ends in vain: the lock may have changed hands since the last round. `None`: it is not worth the question, or unknown.
+    /// The holder at the end of a failed wait, which may have changed since the last round. `None`: not asked, or
+    /// unknown.
     async fn holder_by_now(
         &self,
         request: &Request,

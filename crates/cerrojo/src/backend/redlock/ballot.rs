@@ -6,13 +6,15 @@ use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    super::redis::{error::RedisError, format::Seen},
     node::{Reason, Vote},
     summary::{Failure, Status, Summary},
 };
-use crate::clock::{self, Instant};
+use crate::{
+    backend::redis::{error::RedisError, format::Seen},
+    clock::{self, Instant},
+};
 
-/// What a majority is, of so many.
+/// The number of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Nodes(pub(super) usize);
 
@@ -22,11 +24,10 @@ impl Nodes {
     }
 }
 
-/// Questions to nodes, with each node's number beside its answer.
+/// Pending calls. Each answer comes with its node's number.
 pub(super) type Asked<T> = FuturesUnordered<Pin<Box<dyn Future<Output = (usize, T)> + Send>>>;
 
-/// Hears one answer after the other until `is_decided` says that it knows enough. Who has not answered by then is left in
-/// `asked`.
+/// Reads answers until `is_decided` returns true. The other calls stay in `asked`.
 pub(super) async fn until_decided<T>(
     asked: &mut Asked<T>,
     mut is_decided: impl FnMut(usize, T) -> bool,
@@ -38,7 +39,7 @@ pub(super) async fn until_decided<T>(
     }
 }
 
-/// The same, and then for `patience` longer whoever else answers. Who is later than that is left in `asked`.
+/// The same, then reads further answers for `patience`.
 pub(super) async fn until_decided_and_longer<T>(
     asked: &mut Asked<T>,
     patience: Duration,
@@ -52,8 +53,8 @@ pub(super) async fn until_decided_and_longer<T>(
     let _ = clock::within(patience, others).await;
 }
 
-/// Hears the rest in the background, so that a dead connection is noticed; each node's time limit bounds that. Cancels the
-/// token when nothing will be sent any more; `None`: that is so already.
+/// Finishes the remaining calls in a task, so that a dead connection is detected. The token is cancelled when all have
+/// ended. `None`: they have already.
 pub(super) fn hear_out<T: Send + 'static>(mut asked: Asked<T>) -> Option<CancellationToken> {
     // Answers that are there need no task.
     while let Some(answer) = asked.next().now_or_never() {
@@ -68,8 +69,8 @@ pub(super) fn hear_out<T: Send + 'static>(mut asked: Asked<T>) -> Option<Cancell
     Some(heard)
 }
 
-/// The nodes that had not voted yet when a round was decided. What is still to be sent to them, for want of a connection or
-/// of the script, may be overtaken by what takes it back.
+/// The nodes that had not voted when a round was decided. A release may overtake a request that still waits for a
+/// connection or a script.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Late {
     voted: Arc<[usize]>,
@@ -85,7 +86,7 @@ impl Late {
         self.voted.contains(&number)
     }
 
-    /// What ends when nothing of that round will be sent to the node any more; `None`: that is so already.
+    /// Ready when this round can send nothing more to the node. `None`: that is so already.
     pub(super) fn until_over(
         &self,
         number: usize,
@@ -110,7 +111,7 @@ impl Poll {
         Self { nodes, yes: 0, no: Vec::new(), failures: Vec::new() }
     }
 
-    /// Counts an answer. True: the majority has spoken.
+    /// Counts an answer. True: the result is decided.
     pub(super) fn count(&mut self, number: usize, answer: Result<bool, RedisError>) -> bool {
         match answer {
             Ok(true) => self.yes += 1,
@@ -120,7 +121,7 @@ impl Poll {
         self.answer().is_some()
     }
 
-    /// What the majority says; a majority can no longer be had when too many say no.
+    /// True with a majority for yes; false once that is impossible.
     pub(super) fn answer(&self) -> Option<bool> {
         let quorum = self.nodes.quorum();
         match (self.yes >= quorum, self.no.len() > self.nodes.0 - quorum) {
@@ -138,7 +139,7 @@ pub(super) struct Tally {
     /// The numbers of the nodes that voted.
     pub(super) voted: Vec<usize>,
     pub(super) acquired: usize,
-    /// What the nodes say at which somebody else has it.
+    /// The answers of the nodes where another owner has the lock.
     pub(super) conflicts: Vec<Seen>,
     failures: Vec<Failure>,
 }
@@ -148,7 +149,7 @@ impl Tally {
         Self { nodes, voted: Vec::new(), acquired: 0, conflicts: Vec::new(), failures: Vec::new() }
     }
 
-    /// Counts a vote. True: nothing that comes now changes what the round came to.
+    /// Counts a vote. True: the round is decided.
     pub(super) fn count(&mut self, number: usize, place: &str, vote: Vote) -> bool {
         match vote {
             Vote::Acquired => self.acquired += 1,
@@ -165,7 +166,7 @@ impl Tally {
     fn is_decided(&self) -> bool {
         let quorum = self.nodes.quorum();
         let pending = self.nodes.0 - self.acquired - self.conflicts.len() - self.failures.len();
-        // Who is refused waits for all that can still say why: how long it lasts, and who it is.
+        // A refusal waits for enough answers to know the holder and its TTL.
         self.has_quorum() || self.acquired + pending < quorum && self.conflicts.len() >= quorum
     }
 
@@ -173,7 +174,7 @@ impl Tally {
         self.acquired >= self.nodes.quorum()
     }
 
-    /// After how many ms a majority can be free, unless somebody renews: nodes that we have taken are given back.
+    /// In how many ms a majority is free, unless the holder renews. Our own votes count as free.
     pub(super) fn free_in_ms(&self) -> Option<u64> {
         let mut times: Vec<_> = vec![0; self.acquired];
         times.extend(
@@ -183,7 +184,7 @@ impl Tally {
         times.get(self.nodes.quorum() - 1).copied()
     }
 
-    /// The node's word on an owner who has a majority: then it is worth waiting for its release.
+    /// A node's answer about an owner with a majority, whose release is worth waiting for.
     pub(super) fn holder(&self, owner_len: usize) -> Option<&Seen> {
         let owner = |seen: &Seen| seen.value.iter().take(owner_len).copied().collect::<Vec<_>>();
         self.conflicts.iter().find(|one| {

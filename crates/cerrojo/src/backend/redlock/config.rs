@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use percent_encoding::percent_decode_str;
 
-use super::{
-    super::redis::config::{self as single, Servers},
-    Redlock,
+use super::Redlock;
+use crate::{
+    Error, ErrorKind, Result, Ttl,
+    backend::redis::{config as single, config::Servers},
 };
-use crate::{Error, ErrorKind, Result, Ttl};
 
 /// Opens a [`Redlock`] store.
 #[derive(Clone, Debug)]
@@ -29,13 +29,13 @@ pub(super) struct Settings {
     pub(super) node_limit: Option<Duration>,
 }
 
-/// What a node is given to answer, at the least.
+/// The shortest default time limit of a node.
 const NODE_LIMIT_MIN: Duration = Duration::from_millis(50);
 
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            // Nothing else is a TTL of its own here, and this is one.
+            // Cannot fail: 60 s is a valid TTL.
             ttl_max: Ttl::secs(60).unwrap_or(Ttl::MAX),
             restart_grace: None,
             clock_deviation: Duration::from_millis(10),
@@ -54,7 +54,7 @@ impl Settings {
         self.node_limit.unwrap_or_else(|| (ttl.get() / 20).max(NODE_LIMIT_MIN))
     }
 
-    /// What has to be left of the validity when the lock is handed out.
+    /// The validity that must be left when the lock is handed out.
     pub(super) fn validity_min(&self) -> Duration {
         2 * self.clock_deviation + self.operation_time
     }
@@ -127,7 +127,7 @@ fn invalid(why: &str) -> Error {
     Error::new(ErrorKind::Invalid, format!("redlock: {why}"))
 }
 
-/// What no majority can be made of.
+/// Refuses nodes that cannot form a majority.
 fn check(nodes: Vec<single::Config>) -> std::result::Result<Vec<single::Config>, String> {
     let first = nodes.first().ok_or("no nodes: name at least one, better three or five")?;
     if nodes.iter().any(|node| (node.format, &node.space) != (first.format, &first.space)) {
@@ -148,7 +148,7 @@ fn check(nodes: Vec<single::Config>) -> std::result::Result<Vec<single::Config>,
     Ok(nodes)
 }
 
-/// What the URL says beside what each node understands is taken out of it; the rest is the nodes'.
+/// Takes Redlock's own options out of the URL, and passes the rest to each node.
 fn parse(url: &str) -> std::result::Result<Builder, String> {
     crate::kit::url::checked(url)?;
     let (scheme, rest) = url.split_once("://").ok_or("a URL begins with redlock://")?;

@@ -1,20 +1,20 @@
-//! What all nodes together can tell: at the start, and of any lock.
+//! Queries of all nodes: the checks at the start, and listing and breaking locks.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
-    super::redis::{
-        breaking::Breaking,
-        error::RedisError,
-        format::{self, Seen},
-        script as single,
-    },
     Redlock,
     backend::Inner,
     ballot::{Asked, hear_out, until_decided, until_decided_and_longer},
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result,
+    backend::redis::{
+        breaking::Breaking,
+        error::RedisError,
+        format::{self, Seen},
+        script as single,
+    },
     clock::Instant,
     spi::{Break, Inspect},
 };
@@ -22,14 +22,14 @@ use crate::{
 /// How much longer than for a majority a start waits for the others.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// Nodes whose clocks are certainly further apart are worth a word.
+/// A larger difference between the nodes' clocks is logged.
 const SKEW_MAX: Duration = Duration::from_millis(10);
 
 /// The difference between a node's clock and ours, in ns: it lies between these two.
 type Offset = (i128, i128);
 
 impl Inner {
-    /// Looks at every node. One that never can be a node is an error, and so is the lack of a majority.
+    /// Checks all nodes. Fails if a server can never be a node, or if no majority answers.
     pub(super) async fn greet(&self) -> Result<()> {
         let mut asked = self.ask_all(|node| async move { node.time().await });
         let (mut offsets, mut failures) = (Vec::new(), Vec::new());
@@ -41,7 +41,7 @@ impl Inner {
             }
             offsets.len() >= quorum
         };
-        // Who is slower than that is looked at before its first vote, as at each connection.
+        // A slower node is checked by its handshake, before its first vote.
         until_decided_and_longer(&mut asked, PATIENCE, &mut has_quorum).await;
         hear_out(asked);
         self.compare(&offsets);
@@ -74,7 +74,7 @@ impl Inner {
         }
     }
 
-    /// What those nodes say at which somebody has a lock. When too few say anything, that is an error of this kind.
+    /// The answers of the nodes where the lock is held. Without a majority of answers, fails with this kind.
     async fn hear(
         &self,
         mut asked: Asked<Result<Option<Seen>, RedisError>>,
@@ -115,7 +115,7 @@ impl Inner {
         owners.iter().find(|owner| count(owner) >= self.count().quorum()).cloned()
     }
 
-    /// Who has a majority, and until when.
+    /// The owner with a majority, and the end of that majority.
     fn holder_of(&self, name: &LockName, mut seen: Vec<Seen>) -> Option<HolderInfo> {
         let holder = self.owner_with_majority(&seen)?;
         seen.retain(|one| self.owner_of(one) == holder);
@@ -172,7 +172,7 @@ impl Inspect for Redlock {
         Ok(self.inner.holder_of(name, self.inner.look(name).await?))
     }
 
-    /// Looks first: a node that is slow must not take the lock from who has it next.
+    /// Reads first, so that a slow node does not break the next holder's lock.
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let when = match when {
             Break::AtExpiry => "at expiry",
@@ -183,7 +183,7 @@ impl Inspect for Redlock {
         if seen.is_empty() {
             return Ok(None);
         }
-        // What nobody has a majority of may still keep others from one.
+        // Owners without a majority can still block others.
         let owners = match inner.owner_with_majority(&seen) {
             Some(holder) => vec![holder],
             None => seen.iter().map(|seen| inner.owner_of(seen)).collect(),

@@ -1,4 +1,4 @@
-//! A lease, and what it asks of the nodes.
+//! A lease of the Redlock store.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub struct RedlockLease {
     pub(super) identity: Arc<Identity>,
     /// As it was seen last.
     pub(super) version: Version,
-    /// The place in the lines that it waited from.
+    /// Its id in the nodes' queues, if it waited.
     pub(super) place: Option<Vec<u8>>,
     /// The nodes that had not voted yet when it was granted.
     pub(super) late: Late,

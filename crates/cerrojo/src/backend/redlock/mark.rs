@@ -1,19 +1,19 @@
-//! The mark in a node's data, as it is asked for and answered: since when they have been kept without a gap, and how long a gap counts.
+//! The mark in a node's data. It records since when the node has lost no data, and the restart graces of its clients.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use redis::{Cmd, Value};
 
-use super::{
-    super::redis::{backend::millis, error::RedisError},
-    script,
+use super::script;
+use crate::{
+    backend::redis::{backend::millis, error::RedisError},
+    clock::Instant,
 };
-use crate::clock::Instant;
 
-/// For how much longer than itself a grace counts: a node in use is looked at again before that.
+/// How much longer than its own length a grace is recorded. A node in use is checked again before that.
 const LOOKED_AT_WITHIN: Duration = Duration::from_secs(60);
 
-/// What a client knows when it asks.
+/// The client's knowledge of the node.
 #[derive(Debug)]
 pub(super) struct Question<'a> {
     pub(super) life: &'a str,
@@ -21,11 +21,11 @@ pub(super) struct Question<'a> {
     pub(super) syncs: bool,
     /// For how long the node has kept everything if the mark does not tell.
     pub(super) kept_for: Duration,
-    /// When the node was looked at last, by its own clock, as far as the client has heard.
+    /// The last known check of the node, by its own clock.
     pub(super) seen: u64,
 }
 
-/// What the mark says.
+/// The content of the mark.
 #[derive(Debug)]
 pub(super) struct Told {
     pub(super) kept_for: Duration,
@@ -35,7 +35,7 @@ pub(super) struct Told {
     graces: Vec<(u64, u64)>,
 }
 
-/// How long a gap counts: as long as the longest grace of all clients that have been here lately, since any of them may have leases as long as that.
+/// The restart graces of all recent clients. The longest applies, because leases may be that long.
 #[derive(Debug)]
 pub(super) struct Graces {
     own_ms: u64,
@@ -48,13 +48,14 @@ impl Graces {
         Self { own_ms: millis(own), others: BTreeMap::new() }
     }
 
-    /// When a gap is over, by when it is over for one grace. That of another client counts no longer than its leases can last.
+    /// The end of a quarantine, given its end for each grace. Another client's grace counts only while its leases can
+    /// last.
     pub(super) fn over_at(&self, after: impl Fn(Duration) -> Instant) -> Instant {
         let of = |(grace, ends): (&u64, &Instant)| after(Duration::from_millis(*grace)).min(*ends);
         self.others.iter().map(of).fold(after(Duration::from_millis(self.own_ms)), Instant::max)
     }
 
-    /// What a mark has just said.
+    /// Adds the graces from a mark.
     pub(super) fn learn(&mut self, told: &Told) {
         let now = Instant::now();
         self.others.retain(|_, ends| *ends > now);
@@ -65,7 +66,7 @@ impl Graces {
         }
     }
 
-    /// What a node is told: one that has forgotten them learns them from those who have not.
+    /// The graces to send, so that a node that has lost them learns them again.
     fn told(&self) -> impl Iterator<Item = (u64, u64)> {
         let own = Duration::from_millis(self.own_ms) + LOOKED_AT_WITHIN;
         let others = self.others.iter().map(|(grace, ends)| (*grace, millis(ends.remaining())));

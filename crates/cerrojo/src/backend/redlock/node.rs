@@ -11,7 +11,12 @@ use std::{
 use redis::{Cmd, Value};
 
 use super::{
-    super::redis::{
+    quarantine::Register,
+    script,
+    version::{Version, Which},
+};
+use crate::{
+    backend::redis::{
         answer::{self, Answer, GivenBack, Refusal},
         backend::{PLACE, millis},
         breaking::{Breaking, TRIES},
@@ -21,14 +26,11 @@ use super::{
         scan, script as single,
         together::{Errand, What},
     },
-    quarantine::Register,
-    script,
-    version::{Version, Which},
+    clock::Instant,
 };
-use crate::clock::Instant;
 
-/// How long a node is given that has left the last call without an answer. Whoever lacks its vote alone keeps the lock from
-/// all others meanwhile, so that a node that stands still may cost its whole time limit only once.
+/// The time limit of a node whose last call timed out. A client that waits for its vote blocks all others, so a stalled
+/// node may cost the full limit only once.
 const SILENT_LIMIT: Duration = Duration::from_millis(50);
 
 /// A connection to one node, and its number among them.
@@ -42,30 +44,30 @@ pub(super) struct Node {
     may_hold: AtomicBool,
 }
 
-/// What a vote is asked for.
+/// A request for a vote.
 #[derive(Debug)]
 pub(super) struct Ask {
     pub(super) keys: Keys,
     pub(super) owner: Vec<u8>,
-    /// What is shown of the holder; empty in a foreign format.
+    /// The holder's identity; empty in a foreign format.
     pub(super) details: Vec<u8>,
     pub(super) ttl_ms: u64,
-    /// The place in the line and the channel on which the asker hears; both empty when it does not wait.
+    /// The waiter's id and its channel. Both are empty if the request does not wait.
     pub(super) place: (Vec<u8>, String),
 }
 
-/// What is taken back.
+/// A release on one node.
 #[derive(Debug)]
 pub(super) struct Withdrawal {
     pub(super) keys: Keys,
     pub(super) owner: Vec<u8>,
-    /// The place to be left, empty to keep it.
+    /// The queue entry to remove; empty to keep it.
     pub(super) place: Vec<u8>,
     /// `call` the first waiter, or `hush`.
     pub(super) then: &'static str,
 }
 
-/// What is lengthened.
+/// A renewal on one node.
 #[derive(Debug)]
 pub(super) struct Renewal {
     pub(super) keys: Keys,
@@ -142,10 +144,10 @@ impl Node {
 
     /// A node in quarantine is not asked.
     ///
-    /// A lock that is free is whose command comes first; only who is refused, or new here, asks by the script, which says who has it, and
-    /// takes a place in the line.
+    /// A free lock goes to the first command. The script runs only after a refusal or on first use: it reports the
+    /// holder and joins the queue.
     pub(super) async fn acquire(&self, limit: Duration, ask: &Ask) -> Vote {
-        // What may have to be connected again may have been restarted: that comes first, and nothing is asked on another connection.
+        // A reconnect may reveal a restart. So connect first, and use only this connection.
         let (on, limit) = match self.connected_within(limit).await {
             Ok(connected) => connected,
             Err(error) => return Vote::Failed(Reason::Error(error)),
@@ -183,7 +185,7 @@ impl Node {
         }
         match turn.ask(&self.take(ask)).await {
             Ok(answer) => Ok(answer != Value::Nil),
-            // Who stands in the line has room there all the same, which the script can tell.
+            // A queued waiter may get the lock even with full memory. The script decides.
             Err(error) if error.is_full() => Ok(false),
             Err(error) => Err(error),
         }
@@ -211,7 +213,7 @@ impl Node {
         Ok((self.link.connection_within(limit).await?, limit))
     }
 
-    /// A node in use tells now and then whether it still is what it was; nobody waits for that.
+    /// Checks a node in use from time to time, in a task.
     fn look_if_due(&self) {
         if self.register.is_look_due(self.number) {
             let link = Arc::clone(&self.link);
@@ -219,7 +221,7 @@ impl Node {
         }
     }
 
-    /// Gives the lock back to one whose lease goes on; in quarantine too. True: the owner has it here.
+    /// Restores a running lease on this node, even in quarantine. True: it was written.
     pub(super) async fn put_back(&self, limit: Duration, ask: &Ask) -> Result<bool, RedisError> {
         Ok(self.link.ask_within(limit, &self.take(ask)).await? != Value::Nil)
     }
@@ -238,7 +240,7 @@ impl Node {
         Ok(answer::of_renew(&turn.run(&script::RENEW, &renewal.call()).await?)?.is_some())
     }
 
-    /// False: the owner does not have it here, or has renewed what was to be given back.
+    /// False: the owner does not hold the lock here, or has renewed it since.
     pub(super) async fn release(
         &self,
         limit: Duration,

@@ -1,8 +1,8 @@
 //! Which nodes may vote: a node that may have forgotten what it granted waits until all of that has ended.
 //!
-//! The Redis documentation asks operators to restart a node only after the longest TTL. This does it for them. What a server says of itself tells
-//! nothing of how it was before, so a [mark](super::mark) in its data says since when they have been kept without a gap. Who has kept them for
-//! less than the grace has no vote. Renewals and put-backs it takes.
+//! The Redis documentation asks operators to delay a node's restart by the longest TTL. This module does it for them. A
+//! [mark](super::mark) in the node's data records since when it has lost nothing. If that is less than the grace, the
+//! node has no vote. It still takes renewals and restored leases.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -11,23 +11,23 @@ use std::{
 
 use redis::{Cmd, Value};
 
-use super::{
-    super::redis::{
+use super::mark::{self, Graces, Question};
+use crate::{
+    backend::redis::{
         error::RedisError,
         info::Info,
         link::{Asks, Inspects},
     },
-    mark::{self, Graces, Question},
+    clock::Instant,
 };
-use crate::clock::Instant;
 
-/// How often a node in use is looked at again.
+/// How often a node in use is checked.
 const LOOK: Duration = Duration::from_secs(20);
 
-/// By how much one node's mark may be younger than another's without a reason. Whoever comes first to new nodes marks all of them within less.
+/// How much younger a node's mark may be than another's. The first client marks all new nodes within less.
 const TOGETHER: Duration = Duration::from_secs(60);
 
-/// What is known of all nodes.
+/// The quarantine state of all nodes.
 #[derive(Debug)]
 pub(super) struct Register {
     /// The key of the mark.
@@ -41,15 +41,15 @@ struct AllKnown {
     nodes: Vec<Known>,
 }
 
-/// What is known of one node.
+/// The state of one node.
 #[derive(Clone, Debug, Default)]
 struct Known {
     place: String,
     /// Tells servers apart.
     run_id: Option<String>,
-    /// What the latest look came to, if there was one.
+    /// The result of the last check.
     look: Option<Look>,
-    /// The node's wall clock at an instant of ours; for what is shown, and for nothing else.
+    /// The node's wall clock at an instant of ours. For display only.
     time: Option<(Duration, Instant)>,
 }
 
@@ -71,7 +71,7 @@ struct Life {
     former_history: Option<String>,
 }
 
-/// What asks one node for its mark.
+/// Queries one node's mark.
 struct AsksForMark {
     register: Arc<Register>,
     number: usize,
@@ -117,7 +117,8 @@ impl Life {
 }
 
 impl AllKnown {
-    /// A node without a mark looks as if nobody had used it yet. But where another one was marked long before, it has lost what it had, or is new in its place.
+    /// A node without a mark looks unused. But if another node was marked long before, this one has lost its data or
+    /// replaces an old node.
     fn kept_since(&self, number: usize) -> Option<Since> {
         let look = self.nodes.get(number)?.look.as_ref()?;
         let marked = self.nodes.iter().filter_map(|node| node.look.as_ref()?.marked_since);
@@ -131,7 +132,7 @@ impl AllKnown {
 }
 
 impl Known {
-    /// When it was looked at last, by its own clock.
+    /// The last check, by the node's clock.
     fn seen(&self) -> Option<u64> {
         self.look.as_ref()?.seen
     }
@@ -159,13 +160,13 @@ impl Register {
         Arc::new(Self { key, known: Mutex::new(AllKnown { graces: Graces::new(grace), nodes }) })
     }
 
-    /// What looks at each new connection of the node with this number.
+    /// The check for each new connection to this node.
     pub(super) fn inspects(self: &Arc<Self>, number: usize) -> Inspects {
         let register = Arc::clone(self);
         Arc::new(move |info| register.inspect(number, info))
     }
 
-    /// What asks for its mark then.
+    /// The query for its mark.
     pub(super) fn asks(self: &Arc<Self>, number: usize) -> Arc<dyn Asks> {
         Arc::new(AsksForMark { register: Arc::clone(self), number })
     }
@@ -178,14 +179,14 @@ impl Register {
         (Instant::now() < until).then_some(until)
     }
 
-    /// Whether it is time to look at the node again. Says so to one who asks.
+    /// Whether a check is due. True for one caller only.
     pub(super) fn is_look_due(&self, number: usize) -> bool {
         let (mut known, now) = (self.known(), Instant::now());
         let look = known.nodes.get_mut(number).and_then(|known| known.look.as_mut());
         look.filter(|look| look.next <= now).map(|look| look.next = now + LOOK).is_some()
     }
 
-    /// What the node's wall clock shows now, if it has not jumped.
+    /// The node's wall clock now, unless it has jumped.
     pub(super) fn time_of(&self, number: usize) -> Duration {
         let time = self.known().nodes.get(number).and_then(|known| known.time);
         time.map(|(time, at)| time + Instant::now().since(at)).unwrap_or_default()
@@ -198,7 +199,7 @@ impl Register {
         if info.is_shard() {
             return Err(RedisError::Shard);
         }
-        // A user who may not ask who it is cannot be told a restart either.
+        // Without the run id, a restart cannot be detected.
         let Some(run_id) = info.run_id() else {
             return Err(RedisError::Anonymous);
         };
@@ -208,7 +209,7 @@ impl Register {
             return Err(RedisError::Twin(twin.place.clone()));
         }
         if let Some(known) = known.nodes.get_mut(number) {
-            // A node in use is looked at again and again, and is worth a word once.
+            // Warn once for each start of the node.
             if known.run_id.as_deref() != Some(run_id) {
                 info.warn(&known.place);
             }
@@ -224,7 +225,7 @@ impl Register {
         let seen = node.and_then(Known::seen);
         let kept_for = match (seen, node) {
             (None, Some(node)) => node.kept_without_a_mark(&life, info),
-            // Where the mark that was there is gone, others' locks may be, too.
+            // If the mark has gone, locks may have gone too.
             _ => Duration::ZERO,
         };
         let question = Question {
@@ -250,7 +251,7 @@ impl Register {
             Some(told) => told.kept_for,
             None => node.kept_without_a_mark(&life, info),
         };
-        // What was seen to be forgotten is not forgotten less because a clock has jumped.
+        // A clock jump must not hide a known loss of data.
         let before = node.look.as_ref().map(|look| look.kept_since);
         let kept_since = Since::ago(kept_for).max(before.unwrap_or(Since(i128::MIN)));
         let marked = node.look.as_ref().and_then(|look| look.marked_since);

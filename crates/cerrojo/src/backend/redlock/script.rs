@@ -4,13 +4,13 @@ use std::sync::LazyLock;
 
 use redis::Cmd;
 
-use super::super::redis::{
+use crate::backend::redis::{
     backend::{PROVISIONAL, millis},
     format::Keys,
     script::Script,
 };
 
-/// What every script for one lock is given first.
+/// A call with the arguments that every script for one lock starts with.
 pub(super) fn call(script: &Script, keys: &Keys, owner: &[u8]) -> Cmd {
     let mut call = script.call(&keys.all());
     call.arg(owner).arg(millis(PROVISIONAL)).arg("f");

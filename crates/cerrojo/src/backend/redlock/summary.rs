@@ -31,7 +31,7 @@ use crate::clock::Instant;
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// What it came to.
+    /// The result of the round.
     pub status: Status,
     /// How many nodes granted it.
     pub acquired: usize,
@@ -41,7 +41,7 @@ pub struct Summary {
     pub failures: Vec<Failure>,
 }
 
-/// What a round that failed came to.
+/// The result of a failed round.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {

@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use crate::OwnerId;
 
-/// What the latest renewal is called.
+/// The id of the latest renewal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Version(Arc<[u8]>);
 
-/// What is given back.
+/// The version that a release applies to.
 #[derive(Clone, Debug)]
 pub(super) enum Which {
-    /// Whatever the owner has: nobody else knows of it.
+    /// Any version: no other process knows the owner.
     Any,
-    /// The lease, whoever has renewed it. The version is the last one that was seen: a request that comes late does nothing to a later one.
+    /// The current version, starting from the last known one. A late request does nothing to a newer version.
     Latest(Version),
-    /// Only what was seen last.
+    /// Only this version.
     Seen(Version),
 }
 

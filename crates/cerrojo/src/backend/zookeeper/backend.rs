@@ -23,7 +23,7 @@ pub type ZooKeeper = Sessions<ZooKeeperStore>;
 
 /// No entry has a longer name, the length that is written before it included.
 const ENTRY_MAX: usize = 100;
-/// Who makes the store's node may find that somebody else has, or has removed it again; and entries move. It is tried so often.
+/// How often a step is tried while other clients keep changing its nodes.
 const TRIES_MAX: usize = 5;
 
 /// Where the entries of [`ZooKeeper`]'s locks are.
@@ -32,8 +32,8 @@ pub struct ZooKeeperStore {
     dial: Dial,
     pub(super) site: Arc<Site>,
     id: StoreId,
-    /// For all that no lock hangs from: who holds what, breaking, pruning. Waiters hang from it, too, unless each lock has a session of its own. Made anew
-    /// when it has ended.
+    /// The session for listing, breaking and pruning. Waiters use it too, unless each lock has its own session. It is
+    /// replaced when it ends.
     own: Mutex<Option<SharedWire>>,
     sharing: Sharing,
 }
@@ -82,7 +82,7 @@ async fn id_at(wire: &Wire, site: &Site) -> Result<Option<StoreId>, ZkError> {
     id.map(Some).ok_or_else(|| ZkError::Answer(format!("{} has no id in it", site.store())))
 }
 
-/// The id of the store, which is made if there is none. That proves the login: the servers take any, and look at it when a node is touched.
+/// Reads or creates the store's id. This also tests the login, which servers check only when a node is accessed.
 async fn id_or_new(wire: &Wire, site: &Site) -> Result<StoreId, ZkError> {
     for _ in 0..TRIES_MAX {
         if let Some(id) = id_at(wire, site).await? {
@@ -122,7 +122,7 @@ impl ZooKeeperStore {
             false => shared(self.wire(ttl.get(), end).await?),
         };
         if is_own {
-            // Whoever opens a session relies on its whole TTL from then on.
+            // The caller relies on a whole TTL from now.
             wire.beat(&self.site).await?;
         }
         let (asked, granted) = (ttl.get(), wire.timeout());
@@ -131,7 +131,7 @@ impl ZooKeeperStore {
         ZooKeeperSession::new(shared, ttl, Arc::clone(&self.site), &self.dial.home)
     }
 
-    /// The store's own session, unless entries hang from it that are all that it may carry.
+    /// The store's own session, or a new one if that is already in use, and so full.
     async fn for_waiters(&self) -> Result<(SharedWire, Wire), ZkError> {
         let (own, wire) = self.own().await?;
         match own.is_used_by_others() {
@@ -158,7 +158,7 @@ impl ZooKeeperStore {
         self.read(work).await.map_err(|error| self.site.error(error))
     }
 
-    /// What the servers answer on the store's own session, or on the next one, if it turns out that the session has ended.
+    /// Runs `work` on the store's own session. Retries once on a new session if that has ended.
     pub(super) async fn read<T, F>(&self, work: impl Fn(Wire) -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, ZkError>>,
@@ -170,7 +170,7 @@ impl ZooKeeperStore {
         answer
     }
 
-    /// The same of what changes something. What is refused the second time may have been done the first.
+    /// The same for a write. If the retry is refused, the first attempt may still have been done.
     pub(super) async fn change<T, F>(&self, work: impl Fn(Wire) -> F) -> Result<T>
     where
         F: Future<Output = Result<T, ZkError>>,
@@ -185,7 +185,7 @@ impl ZooKeeperStore {
         answer.map_err(|error| self.site.error(error))
     }
 
-    /// The same of what must not be done twice.
+    /// The same without a retry.
     pub(super) async fn ask_once<T, F>(&self, work: &impl Fn(Wire) -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, ZkError>>,
@@ -198,7 +198,7 @@ impl ZooKeeperStore {
         answer
     }
 
-    /// An entry may move to another session just when it is to be removed: then it is looked for again.
+    /// Retries if the entry moves to another session meanwhile.
     async fn remove_all_of(
         &self,
         wire: &Wire,

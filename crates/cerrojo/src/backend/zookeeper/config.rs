@@ -1,4 +1,4 @@
-//! Where the servers are, where in their tree the locks are, and who may touch them: the URL, and the same in a builder.
+//! The servers, the root node and the ACL: from a URL or a builder.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{
 const PORT: u16 = 2181;
 const ROOT: &str = "/cerrojo";
 const CALL_LIMIT: Duration = Duration::from_secs(2);
-/// What only those may touch who have the same login as its maker.
+/// Access only with the creator's login.
 const FOR_THE_USER: &str = "auth::cdrwa";
 const FOR_ANYONE: &str = "world:anyone:cdrwa";
 
@@ -35,7 +35,7 @@ pub(super) struct Config {
     /// Without a slash at its end.
     pub(super) root: String,
     pub(super) format: Format,
-    /// None: what suits the login.
+    /// `None`: the default for the login.
     acl: Option<Vec<Acl>>,
     pub(super) sharing: Sharing,
     pub(super) call_limit: Duration,
@@ -52,7 +52,7 @@ impl std::fmt::Debug for Login {
 }
 
 impl Config {
-    /// Who may do what with the nodes that we make.
+    /// The ACL of new nodes.
     pub(super) fn acl(&self) -> Parsed<Vec<Acl>> {
         let default = if self.login.is_some() { FOR_THE_USER } else { FOR_ANYONE };
         self.acl.clone().map_or_else(|| acl(default), Ok)
@@ -80,14 +80,14 @@ impl Builder {
         self.try_set(|config| Ok(Config { root: checked_root(root)?, ..config }))
     }
 
-    /// With whose locks ours take turns.
+    /// Which other libraries share the locks.
     #[must_use]
     pub fn format(self, format: Format) -> Self {
         self.try_set(|config| Ok(Config { format, ..config }))
     }
 
-    /// Who may do what with the nodes that are made, in the words of `setAcl` of `zkCli.sh`: `scheme:id:cdrwa`, several with commas between. Unless set, those
-    /// who have the same login may do everything and others nothing, and without a login everybody may do everything.
+    /// The ACL of new nodes, as for `setAcl` in `zkCli.sh`: `scheme:id:cdrwa`, separated by commas. By default only the
+    /// same login has access; without a login everybody has.
     #[must_use]
     pub fn acl(self, text: &str) -> Self {
         self.try_set(|config| Ok(Config { acl: Some(acl(text)?), ..config }))

@@ -28,10 +28,10 @@ use crate::{
 const SILENCE: Duration = Duration::from_millis(650);
 /// No shorter session is asked for: a server that pauses for a moment would be taken for one that has gone.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// After so long without a session another server is asked beside the one that says nothing: so often at most.
+/// The delay before one more parallel connection attempt, and the most attempts at a time.
 const ANOTHER: (Duration, usize) = (Duration::from_millis(300), 4);
 
-/// Opens sessions, which live at home.
+/// Opens sessions on the store's runtime.
 #[derive(Debug)]
 pub(super) struct Dial {
     pub(super) home: Home,
@@ -80,13 +80,13 @@ impl Dial {
         Ok(Self { home: Home::start().map_err(ZkError::Home)?, to })
     }
 
-    /// A session that the servers end when they have not heard of it for as long as they grant, which is `timeout` if they can and it is not too short.
+    /// Opens a session. The servers may grant another timeout.
     pub(super) async fn open(&self, timeout: Duration, end: SessionEnd) -> Result<Wire, ZkError> {
         let to = Arc::clone(&self.to);
-        // One that nobody waits for any more is closed as soon as it is open.
+        // If the caller has gone, the session is closed as soon as it is open.
         let opened = self.home.run(async move { to.open(timeout.max(TIMEOUT_MIN), end).await });
         let wire = opened.await.map_err(ZkError::Home)??;
-        // For as long as the driver has something to tell the servers.
+        // Keeps the runtime alive until the driver has closed the session.
         self.home.spawn(until_ended(wire.states()));
         Ok(wire)
     }
@@ -103,14 +103,14 @@ impl Servers {
         }
     }
 
-    /// Whether a server takes a connection, and ends it before anything is said. The driver tells no more than that there was no session.
+    /// Whether a server accepts connections and closes them at once. The driver does not report that.
     async fn is_turned_away(&self) -> bool {
         let addresses = self.addresses.clone();
         let ask = move || addresses.split(',').any(|address| hangs_up(address).unwrap_or(false));
         tokio::task::spawn_blocking(ask).await.unwrap_or(false)
     }
 
-    /// The driver asks one server after another, and begins with any. One that hangs is not waited for: whoever begins with another one comes first.
+    /// The driver tries the servers in turn, from a random one. Parallel attempts get past a stalled server.
     async fn first_client(
         self: &Arc<Self>,
         timeout: Duration,
@@ -145,8 +145,8 @@ impl Servers {
         self.addresses.contains(',')
     }
 
-    /// With the login, which some servers want before anything else, and others had better get when there is a session: those with TLS may answer it
-    /// before they answer that, which the driver does not understand.
+    /// Connects and logs in. Some servers need the login first. Others get it after the session is open: with TLS they
+    /// may answer out of order, which breaks the driver.
     async fn client(&self, timeout: Duration, end: SessionEnd) -> Result<Client, Driver> {
         let is_first = self.is_login_first.load(Ordering::Acquire);
         let client = match self.any_server(timeout, end, is_first).await {
@@ -200,8 +200,8 @@ impl Servers {
         }
     }
 
-    /// How long a server may say nothing before the session goes to another one. The driver shows a sign of life at least twice in that time, so that the
-    /// last one that a server has passed on is never much older than the last one that it has answered.
+    /// How long a server may be silent before the session moves to another one. The driver sends at least two
+    /// heartbeats in that time, so the leader's last heartbeat is never much older than the last answered one.
     fn silence(&self, timeout: Duration) -> Duration {
         (timeout / 6).min(self.limit() / 3).max(SILENCE.min(timeout * 2 / 5))
     }

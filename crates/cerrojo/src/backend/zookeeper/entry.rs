@@ -1,21 +1,21 @@
-//! A place in the line for a lock.
+//! An entry in a lock's queue.
 
 use std::{fmt, num::NonZeroU64};
 
 use super::line::Line;
 use crate::kit::sessions::Place;
 
-/// A node of ours in the line for a lock. Who holds thousands of locks has as many of them.
+/// Our node in a lock's queue. It is small, because a process may have thousands.
 pub struct Entry {
     /// That of the lock's node, a slash, and its own name there.
     path: Box<str>,
-    /// Who was before it at the last look.
+    /// The predecessor at the last read.
     before: Option<Box<str>>,
     /// The fencing token.
     pub(super) number: NonZeroU64,
-    /// It is so for as long as it is there: who comes later is behind it.
+    /// An entry that was first once stays first: later entries queue behind it.
     is_first: bool,
-    /// Whether only the first was before it.
+    /// Whether the predecessor was the holder.
     is_next: bool,
 }
 
@@ -41,7 +41,7 @@ impl Entry {
         self.path.rsplit_once('/').unwrap_or_default()
     }
 
-    /// The path of the node before it, if somebody was there at the last look.
+    /// The path of the predecessor at the last read.
     pub(super) fn before(&self) -> Option<Box<str>> {
         let (lock, _) = self.parts();
         self.before.as_ref().map(|before| path(lock, before))

@@ -67,7 +67,7 @@ pub(super) enum ZkError {
         "{0} was made by another program, which goes on until it releases or ends: only to be free at once can its lock be broken"
     )]
     Foreign(String),
-    /// For several who asked.
+    /// One failure of several requests.
     #[error("{0}")]
     Shared(Arc<Self>),
 }
@@ -88,7 +88,7 @@ impl ZkError {
         Error::new(self.kind(), format!("zookeeper: {self}")).telling(self)
     }
 
-    /// The same of a call on a session of which it matters that it has ended.
+    /// For a call on a lock's session, whose end means a loss.
     pub(super) fn of_session(self) -> Self {
         if self.is_end() { Self::Ended } else { self }
     }
@@ -98,7 +98,7 @@ impl ZkError {
         match self {
             Self::Ended => true,
             Self::Shared(error) => error.is_end(),
-            // An error that the driver did not expect is that whoever served the session has gone with its runtime.
+            // The driver reports an unexpected error when its task has ended with its runtime.
             Self::Call(error) => matches!(
                 error,
                 Driver::SessionExpired | Driver::ClientClosed | Driver::UnexpectedError(_)
@@ -177,9 +177,9 @@ pub(super) fn is_broken_off(error: &Driver) -> bool {
     matches!(error, Driver::ConnectionLoss | Driver::Timeout | Driver::Custom(_))
 }
 
-/// Certain is what the leader refuses before it makes a transaction of it, a server that takes no writes, and what does not leave the driver. All else
-/// leaves it open: codes that the driver or we do not know, and two that look like a refusal. `MarshallingError` is also what a server answers when it fails
-/// after the transaction, and a login that is refused ends the connection, with whatever was asked on it before.
+/// Only refusals before a transaction are certain: by the leader, a read-only server, or the driver. All other codes
+/// leave the outcome unknown, including two that look like refusals. `MarshallingError` can follow the transaction, and
+/// a refused login ends the connection with its pending requests.
 fn kind_of_call(error: &Driver) -> ErrorKind {
     match error {
         Driver::NoAuth

@@ -1,8 +1,8 @@
-//! With whose locks ours take turns, and what that asks of the nodes above them.
+//! Compatibility with other libraries' locks.
 
 use zookeeper_client::CreateMode;
 
-/// Whose locks in the same place exclude ours, so that fleets can be mixed.
+/// Which other libraries' locks on the same path exclude ours, so that fleets can be mixed.
 ///
 /// All three have the same entries, which Curator's `InterProcessMutex` sees as its own, and kazoo's `Lock` if it is told of
 /// them. They differ in what becomes of a lock's node when nobody wants the lock.

@@ -15,16 +15,16 @@ use super::{
 };
 use crate::{Claim, Error, Result, fence::Stale, kit::sessions::SessionStore, spi::Inspect};
 
-/// As often as others may find the node, or give up a write, while one write is under way.
+/// How often a write is tried while others keep changing the node's version.
 const TRIES_MAX: usize = 50;
 
-/// What servers read at once, however they are set: less is refused by none that keeps locks.
+/// The request size that every usable server accepts.
 const SIZE_CERTAIN: usize = 900_000;
 
-/// The node that a lock is held by: it is there just as long as the lock is held.
+/// The node that holds a lock. It exists exactly as long as the lock is held.
 ///
-/// A transaction (`multi`) that checks it is done only by the holder, whatever the clocks say: [`HeldNode::write`] is such a one, and
-/// [`path`](HeldNode::path) is for one by a client of your own.
+/// Only the holder can commit a transaction (`multi`) that checks the node, whatever the clocks say.
+/// [`HeldNode::write`] is such a transaction. Use [`path`](HeldNode::path) with a client of your own.
 ///
 /// A lock that was [renewed](crate::Locker::renew) by its owner id or [taken up](crate::Locker::resume) has another node since then, which
 /// [`HeldNode::write`] finds.
@@ -44,9 +44,10 @@ impl fmt::Debug for HeldNode {
     }
 }
 
-/// What is to be written, in this order, all of it or nothing.
+/// Changes that are written in order, atomically.
 ///
-/// The servers take 1 MB at once, unless they are set otherwise (`jute.maxbuffer`). What is near that or more is sent twice: first to see whether they do.
+/// By default the servers take 1 MB at once (`jute.maxbuffer`). A request near or above that is first sent as a dry
+/// run.
 #[derive(Clone, Default)]
 #[must_use = "nothing is written before `HeldNode::write`"]
 pub struct Writes(Vec<Write>);
@@ -81,24 +82,24 @@ impl fmt::Debug for Writes {
 }
 
 impl Writes {
-    /// Nothing yet.
+    /// No changes.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// And makes a node that stays, with the same ACL as the locks. It must not be there, and the one above it must be.
+    /// Creates a persistent node with the ACL of the locks. The node must not exist, and its parent must.
     pub fn create(mut self, path: &str, content: impl Into<Vec<u8>>) -> Self {
         self.0.push(Write::Create(path.to_owned(), content.into()));
         self
     }
 
-    /// And gives a node that is there this content.
+    /// Sets the content of an existing node.
     pub fn set(mut self, path: &str, content: impl Into<Vec<u8>>) -> Self {
         self.0.push(Write::Set(path.to_owned(), content.into()));
         self
     }
 
-    /// And deletes a node that is there, and has none below it.
+    /// Deletes an existing node without children.
     pub fn delete(mut self, path: &str) -> Self {
         self.0.push(Write::Delete(path.to_owned()));
         self
@@ -106,9 +107,9 @@ impl Writes {
 }
 
 impl HeldNode {
-    /// The node itself, from the root of the servers' tree. It has the owner id in it, a secret: whoever knows that can release.
+    /// The node's absolute path. Keep it secret: it contains the owner id, which is enough to release the lock.
     ///
-    /// A transaction of your own that had no answer may still be done. It is not any more once something that was asked later in the same session has been
+    /// An unanswered transaction of your own may still take effect, until a later request of the same session is
     /// answered.
     #[must_use]
     pub fn path(&self) -> &str {
@@ -117,8 +118,8 @@ impl HeldNode {
 
     /// Writes, if the lock is still held: `Ok` means that all of it was written, and that nobody else was granted the lock before.
     ///
-    /// One round trip; three after a write whose outcome is unknown. That one is not done any more once this one is answered, so what is read then is final:
-    /// to know what became of it, write [nothing](Writes::new), and look.
+    /// One round trip, or three after a write with an unknown outcome. Once this write is answered, the earlier one can
+    /// no longer take effect. To learn its outcome, write [nothing](Writes::new) and then read.
     ///
     /// ```no_run
     /// # async fn book() -> cerrojo::Result<()> {
@@ -151,8 +152,8 @@ impl HeldNode {
         }
     }
 
-    /// Servers end the connection by which more comes than they read at once, and nobody would know what became of it. So as much is sent first in a way that
-    /// writes nothing: for a version that no node has.
+    /// A server closes the connection on an oversized request, which leaves the outcome unknown. So a large request is
+    /// first sent as a dry run, with a version that no node has.
     async fn is_readable(&self, store: &ZooKeeperStore, writes: &[Write]) -> Result<(), ZkError> {
         let size = writes.iter().map(Write::size).sum();
         if size <= SIZE_CERTAIN {
@@ -190,7 +191,7 @@ impl HeldNode {
     }
 }
 
-/// Why the claim is none any more. That it is none is certain; who has the lock is a courtesy.
+/// Why the claim is no longer valid. The refusal is certain even if the holder cannot be read.
 async fn refused(store: &ZooKeeperStore, claim: &Claim) -> Error {
     let (presented, holder) = (claim.token.get(), store.holder(&claim.name).await);
     let highest = holder.ok().flatten().and_then(|holder| holder.token).unwrap_or_default();
@@ -203,7 +204,7 @@ async fn refused(store: &ZooKeeperStore, claim: &Claim) -> Error {
 impl ZooKeeper {
     /// The node that the lock is held by, for writes that only its holder can make. Three round trips, once for each grant.
     ///
-    /// Whatever was to be written by an earlier [`HeldNode`] of the grant, also by another process, and was given up there, is not done any more.
+    /// Abandoned writes of an earlier [`HeldNode`] of this grant can no longer take effect, even from another process.
     ///
     /// # Errors
     ///
@@ -229,7 +230,7 @@ impl ZooKeeper {
     }
 }
 
-/// The node by which the claim is good now. `None`: it is not.
+/// The node that holds the claim now, if any.
 async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkError> {
     for _ in 0..TRIES_MAX {
         let find = |wire| async move { find(store, &wire, claim).await };
@@ -245,7 +246,7 @@ async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkE
     Err(ZkError::Restless(claim.name.clone()))
 }
 
-/// The owner's entry, if it is first, and what is in it: nothing, if it has just gone or got a successor.
+/// The owner's entry if it is first, and its content unless it has just been removed or replaced.
 async fn find(
     store: &ZooKeeperStore,
     wire: &Wire,

@@ -1,4 +1,4 @@
-//! Who holds what, breaking and pruning.
+//! Listing, breaking and pruning locks.
 
 use std::net::IpAddr;
 
@@ -16,13 +16,13 @@ use crate::{
 
 /// So many locks are asked for at a time.
 const PAGE: usize = 256;
-/// An entry may change just when it is to be broken: it is tried so often.
+/// How often a step is tried while the entry keeps changing.
 const TRIES_MAX: usize = 5;
 
 /// The first entry of a lock, as it was read.
 struct First {
     path: String,
-    /// Whose it is, if it is one of ours.
+    /// `None` for another program's entry.
     owner: Option<OwnerId>,
     content: Content,
     holder: HolderInfo,
@@ -52,7 +52,7 @@ fn holder(name: &LockName, entry: &str, (content, stat): &Content) -> HolderInfo
     }
 }
 
-/// Curator writes its address, unless it is told another text, and kazoo what it is told.
+/// Curator stores its address or a text of the user's; kazoo stores a text of the user's.
 fn another_programs(name: &LockName, entry: &str, content: &[u8]) -> HolderInfo {
     let mut holder = HolderInfo::new(name.clone(), &OwnerId::from_bytes([0; 16]));
     let id = entry.strip_prefix("_c_").unwrap_or(entry);
@@ -67,7 +67,7 @@ fn another_programs(name: &LockName, entry: &str, content: &[u8]) -> HolderInfo 
 }
 
 impl ZooKeeperStore {
-    /// `None`: nobody was in the line, or the first has gone since.
+    /// `None`: the queue was empty, or its first entry has gone since.
     async fn first(
         &self,
         wire: &Wire,
@@ -94,7 +94,7 @@ impl ZooKeeperStore {
         Err(ZkError::Restless(name.clone()))
     }
 
-    /// Whoever has the lock when this is asked: if that one goes meanwhile, it is nobody.
+    /// The current holder's entry. `None` also if it goes during the read.
     async fn meant(&self, wire: &Wire, name: &LockName) -> Result<Option<First>, ZkError> {
         let line = wire.line(&self.site.lock(name)).await?;
         self.first(wire, name, &line).await
@@ -161,7 +161,7 @@ impl ZooKeeperStore {
         Ok(holders)
     }
 
-    /// Breaks this grant, and none that comes after it: who is first now is looked at again as long as it is the same one. False: it has gone by itself.
+    /// Breaks this grant and no later one. Retries while the same grant changes. False: it has ended by itself.
     async fn break_grant(
         &self,
         wire: &Wire,

@@ -1,21 +1,21 @@
-//! What entries are called, and who is before whom.
+//! The names of entries, and their order.
 
 use crate::OwnerId;
 
-/// Which session of ours an entry hangs from.
+/// The id of the session that an entry belongs to.
 pub(super) type SessionNumber = i64;
 
 /// How many digits the servers write behind the name of a sequential node.
 const DIGITS: usize = 10;
 
-/// What the servers put an entry's number behind. The form is that of Curator's protected nodes, whose locks are ordered by what comes after
-/// `lock-`; kazoo takes entries for its own that have `-lock-` there, if it is told so.
+/// An entry's name before its sequence number. It has the form of Curator's protected nodes, which are ordered by the
+/// text after `lock-`. kazoo can be configured to accept `-lock-`.
 pub(super) fn prefix(owner: OwnerId, session: SessionNumber) -> String {
     format!("_c_{}-{session:016x}-lock-", owner.to_hex())
 }
 
-/// What the entry is called that takes the place of one which the transaction `replaced` has made. No name comes a second time, so a request that names one and
-/// is late does nothing.
+/// The name of the entry that replaces the one from transaction `replaced`. Names never repeat, so a late request does
+/// nothing.
 pub(super) fn successor(
     (owner, session): (OwnerId, SessionNumber),
     (old, replaced): (&str, i64),
@@ -24,7 +24,7 @@ pub(super) fn successor(
     format!("{}{replaced:x}-lock-{digits}", prefix(owner, session))
 }
 
-/// Whose entry this is. None: another program's.
+/// The owner of an entry. `None` for another program's.
 pub(super) fn owner_of(node: &str) -> Option<OwnerId> {
     let (owner, rest) = node.strip_prefix("_c_")?.split_once('-')?;
     let owner = owner.parse().ok()?;
@@ -33,7 +33,7 @@ pub(super) fn owner_of(node: &str) -> Option<OwnerId> {
     node.starts_with(&prefix(owner, session.cast_signed())).then_some(owner)
 }
 
-/// The digits by which an entry has its place, with their sign.
+/// The sequence number in an entry's name, with its sign.
 pub(super) fn digits(node: &str) -> Option<&str> {
     let at = node.len().checked_sub(DIGITS)?;
     let signed = node.get(..at)?.strip_suffix('-').filter(|before| before.ends_with(['-', '_']));
@@ -41,7 +41,7 @@ pub(super) fn digits(node: &str) -> Option<&str> {
     node.get(digits..).filter(|digits| digits.parse::<i32>().is_ok())
 }
 
-/// The number that a lock's node gave out when the entry was made. It begins anew below zero after two thousand million.
+/// The sequence number. It wraps around after 2^31.
 fn number(node: &str) -> Option<i32> {
     digits(node)?.parse().ok()
 }
@@ -54,7 +54,7 @@ impl Line {
     pub(super) fn of(nodes: Vec<String>) -> Self {
         let mut entries: Vec<_> =
             nodes.into_iter().filter_map(|node| Some((number(&node)?, node))).collect();
-        // Those that are there at once are never two thousand million apart.
+        // Entries that exist together are never 2^31 apart.
         let any = entries.first().map_or(0, |(number, _)| *number);
         entries.sort_by_key(|(number, _)| number.wrapping_sub(any));
         Self(entries.into_iter().map(|(_, node)| node).collect())
@@ -64,7 +64,7 @@ impl Line {
         self.0.first().map(String::as_str)
     }
 
-    /// Whether it is there, and who is before it.
+    /// The predecessor of an entry. The outer `None`: the entry is not in the queue.
     pub(super) fn before(&self, node: &str) -> Option<Option<&str>> {
         let at = self.0.iter().position(|entry| entry == node)?;
         Some(at.checked_sub(1).and_then(|at| self.0.get(at)).map(String::as_str))

@@ -1,6 +1,6 @@
-//! A node on whose being there writes depend, so that one that was given up does nothing when it arrives later.
+//! Stops abandoned writes from taking effect late, by the version of a node.
 //!
-//! Each write names the node's version. After one that nobody waits for any more, the next one raises the version first.
+//! Each write names the node's version. After an abandoned write, the next one raises the version first.
 
 use std::sync::atomic::{AtomicI32, Ordering};
 
@@ -13,15 +13,15 @@ use super::{
     wire::{Content, Wire, Written},
 };
 
-/// As often as others may raise the version just when it is to be raised here.
+/// How often raising the version is tried while others raise it too.
 const TRIES_MAX: usize = 50;
 
-/// What is known of one.
+/// A node and its known versions.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) path: String,
     version: AtomicI32,
-    /// The latest version by which a write may yet arrive that nobody waits for.
+    /// The newest version that an abandoned write names.
     given_up: AtomicI32,
 }
 
@@ -40,7 +40,7 @@ impl Drop for UnderWay<'_> {
     }
 }
 
-/// Writes what is there already, and so makes void what names an earlier version. `None`: it has changed meanwhile, or is gone.
+/// Rewrites the same content, which voids requests with an older version. `None`: the node has changed or gone.
 async fn raise(
     store: &ZooKeeperStore,
     path: &str,
@@ -51,7 +51,7 @@ async fn raise(
 }
 
 impl Node {
-    /// After all that was ever to be written under it and was given up, by whomever. `None`: it has changed since it was read, or is gone.
+    /// Voids the abandoned writes of all clients. `None`: the node has changed or gone since it was read.
     pub(super) async fn settled(
         store: &ZooKeeperStore,
         path: String,
@@ -65,7 +65,7 @@ impl Node {
         }))
     }
 
-    /// Makes all changes, if the node is there as it was last seen. When it has changed, it has been looked at again.
+    /// Writes if the node has its known version. Otherwise reads the new version.
     pub(super) async fn write(
         &self,
         store: &ZooKeeperStore,
@@ -90,12 +90,12 @@ impl Node {
         }
     }
 
-    /// Whether nothing was given up that names this version.
+    /// Whether no abandoned write names this version.
     fn is_free(&self, version: i32) -> bool {
         version > self.given_up.load(Ordering::Acquire)
     }
 
-    /// The present one, or if something was given up by it a new one. `None`: the node is not there.
+    /// The current version, raised if an abandoned write names it. `None`: the node has gone.
     async fn next_version(&self, store: &ZooKeeperStore) -> Result<Option<i32>, ZkError> {
         for _ in 0..TRIES_MAX {
             let read = |wire: Wire| async move { wire.read(&self.path).await };

@@ -28,7 +28,7 @@ use crate::{
     spi::Request,
 };
 
-/// A lock's node may be removed just when somebody wants the lock, and an entry may change while it is taken over: it is tried so often.
+/// How often a step is tried while the lock's node disappears or the entry keeps changing.
 const TRIES_MAX: usize = 5;
 
 /// A session of a [`ZooKeeperStore`](super::ZooKeeperStore), with a connection of its own.
@@ -40,29 +40,29 @@ pub struct ZooKeeperSession {
     states: StateWatcher,
     ttl: Ttl,
     looks: Together<Box<str>, Result<Option<Content>, ZkError>>,
-    /// When the last request left that the leader has taken part in.
+    /// When the last request that reached the leader was sent.
     heard: AtomicU64,
 }
 
-/// The number of the transaction that made a node. All transactions of the servers have one line of numbers, that goes on whatever leader they have.
+/// The id of the transaction that created a node. These ids rise across leader changes.
 fn created(stat: &Stat) -> Result<NonZeroU64, ZkError> {
     let number = u64::try_from(stat.czxid).ok().and_then(NonZeroU64::new);
     number.ok_or_else(|| ZkError::Answer(format!("a node made by transaction {}", stat.czxid)))
 }
 
-/// The token of whoever has the lock by the entry with this content.
+/// The fencing token of the entry with this content.
 pub(super) fn number((content, stat): &Content) -> Result<NonZeroU64, ZkError> {
     let moved = Note::read(content).and_then(|note| note.token);
     moved.map_or_else(|| created(stat), Ok)
 }
 
-/// What stands in an entry, and its token. `None`: it is broken, as it also is when somebody else has written there, such as Curator's `Revoker`.
+/// An entry's note and token. `None`: it is broken, or another program such as Curator's `Revoker` has written to it.
 fn unbroken(content: &Content) -> Result<Option<(Note, NonZeroU64)>, ZkError> {
     let Some(note) = Note::read(&content.0).filter(|note| !note.broken) else { return Ok(None) };
     Ok(Some((note, number(content)?)))
 }
 
-/// Whoever was to ask has ended.
+/// The batch's task has ended.
 fn no_answer<T>() -> Result<T, ZkError> {
     Err(ZkError::Answer("none".to_owned()))
 }
@@ -94,7 +94,7 @@ impl ZooKeeperSession {
         self.wire.get().ok_or(ZkError::Ended)
     }
 
-    /// What the leader has answered by way of our server is a sign of life, too.
+    /// An answer from the leader also counts as a heartbeat.
     async fn hearing<T>(
         &self,
         asking: impl Future<Output = Result<T, ZkError>>,
@@ -109,8 +109,8 @@ impl ZooKeeperSession {
         answer.map_err(|error| self.site.error(error.of_session()))
     }
 
-    /// Makes an entry in any case. The leader puts it after whatever an earlier request of this owner has done, the outcome of which may be unknown: so
-    /// the look that follows shows that too, and what was made first counts.
+    /// Always creates an entry. The leader orders it after this owner's earlier requests, so the following read shows
+    /// their entries too. The oldest one is kept.
     async fn make(&self, request: &Request) -> Result<(Entry, Place), ZkError> {
         let wire = self.wire()?;
         let lock = self.site.lock(request.name());
@@ -156,7 +156,7 @@ impl ZooKeeperSession {
         Err(ZkError::AnotherStore(self.site.root.clone()))
     }
 
-    /// Behind one word of the leader for all who want to know of theirs.
+    /// Reads a holder's entry in a batch, after one `sync` for all.
     async fn look_at_first(&self, wire: Wire, path: Box<str>) -> Result<Option<Content>, ZkError> {
         let look = move |paths: Vec<_>| {
             let wire = wire.clone();
@@ -170,7 +170,7 @@ impl ZooKeeperSession {
     }
 
     async fn look_at(&self, entry: &mut Entry) -> Result<Place, ZkError> {
-        // One that hangs from another session goes with that.
+        // An entry of another session ends with that session.
         let (_, node) = entry.parts();
         if !line::owner_of(node).is_some_and(|owner| self.has_named(owner, node)) {
             return Ok(Place::Gone);
@@ -185,11 +185,11 @@ impl ZooKeeperSession {
         Ok(if is_unbroken(content.as_ref())? { entry.place(&line) } else { Place::Gone })
     }
 
-    /// That the session lives is asked apart from this, and no more often than it has to be.
+    /// Waits for the predecessor. Heartbeats are sent separately.
     async fn hear_of(&self, entry: &mut Entry) -> Result<Place, ZkError> {
         if let Some(before) = entry.before() {
             let (lock, _) = entry.parts();
-            // Nobody has the session while it is waited: it can be closed.
+            // Hold no reference to the session while waiting, so that it can be closed.
             let watcher = if entry.is_next() {
                 // The holder may have released meanwhile.
                 let (watcher, line) = self.wire()?.watch_in_line(&before, lock).await?;
@@ -235,8 +235,8 @@ impl ZooKeeperSession {
         Err(ZkError::Restless(name.clone()))
     }
 
-    /// An entry cannot change its session: another one takes its place in the line, with its digits and its token. So it is in the same session, too:
-    /// whoever kept it before leaves the new one alone.
+    /// A node cannot change its session, so a new entry replaces it, with the same sequence number and token. This is
+    /// done within a session too, so that an earlier keeper cannot remove the entry.
     async fn take_over(&self, entry: &mut Entry) -> Result<bool, ZkError> {
         let (wire, old) = (self.wire()?, entry.path());
         let mut content = wire.read(old).await?;
@@ -254,7 +254,7 @@ impl ZooKeeperSession {
         let new = format!("{lock}/{node}");
         let new = (&*new, &*note.to_bytes());
         let is_taken = match wire.take_over(&self.site, (old, &content.1), new).await {
-            // Perhaps only the answer got lost. Nothing of it comes after this look.
+            // Perhaps only the answer was lost. The request cannot take effect after this read.
             Err(error) if !error.is_certain() => {
                 let line = wire.line_after_all(&self.site, lock).await?;
                 if line.before(&node).is_none() {
@@ -282,8 +282,8 @@ impl Session for ZooKeeperSession {
         self.ttl
     }
 
-    /// Two thirds of the TTL. A server answers a sign of life when it and the leader hear each other, but tells the leader whose signs of life it has heard
-    /// only twice in a tick: if it dies in between, the leader counts from an earlier one.
+    /// Two thirds of the TTL. A follower reports its clients' heartbeats to the leader only twice in a tick. If it dies
+    /// in between, the leader counts from an earlier heartbeat.
     fn certain_for(&self) -> Duration {
         self.ttl.get() * 2 / 3
     }
@@ -346,7 +346,7 @@ impl Session for ZooKeeperSession {
         self.told(self.take_over(entry).await)
     }
 
-    /// The driver tells the servers once nobody has the session any more.
+    /// The driver closes the session when its last reference is dropped.
     async fn close(&self) {
         self.wire.close();
         self.ended().await;

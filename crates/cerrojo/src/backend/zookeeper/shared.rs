@@ -23,7 +23,7 @@ impl SharedWire {
         drop(wire);
     }
 
-    /// Whether somebody has it beside the store and whoever asks this.
+    /// Whether it has a user beside the store and the caller.
     pub(super) fn is_used_by_others(&self) -> bool {
         Arc::strong_count(&self.0) > 2
     }

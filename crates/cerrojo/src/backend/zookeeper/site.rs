@@ -1,4 +1,4 @@
-//! Where in the servers' tree the locks are, and what nodes there are like.
+//! The paths of the store's nodes, and the options for creating them.
 
 use std::{
     num::NonZeroU64,
@@ -13,7 +13,7 @@ use crate::{Error, LockName, kit::sessions::spelled};
 /// Beside the locks, and never the name of one.
 const STORE: &str = "!store";
 
-/// What all sessions of a store have in common.
+/// The state that all sessions of a store share.
 #[derive(Debug)]
 pub(super) struct Site {
     /// The servers as messages name them.
@@ -50,7 +50,7 @@ impl Site {
         self.highest.load(Ordering::Acquire)
     }
 
-    /// Whether a transaction has a greater number than all that were seen before it was asked for. If not, the servers' data were put back.
+    /// Whether a transaction id is above all ids from before its request. If not, the servers' data were restored.
     pub(super) fn rises(&self, before: u64, number: NonZeroU64) -> bool {
         self.highest.fetch_max(number.get(), Ordering::AcqRel);
         number.get() > before

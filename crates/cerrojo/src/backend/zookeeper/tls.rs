@@ -1,4 +1,4 @@
-//! Whom we trust, and who we say we are.
+//! The driver's TLS options.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! Requests of one kind that are due together travel together, as when thousands of locks are renewed at once.
+//! Batches concurrent requests of one kind, as when thousands of locks are renewed.
 
 use std::{
     fmt,
@@ -10,13 +10,13 @@ use tokio::sync::oneshot;
 
 use crate::kit::sessions::Home;
 
-/// How many travel together.
+/// The largest batch.
 const TOGETHER_MAX: usize = 1_000;
 
-/// Questions on their way, each with who waits for its answer.
+/// The pending requests, each with the channel for its answer.
 type Waiting<Q, A> = Arc<Mutex<Vec<(Q, oneshot::Sender<A>)>>>;
 
-/// Those who ask the same of a session. Whoever goes away takes no other one's answer along.
+/// Collects the requests of a session. A cancelled caller does not affect the others.
 pub(super) struct Together<Q, A> {
     home: Home,
     waiting: Waiting<Q, A>,
@@ -34,7 +34,7 @@ impl<Q: Send + 'static, A: Send + 'static> Together<Q, A> {
         Self { home, waiting: Arc::default() }
     }
 
-    /// `work` answers all questions that have come until it begins, in their order: the first who asks begins it. None: it has panicked.
+    /// The first caller starts `work`, which answers the collected requests in order. `None`: it has panicked.
     pub(super) async fn ask<F>(
         &self,
         question: Q,
@@ -49,7 +49,7 @@ impl<Q: Send + 'static, A: Send + 'static> Together<Q, A> {
             self.home.spawn(async move {
                 let mut all = take(&waiting);
                 loop {
-                    // What nobody waits for any more might come after what the same one asks next.
+                    // A cancelled request must not run after its caller's next request.
                     all.retain(|(_, tell)| !tell.is_closed());
                     if all.is_empty() {
                         return;

@@ -1,7 +1,7 @@
-//! What is asked on one session: each time within a limit, and in order.
+//! The calls on one session: in order, and each within a time limit.
 //!
-//! The driver sends a request when its future is made, so that several futures made together travel together; what is asked later on the same session is
-//! answered later, also by another server. A request that nobody waits for any more keeps its place.
+//! The driver sends a request when its future is created, so futures that are created together are pipelined. A
+//! session's requests are answered in order, even across servers. A cancelled request keeps its position.
 
 use std::{future::Future, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::clock::{self, Instant};
 
-/// Before something is asked on the next connection, for which it waits then.
+/// The pause before a retry, which then waits for the next connection.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// A session. Clones share it; the servers are told of its end when the last one goes.
@@ -29,22 +29,22 @@ pub(super) struct Wire {
     limit: Duration,
 }
 
-/// What a node holds, and its numbers.
+/// A node's data and metadata.
 pub(super) type Content = (Vec<u8>, Stat);
 
-/// An entry that was made, and all that there were then.
+/// A new entry, and the queue at that time.
 pub(super) struct Entered {
     pub(super) node: String,
     pub(super) stat: Stat,
     pub(super) line: Line,
 }
 
-/// What became of changes that are made only while a node is as it was.
+/// The result of a conditional write.
 pub(super) enum Written {
     Yes,
-    /// Nothing was: the node has another version.
+    /// Not written: the node has another version.
     Changed,
-    /// Nothing was: the node is not there.
+    /// Not written: the node has gone.
     Gone,
 }
 
@@ -84,15 +84,15 @@ impl Wire {
     }
 
     async fn answer<T>(&self, work: impl Future<Output = Result<T, Driver>>) -> Result<T, ZkError> {
-        // What is moved from one future into the next has room in each of them.
+        // Boxed, because each enclosing future would reserve space for it.
         match clock::within(self.limit, Box::pin(work)).await {
             Ok(answer) => answer.map_err(ZkError::Call),
             Err(clock::Elapsed) => Err(ZkError::NoAnswer(self.limit)),
         }
     }
 
-    /// The same of what may be asked twice: when the connection breaks, it is asked on the next one, within the same limit. What is refused there may have
-    /// been done before.
+    /// The same for a repeatable call: it is retried after a lost connection, within the same limit. If the retry is
+    /// refused, the first attempt may still have been done.
     async fn answer_anyhow<T, F>(&self, ask: impl Fn() -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, Driver>>,
@@ -114,7 +114,7 @@ impl Wire {
         .await
     }
 
-    /// Asks the leader, by way of the server that we are connected to: both have heard of the session then. Answers when it asked.
+    /// Sends a heartbeat through our server to the leader. Returns when it was sent.
     pub(super) async fn beat(&self, site: &Site) -> Result<Instant, ZkError> {
         let beat = || {
             let (before, sync) = (Instant::now(), self.client.sync(&site.root));
@@ -140,7 +140,7 @@ impl Wire {
         self.answer_anyhow(list).await
     }
 
-    /// The entries as our server has them. Who is first there is so for good.
+    /// The queue as our server has it. An entry that is first there stays first.
     pub(super) async fn line_here(&self, lock: &str) -> Result<Line, ZkError> {
         let list = || {
             let nodes = self.client.list_children(lock);
@@ -179,7 +179,7 @@ impl Wire {
         self.answer_anyhow(look).await
     }
 
-    /// What is in each of these nodes as the leader has it; `None`: it is not there.
+    /// The content of each node, as the leader has it. `None`: the node does not exist.
     pub(super) async fn latest(&self, paths: &[Box<str>]) -> Vec<Result<Option<Content>, ZkError>> {
         let look = || {
             let sync = self.client.sync(paths.first().map_or("/", |path| &**path));
@@ -206,10 +206,10 @@ impl Wire {
         }
     }
 
-    /// The entries after all that was asked on this session before, though its outcome may be unknown, and it may have gone by another server.
+    /// The queue after all earlier requests of this session, including those with an unknown outcome.
     ///
-    /// The leader puts all writes in one order, and takes none of a session by a server that it has left. So whatever an earlier request does
-    /// it has done before this one, which writes nothing, is through; to be asked by `sync` the leader need not be done with it.
+    /// The leader orders all writes, and refuses those from a server that the session has left. So earlier requests are
+    /// settled once this empty write is. `sync` does not guarantee that.
     pub(super) async fn line_after_all(&self, site: &Site, lock: &str) -> Result<Line, ZkError> {
         let list = || {
             let write = self.client.new_check_writer(&site.root, None).map(CheckWriter::commit);
@@ -223,8 +223,8 @@ impl Wire {
         self.answer_anyhow(list).await
     }
 
-    /// Makes an entry and looks at all of them, in one flight; with the node that they are in, if `above` says how it is made. When the connection breaks,
-    /// there may be more than one.
+    /// Creates an entry and reads the queue, in one round trip. With `above`, creates the lock's node first. A lost
+    /// connection may leave more than one entry.
     pub(super) async fn enter(
         &self,
         site: &Site,
@@ -264,7 +264,7 @@ impl Wire {
         self.answer(self.client.mkdir(path, &options)).await
     }
 
-    /// Writes only what was read: false if it has changed since, or is gone.
+    /// Writes unless the node has changed or gone since it was read.
     pub(super) async fn replace(
         &self,
         path: &str,
@@ -275,7 +275,8 @@ impl Wire {
         self.answer(async { unless_changed(written.await.map(drop)) }).await
     }
 
-    /// False: it was not there. When the connection breaks it is tried again, and if the node is gone then, it is unknown who has removed it.
+    /// False: the node did not exist. Retries after a lost connection; if the node has gone then, the outcome is
+    /// unknown.
     pub(super) async fn remove(&self, path: &str) -> Result<bool, ZkError> {
         let removing = async {
             let mut broken_off = None;
@@ -291,13 +292,13 @@ impl Wire {
         self.answer(removing).await
     }
 
-    /// Removes only what was read: false if it has changed since, or is gone.
+    /// Removes the node unless it has changed or gone since it was read.
     pub(super) async fn remove_if(&self, path: &str, read: &Stat) -> Result<bool, ZkError> {
         let removed = self.client.delete(path, Some(read.version));
         self.answer(async { unless_changed(removed.await) }).await
     }
 
-    /// The answers to requests that travel together. `None`: the node is not there.
+    /// The answers to pipelined requests. `None`: the node does not exist.
     async fn each<T>(
         &self,
         requests: Vec<impl Future<Output = Result<T, Driver>>>,
@@ -335,7 +336,7 @@ impl Wire {
         self.each(paths.iter().map(|path| self.client.get_data(path)).collect()).await
     }
 
-    /// Removes those of them that have nothing below them, and says how many that were.
+    /// Removes the nodes without children, and counts them.
     pub(super) async fn remove_empty(&self, paths: &[String]) -> Result<u64, ZkError> {
         let nodes = self.nodes_of_each(paths).await?;
         let empty = paths.iter().zip(&nodes).filter(|(_, nodes)| nodes.is_empty());
@@ -430,14 +431,14 @@ pub(super) async fn until_ended(mut states: StateWatcher) {
     }
 }
 
-/// Waits for a word of the node, or of the session's end.
+/// Waits for an event of the node, or the end of the session.
 pub(super) async fn word(watcher: OneshotWatcher) -> Result<(), ZkError> {
-    // The driver panics when whoever would tell it has gone with its runtime.
+    // The driver panics if its task has ended with its runtime.
     let told = AssertUnwindSafe(watcher.changed()).catch_unwind().await;
     told.map(drop).map_err(|_| ZkError::Ended)
 }
 
-/// False: there is something below it.
+/// False: the node has children.
 async fn unless_in_use(removed: impl Future<Output = Result<(), Driver>>) -> Result<bool, Driver> {
     match removed.await {
         Ok(()) => Ok(true),

@@ -1,4 +1,4 @@
-//! Where a store's sessions live, whatever becomes of the runtimes that use them.
+//! A runtime for a store's sessions that outlives the runtimes of its users.
 
 use std::{fmt, future::Future, sync::Arc, thread};
 
@@ -7,8 +7,8 @@ use tokio_util::task::TaskTracker;
 
 use crate::{Error, ErrorKind, Result};
 
-/// A thread with a runtime of its own. Locks on any runtime share what runs there: the end of one runtime ends no session of the others, and what it
-/// leaves is removed.
+/// A thread with a runtime of its own. Locks on any runtime share its sessions. So the end of one runtime ends no
+/// session, and the entries that it leaves are removed.
 ///
 /// It ends when its last clone has gone and all tasks that were [spawned](Home::spawn) there are done.
 #[derive(Clone)]
@@ -53,12 +53,12 @@ impl Home {
         Ok(Self(Arc::new(Inner { runtime: handle, tasks })))
     }
 
-    /// Runs a task there to its end, also when everybody who uses the store has gone.
+    /// Runs a task to its end, even if the store is dropped.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         drop(self.0.tasks.spawn_on(task, &self.0.runtime));
     }
 
-    /// What the work answers that is done there. Whatever it starts stays there.
+    /// Runs `work` on this runtime and returns its output. Tasks that it spawns run here too.
     ///
     /// # Errors
     ///
@@ -77,7 +77,7 @@ impl Home {
     }
 }
 
-/// At home, or where a store has none, on the runtime that is here.
+/// Spawns on the store's runtime if there is one, otherwise on the current runtime.
 pub(super) fn spawn(home: Option<&Home>, task: impl Future<Output = ()> + Send + 'static) {
     match home {
         Some(home) => home.spawn(task),

@@ -1,4 +1,4 @@
-//! A lock by an entry that is first.
+//! The lease of an entry that is first in its queue.
 
 use std::{fmt, num::NonZeroU64, sync::Arc, time::Duration};
 
@@ -17,19 +17,19 @@ pub struct SessionLease<S: SessionStore> {
     pub(super) locks: Arc<Inner<S>>,
     pub(super) name: LockName,
     pub(super) owner: OwnerId,
-    /// None once it has been removed, or stands by itself.
+    /// `None` after a release or a detach.
     pub(super) place: Option<Hanging<S::Session>>,
     pub(super) length: Length,
     pub(super) number: NonZeroU64,
     pub(super) counted_from: Instant,
 }
 
-/// Where a lock hangs that is kept.
+/// The entry of a lease, and its session.
 #[derive(Debug)]
 pub(super) struct Hanging<S: Session> {
     pub(super) live: Carrying<S>,
     pub(super) entry: S::Entry,
-    /// Until when it stands for somebody who was promised more than whoever keeps it wants.
+    /// Until when another user of the owner id may rely on the lock.
     pub(super) promised: Instant,
 }
 
@@ -52,12 +52,12 @@ impl<S: Session> Hanging<S> {
         self.live.session.certain_for().saturating_sub(length.certain_for)
     }
 
-    /// Whether somebody was promised more than whoever keeps it wants, and relies on it still.
+    /// Whether another user of the owner id still relies on a longer TTL.
     fn is_promised(&self, length: Length) -> bool {
         self.live.session.ttl() > length.ttl && Instant::now() < self.promised
     }
 
-    /// Whether the lease, renewed now, lasts for as long as anybody was promised, and its session for longer.
+    /// Whether the session is too long, and the lease's own TTL now covers every promise.
     fn may_go_home(&self, length: Length) -> bool {
         self.live.session.ttl() > length.ttl && Instant::now() + length.ttl.get() >= self.promised
     }
@@ -82,7 +82,7 @@ impl<S: SessionStore> SessionLease<S> {
         }
     }
 
-    /// Into a session that is no longer than is wanted, if nobody has changed the entry.
+    /// Moves the entry to a session with the lease's own TTL, unless the entry has changed.
     async fn go_home(&mut self) -> Result<()> {
         let home = self.locks.session(self.length.ttl).await?;
         let Some(place) = &mut self.place else { return Ok(()) };
@@ -96,7 +96,7 @@ impl<S: SessionStore> SessionLease<S> {
         match taken {
             Ok(true) => place.live = home.carry(self.locks.store.weight(&self.name)),
             Ok(false) => {}
-            // Nobody has used it meanwhile. The lock stands where it is, and comes into the next one.
+            // The target session has expired unused. The next renewal tries a new one.
             Err(error) if error.kind() == ErrorKind::Lost => home.end(),
             Err(error) => return Err(error),
         }
@@ -104,7 +104,7 @@ impl<S: SessionStore> SessionLease<S> {
         Ok(())
     }
 
-    /// Somebody has renewed it by its owner id, or taken it up: it may hang from another session.
+    /// Finds the entry after another process has renewed or resumed it, which may have moved it.
     async fn follow(&mut self) -> Result<()> {
         let mut found = self.locks.take_up(&self.name, self.owner, self.length.ttl).await?;
         (self.place, self.counted_from) = (found.place.take(), found.counted_from);
@@ -152,7 +152,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         Ok(())
     }
 
-    /// Wherever it hangs: the owner wants it released.
+    /// Removes the entry from any session.
     async fn release(&mut self) -> Result<()> {
         let Some(place) = &self.place else { return Err(not_held(&self.name)) };
         let was_there = place.live.session.leave(&place.entry).await?
@@ -161,8 +161,8 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         if was_there { Ok(()) } else { Err(not_held(&self.name)) }
     }
 
-    /// Only from the session that this lease knows: elsewhere somebody else keeps it, or relies on it. What was promised to somebody for longer is left
-    /// standing.
+    /// Removes the entry only from the known session: elsewhere another process relies on it. A lock with a longer
+    /// promise is detached instead.
     async fn abandon(&mut self) -> Result<()> {
         let Some(place) = &self.place else { return Err(not_held(&self.name)) };
         if place.is_promised(self.length) {
@@ -188,7 +188,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
     }
 }
 
-/// Whoever had it may act on it until its TTL ends, and the session may live for longer.
+/// The holder may act until the TTL ends, and the session may live longer. So the entry is removed then.
 impl<S: SessionStore> Drop for SessionLease<S> {
     fn drop(&mut self) {
         if let Some(Hanging { live, entry, promised }) = self.place.take() {

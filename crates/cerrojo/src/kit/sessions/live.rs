@@ -1,4 +1,4 @@
-//! One session that is open: its signs of life, and what is to be removed from it.
+//! One open session: its heartbeats and its scheduled removals.
 
 use std::{
     ops::Deref,
@@ -22,25 +22,25 @@ use crate::{
     runtime::rng,
 };
 
-/// Between tries to remove something, at first and at most.
+/// The pause between attempts to remove an entry.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// A session, until it is closed or has ended. It is closed when nobody has it any more, or nobody has shown a sign of life by it for a TTL.
+/// An open session. It is closed when its last user has gone, or after a TTL without a heartbeat.
 #[derive(Debug)]
 pub(super) struct Live<S: Session> {
     pub(super) session: Arc<S>,
     beaten: Arc<Beaten>,
-    /// Whoever has it shows the sign of life for all. Holds the last that failed.
+    /// Held while a heartbeat is sent. Contains the last failure.
     turn: Mutex<Option<Failure>>,
     orders: mpsc::UnboundedSender<Order<S::Entry>>,
     ended: CancellationToken,
-    /// Of all that hangs from it.
+    /// The sum over its entries.
     weight: AtomicUsize,
-    /// Nothing is left to be done for it.
+    /// Cancelled when the clean-up task has ended.
     closed: CancellationToken,
 }
 
-/// From when the TTL counts that runs now.
+/// The start of the current TTL.
 #[derive(Debug)]
 struct Beaten(AtomicU64);
 
@@ -54,7 +54,7 @@ impl Beaten {
     }
 }
 
-/// A session from which something hangs, that weighs so much until this is dropped.
+/// Room for one entry in a session. Its weight counts until this is dropped.
 #[derive(Debug)]
 pub(super) struct Carrying<S: Session> {
     live: Arc<Live<S>>,
@@ -81,39 +81,39 @@ impl<S: Session> Drop for Carrying<S> {
     }
 }
 
-/// A sign of life that failed, also for those who wanted one before it was sent.
+/// A failed heartbeat. It also answers the callers that asked before it was sent.
 #[derive(Debug)]
 struct Failure {
     sent: Instant,
     error: Arc<Error>,
 }
 
-/// One error for several who asked.
+/// Copies an error for one of several callers.
 pub(super) fn shared(error: Arc<Error>) -> Error {
     Error::new(error.kind(), error.to_string()).telling(error)
 }
 
-/// Something to be removed once it is due.
+/// A scheduled removal.
 #[derive(Debug)]
 struct Chore<E> {
     what: What<E>,
     due: Instant,
 }
 
-/// What an attendant is told.
+/// A message to the clean-up task.
 #[derive(Debug)]
 enum Order<E> {
     Remove(Chore<E>),
-    /// Nothing that this owner has. Says when that is certain.
+    /// Cancels this owner's removals, and confirms it.
     Spare(OwnerId, oneshot::Sender<()>),
 }
 
-/// What is to be removed.
+/// The entries to remove.
 #[derive(Debug)]
 pub(super) enum What<E> {
     /// This entry of the owner's.
     Entry(OwnerId, E),
-    /// Whatever the owner has, or may yet get.
+    /// All entries that the owner has, or may still get.
     AllOf(OwnerId, LockName),
 }
 
@@ -131,7 +131,7 @@ impl<E> What<E> {
     }
 }
 
-/// Something that is removed when it is due, unless it is settled before this goes.
+/// Schedules a removal when dropped, unless it is disarmed.
 #[derive(Debug)]
 pub(super) struct Left<'a, S: Session> {
     live: &'a Live<S>,
@@ -144,7 +144,7 @@ impl<S: Session> Left<'_, S> {
         self.what = None;
     }
 
-    /// Now, and if that cannot be, is not known, or is not waited for, when it is due.
+    /// Removes now. If that fails or is cancelled, the removal is scheduled.
     pub(super) async fn remove(mut self) -> Result<bool> {
         let Some(what) = &self.what else { return Ok(false) };
         let removed = what.remove_from(&*self.live.session).await;
@@ -163,13 +163,13 @@ impl<S: Session> Drop for Left<'_, S> {
     }
 }
 
-/// Whether the thing has gone, or its session has.
+/// Whether the entry or its session has gone.
 fn is_done(removed: &Result<bool>) -> bool {
     removed.as_ref().map_or_else(|error| error.kind() == ErrorKind::Lost, |_| true)
 }
 
 impl<S: Session> Live<S> {
-    /// Of a session that was opened after `opened`.
+    /// `opened` is an instant before the session was opened.
     pub(super) fn start(session: S, opened: Instant, home: Option<&Home>) -> Arc<Self> {
         let (session, ended) = (Arc::new(session), CancellationToken::new());
         let closed = CancellationToken::new();
@@ -182,7 +182,7 @@ impl<S: Session> Live<S> {
             left: Vec::new(),
             pause: PAUSE.0,
         };
-        // Also when the runtime ends, and with it what the session was served by.
+        // The guards also fire when the runtime ends.
         let (end, done) = (ended.clone().drop_guard(), closed.clone().drop_guard());
         home::spawn(home, async move {
             attendant.attend(end).await;
@@ -201,7 +201,7 @@ impl<S: Session> Live<S> {
         self.weight.load(Ordering::Acquire) >= WEIGHT_MAX
     }
 
-    /// What tells that the session was closed, if nobody else has it.
+    /// For the last user, returns a token that is cancelled once the session is closed.
     pub(super) fn leave(self: Arc<Self>) -> Option<CancellationToken> {
         Arc::into_inner(self).map(|last| last.closed)
     }
@@ -210,22 +210,22 @@ impl<S: Session> Live<S> {
         self.ended.is_cancelled()
     }
 
-    /// Nobody uses it any more.
+    /// Takes the session out of use.
     pub(super) fn end(&self) {
         self.ended.cancel();
     }
 
-    /// Whoever keeps thousands of locks awaits it for each.
+    /// A small future: the keeper awaits one for each lock.
     pub(super) fn ended(&self) -> WaitForCancellationFuture<'_> {
         self.ended.cancelled()
     }
 
-    /// From when the TTL certainly counts: at most a twentieth of it ago, or as long as can be spared.
+    /// The last heartbeat. Sends a new one if that is older than both `spare` and a twentieth of the TTL.
     pub(super) async fn beat_lately(&self, spare: Duration) -> Result<Instant> {
         self.beat_within(spare.max(self.session.ttl().get() / 20)).await
     }
 
-    /// The last sign of life, if it is no older than that, and else a new one.
+    /// The last heartbeat if it is younger than `age`, otherwise a new one.
     pub(super) async fn beat_within(&self, age: Duration) -> Result<Instant> {
         let young = || Some(self.beaten.get()).filter(|beaten| Instant::now().since(*beaten) < age);
         if let Some(beaten) = young() {
@@ -249,7 +249,7 @@ impl<S: Session> Live<S> {
         Ok(beaten)
     }
 
-    /// Shows signs of life in time, as long as it is awaited. Ready when the session has ended.
+    /// Sends heartbeats while it is awaited. Ready when the session has ended.
     pub(super) async fn keep_alive(&self) {
         tokio::select! {
             () = self.ended() => {}
@@ -269,22 +269,22 @@ impl<S: Session> Live<S> {
         }
     }
 
-    /// Removes it now, and if that cannot be, is not known, or is not waited for, as soon as it can be.
+    /// Removes now. If that fails or is cancelled, the clean-up task retries.
     pub(super) async fn remove(&self, what: What<S::Entry>) -> Result<bool> {
         self.left(what, Instant::now()).remove().await
     }
 
-    /// What has to be removed then, if whoever cares for it now does so no more.
+    /// A guard that schedules the removal for `due`.
     pub(super) fn left(&self, what: What<S::Entry>, due: Instant) -> Left<'_, S> {
         Left { live: self, what: Some(what), due }
     }
 
-    /// Removes it then, if it is still there, unless the session ends before.
+    /// Schedules a removal.
     pub(super) fn remove_at(&self, what: What<S::Entry>, due: Instant) {
         self.tell(Order::Remove(Chore { what, due }));
     }
 
-    /// Removes nothing of this owner's that was to be removed later, also when this is not waited for.
+    /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll.
     pub(super) async fn spare(&self, owner: OwnerId) {
         let (certain, is_certain) = oneshot::channel();
         self.tell(Order::Spare(owner, certain));
@@ -292,12 +292,12 @@ impl<S: Session> Live<S> {
     }
 
     fn tell(&self, order: Order<S::Entry>) {
-        // Where nobody attends to it any more, the session has ended.
+        // Without the task, the session has ended.
         drop(self.orders.send(order));
     }
 }
 
-/// Who closes a session, and removes from it what could not be removed before.
+/// Runs the scheduled removals of a session, and closes it.
 struct Attendant<S: Session> {
     session: Arc<S>,
     beaten: Arc<Beaten>,
@@ -312,14 +312,14 @@ impl<S: Session> Attendant<S> {
         tokio::select! {
             () = session.ended() => {}
             () = self.work() => {
-                // Whoever has just come is told before the store gives to others what hangs from it.
+                // New users must see the end before the store passes the session's locks on.
                 drop(end);
                 session.close().await;
             }
         }
     }
 
-    /// Until nobody has the session any more and nothing is left to be removed, or nobody has shown a sign of life for a TTL.
+    /// Runs until the session has neither users nor removals, or has had no heartbeat for a TTL.
     async fn work(&mut self) {
         let mut is_in_use = true;
         while is_in_use || !self.left.is_empty() {
@@ -329,7 +329,7 @@ impl<S: Session> Attendant<S> {
             }
             let due = self.left.iter().map(|chore| chore.due).min().unwrap_or(silent);
             tokio::select! {
-                // Whoever is told waits for one removal at most, however many are due.
+                // Commands go before removals that are due.
                 biased;
                 order = self.told.recv(), if is_in_use => match order {
                     Some(order) => self.obey(order),
@@ -351,7 +351,7 @@ impl<S: Session> Attendant<S> {
         }
     }
 
-    /// Up to the first that fails: then the store cannot be reached.
+    /// Stops at the first failure: the store cannot be reached.
     async fn remove_due(&mut self) {
         let now = Instant::now();
         while let Some(at) = self.left.iter().position(|chore| chore.due <= now) {

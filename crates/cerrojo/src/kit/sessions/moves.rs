@@ -1,7 +1,7 @@
-//! Locks that change their session: taken up, renewed by their owner id, left standing.
+//! Locks that change their session: resumed, renewed by their owner id, or detached.
 //!
-//! Several processes may know one owner id, and each may have told somebody until when the lock stands. So a lock never moves to a session that is
-//! shorter than the one it hangs from, and each move names what was seen: one that comes late, after another, does nothing.
+//! Several processes may know one owner id, and each may have promised a validity. So a lock never moves to a shorter
+//! session. Each move names the state that it has read, so a late move does nothing.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,23 +13,23 @@ use super::{
 };
 use crate::{ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, spi::not_held};
 
-/// How often a lock is looked at that changes just when it is to be moved.
+/// How often a move is tried while the entry keeps changing.
 const LOOKS_MAX: u32 = TRIES_MAX * 3;
 
 type EntryOf<S> = <<S as SessionStore>::Session as Session>::Entry;
 
-/// What became of a lock that was to move.
+/// The result of a move.
 enum Moved<E> {
-    /// It hangs from the session, by this entry.
+    /// The lock is in the session, with this entry.
     Here(E),
-    /// It hangs from a longer one.
+    /// The lock's current session has this longer TTL.
     Shorter(Ttl),
-    /// Somebody has changed it meanwhile.
+    /// The entry has changed meanwhile.
     Changed,
     NotHeld,
 }
 
-/// Has the owner's lock hang from this session, unless the one that it hangs from is longer.
+/// Moves the owner's lock to this session, unless its current session is longer.
 async fn move_to<S: Session>(
     session: &S,
     name: &LockName,
@@ -39,7 +39,8 @@ async fn move_to<S: Session>(
     if held.ttl > session.ttl() {
         return Ok(Moved::Shorter(held.ttl));
     }
-    // In one flight: whoever keeps it relies on a whole TTL from a sign of life that may be later than the session.
+    // In one round trip. The keeper relies on a whole TTL from its last heartbeat, which may be later than the start of
+    // this session.
     let (taken, beaten) = tokio::join!(session.take(&mut held.entry), session.beat());
     match (taken?, beaten) {
         (false, _) => Ok(Moved::Changed),
@@ -48,7 +49,7 @@ async fn move_to<S: Session>(
     }
 }
 
-/// The session may live on for long. So what hangs from it ends a TTL from now on, unless there is a lease that keeps it.
+/// The session may live long. So the entry is removed after a TTL, unless a lease takes it over.
 async fn left_in<'a, S: Session>(
     live: &'a Live<S>,
     name: &LockName,
@@ -56,23 +57,23 @@ async fn left_in<'a, S: Session>(
 ) -> Left<'a, S> {
     let end = Instant::now() + live.session.ttl().get();
     let left = live.left(What::AllOf(owner, name.clone()), end);
-    // What an earlier try has left.
+    // Left by an earlier attempt.
     live.spare(owner).await;
     left
 }
 
-/// Answers from when the session's TTL counts, unless somebody has changed the entry meanwhile.
+/// Moves the entry here and returns the start of the session's TTL. `None`: the entry has changed.
 pub(super) async fn take<S: Session>(
     live: &Live<S>,
     entry: &mut S::Entry,
 ) -> Result<Option<Instant>> {
-    // Before it hangs there: nobody may have used the session for long.
+    // Before the move: the session may have been idle for long.
     let beaten = live.beat_lately(Duration::ZERO).await?;
     Ok(live.session.take(entry).await?.then_some(beaten))
 }
 
 impl<S: SessionStore> Inner<S> {
-    /// What the owner holds, kept from now on in a session of this process: with this TTL, once what was promised before is over.
+    /// Moves the owner's lock to a session of this process. `ttl` applies once earlier promises have ended.
     pub(super) async fn take_up(
         self: &Arc<Self>,
         name: &LockName,
@@ -108,7 +109,7 @@ impl<S: SessionStore> Inner<S> {
         Err(ended_too_soon(name))
     }
 
-    /// None: somebody has changed the entry meanwhile, or the session has ended.
+    /// `None`: the entry has changed, or the session has ended.
     async fn take_into(
         self: &Arc<Self>,
         live: &Arc<Live<S::Session>>,
@@ -128,7 +129,7 @@ impl<S: SessionStore> Inner<S> {
         Ok(taken.map(|beaten| self.lease(live, (name, owner), entry, beaten)))
     }
 
-    /// One of this TTL or a longer one.
+    /// A session with this TTL or a longer one.
     async fn session_of(&self, ttl: Ttl) -> Result<Arc<Live<S::Session>>> {
         let live = self.session(ttl).await?;
         match live.session.ttl() >= ttl {
@@ -137,7 +138,7 @@ impl<S: SessionStore> Inner<S> {
         }
     }
 
-    /// What the owner holds, standing by itself for this TTL or longer. Whoever keeps it follows.
+    /// Moves the owner's lock to a session of its own, with this TTL or more. Its keeper follows it.
     pub(super) async fn leave_standing(
         self: &Arc<Self>,
         name: &LockName,

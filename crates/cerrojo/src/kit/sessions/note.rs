@@ -1,4 +1,4 @@
-//! What stands in an entry.
+//! The content of an entry.
 
 use std::num::NonZeroU64;
 
@@ -6,22 +6,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::Identity;
 
-/// What a store keeps with an entry, as JSON that a person can read. Nothing is decided by it but whether the lock was broken.
+/// The JSON that a store keeps with an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Note {
     host: Option<String>,
     pid: Option<u32>,
     label: Option<String>,
-    /// No renewal is taken any more.
+    /// Renewals are refused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) broken: bool,
-    /// The fencing token, where the entry took another one's place and has a number of its own.
+    /// The fencing token, if this entry has replaced another one and so has a new number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<NonZeroU64>,
-    /// How long the session lives that the entry hangs from, where the store does not tell.
+    /// The TTL of the entry's session, for stores that do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ttl_ms: Option<u64>,
-    /// How often the entry has changed its session: who kept it before leaves it alone.
+    /// How often the entry has changed its session. An earlier keeper does not remove a moved entry.
     #[serde(default, skip_serializing_if = "is_none")]
     pub(crate) moves: u32,
 }

@@ -37,7 +37,7 @@ impl<S: Session> Row<S> {
         self.opened.borrow().as_ref()?.as_ref().ok().map(Arc::clone)
     }
 
-    /// Not when opening it failed or was broken off, nor when it has ended or carries all that it may.
+    /// False if opening failed or was interrupted, or if the session has ended or is full.
     fn is_of_use(&self) -> bool {
         match &*self.opened.borrow() {
             Some(Ok(live)) => !live.has_ended() && !live.is_full(),
@@ -52,13 +52,13 @@ impl<S: SessionStore> Pool<S> {
         Self { store, rows: Mutex::default() }
     }
 
-    /// The session for this TTL: one that is there, or a new one. All who want the same wait for the same answer.
+    /// An existing or new session for this TTL. Concurrent callers share one attempt to open it.
     pub(super) async fn session(self: &Arc<Self>, ttl: Ttl) -> Result<Arc<Live<S::Session>>> {
         loop {
             let mut row = self.row(ttl);
             let opened = row.wait_for(Option::is_some).await.ok().and_then(|opened| opened.clone());
             match opened {
-                // Those who have waited with us have filled it.
+                // Other callers have filled it meanwhile.
                 Some(Ok(live)) if live.is_full() => {}
                 Some(Ok(live)) => return Ok(live),
                 Some(Err(error)) => return Err(shared(error)),
@@ -81,7 +81,7 @@ impl<S: SessionStore> Pool<S> {
         let (tell, opened) = watch::channel(None);
         rows.push(Row { shortest: ttl, opened: opened.clone() });
         let pool = Arc::clone(self);
-        // A task of its own: the first who asks may go away, and others want it too.
+        // In a task: the first caller may be cancelled while others wait.
         home::spawn(self.store.home(), async move {
             let opened = open(&*pool.store, ttl).await.map(|live| pool.only_one(ttl, live));
             tell.send_replace(Some(opened.map_err(Arc::new)));
@@ -89,7 +89,7 @@ impl<S: SessionStore> Pool<S> {
         opened
     }
 
-    /// The one for the TTL that was granted: this one, or one that was there before.
+    /// Keeps one session for each granted TTL: an earlier one if there is one.
     fn only_one(&self, asked: Ttl, live: Arc<Live<S::Session>>) -> Arc<Live<S::Session>> {
         let (mut rows, granted) = (self.rows(), live.session.ttl());
         let before = rows.iter_mut().find_map(|row| {
@@ -106,7 +106,7 @@ impl<S: SessionStore> Pool<S> {
         before.unwrap_or(live)
     }
 
-    /// Ends the sessions that nobody else has, and waits for it.
+    /// Closes the sessions that have no other user, and waits for their end.
     pub(super) async fn close(&self) {
         let rows = std::mem::take(&mut *self.rows());
         let sessions: Vec<_> = rows.iter().filter_map(Row::live).collect();
@@ -121,7 +121,7 @@ impl<S: SessionStore> Pool<S> {
     }
 }
 
-/// With as many sessions as there may be, the one with the next longer TTL, or else the longest.
+/// If the pool is full: the session with the next longer TTL, or else the longest.
 fn instead<S: Session>(rows: &[Row<S>], ttl: Ttl) -> Option<&Row<S>> {
     if rows.len() < SESSIONS_MAX {
         return None;

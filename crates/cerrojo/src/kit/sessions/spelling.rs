@@ -6,8 +6,8 @@ use crate::LockName;
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
 
-/// The name percent-encoded outside of `[A-Za-z0-9._-]`, so that no name is the beginning of another one's path. `.` and `..`, which no path may
-/// have as a part, are encoded whole.
+/// Percent-encodes all but `[A-Za-z0-9._-]`, so that no name is a prefix of another name's path. `.` and `..` are
+/// encoded too, because no path may have them as a part.
 pub(crate) fn spelled(name: &LockName) -> String {
     match name.as_str() {
         dots @ ("." | "..") => dots.replace('.', "%2E"),
@@ -15,7 +15,7 @@ pub(crate) fn spelled(name: &LockName) -> String {
     }
 }
 
-/// The name that is spelled so; none for what is no name, or not spelled as ours are.
+/// The reverse. `None` if the text is not the encoding of a lock name.
 pub(crate) fn read(text: &str) -> Option<LockName> {
     let name: LockName = percent_decode_str(text).decode_utf8().ok()?.parse().ok()?;
     (spelled(&name) == text).then_some(name)

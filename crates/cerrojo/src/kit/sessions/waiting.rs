@@ -1,7 +1,7 @@
-//! Waiting in the line: in a session that ends soon after its process, whatever TTL the lock is to have. So whoever dies there holds up the others for some
-//! seconds at most.
+//! Waiting in the queue. A waiter uses a short session, whatever the lock's TTL. So a waiter that dies delays the
+//! others for a few seconds at most.
 //!
-//! Whoever is first takes the entry to a session with the lock's own TTL, and has the lock then.
+//! The first waiter moves its entry to a session with the lock's own TTL, and then holds the lock.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -16,15 +16,14 @@ use crate::{
     spi::Request,
 };
 
-/// For how long an entry outlives who waits by it, where the store grants sessions as short. A process, a machine or a store may stand still for a moment and
-/// keep its place.
+/// The TTL of a waiter's session, if the store grants it. A short pause of a process or store costs no position.
 pub(crate) const WAITING: Duration = Duration::from_secs(6);
 /// How long a waiter stays in the session in which it has asked.
 const MOMENT: Duration = Duration::from_millis(100);
-/// Between looks while the store cannot be asked.
+/// The pause between checks while the store cannot be reached.
 const PAUSE: Duration = Duration::from_millis(300);
 
-/// What waiting has led to.
+/// The result of one step of waiting.
 enum Turn<S: SessionStore> {
     First(EntryOf<S>),
     /// Perhaps it has moved up.
@@ -32,17 +31,17 @@ enum Turn<S: SessionStore> {
     Never(Outcome<S>),
 }
 
-/// What became of an entry that was to change its session.
+/// The result of moving an entry to another session.
 enum Moved<S: SessionStore> {
     To(Room<S>),
-    /// It cannot, as when the store has no room for that, and is where it was.
+    /// The entry stays where it was, for example because the store is full.
     Not,
-    /// It has gone, or it is unknown in which of the sessions something is left.
+    /// The entry has gone, or its session is unknown.
     Gone,
 }
 
 impl<S: SessionStore> Moved<S> {
-    /// Where it is now, if it was there before.
+    /// The entry's slot after the move.
     fn from(self, before: Room<S>) -> Option<Room<S>> {
         match self {
             Self::To(room) => Some(room),
@@ -55,7 +54,7 @@ impl<S: SessionStore> Moved<S> {
 type EntryOf<S> = <<S as SessionStore>::Session as Session>::Entry;
 
 impl<S: SessionStore> Inner<S> {
-    /// From behind somebody until it is first, has gone, or nobody waits any more.
+    /// Waits until the entry is first or has gone, or the request ends.
     pub(super) async fn wait(
         self: &Arc<Self>,
         live: Room<S>,
@@ -75,7 +74,7 @@ impl<S: SessionStore> Inner<S> {
         }
     }
 
-    /// In a short session, as soon as there is one.
+    /// Waits in a short session, as soon as there is one.
     async fn wait_on(
         self: &Arc<Self>,
         mut at: Room<S>,
@@ -113,12 +112,12 @@ impl<S: SessionStore> Inner<S> {
             Some(Ok(Ok(Place::First))) => {
                 self.granted(live, request, entry).await.map(Entered::Done)
             }
-            // Whatever else it was is found again by whoever waits on.
+            // The next step finds any other result again.
             _ => Ok(Entered::Behind(entry)),
         }
     }
 
-    /// Into a short session, unless there is none, or nobody waits any more.
+    /// Moves the entry to a short session, unless there is none or the request ends.
     async fn leave_home(
         &self,
         home: &Room<S>,
@@ -129,7 +128,7 @@ impl<S: SessionStore> Inner<S> {
             return Ok(Moved::Not);
         };
         let short = request.while_waiting(async {
-            // First: nobody keeps the session alive before something has moved there.
+            // The permit comes first: the session gets no heartbeats until an entry is in it.
             let turn = self.moving.acquire().await;
             self.session(ttl).await.map(|short| (turn, short))
         });
@@ -141,7 +140,7 @@ impl<S: SessionStore> Inner<S> {
         }
     }
 
-    /// It keeps its place.
+    /// The entry keeps its position.
     async fn move_entry(
         &self,
         (from, to): (&Room<S>, Room<S>),
@@ -188,7 +187,7 @@ impl<S: SessionStore> Inner<S> {
             Some(Ok(Place::Gone)) => {
                 leave(live, request, entry).await.map(|()| Turn::Never(Outcome::Gone))
             }
-            // The place is kept for as long as the session lives, which is not long.
+            // The entry keeps its position while the short session lives.
             Some(Err(error)) if is_short && error.kind().may_pass() && !live.has_ended() => {
                 request.while_waiting(clock::sleep(rng::jitter(PAUSE))).await;
                 Ok(Turn::Behind(entry))
@@ -198,7 +197,7 @@ impl<S: SessionStore> Inner<S> {
         }
     }
 
-    /// Where there is no session for it, the lock is held in the short one: better than not at all.
+    /// Moves the entry to a session with the lock's TTL. If there is none, the lock is held in the short session.
     async fn take_home(
         &self,
         short: &Room<S>,
@@ -223,7 +222,7 @@ impl<S: SessionStore> Inner<S> {
             };
             let to = self.room(&home, request);
             match self.move_entry((short, to), request, entry).await? {
-                // Nobody had used it for long.
+                // The target session has expired unused.
                 Moved::Not if home.has_ended() => {}
                 moved => return Ok(moved),
             }
@@ -232,8 +231,7 @@ impl<S: SessionStore> Inner<S> {
     }
 }
 
-/// What becomes of an entry that is to leave this session. The session is kept alive until then, and if nobody waits for that any more, the entry is
-/// removed.
+/// Keeps this session alive while an entry moves out of it. If this future is dropped, the entry is removed.
 async fn staying<S: Session, T>(
     live: &Live<S>,
     request: &Request,
@@ -253,7 +251,7 @@ async fn is_in<S: Session>(live: &Live<S>, entry: &mut S::Entry) -> bool {
     live.session.look(entry).await.is_ok_and(|place| place != Place::Gone)
 }
 
-/// Whether nothing of the request's is in the session, nor comes into it any more.
+/// Whether the request has no entry in the session, and can no longer get one.
 async fn is_void<S: Session>(live: &Live<S>, request: &Request) -> bool {
     match live.session.withdraw(request.name(), request.owner()).await {
         Ok(was_there) => !was_there,

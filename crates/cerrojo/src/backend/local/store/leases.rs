@@ -1,4 +1,4 @@
-//! What may happen to a lease.
+//! The operations on leases.
 
 use std::{num::NonZeroU64, sync::Arc};
 
@@ -15,7 +15,7 @@ use crate::{
     spi::Break,
 };
 
-/// What a request asks of the tables.
+/// The parameters of an acquire.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Ask {
     pub(in super::super) name: LockName,
@@ -23,11 +23,11 @@ pub(in super::super) struct Ask {
     pub(in super::super) ttl_ns: u64,
     pub(in super::super) identity: Arc<str>,
     pub(in super::super) proof: Option<Arc<str>>,
-    /// Where to stand in line, for one that waits.
+    /// The waiting process, if the request waits.
     pub(in super::super) line: Option<Standing>,
 }
 
-/// What an owner has.
+/// A granted lease.
 #[derive(Clone, Copy, Debug)]
 pub(in super::super) struct Granted {
     pub(in super::super) token: NonZeroU64,
@@ -35,21 +35,21 @@ pub(in super::super) struct Granted {
     pub(in super::super) ends: u64,
 }
 
-/// What became of a step that takes a lease away, and names the end that it has seen.
+/// The result of a release or break that names the end that it has read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in super::super) enum Parting<T> {
     Done(T),
-    /// It stands, and has this end: it was renewed since.
+    /// The lease was renewed since, and now has this end.
     Renewed(u64),
     /// The lease that was meant has gone.
     Gone,
 }
 
-/// Why an ask was refused.
+/// Why an acquire was refused.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Held {
     pub(in super::super) holder: HolderInfo,
-    /// Whose end would free the lock early.
+    /// The processes whose end frees the lock early.
     pub(in super::super) proof: Option<Proof>,
 }
 
@@ -107,8 +107,8 @@ impl Tables {
         Granted::read(token, ends)
     }
 
-    /// Lets the lease end that far from now, or later if that was promised before. None: not this owner's any more, or broken, or what it was bound to
-    /// is gone, so that the next may have it at any moment.
+    /// Extends the lease to `ttl_ns` from now; never shortens it. `None`: the lease is another owner's or broken, or
+    /// its processes have gone.
     pub(in super::super) fn prolong(
         &self,
         name: &LockName,
@@ -121,7 +121,7 @@ impl Tables {
         }
     }
 
-    /// As [`Tables::prolong`], for a holder in this process, which has seen the lease: mostly it stands as it did, and then one change does without a look.
+    /// As [`Tables::prolong`], for a holder in this process. An unchanged lease needs one update and no read.
     pub(in super::super) fn renew(
         &self,
         (name, owner): (&LockName, OwnerId),
@@ -156,7 +156,7 @@ impl Tables {
         prolonged.map(|(token, ends)| Granted::read(token, unsigned(ends))).transpose()
     }
 
-    /// As [`Tables::prolong`], and binds the lease to whoever takes it up.
+    /// As [`Tables::prolong`], and binds the lease to the resuming process.
     pub(in super::super) fn resume(
         &self,
         name: &LockName,
@@ -186,7 +186,7 @@ impl Tables {
         Ok(granted)
     }
 
-    /// Ends the owner's lease, if its end is the one that was seen, and calls the next in line. Without one: whatever the owner has.
+    /// Ends the owner's lease and wakes the next waiter. With `seen`, only if the lease has that end.
     pub(in super::super) fn release(
         &mut self,
         name: &LockName,
@@ -214,7 +214,7 @@ impl Tables {
         Ok((ended > 0).then_some(seen))
     }
 
-    /// Takes a waiter out of its line, and calls the next if the lock is free.
+    /// Removes a waiter from its queue, and wakes the next one if the lock is free.
     pub(in super::super) fn leave(&mut self, name: &LockName, owner: OwnerId) -> Outcome<()> {
         let left = self.statement(sql!("leave"))?.execute([owner.as_bytes()])?;
         if left > 0 { self.call_next(name, self.now) } else { Ok(()) }
@@ -237,7 +237,7 @@ impl Tables {
         Ok(holders)
     }
 
-    /// Which grant stands, and its end.
+    /// The token and the end of the current grant.
     pub(in super::super) fn look(&self, name: &LockName) -> Outcome<Option<(i64, u64)>> {
         Ok(self.live(name, self.now)?.map(|record| (record.token, record.expires_at)))
     }
@@ -314,7 +314,7 @@ impl Tables {
             || record.proof.as_ref().is_some_and(gone)
     }
 
-    /// The clock stands before the start of its TTL, so the machine was started anew or set back: the TTL runs from now on.
+    /// Restarts a TTL that begins in the future, after a reboot or a restored snapshot.
     fn count_anew(&self, record: Record, now: u64) -> Outcome<Record> {
         let record = record.counted_from(now);
         let row = params![record.name.as_str(), signed(record.expires_at), signed(now)];

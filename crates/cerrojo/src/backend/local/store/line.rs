@@ -1,4 +1,4 @@
-//! The lines in which waiters stand, one for each name.
+//! The queues of waiters, one for each name.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(in super::super) struct Standing {
     pub(in super::super) proof: Option<Arc<str>>,
 }
 
-/// One row of a name's line.
+/// One row of a queue.
 pub(super) struct InLine {
     pub(super) owner: OwnerId,
     peer: PeerId,
@@ -37,9 +37,9 @@ pub(super) struct InLine {
 #[derive(Clone, Debug)]
 pub(in super::super) struct Waiting {
     pub(in super::super) owner: OwnerId,
-    /// Whether its lock can be had now, as far as this look tells.
+    /// Whether its lock appears to be free.
     pub(in super::super) may_enter: bool,
-    /// Whose end would free it early.
+    /// The processes whose end frees the lock early.
     pub(in super::super) proof: Option<Proof>,
 }
 
@@ -62,7 +62,7 @@ impl Tables {
         Ok(())
     }
 
-    /// A sign of life, answered with how the process's waiters stand.
+    /// Records a heartbeat, and returns the state of the process's waiters.
     pub(in super::super) fn look_after(&self, standing: &Standing) -> Outcome<Vec<Waiting>> {
         let now = self.now;
         self.stir(standing, now)?;
@@ -80,12 +80,12 @@ impl Tables {
         Ok(waiting)
     }
 
-    /// Calls the first in line, if the lock is free.
+    /// Wakes the first waiter, if the lock is free.
     pub(super) fn call_next(&mut self, name: &LockName, now: u64) -> Outcome<()> {
         if self.live(name, now)?.is_none() { self.call_first(name, now) } else { Ok(()) }
     }
 
-    /// Calls the first in line of a lock that is free.
+    /// Wakes the first waiter of a free lock.
     pub(super) fn call_first(&mut self, name: &LockName, now: u64) -> Outcome<()> {
         let line = self.line(name)?;
         if let Some(first) = self.first_of(line, now)? {
@@ -98,7 +98,7 @@ impl Tables {
         self.news.wakes.push(Wake { peer: first.peer, owner: first.owner, name: name.clone() });
     }
 
-    /// The first whose process stirs. One that does not is passed over, and taken out if it is gone.
+    /// The first waiter whose process has a recent heartbeat. Others are skipped, and removed if they have gone.
     pub(super) fn first_of(&mut self, line: Vec<InLine>, now: u64) -> Outcome<Option<InLine>> {
         let mut gone = vec![];
         let mut first = None;
@@ -132,7 +132,7 @@ impl Tables {
         Ok(line)
     }
 
-    /// Takes a process that is gone out of all lines, and calls those behind it.
+    /// Removes a dead process from all queues, and wakes the waiters behind it.
     pub(in super::super) fn forget(&mut self, peer: PeerId) -> Outcome<()> {
         let names = self.take_out(peer)?;
         for name in names {
@@ -154,7 +154,7 @@ impl Tables {
         self.peers(|_, proof| proof.is_some_and(|proof| proof.all_gone(&self.machine)))
     }
 
-    /// Takes those out of all lines that give no sign of life. Who was only stopped stands in line anew when it runs on.
+    /// Removes the processes without a recent heartbeat. One that was only stopped queues again when it continues.
     pub(super) fn forget_silent(&mut self) -> Outcome<()> {
         let now = self.now;
         let silent = self.peers(|alive_until, _| !stirs(alive_until, now))?;
@@ -174,7 +174,7 @@ impl Tables {
     }
 }
 
-/// Whether a sign of life lasts. One that lasts for longer than any was given by a clock that stood later than ours.
+/// Whether a heartbeat is valid. One that lasts too long comes from a clock that was ahead of ours.
 fn stirs(alive_until: u64, now: u64) -> bool {
     let (now, alive_until) = (Instant::from_nanos(now), Instant::from_nanos(alive_until));
     now < alive_until && alive_until <= now + PEER_LIVES

@@ -54,8 +54,8 @@ impl Record {
         })
     }
 
-    /// Whether it was granted later than now: by a boot before this one, or after the moment to which the machine was set back. None of those who
-    /// know of it runs.
+    /// Whether the grant lies in the future: it is from an earlier boot, or the machine was set back. Its holder is not
+    /// running.
     pub(super) fn is_of_another_life(&self, now: u64) -> bool {
         self.granted_at > now
     }

@@ -1,4 +1,5 @@
-//! While the machine is suspended nobody runs who could use the store. So its leases end later by that, and their holders count in the same way.
+//! No user of the store runs while the machine is suspended. So a suspend extends all leases, and holders count the
+//! same way.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::clock;
 const SLACK: Duration = Duration::from_millis(5);
 
 impl Tables {
-    /// Sets the time of the batch, by which all its steps go: a suspend that comes in between must not end leases before their ends are put off.
+    /// Sets one time for the whole batch, so that a suspend between two steps cannot end a lease.
     pub(super) fn read_clock(&mut self) -> Outcome<()> {
         self.now = now();
         while self.put_off_by_suspends()? {
@@ -23,7 +24,7 @@ impl Tables {
         Ok(())
     }
 
-    /// Puts off the ends of all leases if the machine has been suspended. Whoever comes first after that does it for all. False: it has not.
+    /// Extends all leases after a suspend; the first process to notice does it. False: there was no suspend.
     fn put_off_by_suspends(&mut self) -> Outcome<bool> {
         let has_slept = self.suspended.is_some_and(|then| !clock::suspended_since(then).is_zero());
         if has_slept {
@@ -32,7 +33,7 @@ impl Tables {
         Ok(has_slept)
     }
 
-    /// The same by what the tables say. The caller has begun a transaction.
+    /// Compares the suspend time with the tables. The caller has begun a transaction.
     pub(super) fn look_for_suspends(&mut self) -> Outcome<()> {
         let noted: Option<i64> =
             self.statement(sql!("suspended"))?.query_row([], |row| row.get(0))?;
@@ -43,7 +44,7 @@ impl Tables {
         if !since.is_zero() {
             self.put_off(since)?;
         }
-        // Less than was noted: the machine was started anew.
+        // Less than was recorded: the machine has rebooted.
         let is_another_life = noted.is_none_or(|noted| suspended + SLACK < noted);
         if is_another_life || !since.is_zero() {
             self.execute(sql!("note_suspended"), [nanos(suspended)])?;
@@ -53,7 +54,7 @@ impl Tables {
     }
 
     fn put_off(&self, since: Duration) -> Outcome<()> {
-        // What was granted since then was granted by a program that knows nothing of this, and is right.
+        // Grants from after the suspend come from an older version, and need no extension.
         self.execute(sql!("put_off_leases"), params![nanos(since), signed(now())])?;
         self.execute(sql!("put_off_peers"), [nanos(since)])
     }

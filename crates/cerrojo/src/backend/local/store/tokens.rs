@@ -1,5 +1,5 @@
-//! The numbers of grants. They follow the wall clock, so that a store that was restored gives none again; that they never fall rests on the counter and the
-//! synced mark alone, whatever the clock says.
+//! Fencing tokens. They follow the wall clock, so that a restored store repeats none. Their order rests only on the
+//! counter and the synced mark.
 
 use rusqlite::params;
 
@@ -33,8 +33,8 @@ impl Tables {
 
     /// Moves the mark up when the last batches have come near it. The caller has the turn.
     ///
-    /// In two commits: of a mark that SQLite recovers after a kill it is unknown whether it was ever synced, but what
-    /// may be granted moves up only after the sync.
+    /// In two commits. A mark that SQLite recovers after a kill may never have been synced, so the limit for grants
+    /// rises only after the sync.
     pub(in super::super) fn reserve_if_low(&mut self) -> Outcome<()> {
         if !self.tokens_low {
             return Ok(());
