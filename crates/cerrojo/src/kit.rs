@@ -1,17 +1,38 @@
-//! The parts that several stores share.
+//! The parts that several stores share. A module has a feature only if it needs an optional dependency.
+#![cfg_attr(
+    not(all(
+        feature = "etcd",
+        feature = "local",
+        feature = "postgres",
+        feature = "redis",
+        feature = "zookeeper"
+    )),
+    allow(dead_code, unused_imports, unused_macros, reason = "each store uses only a part")
+)]
 
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis"))]
+#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper-tls"))]
 pub(crate) mod certificates;
 #[cfg(any(feature = "redis", feature = "zookeeper-tls"))]
 pub(crate) mod cryptography;
-#[cfg(any(feature = "postgres", feature = "redis"))]
+pub(crate) mod error;
+pub(crate) mod lease;
 pub(crate) mod line;
+pub(crate) mod mutex;
+#[cfg(any(
+    feature = "etcd",
+    feature = "local",
+    feature = "postgres",
+    feature = "redis",
+    feature = "zookeeper"
+))]
+pub(crate) mod note;
+pub(crate) mod on_drop;
 pub(crate) mod polling;
+pub(crate) mod reconnect;
 pub mod sessions;
-#[cfg(feature = "postgres")]
 pub(crate) mod sql;
 pub(crate) mod typed;
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis"))]
 pub(crate) mod unread;
 #[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper"))]
 pub(crate) mod url;
+pub(crate) mod versions;

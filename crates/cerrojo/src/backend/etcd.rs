@@ -29,7 +29,6 @@ mod plain;
 mod roomless;
 mod session;
 mod silence;
-mod versions;
 mod watches;
 mod wire;
 

@@ -5,7 +5,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     num::NonZeroU64,
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, Identity, LockName, OwnerId, Result,
     StoreId, Ttl,
     clock::{self, Instant},
+    kit::{lease::lost_unless, mutex::Mutex},
     runtime::scheduling::let_others_take_it,
     spi::{Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held},
 };
@@ -119,7 +120,7 @@ impl Store {
             // Boxed: calls that need not wait do not carry its memory.
             Box::pin(self.wait_until_up()).await?;
         }
-        Ok(step(&mut self.tables()))
+        Ok(step(&mut self.tables.lock()))
     }
 
     async fn wait_until_up(&self) -> Result<()> {
@@ -132,10 +133,6 @@ impl Store {
             )
             .with_source(elapsed)),
         }
-    }
-
-    fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -274,7 +271,7 @@ impl<'a> InLine<'a> {
     fn join(store: &'a Store, request: &'a Request) -> Self {
         let called = Arc::new(Notify::new());
         let place = Place { owner: request.owner(), called: Arc::clone(&called) };
-        store.tables().join(request.name(), place);
+        store.tables.lock().join(request.name(), place);
         Self { store, request, called }
     }
 
@@ -293,7 +290,7 @@ impl<'a> InLine<'a> {
 
 impl Drop for InLine<'_> {
     fn drop(&mut self) {
-        self.store.tables().leave(self.request.name(), self.request.owner());
+        self.store.tables.lock().leave(self.request.name(), self.request.owner());
     }
 }
 
@@ -352,7 +349,7 @@ impl Backend for Memory {
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let released = self.store.call(|tables| tables.release(name, owner, Instant::now()));
-        if released.await? { Ok(()) } else { Err(not_held(name)) }
+        lost_unless(released.await?, name)
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<MemoryLease> {
@@ -453,11 +450,11 @@ impl Lease for MemoryLease {
     async fn release(&mut self) -> Result<()> {
         let (name, owner) = (&self.name, self.owner);
         let released = self.store.call(|tables| tables.release(name, owner, Instant::now()));
-        if released.await? { Ok(()) } else { Err(not_held(&self.name)) }
+        lost_unless(released.await?, &self.name)
     }
     async fn abandon(&mut self) -> Result<()> {
         let (name, owner, ends_at) = (&self.name, self.owner, self.ends_at);
         let released = self.store.call(|tables| tables.abandon(name, owner, ends_at));
-        if released.await? { Ok(()) } else { Err(not_held(&self.name)) }
+        lost_unless(released.await?, &self.name)
     }
 }

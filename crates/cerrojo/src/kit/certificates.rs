@@ -3,12 +3,19 @@
 use std::{
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use rustls::pki_types::{
-    CertificateDer, PrivateKeyDer,
-    pem::{self, PemObject},
+use rustls::{
+    ClientConfig, RootCertStore,
+    crypto::CryptoProvider,
+    pki_types::{
+        CertificateDer, PrivateKeyDer,
+        pem::{self, PemObject},
+    },
 };
+
+use super::url::Tls;
 
 /// A file that is missing or malformed.
 #[derive(Debug, thiserror::Error)]
@@ -20,20 +27,31 @@ pub(crate) struct Unreadable {
 }
 
 impl Unreadable {
-    fn new(path: &Path, error: pem::Error) -> Self {
-        let error = match error {
-            pem::Error::Io(error) => error,
-            error => io::Error::other(error.to_string()),
-        };
+    pub(crate) fn io(path: &Path, error: io::Error) -> Self {
         Self { path: path.to_owned(), error }
+    }
+
+    fn new(path: &Path, error: pem::Error) -> Self {
+        match error {
+            pem::Error::Io(error) => Self::io(path, error),
+            error => Self::io(path, io::Error::other(error.to_string())),
+        }
     }
 }
 
-#[cfg(any(feature = "etcd", feature = "redis"))]
-pub(crate) fn roots(ca: Option<&Path>) -> Result<rustls::RootCertStore, Unreadable> {
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(trusted(ca)?);
-    Ok(roots)
+/// A client that trusts the authorities of `tls`, and shows its certificate if it has one.
+pub(crate) fn client_config<E: From<Unreadable>>(
+    tls: &Tls,
+    provider: Arc<CryptoProvider>,
+    refused: fn(rustls::Error) -> E,
+) -> Result<ClientConfig, E> {
+    let builder = ClientConfig::builder_with_provider(provider);
+    let builder = builder.with_safe_default_protocol_versions().map_err(refused)?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted(tls.ca.as_deref())?);
+    let builder = builder.with_root_certificates(roots);
+    let Some((cert, key)) = &tls.client else { return Ok(builder.with_no_client_auth()) };
+    builder.with_client_auth_cert(chain(cert)?, private_key(key)?).map_err(refused)
 }
 
 /// The authorities in this file, or else those that the system trusts.

@@ -1,12 +1,10 @@
 //! The cryptography provider to use if the program has chosen none.
 
-#[cfg(feature = "redis")]
 use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, ring};
 
 /// The program's provider, or else `ring`. Installs nothing, so the program can still choose later.
-#[cfg(feature = "redis")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }

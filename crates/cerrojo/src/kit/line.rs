@@ -2,15 +2,18 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use tokio::sync::watch;
 
+use super::{lease::Terms, mutex::Mutex};
 use crate::{
+    Ttl,
     clock::{self, Instant},
     runtime::rng,
+    spi::Request,
 };
 
 /// How many early notifications are kept.
@@ -70,7 +73,7 @@ impl Waiters {
 
     /// Registers a waiter that the store has queued. It gets the notification that came early, if any.
     pub(crate) fn enter(self: &Arc<Self>, owner: Vec<u8>) -> Place {
-        let mut told = self.told();
+        let mut told = self.0.lock();
         let at = told.early.iter().position(|(early, _)| *early == owner);
         let early = at.and_then(|at| told.early.remove(at));
         let (tell, news) = watch::channel(early.map_or(NOTHING, |(_, news)| news));
@@ -80,7 +83,7 @@ impl Waiters {
     }
 
     fn tell(&self, owner: &[u8], news: News) {
-        let mut told = self.told();
+        let mut told = self.0.lock();
         if let Some(waiter) = told.waiting.get(owner) {
             waiter.send_if_modified(|known| known.add(news));
         } else {
@@ -91,7 +94,7 @@ impl Waiters {
 
     /// Makes all waiters ask again, with jitter: a broken connection may have lost notifications.
     pub(crate) fn wake_all(&self) {
-        let told = self.told();
+        let told = self.0.lock();
         let count = u32::try_from(told.waiting.len()).unwrap_or(u32::MAX);
         let spread = Duration::from_micros(50) * count;
         for waiter in told.waiting.values() {
@@ -99,13 +102,8 @@ impl Waiters {
         }
     }
 
-    #[cfg(feature = "postgres")]
     pub(crate) fn count(&self) -> usize {
-        self.told().waiting.len()
-    }
-
-    fn told(&self) -> MutexGuard<'_, Told> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().waiting.len()
     }
 }
 
@@ -155,7 +153,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.waiters.told().waiting.remove(&self.owner);
+        self.waiters.0.lock().waiting.remove(&self.owner);
     }
 }
 
@@ -180,6 +178,14 @@ fn read(message: &[u8]) -> Option<(News, &[u8])> {
 
 fn number(word: &[u8]) -> Option<u64> {
     std::str::from_utf8(word).ok()?.parse().ok()
+}
+
+impl Yours {
+    /// The provisional terms. They count from the waiter's request, never from the notification.
+    pub(crate) fn terms(self, request: &Request) -> Terms {
+        let current_ttl = Ttl::try_from(self.ttl).unwrap_or(request.ttl());
+        Terms { current_ttl, ..Terms::granted(request, self.asked) }
+    }
 }
 
 #[cfg(test)]
@@ -241,7 +247,7 @@ mod tests {
             waiters.hear(b"yours 2000 1 nobody");
         }
         waiters.hear(b"yours 2000 1 me");
-        assert!(waiters.told().early.len() <= EARLY_MAX);
+        assert!(waiters.0.lock().early.len() <= EARLY_MAX);
         let mut place = waiters.enter(b"me".to_vec());
         place.ask_again_in(Duration::from_secs(5));
         assert!(place.due().await.is_some());
@@ -260,6 +266,6 @@ mod tests {
             assert!(waited(place).await < 10);
         }
         drop(places);
-        assert!(waiters.told().waiting.is_empty());
+        assert!(waiters.0.lock().waiting.is_empty());
     }
 }

@@ -22,8 +22,6 @@ mod home;
 mod lease;
 mod live;
 mod moves;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-mod note;
 mod pool;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod spelling;
@@ -35,7 +33,7 @@ use std::{
     future::Future,
     num::NonZeroU64,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -46,22 +44,20 @@ use self::{
     live::{Carrying, Live, What},
     pool::Pool,
 };
+use super::{lease::lost_unless, mutex::Mutex};
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
     runtime::rng,
-    spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
+    spi::{Acquired, Backend, Break, Inspect, Refusal, Request},
 };
 
 pub use home::Home;
 pub use lease::SessionLease;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+pub(crate) use spelling::{read, spelled};
 #[cfg(feature = "zookeeper")]
 pub(crate) use waiting::WAITING;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-pub(crate) use {
-    note::Note,
-    spelling::{read, spelled},
-};
 
 /// The most sessions that locks share. Beyond that, a lock with a new TTL gets the next longer session, or else the
 /// longest.
@@ -374,7 +370,7 @@ impl<S: SessionStore> Inner<S> {
     /// The session in which the owner may have an entry already, or else the one for its TTL.
     async fn session_for(&self, request: &Request) -> Result<Room<S>> {
         let Doubt { mut sessions, has_moved } =
-            self.doubts().remove(&request.owner()).unwrap_or_default();
+            self.doubts.lock().remove(&request.owner()).unwrap_or_default();
         sessions.retain(|live| !live.has_ended());
         if let [live] = &sessions[..]
             && !has_moved
@@ -406,19 +402,15 @@ impl<S: SessionStore> Inner<S> {
     fn doubt(&self, live: Arc<Live<S::Session>>, request: &Request) {
         let end = Instant::now() + live.session.ttl().get();
         live.remove_at(all_of(request), end);
-        self.doubts().entry(request.owner()).or_default().sessions.push(live);
+        self.doubts.lock().entry(request.owner()).or_default().sessions.push(live);
     }
 
     /// Records whether an uncertain entry may be in another session than `made_in`.
     fn doubt_moves(&self, request: &Request, made_in: &Weak<Live<S::Session>>) {
-        if let Some(doubt) = self.doubts().get_mut(&request.owner()) {
+        if let Some(doubt) = self.doubts.lock().get_mut(&request.owner()) {
             let is_other = |live| !made_in.ptr_eq(&Arc::downgrade(live));
             doubt.has_moved |= doubt.sessions.iter().any(is_other);
         }
-    }
-
-    fn doubts(&self) -> MutexGuard<'_, Doubts<S>> {
-        self.doubts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs one step of a request in a session. `None`: the session has ended.
@@ -565,7 +557,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        let mut doubtful = self.inner.doubts().remove(&owner).unwrap_or_default().sessions;
+        let mut doubtful = self.inner.doubts.lock().remove(&owner).unwrap_or_default().sessions;
         doubtful.retain(|live| !live.has_ended());
         if doubtful.is_empty() {
             return self.release(name, owner).await;
@@ -574,7 +566,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
         for live in doubtful {
             was_there |= remove_all(&live, name, owner).await?;
         }
-        if was_there { Ok(()) } else { Err(not_held(name)) }
+        lost_unless(was_there, name)
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<SessionLease<S>> {
@@ -587,7 +579,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let was_there = self.inner.store.remove(name, owner).await?;
-        if was_there { Ok(()) } else { Err(not_held(name)) }
+        lost_unless(was_there, name)
     }
 
     /// A store with a runtime of its own outlives the caller's runtime.

@@ -1,8 +1,4 @@
-//! What stands in a text though nobody has meant to type it: line ends of files, marks of editors, spaces, and what no shell has replaced. Pure.
-#![cfg_attr(
-    not(any(feature = "etcd", feature = "local", feature = "redis", feature = "zookeeper")),
-    allow(dead_code, reason = "without a store that has paths, only the scheme is looked at")
-)]
+//! Finds unintended text in a URL or path: line ends, byte-order marks, spaces, unexpanded variables.
 
 /// Refuses what nobody means who names a store: it would be another one than that of who has typed the same. The text may hold a password, so it
 /// is not repeated.

@@ -4,13 +4,11 @@
 //! batches would have one request. So the batch waits until they have run. It never waits for the store, and a single
 //! caller is never delayed.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
+use super::mutex::Mutex;
 use crate::clock;
 
 /// How long a batch waits at most: a caller may be busy with something else.
@@ -38,20 +36,16 @@ fn none() -> TaskTracker {
 impl Unread {
     /// For a batch of so many requests: each answer takes a clone.
     pub(crate) fn receipt(&self, requests: usize) -> Receipt {
-        (requests > 1).then(|| self.answers().token())
+        (requests > 1).then(|| self.0.lock().token())
     }
 
     /// Ready when the next batch is to leave. May be dropped at any time.
     pub(crate) async fn wait(&self) {
-        let answers = self.answers().clone();
+        let answers = self.0.lock().clone();
         if !answers.is_empty() && clock::within(WAIT_MAX, answers.wait()).await.is_err() {
             // Later batches do not wait for these answers.
-            *self.answers() = none();
+            *self.0.lock() = none();
         }
-    }
-
-    fn answers(&self) -> MutexGuard<'_, TaskTracker> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,6 @@
 //! The URL of a store: `scheme://login@host:port,host:port/path?option=value&option=value`.
 //!
 //! No error message repeats a login.
-#![cfg_attr(
-    not(any(feature = "etcd", feature = "redis", feature = "zookeeper")),
-    expect(dead_code, reason = "PostgreSQL has a form of its own, with the same parts")
-)]
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -51,12 +47,7 @@ impl<'a> Url<'a> {
     pub(crate) fn parse(url: &'a str) -> Parsed<Self> {
         checked(url)?;
         let (scheme, rest) = url.split_once("://").ok_or("a URL is a scheme, :// and the rest")?;
-        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let (login, hosts) = match authority.rsplit_once('@') {
-            Some((login, hosts)) => (Some(login), hosts),
-            None => (None, authority),
-        };
+        let Parts { login, hosts, path, query } = Parts::of(rest);
         let secrets = Secrets::of(path, query);
         let is_host = |host| address(host, 1).is_ok();
         if secrets.may_be_cut && !hosts.is_empty() && !hosts.split(',').all(is_host) {
@@ -130,13 +121,6 @@ pub(crate) fn checked_limit(limit: Duration) -> Parsed<Duration> {
 }
 
 /// PEM files. Without `ca`, the system's root certificates are trusted.
-#[cfg_attr(
-    all(
-        feature = "zookeeper",
-        not(any(feature = "etcd", feature = "redis", feature = "zookeeper-tls"))
-    ),
-    expect(dead_code, reason = "`zookeepers:` says which feature is missing")
-)]
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tls {
     pub(crate) ca: Option<PathBuf>,
@@ -144,6 +128,7 @@ pub(crate) struct Tls {
 }
 
 /// The query of a URL. Each option is taken once; an option that is left over is an error.
+#[derive(Default)]
 pub(crate) struct Options {
     given: BTreeMap<String, String>,
     secrets: Secrets,
@@ -151,27 +136,43 @@ pub(crate) struct Options {
 
 impl Options {
     fn of(query: &str, secrets: Secrets) -> Parsed<Self> {
-        let mut given = BTreeMap::new();
+        let mut options = Self { secrets, ..Self::default() };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let odd = "an option is name=value";
             let pair = pair.split_once('=');
             let (name, value) = pair.ok_or_else(|| secrets.told("", |_| odd.to_owned(), odd))?;
-            if given.insert(decoded(name)?, decoded(value)?).is_some() {
-                let told = |name: &str| format!("the option `{name}` stands there twice");
-                return Err(secrets.told(name, told, "an option stands there twice"));
-            }
+            options.insert(&decoded(name)?, decoded(value)?)?;
         }
-        Ok(Self { given, secrets })
+        Ok(options)
+    }
+
+    /// Fails if the option is already there.
+    pub(crate) fn insert(&mut self, name: &str, value: String) -> Parsed<()> {
+        let twice = |name: &str| format!("the option `{name}` stands there twice");
+        match self.given.insert(name.to_owned(), value) {
+            Some(_) => Err(self.secrets.told(name, twice, "an option stands there twice")),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds the options of `defaults` that are not set.
+    pub(crate) fn fill_in(&mut self, mut defaults: Self) {
+        defaults.given.append(&mut self.given);
+        self.given = defaults.given;
     }
 
     /// The message for a wrong path. It shows the path only if that cannot be part of a password.
-    #[cfg(any(test, feature = "redis"))]
     pub(crate) fn wrong_path(&self, path: &str, why: &str) -> String {
         self.secrets.told(path, |path| format!("`{path}` {why}"), &format!("the path {why}"))
     }
 
     pub(crate) fn take(&mut self, name: &str) -> Option<String> {
         self.given.remove(name)
+    }
+
+    /// An option with one of these values.
+    pub(crate) fn one_of<T: Copy + Default>(&mut self, name: &str, all: &[(&str, T)]) -> Parsed<T> {
+        self.take(name).map_or(Ok(T::default()), |wanted| choose(name, &wanted, all))
     }
 
     pub(crate) fn number<T: std::str::FromStr>(&mut self, name: &str) -> Parsed<Option<T>> {
@@ -204,6 +205,30 @@ impl Options {
             Some(name) => Err(self.secrets.told(name, told, &without())),
             None => Ok(()),
         }
+    }
+}
+
+/// The value with the name `wanted`. The error lists all names.
+pub(crate) fn choose<T: Copy>(what: &str, wanted: &str, all: &[(&str, T)]) -> Parsed<T> {
+    let found = all.iter().find(|(name, _)| *name == wanted).map(|(_, value)| *value);
+    let names: Vec<_> = all.iter().map(|(name, _)| *name).collect();
+    found.ok_or_else(|| format!("no {what} `{wanted}`; there are {}", names.join(", ")))
+}
+
+/// The text after `://`, split but not checked.
+pub(crate) struct Parts<'a> {
+    pub(crate) login: Option<&'a str>,
+    pub(crate) hosts: &'a str,
+    pub(crate) path: &'a str,
+    pub(crate) query: &'a str,
+}
+
+impl<'a> Parts<'a> {
+    pub(crate) fn of(text: &'a str) -> Self {
+        let (rest, query) = text.split_once('?').unwrap_or((text, ""));
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let (login, hosts) = authority.rsplit_once('@').unzip();
+        Self { login, hosts: hosts.unwrap_or(authority), path, query }
     }
 }
 

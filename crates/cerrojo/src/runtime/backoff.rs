@@ -26,9 +26,14 @@ impl Pauses {
 impl Backoff {
     /// Counts a failure and returns the pause after it. Jitter takes off up to a half.
     pub(crate) fn next(&mut self, pauses: Pauses) -> Duration {
+        rng::jitter(self.next_exact(pauses))
+    }
+
+    /// The same without jitter.
+    pub(crate) fn next_exact(&mut self, pauses: Pauses) -> Duration {
         let pause = pauses.first.saturating_mul(2_u32.saturating_pow(self.failures));
         self.failures = self.failures.saturating_add(1);
-        rng::jitter(pause.min(pauses.max))
+        pause.min(pauses.max)
     }
 }
 

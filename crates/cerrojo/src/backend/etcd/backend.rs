@@ -18,7 +18,10 @@ use super::{
 };
 use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
-    kit::sessions::{Home, SessionEnd, SessionStore, Sessions},
+    kit::{
+        error::{At, StoreError},
+        sessions::{Home, SessionEnd, SessionStore, Sessions},
+    },
 };
 
 /// Fenced locks in an etcd cluster. Clones share everything.
@@ -105,7 +108,7 @@ impl Etcd {
     pub(super) async fn open(config: Config) -> Result<Self> {
         let inner = Arc::new(Inner::new(&config).map_err(EtcdError::plain)?);
         let id = identity::establish(&inner.link, &inner.space).await;
-        let id = id.map_err(|error| error.at(&inner.place))?;
+        let id = id.at(&inner.place)?;
         inner.link.expect(id);
         Ok(Self::new(EtcdStore { inner, id }, config.sharing))
     }
@@ -144,10 +147,6 @@ impl EtcdStore {
         }
         Ok(is_done)
     }
-
-    pub(super) fn failed(&self, error: EtcdError) -> crate::Error {
-        error.at(&self.inner.place)
-    }
 }
 
 impl SessionStore for EtcdStore {
@@ -175,11 +174,11 @@ impl SessionStore for EtcdStore {
             Err(error) if error.is_of_room() && end == SessionEnd::Ttl => {
                 Ok(EtcdSession::without_lease(Arc::clone(&self.inner), ttl, error))
             }
-            session => session.map_err(|error| self.failed(error)),
+            session => session.at(&self.inner.place),
         }
     }
 
     async fn remove(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
-        self.remove_place(name, owner).await.map_err(|error| self.failed(error))
+        self.remove_place(name, owner).await.at(&self.inner.place)
     }
 }

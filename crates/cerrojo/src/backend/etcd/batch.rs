@@ -2,7 +2,7 @@
 
 use std::{
     collections::{HashSet, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -16,7 +16,10 @@ use super::{
 };
 use crate::{
     clock,
-    kit::unread::{Receipt, Unread},
+    kit::{
+        mutex::Mutex,
+        unread::{Receipt, Unread},
+    },
 };
 
 /// How many batches are in flight. With one, client and cluster take turns; with more than two, batches are small.
@@ -87,13 +90,9 @@ impl Batches {
 }
 
 impl Queue {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether it needs another sender.
     fn add(&self, item: Item) -> bool {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.items.push_back(item);
         let most = if waiting.is_crowded { SENDERS_MAX_OF_CROWDS } else { SENDERS_MAX };
         let is_wanted = waiting.senders < most;
@@ -128,7 +127,7 @@ struct Sender(Option<Arc<Queue>>);
 impl Drop for Sender {
     fn drop(&mut self) {
         if let Some(queue) = self.0.take() {
-            queue.lock().senders -= 1;
+            queue.waiting.lock().senders -= 1;
         }
     }
 }
@@ -145,7 +144,7 @@ impl Sender {
 
     /// Without a batch the sender ends, under the same lock, so that the next request starts a new sender.
     fn next(&mut self) -> Option<Vec<Item>> {
-        let mut waiting = self.0.as_ref()?.lock();
+        let mut waiting = self.0.as_ref()?.waiting.lock();
         let batch = waiting.next();
         if batch.is_empty() {
             waiting.senders -= 1;

@@ -6,6 +6,7 @@ use super::{Etcd, error::EtcdError, keys::Space};
 use crate::{
     Result,
     kit::{
+        error::StoreError,
         sessions::Sharing,
         url::{self, Options, Parsed, Tls, Url, checked_limit, checked_password, decoded},
     },

@@ -10,9 +10,7 @@ use hyper_util::{
     client::legacy::connect::HttpConnector,
     rt::{TokioExecutor, TokioIo},
 };
-use rustls::{
-    ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier, crypto::ring, pki_types::ServerName,
-};
+use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
@@ -111,7 +109,9 @@ impl Dial {
 
 /// Whether the member answers a TLS handshake. No certificate is trusted, so no data is sent.
 async fn greet_by_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
-    let trusts_nobody = client_config()?.with_root_certificates(RootCertStore::empty());
+    let trusts_nobody = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(RootCertStore::empty());
     let tls = TlsConnector::from(Arc::new(trusts_nobody.with_no_client_auth()));
     let stream = TcpStream::connect((member.host.as_str(), member.port)).await?;
     let greeted = tls.connect(ServerName::try_from(member.host.clone())?, stream).await;
@@ -121,12 +121,6 @@ async fn greet_by_tls(member: &Address) -> Result<bool, Box<dyn std::error::Erro
         wrong,
         Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_))
     ))
-}
-
-fn client_config() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, EtcdError> {
-    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(EtcdError::Tls)
 }
 
 /// Lets the kernel detect a dead host or a broken network.
@@ -145,13 +139,8 @@ fn connector(limit: Duration) -> HttpConnector {
 }
 
 fn connector_of(tls: &Tls) -> Result<TlsConnector, EtcdError> {
-    let builder = client_config()?.with_root_certificates(certificates::roots(tls.ca.as_deref())?);
-    let mut config = match &tls.client {
-        None => builder.with_no_client_auth(),
-        Some((cert, key)) => builder
-            .with_client_auth_cert(certificates::chain(cert)?, certificates::private_key(key)?)
-            .map_err(EtcdError::Tls)?,
-    };
+    let provider = Arc::new(ring::default_provider());
+    let mut config = certificates::client_config(tls, provider, EtcdError::Tls)?;
     config.alpn_protocols.push(b"h2".to_vec());
     Ok(Arc::new(config).into())
 }

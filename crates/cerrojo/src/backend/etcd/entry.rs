@@ -1,10 +1,6 @@
 //! An entry in a lock's queue.
 
-use std::{
-    fmt,
-    num::NonZeroU64,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, num::NonZeroU64, sync::Arc};
 
 use super::{
     error::EtcdError,
@@ -13,7 +9,7 @@ use super::{
 };
 use crate::{
     Identity,
-    kit::sessions::{Note, Place},
+    kit::{mutex::Mutex, note::Note, sessions::Place},
 };
 
 /// An entry in a lock's queue. It is small, because a process may have thousands.
@@ -94,7 +90,7 @@ type Written = (Arc<Identity>, Arc<[u8]>);
 
 impl Notes {
     pub(super) fn of(&self, identity: &Arc<Identity>) -> Arc<[u8]> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         if let Some((of, note)) = &*last
             && Arc::ptr_eq(of, identity)
         {

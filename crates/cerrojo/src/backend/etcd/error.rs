@@ -1,10 +1,14 @@
 //! What can go wrong with a cluster, and what that means to a caller.
 
-use std::{error::Error as StdError, io, sync::Arc, time::Duration};
+use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
 use tonic::{Code, Status};
 
-use crate::{Error, ErrorKind, LockName, StoreId, fence::Stale, kit::certificates::Unreadable};
+use crate::{
+    Error, ErrorKind, LockName, StoreId,
+    fence::Stale,
+    kit::{certificates::Unreadable, error::StoreError},
+};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EtcdError {
@@ -112,21 +116,6 @@ const OLD_TOKEN: [&str; 2] =
     ["etcdserver: invalid auth token", "etcdserver: revision of auth store is old"];
 
 impl EtcdError {
-    /// The error that the user sees, naming the cluster.
-    pub(super) fn at(self, place: &str) -> Error {
-        let message = format!("etcd at {place}: {self}{}", self.advice());
-        let error = Error::new(self.kind(), message);
-        match self {
-            Self::Stale(stale) => error.with_source(stale),
-            other => error.telling(other),
-        }
-    }
-
-    /// For what is wrong before there is a cluster.
-    pub(super) fn plain(self) -> Error {
-        Error::new(self.kind(), format!("etcd: {self}")).telling(self)
-    }
-
     /// Whether nothing was done, and may be done over another connection.
     pub(super) fn is_of_connection(&self) -> bool {
         match self {
@@ -172,8 +161,12 @@ impl EtcdError {
     pub(super) fn may_come_late(&self) -> bool {
         self.kind() == ErrorKind::Indeterminate && !self.is_of_room()
     }
+}
 
-    pub(super) fn kind(&self) -> ErrorKind {
+impl StoreError for EtcdError {
+    const STORE: &str = "etcd";
+
+    fn kind(&self) -> ErrorKind {
         match self {
             Self::Config(_)
             | Self::Pem(_)
@@ -198,10 +191,10 @@ impl EtcdError {
         }
     }
 
-    fn advice(&self) -> &'static str {
-        match self {
-            Self::Shared(error) => error.advice(),
-            Self::Unheard { error, .. } => error.advice(),
+    fn advice(&self) -> Cow<'static, str> {
+        Cow::from(match self {
+            Self::Shared(error) => return error.advice(),
+            Self::Unheard { error, .. } => return error.advice(),
             Self::Dial { error, .. } => match of_tls(&**error) {
                 Some(rustls::Error::InvalidMessage(_)) => {
                     "; it speaks no TLS there: the URL has to begin with `etcd://`"
@@ -218,7 +211,11 @@ impl EtcdError {
             Self::NoAnswer(_) => "; it may be stopped or slow, or the network is cut",
             Self::Refused(status) => advice(status),
             _ => "",
-        }
+        })
+    }
+
+    fn stale(&self) -> Option<Stale> {
+        if let Self::Stale(stale) = self { Some(*stale) } else { None }
     }
 }
 

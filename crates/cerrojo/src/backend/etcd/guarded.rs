@@ -6,10 +6,13 @@ use super::{
     backend::{Etcd, Inner},
     error::EtcdError,
     keys::owner_of,
-    versions::Versions,
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},
 };
-use crate::{Claim, Result, fence::Stale, kit::sessions::SessionStore};
+use crate::{
+    Claim, Result,
+    fence::Stale,
+    kit::{error::At, sessions::SessionStore, versions::Versions},
+};
 
 /// The key that holds a lock. It exists exactly as long as the lock is held.
 ///
@@ -25,7 +28,7 @@ pub struct HeldKey {
     store: Arc<Inner>,
     claim: Claim,
     key: Vec<u8>,
-    versions: Arc<Versions>,
+    versions: Arc<Versions<i64>>,
 }
 
 impl fmt::Debug for HeldKey {
@@ -107,7 +110,7 @@ impl HeldKey {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn write(&self, writes: Writes) -> Result<()> {
-        self.try_write(writes).await.map_err(|error| error.at(&self.store.place))
+        self.try_write(writes).await.at(&self.store.place)
     }
 
     async fn try_write(&self, writes: Writes) -> Result<(), EtcdError> {
@@ -119,7 +122,7 @@ impl HeldKey {
                 .otherwise([RequestOp::get(&self.key), holder.clone().into()]);
             let pending = self.versions.pending(version);
             let answer = self.store.link.ask(write).await;
-            pending.answered(&answer);
+            pending.run_if(answer.as_ref().is_err_and(EtcdError::may_come_late));
             let answer = answer?;
             if answer.succeeded {
                 return Ok(());
@@ -178,13 +181,13 @@ impl Etcd {
             true => find(&store.inner, claim).await,
             false => Err(EtcdError::OtherStore(claim.name, claim.store)),
         };
-        found.map_err(|error| store.failed(error))
+        found.at(&store.inner.place)
     }
 }
 
 async fn find(store: &Arc<Inner>, claim: Claim) -> Result<HeldKey, EtcdError> {
     let (key, version) = write_anew(store, &claim).await?;
-    let versions = Arc::new(Versions::of(version));
+    let versions = Arc::new(Versions::new(version, 0));
     Ok(HeldKey { store: Arc::clone(store), claim, key, versions })
 }
 

@@ -16,7 +16,7 @@ use super::{
     link::Link,
     wire::{Compare, DeleteRangeRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest},
 };
-use crate::{ErrorKind, StoreId};
+use crate::{ErrorKind, StoreId, kit::error::StoreError};
 
 /// A revision is seen a little before the index of its entry.
 const SLACK: i64 = 8;

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     HolderInfo, Identity, LockName, Result,
-    kit::sessions::Note,
+    kit::{error::At, note::Note},
     spi::{Break, Inspect},
 };
 
@@ -49,7 +49,7 @@ impl EtcdStore {
             page.limit = i64::try_from(count).unwrap_or(i64::MAX);
             // A long answer delays the other users of the connection.
             let bytes = if count > 1 { PAGE.1 * 2 } else { ANSWER_MAX };
-            let found = match self.inner.link.ask_up_to(bytes, page.clone()).await {
+            let found = match Box::pin(self.inner.link.ask_up_to(bytes, page.clone())).await {
                 // Another program's keys may be large.
                 Err(error) if error.is_of_length() && count > 1 => {
                     count = count.div_ceil(8);
@@ -143,15 +143,15 @@ fn shown(name: &LockName, first: &KeyValue) -> HolderInfo {
 
 impl Inspect for EtcdStore {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.find_all(after, limit).await.map_err(|error| self.failed(error))
+        self.find_all(after, limit).await.at(&self.inner.place)
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.find_holder(name).await.map_err(|error| self.failed(error))
+        self.find_holder(name).await.at(&self.inner.place)
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        self.take_away(name, when).await.map_err(|error| self.failed(error))
+        self.take_away(name, when).await.at(&self.inner.place)
     }
 
     /// There is nothing to prune: keys end with their leases.

@@ -1,9 +1,8 @@
 //! The one connection that all locks of a store share: to one member at a time, and to another one when that fails.
 
 use std::{
-    future::Future,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -23,23 +22,12 @@ use super::{
 use crate::{
     ErrorKind, StoreId,
     clock::{self, Instant},
-    kit::sessions::Home,
-    runtime::rng,
+    kit::{error::StoreError, mutex::Mutex, reconnect::FailedAttempt, sessions::Home},
+    runtime::{backoff::Backoff, rng},
 };
 
-/// How long nobody dials after no member has let us in, at first and at most.
-const REST: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
-
 /// One connection attempt and its result. Concurrent callers share it.
-type Attempt = watch::Receiver<Option<Result<Arc<Connection>, Failure>>>;
-
-/// Why no member has let us in.
-#[derive(Clone)]
-struct Failure {
-    error: Arc<EtcdError>,
-    rest: Duration,
-    until: Instant,
-}
+type Attempt = watch::Receiver<Option<Result<Arc<Connection>, Arc<FailedAttempt<EtcdError>>>>>;
 
 pub(super) struct Link {
     /// Runs the connection and its tasks.
@@ -99,7 +87,7 @@ impl Link {
     /// Calls a member that has a leader. A call that certainly did nothing is retried on the next member.
     pub(super) async fn ask<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
         // Boxed, to keep the callers' futures small.
-        Box::pin(self.ask_any(ANSWER_MAX, question)).await
+        Box::pin(self.ask_up_to(ANSWER_MAX, question)).await
     }
 
     /// The same, with a limit on the size of the answer.
@@ -108,16 +96,12 @@ impl Link {
         bytes: usize,
         question: Q,
     ) -> Result<Q::Answer, EtcdError> {
-        Box::pin(self.ask_any(bytes, question)).await
-    }
-
-    async fn ask_any<Q: Call>(&self, bytes: usize, question: Q) -> Result<Q::Answer, EtcdError> {
         let end = Instant::now() + self.limit;
         let mut tries = self.to.members.len();
         loop {
-            let connection = self.bounded(end, self.connection()).await;
+            let connection = clock::until(end, self.connection()).await;
             let connection = connection.unwrap_or(Err(EtcdError::DialTooSlow(self.limit)))?;
-            let answer = self.bounded(end, connection.ask_up_to(bytes, question.clone())).await;
+            let answer = clock::until(end, connection.ask_up_to(bytes, question.clone())).await;
             match answer.unwrap_or(Err(EtcdError::NoAnswer(self.limit))) {
                 Err(error) if error.is_of_connection() => {
                     connection.leave();
@@ -139,10 +123,6 @@ impl Link {
         clock::within(limit, work).await.unwrap_or(Err(EtcdError::NoAnswer(limit)))
     }
 
-    async fn bounded<F: Future>(&self, end: Instant, work: F) -> Option<F::Output> {
-        clock::until(end, work).await.ok()
-    }
-
     /// The current connection, or a new one. Cancel safe: the attempt continues for the next caller.
     pub(super) async fn connection(&self) -> Result<Arc<Connection>, EtcdError> {
         loop {
@@ -150,7 +130,7 @@ impl Link {
             let made = attempt.wait_for(Option::is_some).await.ok().and_then(|made| made.clone());
             match made {
                 Some(Ok(connection)) => return Ok(connection),
-                Some(Err(failure)) => return Err(EtcdError::Shared(failure.error)),
+                Some(Err(failure)) => return Err(EtcdError::Shared(Arc::clone(&failure.error))),
                 // The connecting task has panicked.
                 None => {}
             }
@@ -158,30 +138,27 @@ impl Link {
     }
 
     fn attempt(&self) -> Attempt {
-        let mut attempt = self.attempt.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempt = self.attempt.lock();
         let before = attempt.borrow().clone();
         let is_of_use = match &before {
             Some(Ok(connection)) => connection.is_of_use(),
-            Some(Err(failure)) => Instant::now() < failure.until,
+            Some(Err(failure)) => failure.is_pausing(),
             None => attempt.has_changed().is_ok(),
         };
         if !is_of_use {
-            let rest = before.and_then(Result::err).map_or(REST.0, |it| (it.rest * 2).min(REST.1));
-            *attempt = start(&self.home, Arc::clone(&self.to), rest);
+            let backoff = before.and_then(Result::err).map(|failure| failure.backoff);
+            *attempt = start(&self.home, Arc::clone(&self.to), backoff);
         }
         attempt.clone()
     }
 }
 
 /// Connects in a task, because the first caller may be cancelled.
-fn start(home: &Home, to: Arc<Cluster>, rest: Duration) -> Attempt {
+fn start(home: &Home, to: Arc<Cluster>, backoff: Option<Backoff>) -> Attempt {
     let (tell, attempt) = watch::channel(None);
     home.spawn(async move {
-        let made = to.any_member().await.map(Arc::new).map_err(|error| Failure {
-            error: Arc::new(error),
-            rest,
-            until: Instant::now() + rest,
-        });
+        let made = to.any_member().await.map(Arc::new);
+        let made = made.map_err(|error| Arc::new(FailedAttempt::new(error, backoff)));
         tell.send_replace(Some(made));
     });
     attempt

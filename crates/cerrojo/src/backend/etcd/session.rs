@@ -9,7 +9,6 @@ use super::{
     error::EtcdError,
     keys::owner_of,
     roomless::NoRoom,
-    versions::Versions,
     watches::{Broken, Haste},
     wire::{
         Compare, KeyValue, Keys, LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest,
@@ -19,7 +18,13 @@ use super::{
 use crate::{
     ErrorKind, LockName, OwnerId, Result, Ttl,
     clock::{self, Instant},
-    kit::sessions::{Note, Place, Session, Standing},
+    kit::{
+        error::{At, StoreError},
+        note::Note,
+        on_drop::OnDrop,
+        sessions::{Place, Session, Standing},
+        versions::Versions,
+    },
     runtime::rng,
     spi::Request,
 };
@@ -45,29 +50,7 @@ pub struct EtcdSession {
     kind: &'static [u8],
     pub(super) no_room: Option<NoRoom>,
     alive: Arc<Alive>,
-    versions: Arc<Versions>,
-}
-
-/// A move into the session whose outcome is not known yet.
-struct Moving<'a> {
-    session: &'a EtcdSession,
-    line: &'a Keys,
-    is_known: bool,
-}
-
-impl Moving<'_> {
-    fn answered<T>(mut self, answer: &Result<T, EtcdError>) {
-        self.is_known = !answer.as_ref().is_err_and(EtcdError::may_come_late);
-    }
-}
-
-impl Drop for Moving<'_> {
-    fn drop(&mut self) {
-        if !self.is_known {
-            let session = self.session.again();
-            self.session.store.link.home.spawn(session.stay_behind(self.line.clone()));
-        }
-    }
+    versions: Arc<Versions<i64>>,
 }
 
 /// The result of a transaction that names a version of the session's key.
@@ -101,10 +84,6 @@ impl EtcdSession {
         self.store.batches.ask(txn).await
     }
 
-    fn failed(&self, error: EtcdError) -> crate::Error {
-        error.at(&self.store.place)
-    }
-
     /// Runs `txn` if the session's key has the known version. Rewrites the key if a lost request may still arrive.
     async fn show(&self, mut txn: TxnRequest, line: &Keys) -> Result<Shown, EtcdError> {
         let (version, anew) = self.versions.latest().await;
@@ -114,7 +93,7 @@ impl EtcdSession {
         txn.success.extend(anew.as_ref().map(|_| write()));
         txn.failure.push(RequestOp::get(&self.key));
         let answer = self.store.batches.enter(txn, line).await;
-        pending.answered(&answer);
+        pending.run_if(answer.as_ref().is_err_and(EtcdError::may_come_late));
         let answer = answer?;
         if answer.succeeded {
             if anew.is_some() {
@@ -281,9 +260,10 @@ impl EtcdSession {
         let take = TxnRequest::when([Compare::changed(&entry.key, entry.changed)])
             .then([RequestOp::put(&entry.key, note.clone(), self.lease)]);
         loop {
-            let moving = Moving { session: self, line: &line, is_known: false };
+            let moving =
+                OnDrop::new(|| self.store.link.home.spawn(self.again().stay_behind(line.clone())));
             let shown = self.show(take.clone(), &line).await;
-            moving.answered(&shown);
+            moving.run_if(shown.as_ref().is_err_and(EtcdError::may_come_late));
             match shown? {
                 Shown::Done(answer) => {
                     if std::mem::take(&mut entry.may_stand) {
@@ -360,7 +340,7 @@ impl Session for EtcdSession {
         if self.no_room.is_some() {
             return Ok(Instant::now());
         }
-        self.show_life().await.map_err(|error| self.failed(error))
+        self.show_life().await.at(&self.store.place)
     }
 
     async fn ended(&self) {
@@ -382,15 +362,15 @@ impl Session for EtcdSession {
     }
 
     async fn enter(&self, request: &Request) -> Result<Option<(Entry, Place)>> {
-        self.try_enter(request).await.map_err(|error| self.failed(error))
+        self.try_enter(request).await.at(&self.store.place)
     }
 
     async fn look(&self, entry: &mut Entry) -> Result<Place> {
-        self.find(entry).await.map_err(|error| self.failed(error))
+        self.find(entry).await.at(&self.store.place)
     }
 
     async fn news(&self, entry: &mut Entry) -> Result<Place> {
-        self.await_turn(entry).await.map_err(|error| self.failed(error))
+        self.await_turn(entry).await.at(&self.store.place)
     }
 
     fn number(&self, entry: &Entry) -> NonZeroU64 {
@@ -398,19 +378,19 @@ impl Session for EtcdSession {
     }
 
     async fn leave(&self, entry: &Entry) -> Result<bool> {
-        self.remove(entry).await.map_err(|error| self.failed(error))
+        self.remove(entry).await.at(&self.store.place)
     }
 
     async fn withdraw(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
-        self.remove_all(name, owner).await.map_err(|error| self.failed(error))
+        self.remove_all(name, owner).await.at(&self.store.place)
     }
 
     async fn adopt(&self, name: &LockName, owner: OwnerId) -> Result<Option<Entry>> {
-        self.take_any(name, owner).await.map_err(|error| self.failed(error))
+        self.take_any(name, owner).await.at(&self.store.place)
     }
 
     async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<Standing<Entry>>> {
-        self.find_standing(name, owner).await.map_err(|error| self.failed(error))
+        self.find_standing(name, owner).await.at(&self.store.place)
     }
 
     async fn take(&self, entry: &mut Entry) -> Result<bool> {
@@ -418,7 +398,7 @@ impl Session for EtcdSession {
             Some(no_room) => self.stay(entry, no_room).await,
             None => self.take_over(entry).await,
         };
-        taken.map_err(|error| self.failed(error))
+        taken.at(&self.store.place)
     }
 
     async fn close(&self) {

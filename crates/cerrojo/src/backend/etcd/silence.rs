@@ -1,11 +1,8 @@
 //! For how long a member has left all calls unanswered.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
-use crate::clock::Instant;
+use crate::{clock::Instant, kit::mutex::Mutex};
 
 /// A slow member is not silent, nor is an idle one. A cancelled call counts with the time that it waited.
 #[derive(Debug)]
@@ -30,7 +27,7 @@ impl Default for Silence {
 impl Silence {
     /// Counts a call until the guard is dropped.
     pub(super) fn begins(&self) -> Waiting<'_> {
-        let mut unanswered = self.lock();
+        let mut unanswered = self.0.lock();
         if unanswered.calls == 0 {
             unanswered.since = Instant::now();
         }
@@ -39,15 +36,11 @@ impl Silence {
     }
 
     pub(super) fn length(&self) -> Duration {
-        let unanswered = self.lock();
+        let unanswered = self.0.lock();
         match unanswered.calls {
             0 => unanswered.before,
             _ => unanswered.before + Instant::now().since(unanswered.since),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Unanswered> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -56,14 +49,14 @@ pub(super) struct Waiting<'a>(&'a Silence);
 
 impl Waiting<'_> {
     pub(super) fn answered(self) {
-        let mut unanswered = self.0.lock();
+        let mut unanswered = self.0.0.lock();
         (unanswered.since, unanswered.before) = (Instant::now(), Duration::ZERO);
     }
 }
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        let mut unanswered = self.0.lock();
+        let mut unanswered = self.0.0.lock();
         unanswered.calls -= 1;
         if unanswered.calls == 0 {
             let waited = Instant::now().since(unanswered.since);

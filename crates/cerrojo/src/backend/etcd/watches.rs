@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -22,7 +22,10 @@ use super::{
         watch_create_request::FilterType, watch_request::RequestUnion,
     },
 };
-use crate::clock;
+use crate::{
+    clock,
+    kit::{mutex::Mutex, on_drop::OnDrop},
+};
 
 /// Reports the deletion of keys.
 pub(super) struct Watches {
@@ -100,7 +103,7 @@ impl Watches {
     }
 
     fn begin(&self, key: &[u8], haste: Haste) -> Result<OneWatch, Broken> {
-        let mut stream = self.stream.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stream = self.stream.lock();
         if let Some(watch) = stream.as_ref().and_then(|stream| stream.watch(key, haste)) {
             return Ok(watch);
         }
@@ -118,10 +121,12 @@ impl Watches {
             question: self.question.clone(),
             waiters: AtomicUsize::new(0),
         });
-        let (ending, link, limit) =
-            (Ending(Arc::clone(&stream)), Arc::clone(&self.link), self.limit);
+        let (served, link, limit) = (Arc::clone(&stream), Arc::clone(&self.link), self.limit);
+        // All watches break when the stream ends, for any reason.
+        let ended = Arc::clone(&stream);
+        let ending = OnDrop::new(move || drop(ended.watches.lock().take()));
         self.link.home.spawn(async move {
-            if let Err(error) = ending.0.serve(&link, to_send, limit).await {
+            if let Err(error) = served.serve(&link, to_send, limit).await {
                 tell!(debug, %error, "etcd: the watches are made anew");
             }
             drop(ending);
@@ -130,21 +135,12 @@ impl Watches {
     }
 }
 
-/// Breaks all watches when the stream ends, for any reason.
-struct Ending(Arc<Stream>);
-
-impl Drop for Ending {
-    fn drop(&mut self) {
-        self.0.lock().take();
-    }
-}
-
 impl Stream {
     /// None: it has ended.
     fn watch(self: &Arc<Self>, key: &[u8], haste: Haste) -> Option<OneWatch> {
         let (tell, seen) = watch::channel(Seen::Nothing);
         // Locked until the request is sent: `etcd grpc-proxy` ignores our ids, and numbers the requests from 0.
-        let mut watches = self.lock();
+        let mut watches = self.watches.lock();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         watches.as_mut()?.insert(id, tell);
         self.count(haste, AtomicUsize::fetch_add);
@@ -165,10 +161,6 @@ impl Stream {
     fn send(&self, request: RequestUnion) {
         // The watches notice the end of the stream by themselves.
         drop(self.requests.send(WatchRequest { request_union: Some(request) }));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<HashMap<i64, watch::Sender<Seen>>>> {
-        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn serve(
@@ -200,7 +192,7 @@ impl Stream {
     }
 
     fn tell(&self, answer: &WatchResponse) {
-        let mut watches = self.lock();
+        let mut watches = self.watches.lock();
         let Some(watches) = watches.as_mut() else { return };
         if answer.canceled {
             watches.remove(&answer.watch_id);
@@ -228,7 +220,7 @@ impl Stream {
 
     /// The next watch opens a new stream.
     fn end_unused(&self) -> bool {
-        let mut watches = self.lock();
+        let mut watches = self.watches.lock();
         let is_unused = watches.as_ref().is_none_or(HashMap::is_empty);
         if is_unused {
             watches.take();
@@ -264,7 +256,7 @@ impl OneWatch {
 
 impl Drop for OneWatch {
     fn drop(&mut self) {
-        if let Some(watches) = self.stream.lock().as_mut() {
+        if let Some(watches) = self.stream.watches.lock().as_mut() {
             watches.remove(&self.id);
         }
         self.stream.count(self.haste, AtomicUsize::fetch_sub);

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl, clock,
+    kit::lease::{Terms, lost_unless},
     spi::{Acquired, Backend, BoundTo, Break, Inspect, Refusal, Request, not_held},
 };
 
@@ -169,7 +170,8 @@ impl Local {
             answer => answer,
         };
         let granted = answer.map_err(|error| self.inner.error(error))?;
-        Ok(granted.map(|granted| self.lease(&ask.name, ask.owner, ttl, (granted, sent))))
+        let terms = || Terms::new(&ask.name, ask.owner, ttl, sent.at);
+        Ok(granted.map(|granted| self.lease(terms(), granted, sent)))
     }
 
     async fn ask_once(&self, ask: &Ask) -> Result<Result<Granted, Held>, LocalError> {
@@ -177,15 +179,13 @@ impl Local {
         self.inner.worker.call(move |tables| tables.acquire(&ask)).await
     }
 
-    fn lease(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        ttl: Ttl,
-        (granted, sent): (Granted, Sent),
-    ) -> LocalLease {
-        let (store, name) = (Arc::clone(&self.inner), name.clone());
-        LocalLease { store, name, owner, granted, ttl, sent }
+    fn lease(&self, terms: Terms, granted: Granted, sent: Sent) -> LocalLease {
+        LocalLease {
+            store: Arc::clone(&self.inner),
+            terms,
+            granted,
+            suspended_ns: sent.suspended_ns,
+        }
     }
 
     /// Runs a step on an existing lease, and returns that lease.
@@ -197,10 +197,8 @@ impl Local {
         step: impl FnOnce(&mut Tables) -> Result<Option<Granted>, LocalError> + Send + 'static,
     ) -> Result<LocalLease> {
         let sent = Sent::now();
-        match self.inner.call(step).await? {
-            Some(granted) => Ok(self.lease(name, owner, ttl, (granted, sent))),
-            None => Err(not_held(name)),
-        }
+        let granted = self.inner.call(step).await?.ok_or_else(|| not_held(name))?;
+        Ok(self.lease(Terms::new(name, owner, ttl, sent.at), granted, sent))
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
@@ -297,7 +295,7 @@ impl Backend for Local {
             tables.leave(&asked, owner)?;
             Ok(released)
         });
-        if released.await? == Parting::Done(()) { Ok(()) } else { Err(not_held(name)) }
+        lost_unless(released.await? == Parting::Done(()), name)
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<LocalLease> {

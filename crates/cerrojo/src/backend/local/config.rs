@@ -1,11 +1,8 @@
 //! How to find and open a store.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::{io, path::PathBuf};
 
-use super::{Local, error::LocalError, machine::Machine};
+use super::{Local, machine::Machine};
 use crate::{Error, ErrorKind, Result, kit::typed};
 
 /// Opens a store in a folder.
@@ -47,7 +44,7 @@ impl Builder {
     ///
     /// May be dropped at any time; opening ends in the background.
     pub async fn connect(self) -> Result<Local> {
-        let mut machine = Machine::this().map_err(|why| error(&self.folder, why))?;
+        let mut machine = Machine::this().map_err(|why| why.at(&self.folder))?;
         machine.boot_id = self.boot_id.or(machine.boot_id);
         machine.time_namespace = self.time_namespace.unwrap_or(machine.time_namespace);
         Local::open(self.folder, machine).await
@@ -99,10 +96,6 @@ fn wrong(path: &str) -> Option<String> {
 
 fn is_for_a_shell(path: &str) -> bool {
     path.starts_with('~') || path.split('/').any(|part| part == "~") || typed::is_for_a_shell(path)
-}
-
-fn error(folder: &Path, why: LocalError) -> Error {
-    why.at(folder)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::{
 use rusqlite::{Connection, OpenFlags};
 
 use super::{
-    error::LocalError,
+    error::{LocalError, Outcome},
     folder::{FileId, Files, Folder},
     machine::Machine,
     queue::Queue,
@@ -22,8 +22,6 @@ use super::{
     worker::{BatchOutcome, Completion, Job},
 };
 use crate::StoreId;
-
-type Outcome<T> = Result<T, LocalError>;
 
 /// The state of the thread.
 pub(super) struct Desk {
@@ -41,11 +39,7 @@ struct Turn(Arc<File>);
 
 impl Turn {
     fn take(file: &Arc<File>, folder: &Folder) -> Outcome<Self> {
-        let failed = |error| LocalError::Io {
-            what: "lock the turn of",
-            path: folder.path().to_owned(),
-            error,
-        };
+        let failed = LocalError::io("lock the turn of", folder.path());
         file.lock().map_err(failed)?;
         Ok(Self(Arc::clone(file)))
     }

@@ -66,7 +66,7 @@ pub(super) enum LocalError {
     #[error("the commit failed")]
     Commit(#[source] rusqlite::Error),
     #[error("the database refused")]
-    Sql(#[source] rusqlite::Error),
+    Sql(#[from] rusqlite::Error),
     #[error("a record cannot be read: {0}")]
     Record(String),
     #[error("another request of the same transaction failed, and everything was rolled back")]
@@ -75,7 +75,17 @@ pub(super) enum LocalError {
     Batch(#[from] Arc<LocalError>),
 }
 
+pub(super) type Outcome<T> = Result<T, LocalError>;
+
 impl LocalError {
+    /// For `map_err`: "cannot `what` `path`".
+    pub(super) fn io<E: Into<io::Error>>(
+        what: &'static str,
+        path: &Path,
+    ) -> impl Fn(E) -> Self + Copy {
+        move |error| Self::Io { what, path: path.to_owned(), error: error.into() }
+    }
+
     /// The error that the user sees, naming the store.
     pub(super) fn at(self, folder: &Path) -> Error {
         Error::new(
@@ -170,12 +180,6 @@ fn advice_for_sql(code: Option<ErrorCode>) -> &'static str {
             "; the file is damaged: stop all its users and move the folder away"
         }
         _ => "",
-    }
-}
-
-impl From<rusqlite::Error> for LocalError {
-    fn from(error: rusqlite::Error) -> Self {
-        Self::Sql(error)
     }
 }
 

@@ -100,7 +100,7 @@ impl Folder {
     pub(super) fn open_turn(&self) -> Result<File, LocalError> {
         let path = self.0.join(TURN);
         let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
-        file.map_err(|error| LocalError::Io { what: "open", path, error })
+        file.map_err(LocalError::io("open", &path))
     }
 
     /// Makes the database file as an empty one of mode 0600, if there is none. True: made.
@@ -170,7 +170,7 @@ impl Folder {
     /// The folder itself.
     pub(super) fn open(&self) -> Result<File, LocalError> {
         let path = self.0.clone();
-        File::open(&path).map_err(|error| LocalError::Io { what: "open", path, error })
+        File::open(&path).map_err(LocalError::io("open", &path))
     }
 
     /// The files that are now at the database's paths.
@@ -191,11 +191,7 @@ impl Folder {
     }
 
     fn sync_parent(&self) -> Result<(), LocalError> {
-        let absolute = std::path::absolute(&self.0).map_err(|error| LocalError::Io {
-            what: "find",
-            path: self.0.clone(),
-            error,
-        })?;
+        let absolute = std::path::absolute(&self.0).map_err(LocalError::io("find", &self.0))?;
         absolute.parent().map_or(Ok(()), sync)
     }
 
@@ -215,11 +211,7 @@ impl Folder {
             return Err(LocalError::NotPrivate { path: self.0.clone(), mode: mode & 0o777 });
         }
         let closed = fs::set_permissions(&self.0, Permissions::from_mode(mode & !0o077));
-        closed.map_err(|error| LocalError::Io {
-            what: "close to others",
-            path: self.0.clone(),
-            error,
-        })
+        closed.map_err(LocalError::io("close to others", &self.0))
     }
 
     fn has_only_a_store_of(&self, user: u32) -> bool {
@@ -247,34 +239,23 @@ fn make_private(path: &Path) -> Result<bool, LocalError> {
         // Creating the folder reports any error.
         Err(_) => {}
     }
-    let failed = |error| LocalError::Io { what: "make the folder", path: path.to_owned(), error };
+    let failed = LocalError::io("make the folder", path);
     DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed)?;
     fs::set_permissions(path, Permissions::from_mode(0o700)).map_err(failed)?;
     Ok(true)
 }
 
 fn metadata(path: &Path) -> Result<fs::Metadata, LocalError> {
-    fs::metadata(path).map_err(|error| LocalError::Io {
-        what: "look at",
-        path: path.to_owned(),
-        error,
-    })
+    fs::metadata(path).map_err(LocalError::io("look at", path))
 }
 
 fn sync(path: &Path) -> Result<(), LocalError> {
-    File::open(path).and_then(|folder| folder.sync_all()).map_err(|error| LocalError::Io {
-        what: "sync",
-        path: path.to_owned(),
-        error,
-    })
+    File::open(path).and_then(|folder| folder.sync_all()).map_err(LocalError::io("sync", path))
 }
 
 fn check_filesystem(path: &Path) -> Result<(), LocalError> {
-    let stat = rustix::fs::statfs(path).map_err(|error| LocalError::Io {
-        what: "look at the filesystem of",
-        path: path.to_owned(),
-        error: error.into(),
-    })?;
+    let stat =
+        rustix::fs::statfs(path).map_err(LocalError::io("look at the filesystem of", path))?;
     // The kernel's number has 32 bits; its type here is signed on some machines.
     let magic = u64::try_from(stat.f_type).unwrap_or_default() & 0xFFFF_FFFF;
     match shared_filesystem(magic) {

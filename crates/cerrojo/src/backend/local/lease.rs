@@ -7,8 +7,9 @@ use super::{
     store::{Granted, Parting, Tables, nanos},
 };
 use crate::{
-    Error, ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Ttl,
+    Error, ErrorKind, FencedGrant, FencingToken, Result,
     clock::{self, Instant},
+    kit::lease::{Terms, lost_unless, methods_from_terms},
     spi::{Lease, not_held},
 };
 
@@ -16,19 +17,18 @@ use crate::{
 #[derive(Debug)]
 pub struct LocalLease {
     pub(super) store: Arc<Inner>,
-    pub(super) name: LockName,
-    pub(super) owner: OwnerId,
+    pub(super) terms: Terms,
     pub(super) granted: Granted,
-    pub(super) ttl: Ttl,
-    pub(super) sent: Sent,
+    /// As in [`Sent`].
+    pub(super) suspended_ns: u64,
 }
 
 /// When a request was sent.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sent {
-    at: Instant,
+    pub(super) at: Instant,
     /// The machine's total suspend time. A suspend extends the leases of this store.
-    suspended_ns: u64,
+    pub(super) suspended_ns: u64,
 }
 
 impl Sent {
@@ -48,8 +48,9 @@ impl LocalLease {
     ) -> Result<()> {
         self.check_process()?;
         let sent = Sent::now();
-        self.granted = asked.await?.ok_or_else(|| not_held(&self.name))?;
-        self.sent = sent;
+        self.granted = asked.await?.ok_or_else(|| not_held(&self.terms.name))?;
+        self.terms.renewed(sent.at);
+        self.suspended_ns = sent.suspended_ns;
         Ok(())
     }
 
@@ -58,7 +59,7 @@ impl LocalLease {
         if !self.store.is_inherited() {
             return Ok(());
         }
-        let name = &self.name;
+        let name = &self.terms.name;
         let why = format!("`{name}` is held by the process from which this one was forked");
         Err(Error::new(ErrorKind::Lost, why))
     }
@@ -67,32 +68,19 @@ impl LocalLease {
 impl Lease for LocalLease {
     type Token = FencingToken;
 
-    fn owner(&self) -> OwnerId {
-        self.owner
-    }
+    methods_from_terms!();
 
     fn grant(&self) -> FencedGrant {
         FencedGrant { number: self.granted.token, store: self.store.store_id() }
     }
 
-    fn counted_from(&self) -> Instant {
-        self.sent.at
-    }
-
     fn suspended(&self) -> Option<Duration> {
-        Some(Duration::from_nanos(self.sent.suspended_ns))
-    }
-
-    fn ttl(&self) -> Ttl {
-        self.ttl
-    }
-
-    fn ends_by_itself(&self) -> bool {
-        true
+        Some(Duration::from_nanos(self.suspended_ns))
     }
 
     async fn renew(&mut self) -> Result<()> {
-        let (name, owner, ttl_ns) = (self.name.clone(), self.owner, nanos(self.ttl));
+        let (name, owner, ttl_ns) =
+            (self.terms.name.clone(), self.terms.owner, nanos(self.terms.ttl));
         let (store, held) = (Arc::clone(&self.store), self.granted);
         let proof = store.own_proof();
         let step =
@@ -102,18 +90,19 @@ impl Lease for LocalLease {
 
     async fn release(&mut self) -> Result<()> {
         self.check_process()?;
-        self.store.release(&self.name, self.owner, self.granted.ends).await
+        self.store.release(&self.terms.name, self.terms.owner, self.granted.ends).await
     }
 
     async fn abandon(&mut self) -> Result<()> {
         self.check_process()?;
-        let (name, owner, seen) = (self.name.clone(), self.owner, self.granted.ends);
+        let (name, owner, seen) = (self.terms.name.clone(), self.terms.owner, self.granted.ends);
         let released = self.store.call(move |tables| tables.release(&name, owner, Some(seen)));
-        if released.await? == Parting::Done(()) { Ok(()) } else { Err(not_held(&self.name)) }
+        lost_unless(released.await? == Parting::Done(()), &self.terms.name)
     }
 
     async fn detach(&mut self) -> Result<()> {
-        let (name, owner, ttl_ns) = (self.name.clone(), self.owner, nanos(self.ttl));
+        let (name, owner, ttl_ns) =
+            (self.terms.name.clone(), self.terms.owner, nanos(self.terms.ttl));
         let store = Arc::clone(&self.store);
         let proof = store.own_proof();
         let step = move |tables: &mut Tables| tables.detach(&name, owner, ttl_ns, proof.as_deref());

@@ -5,7 +5,12 @@ use std::time::Duration;
 use record::signed;
 use rusqlite::{CachedStatement, Connection, Params, config::DbConfig, params};
 
-use super::{error::LocalError, folder::LOG_ROOM, machine::Machine, wake::PeerId};
+use super::{
+    error::{LocalError, Outcome},
+    folder::LOG_ROOM,
+    machine::Machine,
+    wake::PeerId,
+};
 use crate::{LockName, OwnerId, StoreId};
 
 /// A longer write-ahead log is checkpointed on opening, because the first process to open it must read all of it.
@@ -43,8 +48,6 @@ const ADDED: [(&str, &str, &str); 2] = [
         sql!("suspends"),
     ),
 ];
-
-type Outcome<T> = Result<T, LocalError>;
 
 /// The tables of one open store.
 pub(super) struct Tables {

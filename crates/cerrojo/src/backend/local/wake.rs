@@ -13,7 +13,7 @@ use std::{
         unix::{fs::PermissionsExt, net::UnixDatagram},
     },
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -28,7 +28,7 @@ use super::{
     store::{Standing, Tables, Waiting, Wake, write_proof},
     worker::Worker,
 };
-use crate::{OwnerId, spi::BoundTo};
+use crate::{OwnerId, kit::mutex::Mutex, spi::BoundTo};
 
 /// How often a process with waiters records a heartbeat and checks for missed wake-ups.
 pub const TICK: Duration = Duration::from_millis(500);
@@ -84,11 +84,7 @@ impl Sockets {
             fs::set_permissions(&path, Permissions::from_mode(0o600))?;
             Ok(socket)
         });
-        bound.map_err(|error| LocalError::Io {
-            what: "make a socket in",
-            path: self.folder.clone(),
-            error,
-        })
+        bound.map_err(LocalError::io("make a socket in", &self.folder))
     }
 
     pub(super) fn remove(&self, peer: PeerId) {
@@ -113,11 +109,7 @@ impl Caller {
             socket.set_nonblocking(true)?;
             Ok(socket)
         });
-        let socket = socket.map_err(|error| LocalError::Io {
-            what: "make a socket for",
-            path: sockets.folder.clone(),
-            error,
-        })?;
+        let socket = socket.map_err(LocalError::io("make a socket for", &sockets.folder))?;
         Ok(Self { sockets, socket })
     }
 
@@ -196,7 +188,7 @@ impl Waiters {
         worker: &Worker,
     ) -> Result<Waiter, LocalError> {
         let called = Arc::new(Notify::new());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !state.listening {
             self.start_listening(worker)?;
             state.listening = true;
@@ -215,11 +207,10 @@ impl Waiters {
         let listener =
             Listener { waiters: Arc::downgrade(self), socket, worker: worker.downgrade() };
         let thread = std::thread::Builder::new().name("cerrojo-wake".into());
-        thread.spawn(move || listener.run()).map(drop).map_err(|error| LocalError::Io {
-            what: "start a thread for",
-            path: self.sockets.folder.clone(),
-            error,
-        })
+        thread
+            .spawn(move || listener.run())
+            .map(drop)
+            .map_err(LocalError::io("start a thread for", &self.sockets.folder))
     }
 
     /// Watches for the end of a holder's processes.
@@ -237,7 +228,7 @@ impl Waiters {
 
     /// True: there is one more to watch.
     fn watch_each(&self, processes: &[Process]) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let before = state.watched.len();
         for process in processes {
             if state.watched.len() >= WATCHED_MAX || state.watched.contains_key(process) {
@@ -251,13 +242,13 @@ impl Waiters {
     }
 
     fn call(&self, owner: &OwnerId) {
-        if let Some(called) = self.state().waiting.get(owner) {
+        if let Some(called) = self.state.lock().waiting.get(owner) {
             called.notify_one();
         }
     }
 
     fn call_all(&self) {
-        self.state().waiting.values().for_each(|called| called.notify_one());
+        self.state.lock().waiting.values().for_each(|called| called.notify_one());
     }
 
     /// Wakes the listener with an empty message.
@@ -275,7 +266,7 @@ impl Waiters {
 
     /// Ends the thread; the store is being closed.
     pub(super) fn end(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.ended = true;
         let listening = state.listening;
         drop(state);
@@ -283,10 +274,6 @@ impl Waiters {
             self.stir_listener();
             self.sockets.remove(self.peer);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -298,7 +285,7 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        let mut state = self.waiters.state();
+        let mut state = self.waiters.state.lock();
         state.waiting.remove(&self.owner);
         if state.waiting.is_empty() {
             state.watched.clear();
@@ -320,7 +307,7 @@ impl Listener {
             tell!(warn, %error, "cannot listen for wake-ups; the tick serves");
         }
         while let Some(waiters) = self.waiters.upgrade() {
-            if waiters.state().ended {
+            if waiters.state.lock().ended {
                 return;
             }
             let ticked = self.wait(&waiters);
@@ -349,7 +336,7 @@ impl Listener {
         if ended.is_empty() {
             return ready == 0;
         }
-        waiters.state().watched.retain(|process, _| !ended.contains(process));
+        waiters.state.lock().watched.retain(|process, _| !ended.contains(process));
         waiters.call_all();
         false
     }
@@ -382,7 +369,7 @@ impl Waiters {
     fn take_note(&self, looked: &[Waiting], machine: &Machine) {
         let known: HashMap<OwnerId, &Waiting> =
             looked.iter().map(|waiting| (waiting.owner, waiting)).collect();
-        for (owner, called) in &self.state().waiting {
+        for (owner, called) in &self.state.lock().waiting {
             if known.get(owner).is_none_or(|waiting| waiting.may_enter) {
                 called.notify_one();
             }
@@ -395,7 +382,7 @@ impl Waiters {
 
 /// Whether nobody waits, and the watched processes' descriptors, copied so that no lock is held while blocking.
 fn copies_of_watched(waiters: &Waiters) -> (bool, Vec<(Process, OwnedFd)>) {
-    let state = waiters.state();
+    let state = waiters.state.lock();
     let copy = |(process, pidfd): (&Process, &OwnedFd)| Some((*process, pidfd.try_clone().ok()?));
     (state.waiting.is_empty(), state.watched.iter().filter_map(copy).collect())
 }

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU8, AtomicUsize, Ordering},
         mpsc::{Receiver, SyncSender, sync_channel},
     },
@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::{
     desk::Desk,
-    error::LocalError,
+    error::{LocalError, Outcome},
     folder::Folder,
     machine::Machine,
     queue::{self, Entrance, Request},
@@ -24,13 +24,13 @@ use super::{
 use crate::{
     StoreId,
     clock::{self, Instant},
+    kit::{mutex::Mutex, on_drop::OnDrop},
     spi::CALL_LIMIT,
 };
 
 /// For how long closing waits for the thread.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
 
-type Outcome<T> = Result<T, LocalError>;
 /// The result of a whole batch.
 pub(super) type BatchOutcome<T> = Result<T, Arc<LocalError>>;
 /// Says how a request ended, once the commit is known.
@@ -83,27 +83,10 @@ struct Thread {
 impl Drop for Thread {
     fn drop(&mut self) {
         if !self.home.is_elsewhere() {
-            let runs = self.runs.get_mut().unwrap_or_else(PoisonError::into_inner);
+            let runs = self.runs.lock();
             // Closed, or not yet.
             let _ = runs.recv_timeout(CLOSING_MAX);
         }
-    }
-}
-
-/// A caller that waits for an answer, until dropped.
-struct CallerCount<'a>(&'a AtomicUsize);
-
-impl<'a> CallerCount<'a> {
-    /// Counts one more; says whether it is the only one.
-    fn enter(callers: &'a AtomicUsize) -> (Self, bool) {
-        let alone = callers.fetch_add(1, Ordering::Relaxed) == 0;
-        (Self(callers), alone)
-    }
-}
-
-impl Drop for CallerCount<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -150,15 +133,6 @@ impl Progress {
     }
 }
 
-/// Abandons the request when its caller goes away.
-struct Abandon(Arc<Progress>);
-
-impl Drop for Abandon {
-    fn drop(&mut self) {
-        self.0.abandon();
-    }
-}
-
 impl Worker {
     /// Opens the database on a thread of its own.
     pub(super) async fn start(
@@ -181,7 +155,7 @@ impl Worker {
                 Err(error) => drop(opened.send(Err(error))),
             }
         });
-        spawned.map_err(|error| LocalError::Io { what: "start a thread for", path, error })?;
+        spawned.map_err(LocalError::io("start a thread for", &path))?;
         let answer = clock::within(CALL_LIMIT, answer).await;
         let store_id = answer
             .map_err(|_| LocalError::NoAnswer { limit: CALL_LIMIT, started: false })?
@@ -216,9 +190,12 @@ impl Worker {
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
         let progress = Arc::new(Progress::new());
-        let abandon = Abandon(Arc::clone(&progress));
+        let abandon = OnDrop::new(|| progress.abandon());
         let (reply, mut answer) = oneshot::channel();
-        let (_count, alone) = CallerCount::enter(&self.line.callers);
+        let alone = self.line.callers.fetch_add(1, Ordering::Relaxed) == 0;
+        let _counted = OnDrop::new(|| {
+            self.line.callers.fetch_sub(1, Ordering::Relaxed);
+        });
         let request = request(job(Arc::clone(&progress), step, reply));
         // A keeper that spun for each renewal would send them one by one.
         let looks = alone && matches!(request, Request::Call(_));
@@ -292,7 +269,7 @@ fn job<T: Send + 'static>(
         if !progress.start() {
             return None;
         }
-        let result = run(tables, step);
+        let result = tables.map_err(LocalError::Batch).and_then(step);
         Some(Box::new(move |committed| {
             drop(reply.send(outcome(result, committed)));
         }))
@@ -303,19 +280,12 @@ fn job_without_reply<F: FnOnce() + Send + 'static>(
     step: impl FnOnce(&mut Tables) -> Outcome<F> + Send + 'static,
 ) -> Job {
     Box::new(move |tables| {
-        let result = run(tables, |tables| tables.step(step));
+        let result = tables.map_err(LocalError::Batch).and_then(|tables| tables.step(step));
         Some(Box::new(move |committed| match outcome(result, committed) {
             Ok(then) => then(),
             Err(error) => tell!(warn, %error, "a request of the local store failed"),
         }))
     })
-}
-
-fn run<T>(
-    tables: BatchOutcome<&mut Tables>,
-    step: impl FnOnce(&mut Tables) -> Outcome<T>,
-) -> Outcome<T> {
-    step(tables?)
 }
 
 /// A step that failed says why; one that worked is as good as the commit of its batch.

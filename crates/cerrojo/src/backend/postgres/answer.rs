@@ -6,7 +6,7 @@ use serde::Deserialize;
 use tokio_postgres::Row;
 
 use super::error::PgError;
-use crate::{HolderInfo, Identity, LockName};
+use crate::{HolderInfo, LockName, kit::note};
 
 /// A lease as the store has granted or renewed it.
 #[derive(Clone, Copy, Debug)]
@@ -55,20 +55,6 @@ pub(super) struct Held {
     again_ms: i64,
 }
 
-/// [`Identity`] as it is stored.
-type IdentityText = (Option<String>, Option<u32>, Option<String>);
-
-pub(super) fn write_identity(identity: &Identity) -> String {
-    let Identity { host, pid, label } = identity;
-    // Texts and numbers always have a JSON form.
-    serde_json::to_string(&(host, pid, label)).unwrap_or_default()
-}
-
-fn read_identity(text: &str) -> Identity {
-    let (host, pid, label): IdentityText = serde_json::from_str(text).unwrap_or_default();
-    Identity { host, pid, label }
-}
-
 impl Held {
     /// From a row of `lock_holders` or `lock_holder`.
     pub(super) fn of_row(row: &Row) -> Result<(LockName, Self), PgError> {
@@ -96,7 +82,7 @@ impl Held {
             name,
             owner: self.owner.clone(),
             token: u64::try_from(self.token).ok(),
-            identity: read_identity(&self.identity),
+            identity: note::from_array(&self.identity),
             held_for: Some(millis(self.held_ms)),
             ends_in: Some(millis(self.ends_ms)),
             broken: self.broken,
@@ -161,13 +147,14 @@ fn number(token: Option<i64>) -> Result<NonZeroU64, PgError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Identity;
 
     #[test]
     fn identities_go_both_ways_and_garbage_is_nobody() {
         let identity =
             Identity { host: Some("h\"".to_owned()), pid: Some(7), label: Some("é".to_owned()) };
-        assert_eq!(read_identity(&write_identity(&identity)), identity);
-        assert_eq!(read_identity("x"), Identity::default());
+        assert_eq!(note::from_array(&note::to_array(&identity)), identity);
+        assert_eq!(note::from_array("x"), Identity::default());
     }
 
     #[test]

@@ -17,10 +17,12 @@ use crate::{
     FencedGrant, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
     kit::{
+        error::{At, StoreError},
+        lease::{Terms, lost_unless},
         line::{Waiters, Yours},
         sql::Names,
     },
-    runtime::rng,
+    runtime::backoff::{Backoff, Pauses},
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
 
@@ -29,7 +31,7 @@ const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(250);
 /// How long a request that does not wait retries while another transaction holds the row.
 const BUSY_PATIENCE: Duration = Duration::from_secs(1);
 /// The pause between requests while another transaction holds the row.
-const BUSY_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+pub(super) const BUSY: Pauses = Pauses::millis(5, 100);
 
 /// Locks in one PostgreSQL database. Clones share three connections.
 #[derive(Clone, Debug)]
@@ -65,7 +67,7 @@ impl Inner {
 
     async fn ask(&self, name: &LockName, owner: OwnerId, what: What) -> Result<Answer> {
         let ask = Ask { name: name.clone(), owner, what };
-        self.workers.ask(ask, self.call_limit).await.map_err(|error| error.at(&self.place))
+        self.workers.ask(ask, self.call_limit).await.at(&self.place)
     }
 
     /// Retries while the row is busy, within `limit`. The last attempt also has time for its answer: a timeout closes
@@ -76,10 +78,10 @@ impl Inner {
         limit: Duration,
     ) -> std::result::Result<Answer, PgError> {
         let end = Instant::now() + limit;
-        let mut pause = Pause::default();
+        let mut backoff = Backoff::default();
         loop {
             match self.workers.ask(ask.clone(), end.remaining()).await? {
-                Answer::Busy => pause.next().await,
+                Answer::Busy => clock::sleep(backoff.next(BUSY)).await,
                 answer => return Ok(answer),
             }
             if end.remaining() < limit / 4 {
@@ -93,19 +95,19 @@ impl Inner {
         (ttl.get() / 6).max(RENEWAL_LIMIT_MIN).min(self.call_limit)
     }
 
-    /// The lease, and from when the TTL counts; none: it is not this owner's.
+    /// Returns the lease and the start of its TTL.
     pub(super) async fn renew(
         &self,
         name: &LockName,
         owner: OwnerId,
         ttl: Ttl,
         limit: Duration,
-    ) -> Result<Option<(Granted, Instant)>> {
+    ) -> Result<(Granted, Instant)> {
         let ask = Ask { name: name.clone(), owner, what: What::Renew { ttl } };
         let counted_from = Instant::now();
-        match self.ask_until_free(ask, limit).await.map_err(|error| error.at(&self.place))? {
-            Answer::Granted(granted) => Ok(Some((granted, counted_from))),
-            _ => Ok(None),
+        match self.ask_until_free(ask, limit).await.at(&self.place)? {
+            Answer::Granted(granted) => Ok((granted, counted_from)),
+            _ => Err(not_held(name)),
         }
     }
 
@@ -115,9 +117,9 @@ impl Inner {
         name: &LockName,
         owner: OwnerId,
         ends_us: Option<i64>,
-    ) -> Result<bool> {
+    ) -> Result<()> {
         let answer = self.release_whole(name, owner, ends_us).await?;
-        Ok(matches!(answer, Answer::Released))
+        lost_unless(matches!(answer, Answer::Released), name)
     }
 
     async fn release_whole(
@@ -143,27 +145,11 @@ impl Inner {
     ) -> Result<Answer> {
         let ask = Ask { name: name.clone(), owner, what: What::Release { ends_us } };
         let answer = self.ask_until_free(ask, self.call_limit).await;
-        answer.map_err(|error| error.at(&self.place))
+        answer.at(&self.place)
     }
 
     pub(super) fn store(&self) -> Result<StoreId> {
         self.workers.store().ok_or_else(|| PgError::Closed.at(&self.place))
-    }
-}
-
-/// Between requests for a name that is busy.
-pub(super) struct Pause(Duration);
-
-impl Default for Pause {
-    fn default() -> Self {
-        Self(BUSY_PAUSE.0)
-    }
-}
-
-impl Pause {
-    pub(super) async fn next(&mut self) {
-        clock::sleep(rng::jitter(self.0)).await;
-        self.0 = (self.0 * 2).min(BUSY_PAUSE.1);
     }
 }
 
@@ -198,7 +184,7 @@ impl Postgres {
 
     pub(super) async fn open(config: Config) -> Result<Self> {
         let inner = Inner::new(config);
-        inner.workers.connect().await.map_err(|error| error.at(&inner.place))?;
+        inner.workers.connect().await.at(&inner.place)?;
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -213,22 +199,9 @@ impl Postgres {
         Ok((asked, self.inner.ask(request.name(), request.owner(), what).await?))
     }
 
-    fn lease(
-        &self,
-        request: &Request,
-        granted: Granted,
-        (counted_from, ttl): (Instant, Ttl),
-    ) -> Result<PostgresLease> {
-        Ok(PostgresLease {
-            grant: FencedGrant { number: granted.number, store: self.inner.store()? },
-            store: Arc::clone(&self.inner),
-            name: request.name().clone(),
-            owner: request.owner(),
-            ttl,
-            whole_ttl: request.ttl(),
-            counted_from,
-            ends_us: granted.ends_us,
-        })
+    fn lease(&self, terms: Terms, Granted { number, ends_us }: Granted) -> Result<PostgresLease> {
+        let grant = FencedGrant { number, store: self.inner.store()? };
+        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us })
     }
 
     fn granted(
@@ -237,12 +210,12 @@ impl Postgres {
         granted: Granted,
         asked: Instant,
     ) -> Result<Acquired<PostgresLease>> {
-        self.lease(request, granted, (asked, request.ttl())).map(Acquired::Granted)
+        self.lease(Terms::granted(request, asked), granted).map(Acquired::Granted)
     }
 
     async fn try_once(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
         let end = Instant::now() + BUSY_PATIENCE;
-        let mut pause = Pause::default();
+        let mut backoff = Backoff::default();
         loop {
             match self.attempt(request, None).await? {
                 (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
@@ -250,7 +223,7 @@ impl Postgres {
                 _ if Instant::now() >= end => {
                     return Err(self.inner.busy(request.name()).await.at(&self.inner.place));
                 }
-                _ => pause.next().await,
+                _ => clock::sleep(backoff.next(BUSY)).await,
             }
         }
     }
@@ -259,16 +232,18 @@ impl Postgres {
     async fn wait_in_line(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
         let Inner { waiters, ears, .. } = &*self.inner;
         let mut place = None;
-        let mut pause = Pause::default();
+        let mut backoff = Backoff::default();
         loop {
             let channel = ears.channel();
             let (asked, held) = match self.attempt(request, Some(channel.clone())).await? {
                 (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
                 (asked, Answer::Held(held)) => (asked, held),
-                _ if request.while_waiting(pause.next()).await.is_some() => continue,
+                _ if request.while_waiting(clock::sleep(backoff.next(BUSY))).await.is_some() => {
+                    continue;
+                }
                 _ => return self.busy_to_the_end(request).await,
             };
-            pause = Pause::default();
+            backoff = Backoff::default();
             let place =
                 place.get_or_insert_with(|| waiters.enter(request.owner().to_hex().into_bytes()));
             // If the channel has changed, notifications may have been missed.
@@ -308,9 +283,7 @@ impl Postgres {
         let Some(number) = yours.number.and_then(NonZeroU64::new) else {
             return Ok(None);
         };
-        let ttl = Ttl::try_from(yours.ttl).unwrap_or(request.ttl());
-        let granted = Granted { number, ends_us: None };
-        self.lease(request, granted, (yours.asked, ttl)).map(Some)
+        self.lease(yours.terms(request), Granted { number, ends_us: None }).map(Some)
     }
 
     /// Waiting is over, and another transaction still holds the row.
@@ -356,19 +329,13 @@ impl Backend for Postgres {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        match self.inner.release(name, owner, None).await? {
-            true => Ok(()),
-            false => Err(not_held(name)),
-        }
+        self.inner.release(name, owner, None).await
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         // No lease ends at 0, so the first attempt only reads the real end.
         let unseen = self.inner.workers.tells_ends().then_some(0);
-        match self.inner.release(name, owner, unseen).await? {
-            true => Ok(()),
-            false => Err(not_held(name)),
-        }
+        self.inner.release(name, owner, unseen).await
     }
 
     async fn anew(&self) -> Result<Option<Self>> {
@@ -380,39 +347,27 @@ impl Backend for Postgres {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<PostgresLease> {
-        let renewed = self.inner.renew(name, owner, ttl, self.inner.call_limit).await?;
-        let Some((Granted { number, ends_us }, counted_from)) = renewed else {
-            return Err(not_held(name));
-        };
-        Ok(PostgresLease {
-            grant: FencedGrant { number, store: self.inner.store()? },
-            store: Arc::clone(&self.inner),
-            name: name.clone(),
-            owner,
-            ttl,
-            whole_ttl: ttl,
-            counted_from,
-            ends_us,
-        })
+        let (granted, sent) = self.inner.renew(name, owner, ttl, self.inner.call_limit).await?;
+        self.lease(Terms::new(name, owner, ttl, sent), granted)
     }
 }
 
 impl Inspect for Postgres {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.inner.holders(after, limit).await.map_err(|error| error.at(&self.inner.place))
+        self.inner.holders(after, limit).await.at(&self.inner.place)
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.inner.holder(name).await.map_err(|error| error.at(&self.inner.place))
+        self.inner.holder(name).await.at(&self.inner.place)
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let broken = self.inner.break_until_free(name, when).await;
-        broken.map_err(|error| error.at(&self.inner.place))
+        broken.at(&self.inner.place)
     }
 
     async fn prune(&self) -> Result<u64> {
-        self.inner.prune().await.map_err(|error| error.at(&self.inner.place))
+        self.inner.prune().await.at(&self.inner.place)
     }
 }
 

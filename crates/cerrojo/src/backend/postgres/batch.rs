@@ -12,12 +12,16 @@ use tokio_postgres::{
 };
 
 use super::{
-    answer::{self, Answer, write_identity},
+    answer::{self, Answer},
     dial::Parameter,
     error::PgError,
     server_clock::ServerClock,
 };
-use crate::{Identity, LockName, OwnerId, Ttl, clock::Instant, kit::sql::Names};
+use crate::{
+    Identity, LockName, OwnerId, Ttl,
+    clock::Instant,
+    kit::{note, sql::Names},
+};
 
 /// A request for one name.
 #[derive(Clone, Debug)]
@@ -111,7 +115,7 @@ impl Columns {
             What::Renew { ttl } => self.times.push(millis(*ttl)),
             What::Acquire { ttl, identity, channel, asked } => {
                 self.times.push(millis(*ttl));
-                self.identities.push(write_identity(identity));
+                self.identities.push(note::to_array(identity));
                 self.channels.push(channel.clone());
                 self.asked.push(i64::try_from(asked.as_nanos()).unwrap_or(i64::MAX));
             }

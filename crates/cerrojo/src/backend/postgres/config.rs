@@ -10,6 +10,7 @@ use super::{
 use crate::{
     Error, Result,
     kit::{
+        error::StoreError,
         sql::{Names, quoted_role},
         url::{checked_limit, checked_password},
     },

@@ -1,7 +1,6 @@
 //! Connection strings as libpq reads them: a URL, or keywords and values.
 
 use std::{
-    collections::BTreeMap,
     path::{Path, PathBuf},
     str::FromStr,
     time::Duration,
@@ -19,7 +18,7 @@ use super::{
 };
 use crate::kit::{
     sql::Names,
-    url::{Parsed, checked, checked_limit, decoded},
+    url::{Options, Parsed, checked, decoded},
 };
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);
@@ -34,15 +33,15 @@ pub(super) fn parse(text: &str) -> Parsed<Config> {
     };
     said.ask_service()?;
     let Said { mut server, mut options } = said;
-    let tls = options.tls(server.get_ssl_negotiation() == SslNegotiation::Direct)?;
-    let names = options.names()?;
-    let listen = options.listen()?;
-    let call_limit = options.call_limit()?;
+    let tls = tls(&mut options, server.get_ssl_negotiation() == SslNegotiation::Direct)?;
+    let names = names(&mut options)?;
+    let listen = listen(&mut options)?;
+    let call_limit = options.call_limit(CALL_LIMIT)?;
     settle(&mut server, tls.mode, call_limit);
     if tls.is_direct && server.get_ssl_mode() == SslMode::Prefer {
         return Err("`sslnegotiation=direct` needs `sslmode=require` or more".to_owned());
     }
-    let password = match (options.path("passfile"), server.get_password()) {
+    let password = match (path(&mut options, "passfile"), server.get_password()) {
         (Some(path), None) => Password::File(path, Box::new(server.clone())),
         _ => Password::Settled,
     };
@@ -91,7 +90,7 @@ impl Said {
             let wrong = || if pair.contains('@') { TORN } else { "an option is name=value" };
             let (name, value) = pair.split_once('=').ok_or_else(wrong)?;
             let value = decoded(value)?;
-            match options.sort(name, &value)? {
+            match sort(&mut options, name, &value)? {
                 // The driver takes the first `@` for the end of the login, wherever it stands.
                 Some(same) if same == value => left.push(pair.replace('@', "%40")),
                 Some(other) => left.push(format!("{name}={other}")),
@@ -115,7 +114,7 @@ impl Said {
             if name.contains(char::is_whitespace) {
                 return Err("a value with a space in it stands in single quotes".to_owned());
             }
-            if let Some(value) = options.sort(&name, &value)? {
+            if let Some(value) = sort(&mut options, &name, &value)? {
                 let value = value.replace('\\', r"\\").replace('\'', r"\'");
                 left.push_str(&format!("{name}='{value}' "));
             }
@@ -126,7 +125,7 @@ impl Said {
 
     /// Fills in the settings of the service. Explicit settings win.
     fn ask_service(&mut self) -> Parsed<()> {
-        let file = self.options.path("servicefile");
+        let file = path(&mut self.options, "servicefile");
         let Some(name) = self.options.take("service").filter(|name| !name.is_empty()) else {
             return Ok(());
         };
@@ -134,9 +133,7 @@ impl Said {
             "`service` needs `servicefile=PATH` beside it: no environment or home folder is read",
         )?;
         let Self { server, options } = Self::by_words(service::look_up(&file, &name)?)?;
-        for (name, value) in options.0 {
-            self.options.0.entry(name).or_insert(value);
-        }
+        self.options.fill_in(options);
         hosts::fill_in(&mut self.server, &server);
         // A value counts as explicit if it differs from the driver's default.
         if self.server.get_channel_binding() == ChannelBinding::Prefer {
@@ -217,84 +214,63 @@ fn value(text: &str) -> Parsed<(String, &str)> {
     }
 }
 
-/// The options that the driver does not read.
-#[derive(Default)]
-struct Options(BTreeMap<String, String>);
-
-impl Options {
-    /// Keeps an option of ours, and returns the value of one for the driver.
-    fn sort(&mut self, name: &str, value: &str) -> Parsed<Option<String>> {
-        match keywords::reader(name, value)? {
-            Reader::Driver(value) => return Ok(Some(value)),
-            Reader::Nobody => {
-                tell!(debug, option = name, "this option of libpq has no effect here");
-            }
-            Reader::Store if self.0.insert(name.to_owned(), value.to_owned()).is_some() => {
-                return Err(format!("the option `{name}` stands there twice"));
-            }
-            Reader::Store => {}
+/// Keeps an option of ours, and returns the value of one for the driver.
+fn sort(options: &mut Options, name: &str, value: &str) -> Parsed<Option<String>> {
+    match keywords::reader(name, value)? {
+        Reader::Driver(value) => return Ok(Some(value)),
+        Reader::Nobody => {
+            tell!(debug, option = name, "this option of libpq has no effect here");
         }
-        Ok(None)
+        Reader::Store => options.insert(name, value.to_owned())?,
     }
+    Ok(None)
+}
 
-    fn take(&mut self, name: &str) -> Option<String> {
-        self.0.remove(name)
-    }
+/// None where it is empty, as in libpq.
+fn path(options: &mut Options, name: &str) -> Option<PathBuf> {
+    options.take(name).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
 
-    /// None where it is empty, as in libpq.
-    fn path(&mut self, name: &str) -> Option<PathBuf> {
-        self.take(name).filter(|path| !path.is_empty()).map(PathBuf::from)
-    }
+fn names(options: &mut Options) -> Parsed<Names> {
+    let names = match options.take("schema") {
+        Some(schema) => Names::of("lock").with_schema(schema)?,
+        None => Names::of("lock"),
+    };
+    options.take("table").map_or(Ok(names.clone()), |table| names.with_table(table))
+}
 
-    fn names(&mut self) -> Parsed<Names> {
-        let names = match self.take("schema") {
-            Some(schema) => Names::of("lock").with_schema(schema)?,
-            None => Names::of("lock"),
-        };
-        self.take("table").map_or(Ok(names.clone()), |table| names.with_table(table))
-    }
-
-    fn listen(&mut self) -> Parsed<Listen> {
-        let wrong = || "`listen` is yes, no or host:port".to_owned();
-        match self.take("listen").as_deref() {
-            None | Some("yes") => Ok(Listen::Here),
-            Some("no") => Ok(Listen::No),
-            Some(address) => {
-                let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-                let port = port.parse().map_err(|_| wrong())?;
-                let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-                let host = bare.unwrap_or(host);
-                Ok(Listen::At { host: host.to_owned(), port })
-            }
+fn listen(options: &mut Options) -> Parsed<Listen> {
+    let wrong = || "`listen` is yes, no or host:port".to_owned();
+    match options.take("listen").as_deref() {
+        None | Some("yes") => Ok(Listen::Here),
+        Some("no") => Ok(Listen::No),
+        Some(address) => {
+            let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
+            let port = port.parse().map_err(|_| wrong())?;
+            let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+            let host = bare.unwrap_or(host);
+            Ok(Listen::At { host: host.to_owned(), port })
         }
     }
+}
 
-    fn call_limit(&mut self) -> Parsed<Duration> {
-        match self.take("call_limit_ms").map(|text| text.parse()) {
-            None => Ok(CALL_LIMIT),
-            Some(Ok(ms)) => checked_limit(Duration::from_millis(ms)),
-            Some(Err(_)) => Err("`call_limit_ms` is a number".to_owned()),
+fn tls(options: &mut Options, is_direct: bool) -> Parsed<Tls> {
+    let root = path(options, "sslrootcert");
+    let is_system = root.as_deref() == Some(Path::new("system"));
+    let mode = options.take("sslmode").filter(|mode| !mode.is_empty());
+    let mode = match mode.map(|mode| mode.parse()).transpose()? {
+        Some(mode) if is_system && mode != Mode::VerifyFull => {
+            return Err("`sslrootcert=system` needs `sslmode=verify-full`: those authorities certify everybody".to_owned());
         }
-    }
-
-    fn tls(&mut self, is_direct: bool) -> Parsed<Tls> {
-        let root = self.path("sslrootcert");
-        let is_system = root.as_deref() == Some(Path::new("system"));
-        let mode = self.take("sslmode").filter(|mode| !mode.is_empty());
-        let mode = match mode.map(|mode| mode.parse()).transpose()? {
-            Some(mode) if is_system && mode != Mode::VerifyFull => {
-                return Err("`sslrootcert=system` needs `sslmode=verify-full`: those authorities certify everybody".to_owned());
-            }
-            None if is_system => Mode::VerifyFull,
-            mode => mode.unwrap_or(Mode::Prefer),
-        };
-        let client = match (self.path("sslcert"), self.path("sslkey")) {
-            (Some(cert), Some(key)) => Some((cert, key)),
-            (None, None) => None,
-            _ => return Err("`sslcert` and `sslkey` go together".to_owned()),
-        };
-        Ok(Tls { mode, root: root.filter(|_| !is_system), client, is_direct })
-    }
+        None if is_system => Mode::VerifyFull,
+        mode => mode.unwrap_or(Mode::Prefer),
+    };
+    let client = match (path(options, "sslcert"), path(options, "sslkey")) {
+        (Some(cert), Some(key)) => Some((cert, key)),
+        (None, None) => None,
+        _ => return Err("`sslcert` and `sslkey` go together".to_owned()),
+    };
+    Ok(Tls { mode, root: root.filter(|_| !is_system), client, is_direct })
 }
 
 #[cfg(test)]

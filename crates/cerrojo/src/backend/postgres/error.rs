@@ -5,7 +5,11 @@ use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 use tokio_postgres::error::SqlState;
 
 use super::doubt;
-use crate::{Error, ErrorKind, fence::Stale, kit::certificates::Unreadable};
+use crate::{
+    ErrorKind,
+    fence::Stale,
+    kit::{certificates::Unreadable, error::StoreError},
+};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PgError {
@@ -135,28 +139,6 @@ const LOGIN: [SqlState; 2] =
 const ANOTHER: [&str; 5] = ["25006", "42883", "42P01", "3F000", OTHER_TABLES];
 
 impl PgError {
-    /// The error that the user sees, naming the server.
-    pub(super) fn at(self, place: &str) -> Error {
-        let message = format!("postgres at {place}: {self}{}", self.advice());
-        let error = Error::new(self.kind(), message);
-        match self {
-            Self::Stale(stale) => error.with_source(stale),
-            other => error.telling(other),
-        }
-    }
-
-    /// The same for the first connection. A standby is a mistake then; later it is a failover in progress.
-    pub(super) fn at_first(self, place: &str) -> Error {
-        let message = format!("postgres at {place}: {self}{}", self.advice());
-        let kind = if self.is_standby() { ErrorKind::Invalid } else { self.kind() };
-        Error::new(kind, message).telling(self)
-    }
-
-    /// For what is wrong before there is a server.
-    pub(super) fn plain(self) -> Error {
-        Error::new(self.kind(), format!("postgres: {self}")).telling(self)
-    }
-
     /// The same while the tables are made.
     pub(super) fn of_init(self) -> Self {
         match self {
@@ -178,15 +160,6 @@ impl PgError {
     /// Whether the role may not do that.
     pub(super) fn lacks_right(&self) -> bool {
         matches!(self, Self::Init(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE))
-    }
-
-    fn is_standby(&self) -> bool {
-        match self {
-            Self::Standby => true,
-            Self::Init(error) => error.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION),
-            Self::Shared(error) => error.is_standby(),
-            _ => false,
-        }
     }
 
     /// Whether the connection is still usable after this error.
@@ -220,7 +193,43 @@ impl PgError {
         matches!(self, Self::Call(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE))
     }
 
-    pub(super) fn kind(&self) -> ErrorKind {
+    /// The built-in function that the role may not execute.
+    fn refused_function(&self) -> Option<&str> {
+        match self {
+            Self::Shared(error) => error.refused_function(),
+            Self::Dial(error) | Self::Call(error) | Self::Init(error) => {
+                let said = error.as_db_error()?;
+                let is_refused = *said.code() == SqlState::INSUFFICIENT_PRIVILEGE;
+                let mut words =
+                    said.message().split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+                words.find(|word| is_refused && word.starts_with("pg_"))
+            }
+            _ => None,
+        }
+    }
+
+    fn known_advice(&self) -> &'static str {
+        match self {
+            Self::Shared(error) => error.known_advice(),
+            Self::NoLongerLetIn(error) => error.known_advice(),
+            Self::DialTooSlow(_) => "; is it the right host and port, and is the server running?",
+            Self::Dial(error) if is_of_tls(error) => {
+                "; TLS is refused: `sslmode`, `sslrootcert`, `sslcert` and `sslkey` have to suit the server"
+            }
+            Self::Init(_) if self.lacks_right() => {
+                "; that is for a role with CREATE on the database, or for the one that owns the schema and what is in it"
+            }
+            Self::Dial(error) if is_of_another_kind(error) => "; is it a PostgreSQL server?",
+            Self::Dial(error) | Self::Call(error) | Self::Init(error) => advice(error),
+            _ => "",
+        }
+    }
+}
+
+impl StoreError for PgError {
+    const STORE: &str = "postgres";
+
+    fn kind(&self) -> ErrorKind {
         match self {
             Self::Config(_)
             | Self::Passfile(_)
@@ -264,36 +273,17 @@ impl PgError {
         }
     }
 
-    /// The built-in function that the role may not execute.
-    fn refused_function(&self) -> Option<&str> {
+    fn is_replica(&self) -> bool {
         match self {
-            Self::Shared(error) => error.refused_function(),
-            Self::Dial(error) | Self::Call(error) | Self::Init(error) => {
-                let said = error.as_db_error()?;
-                let is_refused = *said.code() == SqlState::INSUFFICIENT_PRIVILEGE;
-                let mut words =
-                    said.message().split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-                words.find(|word| is_refused && word.starts_with("pg_"))
-            }
-            _ => None,
+            Self::Standby => true,
+            Self::Init(error) => error.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION),
+            Self::Shared(error) => error.is_replica(),
+            _ => false,
         }
     }
 
-    fn known_advice(&self) -> &'static str {
-        match self {
-            Self::Shared(error) => error.known_advice(),
-            Self::NoLongerLetIn(error) => error.known_advice(),
-            Self::DialTooSlow(_) => "; is it the right host and port, and is the server running?",
-            Self::Dial(error) if is_of_tls(error) => {
-                "; TLS is refused: `sslmode`, `sslrootcert`, `sslcert` and `sslkey` have to suit the server"
-            }
-            Self::Init(_) if self.lacks_right() => {
-                "; that is for a role with CREATE on the database, or for the one that owns the schema and what is in it"
-            }
-            Self::Dial(error) if is_of_another_kind(error) => "; is it a PostgreSQL server?",
-            Self::Dial(error) | Self::Call(error) | Self::Init(error) => advice(error),
-            _ => "",
-        }
+    fn stale(&self) -> Option<Stale> {
+        if let Self::Stale(stale) = self { Some(*stale) } else { None }
     }
 }
 

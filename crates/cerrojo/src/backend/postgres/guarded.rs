@@ -20,6 +20,7 @@ use crate::{
     Claim, Error, ErrorKind, Result, StoreId,
     clock::{self, Instant},
     fence::Stale,
+    kit::error::StoreError,
 };
 
 const GUARD: &str = "SELECT \"cerrojo\".\"lock_guard\"($1, $2::uuid, $3)";

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     answer::{self, Answer, Held},
-    backend::{Inner, Pause},
+    backend::{BUSY, Inner},
     error::PgError,
     queue::Value,
     sweep,
@@ -12,6 +12,7 @@ use super::{
 use crate::{
     HolderInfo, LockName,
     clock::{self, Instant},
+    runtime::backoff::Backoff,
     spi::Break,
 };
 
@@ -82,7 +83,7 @@ impl Inner {
         when: Break,
     ) -> Result<Option<HolderInfo>, PgError> {
         let end = Instant::now() + self.call_limit;
-        let mut pause = Pause::default();
+        let mut backoff = Backoff::default();
         let mut seen = self.workers.tells_ends().then_some(NOTHING_SEEN);
         loop {
             match self.break_once(name, when, seen).await? {
@@ -91,7 +92,7 @@ impl Inner {
                     seen = held.ends_us.map(|ends_us| (held.token, ends_us));
                 }
                 Some(Answer::Busy) if Instant::now() >= end => return Err(self.busy(name).await),
-                Some(Answer::Busy) => pause.next().await,
+                Some(Answer::Busy) => clock::sleep(backoff.next(BUSY)).await,
                 _ => return Ok(None),
             }
         }

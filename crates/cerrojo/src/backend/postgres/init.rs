@@ -9,7 +9,7 @@ use super::{
     error::PgError,
     parting, schema,
 };
-use crate::{Result, clock::Instant};
+use crate::{Result, clock::Instant, kit::error::StoreError};
 
 pub(super) async fn init(config: &Config, quoted_roles: &[String]) -> Result<()> {
     match make(config, quoted_roles).await {

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     OwnerId,
     clock::{self, Instant},
-    kit::line::Waiters,
+    kit::{line::Waiters, on_drop::OnDrop},
     runtime::rng,
 };
 
@@ -81,9 +81,15 @@ impl Ears {
     /// The notification channel; empty while notifications do not arrive. The first call starts the task.
     pub(super) fn channel(&self) -> String {
         if self.shared.config.listen != Listen::No
-            && let Some(running) = Running::start(&self.shared)
+            && !self.shared.is_running.swap(true, Ordering::AcqRel)
         {
-            tokio::spawn(listen(running));
+            // The task ends with its runtime. The next caller then starts another one.
+            let shared = Arc::clone(&self.shared);
+            let running = OnDrop::new(move || {
+                shared.set(false);
+                shared.is_running.store(false, Ordering::Release);
+            });
+            tokio::spawn(listen(Arc::clone(&self.shared), running));
         }
         if self.hears() { self.shared.channel.clone() } else { String::new() }
     }
@@ -103,23 +109,6 @@ impl Ears {
     }
 }
 
-/// Held by the task for as long as it runs; one of a runtime that has ended is gone.
-struct Running(Arc<Shared>);
-
-impl Running {
-    fn start(shared: &Arc<Shared>) -> Option<Self> {
-        let is_running = shared.is_running.swap(true, Ordering::AcqRel);
-        (!is_running).then(|| Self(Arc::clone(shared)))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.set(false);
-        self.0.is_running.store(false, Ordering::Release);
-    }
-}
-
 impl Shared {
     /// On a change all waiters ask again: they may have missed notifications, and must update their channel.
     fn set(&self, hears: bool) {
@@ -135,13 +124,12 @@ impl Shared {
     }
 }
 
-async fn listen(running: Running) {
-    let shared = &running.0;
+async fn listen(shared: Arc<Shared>, _running: OnDrop<impl FnOnce()>) {
     let mut rest = REST.0;
     loop {
         let heard = tokio::select! {
             () = shared.ended.cancelled() => return,
-            heard = listen_once(shared) => heard,
+            heard = listen_once(&shared) => heard,
         };
         shared.set(false);
         match heard {

@@ -6,7 +6,7 @@
 use std::{
     io,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -15,6 +15,8 @@ use tokio_postgres::{
     CancelToken,
     tls::{ChannelBinding, TlsConnect, TlsStream},
 };
+
+use crate::kit::mutex::Mutex;
 
 /// A cancel request: its length, a code, the process id, a secret.
 const MESSAGE_BYTES: usize = 16;
@@ -34,7 +36,7 @@ struct Heard(Arc<Mutex<Vec<u8>>>);
 
 impl Heard {
     fn process_id(&self) -> Option<i32> {
-        let said = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let said = self.0.lock();
         let message = said.get(said.len().checked_sub(MESSAGE_BYTES)?..)?;
         message.get(PROCESS_ID)?.try_into().ok().map(i32::from_be_bytes)
     }
@@ -57,7 +59,7 @@ impl AsyncWrite for Heard {
         _: &mut Context<'_>,
         said: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(said);
+        self.0.lock().extend_from_slice(said);
         Poll::Ready(Ok(said.len()))
     }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::{HashMap, VecDeque, hash_map::Entry},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -20,7 +20,10 @@ use super::{
 use crate::{
     LockName,
     clock::{self, Instant},
-    kit::unread::{Receipt, Unread},
+    kit::{
+        mutex::Mutex,
+        unread::{Receipt, Unread},
+    },
 };
 
 /// The largest batch.
@@ -209,7 +212,7 @@ pub(super) struct Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        let mut state = self.queue.state();
+        let mut state = self.queue.state.lock();
         for name in &self.names {
             state.go_on(name);
         }
@@ -356,7 +359,7 @@ impl Queue {
         let (answer, answered) = oneshot::channel();
         let promise =
             Promise { answer, since: Instant::now(), until, is_sent: Arc::clone(&is_sent) };
-        self.state().add(job(promise));
+        self.state.lock().add(job(promise));
         self.arrived.notify_last();
         match clock::until(until, answered).await {
             Ok(Ok((answer, _))) => answer,
@@ -380,14 +383,14 @@ impl Queue {
 
     /// Waits until there is work, and leaves it to a connected worker. Cancel safe.
     pub(super) async fn has_work(&self) {
-        while !self.state().has_work() {
+        while !self.state.lock().has_work() {
             self.arrived.notified().await;
         }
         self.arrived.notify_last();
     }
 
     pub(super) fn take_now(self: &Arc<Self>) -> Option<Load> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let (kind, jobs) = state.take()?;
         let more = state.has_work();
         drop(state);
@@ -396,10 +399,6 @@ impl Queue {
         }
         let names = jobs.iter().filter_map(|job| job.name().cloned()).collect();
         Some(Load { queue: Arc::clone(self), jobs, names, kind })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -428,7 +427,7 @@ mod tests {
         };
         let ask = Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what };
         let job = if kind == Kind::Patient { Job::Patient } else { Job::Ask };
-        queue.state().add(job(
+        queue.state.lock().add(job(
             ask,
             Promise { answer, since: Instant::now(), until, is_sent: Arc::default() },
         ));
@@ -482,7 +481,7 @@ mod tests {
             order.extend(taken);
         }
         assert_eq!(order, kinds);
-        assert!(queue.state().names.is_empty());
+        assert!(queue.state.lock().names.is_empty());
     }
 
     #[tokio::test]
@@ -512,7 +511,7 @@ mod tests {
             assert_eq!(load.kind, kind);
             assert!(queue.take_now().is_none(), "two about one name");
         }
-        assert!(queue.state().names.is_empty());
+        assert!(queue.state.lock().names.is_empty());
     }
 
     #[tokio::test]
@@ -543,6 +542,6 @@ mod tests {
         drop(add(&queue, "a", RENEWAL));
         let _asked = add(&queue, "a", RELEASE);
         assert_eq!(size(queue.take_now().as_ref()), (1, false));
-        assert!(queue.take_now().is_none() && queue.state().names.is_empty());
+        assert!(queue.take_now().is_none() && queue.state.lock().names.is_empty());
     }
 }

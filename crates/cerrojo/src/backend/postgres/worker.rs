@@ -31,6 +31,8 @@ use super::{
 use crate::{
     StoreId,
     clock::{self, Instant},
+    kit::{on_drop::OnDrop, reconnect::RECONNECT},
+    runtime::backoff::Backoff,
 };
 
 /// While one has a batch under way, the other collects the next.
@@ -39,8 +41,6 @@ const WORKERS: usize = 2;
 const OTHERS_LIMIT_AGAIN: Duration = Duration::from_millis(250);
 /// How long a request that is alone waits for its row: a few commits of others.
 const PATIENCE: Duration = Duration::from_millis(50);
-/// How long nobody dials after it has failed, at first and at most.
-const REST: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 /// Owns the worker tasks, which end when this is dropped.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ struct Shared {
     /// The newest timeline of any connection. Older ones are refused.
     newest_timeline: AtomicI64,
     /// Which tasks are running. A task ends with its runtime.
-    tasks: [AtomicBool; WORKERS],
+    tasks: [Arc<AtomicBool>; WORKERS],
     /// How many workers are connected or connecting.
     hopes: AtomicUsize,
     /// Makes all workers reconnect when one of them learns that the store may have changed.
@@ -177,32 +177,12 @@ impl Workers {
     }
 
     fn start(&self) {
-        for number in 0..WORKERS {
-            if let Some(running) = Running::start(&self.shared, number) {
+        for (number, is_running) in self.shared.tasks.iter().enumerate() {
+            if !is_running.swap(true, Ordering::AcqRel) {
+                let is_running = Arc::clone(is_running);
+                let running = OnDrop::new(move || is_running.store(false, Ordering::Release));
                 tokio::spawn(Worker::new(&self.shared, number).work(running));
             }
-        }
-    }
-}
-
-/// Held by a task for as long as it runs.
-struct Running {
-    shared: Arc<Shared>,
-    number: usize,
-}
-
-impl Running {
-    /// None when there is one already.
-    fn start(shared: &Arc<Shared>, number: usize) -> Option<Self> {
-        let is_running = shared.tasks.get(number)?.swap(true, Ordering::AcqRel);
-        (!is_running).then(|| Self { shared: Arc::clone(shared), number })
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if let Some(task) = self.shared.tasks.get(self.number) {
-            task.store(false, Ordering::Release);
         }
     }
 }
@@ -237,7 +217,7 @@ struct Worker {
     connected: Option<Connected>,
     parting: Parting,
     doubt: watch::Receiver<()>,
-    rest: Duration,
+    backoff: Backoff,
     /// The first of them prunes, now and then.
     sweep: Option<Sweep>,
 }
@@ -246,11 +226,11 @@ impl Worker {
     fn new(shared: &Arc<Shared>, number: usize) -> Self {
         let sweep = (number == 0).then(Sweep::default);
         let doubt = shared.doubt.subscribe();
-        let parting = Parting::default();
-        Self { shared: Arc::clone(shared), connected: None, parting, doubt, rest: REST.0, sweep }
+        let (parting, backoff) = (Parting::default(), Backoff::default());
+        Self { shared: Arc::clone(shared), connected: None, parting, doubt, backoff, sweep }
     }
 
-    async fn work(mut self, running: Running) {
+    async fn work(mut self, running: OnDrop<impl FnOnce()>) {
         let ended = self.shared.ended.clone();
         loop {
             tokio::select! {
@@ -291,15 +271,14 @@ impl Worker {
                 let shared = Arc::clone(&self.shared);
                 let statements = HashMap::new();
                 self.connected = Some(Connected { shared, _hope: hope, wire, about, statements });
-                self.rest = REST.0;
+                self.backoff = Backoff::default();
             }
             Err(error) => {
                 drop(hope);
                 tell!(debug, %error, "no connection");
                 self.fail_all(error);
                 // New requests wait for the next attempt, or for the other worker.
-                clock::sleep(self.rest).await;
-                self.rest = (self.rest * 2).min(REST.1);
+                clock::sleep(self.backoff.next_exact(RECONNECT)).await;
             }
         }
     }

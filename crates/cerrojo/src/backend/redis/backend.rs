@@ -22,13 +22,18 @@ use super::{
     lease::RedisLease,
     link::{Greeting, Inspects, Link},
     replicas::Replicas,
+    scan,
     script::{self, Script},
     together::{Errand, What},
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result, Ttl,
     clock::Instant,
-    kit::line::{Waiters, Yours},
+    kit::{
+        error::{At, StoreError},
+        lease::{Terms, lost_unless},
+        line::{Waiters, Yours},
+    },
     runtime::rng,
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
@@ -56,7 +61,7 @@ pub struct Redis {
 pub(super) struct Inner {
     config: Config,
     /// The server as messages name it.
-    place: String,
+    pub(super) place: String,
     link: Arc<Link>,
     replicas: Option<Replicas>,
     waiters: Arc<Waiters>,
@@ -132,7 +137,7 @@ impl Inner {
     }
 
     async fn run(&self, script: &Script, call: &Cmd) -> Result<Value> {
-        self.link.run(script, call).await.map_err(|error| error.at(&self.place))
+        self.link.run(script, call).await.at(&self.place)
     }
 
     /// One request for the lock. A waiting request that is refused joins the queue.
@@ -159,7 +164,7 @@ impl Inner {
         if !may_hold && answer.is_ok() {
             self.may_hold.store(true, Ordering::Relaxed);
         }
-        answer.map_err(|error| error.at(&self.place))
+        answer.at(&self.place)
     }
 
     fn call_to_acquire(
@@ -170,21 +175,13 @@ impl Inner {
     ) -> Cmd {
         let mut call = self.call_of(&script::ACQUIRE, &keys.all(), request.owner());
         call.arg(millis(request.ttl().get()))
-            .arg(self.details_of(request))
+            .arg(self.config.format.details(request.identity()))
             .arg(if waits { self.channel.as_str() } else { "" })
             .arg(millis(PLACE))
             .arg(millis(rng::jitter(TICK)))
             .arg(millis(rng::jitter(POLL)))
             .arg(asked.as_nanos());
         call
-    }
-
-    /// The holder's identity. A foreign format has no room for it.
-    fn details_of(&self, request: &Request) -> Vec<u8> {
-        match self.config.format.is_foreign() {
-            true => Vec::new(),
-            false => format::details(request.identity()),
-        }
     }
 
     /// Tries a batch first, which can take a free lock.
@@ -198,7 +195,7 @@ impl Inner {
         let errand = || {
             let owner = self.config.format.owner(request.owner());
             let errand = Errand::new(What::Take, keys.first_two(), &owner);
-            errand.with(self.details_of(request), millis(request.ttl().get()))
+            errand.with(self.config.format.details(request.identity()), millis(request.ttl().get()))
         };
         if may_hold {
             match turn.ask_together(&script::TOGETHER, errand).await? {
@@ -210,16 +207,12 @@ impl Inner {
         answer::of_acquire(turn.run(&script::ACQUIRE, &call()).await?)
     }
 
-    /// When the lease ends then, by the server's clock; `None`: it is not the owner's, or not the grant that it had.
-    pub(super) async fn renew(
-        &self,
-        keys: &Keys,
-        owner: OwnerId,
-        (ttl, since): (Ttl, u64),
-    ) -> Result<Option<u64>> {
-        let renewed =
-            self.renew_among_others(keys, owner, (millis(ttl.get()), since), limit_of(ttl));
-        renewed.await.map_err(|error| error.at(&self.place))
+    /// Returns the new end, by the server's clock. Unless `since` is 0, only the grant with that start is renewed.
+    pub(super) async fn renew(&self, terms: &Terms, since: u64) -> Result<u64> {
+        let Terms { ref name, owner, ttl, .. } = *terms;
+        let (keys, ttl_ms) = (self.keys(name)?, millis(ttl.get()));
+        let renewed = self.renew_among_others(&keys, owner, (ttl_ms, since), limit_of(ttl)).await;
+        renewed.at(&self.place)?.ok_or_else(|| not_held(name))
     }
 
     async fn renew_among_others(
@@ -253,14 +246,15 @@ impl Inner {
     /// Each request names the end that was seen last: one that comes late does nothing to a lease that was renewed since.
     pub(super) async fn release(
         &self,
-        keys: &Keys,
+        name: &LockName,
         owner: OwnerId,
         ends: &mut u64,
-    ) -> Result<bool> {
+    ) -> Result<()> {
+        let keys = self.keys(name)?;
         for _ in 0..TRIES {
-            match self.release_once(keys, owner, *ends).await? {
-                GivenBack::Done => return Ok(true),
-                GivenBack::NotHeld => return Ok(false),
+            match self.release_once(&keys, owner, *ends).await.at(&self.place)? {
+                GivenBack::Done => return Ok(()),
+                GivenBack::NotHeld => return Err(not_held(name)),
                 GivenBack::Ends(other) => *ends = other,
             }
         }
@@ -269,16 +263,6 @@ impl Inner {
 
     /// Releases the lease if it has this end.
     pub(super) async fn release_once(
-        &self,
-        keys: &Keys,
-        owner: OwnerId,
-        ends: u64,
-    ) -> Result<GivenBack> {
-        let given_back = self.release_among_others(keys, owner, ends).await;
-        given_back.map_err(|error| error.at(&self.place))
-    }
-
-    async fn release_among_others(
         &self,
         keys: &Keys,
         owner: OwnerId,
@@ -308,7 +292,7 @@ impl Inner {
         let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
         let answer = self.link.run_at_once(&script::RELEASE, call.arg("")).await;
         let given_back = answer.and_then(|answer| answer::of_release(&answer));
-        Ok(given_back.map_err(|error| error.at(&self.place))? == GivenBack::Done)
+        Ok(given_back.at(&self.place)? == GivenBack::Done)
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
@@ -321,7 +305,7 @@ impl Inner {
         name: &LockName,
         seen: Result<Option<Seen>, RedisError>,
     ) -> Result<Option<HolderInfo>> {
-        let seen = seen.map_err(|error| error.at(&self.place))?;
+        let seen = seen.at(&self.place)?;
         Ok(seen.and_then(|seen| format::holder(self.config.format, name, &seen)))
     }
 }
@@ -374,27 +358,14 @@ impl Redis {
         Ok(match self.inner.ask(keys, request, (asked, waits)).await? {
             Answer::Refused(refusal) => Err(refusal),
             Answer::Granted(stamp) => {
-                let (ttl, ttl_ms) = (request.ttl(), millis(request.ttl().get()));
-                Ok(self.lease(request, asked, (ttl, stamp.with_ttl(ttl_ms))))
+                let stamp = stamp.with_ttl(millis(request.ttl().get()));
+                Ok(self.lease(Terms::granted(request, asked), stamp))
             }
         })
     }
 
-    fn lease(
-        &self,
-        request: &Request,
-        counted_from: Instant,
-        (ttl, stamp): (Ttl, Stamp),
-    ) -> RedisLease {
-        RedisLease {
-            store: Arc::clone(&self.inner),
-            name: request.name().clone(),
-            owner: request.owner(),
-            ttl,
-            whole_ttl: request.ttl(),
-            counted_from,
-            stamp,
-        }
+    fn lease(&self, terms: Terms, stamp: Stamp) -> RedisLease {
+        RedisLease { store: Arc::clone(&self.inner), terms, stamp }
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
@@ -410,8 +381,7 @@ impl Redis {
             match request.while_waiting(place.due()).await {
                 // With `replicas`, the waiter asks again so that they acknowledge the grant.
                 Some(Some(yours)) if self.inner.replicas.is_none() => {
-                    let ttl = Ttl::try_from(yours.ttl).unwrap_or(request.ttl());
-                    let lease = self.lease(request, yours.asked, (ttl, stamp_of(yours)));
+                    let lease = self.lease(yours.terms(request), stamp_of(yours));
                     return Ok(Acquired::Granted(lease));
                 }
                 Some(_) => place.listen(),
@@ -475,22 +445,13 @@ impl Backend for Redis {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        match self.inner.take_back(&self.inner.keys(name)?, owner).await? {
-            true => Ok(()),
-            false => Err(not_held(name)),
-        }
+        lost_unless(self.inner.take_back(&self.inner.keys(name)?, owner).await?, name)
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedisLease> {
-        let counted_from = Instant::now();
-        match self.inner.renew(&self.inner.keys(name)?, owner, (ttl, 0)).await? {
-            None => Err(not_held(name)),
-            Some(ends) => {
-                let (store, name) = (Arc::clone(&self.inner), name.clone());
-                let stamp = Stamp { ends, since: 0 };
-                Ok(RedisLease { store, name, owner, ttl, whole_ttl: ttl, counted_from, stamp })
-            }
-        }
+        let terms = Terms::new(name, owner, ttl, Instant::now());
+        let ends = self.inner.renew(&terms, 0).await?;
+        Ok(self.lease(terms, Stamp { ends, since: 0 }))
     }
 
     async fn anew(&self) -> Result<Option<Self>> {
@@ -498,10 +459,7 @@ impl Backend for Redis {
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        match self.inner.release(&self.inner.keys(name)?, owner, &mut 0).await? {
-            true => Ok(()),
-            false => Err(not_held(name)),
-        }
+        self.inner.release(name, owner, &mut 0).await
     }
 }
 
@@ -510,19 +468,9 @@ impl Inspect for Redis {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
         let Inner { link, config: Config { format, space, .. }, place, .. } = &*self.inner;
         let pattern = format::pattern(*format, space);
-        let keys = super::scan::keys(link, &pattern).await.map_err(|error| error.at(place))?;
-        let mut names: Vec<_> =
-            keys.iter().filter_map(|key| format::name_of(*format, space, key)).collect();
-        names.sort();
-        names.dedup();
-        let mut holders = Vec::new();
-        for name in names.iter().filter(|name| after.is_none_or(|after| *name > after)) {
-            if holders.len() >= limit {
-                break;
-            }
-            holders.extend(self.inner.holder(name).await?);
-        }
-        Ok(holders)
+        let keys = scan::keys(link, &pattern).await.at(place)?;
+        let names = keys.iter().filter_map(|key| format::name_of(*format, space, key)).collect();
+        scan::holders(self, names, after, limit).await
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
@@ -530,16 +478,10 @@ impl Inspect for Redis {
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let when = match when {
-            Break::AtExpiry => "at expiry",
-            Break::Now => "now",
-        };
         let (inner, keys) = (&self.inner, self.inner.keys(name)?);
         let look = inner.call(&script::HOLDER, &keys.lock(), b"");
-        let owner_len = inner.config.format.owner_len();
-        let mut take = inner.call(&script::BREAK, &keys.all(), b"");
-        take.arg(owner_len).arg(when);
-        let breaking = Breaking { look, take, owner_len };
+        let take = inner.call(&script::BREAK, &keys.all(), b"");
+        let breaking = Breaking::new(look, take, inner.config.format, when);
         let was = inner.seen(name, breaking.of(&inner.link, inner.link.limit(), |_| true).await)?;
         Ok(was.map(|holder| HolderInfo { broken: true, ..holder }))
     }

@@ -4,7 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use redis::Cmd;
 
-use super::{answer, error::RedisError, format::Seen, link::Link, script};
+use super::{
+    answer,
+    error::RedisError,
+    format::{Format, Seen},
+    link::Link,
+    script,
+};
+use crate::Break;
 
 /// How often a release or break is tried while the lease keeps being renewed.
 pub(in crate::backend) const TRIES: u32 = 16;
@@ -13,13 +20,19 @@ pub(in crate::backend) const TRIES: u32 = 16;
 #[derive(Debug)]
 pub(in crate::backend) struct Breaking {
     /// A call of [`script::HOLDER`].
-    pub(in crate::backend) look: Cmd,
+    look: Cmd,
     /// A call of [`script::BREAK`], still without the state that was read.
-    pub(in crate::backend) take: Cmd,
-    pub(in crate::backend) owner_len: usize,
+    take: Cmd,
+    owner_len: usize,
 }
 
 impl Breaking {
+    pub(crate) fn new(look: Cmd, mut take: Cmd, format: Format, when: Break) -> Self {
+        let owner_len = format.owner_len();
+        take.arg(owner_len).arg(if when == Break::Now { "now" } else { "at expiry" });
+        Self { look, take, owner_len }
+    }
+
     /// Returns the broken grant. `None`: the lock is free, was released meanwhile, or `is_meant` refuses its holder.
     pub(in crate::backend) async fn of(
         &self,

@@ -15,7 +15,7 @@ use redis::{
 use tokio::sync::oneshot;
 
 use super::{config::Address, dial::Dial};
-use crate::clock;
+use crate::{clock, kit::on_drop::OnDrop};
 
 /// How long the nodes are given to agree where a slot is, before each further try.
 const PAUSES: [Duration; 5] = [
@@ -35,20 +35,12 @@ pub(super) struct Shards {
     _in_use: Arc<oneshot::Sender<()>>,
 }
 
-/// Says that the driver has ended.
-struct End(Arc<AtomicBool>);
-
-impl Drop for End {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 impl Shards {
     /// Of a driver that lives on this runtime, and ends with it.
     pub(super) fn new(driver: ClusterConnection, dial: &Dial, ended: &Arc<AtomicBool>) -> Self {
         let (in_use, gone) = oneshot::channel();
-        let end = End(Arc::clone(ended));
+        let ended = Arc::clone(ended);
+        let end = OnDrop::new(move || ended.store(true, Ordering::Relaxed));
         tokio::spawn(async move {
             drop(gone.await);
             drop(end);

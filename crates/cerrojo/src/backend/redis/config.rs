@@ -5,7 +5,12 @@ use std::{path::PathBuf, time::Duration};
 use super::{Format, Redis, error::RedisError};
 use crate::{
     Result,
-    kit::url::{Options, Parsed, Tls, Url, address, checked_limit, checked_password, decoded},
+    kit::{
+        error::StoreError,
+        url::{
+            Options, Parsed, Tls, Url, address, checked_limit, checked_password, choose, decoded,
+        },
+    },
 };
 
 /// The port of a Redis server that names none.
@@ -76,6 +81,7 @@ impl std::fmt::Debug for Login {
 }
 
 /// How a scheme reaches its servers.
+#[derive(Clone, Copy)]
 enum Way {
     One,
     Socket,
@@ -84,14 +90,14 @@ enum Way {
 }
 
 /// Every scheme, with whether it is encrypted.
-const SCHEMES: [(&str, Way, bool); 7] = [
-    ("redis", Way::One, false),
-    ("rediss", Way::One, true),
-    ("redis+unix", Way::Socket, false),
-    ("redis+sentinel", Way::Sentinels, false),
-    ("rediss+sentinel", Way::Sentinels, true),
-    ("redis+cluster", Way::Cluster, false),
-    ("rediss+cluster", Way::Cluster, true),
+const SCHEMES: [(&str, (Way, bool)); 7] = [
+    ("redis", (Way::One, false)),
+    ("rediss", (Way::One, true)),
+    ("redis+unix", (Way::Socket, false)),
+    ("redis+sentinel", (Way::Sentinels, false)),
+    ("rediss+sentinel", (Way::Sentinels, true)),
+    ("redis+cluster", (Way::Cluster, false)),
+    ("rediss+cluster", (Way::Cluster, true)),
 ];
 
 impl Builder {
@@ -180,10 +186,7 @@ fn check(config: Config) -> Result<Config> {
 /// The URL itself is not repeated: it may hold a password.
 pub(in crate::backend) fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
-    let known = SCHEMES.iter().find(|(name, ..)| *name == url.scheme);
-    let (_, way, encrypted) = known.ok_or_else(|| {
-        format!("no scheme `{}`; there are {}", url.scheme, names(SCHEMES.map(|s| s.0)))
-    })?;
+    let (way, encrypted) = choose("scheme", url.scheme, &SCHEMES)?;
     let (hosts, path, options) = (url.hosts, url.path, &mut url.options);
     let (servers, db) = match way {
         Way::One => (Servers::One(one_address(hosts)?), database(path, options)?),
@@ -195,8 +198,8 @@ pub(in crate::backend) fn parse(url: &str) -> Parsed<Config> {
         servers,
         login: url.login.map(login_of).transpose()?.unwrap_or_default(),
         db,
-        tls: if *encrypted { Some(options.tls()?) } else { None },
-        format: format(options)?,
+        tls: if encrypted { Some(options.tls()?) } else { None },
+        format: options.one_of("format", &Format::ALL)?,
         space: checked_space(options.take("prefix").unwrap_or_else(|| "cerrojo".to_owned()))?,
         overtakes: yes(options, "overtake")?,
         replicas: options.number("replicas")?.unwrap_or(0),
@@ -204,10 +207,6 @@ pub(in crate::backend) fn parse(url: &str) -> Parsed<Config> {
     };
     options.nothing_left(KNOWN)?;
     Ok(config)
-}
-
-fn names<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    names.into_iter().collect::<Vec<_>>().join(", ")
 }
 
 /// `user:password`, `:password` or, as Redis users write it, `password` behind an empty user.
@@ -270,16 +269,6 @@ fn yes(options: &mut Options, name: &str) -> Parsed<bool> {
         Some("yes") => Ok(true),
         Some(_) => Err(format!("`{name}` is yes or no")),
     }
-}
-
-fn format(options: &mut Options) -> Parsed<Format> {
-    let Some(wanted) = options.take("format") else {
-        return Ok(Format::Cerrojo);
-    };
-    let known = Format::ALL.iter().find(|(name, _)| *name == wanted);
-    known.map(|(_, format)| *format).ok_or_else(|| {
-        format!("no format `{wanted}`; there are {}", names(Format::ALL.map(|format| format.0)))
-    })
 }
 
 #[cfg(test)]

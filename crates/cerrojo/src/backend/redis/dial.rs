@@ -27,7 +27,7 @@ use super::{
     server::{One, Place, Reach, keepalive},
     together::{Errand, UnderWay},
 };
-use crate::kit::url::Tls;
+use crate::kit::{certificates::Unreadable, url::Tls};
 
 /// Handles the server's push messages. Must not block.
 pub(in crate::backend) type Ear = Arc<dyn Fn(PushInfo) + Send + Sync>;
@@ -307,5 +307,5 @@ fn certificates(tls: &Tls) -> Result<TlsCertificates, RedisError> {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, RedisError> {
-    std::fs::read(path).map_err(|error| RedisError::Pem { path: path.to_owned(), error })
+    std::fs::read(path).map_err(|error| Unreadable::io(path, error).into())
 }

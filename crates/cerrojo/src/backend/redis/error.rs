@@ -1,22 +1,20 @@
 //! What can go wrong with a server, and what that means to a caller.
 
-use std::{error::Error as StdError, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
 use redis::ErrorKind as Driver;
 
 use super::config::Address;
-use crate::{Error, ErrorKind, LockName, kit::certificates::Unreadable};
+use crate::{
+    ErrorKind, LockName,
+    kit::{certificates::Unreadable, error::StoreError},
+};
 
 #[derive(Debug, thiserror::Error)]
 pub(in crate::backend) enum RedisError {
     #[error("{0}")]
     Config(String),
-    #[error("cannot read {path}")]
-    Pem {
-        path: PathBuf,
-        #[source]
-        error: io::Error,
-    },
+
     #[error(transparent)]
     Certificate(#[from] Unreadable),
     #[error("`ca`, `cert` and `key` do not go together: {0}")]
@@ -73,29 +71,6 @@ pub(in crate::backend) enum RedisError {
 }
 
 impl RedisError {
-    /// The error that the user sees, naming the server.
-    pub(in crate::backend) fn at(self, place: &str) -> Error {
-        Error::new(self.kind(), self.message(place)).telling(self)
-    }
-
-    /// The same for the first connection. A replica is a mistake then; later it is a failover in progress.
-    pub(in crate::backend) fn at_first(self, place: &str) -> Error {
-        Error::new(self.kind_at_first(), self.message(place)).telling(self)
-    }
-
-    pub(in crate::backend) fn kind_at_first(&self) -> ErrorKind {
-        if self.is_replica() { ErrorKind::Invalid } else { self.kind() }
-    }
-
-    /// For what is wrong before there is a server.
-    pub(in crate::backend) fn plain(self) -> Error {
-        Error::new(self.kind(), format!("redis: {self}{}", self.advice())).telling(self)
-    }
-
-    pub(in crate::backend) fn message(&self, place: &str) -> String {
-        format!("redis at {place}: {self}{}", self.advice())
-    }
-
     /// The same error, of a server that another one has named.
     pub(super) fn elsewhere(self, what: &'static str, (host, port): &Address) -> Self {
         Self::Elsewhere { what, place: format!("{host}:{port}"), error: Box::new(self) }
@@ -104,14 +79,6 @@ impl RedisError {
     /// Whether the server's memory is full.
     pub(in crate::backend) fn is_full(&self) -> bool {
         matches!(self, Self::Call(error) if code(error) == "OOM")
-    }
-
-    fn is_replica(&self) -> bool {
-        match self {
-            Self::Replica => true,
-            Self::Resting(error) => error.is_replica(),
-            _ => false,
-        }
     }
 
     /// Whether the connection is of no further use.
@@ -124,11 +91,14 @@ impl RedisError {
             _ => false,
         }
     }
+}
 
-    pub(in crate::backend) fn kind(&self) -> ErrorKind {
+impl StoreError for RedisError {
+    const STORE: &str = "redis";
+
+    fn kind(&self) -> ErrorKind {
         match self {
             Self::Config(_)
-            | Self::Pem { .. }
             | Self::Certificate(_)
             | Self::Tls(_)
             | Self::Braces(_)
@@ -151,19 +121,27 @@ impl RedisError {
         }
     }
 
-    fn advice(&self) -> String {
-        match self {
+    fn advice(&self) -> Cow<'static, str> {
+        Cow::from(match self {
             Self::Dial(error) => {
                 format!(": {}{}", described(error), advice_for_dial(error))
             }
             Self::Call(error) => format!(": {}{}", described(error), advice(error)),
-            Self::Resting(error) => error.advice(),
-            Self::Elsewhere { error, .. } => error.advice(),
-            Self::Unwaited(error) => error.advice(),
-            Self::Pem { error, .. } => format!(": {error}"),
+            Self::Resting(error) => return error.advice(),
+            Self::Elsewhere { error, .. } => return error.advice(),
+            Self::Unwaited(error) => return error.advice(),
+
             Self::DialTooSlow(_) => NOT_HEARD.to_owned(),
             Self::NoAnswer(_) => "; it may be stopped or slow, or the network is cut".to_owned(),
             _ => String::new(),
+        })
+    }
+
+    fn is_replica(&self) -> bool {
+        match self {
+            Self::Replica => true,
+            Self::Resting(error) => error.is_replica(),
+            _ => false,
         }
     }
 }

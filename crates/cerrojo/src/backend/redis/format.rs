@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use crate::{HolderInfo, Identity, LockName, OwnerId};
+use crate::{HolderInfo, Identity, LockName, OwnerId, kit::note};
 
 /// The format of a lock's key and value, so that fleets can be mixed.
 ///
@@ -77,6 +77,11 @@ impl Format {
             Self::Redsync => is_text(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte)),
             Self::Rslock => value.len() == self.owner_len(),
         }
+    }
+
+    /// The holder's identity in a value. It is only shown. A foreign format has no room for it.
+    pub(crate) fn details(self, identity: &Identity) -> Vec<u8> {
+        if self.is_foreign() { Vec::new() } else { note::to_array(identity).into_bytes() }
     }
 }
 
@@ -200,14 +205,6 @@ impl Seen {
     }
 }
 
-/// The details beside the owner in a value of ours. They are shown, and never used to decide.
-pub(in crate::backend) fn details(identity: &Identity) -> Vec<u8> {
-    let Identity { host, pid, label } = identity;
-    let details = (host, pid, label);
-    // Texts and numbers always have a JSON form.
-    serde_json::to_vec(&details).unwrap_or_default()
-}
-
 /// Describes the holder. `None` if the value is no lock of this format.
 pub(in crate::backend) fn holder(
     format: Format,
@@ -244,9 +241,7 @@ fn fill_in(info: &mut HolderInfo, text: &[u8], at: u64) {
         return;
     };
     info.held_for = since.parse().ok().map(|since| Duration::from_millis(at.saturating_sub(since)));
-    if let Ok((host, pid, label)) = serde_json::from_str(details) {
-        info.identity = Identity { host, pid, label };
-    }
+    info.identity = note::from_array(details);
 }
 
 /// 8-4-4-4-12 digits.
@@ -334,7 +329,7 @@ mod tests {
         };
         let mut value = Format::Cerrojo.owner(owner());
         value.extend(b" 1000 ");
-        value.extend(details(&identity));
+        value.extend(Format::Cerrojo.details(&identity));
         let seen = Seen { pttl: 500, value, at: 3_000 };
         let info = holder(Format::Cerrojo, &name("x"), &seen).unwrap();
         assert_eq!((info.owner.as_str(), info.broken), ("00112233", false));

@@ -20,12 +20,13 @@ use super::{
     script::{self, Script},
     together::{Errand, UnderWay},
 };
-use crate::clock::{self, Instant};
+use crate::{
+    clock::{self, Instant},
+    kit::reconnect::FailedAttempt,
+};
 
 /// A server that has not answered so many calls in a row is given another connection: the old one may be half open.
 const TIMEOUTS_MAX: u32 = 2;
-/// How long nobody dials after it has failed, at first and at most.
-const REST: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 /// The steps that prepare a new connection.
 #[derive(Clone, Default)]
@@ -80,14 +81,7 @@ struct State {
     /// Tells the present connection from those before it.
     generation: u64,
     is_dialing: bool,
-    failure: Option<Failure>,
-}
-
-/// Why there is no connection.
-struct Failure {
-    error: Arc<RedisError>,
-    rest: Duration,
-    until: Instant,
+    failure: Option<FailedAttempt<RedisError>>,
 }
 
 /// The running connection attempt. When it is dropped, even with its runtime, another may start.
@@ -247,7 +241,7 @@ impl Link {
         self: &Arc<Self>,
         command: &Cmd,
     ) -> Result<Value, RedisError> {
-        self.bounded(self.limit, async |connection| connection.ask(command).await).await
+        self.ask_within(self.limit, command).await
     }
 
     pub(in crate::backend) async fn ask_within(
@@ -356,7 +350,7 @@ impl Link {
         let mut state = self.write();
         let failure = state.failure.as_ref();
         // After a failure, other callers do not wait for the retry.
-        if let Some(failure) = failure.filter(|f| state.is_dialing || Instant::now() < f.until) {
+        if let Some(failure) = failure.filter(|f| state.is_dialing || f.is_pausing()) {
             return Err(RedisError::Resting(Arc::clone(&failure.error)));
         }
         if state.is_dialing {
@@ -462,10 +456,8 @@ impl Link {
                 *state = State { generation, connection: Some(connection), ..State::default() };
             }
             Err(error) => {
-                let before = state.failure.take().map(|before| (before.rest * 2).min(REST.1));
-                let rest = before.unwrap_or(REST.0);
-                let until = Instant::now() + rest;
-                state.failure = Some(Failure { error: Arc::new(error), rest, until });
+                let before = state.failure.take().map(|before| before.backoff);
+                state.failure = Some(FailedAttempt::new(error, before));
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Walking through all keys of a server, or of each master of a cluster.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use redis::{Cmd, FromRedisValue};
 
@@ -9,6 +9,7 @@ use super::{
     error::RedisError,
     link::{Link, Numbered},
 };
+use crate::{HolderInfo, LockName, spi::Inspect};
 
 /// How many keys the server looks at in one step.
 const STEP: u32 = 1_000;
@@ -57,4 +58,21 @@ fn step(cursor: u64, pattern: &str) -> Cmd {
     let mut scan = redis::cmd("SCAN");
     scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(STEP).arg("TYPE").arg("string");
     scan
+}
+
+/// The holders of up to `limit` of these locks, from the first name after `after`.
+pub(crate) async fn holders(
+    store: &impl Inspect,
+    names: BTreeSet<LockName>,
+    after: Option<&LockName>,
+    limit: usize,
+) -> crate::Result<Vec<HolderInfo>> {
+    let mut holders = Vec::new();
+    for name in names.iter().filter(|name| after.is_none_or(|after| *name > after)) {
+        if holders.len() >= limit {
+            break;
+        }
+        holders.extend(store.holder(name).await?);
+    }
+    Ok(holders)
 }

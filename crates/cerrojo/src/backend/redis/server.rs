@@ -8,7 +8,7 @@ use redis::{
     aio::{ConnectionLike, MultiplexedConnection},
     io::tcp::socket2::{SockRef, TcpKeepalive},
 };
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite},
     net::{TcpStream, UnixStream, lookup_host},
@@ -168,15 +168,6 @@ pub(super) fn keepalive(limit: Duration) -> TcpKeepalive {
 }
 
 fn connector(tls: &Tls) -> Result<TlsConnector, RedisError> {
-    let builder = ClientConfig::builder_with_provider(cryptography::provider())
-        .with_safe_default_protocol_versions()
-        .map_err(RedisError::Tls)?
-        .with_root_certificates(certificates::roots(tls.ca.as_deref())?);
-    let config = match &tls.client {
-        None => builder.with_no_client_auth(),
-        Some((cert, key)) => builder
-            .with_client_auth_cert(certificates::chain(cert)?, certificates::private_key(key)?)
-            .map_err(RedisError::Tls)?,
-    };
+    let config = certificates::client_config(tls, cryptography::provider(), RedisError::Tls)?;
     Ok(Arc::new(config).into())
 }

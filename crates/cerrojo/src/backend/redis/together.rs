@@ -7,7 +7,7 @@ use std::{
     future::poll_fn,
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     task::Poll,
@@ -26,7 +26,10 @@ use super::{
 };
 use crate::{
     clock,
-    kit::unread::{Receipt, Unread},
+    kit::{
+        mutex::Mutex,
+        unread::{Receipt, Unread},
+    },
 };
 
 /// How many names one script serves at most. The server does nothing else meanwhile, for about 3 µs each.
@@ -142,7 +145,7 @@ impl Together {
     fn add(self: &Arc<Self>, one: &One, script: &'static Script, call: Due) {
         let half = (self.under_way.load(Ordering::Relaxed) / 2).clamp(EARLY_MIN, NAMES_MAX);
         let is_urgent = call.errand.what != What::Renew;
-        let mut due = self.due();
+        let mut due = self.due.lock();
         due.push(call);
         if due.len() == 1 {
             drop(due);
@@ -153,10 +156,6 @@ impl Together {
             early.sort_by_key(|due| due.errand.what);
             self.home.spawn(send(Arc::clone(self), one.clone(), script, early));
         }
-    }
-
-    fn due(&self) -> MutexGuard<'_, Vec<Due>> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -180,7 +179,7 @@ impl ToSend {
             together.unread.wait().await;
         }
         let Some(together) = self.0.take() else { return };
-        let mut due = mem::take(&mut *together.due());
+        let mut due = mem::take(&mut *together.due.lock());
         due.sort_by_key(|due| due.errand.what);
         while due.len() > NAMES_MAX {
             let rest = due.split_off(NAMES_MAX);
@@ -211,7 +210,7 @@ async fn after_those_who_can_run() {
 impl Drop for ToSend {
     fn drop(&mut self) {
         if let Some(together) = &self.0 {
-            together.due().clear();
+            together.due.lock().clear();
         }
     }
 }

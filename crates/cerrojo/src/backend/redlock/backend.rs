@@ -1,10 +1,6 @@
 //! A majority of independent Redis servers as a backend.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use redis::Cmd;
@@ -33,13 +29,21 @@ use crate::{
         script::Script,
     },
     clock::Instant,
-    kit::line::{Place, Waiters},
-    runtime::rng,
+    kit::{
+        error::StoreError,
+        lease::{Terms, lost_unless},
+        line::{Place, Waiters},
+        mutex::Mutex,
+    },
+    runtime::{
+        backoff::{Backoff, Pauses},
+        rng,
+    },
     spi::{Acquired, Backend, Inspect, Refusal, Request, not_held},
 };
 
 /// The pause after a round without a winner, at first and at most.
-const RETRY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(250));
+const RETRY: Pauses = Pauses::millis(1, 250);
 /// While a node is in quarantine: how often a waiter checks whether a failed node is back.
 const BACK: Duration = Duration::from_secs(1);
 /// How many released owners are remembered.
@@ -72,16 +76,7 @@ struct Waiting {
     /// None: it does not wait.
     id: Option<Vec<u8>>,
     place: Option<Place>,
-    failed_rounds: u32,
-}
-
-/// The lock, owner and TTL of an acquire or a renewal.
-#[derive(Clone, Copy)]
-pub(super) struct Claim<'a> {
-    pub(super) name: &'a LockName,
-    pub(super) owner: OwnerId,
-    pub(super) ttl: Ttl,
-    pub(super) identity: &'a Identity,
+    backoff: Backoff,
 }
 
 /// A round that was no grant.
@@ -159,17 +154,14 @@ impl Inner {
     }
 
     /// A request for votes. With a waiter id it joins the queues.
-    fn ask_for(&self, claim: &Claim<'_>, place: Option<&[u8]>) -> Arc<Ask> {
-        let details = match self.format {
-            Format::Cerrojo => format::details(claim.identity),
-            _ => Vec::new(),
-        };
+    fn ask_for(&self, terms: &Terms, identity: &Identity, place: Option<&[u8]>) -> Arc<Ask> {
+        let details = self.format.details(identity);
         let place = place.map(|place| (place.to_vec(), self.channel.clone())).unwrap_or_default();
         Arc::new(Ask {
-            keys: self.keys(claim.name),
-            owner: self.format.owner(claim.owner),
+            keys: self.keys(&terms.name),
+            owner: self.format.owner(terms.owner),
             details,
-            ttl_ms: millis(claim.ttl.get()),
+            ttl_ms: millis(terms.ttl.get()),
             place,
         })
     }
@@ -250,7 +242,7 @@ impl Inner {
         })
     }
 
-    /// Releases on all nodes. Lost if no majority held the lock.
+    /// Releases on all nodes. False: the owner had no majority.
     pub(super) async fn release(&self, given_back: GivenBack<'_>) -> Result<bool> {
         let name = given_back.name;
         let asked = self.ask_to_release(0..self.nodes.len(), given_back);
@@ -262,16 +254,17 @@ impl Inner {
     async fn release_by_owner(&self, name: &LockName, owner: OwnerId, which: Which) -> Result<()> {
         let (ttl, late) = (self.settings.ttl_max, &Late::default());
         let then = Then::Call(None);
-        match self.release(GivenBack { which, name, owner, ttl, then, late }).await? {
-            true => Ok(()),
-            false => Err(not_held(name)),
-        }
+        lost_unless(self.release(GivenBack { which, name, owner, ttl, then, late }).await?, name)
     }
 
     /// Renews the lease. If a majority confirms it, restores it on the nodes that have lost it; these do not count in
     /// this round. Returns the new version, or `None` if the lock is lost.
-    pub(super) async fn renew(&self, claim: &Claim<'_>) -> Result<Option<Version>> {
-        let Claim { name, owner, ttl, .. } = *claim;
+    pub(super) async fn renew(
+        &self,
+        terms: &Terms,
+        identity: &Identity,
+    ) -> Result<Option<Version>> {
+        let Terms { ref name, owner, ttl, .. } = *terms;
         let version = Version::next();
         let (limit, ttl_ms) = (self.limit(ttl), millis(ttl.get()));
         let (keys, owned_by) = (self.keys(name), self.format.owner(owner));
@@ -288,7 +281,7 @@ impl Inner {
         hear_out(asked);
         let renewed = self.answer("renew", name, &poll)?;
         if renewed && !poll.no.is_empty() {
-            let ask = self.ask_for(claim, None);
+            let ask = self.ask_for(terms, identity, None);
             let asked = self.ask_some(poll.no, |node| {
                 let ask = Arc::clone(&ask);
                 async move { node.put_back(limit, &ask).await }
@@ -308,8 +301,8 @@ impl Inner {
     ) -> Result<RedlockLease, Failed> {
         let counted_from = Instant::now();
         let (name, ttl, identity) = (request.name(), request.ttl(), request.identity());
-        let (limit, ask) =
-            (self.limit(ttl), self.ask_for(&Claim { name, owner, ttl, identity }, place));
+        let terms = Terms::new(name, owner, ttl, counted_from);
+        let (limit, ask) = (self.limit(ttl), self.ask_for(&terms, identity, place));
         let mut asked = self.ask_all(|node| {
             let ask = Arc::clone(&ask);
             async move { node.acquire(limit, &ask).await }
@@ -321,10 +314,7 @@ impl Inner {
         if tally.has_quorum() && self.is_worth_it(counted_from, ttl) {
             return Ok(RedlockLease {
                 store: Arc::clone(self),
-                name: name.clone(),
-                owner,
-                ttl,
-                counted_from,
+                terms,
                 identity: Arc::clone(identity),
                 version: Version::first(),
                 place: place.map(<[u8]>::to_vec),
@@ -361,12 +351,12 @@ impl Inner {
 
     /// An owner that was released never acquires again.
     fn owner_of_round(&self, request: &Request) -> OwnerId {
-        let spent = self.spent.lock().unwrap_or_else(PoisonError::into_inner);
+        let spent = self.spent.lock();
         if spent.contains(&request.owner()) { OwnerId::random() } else { request.owner() }
     }
 
     fn note_spent(&self, owner: OwnerId) {
-        let mut spent = self.spent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut spent = self.spent.lock();
         spent.truncate(SPENT_MAX - 1);
         spent.push_front(owner);
     }
@@ -392,7 +382,7 @@ impl Waiting {
     fn of(request: &Request) -> Self {
         let waits = request.is_waiting();
         let id = waits.then(|| OwnerId::random().to_hex().into_bytes());
-        Self { id, place: None, failed_rounds: 0 }
+        Self { id, place: None, backoff: Backoff::default() }
     }
 
     /// The pause before the next round, unless a notification comes first. `None`: too few nodes vote, and no
@@ -405,16 +395,14 @@ impl Waiting {
         }
         let free_in = tally.free_in_ms()?;
         if tally.holder(format.owner_len()).is_some() {
-            self.failed_rounds = 0;
+            self.backoff = Backoff::default();
             // Another library's release sends no notification.
             let look = if format.is_foreign() { POLL } else { TICK };
             return Some(Duration::from_millis(free_in + 1).min(rng::jitter(look)));
         }
         // No client has a majority: exponential back-off with jitter, from about one round trip.
-        let pause =
-            (*took).clamp(RETRY.0, RETRY.1 / 16) * 2_u32.saturating_pow(self.failed_rounds.min(16));
-        self.failed_rounds += 1;
-        Some(rng::jitter(pause.min(RETRY.1)))
+        let first = (*took).clamp(RETRY.first, RETRY.max / 16);
+        Some(self.backoff.next(Pauses { first, ..RETRY }))
     }
 }
 
@@ -557,15 +545,12 @@ impl Backend for Redlock {
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedlockLease> {
         self.inner.check(ttl)?;
-        let (counted_from, identity) = (Instant::now(), Arc::<Identity>::default());
-        let renewed = self.inner.renew(&Claim { name, owner, ttl, identity: &identity }).await?;
+        let (terms, identity) = (Terms::new(name, owner, ttl, Instant::now()), Arc::default());
+        let renewed = self.inner.renew(&terms, &identity).await?;
         Ok(RedlockLease {
             version: renewed.ok_or_else(|| not_held(name))?,
             store: Arc::clone(&self.inner),
-            name: name.clone(),
-            owner,
-            ttl,
-            counted_from,
+            terms,
             identity,
             place: None,
             late: Late::default(),

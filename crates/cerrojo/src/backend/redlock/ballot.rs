@@ -12,6 +12,7 @@ use super::{
 use crate::{
     backend::redis::{error::RedisError, format::Seen},
     clock::{self, Instant},
+    kit::error::StoreError,
 };
 
 /// The number of nodes.

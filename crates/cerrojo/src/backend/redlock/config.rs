@@ -1,19 +1,18 @@
 //! Which nodes there are and how to use them: the URL, and the same in a builder.
 
-use std::{collections::BTreeMap, time::Duration};
-
-use percent_encoding::percent_decode_str;
+use std::time::Duration;
 
 use super::Redlock;
 use crate::{
     Error, ErrorKind, Result, Ttl,
     backend::redis::{config as single, config::Servers},
+    kit::url::{Options, Parsed, Parts, decoded},
 };
 
 /// Opens a [`Redlock`] store.
 #[derive(Clone, Debug)]
 pub struct Builder {
-    nodes: std::result::Result<Vec<single::Config>, String>,
+    nodes: Parsed<Vec<single::Config>>,
     pub(super) settings: Settings,
 }
 
@@ -128,7 +127,7 @@ fn invalid(why: &str) -> Error {
 }
 
 /// Refuses nodes that cannot form a majority.
-fn check(nodes: Vec<single::Config>) -> std::result::Result<Vec<single::Config>, String> {
+fn check(nodes: Vec<single::Config>) -> Parsed<Vec<single::Config>> {
     let first = nodes.first().ok_or("no nodes: name at least one, better three or five")?;
     if nodes.iter().any(|node| (node.format, &node.space) != (first.format, &first.space)) {
         return Err("all nodes have the same `format` and `prefix`".to_owned());
@@ -149,7 +148,7 @@ fn check(nodes: Vec<single::Config>) -> std::result::Result<Vec<single::Config>,
 }
 
 /// Takes Redlock's own options out of the URL, and passes the rest to each node.
-fn parse(url: &str) -> std::result::Result<Builder, String> {
+fn parse(url: &str) -> Parsed<Builder> {
     crate::kit::url::checked(url)?;
     let (scheme, rest) = url.split_once("://").ok_or("a URL begins with redlock://")?;
     let scheme = match scheme {
@@ -157,19 +156,15 @@ fn parse(url: &str) -> std::result::Result<Builder, String> {
         "redlocks" => "rediss",
         _ => return Err("a URL begins with redlock:// or redlocks://".to_owned()),
     };
-    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let (login, hosts) = match authority.rsplit_once('@') {
-        Some((login, hosts)) => (format!("{login}@"), hosts),
-        None => (String::new(), authority),
-    };
-    let (own, theirs) = split(query)?;
+    let Parts { login, hosts, path, query } = Parts::of(rest);
+    let login = login.map(|login| format!("{login}@")).unwrap_or_default();
+    let (mut own, theirs) = split(query)?;
     let hosts = hosts.split(',').filter(|host| !host.is_empty());
     let named = hosts.map(|host| format!("{scheme}://{login}{host}/{path}?{theirs}"));
-    let listed = own.get("nodes").map(String::as_str).unwrap_or_default();
+    let listed = own.take("nodes").unwrap_or_default();
     let listed = listed.split_ascii_whitespace().map(str::to_owned);
     let builder = Builder::of_nodes(named.chain(listed));
-    Ok(Builder { settings: settings(&own)?, ..builder })
+    Ok(Builder { settings: settings(own)?, ..builder })
 }
 
 const OWN: [&str; 6] = [
@@ -182,24 +177,21 @@ const OWN: [&str; 6] = [
 ];
 
 /// Our options, decoded, and the text of the others.
-fn split(query: &str) -> std::result::Result<(BTreeMap<&str, String>, String), String> {
+fn split(query: &str) -> Parsed<(Options, String)> {
     let is_own = |pair: &&str| pair.split_once('=').is_some_and(|(name, _)| OWN.contains(&name));
     let (own, theirs): (Vec<_>, Vec<_>) =
         query.split('&').filter(|pair| !pair.is_empty()).partition(is_own);
-    let mut options = BTreeMap::new();
+    let mut options = Options::default();
     for (name, value) in own.iter().filter_map(|pair| pair.split_once('=')) {
-        let value = percent_decode_str(value).decode_utf8();
-        let value = value.map_err(|_| format!("the option `{name}` is not UTF-8"))?;
-        if options.insert(name, value.into_owned()).is_some() {
-            return Err(format!("the option `{name}` stands there twice"));
-        }
+        let value = decoded(value).map_err(|_| format!("the option `{name}` is not UTF-8"))?;
+        options.insert(name, value)?;
     }
     Ok((options, theirs.join("&")))
 }
 
-fn settings(own: &BTreeMap<&str, String>) -> std::result::Result<Settings, String> {
-    let length = |name: &str| {
-        let number = own.get(name).map(|text| text.parse().map(Duration::from_millis));
+fn settings(mut own: Options) -> Parsed<Settings> {
+    let mut length = |name: &str| {
+        let number = own.take(name).map(|text| text.parse().map(Duration::from_millis));
         number.transpose().map_err(|_| format!("`{name}` is a number of milliseconds"))
     };
     let default = Settings::default();
@@ -213,7 +205,7 @@ fn settings(own: &BTreeMap<&str, String>) -> std::result::Result<Settings, Strin
     })
 }
 
-fn checked_limit(limit: Duration) -> std::result::Result<Duration, String> {
+fn checked_limit(limit: Duration) -> Parsed<Duration> {
     match limit.is_zero() {
         true => Err("`node_limit_ms` is 1 or more: nobody answers in no time".to_owned()),
         false => Ok(limit),
@@ -224,7 +216,7 @@ fn checked_limit(limit: Duration) -> std::result::Result<Duration, String> {
 mod tests {
     use super::*;
 
-    fn nodes(url: &str) -> std::result::Result<Vec<single::Config>, String> {
+    fn nodes(url: &str) -> Parsed<Vec<single::Config>> {
         parse(url).and_then(|builder| builder.nodes).and_then(check)
     }
 

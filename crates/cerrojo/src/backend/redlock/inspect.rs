@@ -13,9 +13,10 @@ use crate::{
         breaking::Breaking,
         error::RedisError,
         format::{self, Seen},
-        script as single,
+        scan, script as single,
     },
     clock::Instant,
+    kit::error::StoreError,
     spi::{Break, Inspect},
 };
 
@@ -158,14 +159,7 @@ impl Inspect for Redlock {
         if inner.nodes.len() - failures.len() < inner.count().quorum() {
             return Err(unanswered(ErrorKind::Unavailable, &failures));
         }
-        let mut holders = Vec::new();
-        for name in names.iter().filter(|name| after.is_none_or(|after| *name > after)) {
-            if holders.len() >= limit {
-                break;
-            }
-            holders.extend(self.holder(name).await?);
-        }
-        Ok(holders)
+        scan::holders(self, names, after, limit).await
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
@@ -174,10 +168,6 @@ impl Inspect for Redlock {
 
     /// Reads first, so that a slow node does not break the next holder's lock.
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let when = match when {
-            Break::AtExpiry => "at expiry",
-            Break::Now => "now",
-        };
         let (inner, limit) = (&self.inner, self.inner.call_limit);
         let seen = inner.look(name).await?;
         if seen.is_empty() {
@@ -188,10 +178,8 @@ impl Inspect for Redlock {
             Some(holder) => vec![holder],
             None => seen.iter().map(|seen| inner.owner_of(seen)).collect(),
         };
-        let (look, owner_len) = (inner.call(&single::HOLDER, name, b""), inner.format.owner_len());
-        let mut take = inner.call(&single::BREAK, name, b"");
-        take.arg(owner_len).arg(when);
-        let breaking = Arc::new((Breaking { look, take, owner_len }, owners));
+        let [look, take] = [&single::HOLDER, &single::BREAK].map(|it| inner.call(it, name, b""));
+        let breaking = Arc::new((Breaking::new(look, take, inner.format, when), owners));
         let asked = inner.ask_all(|node| {
             let breaking = Arc::clone(&breaking);
             async move { node.take_away(limit, &breaking.0, &breaking.1).await }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use super::{
-    backend::{Claim, GivenBack, Inner, Then},
+    backend::{GivenBack, Inner, Then},
     ballot::Late,
     version::{Version, Which},
 };
 use crate::{
-    Identity, LockName, NoToken, OwnerId, Result, Ttl,
+    Identity, NoToken, Result,
     clock::Instant,
+    kit::lease::{Terms, lost_unless, methods_from_terms},
     spi::{Lease, not_held},
 };
 
@@ -17,10 +18,7 @@ use crate::{
 #[derive(Debug)]
 pub struct RedlockLease {
     pub(super) store: Arc<Inner>,
-    pub(super) name: LockName,
-    pub(super) owner: OwnerId,
-    pub(super) ttl: Ttl,
-    pub(super) counted_from: Instant,
+    pub(super) terms: Terms,
     pub(super) identity: Arc<Identity>,
     /// As it was seen last.
     pub(super) version: Version,
@@ -32,43 +30,25 @@ pub struct RedlockLease {
 
 impl RedlockLease {
     async fn give_back(&self, which: Which) -> Result<()> {
-        let Self { name, owner, ttl, late, .. } = self;
+        let (Terms { name, owner, ttl, .. }, late) = (&self.terms, &self.late);
         let then = Then::Call(self.place.as_deref());
         let given_back = GivenBack { which, name, owner: *owner, ttl: *ttl, then, late };
-        match self.store.release(given_back).await? {
-            true => Ok(()),
-            false => Err(not_held(&self.name)),
-        }
+        lost_unless(self.store.release(given_back).await?, name)
     }
 }
 
 impl Lease for RedlockLease {
     type Token = NoToken;
 
-    fn owner(&self) -> OwnerId {
-        self.owner
-    }
+    methods_from_terms!();
 
     fn grant(&self) {}
 
-    fn counted_from(&self) -> Instant {
-        self.counted_from
-    }
-
-    fn ttl(&self) -> Ttl {
-        self.ttl
-    }
-
-    fn ends_by_itself(&self) -> bool {
-        true
-    }
-
     async fn renew(&mut self) -> Result<()> {
         let counted_from = Instant::now();
-        let Self { name, owner, ttl, identity, .. } = &*self;
-        let renewed = self.store.renew(&Claim { name, owner: *owner, ttl: *ttl, identity }).await?;
-        self.version = renewed.ok_or_else(|| not_held(&self.name))?;
-        self.counted_from = counted_from;
+        let renewed = self.store.renew(&self.terms, &self.identity).await?;
+        self.version = renewed.ok_or_else(|| not_held(&self.terms.name))?;
+        self.terms.renewed(counted_from);
         Ok(())
     }
 

@@ -4,10 +4,7 @@
 //! [mark](super::mark) in the node's data records since when it has lost nothing. If that is less than the grace, the
 //! node has no vote. It still takes renewals and restored leases.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use redis::{Cmd, Value};
 
@@ -19,6 +16,7 @@ use crate::{
         link::{Asks, Inspects},
     },
     clock::Instant,
+    kit::mutex::Mutex,
 };
 
 /// How often a node in use is checked.
@@ -173,7 +171,7 @@ impl Register {
 
     /// Until when the node has no vote, if it has none now.
     pub(super) fn quarantined_until(&self, number: usize) -> Option<Instant> {
-        let known = self.known();
+        let known = self.known.lock();
         let kept_since = known.kept_since(number)?;
         let until = known.graces.over_at(|grace| kept_since.plus(grace));
         (Instant::now() < until).then_some(until)
@@ -181,14 +179,14 @@ impl Register {
 
     /// Whether a check is due. True for one caller only.
     pub(super) fn is_look_due(&self, number: usize) -> bool {
-        let (mut known, now) = (self.known(), Instant::now());
+        let (mut known, now) = (self.known.lock(), Instant::now());
         let look = known.nodes.get_mut(number).and_then(|known| known.look.as_mut());
         look.filter(|look| look.next <= now).map(|look| look.next = now + LOOK).is_some()
     }
 
     /// The node's wall clock now, unless it has jumped.
     pub(super) fn time_of(&self, number: usize) -> Duration {
-        let time = self.known().nodes.get(number).and_then(|known| known.time);
+        let time = self.known.lock().nodes.get(number).and_then(|known| known.time);
         time.map(|(time, at)| time + Instant::now().since(at)).unwrap_or_default()
     }
 
@@ -203,7 +201,7 @@ impl Register {
         let Some(run_id) = info.run_id() else {
             return Err(RedisError::Anonymous);
         };
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let mut others = known.nodes.iter().enumerate().filter(|(other, _)| *other != number);
         if let Some((_, twin)) = others.find(|(_, known)| known.run_id.as_deref() == Some(run_id)) {
             return Err(RedisError::Twin(twin.place.clone()));
@@ -220,7 +218,7 @@ impl Register {
     }
 
     fn question(&self, number: usize, info: &Info) -> Cmd {
-        let (known, life) = (self.known(), Life::of(info));
+        let (known, life) = (self.known.lock(), Life::of(info));
         let node = known.nodes.get(number);
         let seen = node.and_then(Known::seen);
         let kept_for = match (seen, node) {
@@ -240,7 +238,7 @@ impl Register {
 
     fn hear(&self, number: usize, info: &Info, answer: Option<&Value>) -> Result<(), RedisError> {
         let told = answer.map(mark::told).transpose()?;
-        let (mut known, life) = (self.known(), Life::of(info));
+        let (mut known, life) = (self.known.lock(), Life::of(info));
         if let Some(told) = &told {
             known.graces.learn(told);
         }
@@ -260,10 +258,6 @@ impl Register {
         let next = Instant::now() + LOOK;
         node.look = Some(Look { life, kept_since, marked_since, seen, next });
         Ok(())
-    }
-
-    fn known(&self) -> MutexGuard<'_, AllKnown> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

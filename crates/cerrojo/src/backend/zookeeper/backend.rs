@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
-    kit::sessions::{Home, SessionEnd, SessionStore, Sessions, Sharing, WAITING},
+    kit::{
+        error::StoreError,
+        sessions::{Home, SessionEnd, SessionStore, Sessions, Sharing, WAITING},
+    },
 };
 
 /// Locks in ZooKeeper. Clones share their sessions.

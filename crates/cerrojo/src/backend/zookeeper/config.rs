@@ -8,8 +8,9 @@ use super::{ZooKeeper, error::ZkError, format::Format};
 use crate::{
     Result,
     kit::{
+        error::StoreError,
         sessions::Sharing,
-        url::{self, Options, Parsed, Tls, Url, checked_limit, decoded},
+        url::{self, Parsed, Tls, Url, checked_limit, decoded},
     },
 };
 
@@ -126,11 +127,8 @@ impl Builder {
 /// The URL itself is not repeated: it may hold a password.
 pub(super) fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
-    let is_encrypted = match url.scheme {
-        "zookeeper" => false,
-        "zookeepers" => true,
-        scheme => return Err(format!("no scheme `{scheme}`; there are zookeeper, zookeepers")),
-    };
+    let is_encrypted =
+        url::choose("scheme", url.scheme, &[("zookeeper", false), ("zookeepers", true)])?;
     let path = Some(url.path).filter(|path| !path.is_empty());
     let root =
         path.map_or(Ok(ROOT.to_owned()), |path| Ok::<_, String>(format!("/{}", decoded(path)?)));
@@ -140,7 +138,7 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
         login: url.login.map(|login| checked_login(decoded(login)?)).transpose()?,
         tls: if is_encrypted { Some(options.tls()?) } else { None },
         root: checked_root(&root?)?,
-        format: format(options)?,
+        format: options.one_of("format", &Format::ALL)?,
         acl: options.take("acl").map(|text| acl(&text)).transpose()?,
         sharing: Sharing::named(options.take("sessions").as_deref())?,
         call_limit: options.call_limit(CALL_LIMIT)?,
@@ -211,16 +209,6 @@ fn right(letter: char) -> Option<Permission> {
         'a' => Permission::ADMIN,
         _ => return None,
     })
-}
-
-fn format(options: &mut Options) -> Parsed<Format> {
-    let wanted = options.take("format");
-    let wanted = wanted.as_deref().unwrap_or("cerrojo");
-    let known = Format::ALL.iter().find(|(name, _)| *name == wanted);
-    let names = Format::ALL.map(|(name, _)| name).join(", ");
-    known
-        .map(|(_, format)| *format)
-        .ok_or_else(|| format!("no format `{wanted}`; there are {names}"))
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! What can go wrong with the servers, and what that means to a caller.
 
-use std::{sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use zookeeper_client::Error as Driver;
 
-use crate::{Error, ErrorKind, LockName, StoreId, fence::Stale};
+use crate::{Error, ErrorKind, LockName, StoreId, fence::Stale, kit::error::StoreError};
 
 /// The code by which a server refuses an ephemeral node to a session that it alone knows.
 const LOCAL_SESSION: i32 = -120;
@@ -14,12 +14,8 @@ pub(super) enum ZkError {
     #[error("{0}")]
     Config(String),
     #[cfg(feature = "zookeeper-tls")]
-    #[error("cannot read {path}: {error}")]
-    Pem {
-        path: std::path::PathBuf,
-        #[source]
-        error: std::io::Error,
-    },
+    #[error(transparent)]
+    Pem(#[from] crate::kit::certificates::Unreadable),
     #[cfg(feature = "zookeeper-tls")]
     #[error("TLS cannot be set up: {0}")]
     Tls(#[source] Driver),
@@ -73,21 +69,6 @@ pub(super) enum ZkError {
 }
 
 impl ZkError {
-    /// The error that the user sees, naming the servers.
-    pub(super) fn at(self, place: &str) -> Error {
-        let message = format!("zookeeper at {place}: {self}{}", self.advice());
-        let error = Error::new(self.kind(), message);
-        match self {
-            Self::Stale(stale) => error.with_source(stale),
-            other => error.telling(other),
-        }
-    }
-
-    /// For what is wrong before there is a server.
-    pub(super) fn plain(self) -> Error {
-        Error::new(self.kind(), format!("zookeeper: {self}")).telling(self)
-    }
-
     /// For a call on a lock's session, whose end means a loss.
     pub(super) fn of_session(self) -> Self {
         if self.is_end() { Self::Ended } else { self }
@@ -116,6 +97,10 @@ impl ZkError {
     pub(super) fn is_certain(&self) -> bool {
         matches!(self.kind(), ErrorKind::Unavailable | ErrorKind::Invalid | ErrorKind::Corrupt)
     }
+}
+
+impl StoreError for ZkError {
+    const STORE: &str = "zookeeper";
 
     fn kind(&self) -> ErrorKind {
         match self {
@@ -126,7 +111,7 @@ impl ZkError {
             | Self::Write(..)
             | Self::OtherStore(..) => ErrorKind::Invalid,
             #[cfg(feature = "zookeeper-tls")]
-            Self::Pem { .. } | Self::Tls(_) => ErrorKind::Invalid,
+            Self::Pem(_) | Self::Tls(_) => ErrorKind::Invalid,
             Self::Home(error) => error.kind(),
             Self::Dial(error) => kind_of_dial(error),
             Self::DialTooSlow(_) | Self::TooMany | Self::Restless(_) => ErrorKind::Unavailable,
@@ -138,8 +123,8 @@ impl ZkError {
         }
     }
 
-    fn advice(&self) -> &'static str {
-        match self {
+    fn advice(&self) -> Cow<'static, str> {
+        Cow::from(match self {
             Self::Dial(Driver::AuthFailed) => {
                 "; the login is refused, or there is none and the servers want one"
             }
@@ -159,9 +144,13 @@ impl ZkError {
             Self::Call(Driver::InvalidAcl) => {
                 "; `acl` is for a login that is missing, or a scheme that the servers do not know"
             }
-            Self::Shared(error) => error.advice(),
+            Self::Shared(error) => return error.advice(),
             _ => "",
-        }
+        })
+    }
+
+    fn stale(&self) -> Option<Stale> {
+        if let Self::Stale(stale) = self { Some(*stale) } else { None }
     }
 }
 

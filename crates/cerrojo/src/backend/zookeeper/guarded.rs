@@ -1,9 +1,6 @@
 //! Writes into the same ZooKeeper that only the holder of a lock can make.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, sync::Arc};
 
 use super::{
     backend::{ZooKeeper, ZooKeeperStore},
@@ -13,7 +10,12 @@ use super::{
     session::number,
     wire::{Content, Wire, Written},
 };
-use crate::{Claim, Error, Result, fence::Stale, kit::sessions::SessionStore, spi::Inspect};
+use crate::{
+    Claim, Error, Result,
+    fence::Stale,
+    kit::{mutex::Mutex, sessions::SessionStore},
+    spi::Inspect,
+};
 
 /// How often a write is tried while others keep changing the node's version.
 const TRIES_MAX: usize = 50;
@@ -177,13 +179,13 @@ impl HeldNode {
     async fn write_all(&self, store: &ZooKeeperStore, writes: &[Write]) -> Result<bool, ZkError> {
         self.is_readable(store, writes).await?;
         for _ in 0..TRIES_MAX {
-            let node = Arc::clone(&self.now.lock().unwrap_or_else(PoisonError::into_inner));
+            let node = Arc::clone(&self.now.lock());
             match node.write(store, writes).await? {
                 Written::Yes => return Ok(true),
                 Written::Changed => {}
                 Written::Gone => {
                     let Some(next) = held(store, &self.claim).await? else { return Ok(false) };
-                    *self.now.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+                    *self.now.lock() = Arc::new(next);
                 }
             }
         }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result,
-    kit::sessions::{Note, read},
+    kit::{note::Note, sessions::read},
     spi::{Break, Inspect},
 };
 

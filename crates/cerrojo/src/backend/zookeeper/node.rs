@@ -2,8 +2,6 @@
 //!
 //! Each write names the node's version. After an abandoned write, the next one raises the version first.
 
-use std::sync::atomic::{AtomicI32, Ordering};
-
 use zookeeper_client::Error as Driver;
 
 use super::{
@@ -12,6 +10,7 @@ use super::{
     guarded::Write,
     wire::{Content, Wire, Written},
 };
+use crate::kit::versions::Versions;
 
 /// How often raising the version is tried while others raise it too.
 const TRIES_MAX: usize = 50;
@@ -20,24 +19,7 @@ const TRIES_MAX: usize = 50;
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) path: String,
-    version: AtomicI32,
-    /// The newest version that an abandoned write names.
-    given_up: AtomicI32,
-}
-
-/// A write that counts as given up unless it is answered.
-struct UnderWay<'a> {
-    node: &'a Node,
-    version: i32,
-    is_answered: bool,
-}
-
-impl Drop for UnderWay<'_> {
-    fn drop(&mut self) {
-        if !self.is_answered {
-            self.node.given_up.fetch_max(self.version, Ordering::AcqRel);
-        }
-    }
+    versions: Versions<i32>,
 }
 
 /// Rewrites the same content, which voids requests with an older version. `None`: the node has changed or gone.
@@ -58,11 +40,7 @@ impl Node {
         read: &Content,
     ) -> Result<Option<Self>, ZkError> {
         let raised = raise(store, &path, read).await?;
-        Ok(raised.map(|version| Self {
-            path,
-            version: version.into(),
-            given_up: read.1.version.into(),
-        }))
+        Ok(raised.map(|version| Self { path, versions: Versions::new(version, read.1.version) }))
     }
 
     /// Writes if the node has its known version. Otherwise reads the new version.
@@ -71,28 +49,22 @@ impl Node {
         store: &ZooKeeperStore,
         writes: &[Write],
     ) -> Result<Written, ZkError> {
-        let last = Some(self.version.load(Ordering::Acquire)).filter(|last| self.is_free(*last));
+        let last = Some(self.versions.newest()).filter(|last| self.versions.is_safe(*last));
         let version = match last {
             None => self.next_version(store).await?,
             last => last,
         };
         let Some(version) = version else { return Ok(Written::Gone) };
-        let mut under_way = UnderWay { node: self, version, is_answered: false };
+        let pending = self.versions.pending(version);
         let write = |wire: Wire| async move {
             wire.write_if(&store.site, (&self.path, version), writes).await
         };
         let written = store.ask_once(&write).await;
-        under_way.is_answered = written.as_ref().map_or_else(ZkError::is_certain, |_| true);
-        drop(under_way);
+        pending.run_if(written.as_ref().is_err_and(|error| !error.is_certain()));
         match written? {
             Written::Changed if self.next_version(store).await?.is_none() => Ok(Written::Gone),
             written => Ok(written),
         }
-    }
-
-    /// Whether no abandoned write names this version.
-    fn is_free(&self, version: i32) -> bool {
-        version > self.given_up.load(Ordering::Acquire)
     }
 
     /// The current version, raised if an abandoned write names it. `None`: the node has gone.
@@ -100,12 +72,12 @@ impl Node {
         for _ in 0..TRIES_MAX {
             let read = |wire: Wire| async move { wire.read(&self.path).await };
             let Some(content) = store.ask_once(&read).await? else { return Ok(None) };
-            let version = match self.is_free(content.1.version) {
+            let version = match self.versions.is_safe(content.1.version) {
                 true => Some(content.1.version),
                 false => raise(store, &self.path, &content).await?,
             };
             if let Some(version) = version {
-                self.version.fetch_max(version, Ordering::AcqRel);
+                self.versions.learn(version);
                 return Ok(Some(version));
             }
         }

@@ -24,7 +24,10 @@ use super::{
 use crate::{
     LockName, OwnerId, Result, Ttl,
     clock::Instant,
-    kit::sessions::{Home, Note, Place, Session, Standing},
+    kit::{
+        note::Note,
+        sessions::{Home, Place, Session, Standing},
+    },
     spi::Request,
 };
 

@@ -8,7 +8,10 @@ use std::{
 use zookeeper_client::{Acl, Acls, CreateMode, CreateOptions};
 
 use super::{config::Config, error::ZkError, format::Format};
-use crate::{Error, LockName, kit::sessions::spelled};
+use crate::{
+    Error, LockName,
+    kit::{error::StoreError, sessions::spelled},
+};
 
 /// Beside the locks, and never the name of one.
 const STORE: &str = "!store";

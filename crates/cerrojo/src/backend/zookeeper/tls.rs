@@ -7,7 +7,7 @@ use rustls::pki_types::ServerName;
 use zookeeper_client::TlsOptions;
 
 use super::error::ZkError;
-use crate::kit::url::Tls;
+use crate::kit::{certificates::Unreadable, url::Tls};
 
 /// The files are read once.
 pub(super) fn options(tls: &Tls, servers: &str) -> Result<TlsOptions, ZkError> {
@@ -34,7 +34,7 @@ fn check(servers: &str) -> Result<(), ZkError> {
 }
 
 fn text(path: &Path) -> Result<String, ZkError> {
-    fs::read_to_string(path).map_err(|error| ZkError::Pem { path: path.to_owned(), error })
+    fs::read_to_string(path).map_err(|error| Unreadable::io(path, error).into())
 }
 
 /// The certificates that the system trusts, in the only form that the driver reads.

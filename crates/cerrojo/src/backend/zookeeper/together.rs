@@ -1,14 +1,10 @@
 //! Batches concurrent requests of one kind, as when thousands of locks are renewed.
 
-use std::{
-    fmt,
-    future::Future,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, future::Future, sync::Arc};
 
 use tokio::sync::oneshot;
 
-use crate::kit::sessions::Home;
+use crate::kit::{mutex::Mutex, sessions::Home};
 
 /// The largest batch.
 const TOGETHER_MAX: usize = 1_000;
@@ -47,7 +43,7 @@ impl<Q: Send + 'static, A: Send + 'static> Together<Q, A> {
         if add(&self.waiting, (question, tell)) {
             let waiting = Arc::clone(&self.waiting);
             self.home.spawn(async move {
-                let mut all = take(&waiting);
+                let mut all = std::mem::take(&mut *waiting.lock());
                 loop {
                     // A cancelled request must not run after its caller's next request.
                     all.retain(|(_, tell)| !tell.is_closed());
@@ -70,13 +66,9 @@ impl<Q: Send + 'static, A: Send + 'static> Together<Q, A> {
 
 /// Whether it is the first.
 fn add<T>(waiting: &Mutex<Vec<T>>, one: T) -> bool {
-    let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut waiting = waiting.lock();
     waiting.push(one);
     waiting.len() == 1
-}
-
-fn take<T>(waiting: &Mutex<Vec<T>>) -> Vec<T> {
-    std::mem::take(&mut *waiting.lock().unwrap_or_else(PoisonError::into_inner))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use super::{
 use crate::{
     ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Ttl,
     clock::Instant,
+    kit::lease::lost_unless,
     spi::{Lease, not_held},
 };
 
@@ -158,7 +159,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         let was_there = place.live.session.leave(&place.entry).await?
             || self.locks.store.remove(&self.name, self.owner).await?;
         self.place = None;
-        if was_there { Ok(()) } else { Err(not_held(&self.name)) }
+        lost_unless(was_there, &self.name)
     }
 
     /// Removes the entry only from the known session: elsewhere another process relies on it. A lock with a longer
@@ -170,7 +171,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         }
         let was_there = place.live.session.leave(&place.entry).await?;
         self.place = None;
-        if was_there { Ok(()) } else { Err(not_held(&self.name)) }
+        lost_unless(was_there, &self.name)
     }
 
     async fn detach(&mut self) -> Result<()> {

@@ -19,11 +19,14 @@ use super::{
 use crate::{
     Error, ErrorKind, LockName, OwnerId, Result,
     clock::{self, Instant},
-    runtime::rng,
+    runtime::{
+        backoff::{Backoff, Pauses},
+        rng,
+    },
 };
 
 /// The pause between attempts to remove an entry.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+const PAUSES: Pauses = Pauses::millis(50, 1_000);
 
 /// An open session. It is closed when its last user has gone, or after a TTL without a heartbeat.
 #[derive(Debug)]
@@ -180,7 +183,7 @@ impl<S: Session> Live<S> {
             beaten: Arc::clone(&beaten),
             told,
             left: Vec::new(),
-            pause: PAUSE.0,
+            backoff: Backoff::default(),
         };
         // The guards also fire when the runtime ends.
         let (end, done) = (ended.clone().drop_guard(), closed.clone().drop_guard());
@@ -303,7 +306,7 @@ struct Attendant<S: Session> {
     beaten: Arc<Beaten>,
     told: mpsc::UnboundedReceiver<Order<S::Entry>>,
     left: Vec<Chore<S::Entry>>,
-    pause: Duration,
+    backoff: Backoff,
 }
 
 impl<S: Session> Attendant<S> {
@@ -357,11 +360,10 @@ impl<S: Session> Attendant<S> {
         while let Some(at) = self.left.iter().position(|chore| chore.due <= now) {
             let mut chore = self.left.swap_remove(at);
             if is_done(&chore.what.remove_from(&*self.session).await) {
-                self.pause = PAUSE.0;
+                self.backoff = Backoff::default();
                 continue;
             }
-            chore.due = Instant::now() + rng::jitter(self.pause);
-            self.pause = (self.pause * 2).min(PAUSE.1);
+            chore.due = Instant::now() + self.backoff.next(PAUSES);
             self.left.push(chore);
             return;
         }

@@ -1,6 +1,6 @@
 //! Which session serves which TTL.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use tokio::sync::watch;
 
@@ -8,7 +8,7 @@ use super::{
     SESSIONS_MAX, Session, SessionEnd, SessionStore, home,
     live::{Live, shared},
 };
-use crate::{Error, ErrorKind, Result, Ttl, clock::Instant};
+use crate::{Error, ErrorKind, Result, Ttl, clock::Instant, kit::mutex::Mutex};
 
 /// A session that all with its TTL share, or why there is none. `None`: it is being opened.
 type Opened<S> = Option<Result<Arc<Live<S>>, Arc<Error>>>;
@@ -71,7 +71,7 @@ impl<S: SessionStore> Pool<S> {
     }
 
     fn row(self: &Arc<Self>, ttl: Ttl) -> watch::Receiver<Opened<S::Session>> {
-        let mut rows = self.rows();
+        let mut rows = self.rows.lock();
         rows.retain(Row::is_of_use);
         let serves = |row: &&Row<_>| (row.shortest..=row.ttl()).contains(&ttl);
         let found = rows.iter().find(serves).or_else(|| instead(&rows, ttl));
@@ -91,7 +91,7 @@ impl<S: SessionStore> Pool<S> {
 
     /// Keeps one session for each granted TTL: an earlier one if there is one.
     fn only_one(&self, asked: Ttl, live: Arc<Live<S::Session>>) -> Arc<Live<S::Session>> {
-        let (mut rows, granted) = (self.rows(), live.session.ttl());
+        let (mut rows, granted) = (self.rows.lock(), live.session.ttl());
         let before = rows.iter_mut().find_map(|row| {
             let before = row.live().filter(|_| row.is_of_use())?;
             if before.session.ttl() != granted {
@@ -108,16 +108,12 @@ impl<S: SessionStore> Pool<S> {
 
     /// Closes the sessions that have no other user, and waits for their end.
     pub(super) async fn close(&self) {
-        let rows = std::mem::take(&mut *self.rows());
+        let rows = std::mem::take(&mut *self.rows.lock());
         let sessions: Vec<_> = rows.iter().filter_map(Row::live).collect();
         drop(rows);
         for closed in sessions.into_iter().filter_map(Live::leave) {
             closed.cancelled().await;
         }
-    }
-
-    fn rows(&self) -> MutexGuard<'_, Vec<Row<S::Session>>> {
-        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,13 +5,16 @@ use std::{num::NonZeroU64, sync::Arc};
 use rusqlite::{OptionalExtension, params};
 
 use super::{
-    Outcome, Tables,
+    Tables,
     line::Standing,
     record::{Record, signed, unsigned},
 };
 use crate::{
     HolderInfo, LockName, OwnerId,
-    backend::local::{error::LocalError, process::Proof},
+    backend::local::{
+        error::{LocalError, Outcome},
+        process::Proof,
+    },
     spi::Break,
 };
 

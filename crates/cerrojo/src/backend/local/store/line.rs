@@ -5,13 +5,14 @@ use std::sync::Arc;
 use rusqlite::params;
 
 use super::{
-    Outcome, Tables, Wake,
+    Tables, Wake,
     leases::Ask,
     record::{read_name, read_proof, signed, unsigned},
 };
 use crate::{
     LockName, OwnerId,
     backend::local::{
+        error::Outcome,
         process::Proof,
         wake::{PEER_LIVES, PeerId},
     },

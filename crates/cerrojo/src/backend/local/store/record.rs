@@ -5,11 +5,15 @@ use std::{sync::Arc, time::Duration};
 use rusqlite::Row;
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, leases::Held};
+use super::leases::Held;
 use crate::{
     HolderInfo, Identity, LockName, OwnerId, Ttl,
-    backend::local::{error::LocalError, process::Proof},
+    backend::local::{
+        error::{LocalError, Outcome},
+        process::Proof,
+    },
     clock::Instant,
+    kit::note::Note,
 };
 
 /// One row of the table `lease`.
@@ -24,14 +28,6 @@ pub(super) struct Record {
     pub(super) broken: bool,
     identity: Identity,
     pub(super) proof: Option<Proof>,
-}
-
-/// [`Identity`] as it is stored.
-#[derive(Serialize, Deserialize)]
-struct IdentityText {
-    host: Option<String>,
-    pid: Option<u32>,
-    label: Option<String>,
 }
 
 impl Record {
@@ -49,7 +45,7 @@ impl Record {
             // A program of the first release does not note it. No TTL is longer than the longest.
             counts_from: counts_from.max(expires_at.saturating_sub(nanos(Ttl::MAX))),
             broken: row.get(5)?,
-            identity: read_identity(row.get_ref(6)?.as_str().unwrap_or_default())?,
+            identity: parse::<Note>(row.get_ref(6)?.as_str().unwrap_or_default())?.identity(),
             proof: read_proof(row.get(7)?)?,
         })
     }
@@ -82,8 +78,7 @@ impl Record {
 
 /// An identity as it is stored.
 pub(in super::super) fn write_identity(identity: &Identity) -> Arc<str> {
-    let Identity { host, pid, label } = identity.clone();
-    text_of(&IdentityText { host, pid, label })
+    text_of(&Note::new(identity))
 }
 
 /// A proof as it is stored.
@@ -94,11 +89,6 @@ pub(in super::super) fn write_proof(proof: &Proof) -> Arc<str> {
 fn text_of(value: &impl Serialize) -> Arc<str> {
     // Structs of plain fields always have a JSON text.
     serde_json::to_string(value).unwrap_or_default().into()
-}
-
-fn read_identity(text: &str) -> Outcome<Identity> {
-    let IdentityText { host, pid, label } = parse(text)?;
-    Ok(Identity { host, pid, label })
 }
 
 pub(super) fn read_proof(text: Option<String>) -> Outcome<Option<Proof>> {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use rusqlite::params;
 
 use super::{
-    Outcome, Tables,
+    Tables,
     record::{now, signed, unsigned},
 };
-use crate::clock;
+use crate::{backend::local::error::Outcome, clock};
 
 /// Two processes do not read the clocks alike.
 const SLACK: Duration = Duration::from_millis(5);

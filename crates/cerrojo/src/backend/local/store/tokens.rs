@@ -3,8 +3,11 @@
 
 use rusqlite::params;
 
-use super::{Outcome, Tables, record::signed};
-use crate::{backend::local::error::LocalError, clock};
+use super::{Tables, record::signed};
+use crate::{
+    backend::local::error::{LocalError, Outcome},
+    clock,
+};
 
 /// How far the mark is set ahead of the clock, in microseconds. After a power loss tokens run ahead of it by that much at most.
 const RESERVE_MICROS: u64 = 60_000_000;

@@ -1,4 +1,4 @@
-//! The content of an entry.
+//! The holder's identity as the stores keep it.
 
 use std::num::NonZeroU64;
 
@@ -51,6 +51,17 @@ impl Note {
     pub(crate) fn read(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
     }
+}
+
+/// The short form that PostgreSQL and Redis store: `[host, pid, label]`.
+pub(crate) fn to_array(Identity { host, pid, label }: &Identity) -> String {
+    serde_json::to_string(&(host, pid, label)).unwrap_or_default()
+}
+
+/// A malformed text gives an empty identity.
+pub(crate) fn from_array(text: &str) -> Identity {
+    let (host, pid, label) = serde_json::from_str(text).unwrap_or_default();
+    Identity { host, pid, label }
 }
 
 #[cfg(test)]

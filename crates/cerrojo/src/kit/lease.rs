@@ -1,0 +1,66 @@
+//! The part of a lease that is the same in every store that ends leases by their TTL.
+
+use crate::{
+    LockName, OwnerId, Result, Ttl,
+    clock::Instant,
+    spi::{Request, not_held},
+};
+
+/// The lock, the owner and the current TTL of a lease.
+#[derive(Debug)]
+pub(crate) struct Terms {
+    pub(crate) name: LockName,
+    pub(crate) owner: OwnerId,
+    /// The TTL that was asked for. Each renewal sets it.
+    pub(crate) ttl: Ttl,
+    /// The TTL that runs now. After a hand-over it is shorter, until the first renewal.
+    pub(crate) current_ttl: Ttl,
+    pub(crate) counted_from: Instant,
+}
+
+impl Terms {
+    pub(crate) fn new(name: &LockName, owner: OwnerId, ttl: Ttl, counted_from: Instant) -> Self {
+        Self { name: name.clone(), owner, ttl, current_ttl: ttl, counted_from }
+    }
+
+    /// The terms of a request that was sent at `sent` and granted.
+    pub(crate) fn granted(request: &Request, sent: Instant) -> Self {
+        Self::new(request.name(), request.owner(), request.ttl(), sent)
+    }
+
+    /// Records a renewal that was sent at `sent`.
+    pub(crate) fn renewed(&mut self, sent: Instant) {
+        (self.counted_from, self.current_ttl) = (sent, self.ttl);
+    }
+}
+
+/// Implements the methods of [`Lease`](crate::spi::Lease) that only read the field `terms`.
+macro_rules! methods_from_terms {
+    () => {
+        fn owner(&self) -> $crate::OwnerId {
+            self.terms.owner
+        }
+
+        fn counted_from(&self) -> $crate::Instant {
+            self.terms.counted_from
+        }
+
+        fn ttl(&self) -> $crate::Ttl {
+            self.terms.current_ttl
+        }
+
+        fn is_provisional(&self) -> bool {
+            self.terms.current_ttl < self.terms.ttl
+        }
+
+        fn ends_by_itself(&self) -> bool {
+            true
+        }
+    };
+}
+pub(crate) use methods_from_terms;
+
+/// The result of a release: an error unless the owner held the lock.
+pub(crate) fn lost_unless(was_held: bool, name: &LockName) -> Result<()> {
+    if was_held { Ok(()) } else { Err(not_held(name)) }
+}
