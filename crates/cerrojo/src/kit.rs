@@ -16,7 +16,6 @@ pub(crate) mod certificates;
 pub(crate) mod cryptography;
 pub(crate) mod error;
 pub(crate) mod lease;
-pub(crate) mod line;
 pub(crate) mod mutex;
 #[cfg(any(
     feature = "etcd",
@@ -36,3 +35,4 @@ pub(crate) mod unread;
 #[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper"))]
 pub(crate) mod url;
 pub(crate) mod versions;
+pub(crate) mod waiters;

@@ -12,28 +12,29 @@
 //!
 //! The recipe is that of the `concurrency` package; the proof before a grant, and how late requests are kept from taking effect, are our own.
 
-mod alive;
 mod backend;
 mod batch;
+mod builder;
+mod client;
 mod config;
 mod connection;
 mod dial;
 mod entry;
 mod error;
 mod guarded;
-mod identity;
+mod handshake;
+mod heartbeat;
 mod inspect;
 mod keys;
 mod link;
 mod plain;
-mod roomless;
 mod session;
 mod silence;
 mod watches;
 mod wire;
 
 pub use backend::{Etcd, EtcdStore};
-pub use config::Builder;
+pub use builder::Builder;
 pub use entry::Entry;
 pub use guarded::{HeldKey, Writes};
 pub use session::EtcdSession;

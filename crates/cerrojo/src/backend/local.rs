@@ -15,21 +15,24 @@
 //! * The queues are in the store, so a lost wake-up costs [`TICK`] at most.
 
 mod backend;
+mod builder;
+mod client;
 mod config;
-mod desk;
+mod database;
 mod error;
 mod folder;
 mod lease;
+mod listener;
 mod machine;
+mod maintenance;
 mod process;
 mod queue;
+mod sockets;
 mod spin;
-mod store;
-mod upkeep;
-mod wake;
+mod tables;
 mod worker;
 
 pub use backend::Local;
-pub use config::Builder;
+pub use builder::Builder;
 pub use lease::LocalLease;
-pub use wake::TICK;
+pub use listener::TICK;

@@ -14,25 +14,31 @@
 //! line with its provisional hand-over is our own.
 
 pub(super) mod answer;
-pub(super) mod backend;
+mod backend;
+pub(super) mod batch;
 pub(super) mod breaking;
+mod builder;
+mod client;
 mod cluster;
 pub(super) mod config;
 pub(super) mod dial;
-pub(super) mod ear;
 pub(super) mod error;
 pub(super) mod format;
+pub(super) mod handshake;
 pub(super) mod info;
+mod inspect;
 mod lease;
 pub(super) mod link;
+pub(super) mod listener;
 mod replicas;
 pub(super) mod scan;
 pub(super) mod script;
 mod sentinels;
 mod server;
-pub(super) mod together;
+pub(super) mod timing;
 
-pub use backend::{Redis, TICK};
-pub use config::Builder;
+pub use backend::Redis;
+pub use builder::Builder;
 pub use format::Format;
 pub use lease::RedisLease;
+pub use timing::TICK;

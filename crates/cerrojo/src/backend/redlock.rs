@@ -13,17 +13,20 @@
 
 mod backend;
 mod ballot;
+mod builder;
+mod client;
 mod config;
 mod inspect;
 mod lease;
 mod mark;
 mod node;
 mod quarantine;
+mod round;
 mod script;
 mod summary;
 mod version;
 
 pub use backend::Redlock;
-pub use config::Builder;
+pub use builder::Builder;
 pub use lease::RedlockLease;
 pub use summary::{Failure, Status, Summary};

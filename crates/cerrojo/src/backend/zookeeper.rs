@@ -13,25 +13,26 @@
 //! * There is one connection for each TTL in use, and one more.
 
 mod backend;
+mod batch;
+mod builder;
 mod config;
+mod connection;
 mod dial;
 mod entry;
 mod error;
 mod format;
 mod guarded;
 mod inspect;
-mod line;
 mod node;
+mod queue;
 mod session;
-mod shared;
-mod site;
+mod shared_connection;
 #[cfg(feature = "zookeeper-tls")]
 mod tls;
-mod together;
-mod wire;
+mod tree;
 
 pub use backend::{ZooKeeper, ZooKeeperStore};
-pub use config::Builder;
+pub use builder::Builder;
 pub use entry::Entry;
 pub use format::Format;
 pub use guarded::{HeldNode, Writes};

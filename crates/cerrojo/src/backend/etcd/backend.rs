@@ -1,20 +1,14 @@
 //! The store: opening it, and sessions in it.
 
-use std::{fmt, sync::Arc};
-
-use tokio_util::task::TaskTracker;
+use std::sync::Arc;
 
 use super::{
-    batch::Batches,
-    config::{Builder, Config},
-    entry::Notes,
+    client::Inner,
+    config::Config,
     error::EtcdError,
-    identity,
-    keys::{Space, owner_of},
-    link::Link,
-    session::{EtcdSession, STANDS},
-    watches::Watches,
-    wire::{KeyValue, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, TxnRequest},
+    keys::{STANDS, owner_of},
+    session::EtcdSession,
+    wire::{KeyValue, LeaseGrantRequest, RangeRequest, TxnRequest},
 };
 use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
@@ -34,82 +28,10 @@ pub struct EtcdStore {
     id: StoreId,
 }
 
-/// The state that the store and its sessions share.
-pub(super) struct Inner {
-    pub(super) link: Arc<Link>,
-    pub(super) batches: Batches,
-    pub(super) watches: Watches,
-    pub(super) space: Space,
-    pub(super) notes: Notes,
-    /// The cluster's address, for messages.
-    pub(super) place: String,
-    /// The tasks that revoke empty leases.
-    ending: TaskTracker,
-}
-
-impl fmt::Debug for Inner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Etcd").field("place", &self.place).finish_non_exhaustive()
-    }
-}
-
-impl Inner {
-    fn new(config: &Config) -> Result<Self, EtcdError> {
-        let link = Arc::new(Link::new(config)?);
-        let members: Vec<_> = config.members.iter().map(ToString::to_string).collect();
-        Ok(Self {
-            batches: Batches::new(Arc::clone(&link), config.call_limit * 4),
-            watches: Watches::new(Arc::clone(&link), &config.space, config.call_limit),
-            link,
-            space: config.space.clone(),
-            notes: Notes::default(),
-            place: members.join(","),
-            ending: TaskTracker::new(),
-        })
-    }
-
-    /// Revokes the lease if it belonged to a detached lock. Such a lease has no other lock and no other user.
-    pub(super) fn end_if_it_stands(&self, lease: i64) {
-        let (link, key) = (Arc::clone(&self.link), self.space.session(lease));
-        self.link.home.spawn(self.ending.track_future(async move {
-            let session = link.ask(RangeRequest::one(&key)).await;
-            if session.is_ok_and(|it| it.one().is_some_and(|it| it.value == STANDS)) {
-                // If this fails, the TTL ends the lease.
-                drop(link.ask(LeaseRevokeRequest { id: lease }).await);
-            }
-        }));
-    }
-}
-
 impl Etcd {
-    /// Connects to the cluster that the URL names, as in `etcd://host:port,host:port,host:port`.
-    ///
-    /// `etcd://[user:password@]host[:port][,...][/prefix][?options]`, and `etcds:` for TLS. The options are those of [`Builder`], and with TLS files in
-    /// PEM form: `ca`, `cert` and `key`. docs/backends/etcd.md has all of them.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a wrong URL, and when it does not let us in;
-    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when no member can be reached that has a leader.
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(url: &str) -> Result<Self> {
-        Self::builder(url).connect().await
-    }
-
-    /// For settings that do not belong into a URL, such as a password. Does no I/O.
-    #[must_use]
-    pub fn builder(url: &str) -> Builder {
-        Builder::new(url)
-    }
-
     pub(super) async fn open(config: Config) -> Result<Self> {
         let inner = Arc::new(Inner::new(&config).map_err(EtcdError::plain)?);
-        let id = identity::establish(&inner.link, &inner.space).await;
-        let id = id.at(&inner.place)?;
-        inner.link.expect(id);
+        let id = inner.link.identify().await.at(&inner.place)?;
         Ok(Self::new(EtcdStore { inner, id }, config.sharing))
     }
 }

@@ -1,25 +1,17 @@
-//! Where the cluster is and how to use it: the URL, and the same in a builder.
+//! The store's settings, and how they are read from a URL.
 
 use std::{fmt, time::Duration};
 
-use super::{Etcd, error::EtcdError, keys::Space};
-use crate::{
-    Result,
-    kit::{
-        error::StoreError,
-        sessions::Sharing,
-        url::{self, Options, Parsed, Tls, Url, checked_limit, checked_password, decoded},
-    },
+use super::keys::Space;
+use crate::kit::{
+    sessions::Sharing,
+    url::{self, Options, Parsed, Tls, Url, decoded},
 };
 
 /// The port of a member that names none.
 const PORT: u16 = 2379;
 const PREFIX: &str = "cerrojo/";
 const CALL_LIMIT: Duration = Duration::from_secs(1);
-
-/// Opens an [`Etcd`] store.
-#[derive(Clone, Debug)]
-pub struct Builder(Parsed<Config>);
 
 /// Everything that a connection and a lock need to know.
 #[derive(Clone, Debug)]
@@ -58,55 +50,6 @@ pub(super) struct Login {
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
-    }
-}
-
-impl Builder {
-    pub(super) fn new(url: &str) -> Self {
-        Self(parse(url))
-    }
-
-    /// The prefix of all keys, `cerrojo/` by default. It is used as given, and should usually end with a slash. With an
-    /// empty prefix, or another program's, locks are shared with `etcdctl lock` and other users of etcd's recipe.
-    #[must_use]
-    pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        Self(self.0.and_then(|config| Ok(Config { space: Space::new(prefix.into())?, ..config })))
-    }
-
-    /// The user and the password; a URL shows up in places where a password should not.
-    #[must_use]
-    pub fn login(self, user: impl Into<String>, password: impl Into<String>) -> Self {
-        let login = Login { user: user.into(), password: password.into() };
-        Self(self.0.and_then(|config| {
-            checked_password(&login.password)?;
-            Ok(Config { login: Some(login), ..config })
-        }))
-    }
-
-    /// Which locks share a session: those with the same TTL, unless set.
-    #[must_use]
-    pub fn sharing(self, sharing: Sharing) -> Self {
-        Self(self.0.map(|config| Config { sharing, ..config }))
-    }
-
-    /// How long a member of the cluster may leave calls unanswered before another one is asked, 1 s unless set; from 10 ms to 1 minute. No call
-    /// takes longer than twice that, or four times with the time that it waits for others: its outcome is unknown then.
-    #[must_use]
-    pub fn call_limit(self, limit: Duration) -> Self {
-        Self(self.0.and_then(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config })))
-    }
-
-    /// Connects, and checks that what answers is an etcd that lets us in.
-    ///
-    /// # Errors
-    ///
-    /// As [`Etcd::connect`].
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(self) -> Result<Etcd> {
-        Etcd::open(self.0.map_err(|why| EtcdError::Config(why).plain())?).await
     }
 }
 

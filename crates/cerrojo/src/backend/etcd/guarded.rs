@@ -3,7 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use super::{
-    backend::{Etcd, Inner},
+    backend::Etcd,
+    client::Inner,
     error::EtcdError,
     keys::owner_of,
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},

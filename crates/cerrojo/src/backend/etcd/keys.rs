@@ -5,7 +5,7 @@
 
 use super::wire::{KeyValue, Keys};
 use crate::{
-    LockName, OwnerId,
+    LockName, OwnerId, Result,
     kit::sessions::{read, spelled},
 };
 
@@ -77,6 +77,9 @@ pub(super) fn owner_of(key: &[u8]) -> Option<OwnerId> {
     let (_, owner) = std::str::from_utf8(key).ok()?.rsplit_once('/')?;
     owner.parse().ok()
 }
+
+/// The value of a detached session's key. Other sessions have an empty value.
+pub(super) const STANDS: &[u8] = b"stands";
 
 #[cfg(test)]
 mod tests {

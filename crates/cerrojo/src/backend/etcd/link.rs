@@ -15,9 +15,9 @@ use super::{
     connection::{ANSWER_MAX, Connection},
     dial::Dial,
     error::EtcdError,
-    identity::{self, About},
+    handshake::{self, About},
     keys::Space,
-    wire::Call,
+    wire::{Call, RangeRequest},
 };
 use crate::{
     ErrorKind, StoreId,
@@ -74,9 +74,17 @@ impl Link {
         })
     }
 
-    /// From now on members of another store are refused.
-    pub(super) fn expect(&self, store: StoreId) {
-        self.to.store.get_or_init(|| store);
+    /// Reads the store's id, or creates it; in a race the first writer wins. Other stores are refused from then on.
+    pub(super) async fn identify(&self) -> Result<StoreId, EtcdError> {
+        let space = &self.to.space;
+        loop {
+            let about = About::ask(&*self.connection().await?, space).await?;
+            if let Some(store) = about.store() {
+                return Ok(*self.to.store.get_or_init(|| store));
+            }
+            let later = self.ask(RangeRequest::one(&space.store())).await?.revision();
+            self.ask(about.new_id(space, later)).await?;
+        }
     }
 
     /// Records a revision. A member that later reports a lower one has been restored.
@@ -198,13 +206,13 @@ impl Cluster {
         let seen = self.seen.load(Ordering::Acquire);
         let mut about = About::ask(&connection, &self.space).await?;
         if about.revision() < seen {
-            identity::catch_up(&connection, &self.space).await?;
+            handshake::catch_up(&connection, &self.space).await?;
             about = About::ask(&connection, &self.space).await?;
         }
         if let Some(store) = self.store.get()
             && (about.revision() < seen || about.store() != Some(*store))
         {
-            let disowned = identity::disown(&connection, &self.space, (&about, *store)).await;
+            let disowned = handshake::disown(&connection, &self.space, (&about, *store)).await;
             tell!(debug, ?disowned, "etcd: another store than before");
             return Err(EtcdError::AnotherStore);
         }

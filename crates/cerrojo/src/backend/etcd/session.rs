@@ -3,12 +3,11 @@
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
-    alive::Alive,
-    backend::Inner,
+    client::Inner,
     entry::{Entry, is_broken, moves},
     error::EtcdError,
-    keys::owner_of,
-    roomless::NoRoom,
+    heartbeat::Alive,
+    keys::{STANDS, owner_of},
     watches::{Broken, Haste},
     wire::{
         Compare, KeyValue, Keys, LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest,
@@ -29,8 +28,6 @@ use crate::{
     spi::Request,
 };
 
-/// The value of a detached session's key. Other sessions have an empty value.
-pub(super) const STANDS: &[u8] = b"stands";
 /// How often a heartbeat is sent while the leader keeps changing.
 const BEATS_MAX: u32 = 5;
 /// The pause after a failed watch or check.
@@ -42,13 +39,14 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// request does nothing if it arrives later.
 #[derive(Debug)]
 pub struct EtcdSession {
-    pub(super) store: Arc<Inner>,
+    store: Arc<Inner>,
     lease: i64,
-    pub(super) ttl: Ttl,
+    ttl: Ttl,
     key: Vec<u8>,
     /// The value of the key.
     kind: &'static [u8],
-    pub(super) no_room: Option<NoRoom>,
+    /// The error of a full database, if the session has no lease for that reason.
+    no_room: Option<Arc<EtcdError>>,
     alive: Arc<Alive>,
     versions: Arc<Versions<i64>>,
 }
@@ -326,6 +324,26 @@ impl EtcdSession {
             }
         }
         Err(EtcdError::Leaders)
+    }
+
+    /// A session for a full database. A lock that it renews stays in its old lease.
+    pub(super) fn without_lease(store: Arc<Inner>, ttl: Ttl, why: EtcdError) -> Self {
+        let mut session = Self::new(store, 0, ttl, STANDS);
+        session.no_room = Some(Arc::new(why));
+        session
+    }
+
+    /// Restarts the TTL of the lock's current lease. That must be a detached lease of the same length.
+    async fn stay(&self, entry: &Entry, no_room: &Arc<EtcdError>) -> Result<bool, EtcdError> {
+        let link = &self.store.link;
+        let key = self.store.space.session(entry.lease);
+        let stands =
+            link.ask(RangeRequest::one(&key)).await?.one().is_some_and(|it| it.value == STANDS);
+        let sent = Instant::now();
+        if stands && Alive::new(entry.lease, self.ttl).show(link).await?.since >= sent {
+            return Ok(true);
+        }
+        Err(EtcdError::Shared(Arc::clone(no_room)))
     }
 }
 

@@ -1,5 +1,6 @@
 //! etcd's messages, and builders for transactions. `cargo xtask wire` generates the messages from `wire/etcd.proto`.
 
+mod call;
 #[allow(unreachable_pub, clippy::all, reason = "made by a program")]
 mod etcd;
 
@@ -13,13 +14,7 @@ use self::{
 };
 use super::error::EtcdError;
 
-pub(super) use self::etcd::*;
-/// A message that etcd answers.
-pub(super) trait Call: prost::Message + Clone + 'static {
-    type Answer: prost::Message + Default + 'static;
-    /// The method that it is for.
-    const PATH: &'static str;
-}
+pub(super) use self::{call::Call, etcd::*};
 
 /// All keys with one prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

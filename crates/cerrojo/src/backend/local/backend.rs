@@ -3,20 +3,20 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use super::{
-    config::{self, Builder},
+    client::Inner,
     error::LocalError,
     folder::Folder,
     lease::{LocalLease, Sent},
+    listener::{Waiter, Waiters},
     machine::Machine,
-    process::Proof,
-    store::{Ask, Granted, Held, Parting, Tables, nanos, write_identity, write_proof},
-    wake::{Sockets, Waiter, Waiters},
+    sockets::Sockets,
+    tables::{Ask, Granted, Held, Parting, Tables, nanos},
     worker::Worker,
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl, clock,
+    ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl, clock,
     kit::lease::{Terms, lost_unless},
-    spi::{Acquired, Backend, BoundTo, Break, Inspect, Refusal, Request, not_held},
+    spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
 
 /// The embedded store in one folder. Clones share one thread and one database connection.
@@ -25,124 +25,7 @@ pub struct Local {
     inner: Arc<Inner>,
 }
 
-#[derive(Debug)]
-pub(super) struct Inner {
-    folder: Folder,
-    machine: Machine,
-    store_id: StoreId,
-    worker: Worker,
-    waiters: Arc<Waiters>,
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        // After a fork the socket belongs to the parent.
-        if !self.is_inherited() {
-            self.waiters.end();
-        }
-    }
-}
-
-impl Inner {
-    pub(super) async fn call<T: Send + 'static>(
-        &self,
-        step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
-    ) -> Result<T> {
-        self.worker.call(step).await.map_err(|error| self.error(error))
-    }
-
-    /// As [`Inner::call`], for a lease that is held: see [`Worker::renew`].
-    pub(super) async fn renew<T: Send + 'static>(
-        &self,
-        step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
-    ) -> Result<T> {
-        self.worker.renew(step).await.map_err(|error| self.error(error))
-    }
-
-    /// Whether another process opened the store, and this one was forked from it.
-    pub(super) fn is_inherited(&self) -> bool {
-        self.worker.is_inherited()
-    }
-
-    fn error(&self, error: LocalError) -> Error {
-        error.at(self.folder.path())
-    }
-
-    /// Releases the lease with the end `seen`. Retries if the lease has been renewed since.
-    pub(super) async fn release(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        mut seen: u64,
-    ) -> Result<()> {
-        loop {
-            let asked = name.clone();
-            let released = self.call(move |tables| tables.release(&asked, owner, Some(seen)));
-            match released.await? {
-                Parting::Done(()) => return Ok(()),
-                Parting::Renewed(ends) => seen = ends,
-                Parting::Gone => return Err(not_held(name)),
-            }
-        }
-    }
-
-    pub(super) fn store_id(&self) -> StoreId {
-        self.store_id
-    }
-
-    /// The proof by which others detect the end of this process.
-    pub(super) fn own_proof(&self) -> Option<Arc<str>> {
-        self.waiters.standing().proof
-    }
-
-    fn ask(&self, request: &Request) -> Ask {
-        Ask {
-            name: request.name().clone(),
-            owner: request.owner(),
-            ttl_ns: nanos(request.ttl()),
-            identity: write_identity(request.identity()),
-            proof: self.proof(request.bound_to()),
-            line: None,
-        }
-    }
-
-    fn proof(&self, bound_to: &BoundTo) -> Option<Arc<str>> {
-        match bound_to {
-            // Known already: /proc is not read for each request.
-            BoundTo::ThisProcess => self.own_proof(),
-            BoundTo::All { .. } | BoundTo::Nothing => {
-                let proof = Proof::of(bound_to, &self.machine);
-                proof.as_ref().map(write_proof)
-            }
-        }
-    }
-}
-
 impl Local {
-    /// Opens the store in `folder`, creating it where it is not there yet.
-    ///
-    /// # Errors
-    ///
-    /// With nothing changed: [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) when the folder is on a network or shared filesystem, can be used by
-    /// others, is used in another time namespace, or was made by a newer version; [`ErrorKind::Corrupt`](crate::ErrorKind::Corrupt) when the
-    /// database is damaged; [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when it cannot be made or written, or the disk is full.
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time; opening ends in the background.
-    pub async fn connect(folder: impl Into<PathBuf>) -> Result<Self> {
-        Self::builder(folder).connect().await
-    }
-
-    /// For settings beyond the folder.
-    pub fn builder(folder: impl Into<PathBuf>) -> Builder {
-        Builder::new(folder.into())
-    }
-
-    pub(crate) async fn connect_url(path: &str) -> Result<Self> {
-        Self::connect(config::folder_of(path)?).await
-    }
-
     pub(super) async fn open(path: PathBuf, machine: Machine) -> Result<Self> {
         let opened = Self::try_open(path.clone(), machine).await;
         opened.map_err(|error| error.at(&path))

@@ -1,63 +1,8 @@
-//! How to find and open a store.
+//! The folder that a `local:` URL names.
 
-use std::{io, path::PathBuf};
+use std::path::PathBuf;
 
-use super::{Local, machine::Machine};
 use crate::{Error, ErrorKind, Result, kit::typed};
-
-/// Opens a store in a folder.
-#[derive(Clone, Debug)]
-pub struct Builder {
-    folder: PathBuf,
-    boot_id: Option<String>,
-    time_namespace: Option<u64>,
-}
-
-impl Builder {
-    pub(super) fn new(folder: PathBuf) -> Self {
-        Self { folder, boot_id: None, time_namespace: None }
-    }
-
-    /// For tests: what a reboot would change.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn boot_id(mut self, id: impl Into<String>) -> Self {
-        self.boot_id = Some(id.into());
-        self
-    }
-
-    /// For tests: what another time namespace would have.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn time_namespace(mut self, namespace: u64) -> Self {
-        self.time_namespace = Some(namespace);
-        self
-    }
-
-    /// Opens the store, creating folder and database where they are not there yet.
-    ///
-    /// # Errors
-    ///
-    /// As [`Local::connect`].
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time; opening ends in the background.
-    pub async fn connect(self) -> Result<Local> {
-        let mut machine = Machine::this().map_err(|why| why.at(&self.folder))?;
-        machine.boot_id = self.boot_id.or(machine.boot_id);
-        machine.time_namespace = self.time_namespace.unwrap_or(machine.time_namespace);
-        Local::open(self.folder, machine).await
-    }
-}
-
-impl Local {
-    /// Whether the URL's folder has a store. An unreadable folder counts as one: opening it reports the error.
-    pub(crate) fn is_at_url(path: &str) -> Result<bool> {
-        let looked = std::fs::metadata(folder_of(path)?.join("locks.db"));
-        Ok(!looked.is_err_and(|error| error.kind() == io::ErrorKind::NotFound))
-    }
-}
 
 /// The folder that a URL names after `local:`.
 ///

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    backend::Inner,
-    store::{Granted, Parting, Tables, nanos},
+    client::Inner,
+    tables::{Granted, Parting, Tables, nanos},
 };
 use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, Result,

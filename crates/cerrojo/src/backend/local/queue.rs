@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use super::{error::LocalError, worker::Job};
+use super::{error::LocalError, tables::Tables};
 
 /// How many requests may wait; one more is refused.
 const REQUESTS_MAX: usize = 65_536;
@@ -110,6 +110,15 @@ impl Queue {
         batch
     }
 }
+
+/// The result of a whole batch.
+pub(super) type BatchOutcome<T> = Result<T, Arc<LocalError>>;
+
+/// Says how a request ended, once the commit is known.
+pub(super) type Completion = Box<dyn FnOnce(BatchOutcome<()>) + Send>;
+
+/// A request: its step on the tables, or the reason why there will be none. Nothing to complete if it was abandoned.
+pub(super) type Job = Box<dyn FnOnce(BatchOutcome<&mut Tables>) -> Option<Completion> + Send>;
 
 #[cfg(test)]
 mod tests {

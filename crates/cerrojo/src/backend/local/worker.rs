@@ -12,14 +12,14 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::{
-    desk::Desk,
+    database::Desk,
     error::{LocalError, Outcome},
     folder::Folder,
     machine::Machine,
-    queue::{self, Entrance, Request},
+    queue::{self, BatchOutcome, Entrance, Job, Request},
+    sockets::Sockets,
     spin::Spin,
-    store::Tables,
-    wake::Sockets,
+    tables::Tables,
 };
 use crate::{
     StoreId,
@@ -30,13 +30,6 @@ use crate::{
 
 /// For how long closing waits for the thread.
 const CLOSING_MAX: Duration = Duration::from_secs(1);
-
-/// The result of a whole batch.
-pub(super) type BatchOutcome<T> = Result<T, Arc<LocalError>>;
-/// Says how a request ended, once the commit is known.
-pub(super) type Completion = Box<dyn FnOnce(BatchOutcome<()>) + Send>;
-/// A request: its step on the tables, or the reason why there will be none. Nothing to complete if it was abandoned.
-pub(super) type Job = Box<dyn FnOnce(BatchOutcome<&mut Tables>) -> Option<Completion> + Send>;
 
 /// Sends requests to the thread, which ends when the last of these is dropped.
 #[derive(Debug)]

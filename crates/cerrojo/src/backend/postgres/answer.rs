@@ -10,16 +10,16 @@ use crate::{HolderInfo, LockName, kit::note};
 
 /// A lease as the store has granted or renewed it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Granted {
-    pub(super) number: NonZeroU64,
+pub(crate) struct Granted {
+    pub(crate) number: NonZeroU64,
     /// The end of the lease by the server's clock. Each renewal raises it, so it identifies the lease's state. `None`:
     /// not reported, as by a store of the first release.
-    pub(super) ends_us: Option<i64>,
+    pub(crate) ends_us: Option<i64>,
 }
 
 /// The answer to one request of a batch.
 #[derive(Clone, Debug)]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     Granted(Granted),
     Held(Held),
     /// The lease has another end than the request named. Nothing was done.
@@ -34,7 +34,7 @@ pub(super) enum Answer {
 
 /// The current holder of a lock that the request's owner does not hold.
 #[derive(Clone, Debug)]
-pub(super) enum Present {
+pub(crate) enum Present {
     Holder(Held),
     Nobody,
     /// Stores that an earlier version has made do not say it.
@@ -43,21 +43,21 @@ pub(super) enum Present {
 
 /// The holder, as the store reports it.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Held {
-    pub(super) owner: String,
-    pub(super) token: i64,
+pub(crate) struct Held {
+    pub(crate) owner: String,
+    pub(crate) token: i64,
     identity: String,
     held_ms: i64,
     ends_ms: i64,
     /// As in [`Granted`].
-    pub(super) ends_us: Option<i64>,
+    pub(crate) ends_us: Option<i64>,
     broken: bool,
     again_ms: i64,
 }
 
 impl Held {
     /// From a row of `lock_holders` or `lock_holder`.
-    pub(super) fn of_row(row: &Row) -> Result<(LockName, Self), PgError> {
+    pub(crate) fn of_row(row: &Row) -> Result<(LockName, Self), PgError> {
         let name: &str = row.try_get("name").map_err(PgError::Call)?;
         let name = name.parse().map_err(|_| wrong("a name"))?;
         let held = Self {
@@ -73,11 +73,11 @@ impl Held {
         Ok((name, held))
     }
 
-    pub(super) fn of_json(text: &str) -> Result<Self, PgError> {
+    pub(crate) fn of_json(text: &str) -> Result<Self, PgError> {
         serde_json::from_str(text).map_err(|_| wrong("who holds it"))
     }
 
-    pub(super) fn info(&self, name: LockName) -> HolderInfo {
+    pub(crate) fn info(&self, name: LockName) -> HolderInfo {
         HolderInfo {
             name,
             owner: self.owner.clone(),
@@ -89,7 +89,7 @@ impl Held {
         }
     }
 
-    pub(super) fn ask_again_in(&self) -> Duration {
+    pub(crate) fn ask_again_in(&self) -> Duration {
         millis(self.again_ms)
     }
 }
@@ -103,7 +103,7 @@ fn wrong(what: &str) -> PgError {
 }
 
 /// Reads one row of arrays. Each answer comes with the index of its request.
-pub(super) fn of_batch(row: &Row) -> Result<Vec<(usize, Answer)>, PgError> {
+pub(crate) fn of_batch(row: &Row) -> Result<Vec<(usize, Answer)>, PgError> {
     let requests: Vec<i64> = row.try_get("requests").map_err(PgError::Call)?;
     let outcomes: Vec<String> = row.try_get("outcomes").map_err(PgError::Call)?;
     let tokens: Vec<Option<i64>> = row.try_get("tokens").map_err(PgError::Call)?;
@@ -117,7 +117,7 @@ pub(super) fn of_batch(row: &Row) -> Result<Vec<(usize, Answer)>, PgError> {
         .collect()
 }
 
-pub(super) fn answer(
+pub(crate) fn answer(
     outcome: &str,
     token: Option<i64>,
     held: Option<&str>,

@@ -2,36 +2,27 @@
 
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
-use tokio_postgres::config::Host;
-
 use super::{
     answer::{Answer, Granted, Held, Present},
-    batch::{Ask, What},
-    config::{Builder, Config},
-    error::PgError,
+    client::{BUSY, Inner},
+    config::Config,
     lease::PostgresLease,
-    listen::Ears,
-    worker::Workers,
+    worker::batch::What,
 };
 use crate::{
-    FencedGrant, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
+    FencedGrant, LockName, OwnerId, Result, Ttl,
     clock::{self, Instant},
     kit::{
         error::{At, StoreError},
-        lease::{Terms, lost_unless},
-        line::{Waiters, Yours},
-        sql::Names,
+        lease::Terms,
+        waiters::Yours,
     },
-    runtime::backoff::{Backoff, Pauses},
-    spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
+    runtime::backoff::Backoff,
+    spi::{Acquired, Backend, Refusal, Request},
 };
 
-/// The shortest time limit of a renewal, so that a slow server is not burdened with reconnects.
-const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(250);
 /// How long a request that does not wait retries while another transaction holds the row.
 const BUSY_PATIENCE: Duration = Duration::from_secs(1);
-/// The pause between requests while another transaction holds the row.
-pub(super) const BUSY: Pauses = Pauses::millis(5, 100);
 
 /// Locks in one PostgreSQL database. Clones share three connections.
 #[derive(Clone, Debug)]
@@ -39,149 +30,7 @@ pub struct Postgres {
     pub(super) inner: Arc<Inner>,
 }
 
-/// The state that all leases and waiters of a store share.
-#[derive(Debug)]
-pub(super) struct Inner {
-    /// The server and the table as messages name them.
-    pub(super) place: String,
-    pub(super) names: Names,
-    pub(super) workers: Arc<Workers>,
-    waiters: Arc<Waiters>,
-    ears: Ears,
-    pub(super) call_limit: Duration,
-}
-
-impl Inner {
-    fn new(config: Config) -> Self {
-        let waiters = Arc::new(Waiters::default());
-        let workers = Arc::new(Workers::new(config.clone()));
-        Self {
-            place: place(&config),
-            ears: Ears::new(&config, Arc::clone(&waiters), &workers),
-            names: config.names,
-            workers,
-            waiters,
-            call_limit: config.call_limit,
-        }
-    }
-
-    async fn ask(&self, name: &LockName, owner: OwnerId, what: What) -> Result<Answer> {
-        let ask = Ask { name: name.clone(), owner, what };
-        self.workers.ask(ask, self.call_limit).await.at(&self.place)
-    }
-
-    /// Retries while the row is busy, within `limit`. The last attempt also has time for its answer: a timeout closes
-    /// the connection, and fails other requests too.
-    async fn ask_until_free(
-        &self,
-        ask: Ask,
-        limit: Duration,
-    ) -> std::result::Result<Answer, PgError> {
-        let end = Instant::now() + limit;
-        let mut backoff = Backoff::default();
-        loop {
-            match self.workers.ask(ask.clone(), end.remaining()).await? {
-                Answer::Busy => clock::sleep(backoff.next(BUSY)).await,
-                answer => return Ok(answer),
-            }
-            if end.remaining() < limit / 4 {
-                return Err(self.busy(&ask.name).await);
-            }
-        }
-    }
-
-    /// The time limit of a renewal. After two timeouts there is time for a third attempt, on a new connection.
-    pub(super) fn renewal_limit(&self, ttl: Ttl) -> Duration {
-        (ttl.get() / 6).max(RENEWAL_LIMIT_MIN).min(self.call_limit)
-    }
-
-    /// Returns the lease and the start of its TTL.
-    pub(super) async fn renew(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        ttl: Ttl,
-        limit: Duration,
-    ) -> Result<(Granted, Instant)> {
-        let ask = Ask { name: name.clone(), owner, what: What::Renew { ttl } };
-        let counted_from = Instant::now();
-        match self.ask_until_free(ask, limit).await.at(&self.place)? {
-            Answer::Granted(granted) => Ok((granted, counted_from)),
-            _ => Err(not_held(name)),
-        }
-    }
-
-    /// Removes the owner's lease or queue entry, even if it was renewed since `ends_us`.
-    pub(super) async fn release(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        ends_us: Option<i64>,
-    ) -> Result<()> {
-        let answer = self.release_whole(name, owner, ends_us).await?;
-        lost_unless(matches!(answer, Answer::Released), name)
-    }
-
-    async fn release_whole(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        mut ends_us: Option<i64>,
-    ) -> Result<Answer> {
-        loop {
-            match self.release_once(name, owner, ends_us).await? {
-                Answer::Renewed(held) => ends_us = held.ends_us,
-                answer => return Ok(answer),
-            }
-        }
-    }
-
-    /// The same, unless it has been renewed since `ends_us`.
-    pub(super) async fn release_once(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        ends_us: Option<i64>,
-    ) -> Result<Answer> {
-        let ask = Ask { name: name.clone(), owner, what: What::Release { ends_us } };
-        let answer = self.ask_until_free(ask, self.call_limit).await;
-        answer.at(&self.place)
-    }
-
-    pub(super) fn store(&self) -> Result<StoreId> {
-        self.workers.store().ok_or_else(|| PgError::Closed.at(&self.place))
-    }
-}
-
 impl Postgres {
-    /// Connects to the store that a URL names.
-    ///
-    /// `postgres://[user[:password]@][host[:port]][/database][?option=value&...]`, or keywords and values
-    /// (`host=db user=app dbname=app`), as libpq reads them; several hosts are asked for the one that takes writes. Beside the driver's
-    /// options there are `sslmode` with the meanings of libpq, `sslrootcert`, `sslcert`, `sslkey`, `passfile`, and
-    /// those of [`Postgres::builder`]: `schema`, `table`, `listen` (`yes`, `no` or `host:port`), `call_limit_ms`.
-    ///
-    /// The tables have to be there: [`Builder::init`] makes them.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for what will never work: a URL that is wrong, a server that does not let us in, a
-    /// database without the tables or with newer ones. [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when it cannot be
-    /// reached now, has no connection left, or is a standby, as during a failover.
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(url: &str) -> Result<Self> {
-        Self::builder(url).connect().await
-    }
-
-    /// For settings beyond the URL, and to make the tables.
-    #[must_use]
-    pub fn builder(url: &str) -> Builder {
-        Builder::new(url)
-    }
-
     pub(super) async fn open(config: Config) -> Result<Self> {
         let inner = Inner::new(config);
         inner.workers.connect().await.at(&inner.place)?;
@@ -350,43 +199,4 @@ impl Backend for Postgres {
         let (granted, sent) = self.inner.renew(name, owner, ttl, self.inner.call_limit).await?;
         self.lease(Terms::new(name, owner, ttl, sent), granted)
     }
-}
-
-impl Inspect for Postgres {
-    async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.inner.holders(after, limit).await.at(&self.inner.place)
-    }
-
-    async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.inner.holder(name).await.at(&self.inner.place)
-    }
-
-    async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let broken = self.inner.break_until_free(name, when).await;
-        broken.at(&self.inner.place)
-    }
-
-    async fn prune(&self) -> Result<u64> {
-        self.inner.prune().await.at(&self.inner.place)
-    }
-}
-
-/// The servers and the table, for messages. Has no login.
-pub(super) fn place(config: &Config) -> String {
-    let server = &config.server;
-    let ports = server.get_ports();
-    let hosts: Vec<_> = server
-        .get_hosts()
-        .iter()
-        .enumerate()
-        .map(|(at, host)| {
-            let port = ports.get(at).or(ports.first()).copied().unwrap_or(5432);
-            match host {
-                Host::Tcp(host) => format!("{host}:{port}"),
-                #[cfg(unix)]
-                Host::Unix(path) => format!("{}:{port}", path.display()),
-            }
-        })
-        .collect();
-    format!("{}, table {}", hosts.join(","), config.names.shown())
 }

@@ -1,20 +1,19 @@
 //! Which server, how it is reached, and which tables.
 
-use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+pub(super) mod conninfo;
+mod hosts;
+mod keywords;
+mod passfile;
+pub(super) mod password;
+mod service;
+
+use std::time::Duration;
 
 use tokio_postgres::config::Host;
 
-use super::{
-    backend::Postgres, conninfo, error::PgError, hosts, password::Password, schema, tls::Tls,
-};
-use crate::{
-    Error, Result,
-    kit::{
-        error::StoreError,
-        sql::{Names, quoted_role},
-        url::{checked_limit, checked_password},
-    },
-};
+use self::password::Password;
+use super::{error::PgError, tls::Tls};
+use crate::kit::sql::Names;
 
 /// How waiters learn that they have been made the owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,26 +36,26 @@ pub enum Listen {
 
 /// Everything that a store is made of.
 #[derive(Clone, Debug)]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// The driver's own settings. Its `Debug` hides the password.
-    pub(super) server: tokio_postgres::Config,
-    pub(super) password: Password,
-    pub(super) tls: Tls,
-    pub(super) names: Names,
-    pub(super) listen: Listen,
-    pub(super) call_limit: Duration,
+    pub(crate) server: tokio_postgres::Config,
+    pub(crate) password: Password,
+    pub(crate) tls: Tls,
+    pub(crate) names: Names,
+    pub(crate) listen: Listen,
+    pub(crate) call_limit: Duration,
 }
 
 impl Config {
     /// One configuration for each host, with the current password.
-    pub(super) fn servers(&self) -> std::result::Result<Vec<tokio_postgres::Config>, PgError> {
+    pub(crate) fn servers(&self) -> std::result::Result<Vec<tokio_postgres::Config>, PgError> {
         let mut servers = hosts::each(&self.server, self.tls.mode);
         self.password.tell(&mut servers)?;
         Ok(servers)
     }
 
     /// The configuration of the listener's connection.
-    pub(super) fn for_listening(&self) -> Self {
+    pub(crate) fn for_listening(&self) -> Self {
         let Listen::At { host, port } = &self.listen else {
             return self.clone();
         };
@@ -69,149 +68,27 @@ impl Config {
     }
 
     /// How long connecting may take: a server forks, and checks a password, for each.
-    pub(super) fn dial_limit(&self) -> Duration {
+    pub(crate) fn dial_limit(&self) -> Duration {
         self.call_limit.max(crate::spi::CALL_LIMIT)
     }
 }
 
-/// Settings of a [`Postgres`] store, before it connects.
-#[derive(Clone, Debug)]
-pub struct Builder {
-    config: std::result::Result<Config, String>,
-    roles: BTreeSet<String>,
-}
-
-impl Builder {
-    pub(super) fn new(url: &str) -> Self {
-        Self { config: conninfo::parse(url), roles: BTreeSet::new() }
-    }
-
-    /// The schema in which the tables are, `cerrojo` unless set: 1 to 40 of a-z, 0-9 and _.
-    #[must_use]
-    pub fn schema(self, schema: impl Into<String>) -> Self {
-        self.try_set(|config| {
-            let names = config.names.with_schema(schema.into())?;
-            Ok(Config { names, ..config })
+/// The servers and the table, for messages. Has no login.
+pub(crate) fn place(config: &Config) -> String {
+    let server = &config.server;
+    let ports = server.get_ports();
+    let hosts: Vec<_> = server
+        .get_hosts()
+        .iter()
+        .enumerate()
+        .map(|(at, host)| {
+            let port = ports.get(at).or(ports.first()).copied().unwrap_or(5432);
+            match host {
+                Host::Tcp(host) => format!("{host}:{port}"),
+                #[cfg(unix)]
+                Host::Unix(path) => format!("{}:{port}", path.display()),
+            }
         })
-    }
-
-    /// The table of the locks, `lock` unless set, with whose name all others begin: 1 to 40 of a-z, 0-9 and _.
-    #[must_use]
-    pub fn table(self, table: impl Into<String>) -> Self {
-        self.try_set(|config| {
-            let names = config.names.with_table(table.into())?;
-            Ok(Config { names, ..config })
-        })
-    }
-
-    /// The password; a URL shows up in places where a password should not.
-    #[must_use]
-    pub fn password(self, password: &str) -> Self {
-        self.try_set(|mut config| {
-            config.server.password(checked_password(password)?);
-            config.password = Password::Settled;
-            Ok(config)
-        })
-    }
-
-    /// Where the password comes from, asked anew for each connection: for one that is rotated, or a token that expires.
-    ///
-    /// `source` must return at once, as from memory or a small file. Refresh a password from the network in a task of
-    /// your own.
-    ///
-    /// ```no_run
-    /// # use cerrojo::backend::postgres::Postgres;
-    /// # async fn connect() -> cerrojo::Result<Postgres> {
-    /// let password = || std::fs::read_to_string("/run/secrets/db").map(|text| text.trim_end().to_owned());
-    /// Postgres::builder("postgres://app@db/app").password_from(password).connect().await
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn password_from<E>(
-        self,
-        source: impl Fn() -> std::result::Result<String, E> + Send + Sync + 'static,
-    ) -> Self
-    where
-        E: Into<Box<dyn std::error::Error + Send + Sync>>,
-    {
-        let source = move || source().map_err(Into::into);
-        let password = Password::From(Arc::new(AssertUnwindSafe(Box::new(source))));
-        self.try_set(|config| Ok(Config { password, ..config }))
-    }
-
-    /// How waiters learn that they have been made the owner.
-    #[must_use]
-    pub fn listen(self, listen: Listen) -> Self {
-        self.try_set(|config| Ok(Config { listen, ..config }))
-    }
-
-    /// How long a call may take before its outcome is unknown, 2 s unless set; from 10 ms to 1 minute.
-    #[must_use]
-    pub fn call_limit(self, limit: Duration) -> Self {
-        self.try_set(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config }))
-    }
-
-    /// [`Builder::init`] lets this role use the locks, with no more rights than that takes. `public` is every role of the server.
-    #[must_use]
-    pub fn grant_to(mut self, role: impl Into<String>) -> Self {
-        self.roles.insert(role.into());
-        self
-    }
-
-    fn try_set(self, change: impl FnOnce(Config) -> std::result::Result<Config, String>) -> Self {
-        Self { config: self.config.and_then(change), ..self }
-    }
-
-    /// Connects, and checks that what answers is a store of locks that lets us in.
-    ///
-    /// # Errors
-    ///
-    /// As [`Postgres::connect`].
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(self) -> Result<Postgres> {
-        Postgres::open(self.config.map_err(wrong)?).await
-    }
-
-    /// Makes the tables and functions, or brings them up to date: in one transaction, as often as one likes, also when many start
-    /// at once.
-    ///
-    /// The role needs CREATE on the database, or on the schema where that exists; it owns the store from then on.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) without the rights, on a standby, and where the store is of a newer version;
-    /// else as [`Postgres::connect`]. Nothing is half done.
-    ///
-    /// # Cancel safety
-    ///
-    /// When dropped, it takes effect wholly or not at all.
-    pub async fn init(self) -> Result<()> {
-        let roles: Result<Vec<_>> = self.roles.iter().map(|role| quoted_role(role)).collect();
-        let config = self.config.map_err(wrong)?;
-        if config.names.shown().starts_with("public.") {
-            tell!(
-                warn,
-                "the tables of the locks are made in the schema `public`, as `schema` says; without it they have a schema of their own"
-            );
-        }
-        super::init::init(&config, &roles?).await
-    }
-
-    /// The SQL that [`Builder::init`] would run, to review and apply by hand.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for wrong settings.
-    pub fn init_sql(self) -> Result<String> {
-        let roles: Result<Vec<_>> = self.roles.iter().map(|role| quoted_role(role)).collect();
-        let config = self.config.map_err(wrong)?;
-        Ok(schema::transaction(&config.names, &roles?))
-    }
-}
-
-fn wrong(why: String) -> Error {
-    PgError::Config(why).plain()
+        .collect();
+    format!("{}, table {}", hosts.join(","), config.names.shown())
 }

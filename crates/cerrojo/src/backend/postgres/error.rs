@@ -1,10 +1,11 @@
 //! What can go wrong with a server, and what that means to a caller.
 
+pub(super) mod outcome;
+
 use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
 use tokio_postgres::error::SqlState;
 
-use super::doubt;
 use crate::{
     ErrorKind,
     fence::Stale,
@@ -12,7 +13,7 @@ use crate::{
 };
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PgError {
+pub(crate) enum PgError {
     #[error("{0}")]
     Config(String),
     #[error(transparent)]
@@ -109,8 +110,8 @@ pub(super) enum PgError {
 
 /// Codes of our own functions.
 const NOT_READ_COMMITTED: &str = "CR001";
-pub(super) const STALE: &str = "CR002";
-pub(super) const LOST: &str = "CR003";
+pub(crate) const STALE: &str = "CR002";
+pub(crate) const LOST: &str = "CR003";
 const NEWER: &str = "CR004";
 const OTHER_TABLES: &str = "CR006";
 
@@ -140,7 +141,7 @@ const ANOTHER: [&str; 5] = ["25006", "42883", "42P01", "3F000", OTHER_TABLES];
 
 impl PgError {
     /// The same while the tables are made.
-    pub(super) fn of_init(self) -> Self {
+    pub(crate) fn of_init(self) -> Self {
         match self {
             Self::Call(error) => Self::Init(error),
             other => other,
@@ -148,7 +149,7 @@ impl PgError {
     }
 
     /// The same from a server that has let us in before.
-    pub(super) fn later(self) -> Self {
+    pub(crate) fn later(self) -> Self {
         let is_of_login = match &self {
             Self::Passfile(_) => true,
             Self::Dial(error) => error.code().is_some_and(|code| LOGIN.contains(code)),
@@ -158,30 +159,32 @@ impl PgError {
     }
 
     /// Whether the role may not do that.
-    pub(super) fn lacks_right(&self) -> bool {
+    pub(crate) fn lacks_right(&self) -> bool {
         matches!(self, Self::Init(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE))
     }
 
     /// Whether the connection is still usable after this error.
-    pub(super) fn leaves_connection(&self) -> bool {
+    pub(crate) fn leaves_connection(&self) -> bool {
         match self {
-            Self::Call(error) => error
-                .as_db_error()
-                .is_some_and(|said| !doubt::is_end(said) && !ANOTHER.contains(&said.code().code())),
+            Self::Call(error) => error.as_db_error().is_some_and(|said| {
+                !outcome::is_end(said) && !ANOTHER.contains(&said.code().code())
+            }),
             _ => false,
         }
     }
 
     /// Whether the server ends the connection with this error.
-    pub(super) fn is_end(&self) -> bool {
+    pub(crate) fn is_end(&self) -> bool {
         match self {
-            Self::Dial(error) | Self::Call(error) => error.as_db_error().is_some_and(doubt::is_end),
+            Self::Dial(error) | Self::Call(error) => {
+                error.as_db_error().is_some_and(outcome::is_end)
+            }
             _ => false,
         }
     }
 
     /// Whether the primary or the tables may have changed.
-    pub(super) fn doubts_store(&self) -> bool {
+    pub(crate) fn doubts_store(&self) -> bool {
         match self {
             Self::Call(error) => error.code().is_some_and(|code| ANOTHER.contains(&code.code())),
             _ => false,
@@ -189,7 +192,7 @@ impl PgError {
     }
 
     /// Whether the wait for a row lock has timed out.
-    pub(super) fn is_impatience(&self) -> bool {
+    pub(crate) fn is_impatience(&self) -> bool {
         matches!(self, Self::Call(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE))
     }
 
@@ -317,7 +320,7 @@ fn kind_of_call(error: &tokio_postgres::Error) -> ErrorKind {
     };
     match said.code() {
         code if NEVER.contains(code) => ErrorKind::Invalid,
-        _ if doubt::is_open(said) => ErrorKind::Indeterminate,
+        _ if outcome::is_open(said) => ErrorKind::Indeterminate,
         code if [NOT_READ_COMMITTED, NEWER].contains(&code.code()) => ErrorKind::Invalid,
         code if [STALE, LOST].contains(&code.code()) => ErrorKind::Lost,
         code if ["XX001", "XX002"].contains(&code.code()) => ErrorKind::Corrupt,
@@ -330,7 +333,7 @@ fn is_of_io(error: &tokio_postgres::Error) -> bool {
     io_cause(error).map_or_else(|| error.is_closed(), |cause| !is_of_rustls(cause))
 }
 
-pub(super) fn is_of_tls(error: &tokio_postgres::Error) -> bool {
+pub(crate) fn is_of_tls(error: &tokio_postgres::Error) -> bool {
     error.to_string().contains("TLS") || io_cause(error).is_some_and(is_of_rustls)
 }
 

@@ -12,8 +12,9 @@ use std::{
 use tokio_postgres::{Client, Row, Transaction, error::SqlState, types::Type};
 
 use super::{
-    backend::{Inner, Postgres},
-    dial::Parameter,
+    backend::Postgres,
+    client::Inner,
+    connection::Parameter,
     error::{LOST, PgError, STALE},
 };
 use crate::{

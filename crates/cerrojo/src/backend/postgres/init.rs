@@ -3,11 +3,10 @@
 use tokio_postgres::types::Type;
 
 use super::{
-    backend::place,
-    config::Config,
-    dial::{OTHERS_LIMIT, Wire},
+    config::{Config, place},
+    connection::{OTHERS_LIMIT, Wire, closing},
     error::PgError,
-    parting, schema,
+    schema,
 };
 use crate::{Result, clock::Instant, kit::error::StoreError};
 
@@ -30,7 +29,7 @@ async fn make(config: &Config, quoted_roles: &[String]) -> Result<(), PgError> {
     let mut wire = Wire::dial(config, OTHERS_LIMIT).await?;
     let start = Instant::now();
     let made = wire.run(start + config.dial_limit(), &transaction).await;
-    parting::part(wire, start).await;
+    closing::part(wire, start).await;
     made.map_err(PgError::of_init)
 }
 
@@ -41,7 +40,7 @@ async fn is_up_to_date(config: &Config) -> Result<bool, PgError> {
     let statement = config.names.fill_in(include_str!("sql/missing.sql"));
     let parameters = [(&names as _, Type::TEXT_ARRAY), (&texts as _, Type::TEXT_ARRAY)];
     let rows = wire.query(start + config.dial_limit(), &statement, &parameters).await;
-    parting::part(wire, start).await;
+    closing::part(wire, start).await;
     let rows = rows?;
     let row = rows.first().ok_or_else(|| PgError::Answer("nothing".to_owned()))?;
     Ok(row.try_get::<_, i64>("missing").map_err(PgError::Call)? == 0)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{answer::Answer, backend::Inner};
+use super::{answer::Answer, client::Inner};
 use crate::{
     FencedGrant, FencingToken, Result,
     kit::lease::{Terms, lost_unless, methods_from_terms},

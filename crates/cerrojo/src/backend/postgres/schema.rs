@@ -20,20 +20,20 @@ const GRANT: &str = include_str!("sql/grant.sql");
 const REFUSE_NEWER: &str = include_str!("sql/newer.sql");
 
 /// The schema that this version makes, and knows how to use.
-pub(super) const VERSION: i32 = 1;
+pub(crate) const VERSION: i32 = 1;
 
 /// All of it, as a text that can be applied again at any time.
-pub(super) fn text(names: &Names) -> String {
+pub(crate) fn text(names: &Names) -> String {
     names.fill_in(&FILES.concat())
 }
 
 /// Grants a role the rights to use locks.
-pub(super) fn grant(names: &Names, quoted_role: &str) -> String {
+pub(crate) fn grant(names: &Names, quoted_role: &str) -> String {
     names.fill_in(GRANT).replace("\"a_role\"", quoted_role)
 }
 
 /// Each function by its name and its text.
-pub(super) fn functions(names: &Names) -> (Vec<String>, Vec<String>) {
+pub(crate) fn functions(names: &Names) -> (Vec<String>, Vec<String>) {
     let text = text(names);
     let functions = text.split("CREATE OR REPLACE FUNCTION ").skip(1).filter_map(|function| {
         let (head, behind) = function.split_once("AS $$")?;
@@ -44,7 +44,7 @@ pub(super) fn functions(names: &Names) -> (Vec<String>, Vec<String>) {
 }
 
 /// One transaction that makes or upgrades it: one at a time, and never downwards.
-pub(super) fn transaction(names: &Names, quoted_roles: &[String]) -> String {
+pub(crate) fn transaction(names: &Names, quoted_roles: &[String]) -> String {
     let before = names.fill_in(REFUSE_NEWER).replace("SUPPORTED", &VERSION.to_string());
     let grants: String = quoted_roles.iter().map(|role| grant(names, role)).collect();
     format!("BEGIN;\n{before}{}{grants}COMMIT;\n", text(names))

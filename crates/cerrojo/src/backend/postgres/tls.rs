@@ -1,5 +1,8 @@
 //! TLS with the meanings of `sslmode` that PostgreSQL's users know.
 
+mod verifier;
+mod x509;
+
 use std::{
     path::{Path, PathBuf},
     str::FromStr,
@@ -13,12 +16,13 @@ use rustls::{
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::{error::PgError, verifier::Verifier, x509};
+use self::verifier::Verifier;
+use super::error::PgError;
 use crate::kit::certificates;
 
 /// How much of TLS is asked for. The names are libpq's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(crate) enum Mode {
     Disable,
     /// Only if the server does not let us in without.
     Allow,
@@ -54,17 +58,17 @@ impl FromStr for Mode {
 
 /// Files in PEM form; without a root those that the system trusts.
 #[derive(Clone, Debug)]
-pub(super) struct Tls {
-    pub(super) mode: Mode,
-    pub(super) root: Option<PathBuf>,
-    pub(super) client: Option<(PathBuf, PathBuf)>,
+pub(crate) struct Tls {
+    pub(crate) mode: Mode,
+    pub(crate) root: Option<PathBuf>,
+    pub(crate) client: Option<(PathBuf, PathBuf)>,
     /// Begun at once, without asking whether the server has it.
-    pub(super) is_direct: bool,
+    pub(crate) is_direct: bool,
 }
 
 impl Tls {
     /// The driver's TLS connector.
-    pub(super) fn connector(&self) -> Result<MakeRustlsConnect, PgError> {
+    pub(crate) fn connector(&self) -> Result<MakeRustlsConnect, PgError> {
         let provider = Arc::new(ring::default_provider());
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()

@@ -1,5 +1,9 @@
 //! The workers: two tasks with one connection each, however many locks there are.
 
+pub(super) mod batch;
+pub(super) mod queue;
+pub(super) mod sweep;
+
 use std::{
     collections::HashMap,
     sync::{
@@ -16,17 +20,18 @@ use tokio_util::{
     task::TaskTracker,
 };
 
+use self::{
+    batch::{Ask, Batch, Terms},
+    queue::{Job, Load, Promise, Query, Queue, Value},
+    sweep::Sweep,
+};
 use super::{
     answer::Answer,
-    batch::{Ask, Batch, Terms},
     config::Config,
-    dial::{OTHERS_LIMIT, Parameter, Wire},
+    connection::{
+        OTHERS_LIMIT, Parameter, Wire, closing::Parting, handshake::About, prepared::Repeated,
+    },
     error::PgError,
-    greeting::About,
-    parting::Parting,
-    queue::{Job, Load, Promise, Query, Queue, Value},
-    repeated::Repeated,
-    sweep::Sweep,
 };
 use crate::{
     StoreId,
@@ -44,7 +49,7 @@ const PATIENCE: Duration = Duration::from_millis(50);
 
 /// Owns the worker tasks, which end when this is dropped.
 #[derive(Debug)]
-pub(super) struct Workers {
+pub(crate) struct Workers {
     shared: Arc<Shared>,
     _ends: DropGuard,
 }
@@ -105,7 +110,7 @@ impl Shared {
 
 impl Workers {
     /// Does no I/O.
-    pub(super) fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config) -> Self {
         let ended = CancellationToken::new();
         let shared = Shared {
             config,
@@ -124,7 +129,7 @@ impl Workers {
     }
 
     /// Sends a request within `limit`. If its row is busy, it is sent once more alone, and waits briefly for the row.
-    pub(super) async fn ask(&self, ask: Ask, limit: Duration) -> Result<Answer, PgError> {
+    pub(crate) async fn ask(&self, ask: Ask, limit: Duration) -> Result<Answer, PgError> {
         self.start();
         let until = Instant::now() + limit;
         match self.shared.queue.ask(ask.clone(), until).await? {
@@ -133,7 +138,7 @@ impl Workers {
         }
     }
 
-    pub(super) async fn query(
+    pub(crate) async fn query(
         &self,
         statement: String,
         parameters: Vec<Value>,
@@ -144,35 +149,35 @@ impl Workers {
     }
 
     /// Waits for the first connection to the store.
-    pub(super) async fn connect(&self) -> Result<(), PgError> {
+    pub(crate) async fn connect(&self) -> Result<(), PgError> {
         self.start();
         // Long enough to get the real error.
         self.shared.queue.hello(Instant::now() + 3 * self.shared.config.dial_limit()).await
     }
 
-    pub(super) fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.shared.config
     }
 
     /// Waits until the server has finished or cancelled all our requests. A program that exits earlier leaves them
     /// running.
-    pub(super) async fn rest(&self) {
+    pub(crate) async fn rest(&self) {
         self.shared.under_way.close();
         self.shared.under_way.wait().await;
     }
 
     /// Which store this is, once there was a connection.
-    pub(super) fn store(&self) -> Option<StoreId> {
+    pub(crate) fn store(&self) -> Option<StoreId> {
         self.shared.store.get().copied()
     }
 
     /// Whether requests may name until when a lease runs, once there was a connection.
-    pub(super) fn tells_ends(&self) -> bool {
+    pub(crate) fn tells_ends(&self) -> bool {
         self.shared.tells_ends.load(Ordering::Relaxed)
     }
 
     /// Whether the store tells whose transactions hold a row, once there was a connection.
-    pub(super) fn names_blockers(&self) -> bool {
+    pub(crate) fn names_blockers(&self) -> bool {
         self.shared.names_blockers.load(Ordering::Relaxed)
     }
 

@@ -8,23 +8,23 @@ use super::{error::RedisError, format::Seen};
 
 /// The answer of `acquire.lua`.
 #[derive(Debug)]
-pub(in crate::backend) enum Answer {
+pub(crate) enum Answer {
     Granted(Stamp),
     Refused(Refusal),
 }
 
 /// Identifies the state of a lease. In ms by the server's clock; 0 if unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::backend) struct Stamp {
+pub(crate) struct Stamp {
     /// The start of the grant.
-    pub(in crate::backend) since: u64,
+    pub(crate) since: u64,
     /// Each renewal raises it, from any process.
-    pub(in crate::backend) ends: u64,
+    pub(crate) ends: u64,
 }
 
 impl Stamp {
     /// Computes the end from the TTL, if the server reported only the start.
-    pub(in crate::backend) fn with_ttl(self, ttl_ms: u64) -> Self {
+    pub(crate) fn with_ttl(self, ttl_ms: u64) -> Self {
         let ends = if self.ends == 0 && self.since > 0 {
             self.since.saturating_add(ttl_ms)
         } else {
@@ -35,14 +35,14 @@ impl Stamp {
 }
 
 #[derive(Debug)]
-pub(in crate::backend) struct Refusal {
+pub(crate) struct Refusal {
     /// When a waiter asks again unless it is told to earlier.
-    pub(in crate::backend) ask_again_in: Duration,
+    pub(crate) ask_again_in: Duration,
     /// `None`: the lock is free, but others are first.
-    pub(in crate::backend) seen: Option<Seen>,
+    pub(crate) seen: Option<Seen>,
 }
 
-pub(in crate::backend) fn is_grant(answer: &Value) -> bool {
+pub(crate) fn is_grant(answer: &Value) -> bool {
     match answer {
         Value::Array(parts) => parts.first() == Some(&Value::Int(1)),
         other => since(other).is_some(),
@@ -57,7 +57,7 @@ fn since(answer: &Value) -> Option<u64> {
     }
 }
 
-pub(in crate::backend) fn of_acquire(answer: Value) -> Result<Answer, RedisError> {
+pub(crate) fn of_acquire(answer: Value) -> Result<Answer, RedisError> {
     if let Some(since) = since(&answer) {
         return Ok(Answer::Granted(Stamp { since, ends: 0 }));
     }
@@ -82,14 +82,14 @@ pub(in crate::backend) fn of_acquire(answer: Value) -> Result<Answer, RedisError
 
 /// The answer of `release.lua`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::backend) enum GivenBack {
+pub(crate) enum GivenBack {
     Done,
     NotHeld,
     /// It was renewed since, and ends then.
     Ends(u64),
 }
 
-pub(in crate::backend) fn of_release(answer: &Value) -> Result<GivenBack, RedisError> {
+pub(crate) fn of_release(answer: &Value) -> Result<GivenBack, RedisError> {
     match answer {
         Value::Int(0) => Ok(GivenBack::NotHeld),
         Value::Int(1) => Ok(GivenBack::Done),
@@ -99,19 +99,19 @@ pub(in crate::backend) fn of_release(answer: &Value) -> Result<GivenBack, RedisE
 }
 
 /// When the lease ends after `renew.lua`; `None`: it is not the owner's.
-pub(in crate::backend) fn of_renew(answer: &Value) -> Result<Option<u64>, RedisError> {
+pub(crate) fn of_renew(answer: &Value) -> Result<Option<u64>, RedisError> {
     match answer {
         Value::Int(ends) => Ok(Some(positive(*ends)).filter(|ends| *ends > 0)),
         other => Err(wrong(std::slice::from_ref(other))),
     }
 }
 
-pub(in crate::backend) fn is_done(answer: &Value) -> bool {
+pub(crate) fn is_done(answer: &Value) -> bool {
     *answer == Value::Int(1)
 }
 
 /// Reads the answer of `holder.lua`, or of a `break.lua` that did nothing.
-pub(in crate::backend) fn of_look(answer: Value) -> Result<Option<Seen>, RedisError> {
+pub(crate) fn of_look(answer: Value) -> Result<Option<Seen>, RedisError> {
     let parts: Result<[Value; 3], _> = match answer {
         Value::Nil => return Ok(None),
         Value::Array(parts) => parts.try_into(),

@@ -14,11 +14,11 @@ use super::{
 use crate::Break;
 
 /// How often a release or break is tried while the lease keeps being renewed.
-pub(in crate::backend) const TRIES: u32 = 16;
+pub(crate) const TRIES: u32 = 16;
 
 /// The calls of a break, for one server or several.
 #[derive(Debug)]
-pub(in crate::backend) struct Breaking {
+pub(crate) struct Breaking {
     /// A call of [`script::HOLDER`].
     look: Cmd,
     /// A call of [`script::BREAK`], still without the state that was read.
@@ -34,7 +34,7 @@ impl Breaking {
     }
 
     /// Returns the broken grant. `None`: the lock is free, was released meanwhile, or `is_meant` refuses its holder.
-    pub(in crate::backend) async fn of(
+    pub(crate) async fn of(
         &self,
         link: &Arc<Link>,
         limit: Duration,

@@ -9,12 +9,16 @@ use std::{
 };
 
 use redis::{
-    Cmd, FromRedisValue, RedisError, RedisResult, ServerErrorKind, Value, aio::ConnectionLike,
-    cluster_async::ClusterConnection,
+    Cmd, FromRedisValue, RedisConnectionInfo, RedisError, RedisResult, ServerErrorKind, Value,
+    aio::ConnectionLike, cluster_async::ClusterConnection,
 };
 use tokio::sync::oneshot;
 
-use super::{config::Address, dial::Dial};
+use super::{
+    config::Address,
+    error,
+    server::{One, Place, Reach, patient},
+};
 use crate::{clock, kit::on_drop::OnDrop};
 
 /// How long the nodes are given to agree where a slot is, before each further try.
@@ -30,14 +34,30 @@ const PAUSES: [Duration; 5] = [
 #[derive(Clone)]
 pub(super) struct Shards {
     driver: ClusterConnection,
-    dial: Arc<Dial>,
+    nodes: Arc<Nodes>,
     /// Closed with the last clone.
     _in_use: Arc<oneshot::Sender<()>>,
 }
 
+/// Connects to single nodes, without the driver.
+pub(super) struct Nodes {
+    pub(super) reach: Reach,
+    pub(super) settings: RedisConnectionInfo,
+    /// The host of the first seed node. It stands in where an address has no host.
+    pub(super) first_host: Option<String>,
+}
+
+impl Nodes {
+    pub(super) async fn connect(&self, (host, port): &Address) -> Result<One, error::RedisError> {
+        let first = self.first_host.as_ref().filter(|_| ["", "?"].contains(&host.as_str()));
+        let place = Place::Host((first.unwrap_or(host).clone(), *port));
+        self.reach.connect(&place, &self.settings, patient()).await
+    }
+}
+
 impl Shards {
     /// Of a driver that lives on this runtime, and ends with it.
-    pub(super) fn new(driver: ClusterConnection, dial: &Dial, ended: &Arc<AtomicBool>) -> Self {
+    pub(super) fn new(driver: ClusterConnection, nodes: Nodes, ended: &Arc<AtomicBool>) -> Self {
         let (in_use, gone) = oneshot::channel();
         let ended = Arc::clone(ended);
         let end = OnDrop::new(move || ended.store(true, Ordering::Relaxed));
@@ -45,7 +65,7 @@ impl Shards {
             drop(gone.await);
             drop(end);
         });
-        Self { driver, dial: Arc::new(dial.clone()), _in_use: Arc::new(in_use) }
+        Self { driver, nodes: Arc::new(nodes), _in_use: Arc::new(in_use) }
     }
 
     /// Calls the node that has the command's key. A redirect means that nothing was done, so the call is retried.
@@ -74,7 +94,7 @@ impl Shards {
     async fn ask_next_home(&self, asked: RedisError, command: &Cmd) -> RedisResult<Value> {
         let next = asked.redirect_node().and_then(|(node, _)| address(node));
         let Some(next) = next else { return Err(asked) };
-        match self.dial.node(&next).await {
+        match self.nodes.connect(&next).await {
             Ok(mut node) => node.ask_ahead(command).await,
             Err(_) => Err(asked),
         }

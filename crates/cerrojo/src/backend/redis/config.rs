@@ -1,17 +1,9 @@
-//! Where the server is and how to use it: the URL, and the same in a builder.
+//! The store's settings, and how they are read from a URL.
 
 use std::{path::PathBuf, time::Duration};
 
-use super::{Format, Redis, error::RedisError};
-use crate::{
-    Result,
-    kit::{
-        error::StoreError,
-        url::{
-            Options, Parsed, Tls, Url, address, checked_limit, checked_password, choose, decoded,
-        },
-    },
-};
+use super::Format;
+use crate::kit::url::{Options, Parsed, Tls, Url, address, choose, decoded};
 
 /// The port of a Redis server that names none.
 const PORT: u16 = 6379;
@@ -23,23 +15,19 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 const KNOWN: &str = "prefix, format, overtake, replicas, call_limit_ms; with TLS ca, cert, key; for Sentinel \
                      sentinel_user, sentinel_password; for a socket db";
 
-/// Opens a [`Redis`] store.
-#[derive(Clone, Debug)]
-pub struct Builder(Parsed<Config>);
-
 /// Everything that a connection and a lock need to know.
 #[derive(Clone, Debug)]
-pub(in crate::backend) struct Config {
-    pub(in crate::backend) servers: Servers,
-    pub(in crate::backend) login: Login,
-    pub(in crate::backend) db: i64,
-    pub(in crate::backend) tls: Option<Tls>,
-    pub(in crate::backend) format: Format,
+pub(crate) struct Config {
+    pub(crate) servers: Servers,
+    pub(crate) login: Login,
+    pub(crate) db: i64,
+    pub(crate) tls: Option<Tls>,
+    pub(crate) format: Format,
     /// The prefix of all keys and channels.
-    pub(in crate::backend) space: String,
-    pub(in crate::backend) overtakes: bool,
-    pub(in crate::backend) replicas: usize,
-    pub(in crate::backend) call_limit: Duration,
+    pub(crate) space: String,
+    pub(crate) overtakes: bool,
+    pub(crate) replicas: usize,
+    pub(crate) call_limit: Duration,
 }
 
 impl Config {
@@ -57,10 +45,10 @@ impl Config {
 }
 
 /// A host and its port.
-pub(in crate::backend) type Address = (String, u16);
+pub(crate) type Address = (String, u16);
 
 #[derive(Clone, Debug)]
-pub(in crate::backend) enum Servers {
+pub(crate) enum Servers {
     One(Address),
     Socket(PathBuf),
     Sentinels { addresses: Vec<Address>, master: String, login: Login },
@@ -69,9 +57,9 @@ pub(in crate::backend) enum Servers {
 
 /// A user and a password. Neither is ever shown.
 #[derive(Clone, Default)]
-pub(in crate::backend) struct Login {
-    pub(in crate::backend) user: Option<String>,
-    pub(in crate::backend) password: Option<String>,
+pub(crate) struct Login {
+    pub(crate) user: Option<String>,
+    pub(crate) password: Option<String>,
 }
 
 impl std::fmt::Debug for Login {
@@ -100,91 +88,8 @@ const SCHEMES: [(&str, (Way, bool)); 7] = [
     ("rediss+cluster", (Way::Cluster, true)),
 ];
 
-impl Builder {
-    pub(in crate::backend) fn new(url: &str) -> Self {
-        Self(parse(url))
-    }
-
-    /// The format of keys and values.
-    #[must_use]
-    pub fn format(self, format: Format) -> Self {
-        self.set(|config| config.format = format)
-    }
-
-    /// The prefix of all keys and channels, `cerrojo` by default: visible ASCII without braces, colon or space.
-    #[must_use]
-    pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        Self(
-            self.0.and_then(|config| Ok(Config { space: checked_space(prefix.into())?, ..config })),
-        )
-    }
-
-    /// The user and the password; a URL shows up in places where a password should not.
-    #[must_use]
-    pub fn login(self, user: Option<&str>, password: &str) -> Self {
-        let password = checked_password(password).map(str::to_owned);
-        Self(self.0.and_then(|config| {
-            let login = Login { user: user.map(str::to_owned), password: Some(password?) };
-            Ok(Config { login, ..config })
-        }))
-    }
-
-    /// A request takes a free lock though others wait for it: faster, and unfair.
-    #[must_use]
-    pub fn overtake(self) -> Self {
-        self.set(|config| config.overtakes = true)
-    }
-
-    /// A grant counts once that many replicas have acknowledged it, by WAIT. That makes a failover less likely to give two
-    /// holders; it does not exclude it.
-    #[must_use]
-    pub fn replicas(self, replicas: usize) -> Self {
-        self.set(|config| config.replicas = replicas)
-    }
-
-    /// How long a call may take before its outcome is unknown, 2 s unless set; from 10 ms to 1 minute.
-    #[must_use]
-    pub fn call_limit(self, limit: Duration) -> Self {
-        Self(self.0.and_then(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config })))
-    }
-
-    fn set(self, change: impl FnOnce(&mut Config)) -> Self {
-        Self(self.0.map(|mut config| {
-            change(&mut config);
-            config
-        }))
-    }
-
-    /// Connects, and checks that what answers is a Redis server that lets us in.
-    ///
-    /// # Errors
-    ///
-    /// As [`Redis::connect`].
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(self) -> Result<Redis> {
-        let config = self.0.map_err(|why| RedisError::Config(why).plain())?;
-        Redis::open(check(config)?).await
-    }
-}
-
-/// Refuses settings that conflict.
-fn check(config: Config) -> Result<Config> {
-    let is_cluster = matches!(config.servers, Servers::Cluster(_));
-    let why = if is_cluster && config.replicas > 0 {
-        "`replicas` does not work on a cluster: WAIT would ask another node than the lock's"
-    } else if is_cluster && config.db != 0 {
-        "a cluster has database 0 only"
-    } else {
-        return Ok(config);
-    };
-    Err(RedisError::Config(why.to_owned()).plain())
-}
-
 /// The URL itself is not repeated: it may hold a password.
-pub(in crate::backend) fn parse(url: &str) -> Parsed<Config> {
+pub(crate) fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
     let (way, encrypted) = choose("scheme", url.scheme, &SCHEMES)?;
     let (hosts, path, options) = (url.hosts, url.path, &mut url.options);
@@ -253,7 +158,7 @@ fn sentinels(hosts: &str, path: &str, options: &mut Options) -> Parsed<(Servers,
     Ok((Servers::Sentinels { addresses, master, login }, database(db, options)?))
 }
 
-fn checked_space(space: String) -> Parsed<String> {
+pub(super) fn checked_space(space: String) -> Parsed<String> {
     let is_fit = |c: char| c.is_ascii_graphic() && !"{}:%".contains(c);
     match !space.is_empty() && space.len() <= 64 && space.chars().all(is_fit) {
         true => Ok(space),
@@ -268,6 +173,21 @@ fn yes(options: &mut Options, name: &str) -> Parsed<bool> {
         None | Some("no") => Ok(false),
         Some("yes") => Ok(true),
         Some(_) => Err(format!("`{name}` is yes or no")),
+    }
+}
+
+/// The servers, for messages. Has no login.
+pub(crate) fn place(servers: &Servers) -> String {
+    let join = |addresses: &[(String, u16)]| {
+        addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",")
+    };
+    match servers {
+        Servers::One((host, port)) => format!("{host}:{port}"),
+        Servers::Socket(path) => path.display().to_string(),
+        Servers::Sentinels { addresses, master, .. } => {
+            format!("{master} by Sentinel {}", join(addresses))
+        }
+        Servers::Cluster(addresses) => format!("cluster {}", join(addresses)),
     }
 }
 

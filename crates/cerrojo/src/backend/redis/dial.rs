@@ -19,22 +19,20 @@ use redis::{
 };
 
 use super::{
-    cluster::{Shards, masters},
+    batch::{Errand, Together, UnderWay},
+    cluster::{Nodes, Shards, masters},
     config::{Address, Config, Login, Servers},
     error::RedisError,
+    listener::Ear,
     script::Script,
-    sentinels::{Sentinels, patient},
-    server::{One, Place, Reach, keepalive},
-    together::{Errand, UnderWay},
+    sentinels::Sentinels,
+    server::{One, Place, Reach, keepalive, patient},
 };
 use crate::kit::{certificates::Unreadable, url::Tls};
 
-/// Handles the server's push messages. Must not block.
-pub(in crate::backend) type Ear = Arc<dyn Fn(PushInfo) + Send + Sync>;
-
 /// One connection. Clones share it.
 #[derive(Clone)]
-pub(in crate::backend) struct Connection {
+pub(crate) struct Connection {
     shared: Arc<Shared>,
 }
 
@@ -44,7 +42,7 @@ struct Shared {
 }
 
 enum To {
-    One(One),
+    One(One, Arc<Together>),
     Cluster(Shards),
 }
 
@@ -55,13 +53,13 @@ impl Connection {
 
     /// Whether the connection is known to be closed. A cluster's driver reconnects by itself, and ends only with its
     /// runtime.
-    pub(in crate::backend) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.shared.ended.load(Ordering::Relaxed)
     }
 
-    pub(in crate::backend) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
+    pub(crate) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
         match &self.shared.to {
-            To::One(one) => one.ask(command).await,
+            To::One(one, _) => one.ask(command).await,
             // Boxed, to keep the future small outside clusters.
             To::Cluster(cluster) => Box::pin(async { cluster.clone().ask(command).await }).await,
         }
@@ -70,7 +68,7 @@ impl Connection {
     /// Counts a call as in flight. `None` in a cluster, which has no batches.
     pub(super) fn set_out(&self) -> Option<UnderWay> {
         match &self.shared.to {
-            To::One(one) => Some(one.set_out()),
+            To::One(_, together) => Some(together.set_out()),
             To::Cluster(_) => None,
         }
     }
@@ -82,14 +80,14 @@ impl Connection {
         errand: Errand,
     ) -> Option<impl Future<Output = RedisResult<u64>> + use<>> {
         match &self.shared.to {
-            To::One(one) => Some(one.ask_together(script, errand)),
+            To::One(one, together) => Some(together.ask(one, script, errand)),
             To::Cluster(_) => None,
         }
     }
 
     async fn subscribe(&mut self, channel: &str) -> RedisResult<()> {
         match &self.shared.to {
-            To::One(one) => one.clone().subscribe(channel).await,
+            To::One(one, _) => one.clone().subscribe(channel).await,
             To::Cluster(cluster) => cluster.clone().subscribe(channel).await,
         }
     }
@@ -97,11 +95,11 @@ impl Connection {
 
 /// Makes connections.
 #[derive(Clone)]
-pub(in crate::backend) struct Dial {
+pub(crate) struct Dial {
     way: Way,
     reach: Reach,
     settings: RedisConnectionInfo,
-    limit: Duration,
+    pub(super) limit: Duration,
 }
 
 #[derive(Clone)]
@@ -112,7 +110,7 @@ enum Way {
 }
 
 impl Dial {
-    pub(in crate::backend) fn new(config: &Config) -> Result<Self, RedisError> {
+    pub(crate) fn new(config: &Config) -> Result<Self, RedisError> {
         let way = match &config.servers {
             Servers::One(address) => Way::One(Place::Host(address.clone())),
             Servers::Socket(path) => Way::One(Place::Socket(path.clone())),
@@ -130,12 +128,12 @@ impl Dial {
         Ok(Self { way, reach, settings: settings(config), limit })
     }
 
-    pub(in crate::backend) fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         matches!(self.way, Way::Cluster(..))
     }
 
     /// Connects, and subscribes to the channel if one is given. The caller sets the time limit.
-    pub(in crate::backend) async fn dial(
+    pub(crate) async fn dial(
         &self,
         hears: Option<&(Ear, String)>,
     ) -> Result<Connection, RedisError> {
@@ -143,10 +141,12 @@ impl Dial {
         let ear = hears.map(|(ear, _)| ear);
         let config = || patient().set_push_sender(heard_by(ear, &ended));
         let to = match &self.way {
-            Way::One(place) => To::One(self.reach.connect(place, &self.settings, config()).await?),
+            Way::One(place) => {
+                self.single(self.reach.connect(place, &self.settings, config()).await?)
+            }
             Way::Sentinels(sentinels) => {
                 let way = (config, self.limit);
-                To::One(sentinels.connect(&self.reach, &self.settings, way).await?)
+                self.single(sentinels.connect(&self.reach, &self.settings, way).await?)
             }
             Way::Cluster(client, _) => {
                 // The loss of one node does not end the connection.
@@ -162,7 +162,7 @@ impl Dial {
                     connected => connected,
                 };
                 match driver {
-                    Ok(driver) => To::Cluster(Shards::new(driver, self, &ended)),
+                    Ok(driver) => To::Cluster(Shards::new(driver, self.nodes(), &ended)),
                     Err(error) => return Err(self.why(error).await),
                 }
             }
@@ -176,20 +176,22 @@ impl Dial {
         Ok(connection)
     }
 
-    /// Connects to one node. An address without a host means the host of the first seed node.
-    pub(super) async fn node(&self, (host, port): &Address) -> Result<One, RedisError> {
-        let first = match &self.way {
-            Way::Cluster(_, nodes) => nodes.first().map(|(first, _)| first),
+    /// A connection to one server, with its batches.
+    fn single(&self, one: One) -> To {
+        To::One(one, Together::new(self.limit))
+    }
+
+    fn nodes(&self) -> Nodes {
+        let first_host = match &self.way {
+            Way::Cluster(_, nodes) => nodes.first().map(|(first, _)| first.clone()),
             _ => None,
         };
-        let host = if ["", "?"].contains(&host.as_str()) { first.unwrap_or(host) } else { host };
-        let place = Place::Host((host.clone(), *port));
-        self.reach.connect(&place, &self.settings, patient()).await
+        Nodes { reach: self.reach.clone(), settings: self.settings.clone(), first_host }
     }
 
     /// Connects to one node of a cluster.
     pub(super) async fn dial_node(&self, address: &Address) -> Result<Connection, RedisError> {
-        let to = To::One(self.node(address).await?);
+        let to = self.single(self.nodes().connect(address).await?);
         Ok(Connection::new(to, Arc::default()))
     }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 #[derive(Debug, thiserror::Error)]
-pub(in crate::backend) enum RedisError {
+pub(crate) enum RedisError {
     #[error("{0}")]
     Config(String),
 
@@ -77,12 +77,12 @@ impl RedisError {
     }
 
     /// Whether the server's memory is full.
-    pub(in crate::backend) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Call(error) if code(error) == "OOM")
     }
 
     /// Whether the connection is of no further use.
-    pub(in crate::backend) fn ends_connection(&self) -> bool {
+    pub(crate) fn ends_connection(&self) -> bool {
         match self {
             // A server that has become a replica: another one is the master now.
             Self::Call(error) => {

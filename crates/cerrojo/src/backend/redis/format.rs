@@ -30,7 +30,7 @@ pub enum Format {
 
 impl Format {
     /// Every format, by the name that a URL has for it.
-    pub(in crate::backend) const ALL: [(&str, Self); 6] = [
+    pub(crate) const ALL: [(&str, Self); 6] = [
         ("cerrojo", Self::Cerrojo),
         ("redlock.net", Self::RedLockNet),
         ("redsync", Self::Redsync),
@@ -40,7 +40,7 @@ impl Format {
     ];
 
     /// Whether other libraries use it.
-    pub(in crate::backend) fn is_foreign(self) -> bool {
+    pub(crate) fn is_foreign(self) -> bool {
         self != Self::Cerrojo
     }
 
@@ -53,7 +53,7 @@ impl Format {
     }
 
     /// The owner as the lock's value has it. Always of the same length.
-    pub(in crate::backend) fn owner(self, owner: OwnerId) -> Vec<u8> {
+    pub(crate) fn owner(self, owner: OwnerId) -> Vec<u8> {
         let bytes = owner.as_bytes();
         match self {
             Self::Cerrojo | Self::NodeRedlock | Self::RedisPy => owner.to_hex().into_bytes(),
@@ -63,7 +63,7 @@ impl Format {
         }
     }
 
-    pub(in crate::backend) fn owner_len(self) -> usize {
+    pub(crate) fn owner_len(self) -> usize {
         self.owner(OwnerId::from_bytes([0; 16])).len()
     }
 
@@ -87,7 +87,7 @@ impl Format {
 
 /// The keys of one lock: all in one slot of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::backend) struct Keys {
+pub(crate) struct Keys {
     /// The keys of the lock, the queue and the waiters' requests, concatenated.
     text: String,
     /// Where the first two end.
@@ -97,7 +97,7 @@ pub(in crate::backend) struct Keys {
 impl Keys {
     /// A slot is chosen by what stands between the first braces, so the name's own are escaped. That a name has been
     /// escaped is told by the `%` before the braces: no two names have the same keys.
-    pub(in crate::backend) fn of(format: Format, space: &str, name: &LockName) -> Self {
+    pub(crate) fn of(format: Format, space: &str, name: &LockName) -> Self {
         let mut text = String::with_capacity(3 * (space.len() + name.as_str().len()) + 48);
         let foreign = format.is_foreign().then(|| [format.prefix(), name.as_str()].concat());
         let braced = foreign.as_deref().unwrap_or(name.as_str());
@@ -114,7 +114,7 @@ impl Keys {
         Self { text, ends }
     }
 
-    pub(in crate::backend) fn all(&self) -> [&str; 3] {
+    pub(crate) fn all(&self) -> [&str; 3] {
         let [lock, line] = self.ends;
         let (first_two, wants) = self.text.split_at(line);
         let (lock, line) = first_two.split_at(lock);
@@ -122,7 +122,7 @@ impl Keys {
     }
 
     /// The lock and its line.
-    pub(in crate::backend) fn first_two(&self) -> [&str; 2] {
+    pub(crate) fn first_two(&self) -> [&str; 2] {
         let [lock, line, _] = self.all();
         [lock, line]
     }
@@ -135,7 +135,7 @@ impl Keys {
 }
 
 /// Whether a cluster would choose another slot by these braces than by the whole.
-pub(in crate::backend) fn has_braces(name: &LockName) -> bool {
+pub(crate) fn has_braces(name: &LockName) -> bool {
     name.as_str().contains(['{', '}'])
 }
 
@@ -155,7 +155,7 @@ fn unbraced(text: &str) -> Option<String> {
 }
 
 /// The pattern of the keys of all locks, for SCAN.
-pub(in crate::backend) fn pattern(format: Format, space: &str) -> String {
+pub(crate) fn pattern(format: Format, space: &str) -> String {
     match format.is_foreign() {
         true => format!("{}*", escape_glob(format.prefix())),
         false => format!("{}:*}}", escape_glob(space)),
@@ -169,7 +169,7 @@ fn escape_glob(text: &str) -> String {
 }
 
 /// The name of the lock with this key.
-pub(in crate::backend) fn name_of(format: Format, space: &str, key: &str) -> Option<LockName> {
+pub(crate) fn name_of(format: Format, space: &str, key: &str) -> Option<LockName> {
     let name = match format.is_foreign() {
         true => key.strip_prefix(format.prefix())?.to_owned(),
         false => unbraced(key.strip_prefix(space)?.strip_prefix(':')?)?,
@@ -179,11 +179,11 @@ pub(in crate::backend) fn name_of(format: Format, space: &str, key: &str) -> Opt
 
 /// A held lock, as the server reports it.
 #[derive(Debug)]
-pub(in crate::backend) struct Seen {
-    pub(in crate::backend) pttl: i64,
-    pub(in crate::backend) value: Vec<u8>,
+pub(crate) struct Seen {
+    pub(crate) pttl: i64,
+    pub(crate) value: Vec<u8>,
     /// The server's time in ms.
-    pub(in crate::backend) at: u64,
+    pub(crate) at: u64,
 }
 
 /// When a lease ends whose key has no expiry: `lua/value.lua` says so too.
@@ -191,12 +191,12 @@ const NEVER: u64 = 9_007_199_254_740_991;
 
 impl Seen {
     /// By the server's clock, in ms.
-    pub(in crate::backend) fn ends(&self) -> u64 {
+    pub(crate) fn ends(&self) -> u64 {
         u64::try_from(self.pttl).map_or(NEVER, |left| self.at.saturating_add(left))
     }
 
     /// Whether it is the grant that was seen before. It may have been broken since.
-    pub(in crate::backend) fn is_grant_of(&self, before: &Self, owner_len: usize) -> bool {
+    pub(crate) fn is_grant_of(&self, before: &Self, owner_len: usize) -> bool {
         let parts = |seen: &Self| {
             let (owner, rest) = seen.value.split_at_checked(owner_len)?;
             Some((owner.to_vec(), rest.get(1..).unwrap_or_default().to_vec()))
@@ -206,11 +206,7 @@ impl Seen {
 }
 
 /// Describes the holder. `None` if the value is no lock of this format.
-pub(in crate::backend) fn holder(
-    format: Format,
-    name: &LockName,
-    seen: &Seen,
-) -> Option<HolderInfo> {
+pub(crate) fn holder(format: Format, name: &LockName, seen: &Seen) -> Option<HolderInfo> {
     if !format.may_have_written(&seen.value) {
         return None;
     }

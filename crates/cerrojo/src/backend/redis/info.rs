@@ -6,14 +6,14 @@ use redis::{FromRedisValue, Value};
 
 /// Some lines of INFO, and whether all that it acknowledges is on its disk.
 #[derive(Debug, Default)]
-pub(in crate::backend) struct Info {
+pub(crate) struct Info {
     text: String,
     /// None: it was not asked, or does not say.
     syncs: Option<bool>,
 }
 
 impl Info {
-    pub(in crate::backend) fn of(answer: &Value) -> Self {
+    pub(crate) fn of(answer: &Value) -> Self {
         let text = match answer {
             Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
             Value::VerbatimString { text, .. } => text.clone(),
@@ -23,7 +23,7 @@ impl Info {
     }
 
     /// Adds the answer to `CONFIG GET *append*`.
-    pub(in crate::backend) fn with_settings(self, answer: Value) -> Self {
+    pub(crate) fn with_settings(self, answer: Value) -> Self {
         let settings: Option<BTreeMap<String, String>> =
             FromRedisValue::from_redis_value(answer).ok();
         let syncs = settings.map(|settings| {
@@ -36,37 +36,37 @@ impl Info {
     }
 
     /// Whether it forgets nothing that it acknowledges from now on.
-    pub(in crate::backend) fn syncs(&self) -> bool {
+    pub(crate) fn syncs(&self) -> bool {
         self.syncs.unwrap_or(false)
     }
 
     /// Another one after each restart.
-    pub(in crate::backend) fn run_id(&self) -> Option<&str> {
+    pub(crate) fn run_id(&self) -> Option<&str> {
         self.get("run_id")
     }
 
     /// The previous replication id. `None` unless the server was promoted since its start.
-    pub(in crate::backend) fn former_history(&self) -> Option<&str> {
+    pub(crate) fn former_history(&self) -> Option<&str> {
         self.get("master_replid2").filter(|id| id.contains(|digit| digit != '0'))
     }
 
     /// A lower bound: the server reports whole seconds.
-    pub(in crate::backend) fn uptime(&self) -> Option<Duration> {
+    pub(crate) fn uptime(&self) -> Option<Duration> {
         let seconds: u64 = self.get("uptime_in_seconds")?.parse().ok()?;
         Some(Duration::from_secs(seconds.saturating_sub(1)))
     }
 
     /// The server's wall clock.
-    pub(in crate::backend) fn time(&self) -> Option<Duration> {
+    pub(crate) fn time(&self) -> Option<Duration> {
         self.get("server_time_usec")?.parse().ok().map(Duration::from_micros)
     }
 
-    pub(in crate::backend) fn is_shard(&self) -> bool {
+    pub(crate) fn is_shard(&self) -> bool {
         self.get("cluster_enabled") == Some("1")
     }
 
     /// By the answer to CLUSTER INFO: whether other nodes have slots, too.
-    pub(in crate::backend) fn is_one_of_several(&self) -> bool {
+    pub(crate) fn is_one_of_several(&self) -> bool {
         self.get("cluster_size").is_some_and(|size| !["0", "1"].contains(&size))
     }
 
@@ -75,12 +75,12 @@ impl Info {
         lines.find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))
     }
 
-    pub(in crate::backend) fn is_replica(&self) -> bool {
+    pub(crate) fn is_replica(&self) -> bool {
         self.get("role") == Some("slave")
     }
 
     /// Logs the settings that are allowed, but may cost locks.
-    pub(in crate::backend) fn warn(&self, place: &str) {
+    pub(crate) fn warn(&self, place: &str) {
         if let Some(policy) = self.evicts() {
             tell!(warn, place, policy, "the server may evict locks when its memory is full");
         }

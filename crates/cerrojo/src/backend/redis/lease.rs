@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     answer::{GivenBack, Stamp},
-    backend::Inner,
+    client::Inner,
 };
 use crate::{
     NoToken, Result,

@@ -8,17 +8,16 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
 use redis::{Cmd, ServerErrorKind, Value};
 use tokio::sync::watch;
 
 use super::{
+    batch::{Errand, UnderWay},
     config::Address,
-    dial::{Connection, Dial, Ear},
-    error::{RedisError, refuses},
-    info::Info,
+    dial::{Connection, Dial},
+    error::RedisError,
+    handshake::Greeting,
     script::{self, Script},
-    together::{Errand, UnderWay},
 };
 use crate::{
     clock::{self, Instant},
@@ -28,33 +27,8 @@ use crate::{
 /// A server that has not answered so many calls in a row is given another connection: the old one may be half open.
 const TIMEOUTS_MAX: u32 = 2;
 
-/// The steps that prepare a new connection.
-#[derive(Clone, Default)]
-pub(in crate::backend) struct Greeting {
-    /// The listener and its channel.
-    pub(in crate::backend) hears: Option<(Ear, String)>,
-    /// Checks the server's INFO, and may refuse the server.
-    pub(in crate::backend) inspects: Option<Inspects>,
-    /// Whether to read the server's sync settings too.
-    pub(in crate::backend) asks_settings: bool,
-    /// A further query, after INFO.
-    pub(in crate::backend) asks: Option<Arc<dyn Asks>>,
-    /// The scripts to preload. A call of an unknown script must be sent twice, and the process may exit in between.
-    pub(in crate::backend) loads: Vec<&'static Script>,
-}
-
-pub(in crate::backend) type Inspects = Arc<dyn Fn(&Info) -> Result<(), RedisError> + Send + Sync>;
-
-/// A query for the server of each new connection.
-pub(in crate::backend) trait Asks: Send + Sync {
-    fn question(&self, info: &Info) -> Cmd;
-
-    /// None: the server refuses to answer.
-    fn hear(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError>;
-}
-
 /// Several calls on one connection within one time limit.
-pub(in crate::backend) struct Turn<'a> {
+pub(crate) struct Turn<'a> {
     link: &'a Link,
     on: Numbered,
     limit: (Duration, Instant),
@@ -62,9 +36,9 @@ pub(in crate::backend) struct Turn<'a> {
 }
 
 /// A connection and its generation.
-pub(in crate::backend) type Numbered = (Connection, u64);
+pub(crate) type Numbered = (Connection, u64);
 
-pub(in crate::backend) struct Link {
+pub(crate) struct Link {
     dial: Dial,
     greeting: Greeting,
     limit: Duration,
@@ -97,14 +71,6 @@ impl Drop for Dialing {
 impl std::fmt::Debug for Link {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Link").field("limit", &self.limit).finish_non_exhaustive()
-    }
-}
-
-/// None: the user may not ask, or the server does not know the command.
-fn permitted(answer: redis::RedisResult<Value>) -> Result<Option<Value>, RedisError> {
-    match answer {
-        Err(error) if refuses(&error) => Ok(None),
-        answer => answer.map(Some).map_err(RedisError::Dial),
     }
 }
 
@@ -143,7 +109,7 @@ async fn run_text(
 impl Turn<'_> {
     /// Sends the call in a batch; an answer of 0 means that nothing was done. `None`: too few calls are in flight for a
     /// batch.
-    pub(in crate::backend) async fn ask_together(
+    pub(crate) async fn ask_together(
         &mut self,
         script: &'static Script,
         errand: impl FnOnce() -> Errand,
@@ -157,21 +123,17 @@ impl Turn<'_> {
     }
 
     /// Restarts the time limit.
-    pub(in crate::backend) fn begin_anew(&mut self) {
+    pub(crate) fn begin_anew(&mut self) {
         self.limit.1 = Instant::now() + self.limit.0;
     }
 
-    pub(in crate::backend) async fn run(
-        &mut self,
-        script: &Script,
-        call: &Cmd,
-    ) -> Result<Value, RedisError> {
+    pub(crate) async fn run(&mut self, script: &Script, call: &Cmd) -> Result<Value, RedisError> {
         let work = async |connection: &mut Connection| run(connection, script, call).await;
         // Boxed, to keep the future small for batched calls.
         Box::pin(self.link.bounded_on(&mut self.on, self.limit, work)).await
     }
 
-    pub(in crate::backend) async fn ask(&mut self, command: &Cmd) -> Result<Value, RedisError> {
+    pub(crate) async fn ask(&mut self, command: &Cmd) -> Result<Value, RedisError> {
         let work = async |connection: &mut Connection| connection.ask(command).await;
         self.link.bounded_on(&mut self.on, self.limit, work).await
     }
@@ -179,13 +141,13 @@ impl Turn<'_> {
 
 impl Link {
     /// `limit` is for connecting, and for calls that set none of their own.
-    pub(in crate::backend) fn new(dial: Dial, greeting: Greeting, limit: Duration) -> Arc<Self> {
+    pub(crate) fn new(dial: Dial, greeting: Greeting, limit: Duration) -> Arc<Self> {
         let (state, timeouts) = (RwLock::default(), AtomicU32::default());
         let dialed = watch::Sender::new(0);
         Arc::new(Self { dial, greeting, limit, state, timeouts, dialed })
     }
 
-    pub(in crate::backend) fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.dial.is_cluster()
     }
 
@@ -195,7 +157,7 @@ impl Link {
     }
 
     /// Runs a script. After an error it may still run, but before any later call on this connection.
-    pub(in crate::backend) async fn run(
+    pub(crate) async fn run(
         self: &Arc<Self>,
         script: &Script,
         call: &Cmd,
@@ -203,7 +165,7 @@ impl Link {
         self.run_within(self.limit, script, call).await
     }
 
-    pub(in crate::backend) async fn run_within(
+    pub(crate) async fn run_within(
         self: &Arc<Self>,
         limit: Duration,
         script: &Script,
@@ -222,29 +184,23 @@ impl Link {
     }
 
     /// For several calls within one limit.
-    pub(in crate::backend) async fn turn(
-        self: &Arc<Self>,
-        limit: Duration,
-    ) -> Result<Turn<'_>, RedisError> {
+    pub(crate) async fn turn(self: &Arc<Self>, limit: Duration) -> Result<Turn<'_>, RedisError> {
         let end = Instant::now() + limit;
         let on = self.connection_within(limit).await?;
         Ok(self.turn_on(on, (limit, end)))
     }
 
     /// The same on this connection and no other.
-    pub(in crate::backend) fn turn_on(&self, on: Numbered, limit: (Duration, Instant)) -> Turn<'_> {
+    pub(crate) fn turn_on(&self, on: Numbered, limit: (Duration, Instant)) -> Turn<'_> {
         let under_way = on.0.set_out();
         Turn { link: self, on, limit, under_way }
     }
 
-    pub(in crate::backend) async fn ask(
-        self: &Arc<Self>,
-        command: &Cmd,
-    ) -> Result<Value, RedisError> {
+    pub(crate) async fn ask(self: &Arc<Self>, command: &Cmd) -> Result<Value, RedisError> {
         self.ask_within(self.limit, command).await
     }
 
-    pub(in crate::backend) async fn ask_within(
+    pub(crate) async fn ask_within(
         self: &Arc<Self>,
         limit: Duration,
         command: &Cmd,
@@ -253,7 +209,7 @@ impl Link {
     }
 
     /// The same on this connection and no other.
-    pub(in crate::backend) async fn ask_on(
+    pub(crate) async fn ask_on(
         &self,
         on: &mut Numbered,
         limit: Duration,
@@ -295,12 +251,12 @@ impl Link {
     }
 
     /// Whether the server has left the last call without an answer, or could not be connected.
-    pub(in crate::backend) fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.timeouts.load(Ordering::Relaxed) > 0 || self.read().failure.is_some()
     }
 
     /// The current connection. Without one, starts an attempt and fails at once.
-    pub(in crate::backend) fn connected_now(self: &Arc<Self>) -> Result<Numbered, RedisError> {
+    pub(crate) fn connected_now(self: &Arc<Self>) -> Result<Numbered, RedisError> {
         if let Some(present) = self.present() {
             return Ok(present);
         }
@@ -309,7 +265,7 @@ impl Link {
         Err(failure.map_or(RedisError::Silent, RedisError::Resting))
     }
 
-    pub(in crate::backend) async fn connection_within(
+    pub(crate) async fn connection_within(
         self: &Arc<Self>,
         limit: Duration,
     ) -> Result<Numbered, RedisError> {
@@ -321,7 +277,7 @@ impl Link {
     }
 
     /// The current connection, or a new one. Cancel safe: the attempt continues for the next caller.
-    pub(in crate::backend) async fn connection(self: &Arc<Self>) -> Result<Numbered, RedisError> {
+    pub(crate) async fn connection(self: &Arc<Self>) -> Result<Numbered, RedisError> {
         if let Some(present) = self.present() {
             return Ok(present);
         }
@@ -361,90 +317,22 @@ impl Link {
         let dialing = Dialing(Arc::clone(self));
         tokio::spawn(async move {
             let link = &dialing.0;
-            let made = clock::within(link.limit, link.dial_once()).await;
+            let made = clock::within(link.limit, link.greeting.connect(&link.dial)).await;
             link.found(made.unwrap_or(Err(RedisError::DialTooSlow(link.limit))));
         });
         Ok(())
     }
 
-    async fn dial_once(&self) -> Result<Connection, RedisError> {
-        let hears = self.greeting.hears.as_ref();
-        let mut connection = self.dial.dial(hears).await?;
-        self.look(&mut connection).await?;
-        if self.greeting.inspects.is_some() {
-            self.prove(&mut connection).await?;
-        }
-        let loaded = self.greeting.loads.iter().map(|script| {
-            let mut same = connection.clone();
-            async move { same.ask(&script.load()).await }
-        });
-        for loaded in join_all(loaded).await {
-            permitted(loaded)?;
-        }
-        Ok(connection)
-    }
-
-    /// Locks are not to wait for a node of a cluster that hangs.
-    async fn prove(&self, connection: &mut Connection) -> Result<(), RedisError> {
-        match clock::within(self.limit / 4, script::prove(connection)).await {
-            Ok(proved) => proved.map_err(RedisError::Dial),
-            Err(clock::Elapsed) => Ok(()),
-        }
-    }
-
-    async fn look(&self, connection: &mut Connection) -> Result<(), RedisError> {
-        let Greeting { inspects: Some(inspects), asks, .. } = &self.greeting else {
-            return Ok(());
-        };
-        if self.is_cluster() {
-            return self.look_at_masters(connection, inspects).await;
-        }
-        let info = self.info(connection).await?;
-        inspects(&info)?;
-        let Some(asks) = asks else {
-            return Ok(());
-        };
-        let answer = permitted(connection.ask(&asks.question(&info)).await)?;
-        asks.hear(&info, answer.as_ref())
-    }
-
     /// Repeats the checks of the handshake, and drops the connection if the server now fails them.
-    pub(in crate::backend) async fn look_again(&self) {
+    pub(crate) async fn look_again(&self) {
         let Some((mut connection, generation)) = self.present() else {
             return;
         };
-        if let Ok(Err(error)) = clock::within(self.limit, self.look(&mut connection)).await {
+        let check = self.greeting.look(&self.dial, &mut connection);
+        if let Ok(Err(error)) = clock::within(self.limit, check).await {
             tell!(debug, %error, "a server is not what it was");
             self.give_up(generation);
         }
-    }
-
-    /// Locks are not to wait for a master that hangs.
-    async fn look_at_masters(
-        &self,
-        connection: &mut Connection,
-        inspects: &Inspects,
-    ) -> Result<(), RedisError> {
-        let (question, patience) = (redis::cmd("INFO"), self.limit / 4);
-        match clock::within(patience, connection.ask(&question)).await {
-            Ok(Ok(Value::Map(told))) => {
-                told.iter().try_for_each(|(_, info)| inspects(&Info::of(info)))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Empty if the user may not ask.
-    async fn info(&self, connection: &mut Connection) -> Result<Info, RedisError> {
-        let told = permitted(connection.ask(&redis::cmd("INFO")).await)?;
-        let info = told.map(|told| Info::of(&told)).unwrap_or_default();
-        if !self.greeting.asks_settings {
-            return Ok(info);
-        }
-        let mut command = redis::cmd("CONFIG");
-        command.arg("GET").arg("*append*");
-        let settings = permitted(connection.ask(&command).await)?;
-        Ok(info.with_settings(settings.unwrap_or(Value::Nil)))
     }
 
     fn found(&self, made: Result<Connection, RedisError>) {

@@ -14,12 +14,7 @@ use std::{
 use redis::{Cmd, Value};
 use tokio::sync::Mutex;
 
-use super::{
-    dial::Dial,
-    error::RedisError,
-    link::{Greeting, Link},
-    script::Script,
-};
+use super::{dial::Dial, error::RedisError, handshake::Greeting, link::Link, script::Script};
 use crate::clock;
 
 /// How many such connections there are.

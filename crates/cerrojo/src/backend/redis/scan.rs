@@ -15,10 +15,7 @@ use crate::{HolderInfo, LockName, spi::Inspect};
 const STEP: u32 = 1_000;
 
 /// The keys that match `pattern`, in no order; those that come or go meanwhile may be missing or there.
-pub(in crate::backend) async fn keys(
-    link: &Arc<Link>,
-    pattern: &str,
-) -> Result<Vec<String>, RedisError> {
+pub(crate) async fn keys(link: &Arc<Link>, pattern: &str) -> Result<Vec<String>, RedisError> {
     if !link.is_cluster() {
         let mut on = link.connection_within(link.limit()).await?;
         return keys_on(link, &mut on, pattern).await;

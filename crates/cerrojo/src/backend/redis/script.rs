@@ -2,23 +2,21 @@
 
 use std::sync::LazyLock;
 
-use redis::{Arg, Cmd, RedisResult, ServerErrorKind, ToRedisArgs};
-
-use super::dial::Connection;
+use redis::{Arg, Cmd, ToRedisArgs};
 
 /// The initial capacity of a call, in arguments and bytes. It fits all but the longest names.
 const ROOM: (usize, usize) = (16, 512);
 
 /// A script's text and the hash by which a server that has seen it knows it.
 #[derive(Debug)]
-pub(in crate::backend) struct Script {
+pub(crate) struct Script {
     text: String,
     hash: String,
 }
 
 macro_rules! script {
     ($name:ident, $($file:literal),+) => {
-        pub(in crate::backend) static $name: LazyLock<Script> =
+        pub(crate) static $name: LazyLock<Script> =
             LazyLock::new(|| Script::new(concat!($(include_str!(concat!("lua/", $file, ".lua"))),+)));
     };
 }
@@ -32,19 +30,19 @@ pub(super) static TOGETHER: LazyLock<Script> =
     LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
 
 impl Script {
-    pub(in crate::backend) fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         Self { text: text.to_owned(), hash: redis::Script::new(text).get_hash().to_owned() }
     }
 
     /// A batch script, which includes the release script as a function.
-    pub(in crate::backend) fn for_many(release: &Self, text: &str) -> Self {
+    pub(crate) fn for_many(release: &Self, text: &str) -> Self {
         let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/many.lua"));
         let release = &release.text;
         Self::new(&format!("local function release(KEYS, ARGV)\n{release}end\n{value}{many}{text}"))
     }
 
     /// A call by the hash, which a server that has seen the text before knows.
-    pub(in crate::backend) fn call(&self, keys: &[impl ToRedisArgs]) -> Cmd {
+    pub(crate) fn call(&self, keys: &[impl ToRedisArgs]) -> Cmd {
         let mut command = self.call_for(keys.len(), ROOM);
         command.arg(keys);
         command
@@ -65,7 +63,7 @@ impl Script {
     }
 
     /// The same call with the script's text, as needed after SCRIPT FLUSH, a restart or a failover.
-    pub(in crate::backend) fn with_text(&self, call: &Cmd) -> Cmd {
+    pub(crate) fn with_text(&self, call: &Cmd) -> Cmd {
         let mut command = redis::cmd("EVAL");
         command.arg(&self.text);
         for argument in call.args_iter().skip(2) {
@@ -74,20 +72,6 @@ impl Script {
             }
         }
         command
-    }
-}
-
-/// Checks that the user may run scripts, before it takes a lock that it could not release.
-pub(super) async fn prove(connection: &mut Connection) -> RedisResult<()> {
-    let script = Script::new("return 1");
-    let no_keys: [&str; 0] = [];
-    let by_hash = script.call(&no_keys);
-    let by_text = script.with_text(&by_hash);
-    let mut same = connection.clone();
-    match tokio::join!(connection.ask(&by_text), same.ask(&by_hash)) {
-        (Err(error), _) => Err(error),
-        (_, Err(error)) if error.kind() != ServerErrorKind::NoScript.into() => Err(error),
-        _ => Ok(()),
     }
 }
 

@@ -9,7 +9,7 @@ use super::{
     config::Address,
     error::RedisError,
     info::Info,
-    server::{One, Place, Reach},
+    server::{One, Place, Reach, patient},
 };
 use crate::clock::{self, Instant};
 
@@ -115,11 +115,6 @@ impl Sentinels {
             Err(error) => failed(RedisError::Dial(error)),
         }
     }
-}
-
-/// Time limits for answers are the caller's.
-pub(super) fn patient() -> AsyncConnectionConfig {
-    AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None)
 }
 
 fn note(why: &mut Option<(Rank, RedisError)>, rank: Rank, error: RedisError) {

@@ -19,8 +19,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     config::Address,
     error::{RedisError, was_hung_up_on},
-    script::Script,
-    together::{Errand, Together, UnderWay},
 };
 use crate::{
     clock,
@@ -52,7 +50,6 @@ pub(super) struct Reach {
 pub(super) struct One {
     connection: MultiplexedConnection,
     _driver: Arc<AbortOnDropHandle<()>>,
-    together: Arc<Together>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -62,20 +59,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 impl One {
     pub(super) async fn ask(&self, command: &Cmd) -> RedisResult<Value> {
         self.connection.clone().req_packed_command(command).await?.extract_error()
-    }
-
-    /// A call of one's own is under way on it.
-    pub(super) fn set_out(&self) -> UnderWay {
-        self.together.set_out()
-    }
-
-    /// The same by a script for many, together with all who ask by then. 0: it has to be asked alone.
-    pub(super) fn ask_together(
-        &self,
-        script: &'static Script,
-        errand: Errand,
-    ) -> impl Future<Output = RedisResult<u64>> + use<> {
-        self.together.ask(self, script, errand)
     }
 
     /// Sends the command after ASKING, to a node that imports its slot.
@@ -107,7 +90,7 @@ impl Reach {
         match MultiplexedConnection::new_with_config(settings, stream, config).await {
             Ok((connection, driver)) => {
                 let driver = Arc::new(AbortOnDropHandle::new(tokio::spawn(driver)));
-                Ok(One { connection, _driver: driver, together: Together::new(self.limit) })
+                Ok(One { connection, _driver: driver })
             }
             Err(error) if was_hung_up_on(&error) => {
                 Err(RedisError::Dial(self.last_words(to).await.unwrap_or(error)))
@@ -170,4 +153,9 @@ pub(super) fn keepalive(limit: Duration) -> TcpKeepalive {
 fn connector(tls: &Tls) -> Result<TlsConnector, RedisError> {
     let config = certificates::client_config(tls, cryptography::provider(), RedisError::Tls)?;
     Ok(Arc::new(config).into())
+}
+
+/// Time limits for answers are the caller's.
+pub(super) fn patient() -> AsyncConnectionConfig {
+    AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None)
 }

@@ -1,19 +1,25 @@
-//! Which nodes there are and how to use them: the URL, and the same in a builder.
+//! The store's settings, and how they are read from a URL.
 
 use std::time::Duration;
 
-use super::Redlock;
 use crate::{
-    Error, ErrorKind, Result, Ttl,
+    Ttl,
     backend::redis::{config as single, config::Servers},
     kit::url::{Options, Parsed, Parts, decoded},
 };
 
-/// Opens a [`Redlock`] store.
+/// The nodes, or the error in their URLs, and the settings.
 #[derive(Clone, Debug)]
-pub struct Builder {
-    nodes: Parsed<Vec<single::Config>>,
+pub(super) struct Config {
+    pub(super) nodes: Parsed<Vec<single::Config>>,
     pub(super) settings: Settings,
+}
+
+impl Config {
+    pub(super) fn of_nodes(urls: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        let nodes = urls.into_iter().map(|url| single::parse(url.as_ref())).collect();
+        Self { nodes, settings: Settings::default() }
+    }
 }
 
 /// Everything beside the nodes.
@@ -59,75 +65,8 @@ impl Settings {
     }
 }
 
-impl Builder {
-    pub(super) fn of_nodes(urls: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        let nodes = urls.into_iter().map(|url| single::parse(url.as_ref())).collect();
-        Self { nodes, settings: Settings::default() }
-    }
-
-    pub(super) fn of_url(url: &str) -> Result<Self> {
-        parse(url).map_err(|why| invalid(&why))
-    }
-
-    /// The longest TTL that a request may ask for, 60 s unless set: the longer, the longer a restarted node has no vote.
-    #[must_use]
-    pub fn ttl_max(mut self, ttl_max: Ttl) -> Self {
-        self.settings.ttl_max = ttl_max;
-        self
-    }
-
-    /// How long a node that may have been restarted has no vote, the longest TTL unless set. Zero gives all a vote at once:
-    /// then a restart can give a lock to two holders.
-    #[must_use]
-    pub fn restart_grace(mut self, grace: Duration) -> Self {
-        self.settings.restart_grace = Some(grace);
-        self
-    }
-
-    /// How far apart the nodes' clocks may be, 10 ms unless set: twice that has to be left of the validity at hand-out.
-    #[must_use]
-    pub fn clock_deviation(mut self, deviation: Duration) -> Self {
-        self.settings.clock_deviation = deviation;
-        self
-    }
-
-    /// How long the work under the lock takes, if that is known: so much more has to be left at hand-out.
-    #[must_use]
-    pub fn operation_time(mut self, time: Duration) -> Self {
-        self.settings.operation_time = time;
-        self
-    }
-
-    /// How long a node is given to answer, 1 ms or more: a twentieth of the TTL unless set, but at least 50 ms.
-    ///
-    /// One that has left a call without an answer is given no more than 50 ms for its vote until it answers again.
-    #[must_use]
-    pub fn node_limit(mut self, limit: Duration) -> Self {
-        self.settings.node_limit = Some(limit.max(Duration::from_millis(1)));
-        self
-    }
-
-    /// Connects to all nodes, and checks that each may be one.
-    ///
-    /// # Errors
-    ///
-    /// As [`Redlock::connect`].
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(self) -> Result<Redlock> {
-        let nodes = self.nodes.and_then(check).map_err(|why| invalid(&why))?;
-        Redlock::open(nodes, self.settings).await
-    }
-}
-
-fn invalid(why: &str) -> Error {
-    Error::new(ErrorKind::Invalid, format!("redlock: {why}"))
-}
-
 /// Refuses nodes that cannot form a majority.
-fn check(nodes: Vec<single::Config>) -> Parsed<Vec<single::Config>> {
+pub(super) fn check(nodes: Vec<single::Config>) -> Parsed<Vec<single::Config>> {
     let first = nodes.first().ok_or("no nodes: name at least one, better three or five")?;
     if nodes.iter().any(|node| (node.format, &node.space) != (first.format, &first.space)) {
         return Err("all nodes have the same `format` and `prefix`".to_owned());
@@ -148,7 +87,7 @@ fn check(nodes: Vec<single::Config>) -> Parsed<Vec<single::Config>> {
 }
 
 /// Takes Redlock's own options out of the URL, and passes the rest to each node.
-fn parse(url: &str) -> Parsed<Builder> {
+pub(super) fn parse(url: &str) -> Parsed<Config> {
     crate::kit::url::checked(url)?;
     let (scheme, rest) = url.split_once("://").ok_or("a URL begins with redlock://")?;
     let scheme = match scheme {
@@ -163,8 +102,7 @@ fn parse(url: &str) -> Parsed<Builder> {
     let named = hosts.map(|host| format!("{scheme}://{login}{host}/{path}?{theirs}"));
     let listed = own.take("nodes").unwrap_or_default();
     let listed = listed.split_ascii_whitespace().map(str::to_owned);
-    let builder = Builder::of_nodes(named.chain(listed));
-    Ok(Builder { settings: settings(own)?, ..builder })
+    Ok(Config { settings: settings(own)?, ..Config::of_nodes(named.chain(listed)) })
 }
 
 const OWN: [&str; 6] = [

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
     Redlock,
-    backend::Inner,
     ballot::{Asked, hear_out, until_decided, until_decided_and_longer},
+    client::Inner,
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    backend::{GivenBack, Inner, Then},
     ballot::Late,
+    client::{GivenBack, Inner, Then},
     version::{Version, Which},
 };
 use crate::{

@@ -6,7 +6,7 @@ use redis::{Cmd, Value};
 
 use super::script;
 use crate::{
-    backend::redis::{backend::millis, error::RedisError},
+    backend::redis::{error::RedisError, timing::millis},
     clock::Instant,
 };
 

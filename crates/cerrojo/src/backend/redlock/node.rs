@@ -18,13 +18,13 @@ use super::{
 use crate::{
     backend::redis::{
         answer::{self, Answer, GivenBack, Refusal},
-        backend::{PLACE, millis},
+        batch::{Errand, What},
         breaking::{Breaking, TRIES},
         error::RedisError,
         format::{Keys, Seen},
         link::{Link, Numbered, Turn},
         scan, script as single,
-        together::{Errand, What},
+        timing::{PLACE, millis},
     },
     clock::Instant,
 };

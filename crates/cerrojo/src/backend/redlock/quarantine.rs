@@ -12,8 +12,8 @@ use super::mark::{self, Graces, Question};
 use crate::{
     backend::redis::{
         error::RedisError,
+        handshake::{Asks, Inspects},
         info::Info,
-        link::{Asks, Inspects},
     },
     clock::Instant,
     kit::mutex::Mutex,

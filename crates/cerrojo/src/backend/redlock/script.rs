@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 use redis::Cmd;
 
 use crate::backend::redis::{
-    backend::{PROVISIONAL, millis},
     format::Keys,
     script::Script,
+    timing::{PROVISIONAL, millis},
 };
 
 /// A call with the arguments that every script for one lock starts with.

@@ -5,13 +5,13 @@ use std::{future::Future, sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 
 use super::{
-    config::{Builder, Config},
+    config::Config,
+    connection::{Wire, until_ended},
     dial::Dial,
     error::ZkError,
     session::ZooKeeperSession,
-    shared::SharedWire,
-    site::Site,
-    wire::{Wire, until_ended},
+    shared_connection::SharedWire,
+    tree::Site,
 };
 use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
@@ -42,30 +42,6 @@ pub struct ZooKeeperStore {
 }
 
 impl ZooKeeper {
-    /// Connects to the servers that a URL names.
-    ///
-    /// `zookeeper://[user:password@]host[:port][,host[:port]...][/path/of/the/locks]`, or `zookeepers://...` with TLS, each with options behind a question
-    /// mark, which [`ZooKeeper::builder`] has too: `format`, `acl`, `sessions=per-lock`, `call_limit_ms`; with TLS `ca`, `cert`, `key`. What has a meaning in a URL
-    /// is percent-encoded.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for what will never work: a URL that is wrong, a user who may not do what is needed.
-    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when no server can be reached now, or there is no majority of them.
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(url: &str) -> Result<Self> {
-        Self::builder(url).connect().await
-    }
-
-    /// For settings beyond the URL.
-    #[must_use]
-    pub fn builder(url: &str) -> Builder {
-        Builder::new(url)
-    }
-
     pub(super) async fn open(config: Config) -> Result<Self> {
         let sharing = config.sharing;
         let dial = Dial::new(&config).map_err(ZkError::plain)?;

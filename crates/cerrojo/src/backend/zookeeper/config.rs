@@ -1,17 +1,13 @@
-//! The servers, the root node and the ACL: from a URL or a builder.
+//! The store's settings, and how they are read from a URL.
 
 use std::time::Duration;
 
 use zookeeper_client::{Acl, AuthId, Permission};
 
-use super::{ZooKeeper, error::ZkError, format::Format};
-use crate::{
-    Result,
-    kit::{
-        error::StoreError,
-        sessions::Sharing,
-        url::{self, Parsed, Tls, Url, checked_limit, decoded},
-    },
+use super::format::Format;
+use crate::kit::{
+    sessions::Sharing,
+    url::{self, Parsed, Tls, Url, decoded},
 };
 
 /// The port of a server that names none.
@@ -21,10 +17,6 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 /// Access only with the creator's login.
 const FOR_THE_USER: &str = "auth::cdrwa";
 const FOR_ANYONE: &str = "world:anyone:cdrwa";
-
-/// Opens a [`ZooKeeper`] store.
-#[derive(Clone, Debug)]
-pub struct Builder(Parsed<Config>);
 
 /// Everything that a connection and a lock need to know.
 #[derive(Clone, Debug)]
@@ -37,7 +29,7 @@ pub(super) struct Config {
     pub(super) root: String,
     pub(super) format: Format,
     /// `None`: the default for the login.
-    acl: Option<Vec<Acl>>,
+    pub(super) acl: Option<Vec<Acl>>,
     pub(super) sharing: Sharing,
     pub(super) call_limit: Duration,
 }
@@ -57,70 +49,6 @@ impl Config {
     pub(super) fn acl(&self) -> Parsed<Vec<Acl>> {
         let default = if self.login.is_some() { FOR_THE_USER } else { FOR_ANYONE };
         self.acl.clone().map_or_else(|| acl(default), Ok)
-    }
-}
-
-impl Builder {
-    pub(super) fn new(url: &str) -> Self {
-        Self(parse(url))
-    }
-
-    /// The user and the password; a URL shows up in places where a password should not.
-    #[must_use]
-    pub fn login(self, user: &str, password: &str) -> Self {
-        self.try_set(|config| {
-            let password = url::checked_password(password)?;
-            let login = Some(checked_login(format!("{user}:{password}"))?);
-            Ok(Config { login, ..config })
-        })
-    }
-
-    /// The node below which the locks are, `/cerrojo` unless set. It is made if it is not there.
-    #[must_use]
-    pub fn root(self, root: &str) -> Self {
-        self.try_set(|config| Ok(Config { root: checked_root(root)?, ..config }))
-    }
-
-    /// Which other libraries share the locks.
-    #[must_use]
-    pub fn format(self, format: Format) -> Self {
-        self.try_set(|config| Ok(Config { format, ..config }))
-    }
-
-    /// The ACL of new nodes, as for `setAcl` in `zkCli.sh`: `scheme:id:cdrwa`, separated by commas. By default only the
-    /// same login has access; without a login everybody has.
-    #[must_use]
-    pub fn acl(self, text: &str) -> Self {
-        self.try_set(|config| Ok(Config { acl: Some(acl(text)?), ..config }))
-    }
-
-    /// Which locks share a session, and with it a connection.
-    #[must_use]
-    pub fn sharing(self, sharing: Sharing) -> Self {
-        self.try_set(|config| Ok(Config { sharing, ..config }))
-    }
-
-    /// How long a call may take before its outcome is unknown, 2 s unless set; from 10 ms to 1 minute.
-    #[must_use]
-    pub fn call_limit(self, limit: Duration) -> Self {
-        self.try_set(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config }))
-    }
-
-    fn try_set(self, change: impl FnOnce(Config) -> Parsed<Config>) -> Self {
-        Self(self.0.and_then(change))
-    }
-
-    /// Connects, and makes the root if it is not there.
-    ///
-    /// # Errors
-    ///
-    /// As [`ZooKeeper::connect`].
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time.
-    pub async fn connect(self) -> Result<ZooKeeper> {
-        ZooKeeper::open(self.0.map_err(|why| ZkError::Config(why).plain())?).await
     }
 }
 
@@ -148,7 +76,7 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
 }
 
 /// A user's name has no colon, and the password may have some.
-fn checked_login(text: String) -> Parsed<Login> {
+pub(super) fn checked_login(text: String) -> Parsed<Login> {
     match text.split_once(':') {
         Some((user, _)) if !user.is_empty() => Ok(Login(text)),
         _ => Err("a login is user:password".to_owned()),
@@ -171,7 +99,7 @@ fn address(text: &str) -> Parsed<String> {
     }
 }
 
-fn checked_root(root: &str) -> Parsed<String> {
+pub(super) fn checked_root(root: &str) -> Parsed<String> {
     let is_part = |part: &str| !["", ".", ".."].contains(&part);
     let is_path = root.strip_prefix('/').is_some_and(|path| path.split('/').all(is_part));
     if !is_path || root.chars().any(char::is_control) {
@@ -185,7 +113,7 @@ fn checked_root(root: &str) -> Parsed<String> {
     Ok(root.to_owned())
 }
 
-fn acl(text: &str) -> Parsed<Vec<Acl>> {
+pub(super) fn acl(text: &str) -> Parsed<Vec<Acl>> {
     text.split(',').map(one_of_acl).collect()
 }
 

@@ -15,8 +15,8 @@ use zookeeper_client::{Client, Connector, Error as Driver};
 
 use super::{
     config::Config,
+    connection::{Wire, until_ended},
     error::ZkError,
-    wire::{Wire, until_ended},
 };
 use crate::{
     clock::{self, Instant},

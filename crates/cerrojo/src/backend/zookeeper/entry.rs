@@ -2,7 +2,7 @@
 
 use std::{fmt, num::NonZeroU64};
 
-use super::line::Line;
+use super::queue::Line;
 use crate::kit::sessions::Place;
 
 /// Our node in a lock's queue. It is small, because a process may have thousands.

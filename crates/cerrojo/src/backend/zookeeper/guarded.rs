@@ -4,11 +4,11 @@ use std::{fmt, sync::Arc};
 
 use super::{
     backend::{ZooKeeper, ZooKeeperStore},
+    connection::{Content, Wire, Write, Written},
     error::ZkError,
-    line::owner_of,
     node::Node,
+    queue::owner_of,
     session::number,
-    wire::{Content, Wire, Written},
 };
 use crate::{
     Claim, Error, Result,
@@ -53,29 +53,6 @@ impl fmt::Debug for HeldNode {
 #[derive(Clone, Default)]
 #[must_use = "nothing is written before `HeldNode::write`"]
 pub struct Writes(Vec<Write>);
-
-/// One change of one node.
-#[derive(Clone)]
-pub(super) enum Write {
-    Create(String, Vec<u8>),
-    Set(String, Vec<u8>),
-    Delete(String),
-}
-
-impl Write {
-    fn size(&self) -> usize {
-        match self {
-            Self::Create(path, content) | Self::Set(path, content) => path.len() + content.len(),
-            Self::Delete(path) => path.len(),
-        }
-    }
-
-    pub(super) fn path(&self) -> &str {
-        match self {
-            Self::Create(path, _) | Self::Set(path, _) | Self::Delete(path) => path,
-        }
-    }
-}
 
 impl fmt::Debug for Writes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use super::{
     backend::ZooKeeperStore,
+    connection::{Content, Wire},
     error::ZkError,
-    line::{Line, owner_of},
-    wire::{Content, Wire},
+    queue::{Line, owner_of},
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result,

@@ -6,9 +6,8 @@ use zookeeper_client::Error as Driver;
 
 use super::{
     backend::ZooKeeperStore,
+    connection::{Content, Wire, Write, Written},
     error::ZkError,
-    guarded::Write,
-    wire::{Content, Wire, Written},
 };
 use crate::kit::versions::Versions;
 

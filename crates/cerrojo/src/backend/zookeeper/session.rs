@@ -13,13 +13,13 @@ use std::{
 use zookeeper_client::{Error as Driver, Stat, StateWatcher};
 
 use super::{
+    batch::Together,
+    connection::{Content, Entered, Wire, until_ended, word},
     entry::Entry,
     error::ZkError,
-    line,
-    shared::SharedWire,
-    site::Site,
-    together::Together,
-    wire::{Content, Entered, Wire, until_ended, word},
+    queue,
+    shared_connection::SharedWire,
+    tree::Site,
 };
 use crate::{
     LockName, OwnerId, Result, Ttl,
@@ -39,7 +39,7 @@ const TRIES_MAX: usize = 5;
 pub struct ZooKeeperSession {
     site: Arc<Site>,
     wire: SharedWire,
-    number: line::SessionNumber,
+    number: queue::SessionNumber,
     states: StateWatcher,
     ttl: Ttl,
     looks: Together<Box<str>, Result<Option<Content>, ZkError>>,
@@ -117,7 +117,7 @@ impl ZooKeeperSession {
     async fn make(&self, request: &Request) -> Result<(Entry, Place), ZkError> {
         let wire = self.wire()?;
         let lock = self.site.lock(request.name());
-        let prefix = line::prefix(request.owner(), self.number);
+        let prefix = queue::prefix(request.owner(), self.number);
         let before = self.site.highest();
         let Entered { node, stat, line } = self.make_in(&wire, &lock, &prefix, request).await?;
         let mut entry = Entry::new(&lock, &node, created(&stat)?);
@@ -169,13 +169,13 @@ impl ZooKeeperSession {
     }
 
     fn has_named(&self, owner: OwnerId, node: &str) -> bool {
-        node.starts_with(&line::prefix(owner, self.number))
+        node.starts_with(&queue::prefix(owner, self.number))
     }
 
     async fn look_at(&self, entry: &mut Entry) -> Result<Place, ZkError> {
         // An entry of another session ends with that session.
         let (_, node) = entry.parts();
-        if !line::owner_of(node).is_some_and(|owner| self.has_named(owner, node)) {
+        if !queue::owner_of(node).is_some_and(|owner| self.has_named(owner, node)) {
             return Ok(Place::Gone);
         }
         let wire = self.wire()?;
@@ -214,7 +214,7 @@ impl ZooKeeperSession {
     async fn remove_all_of(&self, name: &LockName, owner: OwnerId) -> Result<bool, ZkError> {
         let (wire, lock) = (self.wire()?, self.site.lock(name));
         let line = wire.line_after_all(&self.site, &lock).await?;
-        wire.remove_all(&lock, &line.with(&line::prefix(owner, self.number))).await
+        wire.remove_all(&lock, &line.with(&queue::prefix(owner, self.number))).await
     }
 
     async fn find_held(
@@ -225,7 +225,7 @@ impl ZooKeeperSession {
         let (wire, lock) = (self.wire()?, self.site.lock(name));
         for _ in 0..TRIES_MAX {
             let line = wire.line_after_all(&self.site, &lock).await?;
-            let held = line.first().filter(|first| line::owner_of(first) == Some(owner));
+            let held = line.first().filter(|first| queue::owner_of(first) == Some(owner));
             let Some(node) = held else { return Ok(None) };
             let content = wire.read(&format!("{lock}/{node}")).await?;
             let Some(content) = content else { continue };
@@ -250,10 +250,10 @@ impl ZooKeeperSession {
         }
         let Some(content) = content else { return Ok(false) };
         let Some((mut note, number)) = unbroken(&content)? else { return Ok(false) };
-        let Some(owner) = line::owner_of(entry.parts().1) else { return Ok(false) };
+        let Some(owner) = queue::owner_of(entry.parts().1) else { return Ok(false) };
         (note.token, note.ttl_ms) = (Some(number), Some(self.ttl_ms()));
         let (lock, node) = entry.parts();
-        let node = line::successor((owner, self.number), (node, content.1.czxid));
+        let node = queue::successor((owner, self.number), (node, content.1.czxid));
         let new = format!("{lock}/{node}");
         let new = (&*new, &*note.to_bytes());
         let is_taken = match wire.take_over(&self.site, (old, &content.1), new).await {

@@ -1,10 +1,18 @@
 //! The lease of an entry that is first in its queue.
 
-use std::{fmt, num::NonZeroU64, sync::Arc, time::Duration};
+use std::{
+    fmt::{self, Debug},
+    num::NonZeroU64,
+    sync::Arc,
+    time::Duration,
+};
 
 use super::{
-    Inner, Place, Session, SessionStore,
-    live::{Carrying, What},
+    Place, Session, SessionStore,
+    cleanup::What,
+    client::Inner,
+    live::{Carrying, Live},
+    store::EntryOf,
 };
 use crate::{
     ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Ttl,
@@ -195,6 +203,30 @@ impl<S: SessionStore> Drop for SessionLease<S> {
         if let Some(Hanging { live, entry, promised }) = self.place.take() {
             let end = promised.max(self.counted_from + self.length.ttl.get());
             live.remove_at(What::Entry(self.owner, entry), end);
+        }
+    }
+}
+
+impl<S: SessionStore> Inner<S> {
+    pub(super) fn lease(
+        self: &Arc<Self>,
+        live: &Arc<Live<S::Session>>,
+        (name, owner): (&LockName, OwnerId),
+        entry: EntryOf<S>,
+        counted_from: Instant,
+    ) -> SessionLease<S> {
+        SessionLease {
+            number: live.session.number(&entry),
+            locks: Arc::clone(self),
+            name: name.clone(),
+            owner,
+            length: Length::of(&*live.session),
+            place: Some(Hanging {
+                live: live.carry(self.store.weight(name)),
+                entry,
+                promised: counted_from,
+            }),
+            counted_from,
         }
     }
 }

@@ -10,23 +10,18 @@ use std::{
 };
 
 use tokio::sync::{Mutex, mpsc, oneshot};
-use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFuture};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::{
     Session, WEIGHT_MAX,
-    home::{self, Home},
+    cleanup::{Attendant, Beaten, Chore, Order, What, is_done},
+    runtime::{self, Home},
 };
 use crate::{
-    Error, ErrorKind, LockName, OwnerId, Result,
+    Error, ErrorKind, OwnerId, Result,
     clock::{self, Instant},
-    runtime::{
-        backoff::{Backoff, Pauses},
-        rng,
-    },
+    runtime::{backoff::Backoff, rng},
 };
-
-/// The pause between attempts to remove an entry.
-const PAUSES: Pauses = Pauses::millis(50, 1_000);
 
 /// An open session. It is closed when its last user has gone, or after a TTL without a heartbeat.
 #[derive(Debug)]
@@ -41,20 +36,6 @@ pub(super) struct Live<S: Session> {
     weight: AtomicUsize,
     /// Cancelled when the clean-up task has ended.
     closed: CancellationToken,
-}
-
-/// The start of the current TTL.
-#[derive(Debug)]
-struct Beaten(AtomicU64);
-
-impl Beaten {
-    fn get(&self) -> Instant {
-        Instant::from_nanos(self.0.load(Ordering::Acquire))
-    }
-
-    fn set(&self, instant: Instant) {
-        self.0.fetch_max(instant.as_nanos(), Ordering::AcqRel);
-    }
 }
 
 /// Room for one entry in a session. Its weight counts until this is dropped.
@@ -96,44 +77,6 @@ pub(super) fn shared(error: Arc<Error>) -> Error {
     Error::new(error.kind(), error.to_string()).telling(error)
 }
 
-/// A scheduled removal.
-#[derive(Debug)]
-struct Chore<E> {
-    what: What<E>,
-    due: Instant,
-}
-
-/// A message to the clean-up task.
-#[derive(Debug)]
-enum Order<E> {
-    Remove(Chore<E>),
-    /// Cancels this owner's removals, and confirms it.
-    Spare(OwnerId, oneshot::Sender<()>),
-}
-
-/// The entries to remove.
-#[derive(Debug)]
-pub(super) enum What<E> {
-    /// This entry of the owner's.
-    Entry(OwnerId, E),
-    /// All entries that the owner has, or may still get.
-    AllOf(OwnerId, LockName),
-}
-
-impl<E> What<E> {
-    fn owner(&self) -> OwnerId {
-        let (Self::Entry(owner, _) | Self::AllOf(owner, _)) = self;
-        *owner
-    }
-
-    async fn remove_from<S: Session<Entry = E>>(&self, session: &S) -> Result<bool> {
-        match self {
-            Self::Entry(_, entry) => session.leave(entry).await,
-            Self::AllOf(owner, name) => session.withdraw(name, *owner).await,
-        }
-    }
-}
-
 /// Schedules a removal when dropped, unless it is disarmed.
 #[derive(Debug)]
 pub(super) struct Left<'a, S: Session> {
@@ -166,11 +109,6 @@ impl<S: Session> Drop for Left<'_, S> {
     }
 }
 
-/// Whether the entry or its session has gone.
-fn is_done(removed: &Result<bool>) -> bool {
-    removed.as_ref().map_or_else(|error| error.kind() == ErrorKind::Lost, |_| true)
-}
-
 impl<S: Session> Live<S> {
     /// `opened` is an instant before the session was opened.
     pub(super) fn start(session: S, opened: Instant, home: Option<&Home>) -> Arc<Self> {
@@ -187,7 +125,7 @@ impl<S: Session> Live<S> {
         };
         // The guards also fire when the runtime ends.
         let (end, done) = (ended.clone().drop_guard(), closed.clone().drop_guard());
-        home::spawn(home, async move {
+        runtime::spawn(home, async move {
             attendant.attend(end).await;
             drop(done);
         });
@@ -297,75 +235,5 @@ impl<S: Session> Live<S> {
     fn tell(&self, order: Order<S::Entry>) {
         // Without the task, the session has ended.
         drop(self.orders.send(order));
-    }
-}
-
-/// Runs the scheduled removals of a session, and closes it.
-struct Attendant<S: Session> {
-    session: Arc<S>,
-    beaten: Arc<Beaten>,
-    told: mpsc::UnboundedReceiver<Order<S::Entry>>,
-    left: Vec<Chore<S::Entry>>,
-    backoff: Backoff,
-}
-
-impl<S: Session> Attendant<S> {
-    async fn attend(mut self, end: DropGuard) {
-        let session = Arc::clone(&self.session);
-        tokio::select! {
-            () = session.ended() => {}
-            () = self.work() => {
-                // New users must see the end before the store passes the session's locks on.
-                drop(end);
-                session.close().await;
-            }
-        }
-    }
-
-    /// Runs until the session has neither users nor removals, or has had no heartbeat for a TTL.
-    async fn work(&mut self) {
-        let mut is_in_use = true;
-        while is_in_use || !self.left.is_empty() {
-            let silent = self.beaten.get() + self.session.ttl().get();
-            if Instant::now() >= silent {
-                return;
-            }
-            let due = self.left.iter().map(|chore| chore.due).min().unwrap_or(silent);
-            tokio::select! {
-                // Commands go before removals that are due.
-                biased;
-                order = self.told.recv(), if is_in_use => match order {
-                    Some(order) => self.obey(order),
-                    None => is_in_use = false,
-                },
-                () = clock::sleep_until(due.min(silent)) => self.remove_due().await,
-            }
-        }
-    }
-
-    fn obey(&mut self, order: Order<S::Entry>) {
-        match order {
-            Order::Remove(chore) => self.left.push(chore),
-            Order::Spare(owner, certain) => {
-                self.left.retain(|chore| chore.what.owner() != owner);
-                // Whoever asked may have gone.
-                let _ = certain.send(());
-            }
-        }
-    }
-
-    /// Stops at the first failure: the store cannot be reached.
-    async fn remove_due(&mut self) {
-        let now = Instant::now();
-        while let Some(at) = self.left.iter().position(|chore| chore.due <= now) {
-            let mut chore = self.left.swap_remove(at);
-            if is_done(&chore.what.remove_from(&*self.session).await) {
-                self.backoff = Backoff::default();
-                continue;
-            }
-            chore.due = Instant::now() + self.backoff.next(PAUSES);
-            self.left.push(chore);
-            return;
-        }
     }
 }

@@ -6,17 +6,18 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Inner, Session, SessionEnd, SessionLease, SessionStore, TRIES_MAX, ended_too_soon,
+    Session, SessionEnd, SessionLease, SessionStore,
+    cleanup::What,
+    client::{Inner, TRIES_MAX, ended_too_soon},
     lease::Length,
-    live::{Left, Live, What},
+    live::{Left, Live},
     pool,
+    store::EntryOf,
 };
 use crate::{ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, spi::not_held};
 
 /// How often a move is tried while the entry keeps changing.
 const LOOKS_MAX: u32 = TRIES_MAX * 3;
-
-type EntryOf<S> = <<S as SessionStore>::Session as Session>::Entry;
 
 /// The result of a move.
 enum Moved<E> {

@@ -5,10 +5,36 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use super::{
-    SESSIONS_MAX, Session, SessionEnd, SessionStore, home,
+    Session, SessionEnd, SessionStore,
     live::{Live, shared},
+    runtime,
 };
 use crate::{Error, ErrorKind, Result, Ttl, clock::Instant, kit::mutex::Mutex};
+
+/// The most sessions that locks share. Beyond that, a lock with a new TTL gets the next longer session, or else the
+/// longest.
+pub const SESSIONS_MAX: usize = 16;
+
+/// Which locks share a session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Sharing {
+    /// All locks with the same TTL: one heartbeat serves them.
+    #[default]
+    PerTtl,
+    /// None: each lock has its own, and the end of one session concerns one lock. Where a session needs a connection, so does each lock.
+    PerLock,
+}
+
+impl Sharing {
+    /// Parses the URL option `sessions`.
+    pub(crate) fn named(text: Option<&str>) -> Result<Self, String> {
+        match text {
+            None | Some("per-ttl") => Ok(Self::PerTtl),
+            Some("per-lock") => Ok(Self::PerLock),
+            Some(_) => Err("`sessions` is per-ttl or per-lock".to_owned()),
+        }
+    }
+}
 
 /// A session that all with its TTL share, or why there is none. `None`: it is being opened.
 type Opened<S> = Option<Result<Arc<Live<S>>, Arc<Error>>>;
@@ -82,7 +108,7 @@ impl<S: SessionStore> Pool<S> {
         rows.push(Row { shortest: ttl, opened: opened.clone() });
         let pool = Arc::clone(self);
         // In a task: the first caller may be cancelled while others wait.
-        home::spawn(self.store.home(), async move {
+        runtime::spawn(self.store.home(), async move {
             let opened = open(&*pool.store, ttl).await.map(|live| pool.only_one(ttl, live));
             tell.send_replace(Some(opened.map_err(Arc::new)));
         });

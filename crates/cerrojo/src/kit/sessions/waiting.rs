@@ -3,11 +3,16 @@
 //!
 //! The first waiter moves its entry to a session with the lock's own TTL, and then holds the lock.
 
-use std::{pin::Pin, sync::Arc, time::Duration};
+use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
-    Entered, Inner, Outcome, Place, Room, Session, SessionStore, TRIES_MAX, all_of, leave,
-    live::Live, moves::take, next_place,
+    Place, Session, SessionStore,
+    cleanup::What,
+    client::{Inner, Room, TRIES_MAX, all_of},
+    lease::SessionLease,
+    live::Live,
+    moves::take,
+    store::EntryOf,
 };
 use crate::{
     ErrorKind, Result, Ttl,
@@ -16,12 +21,29 @@ use crate::{
     spi::Request,
 };
 
+/// How often a waiter checks its position, in case a notification was lost.
+const LOOK_AGAIN: Duration = Duration::from_secs(20);
 /// The TTL of a waiter's session, if the store grants it. A short pause of a process or store costs no position.
 pub(crate) const WAITING: Duration = Duration::from_secs(6);
 /// How long a waiter stays in the session in which it has asked.
 const MOMENT: Duration = Duration::from_millis(100);
 /// The pause between checks while the store cannot be reached.
 const PAUSE: Duration = Duration::from_millis(300);
+
+/// The result of one attempt.
+pub(super) enum Outcome<S: SessionStore> {
+    Granted(SessionLease<S>),
+    Refused,
+    /// The entry has disappeared, alone or with its session. The request starts again.
+    Gone,
+}
+
+/// The state of a request after it has joined the queue.
+pub(super) enum Entered<S: SessionStore> {
+    Done(Outcome<S>),
+    /// Another entry is ahead.
+    Behind(EntryOf<S>),
+}
 
 /// The result of one step of waiting.
 enum Turn<S: SessionStore> {
@@ -51,9 +73,42 @@ impl<S: SessionStore> Moved<S> {
     }
 }
 
-type EntryOf<S> = <<S as SessionStore>::Session as Session>::Entry;
-
 impl<S: SessionStore> Inner<S> {
+    pub(super) async fn enter(
+        self: &Arc<Self>,
+        live: &Room<S>,
+        request: &Request,
+    ) -> Result<Entered<S>> {
+        // In one round trip.
+        let (entered, beaten) =
+            tokio::join!(live.session.enter(request), live.beat_lately(Duration::ZERO));
+        let Some((entry, place)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
+        beaten?;
+        Ok(match place {
+            Place::First => Entered::Done(self.granted(live, request, entry).await?),
+            Place::Behind => Entered::Behind(entry),
+            Place::Gone => {
+                leave(live, request, entry).await?;
+                Entered::Done(Outcome::Gone)
+            }
+        })
+    }
+
+    async fn granted(
+        self: &Arc<Self>,
+        live: &Room<S>,
+        request: &Request,
+        entry: EntryOf<S>,
+    ) -> Result<Outcome<S>> {
+        let counted_from = live.beat_lately(Duration::ZERO).await?;
+        if live.has_ended() {
+            return Ok(Outcome::Gone);
+        }
+        let lease =
+            self.lease(&live.session(), (request.name(), request.owner()), entry, counted_from);
+        Ok(Outcome::Granted(lease))
+    }
+
     /// Waits until the entry is first or has gone, or the request ends.
     pub(super) async fn wait(
         self: &Arc<Self>,
@@ -256,5 +311,22 @@ async fn is_void<S: Session>(live: &Live<S>, request: &Request) -> bool {
     match live.session.withdraw(request.name(), request.owner()).await {
         Ok(was_there) => !was_there,
         Err(error) => error.kind() == ErrorKind::Lost,
+    }
+}
+
+async fn leave<S: Session>(live: &Live<S>, request: &Request, entry: S::Entry) -> Result<()> {
+    live.remove(What::Entry(request.owner(), entry)).await.map(drop)
+}
+
+/// The entry's position after the next notification or periodic check. Sends heartbeats meanwhile.
+async fn next_place<S: Session>(live: &Live<S>, entry: &mut S::Entry) -> Result<Place> {
+    let news = clock::within(LOOK_AGAIN + rng::jitter(LOOK_AGAIN / 4), live.session.news(entry));
+    let place = tokio::select! {
+        place = news => place,
+        () = live.keep_alive() => return Ok(Place::Gone),
+    };
+    match place {
+        Ok(place) => place,
+        Err(clock::Elapsed) => live.session.look(entry).await,
     }
 }

@@ -1,0 +1,110 @@
+//! The state that all clones and leases of a store share, and the calls that they make.
+
+use std::sync::Arc;
+
+use super::{
+    error::LocalError,
+    folder::Folder,
+    listener::Waiters,
+    machine::Machine,
+    process::Proof,
+    tables::{Ask, Parting, Tables, nanos, write_identity, write_proof},
+    worker::Worker,
+};
+use crate::{
+    Error, LockName, OwnerId, Result, StoreId,
+    spi::{BoundTo, Request, not_held},
+};
+
+#[derive(Debug)]
+pub(super) struct Inner {
+    pub(super) folder: Folder,
+    pub(super) machine: Machine,
+    pub(super) store_id: StoreId,
+    pub(super) worker: Worker,
+    pub(super) waiters: Arc<Waiters>,
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        // After a fork the socket belongs to the parent.
+        if !self.is_inherited() {
+            self.waiters.end();
+        }
+    }
+}
+
+impl Inner {
+    pub(super) async fn call<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
+    ) -> Result<T> {
+        self.worker.call(step).await.map_err(|error| self.error(error))
+    }
+
+    /// As [`Inner::call`], for a lease that is held: see [`Worker::renew`].
+    pub(super) async fn renew<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
+    ) -> Result<T> {
+        self.worker.renew(step).await.map_err(|error| self.error(error))
+    }
+
+    /// Whether another process opened the store, and this one was forked from it.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.worker.is_inherited()
+    }
+
+    pub(super) fn error(&self, error: LocalError) -> Error {
+        error.at(self.folder.path())
+    }
+
+    /// Releases the lease with the end `seen`. Retries if the lease has been renewed since.
+    pub(super) async fn release(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        mut seen: u64,
+    ) -> Result<()> {
+        loop {
+            let asked = name.clone();
+            let released = self.call(move |tables| tables.release(&asked, owner, Some(seen)));
+            match released.await? {
+                Parting::Done(()) => return Ok(()),
+                Parting::Renewed(ends) => seen = ends,
+                Parting::Gone => return Err(not_held(name)),
+            }
+        }
+    }
+
+    pub(super) fn store_id(&self) -> StoreId {
+        self.store_id
+    }
+
+    /// The proof by which others detect the end of this process.
+    pub(super) fn own_proof(&self) -> Option<Arc<str>> {
+        self.waiters.standing().proof
+    }
+
+    pub(super) fn ask(&self, request: &Request) -> Ask {
+        Ask {
+            name: request.name().clone(),
+            owner: request.owner(),
+            ttl_ns: nanos(request.ttl()),
+            identity: write_identity(request.identity()),
+            proof: self.proof(request.bound_to()),
+            line: None,
+        }
+    }
+
+    fn proof(&self, bound_to: &BoundTo) -> Option<Arc<str>> {
+        match bound_to {
+            // Known already: /proc is not read for each request.
+            BoundTo::ThisProcess => self.own_proof(),
+            BoundTo::All { .. } | BoundTo::Nothing => {
+                let proof = Proof::of(bound_to, &self.machine);
+                proof.as_ref().map(write_proof)
+            }
+        }
+    }
+}

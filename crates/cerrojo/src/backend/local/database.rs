@@ -1,0 +1,216 @@
+//! The database thread of an open store. No other thread touches the database.
+//!
+//! Requests that are due together are one transaction. Writers of all processes take turns by a blocking lock on the
+//! file `turn`: fair enough, and without the sleeps of SQLite's busy handler.
+
+use std::{
+    fs::File,
+    sync::{Arc, mpsc::RecvTimeoutError},
+};
+
+use rusqlite::{Connection, OpenFlags};
+
+use super::{
+    error::{LocalError, Outcome},
+    folder::{FileId, Files, Folder},
+    machine::Machine,
+    maintenance::{self, Upkeep},
+    queue::{BatchOutcome, Completion, Job, Queue},
+    sockets::{Caller, PeerId, Sockets},
+    spin::Spin,
+    tables::Tables,
+};
+use crate::StoreId;
+
+/// The state of the thread.
+pub(super) struct Desk {
+    folder: Folder,
+    turn: Arc<File>,
+    tables: Tables,
+    caller: Caller,
+    /// The files that were opened. Other files at their paths would belong to another store.
+    files: Files,
+    upkeep: Upkeep,
+}
+
+/// Our turn to write, until dropped. The kernel takes it back when the process ends in any way.
+struct Turn(Arc<File>);
+
+impl Turn {
+    fn take(file: &Arc<File>, folder: &Folder) -> Outcome<Self> {
+        let failed = LocalError::io("lock the turn of", folder.path());
+        file.lock().map_err(failed)?;
+        Ok(Self(Arc::clone(file)))
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.unlock() {
+            tell!(warn, %error, "the turn was not given on");
+        }
+    }
+}
+
+impl Desk {
+    pub(super) fn open(folder: Folder, machine: Machine, sockets: Arc<Sockets>) -> Outcome<Self> {
+        let turn = Arc::new(folder.open_turn()?);
+        let caller = Caller::new(sockets)?;
+        let looked_at = look(&folder);
+        let taken = Turn::take(&turn, &folder)?;
+        let made = folder.make_database()?;
+        let opened = still_there(looked_at, &folder)
+            .map_or_else(|| connection(&folder), Ok)
+            .and_then(|db| Tables::open(db, machine));
+        let tables = match opened {
+            Ok(tables) => tables,
+            Err(error) => {
+                if made {
+                    folder.remove_database();
+                }
+                return Err(error);
+            }
+        };
+        if made {
+            folder.sync()?;
+        }
+        tables.work_off_log(folder.log_bytes())?;
+        let upkeep = Upkeep::begin(&folder)?;
+        let files = folder.files()?;
+        drop(taken);
+        Ok(Self { folder, turn, tables, caller, files, upkeep })
+    }
+
+    pub(super) fn store_id(&self) -> StoreId {
+        self.tables.store_id()
+    }
+
+    /// Until the store is closed.
+    pub(super) fn serve(mut self, mut queue: Queue) {
+        let spin = Spin::default();
+        let has_more = |queue: &mut Queue| {
+            queue.has_served_calls() && spin.find(|| queue.look().then_some(())).is_some()
+        };
+        while has_more(&mut queue) || self.wait(&mut queue) {
+            let (completions, committed) = self.serve_batch(queue.batch());
+            for complete in completions {
+                complete(committed.clone());
+            }
+        }
+    }
+
+    /// Waits for requests, and maintains the files meanwhile. False: the store is closed.
+    fn wait(&mut self, queue: &mut Queue) -> bool {
+        while !queue.look() {
+            match queue.wait(maintenance::TOUCH) {
+                Ok(()) => {}
+                Err(RecvTimeoutError::Timeout) => self.upkeep.look_after(&self.folder),
+                Err(RecvTimeoutError::Disconnected) => return false,
+            }
+        }
+        true
+    }
+
+    /// One turn: the batch, then the wake-ups that follow from it.
+    fn serve_batch(&mut self, batch: Vec<Job>) -> (Vec<Completion>, BatchOutcome<()>) {
+        let turn = match self.take_turn() {
+            Ok(turn) => turn,
+            Err(error) => return refuse(batch, error),
+        };
+        let (completions, committed) = self.run_batch(batch);
+        if committed.is_ok() {
+            self.follow_up();
+        }
+        drop(turn);
+        (completions, committed)
+    }
+
+    fn take_turn(&self) -> Outcome<Turn> {
+        let turn = Turn::take(&self.turn, &self.folder)?;
+        match self.folder.files() {
+            Ok(found) if found == self.files => Ok(turn),
+            _ => Err(LocalError::Replaced),
+        }
+    }
+
+    fn run_batch(&mut self, batch: Vec<Job>) -> (Vec<Completion>, BatchOutcome<()>) {
+        if let Err(error) = self.tables.begin(batch.len()) {
+            return refuse(batch, error);
+        }
+        let completions = batch.into_iter().filter_map(|job| self.run_job(job)).collect();
+        let committed = self.tables.commit().map_err(|error| {
+            self.tables.roll_back();
+            Arc::new(error)
+        });
+        (completions, committed)
+    }
+
+    /// After some errors SQLite rolls back the whole batch. Later jobs must not commit alone.
+    fn run_job(&mut self, job: Job) -> Option<Completion> {
+        if self.tables.is_in_batch() {
+            job(Ok(&mut self.tables))
+        } else {
+            job(Err(Arc::new(LocalError::RolledBack)))
+        }
+    }
+
+    /// After a commit: sends wake-ups, removes dead sockets, and reserves more tokens.
+    fn follow_up(&mut self) {
+        loop {
+            let news = self.tables.take_news();
+            news.gone.iter().for_each(|peer| self.caller.remove(*peer));
+            let gone = self.caller.tell(&news.wakes);
+            if gone.is_empty() {
+                break;
+            }
+            if let Err(error) = self.forget(&gone) {
+                tell!(warn, %error, "processes that are gone could not be taken out of the line");
+                break;
+            }
+        }
+        if let Err(error) = self.tables.reserve_if_low() {
+            tell!(warn, %error, "no more tokens could be reserved; trying again with the next request");
+        }
+        self.upkeep.look_after(&self.folder);
+    }
+
+    fn forget(&mut self, gone: &[PeerId]) -> Outcome<()> {
+        self.tables.begin(1)?;
+        let forgotten = gone.iter().try_for_each(|peer| self.tables.forget(*peer));
+        let committed = forgotten.and_then(|()| self.tables.commit());
+        committed.inspect_err(|_| self.tables.roll_back())
+    }
+}
+
+/// Answers a batch that cannot be begun.
+fn refuse(batch: Vec<Job>, error: LocalError) -> (Vec<Completion>, BatchOutcome<()>) {
+    let error = Arc::new(error);
+    let completions = batch.into_iter().filter_map(|job| job(Err(Arc::clone(&error)))).collect();
+    (completions, Err(error))
+}
+
+/// A connection that has read the database, and which file that was.
+///
+/// SQLite hangs if another thread was inside it during a fork. It had better hang here than while holding the turn.
+fn look(folder: &Folder) -> Option<(Connection, FileId)> {
+    let file = folder.database_in_use()?;
+    let db = connection(folder).ok()?;
+    // Opening the tables reports any error.
+    drop(db.query_row("SELECT count(*) FROM sqlite_schema", [], |_| Ok(())));
+    Some((db, file))
+}
+
+/// The connection, unless the file was replaced meanwhile. The caller has the turn.
+fn still_there(looked_at: Option<(Connection, FileId)>, folder: &Folder) -> Option<Connection> {
+    let (db, file) = looked_at?;
+    (folder.database_in_use() == Some(file)).then_some(db)
+}
+
+fn connection(folder: &Folder) -> Outcome<Connection> {
+    // The turn keeps two of our threads from using it at once, so SQLite need not.
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let connection = Connection::open_with_flags(folder.database(), flags)?;
+    // For tools that look into the file meanwhile: our own writers take turns and are never busy.
+    connection.busy_timeout(std::time::Duration::from_secs(1))?;
+    Ok(connection)
+}

@@ -1,0 +1,23 @@
+//! The tables, and the one step that each operation takes on them. Runs on the worker's thread, inside a transaction.
+
+/// The statement in this SQL file.
+macro_rules! sql {
+    ($name:literal) => {
+        include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/backend/local/sql/", $name, ".sql"))
+    };
+}
+
+mod batch;
+mod leases;
+mod open;
+mod record;
+mod suspends;
+#[cfg(test)]
+mod tests;
+mod tokens;
+mod waiters;
+
+pub(super) use batch::Tables;
+pub(super) use leases::{Ask, Granted, Parting};
+pub(super) use record::{Held, nanos, write_identity, write_proof};
+pub(super) use waiters::{Standing, Waiting};

@@ -1,0 +1,129 @@
+//! Rows as values, and values as rows.
+
+use std::{sync::Arc, time::Duration};
+
+use rusqlite::Row;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    HolderInfo, Identity, LockName, OwnerId, Ttl,
+    backend::local::{
+        error::{LocalError, Outcome},
+        process::Proof,
+    },
+    clock::Instant,
+    kit::note::Note,
+};
+
+/// One row of the table `lease`.
+pub(super) struct Record {
+    pub(super) name: LockName,
+    pub(super) owner: OwnerId,
+    pub(super) token: i64,
+    granted_at: u64,
+    pub(super) expires_at: u64,
+    /// From when on the TTL counts that set `expires_at`, or earlier.
+    pub(super) counts_from: u64,
+    pub(super) broken: bool,
+    identity: Identity,
+    pub(super) proof: Option<Proof>,
+}
+
+impl Record {
+    pub(super) fn read(row: &Row<'_>) -> Outcome<Self> {
+        let (granted_at, expires_at) = (unsigned(row.get(3)?), unsigned(row.get(4)?));
+        let counts_from = row.get::<_, Option<i64>>(8)?.map_or(granted_at, unsigned);
+        Ok(Self {
+            name: read_name(
+                row.get_ref(0)?.as_str().map_err(|error| LocalError::Record(error.to_string()))?,
+            )?,
+            owner: OwnerId::from_bytes(row.get(1)?),
+            token: row.get(2)?,
+            granted_at,
+            expires_at,
+            // A program of the first release does not note it. No TTL is longer than the longest.
+            counts_from: counts_from.max(expires_at.saturating_sub(nanos(Ttl::MAX))),
+            broken: row.get(5)?,
+            identity: parse::<Note>(row.get_ref(6)?.as_str().unwrap_or_default())?.identity(),
+            proof: read_proof(row.get(7)?)?,
+        })
+    }
+
+    /// Whether the grant lies in the future: it is from an earlier boot, or the machine was set back. Its holder is not
+    /// running.
+    pub(super) fn is_of_another_life(&self, now: u64) -> bool {
+        self.granted_at > now
+    }
+
+    /// The same lease, whose TTL counts from `now` on.
+    pub(super) fn counted_from(self, now: u64) -> Self {
+        let ttl_ns = self.expires_at.saturating_sub(self.counts_from);
+        let granted_at = self.granted_at.min(now);
+        Self { granted_at, expires_at: now.saturating_add(ttl_ns), counts_from: now, ..self }
+    }
+
+    pub(super) fn held(self, now: u64) -> Held {
+        let mut holder = HolderInfo::new(self.name, &self.owner);
+        let ends_in = self.expires_at.saturating_sub(now.max(self.counts_from));
+        let now = Instant::from_nanos(now);
+        holder.token = u64::try_from(self.token).ok();
+        holder.identity = self.identity;
+        holder.held_for = Some(now.since(Instant::from_nanos(self.granted_at)));
+        holder.ends_in = Some(Duration::from_nanos(ends_in));
+        holder.broken = self.broken;
+        Held { holder, proof: self.proof }
+    }
+}
+
+/// An identity as it is stored.
+pub(crate) fn write_identity(identity: &Identity) -> Arc<str> {
+    text_of(&Note::new(identity))
+}
+
+/// A proof as it is stored.
+pub(crate) fn write_proof(proof: &Proof) -> Arc<str> {
+    text_of(proof)
+}
+
+fn text_of(value: &impl Serialize) -> Arc<str> {
+    // Structs of plain fields always have a JSON text.
+    serde_json::to_string(value).unwrap_or_default().into()
+}
+
+pub(super) fn read_proof(text: Option<String>) -> Outcome<Option<Proof>> {
+    text.map(|text| parse(&text)).transpose()
+}
+
+pub(super) fn read_name(text: &str) -> Outcome<LockName> {
+    text.parse().map_err(|error: crate::InvalidName| LocalError::Record(error.to_string()))
+}
+
+fn parse<T: for<'a> Deserialize<'a>>(text: &str) -> Outcome<T> {
+    serde_json::from_str(text).map_err(|error| LocalError::Record(error.to_string()))
+}
+
+pub(crate) fn nanos(ttl: Ttl) -> u64 {
+    u64::try_from(ttl.get().as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Now, read inside the transaction: waiting for the turn takes no part of a TTL.
+pub(super) fn now() -> u64 {
+    Instant::now().as_nanos()
+}
+
+/// SQLite's integers are signed; times and ids beyond that range do not occur, and saturate.
+pub(super) fn signed(number: u64) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+pub(super) fn unsigned(number: i64) -> u64 {
+    u64::try_from(number).unwrap_or(0)
+}
+
+/// Why an acquire was refused.
+#[derive(Clone, Debug)]
+pub(crate) struct Held {
+    pub(crate) holder: HolderInfo,
+    /// The processes whose end frees the lock early.
+    pub(crate) proof: Option<Proof>,
+}

@@ -1,0 +1,298 @@
+//! Requests in orders, and clocks, that no process can be brought to from outside.
+
+use std::time::Duration;
+
+use rusqlite::{Connection, StatementStatus, params};
+use tempfile::TempDir;
+
+use super::{
+    record::{now, signed, unsigned},
+    *,
+};
+use crate::{
+    Identity, LockName, OwnerId, Ttl,
+    backend::local::{
+        error::{LocalError, Outcome},
+        machine::Machine,
+        process::Proof,
+        sockets::PeerId,
+    },
+    spi::{BoundTo, Break},
+};
+
+const SHORT_NS: u64 = 5_000_000_000;
+const LONG_NS: u64 = 600_000_000_000;
+const DAY_NS: u64 = 86_400_000_000_000;
+
+struct Store {
+    tables: Tables,
+    _folder: TempDir,
+}
+
+impl Store {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let db = Connection::open(folder.path().join("locks.db")).unwrap();
+        let tables = Tables::open(db, Machine::this().unwrap()).unwrap();
+        Self { tables, _folder: folder }
+    }
+
+    fn step<T>(&mut self, step: impl FnOnce(&mut Tables) -> Outcome<T>) -> T {
+        self.tables.begin(1).unwrap();
+        let done = self.tables.step(step).unwrap();
+        self.tables.commit().unwrap();
+        done
+    }
+
+    fn acquire(&mut self, owner: OwnerId, ttl_ns: u64) -> Result<Granted, Box<Held>> {
+        let identity = write_identity(&Identity::default());
+        let ask = Ask { name: job(), owner, ttl_ns, identity, proof: None, line: None };
+        self.step(|tables| tables.acquire(&ask)).map_err(Box::new)
+    }
+
+    fn prolong(&mut self, owner: OwnerId, ttl_ns: u64) -> u64 {
+        self.step(|tables| tables.prolong(&job(), owner, ttl_ns)).unwrap().ends
+    }
+
+    fn look(&mut self) -> Option<(i64, u64)> {
+        self.step(|tables| tables.look(&job()))
+    }
+
+    /// As if all that was written had been written by a clock that stood that much later.
+    fn set_clock_back(&self, by_ns: u64, what: &str) {
+        let changes = what.replace("BY", &by_ns.to_string());
+        self.tables.db.execute(&format!("UPDATE lease SET {changes}"), []).unwrap();
+    }
+
+    fn ends_in(&mut self) -> Option<Duration> {
+        self.look().map(|(_, ends)| Duration::from_nanos(ends.saturating_sub(now())))
+    }
+}
+
+fn job() -> LockName {
+    "job".parse().unwrap()
+}
+
+fn owner() -> OwnerId {
+    OwnerId::random()
+}
+
+#[test]
+fn each_renewal_raises_the_end_and_none_shortens_it() {
+    let (mut store, owner) = (Store::new(), owner());
+    let mut last = store.acquire(owner, SHORT_NS).unwrap().ends;
+    for ttl_ns in [LONG_NS, SHORT_NS, 1, SHORT_NS, LONG_NS] {
+        let ends = store.prolong(owner, ttl_ns);
+        assert!(ends > last, "{ends} after {last}");
+        last = ends;
+    }
+    let again = store.acquire(owner, SHORT_NS).unwrap().ends;
+    assert!(again > last, "asked for again: {again} after {last}");
+}
+
+/// A suspend in the middle of a batch looks like time that has passed: the ends are put off only with the next one.
+#[test]
+fn a_lease_that_stands_when_a_batch_begins_stands_until_the_batch_ends() {
+    let mut store = Store::new();
+    store.acquire(owner(), SHORT_NS).unwrap();
+    store.tables.begin(1).unwrap();
+    let ends = store.tables.now + 1;
+    store.set_clock_back(ends, "expires_at = BY, counted_from = 1");
+    while now() <= ends {
+        std::hint::spin_loop();
+    }
+    assert!(store.tables.look(&job()).unwrap().is_some());
+    store.tables.commit().unwrap();
+    assert_eq!(store.look(), None);
+}
+
+#[test]
+fn a_holder_renews_what_stands_however_it_was_changed_meanwhile() {
+    let (mut store, owner) = (Store::new(), owner());
+    let held = store.acquire(owner, SHORT_NS).unwrap();
+    let renew = |store: &mut Store, held| {
+        store.step(|tables| tables.renew((&job(), owner), SHORT_NS, held, None))
+    };
+    let renewed = renew(&mut store, held).unwrap();
+    assert!(renewed.ends > held.ends && renewed.token == held.token);
+    let promised = store.prolong(owner, LONG_NS);
+    for seen in [held, renewed] {
+        let again = renew(&mut store, seen).unwrap();
+        assert!(again.ends > promised, "{again:?} after {promised}");
+    }
+    let renewed = renew(&mut store, held).unwrap();
+    for (change, back) in [
+        ("broken = 1", "broken = 0"),
+        ("granted_at = granted_at + BY", "granted_at = granted_at - BY"),
+    ] {
+        store.set_clock_back(DAY_NS, change);
+        let longer = |tables: &mut Tables| tables.renew((&job(), owner), DAY_NS, renewed, None);
+        assert!(store.step(longer).is_none(), "{change}");
+        store.set_clock_back(DAY_NS, back);
+    }
+    assert!(renew(&mut store, renewed).is_some());
+    store.step(|tables| tables.release(&job(), owner, None));
+    assert!(renew(&mut store, renewed).is_none(), "it is made anew");
+}
+
+#[test]
+fn a_holder_renews_nothing_that_has_ended_with_another_process() {
+    let (mut store, owner) = (Store::new(), owner());
+    let held = store.acquire(owner, SHORT_NS).unwrap();
+    let mut machine = Machine::this().unwrap();
+    let ours = write_proof(&Proof::of(&BoundTo::ThisProcess, &machine).unwrap());
+    let theirs = ours.replace("\"start\":", "\"start\":1");
+    machine.pid_namespace += 1;
+    let unseen = write_proof(&Proof::of(&BoundTo::ThisProcess, &machine).unwrap());
+    for (proof, stands) in [(&*ours, true), (&*unseen, true), (&*theirs, false)] {
+        store.tables.db.execute("UPDATE lease SET proof = ?1", [proof]).unwrap();
+        let ends = store.tables.db.query_row("SELECT expires_at FROM lease", [], |row| row.get(0));
+        let held = Granted { ends: unsigned(ends.unwrap()), ..held };
+        let renewed =
+            store.step(|tables| tables.renew((&job(), owner), SHORT_NS, held, Some(&ours)));
+        assert_eq!(renewed.is_some(), stands, "{proof}");
+    }
+}
+
+/// That takes longer than all the rest of a request.
+#[test]
+fn no_statement_is_planned_anew_for_another_value() {
+    let mut store = Store::new();
+    for _ in 0..3 {
+        let owner = owner();
+        let held = store.acquire(owner, SHORT_NS).unwrap();
+        let renewed = store.step(|tables| tables.renew((&job(), owner), LONG_NS, held, None));
+        let ends = renewed.map(|renewed| renewed.ends);
+        store.step(|tables| tables.release(&job(), owner, ends));
+    }
+    for text in [sql!("grant"), sql!("renew"), sql!("release"), sql!("lease"), sql!("line")] {
+        let statement = store.tables.statement(text).unwrap();
+        assert!(statement.get_status(StatementStatus::Run) >= 3, "{text}");
+        assert_eq!(statement.get_status(StatementStatus::RePrepare), 0, "{text}");
+    }
+}
+
+#[test]
+fn a_release_that_comes_after_a_renewal_says_so_and_frees_nothing() {
+    let (mut store, owner) = (Store::new(), owner());
+    let seen = store.acquire(owner, SHORT_NS).unwrap().ends;
+    let ends = store.prolong(owner, LONG_NS);
+    let late = store.step(|tables| tables.release(&job(), owner, Some(seen)));
+    assert_eq!(late, Parting::Renewed(ends));
+    assert!(store.look().is_some(), "freed");
+    let released = store.step(|tables| tables.release(&job(), owner, Some(ends)));
+    assert_eq!(released, Parting::Done(()));
+    assert_eq!(store.look(), None);
+}
+
+#[test]
+fn a_break_that_comes_after_the_next_grant_breaks_nobody() {
+    for when in [Break::Now, Break::AtExpiry] {
+        let (mut store, first, next) = (Store::new(), owner(), owner());
+        store.acquire(first, SHORT_NS).unwrap();
+        let (token, seen) = store.look().unwrap();
+        let ends = store.prolong(first, LONG_NS);
+        let late = store.step(|tables| tables.break_lock(&job(), (token, seen), when));
+        assert!(matches!(late, Parting::Renewed(found) if found == ends), "{late:?}");
+        store.step(|tables| tables.release(&job(), first, None));
+        store.acquire(next, SHORT_NS).unwrap();
+        let late = store.step(|tables| tables.break_lock(&job(), (token, ends), when));
+        assert!(matches!(late, Parting::Gone), "{late:?}");
+        let holder = store.step(|tables| tables.holder(&job())).unwrap();
+        assert!(!holder.broken, "{when:?}");
+    }
+}
+
+#[test]
+fn a_lease_of_another_life_of_the_machine_is_free() {
+    let mut store = Store::new();
+    store.acquire(owner(), SHORT_NS).unwrap();
+    store.set_clock_back(DAY_NS, "granted_at = granted_at + BY, expires_at = expires_at + BY");
+    assert_eq!(store.look(), None);
+    assert!(store.step(|tables| tables.list("", 10)).is_empty());
+    store.acquire(owner(), SHORT_NS).unwrap();
+}
+
+#[test]
+fn a_lease_never_ends_later_than_its_ttl_from_now() {
+    let (mut store, holder) = (Store::new(), owner());
+    store.acquire(holder, SHORT_NS).unwrap();
+    store.prolong(holder, SHORT_NS);
+    let renewed = "counted_from = counted_from + BY, expires_at = expires_at + BY";
+    store.set_clock_back(DAY_NS, renewed);
+    let listed = store.step(|tables| tables.list("", 10));
+    let ttl = Duration::from_nanos(SHORT_NS);
+    assert!(listed.iter().all(|holder| holder.ends_in <= Some(ttl)), "{listed:?}");
+    assert!(store.acquire(owner(), SHORT_NS).is_err(), "taken from its holder");
+    assert!(store.ends_in().unwrap() <= ttl);
+}
+
+#[test]
+fn where_no_start_was_noted_the_longest_ttl_counts() {
+    let (mut store, holder) = (Store::new(), owner());
+    store.acquire(holder, SHORT_NS).unwrap();
+    store.set_clock_back(9 * DAY_NS, "counted_from = NULL, expires_at = expires_at + BY");
+    assert!(store.ends_in().unwrap() <= Ttl::MAX.get());
+}
+
+#[test]
+fn a_program_of_the_first_release_shortens_nothing() {
+    let (mut store, holder) = (Store::new(), owner());
+    let promised = store.acquire(holder, LONG_NS).unwrap().ends;
+    // Its renewal.
+    let row = params!["job", holder.as_bytes(), signed(now()), signed(now() + SHORT_NS)];
+    let text = "UPDATE lease SET expires_at = ?4 WHERE name = ?1 AND owner = ?2 AND expires_at > ?3 AND broken = 0";
+    assert_eq!(store.tables.db.execute(text, row).unwrap(), 1);
+    let (_, ends) = store.look().unwrap();
+    assert!(ends > promised, "{ends} after {promised}");
+}
+
+#[test]
+fn a_store_of_the_first_release_keeps_its_leases_and_goes_on_above_its_tokens() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, machine) = (folder.path().join("locks.db"), Machine::this().unwrap());
+    let db = Connection::open(&path).unwrap();
+    db.execute_batch(sql!("schema")).unwrap();
+    let text = "INSERT INTO store VALUES (1, ?1, ?2, ?3, 8, 16384, 16384)";
+    let row = params![[7_u8; 16], machine.boot_id, signed(machine.time_namespace)];
+    db.execute(text, row).unwrap();
+    let text =
+        "INSERT INTO lease VALUES ('job', ?1, 7, ?2, ?3, 0, '{\"host\":\"a\",\"pid\":1}', NULL)";
+    let holder = owner();
+    let row = params![holder.as_bytes(), signed(now()), signed(now() + LONG_NS)];
+    db.execute(text, row).unwrap();
+    db.pragma_update(None, "application_id", APPLICATION_ID).unwrap();
+    db.pragma_update(None, "user_version", 1).unwrap();
+    let tables = Tables::open(Connection::open(&path).unwrap(), machine).unwrap();
+    assert_eq!(tables.store_id(), StoreId::from_bytes([7; 16]));
+    assert_eq!(tables.pragma("user_version").unwrap(), 1, "older programs must be able to open it");
+    let mut store = Store { tables, _folder: folder };
+    assert_eq!(store.look().map(|(token, _)| token), Some(7));
+    assert!(store.acquire(owner(), SHORT_NS).is_err(), "taken from its holder");
+    store.prolong(holder, LONG_NS);
+    let released = store.step(|tables| tables.release(&job(), holder, None));
+    assert_eq!(released, Parting::Done(()));
+}
+
+#[test]
+fn a_waiter_of_another_life_of_the_machine_holds_up_nobody() {
+    let (mut store, holder) = (Store::new(), owner());
+    store.acquire(holder, SHORT_NS).unwrap();
+    let line = Some(Standing { peer: PeerId::from_bytes([1; 16]), proof: None });
+    let identity = write_identity(&Identity::default());
+    let ask = Ask { name: job(), owner: owner(), ttl_ns: SHORT_NS, identity, proof: None, line };
+    assert!(store.step(|tables| tables.acquire(&ask)).is_err());
+    store.step(|tables| tables.release(&job(), holder, None));
+    assert!(store.acquire(holder, SHORT_NS).is_err(), "a living waiter is next");
+    let text = "UPDATE peer SET alive_until = alive_until + ?1";
+    store.tables.db.execute(text, [signed(DAY_NS)]).unwrap();
+    store.acquire(owner(), SHORT_NS).unwrap();
+}
+
+#[test]
+fn tokens_follow_the_clock_and_are_exact_in_every_language() {
+    let mut store = Store::new();
+    let before = crate::clock::wall_micros();
+    let token = store.acquire(owner(), SHORT_NS).unwrap().token.get();
+    assert!((before..1 << 53).contains(&token), "{token} at {before}");
+}

@@ -1,0 +1,55 @@
+//! Fencing tokens. They follow the wall clock, so that a restored store repeats none. Their order rests only on the
+//! counter and the synced mark.
+
+use rusqlite::params;
+
+use super::{Tables, record::signed};
+use crate::{
+    backend::local::error::{LocalError, Outcome},
+    clock,
+};
+
+/// How far the mark is set ahead of the clock, in microseconds. After a power loss tokens run ahead of it by that much at most.
+const RESERVE_MICROS: u64 = 60_000_000;
+/// How many tokens the mark reserves at least, where they are ahead of the clock.
+const RESERVE: i64 = 16_384;
+/// When fewer are left, more are reserved. One batch of requests takes far fewer.
+const RESERVE_LOW: i64 = 2_048;
+/// Up to here numbers are exact in every language. A clock that is later is wrong until the year 2255, and is not followed.
+const CLOCK_MAX: u64 = 1 << 53;
+
+pub(super) fn are_low(left: i64) -> bool {
+    left < RESERVE_LOW
+}
+
+impl Tables {
+    /// The next token. None is left when the clock has passed the mark: then the mark is moved up after the batch.
+    pub(super) fn take_token(&mut self) -> Outcome<i64> {
+        let (next, last): (i64, i64) =
+            self.statement(sql!("tokens"))?.query_row([], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        let token = next.max(signed(clock_micros()));
+        self.tokens_low |= are_low(last.saturating_sub(token));
+        let next = token.checked_add(1).filter(|_| token <= last).ok_or(LocalError::NoTokens)?;
+        self.execute(sql!("take_token"), [next])?;
+        Ok(token)
+    }
+
+    /// Moves the mark up when the last batches have come near it. The caller has the turn.
+    ///
+    /// In two commits. A mark that SQLite recovers after a kill may never have been synced, so the limit for grants
+    /// rises only after the sync.
+    pub(crate) fn reserve_if_low(&mut self) -> Outcome<()> {
+        if !self.tokens_low {
+            return Ok(());
+        }
+        let ahead = signed(clock_micros() + RESERVE_MICROS);
+        self.synced(|tables| tables.execute(sql!("reserve"), params![RESERVE, ahead]))?;
+        self.execute(sql!("reserved"), [])?;
+        self.tokens_low = false;
+        Ok(())
+    }
+}
+
+fn clock_micros() -> u64 {
+    Some(clock::wall_micros()).filter(|micros| *micros < CLOCK_MAX).unwrap_or_default()
+}

@@ -1,0 +1,174 @@
+//! The queues of waiters, one for each name.
+
+use std::{sync::Arc, time::Duration};
+
+use rusqlite::params;
+
+use super::{
+    Tables,
+    record::{read_name, read_proof, signed, unsigned},
+};
+use crate::{
+    LockName, OwnerId,
+    backend::local::{
+        error::Outcome,
+        process::Proof,
+        sockets::{PeerId, Wake},
+    },
+    clock::Instant,
+};
+
+/// How long a heartbeat is valid. A stopped process at the head of a queue delays the others for so long.
+const PEER_LIVES: Duration = Duration::from_secs(2);
+
+/// A process with waiters.
+#[derive(Clone, Debug)]
+pub(crate) struct Standing {
+    pub(crate) peer: PeerId,
+    pub(crate) proof: Option<Arc<str>>,
+}
+
+/// One row of a queue.
+pub(super) struct InLine {
+    pub(super) owner: OwnerId,
+    peer: PeerId,
+    alive_until: u64,
+    proof: Option<Proof>,
+}
+
+/// A waiter of this process, as the tables have it.
+#[derive(Clone, Debug)]
+pub(crate) struct Waiting {
+    pub(crate) owner: OwnerId,
+    /// Whether its lock appears to be free.
+    pub(crate) may_enter: bool,
+    /// The processes whose end frees the lock early.
+    pub(crate) proof: Option<Proof>,
+}
+
+impl Tables {
+    /// A sign of life of a process with waiters.
+    pub(super) fn stir(&self, standing: &Standing, now: u64) -> Outcome<()> {
+        let alive_until = Instant::from_nanos(now) + PEER_LIVES;
+        let row = params![standing.peer.as_bytes(), standing.proof, signed(alive_until.as_nanos())];
+        self.statement(sql!("stir"))?.execute(row)?;
+        Ok(())
+    }
+
+    /// Records a heartbeat, and returns the state of the process's waiters.
+    pub(crate) fn look_after(&self, standing: &Standing) -> Outcome<Vec<Waiting>> {
+        let now = self.now;
+        self.stir(standing, now)?;
+        let mut statement = self.statement(sql!("waiting"))?;
+        let mut rows = statement.query(params![standing.peer.as_bytes(), signed(now)])?;
+        let mut waiting = vec![];
+        while let Some(row) = rows.next()? {
+            let expires_at: Option<i64> = row.get(1)?;
+            waiting.push(Waiting {
+                owner: OwnerId::from_bytes(row.get(0)?),
+                may_enter: expires_at.is_none_or(|expires_at| expires_at <= signed(now)),
+                proof: read_proof(row.get(2)?)?,
+            });
+        }
+        Ok(waiting)
+    }
+
+    /// Wakes the first waiter, if the lock is free.
+    pub(super) fn call_next(&mut self, name: &LockName, now: u64) -> Outcome<()> {
+        if self.live(name, now)?.is_none() { self.call_first(name, now) } else { Ok(()) }
+    }
+
+    /// Wakes the first waiter of a free lock.
+    pub(super) fn call_first(&mut self, name: &LockName, now: u64) -> Outcome<()> {
+        let line = self.line(name)?;
+        if let Some(first) = self.first_of(line, now)? {
+            self.call(name, &first);
+        }
+        Ok(())
+    }
+
+    pub(super) fn call(&mut self, name: &LockName, first: &InLine) {
+        self.news.wakes.push(Wake { peer: first.peer, owner: first.owner, name: name.clone() });
+    }
+
+    /// The first waiter whose process has a recent heartbeat. Others are skipped, and removed if they have gone.
+    pub(super) fn first_of(&mut self, line: Vec<InLine>, now: u64) -> Outcome<Option<InLine>> {
+        let mut gone = vec![];
+        let mut first = None;
+        for waiter in line {
+            if stirs(waiter.alive_until, now) {
+                first = Some(waiter);
+                break;
+            }
+            if waiter.proof.as_ref().is_none_or(|proof| proof.all_gone(&self.machine)) {
+                gone.push(waiter.peer);
+            }
+        }
+        for peer in gone {
+            self.take_out(peer)?;
+        }
+        Ok(first)
+    }
+
+    pub(super) fn line(&self, name: &LockName) -> Outcome<Vec<InLine>> {
+        let mut statement = self.statement(sql!("line"))?;
+        let mut rows = statement.query([name.as_str()])?;
+        let mut line = vec![];
+        while let Some(row) = rows.next()? {
+            line.push(InLine {
+                owner: OwnerId::from_bytes(row.get(0)?),
+                peer: PeerId::from_bytes(row.get(1)?),
+                alive_until: unsigned(row.get::<_, Option<i64>>(2)?.unwrap_or(0)),
+                proof: read_proof(row.get(3)?)?,
+            });
+        }
+        Ok(line)
+    }
+
+    /// Removes a dead process from all queues, and wakes the waiters behind it.
+    pub(crate) fn forget(&mut self, peer: PeerId) -> Outcome<()> {
+        let names = self.take_out(peer)?;
+        for name in names {
+            self.call_next(&read_name(&name)?, self.now)?;
+        }
+        Ok(())
+    }
+
+    /// Removes a process and its waiters; says for which names it waited.
+    fn take_out(&mut self, peer: PeerId) -> Outcome<Vec<String>> {
+        self.news.gone.push(peer);
+        self.statement(sql!("forget_peer"))?.execute([peer.as_bytes()])?;
+        let mut statement = self.statement(sql!("forget_waiters"))?;
+        let names = statement.query_map([peer.as_bytes()], |row| row.get(0))?;
+        Ok(names.collect::<Result<_, _>>()?)
+    }
+
+    pub(super) fn gone_peers(&self) -> Outcome<Vec<PeerId>> {
+        self.peers(|_, proof| proof.is_some_and(|proof| proof.all_gone(&self.machine)))
+    }
+
+    /// Removes the processes without a recent heartbeat. One that was only stopped queues again when it continues.
+    pub(super) fn forget_silent(&mut self) -> Outcome<()> {
+        let now = self.now;
+        let silent = self.peers(|alive_until, _| !stirs(alive_until, now))?;
+        silent.into_iter().try_for_each(|peer| self.take_out(peer).map(drop))
+    }
+
+    fn peers(&self, wanted: impl Fn(u64, Option<Proof>) -> bool) -> Outcome<Vec<PeerId>> {
+        let mut statement = self.statement(sql!("peers"))?;
+        let mut rows = statement.query([])?;
+        let mut found = vec![];
+        while let Some(row) = rows.next()? {
+            if wanted(unsigned(row.get(1)?), read_proof(row.get(2)?)?) {
+                found.push(PeerId::from_bytes(row.get(0)?));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Whether a heartbeat is valid. One that lasts too long comes from a clock that was ahead of ours.
+fn stirs(alive_until: u64, now: u64) -> bool {
+    let (now, alive_until) = (Instant::from_nanos(now), Instant::from_nanos(alive_until));
+    now < alive_until && alive_until <= now + PEER_LIVES
+}

@@ -1,0 +1,85 @@
+//! The servers of one URL. Each has its own configuration, so that a stalled server does not delay the next.
+
+use tokio_postgres::{
+    Config,
+    config::{Host, SslMode},
+};
+
+use crate::backend::postgres::tls::Mode;
+
+pub(crate) const PORT: u16 = 5432;
+/// Where a socket is looked for when no host is given.
+pub(crate) const SOCKET_FOLDER: &str = "/var/run/postgresql";
+
+/// One for each host.
+pub(crate) fn each(server: &Config, mode: Mode) -> Vec<Config> {
+    let (hosts, ports) = (server.get_hosts(), server.get_ports());
+    if hosts.len() < 2 {
+        return vec![server.clone()];
+    }
+    let port = |at| ports.get(at).or(ports.first()).copied().unwrap_or(PORT);
+    let mut servers: Vec<_> =
+        hosts.iter().enumerate().map(|(at, host)| moved(server, host, port(at), mode)).collect();
+    // Where there are any, there is one for each host.
+    for (there, address) in servers.iter_mut().zip(server.get_hostaddrs()) {
+        there.hostaddr(*address);
+    }
+    servers
+}
+
+/// The TLS mode of the first attempt. A unix socket has no TLS.
+pub(crate) fn ssl_mode(mode: Mode, host: Option<&Host>) -> SslMode {
+    match (host, mode) {
+        #[cfg(unix)]
+        (Some(Host::Unix(_)), _) => SslMode::Disable,
+        (_, Mode::Disable | Mode::Allow) => SslMode::Disable,
+        (_, Mode::Prefer) => SslMode::Prefer,
+        (_, Mode::Require | Mode::VerifyCa | Mode::VerifyFull) => SslMode::Require,
+    }
+}
+
+/// The same by another address.
+pub(crate) fn moved(server: &Config, host: &Host, port: u16, mode: Mode) -> Config {
+    let mut there = Config::new();
+    match host {
+        Host::Tcp(host) => there.host(host),
+        #[cfg(unix)]
+        Host::Unix(folder) => there.host_path(folder),
+    };
+    there.port(port).ssl_mode(ssl_mode(mode, Some(host)));
+    there.ssl_negotiation(server.get_ssl_negotiation());
+    there.channel_binding(server.get_channel_binding());
+    there.target_session_attrs(server.get_target_session_attrs());
+    fill_in(&mut there, server);
+    if let Some(limit) = server.get_connect_timeout() {
+        there.connect_timeout(*limit);
+    }
+    if let Some(limit) = server.get_tcp_user_timeout() {
+        there.tcp_user_timeout(*limit);
+    }
+    let (idle, retries) = (server.get_keepalives_idle(), server.get_keepalives_retries());
+    there.keepalives_idle(idle).keepalives_interval(idle);
+    if let Some(retries) = retries {
+        there.keepalives_retries(retries);
+    }
+    there
+}
+
+/// Copies the login settings that are not set yet.
+pub(crate) fn fill_in(there: &mut Config, from: &Config) {
+    if let (None, Some(user)) = (there.get_user(), from.get_user()) {
+        there.user(user);
+    }
+    if let (None, Some(password)) = (there.get_password(), from.get_password()) {
+        there.password(password);
+    }
+    if let (None, Some(database)) = (there.get_dbname(), from.get_dbname()) {
+        there.dbname(database);
+    }
+    if let (None, Some(options)) = (there.get_options(), from.get_options()) {
+        there.options(options);
+    }
+    if let (None, Some(name)) = (there.get_application_name(), from.get_application_name()) {
+        there.application_name(name);
+    }
+}

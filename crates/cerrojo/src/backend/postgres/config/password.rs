@@ -1,0 +1,155 @@
+//! The source of the password. It is read for each connection, because passwords rotate and tokens expire.
+
+use std::{
+    error::Error as StdError,
+    fmt,
+    panic::AssertUnwindSafe,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use tokio_postgres::config::Host;
+
+use super::{
+    hosts::{PORT, SOCKET_FOLDER},
+    passfile::{Passfile, Wanted},
+};
+use crate::backend::postgres::error::PgError;
+
+type Failure = Box<dyn StdError + Send + Sync>;
+type Source = Box<dyn Fn() -> Result<String, Failure> + Send + Sync>;
+
+#[derive(Clone, Default)]
+pub(crate) enum Password {
+    /// The one that the driver's configuration has, if any.
+    #[default]
+    Settled,
+    /// A file of the form of `.pgpass`, and the server that is looked for there.
+    File(PathBuf, Box<tokio_postgres::Config>),
+    /// The user's callback. It does not make the whole store unsafe for `catch_unwind`.
+    From(Arc<AssertUnwindSafe<Source>>),
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Settled => f.write_str("Settled"),
+            Self::File(path, _) => f.debug_tuple("File").field(path).finish(),
+            Self::From(_) => f.write_str("From"),
+        }
+    }
+}
+
+impl Password {
+    /// Gives each server the current password.
+    pub(crate) fn tell(&self, servers: &mut [tokio_postgres::Config]) -> Result<(), PgError> {
+        match self {
+            Self::Settled => Ok(()),
+            Self::File(path, first) => tell_by_file(path, first, servers),
+            Self::From(source) => {
+                let password = (source.0)().map_err(PgError::NoPassword)?;
+                for server in servers {
+                    server.password(&password);
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+/// A host without a line of its own gets the password of the URL's first host. If that is a socket, `localhost` matches
+/// it too.
+fn tell_by_file(
+    path: &Path,
+    first: &tokio_postgres::Config,
+    servers: &mut [tokio_postgres::Config],
+) -> Result<(), PgError> {
+    let passfile = Passfile::read(path).map_err(PgError::Passfile)?;
+    let name_of_first = match first.get_hosts().first() {
+        Some(Host::Tcp(host)) => host,
+        _ => LOCAL,
+    };
+    let of_first = passfile.look_up(&wanted(first, name_of_first)?);
+    for server in servers {
+        let own = passfile.look_up(&wanted(server, name_of(server))?);
+        if let Some(password) = own.as_ref().or(of_first.as_ref()) {
+            server.password(password);
+        }
+    }
+    Ok(())
+}
+
+/// How a passfile names the usual socket.
+const LOCAL: &str = "localhost";
+
+fn name_of(server: &tokio_postgres::Config) -> &str {
+    match server.get_hosts().first() {
+        Some(Host::Tcp(host)) => host,
+        #[cfg(unix)]
+        Some(Host::Unix(folder)) if folder != Path::new(SOCKET_FOLDER) => {
+            folder.to_str().unwrap_or(LOCAL)
+        }
+        _ => LOCAL,
+    }
+}
+
+fn wanted<'a>(server: &'a tokio_postgres::Config, host: &'a str) -> Result<Wanted<'a>, PgError> {
+    let no_user = || PgError::Config("a passfile needs a user in the URL".to_owned());
+    let user = server.get_user().ok_or_else(no_user)?;
+    Ok(Wanted {
+        host,
+        port: server.get_ports().first().copied().unwrap_or(PORT),
+        database: server.get_dbname().unwrap_or(user),
+        user,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        os::unix::fs::PermissionsExt,
+        panic::{RefUnwindSafe, UnwindSafe},
+    };
+
+    use crate::backend::postgres::{Postgres, config::conninfo};
+
+    #[test]
+    fn a_store_may_be_used_in_what_catches_panics() {
+        fn takes<T: UnwindSafe + RefUnwindSafe>() {}
+        takes::<Postgres>();
+    }
+
+    #[test]
+    fn each_host_has_its_own_line_in_the_passfile() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("pass");
+        let lines = "db1:*:*:*:one\n10.0.0.2:*:*:*:two\n/run/p:*:*:*:socket\nlocalhost:5432:app:ann:local\n";
+        std::fs::write(&path, lines).unwrap();
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
+        for (server, wanted) in [
+            ("host=db1", vec!["one"]),
+            ("host=10.0.0.2,db1", vec!["two", "one"]),
+            ("host=db1,db3", vec!["one", "one"]),
+            ("hostaddr=10.0.0.2", vec!["two"]),
+            ("host=db1 hostaddr=10.0.0.2", vec!["one"]),
+            ("host=/run/p", vec!["socket"]),
+            ("host=/run/other", vec!["local"]),
+            ("", vec!["local"]),
+            ("host=db1 listen=10.0.0.2:1", vec!["one"]),
+        ] {
+            let passfile = path.display();
+            let text = format!("{server} user=ann dbname=app passfile={passfile}");
+            let servers = conninfo::parse(&text).unwrap().servers().unwrap();
+            let passwords = servers.iter().map(|server| server.get_password().unwrap());
+            let passwords: Vec<_> =
+                passwords.map(|password| std::str::from_utf8(password).unwrap()).collect();
+            assert_eq!(passwords, wanted, "{server}");
+        }
+        let behind = format!("host=db1 listen=10.0.0.2:1 user=ann passfile={}", path.display());
+        let behind = conninfo::parse(&behind).unwrap().for_listening().servers().unwrap();
+        assert_eq!(
+            behind.first().and_then(|server| server.get_password()),
+            Some(b"two".as_slice())
+        );
+    }
+}

@@ -1,0 +1,273 @@
+//! A batch of requests: one statement, one transaction, one commit.
+
+use std::{
+    error::Error,
+    fmt::{self, Write},
+    time::Duration,
+};
+
+use tokio_postgres::{
+    Row,
+    types::{IsNull, ToSql, Type, private::BytesMut, to_sql_checked},
+};
+
+use crate::{
+    Identity, LockName, OwnerId, Ttl,
+    backend::postgres::{
+        answer::{self, Answer},
+        connection::{Parameter, server_clock::ServerClock},
+        error::PgError,
+    },
+    clock::Instant,
+    kit::{note, sql::Names},
+};
+
+/// A request for one name.
+#[derive(Clone, Debug)]
+pub(crate) struct Ask {
+    pub(crate) name: LockName,
+    pub(crate) owner: OwnerId,
+    pub(crate) what: What,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum What {
+    Acquire {
+        ttl: Ttl,
+        identity: std::sync::Arc<Identity>,
+        /// The waiter's notification channel; empty if it polls. `None`: the request does not wait.
+        channel: Option<String>,
+        asked: Instant,
+    },
+    Renew {
+        ttl: Ttl,
+    },
+    Release {
+        /// The end of the lease to release. `None`: any lease or queue entry of the owner.
+        ends_us: Option<i64>,
+    },
+}
+
+/// The functions, in the order in which a statement runs them.
+const FUNCTIONS: [Function; 4] = [
+    Function { name: "acquire", arrays: 6, numbers: 3 },
+    Function { name: "renew", arrays: 3, numbers: 1 },
+    Function { name: "give_back", arrays: 3, numbers: 1 },
+    Function { name: "release", arrays: 2, numbers: 1 },
+];
+
+/// How many arguments one takes: arrays first, then the last so many of the batch's numbers.
+#[derive(Clone, Copy)]
+struct Function {
+    name: &'static str,
+    arrays: usize,
+    numbers: usize,
+}
+
+/// Hides the owner ids: the driver logs the parameters of prepared statements.
+#[derive(Default)]
+struct Owners(Vec<String>);
+
+impl fmt::Debug for Owners {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} owners", self.0.len())
+    }
+}
+
+impl ToSql for Owners {
+    fn to_sql(
+        &self,
+        kind: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+        self.0.to_sql(kind, out)
+    }
+
+    fn accepts(kind: &Type) -> bool {
+        <Vec<String> as ToSql>::accepts(kind)
+    }
+
+    to_sql_checked!();
+}
+
+/// The columns of one function's requests.
+#[derive(Default)]
+struct Columns {
+    /// The index of each request in the batch.
+    places: Vec<usize>,
+    names: Vec<String>,
+    owners: Owners,
+    /// TTLs in ms; for releases, ends in µs.
+    times: Vec<i64>,
+    identities: Vec<String>,
+    channels: Vec<Option<String>>,
+    asked: Vec<i64>,
+}
+
+impl Columns {
+    fn add(&mut self, place: usize, ask: &Ask) {
+        self.places.push(place);
+        self.names.push(ask.name.as_str().to_owned());
+        self.owners.0.push(ask.owner.to_hex());
+        match &ask.what {
+            What::Release { ends_us } => self.times.extend(ends_us),
+            What::Renew { ttl } => self.times.push(millis(*ttl)),
+            What::Acquire { ttl, identity, channel, asked } => {
+                self.times.push(millis(*ttl));
+                self.identities.push(note::to_array(identity));
+                self.channels.push(channel.clone());
+                self.asked.push(i64::try_from(asked.as_nanos()).unwrap_or(i64::MAX));
+            }
+        }
+    }
+
+    fn arrays(&self) -> [Parameter<'_>; 6] {
+        [
+            (&self.names, Type::TEXT_ARRAY),
+            (&self.owners, Type::TEXT_ARRAY),
+            (&self.times, Type::INT8_ARRAY),
+            (&self.identities, Type::TEXT_ARRAY),
+            (&self.channels, Type::TEXT_ARRAY),
+            (&self.asked, Type::INT8_ARRAY),
+        ]
+    }
+}
+
+/// Up to as many requests as a worker takes, each name once.
+pub(crate) struct Batch {
+    columns: [Columns; 4],
+    size: usize,
+    numbers: [i64; 3],
+}
+
+/// The parameters of a whole batch.
+pub(crate) struct Terms {
+    /// The tables that are to grant.
+    pub(crate) table: i64,
+    /// Until when grants may be made, by the server's clock.
+    pub(crate) until_us: i64,
+    /// How long a request that is alone waits for its row.
+    pub(crate) patience: Duration,
+}
+
+impl Batch {
+    pub(crate) fn of(asks: &[Ask], terms: &Terms) -> Self {
+        let patience_ms = i64::try_from(terms.patience.as_millis()).unwrap_or(0);
+        let numbers = [terms.table, terms.until_us, patience_ms];
+        let mut batch = Self { columns: Default::default(), size: asks.len(), numbers };
+        let mut order: Vec<_> = asks.iter().enumerate().collect();
+        // All batches go through names in the same order.
+        order.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
+        let [acquire, renew, give_back, release] = &mut batch.columns;
+        for (place, ask) in order {
+            let columns = match ask.what {
+                What::Acquire { .. } => &mut *acquire,
+                What::Renew { .. } => &mut *renew,
+                What::Release { ends_us: Some(_) } => &mut *give_back,
+                What::Release { ends_us: None } => &mut *release,
+            };
+            columns.add(place, ask);
+        }
+        batch
+    }
+
+    fn used(&self) -> impl Iterator<Item = (usize, Function, &Columns)> {
+        let all = FUNCTIONS.into_iter().zip(&self.columns).enumerate();
+        all.filter(|(_, (_, columns))| !columns.places.is_empty()).map(|(at, (f, c))| (at, f, c))
+    }
+
+    /// Which functions it asks: the same ones have the same statement.
+    pub(crate) fn functions(&self) -> u8 {
+        self.used().fold(0, |set, (at, ..)| set | (1 << at))
+    }
+
+    pub(crate) fn statement(&self, names: &Names) -> String {
+        let mut text = String::new();
+        let mut next = 1;
+        for (at, Function { name, arrays, numbers }, _) in self.used() {
+            let join = if text.is_empty() { "" } else { " UNION ALL " };
+            // Writing to a text does not fail.
+            let _ =
+                write!(text, "{join}SELECT {at} AS function, * FROM \"cerrojo\".\"lock_{name}\"(");
+            for argument in 0..arrays + numbers {
+                let comma = if argument == 0 { "" } else { ", " };
+                // Owners travel as text.
+                let cast = if argument == 1 { "::uuid[]" } else { "" };
+                let _ = write!(text, "{comma}${next}{cast}");
+                next += 1;
+            }
+            text.push(')');
+        }
+        names.fill_in(&text)
+    }
+
+    pub(crate) fn parameters(&self) -> Vec<Parameter<'_>> {
+        let mut parameters = Vec::new();
+        for (_, Function { arrays, numbers, .. }, columns) in self.used() {
+            parameters.extend(columns.arrays().into_iter().take(arrays));
+            let unused = self.numbers.len().saturating_sub(numbers);
+            let numbers = self.numbers.iter().skip(unused);
+            parameters.extend(numbers.map(|number| -> Parameter<'_> { (number, Type::INT8) }));
+        }
+        parameters
+    }
+
+    /// The server's clock during the batch.
+    pub(crate) fn clock(rows: &[Row], read_at: Instant) -> Option<ServerClock> {
+        let micros = rows.last()?.try_get("clock_us").ok()?;
+        Some(ServerClock { read_at, micros })
+    }
+
+    /// One answer for each request, in the order in which they were given.
+    pub(crate) fn answers(&self, rows: &[Row]) -> Result<Vec<Answer>, PgError> {
+        let mut answers = vec![None; self.size];
+        for row in rows {
+            let function: i32 = row.try_get("function").map_err(PgError::Call)?;
+            let columns = usize::try_from(function).ok().and_then(|at| self.columns.get(at));
+            for (at, answer) in answer::of_batch(row)? {
+                let place = columns.and_then(|columns| columns.places.get(at));
+                if let Some(slot) = place.and_then(|place| answers.get_mut(*place)) {
+                    *slot = Some(answer);
+                }
+            }
+        }
+        let all: Option<Vec<_>> = answers.into_iter().collect();
+        all.ok_or_else(|| PgError::Answer("fewer than were asked for".to_owned()))
+    }
+}
+
+fn millis(ttl: Ttl) -> i64 {
+    i64::try_from(ttl.get().as_millis()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ask(name: &str, what: What) -> Ask {
+        Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what }
+    }
+
+    #[test]
+    fn names_are_in_order_and_functions_are_joined() {
+        let ttl = Ttl::secs(1).unwrap();
+        let release = |ends_us| What::Release { ends_us };
+        let asks = [
+            ask("c", release(None)),
+            ask("b", What::Renew { ttl }),
+            ask("a", release(None)),
+            ask("d", release(Some(7))),
+        ];
+        let batch = Batch::of(&asks, &Terms { table: 0, until_us: 0, patience: Duration::ZERO });
+        assert_eq!(
+            batch.statement(&Names::of("lock")),
+            "SELECT 1 AS function, * FROM \"cerrojo\".\"lock_renew\"($1, $2::uuid[], $3, $4) UNION ALL \
+             SELECT 2 AS function, * FROM \"cerrojo\".\"lock_give_back\"($5, $6::uuid[], $7, $8) UNION ALL \
+             SELECT 3 AS function, * FROM \"cerrojo\".\"lock_release\"($9, $10::uuid[], $11)"
+        );
+        assert_eq!(batch.parameters().len(), 11);
+        assert_eq!(batch.columns[2].times, [7]);
+        assert_eq!(batch.columns[3].names, ["a", "c"]);
+        assert_eq!(batch.columns[3].places, [2, 0]);
+    }
+}

@@ -1,0 +1,544 @@
+//! The requests that wait for a connection, which takes them in batches.
+
+use std::{
+    collections::{HashMap, VecDeque, hash_map::Entry},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use tokio::sync::{Notify, oneshot};
+use tokio_postgres::Row;
+
+use super::batch::{Ask, What};
+use crate::{
+    LockName,
+    backend::postgres::{answer::Answer, error::PgError},
+    clock::{self, Instant},
+    kit::{
+        mutex::Mutex,
+        unread::{Receipt, Unread},
+    },
+};
+
+/// The largest batch.
+const ROWS_MAX: usize = 64;
+/// The largest batch of renewals. The server needs a few ms for it.
+const RENEWALS_MAX: usize = 500;
+
+/// Where an answer goes.
+#[derive(Debug)]
+pub(crate) struct Promise<T> {
+    answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
+    /// Lanes are in this order.
+    since: Instant,
+    /// The caller's deadline.
+    pub(crate) until: Instant,
+    is_sent: Arc<AtomicBool>,
+}
+
+impl<T> Promise<T> {
+    pub(crate) fn keep(self, answer: Result<T, PgError>) {
+        self.keep_among_others(answer, None);
+    }
+
+    pub(crate) fn keep_among_others(self, answer: Result<T, PgError>, receipt: Receipt) {
+        // Whoever asked may have gone.
+        drop(self.answer.send((answer, receipt)));
+    }
+
+    /// A request that is sent after its deadline would cost the connection.
+    fn is_wanted(&self, now: Instant) -> bool {
+        !self.answer.is_closed() && now < self.until
+    }
+
+    pub(crate) fn note_sent(&self) {
+        self.is_sent.store(true, Ordering::Relaxed);
+    }
+}
+
+/// A statement that is not batched.
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) statement: String,
+    pub(crate) parameters: Vec<Value>,
+}
+
+/// A parameter of it.
+#[derive(Clone, Debug)]
+pub(crate) enum Value {
+    Text(String),
+    Number(i64),
+    Bool(bool),
+}
+
+#[derive(Debug)]
+pub(crate) enum Job {
+    Ask(Ask, Promise<Answer>),
+    /// The same, alone, and waiting for its row.
+    Patient(Ask, Promise<Answer>),
+    Query(Query, Promise<Vec<Row>>),
+    /// Only checks that there is a connection.
+    Hello(Promise<()>),
+}
+
+impl Job {
+    fn name(&self) -> Option<&LockName> {
+        match self {
+            Self::Ask(ask, _) | Self::Patient(ask, _) => Some(&ask.name),
+            Self::Query(..) | Self::Hello(_) => None,
+        }
+    }
+
+    fn is_wanted(&self, now: Instant) -> bool {
+        match self {
+            Self::Ask(_, promise) | Self::Patient(_, promise) => promise.is_wanted(now),
+            Self::Query(_, promise) => promise.is_wanted(now),
+            Self::Hello(promise) => promise.is_wanted(now),
+        }
+    }
+
+    fn since(&self) -> Instant {
+        match self {
+            Self::Ask(_, promise) | Self::Patient(_, promise) => promise.since,
+            Self::Query(_, promise) => promise.since,
+            Self::Hello(promise) => promise.since,
+        }
+    }
+
+    pub(crate) fn fail(self, error: PgError) {
+        match self {
+            Self::Ask(_, promise) | Self::Patient(_, promise) => promise.keep(Err(error)),
+            Self::Query(_, promise) => promise.keep(Err(error)),
+            Self::Hello(promise) => promise.keep(Err(error)),
+        }
+    }
+}
+
+/// Jobs of one kind may share a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    /// Alone, and waiting for its row. One at a time, so that the other connection stays free.
+    Patient,
+    /// Alone.
+    Query,
+    Acquire,
+    /// Apart from those that acquire, since these need not wait for the disk.
+    Release,
+    /// The release of a queue entry or a provisional grant. Such a grant ends soon, so it skips the other releases.
+    Leave,
+    /// Thousands may come at once, and other calls must not wait for all of them.
+    Renewal,
+}
+
+impl Kind {
+    const ALL: [Self; 6] =
+        [Self::Patient, Self::Query, Self::Acquire, Self::Release, Self::Leave, Self::Renewal];
+
+    fn of(job: &Job) -> Self {
+        match job {
+            Job::Patient(..) => Self::Patient,
+            Job::Query(..) | Job::Hello(_) => Self::Query,
+            Job::Ask(ask, _) => match ask.what {
+                What::Acquire { .. } => Self::Acquire,
+                What::Release { ends_us: Some(_) } => Self::Release,
+                What::Release { ends_us: None } => Self::Leave,
+                What::Renew { .. } => Self::Renewal,
+            },
+        }
+    }
+
+    fn rows_max(self) -> usize {
+        match self {
+            Self::Patient | Self::Query => 1,
+            Self::Acquire | Self::Release | Self::Leave => ROWS_MAX,
+            Self::Renewal => RENEWALS_MAX,
+        }
+    }
+}
+
+/// Each name that is in a lane or in flight.
+type Names = HashMap<LockName, Chain>;
+
+/// The further requests for a name. They keep their order.
+#[derive(Debug, Default)]
+struct Chain {
+    behind: VecDeque<Job>,
+    /// Whether the request before them is in flight. Otherwise it is in its lane.
+    is_under_way: bool,
+}
+
+fn is_free(job: &Job, names: &Names) -> bool {
+    job.name().and_then(|name| names.get(name)).is_none_or(|chain| !chain.is_under_way)
+}
+
+/// The jobs of one kind, each about a name of its own.
+#[derive(Debug)]
+struct Lane {
+    kind: Kind,
+    waiting: VecDeque<Job>,
+    /// Whether the last batch of this lane is in flight.
+    is_taken: bool,
+    /// The number of this lane's last turn.
+    turn: u64,
+}
+
+impl Lane {
+    fn new(kind: Kind) -> Self {
+        Self { kind, waiting: VecDeque::new(), is_taken: false, turn: 0 }
+    }
+
+    fn can_go(&self, names: &Names) -> bool {
+        match self.kind {
+            Kind::Patient => !self.is_taken && self.waiting.iter().any(|job| is_free(job, names)),
+            _ => !self.waiting.is_empty(),
+        }
+    }
+}
+
+/// The work that a connection takes: one query, or requests for different names. It reserves these names.
+#[derive(Debug)]
+pub(crate) struct Load {
+    queue: Arc<Queue>,
+    pub(crate) jobs: Vec<Job>,
+    names: Vec<LockName>,
+    kind: Kind,
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        let mut state = self.queue.state.lock();
+        for name in &self.names {
+            state.go_on(name);
+        }
+        if let Some(lane) = state.lane(self.kind) {
+            lane.is_taken = false;
+        }
+        let more = state.has_work();
+        drop(state);
+        if more {
+            self.queue.arrived.notify_last();
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    state: Mutex<State>,
+    /// Wakes the connection that was busy last: its caches are warm.
+    arrived: Notify,
+    pub(crate) unread: Unread,
+}
+
+#[derive(Debug)]
+struct State {
+    lanes: [Lane; 6],
+    names: Names,
+    turns: u64,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self { lanes: Kind::ALL.map(Lane::new), names: HashMap::new(), turns: 0 }
+    }
+}
+
+impl State {
+    fn lane(&mut self, kind: Kind) -> Option<&mut Lane> {
+        self.lanes.iter_mut().find(|lane| lane.kind == kind)
+    }
+
+    fn has_work(&self) -> bool {
+        self.lanes.iter().any(|lane| !lane.waiting.is_empty())
+    }
+
+    /// A job that waits for its row reserves its name only when it is taken, so that it does not delay others.
+    fn add(&mut self, job: Job) {
+        let name = job.name().filter(|_| Kind::of(&job) != Kind::Patient);
+        match name.map(|name| self.names.entry(name.clone())) {
+            Some(Entry::Occupied(earlier)) => return earlier.into_mut().behind.push_back(job),
+            Some(Entry::Vacant(none)) => drop(none.insert(Chain::default())),
+            None => {}
+        }
+        if let Some(lane) = self.lane(Kind::of(&job)) {
+            lane.waiting.push_back(job);
+        }
+    }
+
+    /// Moves the next request for a name into its lane, before younger requests.
+    fn go_on(&mut self, name: &LockName) {
+        let Some(chain) = self.names.get_mut(name) else { return };
+        chain.is_under_way = false;
+        let Some(job) = chain.behind.pop_front() else { return drop(self.names.remove(name)) };
+        if let Some(lane) = self.lane(Kind::of(&job)) {
+            let at = lane.waiting.partition_point(|other| other.since() < job.since());
+            lane.waiting.insert(at, job);
+        }
+    }
+
+    /// Takes a batch from the lane that has waited longest.
+    fn take(&mut self) -> Option<(Kind, Vec<Job>)> {
+        let now = Instant::now();
+        loop {
+            let lanes = self.lanes.iter_mut().filter(|lane| lane.can_go(&self.names));
+            let lane = lanes.min_by_key(|lane| lane.turn)?;
+            self.turns += 1;
+            lane.turn = self.turns;
+            let kind = lane.kind;
+            let taken = match kind {
+                Kind::Patient => Vec::from_iter(self.take_patient(now)),
+                _ => self.take_batch(kind, now),
+            };
+            for name in taken.iter().filter_map(Job::name) {
+                self.names.entry(name.clone()).or_default().is_under_way = true;
+            }
+            if !taken.is_empty() {
+                self.lane(kind)?.is_taken = true;
+                return Some((kind, taken));
+            }
+        }
+    }
+
+    fn take_batch(&mut self, kind: Kind, now: Instant) -> Vec<Job> {
+        let Some(lane) = self.lane(kind) else { return Vec::new() };
+        let count = lane.waiting.len().min(kind.rows_max());
+        let (taken, unwanted): (Vec<_>, Vec<_>) =
+            lane.waiting.drain(..count).partition(|job| job.is_wanted(now));
+        unwanted.iter().filter_map(Job::name).for_each(|name| self.go_on(name));
+        taken
+    }
+
+    /// The first whose name is not under way. It goes before the other requests for that name, which may never end.
+    fn take_patient(&mut self, now: Instant) -> Option<Job> {
+        let [patient, others @ ..] = &mut self.lanes;
+        patient.waiting.retain(|job| job.is_wanted(now));
+        let at = patient.waiting.iter().position(|job| is_free(job, &self.names))?;
+        let job = patient.waiting.remove(at)?;
+        if let Some(chain) = job.name().and_then(|name| self.names.get_mut(name))
+            && let Some(next) = others.iter_mut().find_map(|lane| {
+                let at = lane.waiting.iter().position(|other| other.name() == job.name())?;
+                lane.waiting.remove(at)
+            })
+        {
+            chain.behind.push_front(next);
+        }
+        Some(job)
+    }
+}
+
+impl Queue {
+    pub(crate) async fn ask(&self, ask: Ask, until: Instant) -> Result<Answer, PgError> {
+        self.submit(|promise| Job::Ask(ask, promise), until).await
+    }
+
+    pub(crate) async fn ask_patiently(&self, ask: Ask, until: Instant) -> Result<Answer, PgError> {
+        self.submit(|promise| Job::Patient(ask, promise), until).await
+    }
+
+    pub(crate) async fn query(&self, query: Query, until: Instant) -> Result<Vec<Row>, PgError> {
+        self.submit(|promise| Job::Query(query, promise), until).await
+    }
+
+    pub(crate) async fn hello(&self, until: Instant) -> Result<(), PgError> {
+        self.submit(Job::Hello, until).await
+    }
+
+    /// Dropped before it is sent, it is never sent.
+    async fn submit<T>(
+        &self,
+        job: impl FnOnce(Promise<T>) -> Job,
+        until: Instant,
+    ) -> Result<T, PgError> {
+        let limit = to_millis(until.remaining());
+        let is_sent = Arc::new(AtomicBool::new(false));
+        let (answer, answered) = oneshot::channel();
+        let promise =
+            Promise { answer, since: Instant::now(), until, is_sent: Arc::clone(&is_sent) };
+        self.state.lock().add(job(promise));
+        self.arrived.notify_last();
+        match clock::until(until, answered).await {
+            Ok(Ok((answer, _))) => answer,
+            // At the limit it may have been taken out of the queue just before.
+            Ok(Err(_)) if Instant::now() < until => Err(PgError::Abandoned),
+            _ if is_sent.load(Ordering::Relaxed) => Err(PgError::NoAnswer(limit)),
+            _ => Err(PgError::NotSent(limit)),
+        }
+    }
+
+    /// Waits for the next batch. Cancel safe.
+    pub(crate) async fn take(self: &Arc<Self>) -> Load {
+        loop {
+            self.unread.wait().await;
+            if let Some(load) = self.take_now() {
+                return load;
+            }
+            self.arrived.notified().await;
+        }
+    }
+
+    /// Waits until there is work, and leaves it to a connected worker. Cancel safe.
+    pub(crate) async fn has_work(&self) {
+        while !self.state.lock().has_work() {
+            self.arrived.notified().await;
+        }
+        self.arrived.notify_last();
+    }
+
+    pub(crate) fn take_now(self: &Arc<Self>) -> Option<Load> {
+        let mut state = self.state.lock();
+        let (kind, jobs) = state.take()?;
+        let more = state.has_work();
+        drop(state);
+        if more {
+            self.arrived.notify_last();
+        }
+        let names = jobs.iter().filter_map(|job| job.name().cloned()).collect();
+        Some(Load { queue: Arc::clone(self), jobs, names, kind })
+    }
+}
+
+/// Rounds for messages.
+fn to_millis(length: Duration) -> Duration {
+    Duration::from_millis(u64::try_from((length.as_micros() + 500) / 1_000).unwrap_or(u64::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{OwnerId, Ttl};
+
+    const RENEWAL: Kind = Kind::Renewal;
+    const RELEASE: Kind = Kind::Release;
+
+    type Asked = oneshot::Receiver<(Result<Answer, PgError>, Receipt)>;
+
+    fn add(queue: &Queue, name: &str, kind: Kind) -> Asked {
+        let (answer, asked) = oneshot::channel();
+        let until = Instant::now() + Duration::from_secs(9);
+        let what = match kind {
+            Kind::Renewal => What::Renew { ttl: Ttl::secs(30).unwrap() },
+            Kind::Leave => What::Release { ends_us: None },
+            _ => What::Release { ends_us: Some(1) },
+        };
+        let ask = Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what };
+        let job = if kind == Kind::Patient { Job::Patient } else { Job::Ask };
+        queue.state.lock().add(job(
+            ask,
+            Promise { answer, since: Instant::now(), until, is_sent: Arc::default() },
+        ));
+        asked
+    }
+
+    fn add_many(queue: &Queue, count: usize, kind: Kind) -> Vec<Asked> {
+        (0..count).map(|number| add(queue, &format!("{kind:?}/{number}"), kind)).collect()
+    }
+
+    /// How many are taken, and whether they are renewals.
+    fn size(load: Option<&Load>) -> (usize, bool) {
+        load.map_or((0, false), |load| (load.jobs.len(), load.kind == Kind::Renewal))
+    }
+
+    #[tokio::test]
+    async fn a_call_does_not_stand_behind_many_renewals() {
+        let queue = Arc::new(Queue::default());
+        let _renewals = add_many(&queue, 3 * RENEWALS_MAX, RENEWAL);
+        let renewals = queue.take_now();
+        assert_eq!(size(renewals.as_ref()), (RENEWALS_MAX, true));
+        let _calls = add_many(&queue, 2 * ROWS_MAX, RELEASE);
+        let mut sizes = Vec::new();
+        while let Some(load) = queue.take_now() {
+            sizes.push(size(Some(&load)));
+        }
+        let (calls, renewals) = ((ROWS_MAX, false), (RENEWALS_MAX, true));
+        assert_eq!(sizes, [calls, renewals, calls, renewals]);
+    }
+
+    #[tokio::test]
+    async fn a_lock_that_was_just_handed_over_is_not_released_behind_all_others() {
+        let queue = Arc::new(Queue::default());
+        let _others = add_many(&queue, 9 * ROWS_MAX, RELEASE);
+        drop(queue.take_now());
+        let _asked = add(&queue, "a", Kind::Leave);
+        assert_eq!(queue.take_now().unwrap().names, ["a".parse::<LockName>().unwrap()]);
+    }
+
+    #[tokio::test]
+    async fn requests_for_one_name_keep_their_order() {
+        let queue = Arc::new(Queue::default());
+        let kinds = [RENEWAL, RELEASE, RENEWAL, RENEWAL, RELEASE, RELEASE];
+        let _asked = kinds.map(|kind| add(&queue, "a", kind));
+        let _others = add_many(&queue, ROWS_MAX / 2, RELEASE);
+        let mut order = Vec::new();
+        while let Some(load) = queue.take_now() {
+            let is_a = |job: &&Job| job.name().is_some_and(|name| name.as_str() == "a");
+            let taken: Vec<_> = load.jobs.iter().filter(is_a).map(Kind::of).collect();
+            assert!(taken.len() <= 1, "{taken:?} at a time");
+            order.extend(taken);
+        }
+        assert_eq!(order, kinds);
+        assert!(queue.state.lock().names.is_empty());
+    }
+
+    #[tokio::test]
+    async fn what_waits_for_its_row_holds_up_nobody_who_asks_for_the_same_name() {
+        let queue = Arc::new(Queue::default());
+        let _asked = ["a", "b"].map(|name| add(&queue, name, Kind::Patient));
+        let first = queue.take_now().unwrap();
+        let _renewal = add(&queue, "b", RENEWAL);
+        let renewal = queue.take_now().unwrap();
+        assert_eq!((first.kind, renewal.kind), (Kind::Patient, Kind::Renewal));
+        assert!(queue.take_now().is_none(), "two at a time");
+        drop(first);
+        assert!(queue.take_now().is_none(), "two about one name");
+        drop(renewal);
+        assert_eq!(queue.take_now().unwrap().kind, Kind::Patient);
+    }
+
+    #[tokio::test]
+    async fn what_waits_for_its_row_does_not_starve_behind_requests_for_its_name() {
+        let queue = Arc::new(Queue::default());
+        let _asked = [RELEASE, RELEASE, RENEWAL].map(|kind| add(&queue, "a", kind));
+        let first = queue.take_now();
+        let _patient = add(&queue, "a", Kind::Patient);
+        drop(first);
+        for kind in [Kind::Patient, RELEASE, RENEWAL] {
+            let load = queue.take_now().unwrap();
+            assert_eq!(load.kind, kind);
+            assert!(queue.take_now().is_none(), "two about one name");
+        }
+        assert!(queue.state.lock().names.is_empty());
+    }
+
+    #[tokio::test]
+    async fn who_has_waited_for_its_name_does_not_wait_for_its_lane_again() {
+        let queue = Arc::new(Queue::default());
+        let _asked = [RELEASE; 3].map(|kind| add(&queue, "a", kind));
+        let _others = add_many(&queue, 9 * ROWS_MAX, RELEASE);
+        for _ in 0..3 {
+            assert!(queue.take_now().unwrap().names.contains(&"a".parse().unwrap()));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn names_that_are_asked_for_again_and_again_starve_no_other() {
+        let queue = Arc::new(Queue::default());
+        let _first = add_many(&queue, ROWS_MAX, RELEASE);
+        let _asked = add(&queue, "a", RELEASE);
+        clock::sleep(Duration::from_millis(1)).await;
+        let _again = add_many(&queue, ROWS_MAX, RELEASE);
+        drop(queue.take_now());
+        assert!(queue.take_now().unwrap().names.contains(&"a".parse().unwrap()));
+    }
+
+    #[tokio::test]
+    async fn what_nobody_waits_for_any_more_is_not_sent_and_delays_nothing() {
+        let queue = Arc::new(Queue::default());
+        drop(add_many(&queue, 2 * ROWS_MAX, RELEASE));
+        drop(add(&queue, "a", RENEWAL));
+        let _asked = add(&queue, "a", RELEASE);
+        assert_eq!(size(queue.take_now().as_ref()), (1, false));
+        assert!(queue.take_now().is_none() && queue.state.lock().names.is_empty());
+    }
+}

@@ -1,0 +1,86 @@
+//! Prunes unused rows in small steps while the store is in use.
+
+use std::time::Duration;
+
+use tokio_postgres::types::Type;
+
+use crate::{
+    backend::postgres::{config::Config, connection::Wire, error::PgError},
+    clock::Instant,
+    kit::sql::Names,
+    runtime::rng,
+};
+
+/// How many rows one step looks at.
+const STEP: i64 = 500;
+/// How long a row must have been free. A row that is reused soon stays.
+const IDLE_MS: i64 = 60_000;
+/// The pause after a step that removed nothing, and after one that removed rows.
+const PAUSE: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(1));
+
+/// The result of one step.
+#[derive(Debug)]
+pub(crate) struct Swept {
+    pub(crate) removed: u64,
+    /// The name after which to continue. `None`: the end of the table.
+    pub(crate) last: Option<String>,
+}
+
+/// The progress of pruning.
+#[derive(Debug)]
+pub(crate) struct Sweep {
+    after: String,
+    due: Instant,
+}
+
+impl Default for Sweep {
+    fn default() -> Self {
+        Self { after: String::new(), due: Instant::now() + rng::jitter(PAUSE.0) }
+    }
+}
+
+impl Sweep {
+    /// Runs a step if one is due. Returns whether the connection is still usable.
+    pub(crate) async fn go_on(&mut self, wire: &mut Wire, config: &Config) -> bool {
+        if Instant::now() < self.due {
+            return true;
+        }
+        let end = Instant::now() + config.call_limit;
+        match step(wire, end, &config.names, (&self.after, IDLE_MS)).await {
+            Ok(swept) => {
+                let pause = if swept.removed > 0 { PAUSE.1 } else { PAUSE.0 };
+                self.due = Instant::now() + rng::jitter(pause);
+                self.after = swept.last.unwrap_or_default();
+                true
+            }
+            Err(error) => {
+                tell!(debug, %error, "a step of pruning failed");
+                self.due = Instant::now() + PAUSE.0;
+                error.leaves_connection()
+            }
+        }
+    }
+}
+
+async fn step(
+    wire: &mut Wire,
+    end: Instant,
+    names: &Names,
+    (after, idle_ms): (&str, i64),
+) -> Result<Swept, PgError> {
+    let parameters: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 3] =
+        [(&after, Type::TEXT), (&STEP, Type::INT8), (&idle_ms, Type::INT8)];
+    let rows = wire.query(end, &statement(names), &parameters).await?;
+    read(&rows)
+}
+
+pub(crate) fn statement(names: &Names) -> String {
+    names.fill_in("SELECT * FROM \"cerrojo\".\"lock_prune\"($1, $2, $3)")
+}
+
+pub(crate) fn read(rows: &[tokio_postgres::Row]) -> Result<Swept, PgError> {
+    let row = rows.first().ok_or_else(|| PgError::Answer("nothing".to_owned()))?;
+    let removed: i64 = row.try_get("removed").map_err(PgError::Call)?;
+    let last = row.try_get("last").map_err(PgError::Call)?;
+    Ok(Swept { removed: u64::try_from(removed).unwrap_or(0), last })
+}

@@ -1,0 +1,132 @@
+//! Prepares a new connection: checks the server and loads scripts.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use redis::{Cmd, RedisResult, ServerErrorKind, Value};
+
+use super::{
+    dial::{Connection, Dial},
+    error::{RedisError, refuses},
+    info::Info,
+    listener::Ear,
+    script::Script,
+};
+use crate::clock;
+
+/// The steps that prepare a new connection.
+#[derive(Clone, Default)]
+pub(crate) struct Greeting {
+    /// The listener and its channel.
+    pub(crate) hears: Option<(Ear, String)>,
+    /// Checks the server's INFO, and may refuse the server.
+    pub(crate) inspects: Option<Inspects>,
+    /// Whether to read the server's sync settings too.
+    pub(crate) asks_settings: bool,
+    /// A further query, after INFO.
+    pub(crate) asks: Option<Arc<dyn Asks>>,
+    /// The scripts to preload. A call of an unknown script must be sent twice, and the process may exit in between.
+    pub(crate) loads: Vec<&'static Script>,
+}
+
+pub(crate) type Inspects = Arc<dyn Fn(&Info) -> Result<(), RedisError> + Send + Sync>;
+
+/// A query for the server of each new connection.
+pub(crate) trait Asks: Send + Sync {
+    fn question(&self, info: &Info) -> Cmd;
+
+    /// None: the server refuses to answer.
+    fn hear(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError>;
+}
+
+impl Greeting {
+    pub(super) async fn connect(&self, dial: &Dial) -> Result<Connection, RedisError> {
+        let hears = self.hears.as_ref();
+        let mut connection = dial.dial(hears).await?;
+        self.look(dial, &mut connection).await?;
+        // Locks must not wait for a stalled node of a cluster.
+        if self.inspects.is_some()
+            && let Ok(proved) = clock::within(dial.limit / 4, prove(&mut connection)).await
+        {
+            proved.map_err(RedisError::Dial)?;
+        }
+        let loaded = self.loads.iter().map(|script| {
+            let mut same = connection.clone();
+            async move { same.ask(&script.load()).await }
+        });
+        for loaded in join_all(loaded).await {
+            permitted(loaded)?;
+        }
+        Ok(connection)
+    }
+
+    pub(super) async fn look(
+        &self,
+        dial: &Dial,
+        connection: &mut Connection,
+    ) -> Result<(), RedisError> {
+        let Greeting { inspects: Some(inspects), asks, .. } = self else {
+            return Ok(());
+        };
+        if dial.is_cluster() {
+            return Self::look_at_masters(dial, connection, inspects).await;
+        }
+        let info = self.info(connection).await?;
+        inspects(&info)?;
+        let Some(asks) = asks else {
+            return Ok(());
+        };
+        let answer = permitted(connection.ask(&asks.question(&info)).await)?;
+        asks.hear(&info, answer.as_ref())
+    }
+
+    /// Locks are not to wait for a master that hangs.
+    async fn look_at_masters(
+        dial: &Dial,
+        connection: &mut Connection,
+        inspects: &Inspects,
+    ) -> Result<(), RedisError> {
+        let (question, patience) = (redis::cmd("INFO"), dial.limit / 4);
+        match clock::within(patience, connection.ask(&question)).await {
+            Ok(Ok(Value::Map(told))) => {
+                told.iter().try_for_each(|(_, info)| inspects(&Info::of(info)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Empty if the user may not ask.
+    async fn info(&self, connection: &mut Connection) -> Result<Info, RedisError> {
+        let told = permitted(connection.ask(&redis::cmd("INFO")).await)?;
+        let info = told.map(|told| Info::of(&told)).unwrap_or_default();
+        if !self.asks_settings {
+            return Ok(info);
+        }
+        let mut command = redis::cmd("CONFIG");
+        command.arg("GET").arg("*append*");
+        let settings = permitted(connection.ask(&command).await)?;
+        Ok(info.with_settings(settings.unwrap_or(Value::Nil)))
+    }
+}
+
+/// None: the user may not ask, or the server does not know the command.
+fn permitted(answer: redis::RedisResult<Value>) -> Result<Option<Value>, RedisError> {
+    match answer {
+        Err(error) if refuses(&error) => Ok(None),
+        answer => answer.map(Some).map_err(RedisError::Dial),
+    }
+}
+
+/// Checks that the user may run scripts, before it takes a lock that it could not release.
+async fn prove(connection: &mut Connection) -> RedisResult<()> {
+    let script = Script::new("return 1");
+    let no_keys: [&str; 0] = [];
+    let by_hash = script.call(&no_keys);
+    let by_text = script.with_text(&by_hash);
+    let mut same = connection.clone();
+    match tokio::join!(connection.ask(&by_text), same.ask(&by_hash)) {
+        (Err(error), _) => Err(error),
+        (_, Err(error)) if error.kind() != ServerErrorKind::NoScript.into() => Err(error),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,28 @@
+//! Passes the server's push messages to the waiters of this process.
+
+use std::sync::Arc;
+
+use redis::{PushInfo, PushKind, Value};
+
+use crate::kit::waiters::Waiters;
+
+pub(crate) fn ear(waiters: &Arc<Waiters>) -> Ear {
+    let waiters = Arc::downgrade(waiters);
+    Arc::new(move |info| {
+        if let Some(waiters) = waiters.upgrade() {
+            hear(&waiters, &info);
+        }
+    })
+}
+
+fn hear(waiters: &Waiters, info: &PushInfo) {
+    match (&info.kind, info.data.as_slice()) {
+        // Notifications may have been lost.
+        (PushKind::Disconnection, _) => waiters.wake_all(),
+        (PushKind::Message, [_channel, Value::BulkString(message)]) => waiters.hear(message),
+        _ => {}
+    }
+}
+
+/// Handles the server's push messages. Must not block.
+pub(crate) type Ear = Arc<dyn Fn(PushInfo) + Send + Sync>;

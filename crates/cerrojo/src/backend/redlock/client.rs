@@ -1,0 +1,300 @@
+//! The state that all clones and leases of a store share, and the calls that they make.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use redis::Cmd;
+
+use super::{
+    ballot::{Asked, Late, Nodes, Poll, hear_out, until_decided, until_decided_and_longer},
+    config::Settings,
+    node::{Ask, Node, Renewal, Withdrawal},
+    quarantine::Register,
+    script,
+    version::{Version, Which},
+};
+use crate::{
+    Drift, Error, ErrorKind, Identity, LockName, OwnerId, Result, Ttl,
+    backend::redis::{
+        Format,
+        config::{Config, place},
+        dial::Dial,
+        error::RedisError,
+        format::{self, Keys},
+        handshake::Greeting,
+        link::Link,
+        listener::ear,
+        script::Script,
+        timing::millis,
+    },
+    kit::{
+        lease::{Terms, lost_unless},
+        mutex::Mutex,
+        waiters::Waiters,
+    },
+    spi::Request,
+};
+
+/// How many released owners are remembered.
+const SPENT_MAX: usize = 1_024;
+
+/// The state that all leases and waiters of a store share.
+#[derive(Debug)]
+pub(super) struct Inner {
+    pub(super) nodes: Vec<Arc<Node>>,
+    pub(super) waiters: Arc<Waiters>,
+    channel: String,
+    pub(super) format: Format,
+    pub(super) space: String,
+    pub(super) settings: Settings,
+    /// The configuration of each node.
+    pub(super) configs: Vec<Config>,
+    pub(super) call_limit: Duration,
+    /// The owners that were released, newest first.
+    spent: Mutex<VecDeque<OwnerId>>,
+}
+
+/// The parameters of a release.
+#[derive(Clone)]
+pub(super) struct GivenBack<'a> {
+    pub(super) which: Which,
+    pub(super) name: &'a LockName,
+    pub(super) owner: OwnerId,
+    pub(super) ttl: Ttl,
+    pub(super) then: Then<'a>,
+    pub(super) late: &'a Late,
+}
+
+/// How a release treats the queue.
+#[derive(Clone, Copy)]
+pub(super) enum Then<'a> {
+    /// Keep the entry and wake no waiter: the caller tries again.
+    Hush,
+    /// Remove this entry, if any, and wake the first waiter.
+    Call(Option<&'a [u8]>),
+}
+
+impl Inner {
+    pub(super) fn new(configs: Vec<Config>, settings: Settings) -> Result<Self, RedisError> {
+        let first = configs.first().ok_or_else(|| RedisError::Config("no nodes".to_owned()))?;
+        let waiters = Arc::new(Waiters::default());
+        let channel = format!("{}:waiter:{}", first.space, OwnerId::random().to_hex());
+        let places: Vec<_> = configs.iter().map(|config| place(&config.servers)).collect();
+        let mark = format!("{}:kept", first.space);
+        let register = Register::new(mark, settings.restart_grace(), places.clone());
+        let node = |(number, (config, place)): (usize, (&Config, String))| {
+            let greeting = Greeting {
+                hears: Some((ear(&waiters), channel.clone())),
+                inspects: Some(register.inspects(number)),
+                asks_settings: true,
+                asks: Some(register.asks(number)),
+                loads: vec![&script::RELEASE, &script::TOGETHER],
+            };
+            let link = Link::new(Dial::new(config)?, greeting, config.call_limit);
+            Ok(Arc::new(Node::new(place, link, number, &register)))
+        };
+        let nodes: Result<_, RedisError> =
+            configs.iter().zip(places).enumerate().map(node).collect();
+        Ok(Self {
+            nodes: nodes?,
+            waiters,
+            channel,
+            format: first.format,
+            space: first.space.clone(),
+            call_limit: first.call_limit,
+            settings,
+            configs,
+            spent: Mutex::default(),
+        })
+    }
+
+    pub(super) fn count(&self) -> Nodes {
+        Nodes(self.nodes.len())
+    }
+
+    /// A call with the arguments that every script starts with.
+    pub(super) fn call(&self, script: &Script, name: &LockName, owner: &[u8]) -> Cmd {
+        script::call(script, &self.keys(name), owner)
+    }
+
+    fn keys(&self, name: &LockName) -> Keys {
+        Keys::of(self.format, &self.space, name)
+    }
+
+    /// A request for votes. With a waiter id it joins the queues.
+    pub(super) fn ask_for(
+        &self,
+        terms: &Terms,
+        identity: &Identity,
+        place: Option<&[u8]>,
+    ) -> Arc<Ask> {
+        let details = self.format.details(identity);
+        let place = place.map(|place| (place.to_vec(), self.channel.clone())).unwrap_or_default();
+        Arc::new(Ask {
+            keys: self.keys(&terms.name),
+            owner: self.format.owner(terms.owner),
+            details,
+            ttl_ms: millis(terms.ttl.get()),
+            place,
+        })
+    }
+
+    fn withdrawal(&self, name: &LockName, owner: OwnerId, then: Then<'_>) -> Withdrawal {
+        let (place, then) = match then {
+            Then::Hush => (Vec::new(), "hush"),
+            Then::Call(place) => (place.unwrap_or_default().to_vec(), "call"),
+        };
+        Withdrawal { keys: self.keys(name), owner: self.format.owner(owner), place, then }
+    }
+
+    /// How long a node is given.
+    pub(super) fn limit(&self, ttl: Ttl) -> Duration {
+        self.settings.node_limit(ttl).min(self.call_limit)
+    }
+
+    /// Asks all nodes at once.
+    pub(super) fn ask_all<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        ask: impl Fn(Arc<Node>) -> F,
+    ) -> Asked<T> {
+        self.ask_some(0..self.nodes.len(), ask)
+    }
+
+    fn ask_some<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        numbers: impl IntoIterator<Item = usize>,
+        ask: impl Fn(Arc<Node>) -> F,
+    ) -> Asked<T> {
+        let nodes =
+            numbers.into_iter().filter_map(|number| Some((number, self.nodes.get(number)?)));
+        let asked = nodes.map(|(number, node)| {
+            Box::pin(ask(Arc::clone(node)).map(move |answer| (number, answer))) as _
+        });
+        asked.collect()
+    }
+
+    /// Collects answers until a majority agrees or all have answered.
+    async fn poll(&self, mut asked: Asked<Result<bool, RedisError>>) -> Poll {
+        let mut poll = Poll::new(self.count());
+        until_decided(&mut asked, |number, answer| poll.count(number, answer)).await;
+        hear_out(asked);
+        poll
+    }
+
+    fn answer(&self, what: &str, name: &LockName, poll: &Poll) -> Result<bool> {
+        poll.answer().ok_or_else(|| {
+            let why = poll.failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+            let message =
+                format!("redlock: no majority of the nodes answered to {what} `{name}`: {why}");
+            Error::new(ErrorKind::Indeterminate, message)
+        })
+    }
+
+    pub(super) fn ask_to_release(
+        &self,
+        numbers: impl IntoIterator<Item = usize>,
+        given_back: GivenBack<'_>,
+    ) -> Asked<Result<bool, RedisError>> {
+        let GivenBack { which, name, owner, ttl, then, late } = given_back;
+        let (limit, call) =
+            (self.limit(ttl), Arc::new((self.withdrawal(name, owner, then), which)));
+        self.ask_some(numbers, |node| {
+            let (call, late) = (Arc::clone(&call), late.until_over(node.number));
+            async move {
+                let (call, which) = &*call;
+                // Send the release right behind a pending vote, because the process may exit.
+                let Some(over) = late else { return node.release(limit, call, which).await };
+                match node.release(limit, call, which).await {
+                    Ok(true) => Ok(true),
+                    _ => {
+                        over.await;
+                        node.release(limit, call, which).await
+                    }
+                }
+            }
+        })
+    }
+
+    /// Releases on all nodes. False: the owner had no majority.
+    pub(super) async fn release(&self, given_back: GivenBack<'_>) -> Result<bool> {
+        let name = given_back.name;
+        let asked = self.ask_to_release(0..self.nodes.len(), given_back);
+        let poll = self.poll(asked).await;
+        self.answer("release", name, &poll)
+    }
+
+    /// For a caller that has only the owner id.
+    pub(super) async fn release_by_owner(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        which: Which,
+    ) -> Result<()> {
+        let (ttl, late) = (self.settings.ttl_max, &Late::default());
+        let then = Then::Call(None);
+        lost_unless(self.release(GivenBack { which, name, owner, ttl, then, late }).await?, name)
+    }
+
+    /// Renews the lease. If a majority confirms it, restores it on the nodes that have lost it; these do not count in
+    /// this round. Returns the new version, or `None` if the lock is lost.
+    pub(super) async fn renew(
+        &self,
+        terms: &Terms,
+        identity: &Identity,
+    ) -> Result<Option<Version>> {
+        let Terms { ref name, owner, ttl, .. } = *terms;
+        let version = Version::next();
+        let (limit, ttl_ms) = (self.limit(ttl), millis(ttl.get()));
+        let (keys, owned_by) = (self.keys(name), self.format.owner(owner));
+        let call = Arc::new(Renewal { keys, owner: owned_by, ttl_ms, version: version.clone() });
+        let mut asked = self.ask_all(|node| {
+            let call = Arc::clone(&call);
+            async move { node.renew(limit, &call).await }
+        });
+        let mut poll = Poll::new(self.count());
+        // A node that has lost the lock may answer after the majority.
+        let patience = limit.min(ttl.get() / 20);
+        until_decided_and_longer(&mut asked, patience, |number, answer| poll.count(number, answer))
+            .await;
+        hear_out(asked);
+        let renewed = self.answer("renew", name, &poll)?;
+        if renewed && !poll.no.is_empty() {
+            let ask = self.ask_for(terms, identity, None);
+            let asked = self.ask_some(poll.no, |node| {
+                let ask = Arc::clone(&ask);
+                async move { node.put_back(limit, &ask).await }
+            });
+            // Awaited, so that a later release finds the restored lock.
+            self.poll(asked).await;
+        }
+        Ok(renewed.then_some(version))
+    }
+
+    /// An owner that was released never acquires again.
+    pub(super) fn owner_of_round(&self, request: &Request) -> OwnerId {
+        let spent = self.spent.lock();
+        if spent.contains(&request.owner()) { OwnerId::random() } else { request.owner() }
+    }
+
+    pub(super) fn note_spent(&self, owner: OwnerId) {
+        let mut spent = self.spent.lock();
+        spent.truncate(SPENT_MAX - 1);
+        spent.push_front(owner);
+    }
+
+    pub(super) fn check(&self, ttl: Ttl) -> Result<()> {
+        let (max, drift) = (self.settings.ttl_max, Drift::default().of(ttl.get()));
+        let why = if ttl > max {
+            format!(
+                "a TTL of {ttl:?} is more than `ttl_max` ({max:?}): a node that was restarted would vote too early"
+            )
+        } else if ttl.get() <= drift + self.settings.validity_min() {
+            format!(
+                "a TTL of {ttl:?} leaves nothing after drift, clock deviation and the work's time"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Error::new(ErrorKind::Invalid, format!("redlock: {why}")))
+    }
+}

@@ -1,0 +1,131 @@
+//! One round of votes, and the pause before the next.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    ballot::{Late, Tally, hear_out, until_decided},
+    client::{GivenBack, Inner, Then},
+    lease::RedlockLease,
+    version::{Version, Which},
+};
+use crate::{
+    Drift, OwnerId, Result, Ttl,
+    backend::redis::{
+        Format,
+        timing::{POLL, TICK},
+    },
+    clock::Instant,
+    kit::{lease::Terms, waiters::Place},
+    runtime::{
+        backoff::{Backoff, Pauses},
+        rng,
+    },
+    spi::Request,
+};
+
+/// The pause after a round without a winner, at first and at most.
+const RETRY: Pauses = Pauses::millis(1, 250);
+/// While a node is in quarantine: how often a waiter checks whether a failed node is back.
+const BACK: Duration = Duration::from_secs(1);
+
+/// One wait. All its rounds use the same entry in the nodes' queues.
+pub(super) struct Waiting {
+    /// None: it does not wait.
+    pub(super) id: Option<Vec<u8>>,
+    pub(super) place: Option<Place>,
+    backoff: Backoff,
+}
+
+/// A round that was no grant.
+pub(super) struct Failed {
+    pub(super) tally: Tally,
+    pub(super) late: Late,
+    took: Duration,
+}
+
+impl Inner {
+    /// One round of votes. Unless the lock is granted, the votes are released.
+    pub(super) async fn round(
+        self: &Arc<Self>,
+        request: &Request,
+        owner: OwnerId,
+        place: Option<&[u8]>,
+    ) -> Result<RedlockLease, Failed> {
+        let counted_from = Instant::now();
+        let (name, ttl, identity) = (request.name(), request.ttl(), request.identity());
+        let terms = Terms::new(name, owner, ttl, counted_from);
+        let (limit, ask) = (self.limit(ttl), self.ask_for(&terms, identity, place));
+        let mut asked = self.ask_all(|node| {
+            let ask = Arc::clone(&ask);
+            async move { node.acquire(limit, &ask).await }
+        });
+        let mut tally = Tally::new(self.count());
+        let node = |number: usize| self.nodes.get(number).map_or("", |node| &node.place);
+        until_decided(&mut asked, |number, vote| tally.count(number, node(number), vote)).await;
+        let late = Late::of(&tally.voted, asked);
+        if tally.has_quorum() && self.is_worth_it(counted_from, ttl) {
+            return Ok(RedlockLease {
+                store: Arc::clone(self),
+                terms,
+                identity: Arc::clone(identity),
+                version: Version::first(),
+                place: place.map(<[u8]>::to_vec),
+                late,
+            });
+        }
+        let took = Instant::now().since(counted_from);
+        self.withdraw(request, owner, &late).await;
+        Err(Failed { tally, late, took })
+    }
+
+    /// Whether enough is left of the validity to be used.
+    fn is_worth_it(&self, counted_from: Instant, ttl: Ttl) -> bool {
+        let elapsed = Instant::now().since(counted_from);
+        let left = ttl.get().saturating_sub(Drift::default().of(ttl.get())).saturating_sub(elapsed);
+        left >= self.settings.validity_min()
+    }
+
+    /// Releases a failed round on all nodes, on each after its vote.
+    ///
+    /// Waits for the nodes that voted, so that the next round does not conflict with this one.
+    async fn withdraw(&self, request: &Request, owner: OwnerId, late: &Late) {
+        if owner == request.owner() {
+            self.note_spent(owner);
+        }
+        let (name, ttl) = (request.name(), request.ttl());
+        let given_back = GivenBack { which: Which::Any, name, owner, ttl, then: Then::Hush, late };
+        let (voters, others): (Vec<_>, Vec<_>) =
+            (0..self.nodes.len()).partition(|number| late.has_voted(*number));
+        hear_out(self.ask_to_release(others, given_back.clone()));
+        let mut voters = self.ask_to_release(voters, given_back);
+        until_decided(&mut voters, |_, _| false).await;
+    }
+}
+
+impl Waiting {
+    pub(super) fn of(request: &Request) -> Self {
+        let waits = request.is_waiting();
+        let id = waits.then(|| OwnerId::random().to_hex().into_bytes());
+        Self { id, place: None, backoff: Backoff::default() }
+    }
+
+    /// The pause before the next round, unless a notification comes first. `None`: too few nodes vote, and no
+    /// quarantine will end that.
+    pub(super) fn again_in(&mut self, failed: &Failed, format: Format) -> Option<Duration> {
+        let Failed { tally, took, .. } = failed;
+        if let Some(from) = tally.quorum_from() {
+            let back = if tally.has_errors() { rng::jitter(BACK) } else { Duration::MAX };
+            return Some(from.remaining().min(back));
+        }
+        let free_in = tally.free_in_ms()?;
+        if tally.holder(format.owner_len()).is_some() {
+            self.backoff = Backoff::default();
+            // Another library's release sends no notification.
+            let look = if format.is_foreign() { POLL } else { TICK };
+            return Some(Duration::from_millis(free_in + 1).min(rng::jitter(look)));
+        }
+        // No client has a majority: exponential back-off with jitter, from about one round trip.
+        let first = (*took).clamp(RETRY.first, RETRY.max / 16);
+        Some(self.backoff.next(Pauses { first, ..RETRY }))
+    }
+}

@@ -1,0 +1,492 @@
+//! The calls on one session: in order, and each within a time limit.
+//!
+//! The driver sends a request when its future is created, so futures that are created together are pipelined. A
+//! session's requests are answered in order, even across servers. A cancelled request keeps its position.
+
+use std::{future::Future, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+
+use futures_util::FutureExt;
+use zookeeper_client::{
+    CheckWriteError, CheckWriter, Client, CreateMode, Error as Driver, OneshotWatcher, Stat,
+    StateWatcher,
+};
+
+use super::{
+    error::{ZkError, is_broken_off, is_refusal},
+    queue::{Line, SessionNumber},
+    tree::Site,
+};
+use crate::{
+    Result,
+    clock::{self, Instant},
+};
+
+/// The pause before a retry, which then waits for the next connection.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A session. Clones share it; the servers are told of its end when the last one goes.
+#[derive(Clone, Debug)]
+pub(super) struct Wire {
+    client: Arc<Client>,
+    limit: Duration,
+}
+
+/// A node's data and metadata.
+pub(super) type Content = (Vec<u8>, Stat);
+
+/// A new entry, and the queue at that time.
+pub(super) struct Entered {
+    pub(super) node: String,
+    pub(super) stat: Stat,
+    pub(super) line: Line,
+}
+
+/// The result of a conditional write.
+pub(super) enum Written {
+    Yes,
+    /// Not written: the node has another version.
+    Changed,
+    /// Not written: the node has gone.
+    Gone,
+}
+
+/// A node that is not there is an answer too.
+fn found<T>(answer: Result<T, Driver>) -> Result<Option<T>, Driver> {
+    match answer {
+        Ok(found) => Ok(Some(found)),
+        Err(Driver::NoNode) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn line(nodes: Result<Vec<String>, Driver>) -> Result<Line, Driver> {
+    Ok(found(nodes)?.map(Line::of).unwrap_or_default())
+}
+
+impl Wire {
+    pub(super) fn new(client: Client, limit: Duration) -> Self {
+        Self { client: Arc::new(client), limit }
+    }
+
+    pub(super) fn number(&self) -> SessionNumber {
+        self.client.session_id().0
+    }
+
+    /// After which silence the servers end the session.
+    pub(super) fn timeout(&self) -> Duration {
+        self.client.session_timeout()
+    }
+
+    pub(super) fn states(&self) -> StateWatcher {
+        self.client.state_watcher()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.client.state().is_terminated()
+    }
+
+    async fn answer<T>(&self, work: impl Future<Output = Result<T, Driver>>) -> Result<T, ZkError> {
+        // Boxed, because each enclosing future would reserve space for it.
+        match clock::within(self.limit, Box::pin(work)).await {
+            Ok(answer) => answer.map_err(ZkError::Call),
+            Err(clock::Elapsed) => Err(ZkError::NoAnswer(self.limit)),
+        }
+    }
+
+    /// The same for a repeatable call: it is retried after a lost connection, within the same limit. If the retry is
+    /// refused, the first attempt may still have been done.
+    async fn answer_anyhow<T, F>(&self, ask: impl Fn() -> F) -> Result<T, ZkError>
+    where
+        F: Future<Output = Result<T, Driver>>,
+    {
+        self.answer(Box::pin(async {
+            let mut broken_off = None;
+            loop {
+                match (ask().await, broken_off) {
+                    (Err(error), _) if is_broken_off(&error) => broken_off = Some(error),
+                    // Nothing was done below a node that is not there.
+                    (Err(error), Some(before)) if error != Driver::NoNode && is_refusal(&error) => {
+                        return Err(before);
+                    }
+                    (answer, _) => return answer,
+                }
+                clock::sleep(PAUSE).await;
+            }
+        }))
+        .await
+    }
+
+    /// Sends a heartbeat through our server to the leader. Returns when it was sent.
+    pub(super) async fn beat(&self, site: &Site) -> Result<Instant, ZkError> {
+        let beat = || {
+            let (before, sync) = (Instant::now(), self.client.sync(&site.root));
+            async move { sync.await.map(|()| before) }
+        };
+        self.answer_anyhow(beat).await
+    }
+
+    pub(super) async fn read(&self, path: &str) -> Result<Option<Content>, ZkError> {
+        let read = || {
+            let content = self.client.get_data(path);
+            async { found(content.await) }
+        };
+        self.answer_anyhow(read).await
+    }
+
+    /// The names of the nodes below this one.
+    pub(super) async fn nodes(&self, path: &str) -> Result<Vec<String>, ZkError> {
+        let list = || {
+            let (sync, nodes) = (self.client.sync(path), self.client.list_children(path));
+            async { tokio::try_join!(sync, nodes).map(|((), nodes)| nodes) }
+        };
+        self.answer_anyhow(list).await
+    }
+
+    /// The queue as our server has it. An entry that is first there stays first.
+    pub(super) async fn line_here(&self, lock: &str) -> Result<Line, ZkError> {
+        let list = || {
+            let nodes = self.client.list_children(lock);
+            async { line(nodes.await) }
+        };
+        self.answer_anyhow(list).await
+    }
+
+    /// The entries as the leader has them.
+    pub(super) async fn line(&self, lock: &str) -> Result<Line, ZkError> {
+        let list = || {
+            let (sync, nodes) = (self.client.sync(lock), self.client.list_children(lock));
+            async {
+                let (sync, nodes) = tokio::join!(sync, nodes);
+                sync.and(line(nodes))
+            }
+        };
+        self.answer_anyhow(list).await
+    }
+
+    /// The entries as the leader has them, and what is in one of them.
+    pub(super) async fn line_with(
+        &self,
+        lock: &str,
+        entry: &str,
+    ) -> Result<(Line, Option<Content>), ZkError> {
+        let look = || {
+            let (sync, nodes) = (self.client.sync(lock), self.client.list_children(lock));
+            let content = self.client.get_data(entry);
+            async {
+                let (sync, nodes, content) = tokio::join!(sync, nodes, content);
+                sync?;
+                Ok((line(nodes)?, found(content)?))
+            }
+        };
+        self.answer_anyhow(look).await
+    }
+
+    /// The content of each node, as the leader has it. `None`: the node does not exist.
+    pub(super) async fn latest(&self, paths: &[Box<str>]) -> Vec<Result<Option<Content>, ZkError>> {
+        let look = || {
+            let sync = self.client.sync(paths.first().map_or("/", |path| &**path));
+            let contents: Vec<_> = paths.iter().map(|path| self.client.get_data(path)).collect();
+            async {
+                sync.await?;
+                let mut answers = Vec::with_capacity(contents.len());
+                for content in contents {
+                    answers.push(match found(content.await) {
+                        // One that may not be read is no fault of the others.
+                        Err(error) if is_refusal(&error) => Err(ZkError::Call(error)),
+                        content => Ok(content?),
+                    });
+                }
+                Ok(answers)
+            }
+        };
+        match self.answer_anyhow(look).await {
+            Ok(contents) => contents,
+            Err(error) => {
+                let error = Arc::new(error);
+                paths.iter().map(|_| Err(ZkError::Shared(Arc::clone(&error)))).collect()
+            }
+        }
+    }
+
+    /// The queue after all earlier requests of this session, including those with an unknown outcome.
+    ///
+    /// The leader orders all writes, and refuses those from a server that the session has left. So earlier requests are
+    /// settled once this empty write is. `sync` does not guarantee that.
+    pub(super) async fn line_after_all(&self, site: &Site, lock: &str) -> Result<Line, ZkError> {
+        let list = || {
+            let write = self.client.new_check_writer(&site.root, None).map(CheckWriter::commit);
+            let nodes = self.client.list_children(lock);
+            async {
+                let (written, nodes) = tokio::join!(write?, nodes);
+                written.map_err(Driver::from)?;
+                line(nodes)
+            }
+        };
+        self.answer_anyhow(list).await
+    }
+
+    /// Creates an entry and reads the queue, in one round trip. With `above`, creates the lock's node first. A lost
+    /// connection may leave more than one entry.
+    pub(super) async fn enter(
+        &self,
+        site: &Site,
+        (lock, prefix, note): (&str, &str, &[u8]),
+        above: Option<CreateMode>,
+    ) -> Result<Entered, ZkError> {
+        let (path, entry) = (format!("{lock}/{prefix}"), CreateMode::EphemeralSequential);
+        let enter = || {
+            let above = above.map(|mode| self.client.create(lock, &[], &site.options(mode)));
+            let made = self.client.create(&path, note, &site.options(entry));
+            let nodes = self.client.list_children(lock);
+            async {
+                let (above, made, nodes) = tokio::join!(unless_there(above), made, nodes);
+                above?;
+                let (stat, number) = made?;
+                Ok(Entered { node: format!("{prefix}{number}"), stat, line: line(nodes)? })
+            }
+        };
+        self.answer_anyhow(enter).await
+    }
+
+    /// Makes a node that stays. False: the node above it is not there.
+    pub(super) async fn create(
+        &self,
+        site: &Site,
+        path: &str,
+        content: &[u8],
+    ) -> Result<bool, ZkError> {
+        let options = site.options(CreateMode::Persistent);
+        let made = self.client.create(path, content, &options);
+        self.answer(async { Ok(found(unless_there(Some(made)).await)?.is_some()) }).await
+    }
+
+    /// Makes the node and all above it.
+    pub(super) async fn create_all(&self, site: &Site, path: &str) -> Result<(), ZkError> {
+        let options = site.options(CreateMode::Persistent);
+        self.answer(self.client.mkdir(path, &options)).await
+    }
+
+    /// Writes unless the node has changed or gone since it was read.
+    pub(super) async fn replace(
+        &self,
+        path: &str,
+        content: &[u8],
+        read: &Stat,
+    ) -> Result<bool, ZkError> {
+        let written = self.client.set_data(path, content, Some(read.version));
+        self.answer(async { unless_changed(written.await.map(drop)) }).await
+    }
+
+    /// False: the node did not exist. Retries after a lost connection; if the node has gone then, the outcome is
+    /// unknown.
+    pub(super) async fn remove(&self, path: &str) -> Result<bool, ZkError> {
+        let removing = async {
+            let mut broken_off = None;
+            loop {
+                match (self.client.delete(path, None).await, broken_off) {
+                    (Err(error), _) if is_broken_off(&error) => broken_off = Some(error),
+                    (Err(error), Some(before)) if is_refusal(&error) => return Err(before),
+                    (removed, _) => return Ok(found(removed)?.is_some()),
+                }
+                clock::sleep(PAUSE).await;
+            }
+        };
+        self.answer(removing).await
+    }
+
+    /// Removes the node unless it has changed or gone since it was read.
+    pub(super) async fn remove_if(&self, path: &str, read: &Stat) -> Result<bool, ZkError> {
+        let removed = self.client.delete(path, Some(read.version));
+        self.answer(async { unless_changed(removed.await) }).await
+    }
+
+    /// The answers to pipelined requests. `None`: the node does not exist.
+    async fn each<T>(
+        &self,
+        requests: Vec<impl Future<Output = Result<T, Driver>>>,
+    ) -> Result<Vec<Option<T>>, ZkError> {
+        let all = async {
+            let mut answers = Vec::with_capacity(requests.len());
+            for request in requests {
+                answers.push(found(request.await)?);
+            }
+            Ok(answers)
+        };
+        self.answer(all).await
+    }
+
+    /// False: none of them was there.
+    pub(super) async fn remove_all(&self, lock: &str, nodes: &[&str]) -> Result<bool, ZkError> {
+        let path = |node| format!("{lock}/{node}");
+        let removals = nodes.iter().map(|node| self.client.delete(&path(node), None)).collect();
+        Ok(self.each(removals).await?.iter().any(Option::is_some))
+    }
+
+    /// The names of the nodes below each of these.
+    pub(super) async fn nodes_of_each(
+        &self,
+        paths: &[String],
+    ) -> Result<Vec<Vec<String>>, ZkError> {
+        let requests = paths.iter().map(|path| self.client.list_children(path)).collect();
+        Ok(self.each(requests).await?.into_iter().map(Option::unwrap_or_default).collect())
+    }
+
+    pub(super) async fn read_each(
+        &self,
+        paths: &[String],
+    ) -> Result<Vec<Option<Content>>, ZkError> {
+        self.each(paths.iter().map(|path| self.client.get_data(path)).collect()).await
+    }
+
+    /// Removes the nodes without children, and counts them.
+    pub(super) async fn remove_empty(&self, paths: &[String]) -> Result<u64, ZkError> {
+        let nodes = self.nodes_of_each(paths).await?;
+        let empty = paths.iter().zip(&nodes).filter(|(_, nodes)| nodes.is_empty());
+        let removals = empty.map(|(path, _)| unless_in_use(self.client.delete(path, None)));
+        let removed = self.each(removals.collect()).await?;
+        Ok(removed.iter().flatten().map(|removed| u64::from(*removed)).sum())
+    }
+
+    /// Removes one node and makes another that hangs from this session, in one step. False: the first has changed since it was read, or is gone.
+    pub(super) async fn take_over(
+        &self,
+        site: &Site,
+        (old, read): (&str, &Stat),
+        (new, note): (&str, &[u8]),
+    ) -> Result<bool, ZkError> {
+        let mut writer = self.client.new_multi_writer();
+        let options = site.options(CreateMode::Ephemeral);
+        writer.add_delete(old, Some(read.version)).map_err(ZkError::Call)?;
+        writer.add_create(new, note, &options).map_err(ZkError::Call)?;
+        let written = writer.commit();
+        self.answer(async { unless_changed(written.await.map(drop).map_err(Driver::from)) }).await
+    }
+
+    /// Makes all changes, if the node is there in this version, and else none.
+    pub(super) async fn write_if(
+        &self,
+        site: &Site,
+        (node, version): (&str, i32),
+        writes: &[Write],
+    ) -> Result<Written, ZkError> {
+        let mut writer =
+            self.client.new_check_writer(node, Some(version)).map_err(ZkError::Call)?;
+        for write in writes {
+            let added = match write {
+                Write::Create(path, content) => {
+                    writer.add_create(path, content, &site.options(CreateMode::Persistent))
+                }
+                Write::Set(path, content) => writer.add_set_data(path, content, None),
+                Write::Delete(path) => writer.add_delete(path, None),
+            };
+            added.map_err(|error| refused(write, error))?;
+        }
+        let written = writer.commit();
+        match self.answer(async { Ok(written.await) }).await? {
+            Ok(_) => Ok(Written::Yes),
+            Err(CheckWriteError::CheckFailed { source: Driver::NoNode }) => Ok(Written::Gone),
+            Err(CheckWriteError::CheckFailed { source: Driver::BadVersion }) => {
+                Ok(Written::Changed)
+            }
+            Err(CheckWriteError::OperationFailed { index, source }) => Err(writes
+                .get(index)
+                .map_or(ZkError::Call(source.clone()), |it| refused(it, source))),
+            Err(error) => Err(ZkError::Call(error.into())),
+        }
+    }
+
+    /// Tells when the node has changed, is gone, or the session has ended. `None`: it is not there.
+    pub(super) async fn watch(&self, path: &str) -> Result<Option<OneshotWatcher>, ZkError> {
+        let watch = || {
+            let watched = self.client.get_and_watch_data(path);
+            async { found(watched.await) }
+        };
+        Ok(self.answer_anyhow(watch).await?.map(|(_, _, watcher)| watcher))
+    }
+
+    /// The same, and the entries as they are then, in one flight.
+    pub(super) async fn watch_in_line(
+        &self,
+        path: &str,
+        lock: &str,
+    ) -> Result<(Option<OneshotWatcher>, Line), ZkError> {
+        let watch = || {
+            let (watched, nodes) =
+                (self.client.get_and_watch_data(path), self.client.list_children(lock));
+            async {
+                let (watched, nodes) = tokio::join!(watched, nodes);
+                Ok((found(watched)?.map(|(_, _, watcher)| watcher), line(nodes)?))
+            }
+        };
+        self.answer_anyhow(watch).await
+    }
+}
+
+fn refused(write: &Write, error: Driver) -> ZkError {
+    ZkError::Write(write.path().to_owned(), error)
+}
+
+/// Waits until the servers have ended the session, or were told to.
+pub(super) async fn until_ended(mut states: StateWatcher) {
+    while !states.state().is_terminated() {
+        states.changed().await;
+    }
+}
+
+/// Waits for an event of the node, or the end of the session.
+pub(super) async fn word(watcher: OneshotWatcher) -> Result<(), ZkError> {
+    // The driver panics if its task has ended with its runtime.
+    let told = AssertUnwindSafe(watcher.changed()).catch_unwind().await;
+    told.map(drop).map_err(|_| ZkError::Ended)
+}
+
+/// False: the node has children.
+async fn unless_in_use(removed: impl Future<Output = Result<(), Driver>>) -> Result<bool, Driver> {
+    match removed.await {
+        Ok(()) => Ok(true),
+        Err(Driver::NotEmpty) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Somebody else may have made the node meanwhile.
+async fn unless_there<T>(
+    made: Option<impl Future<Output = Result<T, Driver>>>,
+) -> Result<(), Driver> {
+    let Some(made) = made else { return Ok(()) };
+    match made.await {
+        Ok(_) | Err(Driver::NodeExists) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn unless_changed(written: Result<(), Driver>) -> Result<bool, Driver> {
+    match written {
+        Ok(()) => Ok(true),
+        Err(Driver::NoNode | Driver::BadVersion) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// One change of one node.
+#[derive(Clone)]
+pub(super) enum Write {
+    Create(String, Vec<u8>),
+    Set(String, Vec<u8>),
+    Delete(String),
+}
+
+impl Write {
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Self::Create(path, content) | Self::Set(path, content) => path.len() + content.len(),
+            Self::Delete(path) => path.len(),
+        }
+    }
+
+    pub(super) fn path(&self) -> &str {
+        match self {
+            Self::Create(path, _) | Self::Set(path, _) | Self::Delete(path) => path,
+        }
+    }
+}

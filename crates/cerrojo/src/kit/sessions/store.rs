@@ -1,0 +1,193 @@
+//! The traits that a store with sessions implements.
+
+use std::{fmt::Debug, future::Future, num::NonZeroU64, time::Duration};
+
+use super::runtime::Home;
+use crate::{
+    LockName, OwnerId, Result, StoreId, Ttl,
+    clock::Instant,
+    spi::{Inspect, Request},
+};
+
+/// How much the entries of a session may [weigh](SessionStore::weight) together.
+pub const WEIGHT_MAX: usize = 512 * 1024;
+
+/// A store that keeps entries in order. Each entry belongs to a session.
+///
+/// The store sets a time limit on every call. Errors are those of [`Backend`](crate::spi::Backend). [`ErrorKind::Lost`](crate::ErrorKind::Lost)
+/// from a [`Session`] means that the session has ended.
+pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
+    /// The store's session.
+    type Session: Session;
+
+    /// As [`Backend::kind`](crate::spi::Backend::kind).
+    fn kind(&self) -> &'static str;
+
+    /// The id of the store that counts the tokens.
+    fn id(&self) -> StoreId;
+
+    /// The runtime of the sessions and their tasks. With `None`, the default, a session runs on the runtime that opened
+    /// it, and ends with that runtime.
+    fn home(&self) -> Option<&Home> {
+        None
+    }
+
+    /// Frees the store's own resources at the servers, apart from the [opened](Self::open) sessions. Does nothing by
+    /// default.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    fn close(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// How much work an entry for this name adds to the end of its session; 0 by default. A session that has reached
+    /// [`WEIGHT_MAX`] takes no more entries, and another one is opened.
+    fn weight(&self, name: &LockName) -> usize {
+        let _ = name;
+        0
+    }
+
+    /// Opens a session that outlives its last heartbeat by `ttl`, or by more if the store grants nothing shorter.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) when the store grants nothing as long, with the name of its setting.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, the session ends by itself.
+    fn open(&self, ttl: Ttl, end: SessionEnd)
+    -> impl Future<Output = Result<Self::Session>> + Send;
+
+    /// Removes the entry of `owner` for `name`, in any session. False: there is none.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked, or it is unknown what it did.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    fn remove(&self, name: &LockName, owner: OwnerId) -> impl Future<Output = Result<bool>> + Send;
+}
+
+/// When a session ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionEnd {
+    /// With [`Session::close`], or a TTL after the last heartbeat.
+    Closed,
+    /// A TTL after a lock moved into it. Such a session holds a detached lock: it is never closed and gets no more
+    /// heartbeats.
+    Ttl,
+}
+
+/// The position of an entry in its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// The owner holds the lock. The store has proved that the entry exists, belongs to this session and is first.
+    First,
+    /// Behind another entry.
+    Behind,
+    /// The entry was removed, belongs to another session, or its lock was [broken](crate::Break).
+    Gone,
+}
+
+/// The entry by which an owner holds a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Standing<E> {
+    /// The entry, which may belong to any session.
+    pub entry: E,
+    /// The TTL of that session, or more.
+    pub ttl: Ttl,
+}
+
+/// A store's proof that a process lives.
+///
+/// All futures may be dropped at any time, unless said otherwise. A call that was dropped, or whose outcome is unknown, may still take effect, but
+/// never after a later call for the same owner.
+pub trait Session: Debug + Send + Sync + 'static {
+    /// An entry in the queue of one lock name.
+    type Entry: Debug + Send + Sync + 'static;
+
+    /// How long the session outlives its last heartbeat, as the store granted it.
+    fn ttl(&self) -> Ttl;
+
+    /// As [`Lease::certain_for`](crate::spi::Lease::certain_for).
+    fn certain_for(&self) -> Duration {
+        self.ttl().get()
+    }
+
+    /// Sends a heartbeat. Returns an instant that is not later than the store's restart of the TTL.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when the session has ended.
+    fn beat(&self) -> impl Future<Output = Result<Instant>> + Send;
+
+    /// Ready when the store says that the session has ended, however often it is asked.
+    fn ended(&self) -> impl Future<Output = ()> + Send;
+
+    /// Creates an entry for the request's owner, or finds its earlier one. `None`: the lock is held, the request does
+    /// not wait, and there is no entry. A store may also create an entry in every case.
+    fn enter(
+        &self,
+        request: &Request,
+    ) -> impl Future<Output = Result<Option<(Self::Entry, Place)>>> + Send;
+
+    /// Reads the entry's position.
+    fn look(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Place>> + Send;
+
+    /// Waits until the entry's predecessor has gone, then reads the position.
+    fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Place>> + Send;
+
+    /// The fencing token of this entry.
+    fn number(&self, entry: &Self::Entry) -> NonZeroU64;
+
+    /// Removes this entry only. False: it has gone, or belongs to another session.
+    fn leave(&self, entry: &Self::Entry) -> impl Future<Output = Result<bool>> + Send;
+
+    /// Removes the owner's entries for this name in this session, including one that a lost request may still create.
+    /// False: there were none.
+    fn withdraw(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> impl Future<Output = Result<bool>> + Send;
+
+    /// Moves the owner's lock from any session to this one, with the same token. `None`: the lock is not held, or is
+    /// broken.
+    fn adopt(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> impl Future<Output = Result<Option<Self::Entry>>> + Send;
+
+    /// Finds the owner's lock in any session. `None`: the lock is not held, or is broken.
+    ///
+    /// The default implementation also moves the lock to this session.
+    fn held(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> impl Future<Output = Result<Option<Standing<Self::Entry>>>> + Send {
+        async move {
+            let entry = self.adopt(name, owner).await?;
+            Ok(entry.map(|entry| Standing { entry, ttl: self.ttl() }))
+        }
+    }
+
+    /// Moves this entry from any session to this one. False: the entry has changed since it was last read.
+    ///
+    /// Implement both this and [`held`](Session::held), or neither.
+    fn take(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<bool>> + Send {
+        let _ = entry;
+        std::future::ready(Ok(true))
+    }
+
+    /// Ends the session and its entries, and waits for the store's answer. If that fails, the TTL ends them.
+    fn close(&self) -> impl Future<Output = ()> + Send;
+}
+
+pub(super) type EntryOf<S> = <<S as SessionStore>::Session as Session>::Entry;
