@@ -38,7 +38,7 @@ struct Store {
 struct Tables {
     last_token: u64,
     held: BTreeMap<LockName, Record>,
-    waiting: BTreeMap<LockName, VecDeque<Place>>,
+    waiting: BTreeMap<LockName, VecDeque<Waiter>>,
 }
 
 #[derive(Clone, Debug)]
@@ -52,9 +52,9 @@ struct Record {
 }
 
 #[derive(Clone, Debug)]
-struct Place {
+struct Waiter {
     owner: OwnerId,
-    called: Arc<Notify>,
+    woken: Arc<Notify>,
 }
 
 /// A lease of a [`Memory`] store.
@@ -147,7 +147,7 @@ impl Tables {
         self.live(name, now).filter(|record| record.owner == owner)
     }
 
-    /// Grants to the owner that has it already, or to the first in line if it is free.
+    /// Grants to the current holder again, or to the first waiter if the lock is free.
     fn acquire(
         &mut self,
         store: StoreId,
@@ -162,9 +162,9 @@ impl Tables {
         if let Some(holder) = self.live(request.name(), now) {
             return Err(Box::new(holder.info(request.name(), now)));
         }
-        if let Some(first) = self.first_in_line(request.name()).filter(|first| first.owner != owner)
+        if let Some(first) = self.first_waiter(request.name()).filter(|first| first.owner != owner)
         {
-            first.call();
+            first.wake();
             return Err(Box::new(HolderInfo::new(request.name().clone(), &first.owner)));
         }
         self.last_token += 1;
@@ -209,40 +209,40 @@ impl Tables {
     /// Ends the lease and wakes the next waiter.
     fn free(&mut self, name: &LockName) {
         self.held.remove(name);
-        self.call_first(name);
+        self.wake_first(name);
     }
 
-    fn call_first(&self, name: &LockName) {
-        if let Some(first) = self.first_in_line(name) {
-            first.call();
+    fn wake_first(&self, name: &LockName) {
+        if let Some(first) = self.first_waiter(name) {
+            first.wake();
         }
     }
 
-    fn first_in_line(&self, name: &LockName) -> Option<&Place> {
+    fn first_waiter(&self, name: &LockName) -> Option<&Waiter> {
         self.waiting.get(name).and_then(VecDeque::front)
     }
 
-    fn join(&mut self, name: &LockName, place: Place) {
-        self.waiting.entry(name.clone()).or_default().push_back(place);
+    fn join(&mut self, name: &LockName, waiter: Waiter) {
+        self.waiting.entry(name.clone()).or_default().push_back(waiter);
     }
 
     fn leave(&mut self, name: &LockName, owner: OwnerId) {
-        let Some(line) = self.waiting.get_mut(name) else {
+        let Some(queue) = self.waiting.get_mut(name) else {
             return;
         };
-        line.retain(|place| place.owner != owner);
-        if line.is_empty() {
+        queue.retain(|waiter| waiter.owner != owner);
+        if queue.is_empty() {
             self.waiting.remove(name);
         }
         if self.live(name, Instant::now()).is_none() {
-            self.call_first(name);
+            self.wake_first(name);
         }
     }
 }
 
-impl Place {
-    fn call(&self) {
-        self.called.notify_one();
+impl Waiter {
+    fn wake(&self) {
+        self.woken.notify_one();
         let_others_take_it();
     }
 }
@@ -261,26 +261,26 @@ impl Record {
 }
 
 /// A waiter in the store's queue. It leaves the queue when dropped.
-struct InLine<'a> {
+struct QueueEntry<'a> {
     store: &'a Store,
     request: &'a Request,
-    called: Arc<Notify>,
+    woken: Arc<Notify>,
 }
 
-impl<'a> InLine<'a> {
+impl<'a> QueueEntry<'a> {
     fn join(store: &'a Store, request: &'a Request) -> Self {
-        let called = Arc::new(Notify::new());
-        let place = Place { owner: request.owner(), called: Arc::clone(&called) };
-        store.tables.lock().join(request.name(), place);
-        Self { store, request, called }
+        let woken = Arc::new(Notify::new());
+        let waiter = Waiter { owner: request.owner(), woken: Arc::clone(&woken) };
+        store.tables.lock().join(request.name(), waiter);
+        Self { store, request, woken }
     }
 
     /// Waits for a wake-up or the end of the holder's TTL. False: the request has ended.
-    async fn next_chance(&self, holder: &HolderInfo) -> bool {
+    async fn wait_for_wake_up(&self, holder: &HolderInfo) -> bool {
         let ends_in = holder.ends_in.unwrap_or(Duration::from_secs(1));
         let chance = async {
             tokio::select! {
-                () = self.called.notified() => {}
+                () = self.woken.notified() => {}
                 () = clock::sleep(ends_in) => {}
             }
         };
@@ -288,7 +288,7 @@ impl<'a> InLine<'a> {
     }
 }
 
-impl Drop for InLine<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         self.store.tables.lock().leave(self.request.name(), self.request.owner());
     }
@@ -313,14 +313,14 @@ impl Memory {
         }))
     }
 
-    async fn wait_in_line(&self, request: &Request) -> Result<Acquired<MemoryLease>> {
-        let line = InLine::join(&self.store, request);
+    async fn wait_in_queue(&self, request: &Request) -> Result<Acquired<MemoryLease>> {
+        let queue = QueueEntry::join(&self.store, request);
         let mut last = false;
         loop {
             match self.attempt(request).await? {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
                 Err(holder) if last => return Ok(Acquired::Refused(Refusal::by(Some(*holder)))),
-                Err(holder) => last = !line.next_chance(&holder).await,
+                Err(holder) => last = !queue.wait_for_wake_up(&holder).await,
             }
         }
     }
@@ -339,7 +339,7 @@ impl Backend for Memory {
             Err(holder) if !request.is_waiting() => {
                 Ok(Acquired::Refused(Refusal::by(Some(*holder))))
             }
-            Err(_) => Box::pin(self.wait_in_line(request)).await,
+            Err(_) => Box::pin(self.wait_in_queue(request)).await,
         }
     }
 

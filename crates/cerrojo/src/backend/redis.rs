@@ -10,8 +10,8 @@
 //!   notifies it, in the same script.
 //! * One connection serves everything, and every call has a time limit.
 //!
-//! The single-server lock is the one of the Redis documentation (SET with NX and PX, and a release that compares); the
-//! line with its provisional hand-over is our own.
+//! The lock is from the Redis documentation (SET with NX and PX, and a release that compares). The queue with its
+//! provisional hand-over is our own.
 
 pub(super) mod answer;
 mod backend;

@@ -5,11 +5,11 @@
 //! pauses are shorter than the validity that is left, and no majority forgets a grant; where a double run would
 //! corrupt data, take a fenced store. In short (docs/backends/redlock.md has all of it):
 //!
-//! * All nodes are asked at once, and the majority answers: a node that is dead costs its time limit at most.
-//! * A renewal needs a majority that still has the lock. It never makes a lost majority whole; to a minority that has
-//!   forgotten the lock it is given back afterwards.
-//! * A node that may have been restarted has no vote until all that it may have forgotten has ended.
-//! * A refusal says why, with each node's reason.
+//! * All nodes are asked at once, and the majority decides. A dead node costs its time limit at most.
+//! * A renewal needs a majority that still has the lock, and then restores it on the other nodes. It never rebuilds a
+//!   lost majority.
+//! * A node that may have restarted has no vote until all leases that it may have forgotten have ended.
+//! * A refusal gives each node's reason.
 
 mod backend;
 mod ballot;

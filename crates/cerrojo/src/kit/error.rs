@@ -24,13 +24,13 @@ pub(crate) trait StoreError: std::error::Error + Send + Sync + Sized + 'static {
         false
     }
 
-    fn message(&self, place: &str) -> String {
-        format!("{} at {place}: {self}{}", Self::STORE, self.advice())
+    fn message(&self, endpoint: &str) -> String {
+        format!("{} at {endpoint}: {self}{}", Self::STORE, self.advice())
     }
 
     /// The error that the user sees, naming the servers.
-    fn at(self, place: &str) -> Error {
-        let error = Error::new(self.kind(), self.message(place));
+    fn at(self, endpoint: &str) -> Error {
+        let error = Error::new(self.kind(), self.message(endpoint));
         match self.stale() {
             Some(stale) => error.with_source(stale),
             None => error.telling(self),
@@ -38,8 +38,8 @@ pub(crate) trait StoreError: std::error::Error + Send + Sync + Sized + 'static {
     }
 
     /// The same for the first connection.
-    fn at_first(self, place: &str) -> Error {
-        Error::new(self.kind_at_first(), self.message(place)).telling(self)
+    fn at_first(self, endpoint: &str) -> Error {
+        Error::new(self.kind_at_first(), self.message(endpoint)).telling(self)
     }
 
     /// A replica at the first connection is a mistake. Later it is a failover in progress.
@@ -55,11 +55,11 @@ pub(crate) trait StoreError: std::error::Error + Send + Sync + Sized + 'static {
 
 /// [`StoreError::at`] for a result.
 pub(crate) trait At<T> {
-    fn at(self, place: &str) -> Result<T>;
+    fn at(self, endpoint: &str) -> Result<T>;
 }
 
 impl<T, E: StoreError> At<T> for Result<T, E> {
-    fn at(self, place: &str) -> Result<T> {
-        self.map_err(|error| StoreError::at(error, place))
+    fn at(self, endpoint: &str) -> Result<T> {
+        self.map_err(|error| StoreError::at(error, endpoint))
     }
 }

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_write_is_no_note() {
+    fn foreign_content_is_no_note() {
         for text in ["", "192.0.2.1", "[]", "7"] {
             assert_eq!(Note::read(text.as_bytes()), None);
         }

@@ -33,13 +33,17 @@ mod waiting;
 
 pub use backend::Sessions;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
-pub(crate) use encoding::{read, spelled};
+pub(crate) use encoding::{decode_name, encode_name};
 pub use lease::SessionLease;
 pub use pool::{SESSIONS_MAX, Sharing};
-pub use runtime::Home;
-pub use store::{Place, Session, SessionEnd, SessionStore, Standing, WEIGHT_MAX};
+pub use runtime::SessionRuntime;
+pub use store::{HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX};
 #[cfg(feature = "zookeeper")]
-pub(crate) use waiting::WAITING;
+pub(crate) use waiting::WAITER_TTL;
+
+/// Earlier names of [`SessionRuntime`], [`HeldEntry`] and [`Position`].
+#[doc(no_inline)]
+pub use self::{HeldEntry as Standing, Position as Place, SessionRuntime as Home};
 
 #[cfg(test)]
 mod tests;

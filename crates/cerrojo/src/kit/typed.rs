@@ -1,7 +1,7 @@
 //! Finds unintended text in a URL or path: line ends, byte-order marks, spaces, unexpanded variables.
 
-/// Refuses what nobody means who names a store: it would be another one than that of who has typed the same. The text may hold a password, so it
-/// is not repeated.
+/// Refuses text that looks like another store's name but differs from it. The message does not repeat the text, which
+/// may hold a password.
 pub(crate) fn plain(text: &str) -> Result<(), String> {
     let is_unseen = |c: &char| c.is_control() || is_invisible(*c);
     let why = match text.chars().find(is_unseen) {
@@ -26,7 +26,7 @@ pub(crate) fn is_for_a_shell(text: &str) -> bool {
     text.split('$').skip(1).any(is_name)
 }
 
-/// What people paste, or a program has put before a text.
+/// Quotes that come with pasted text.
 pub(crate) const QUOTES: [char; 7] =
     ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}'];
 

@@ -83,7 +83,7 @@ impl Secrets {
     }
 
     /// The message with `word` if it is safe to show, otherwise without it.
-    fn told(self, word: &str, with: impl FnOnce(&str) -> String, without: &str) -> String {
+    fn message(self, word: &str, with: impl FnOnce(&str) -> String, without: &str) -> String {
         match self {
             Self { may_be_cut: false, has_option: false } => with(word),
             Self { may_be_cut: true, .. } => format!("{without}; {CUT}"),
@@ -140,7 +140,7 @@ impl Options {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let odd = "an option is name=value";
             let pair = pair.split_once('=');
-            let (name, value) = pair.ok_or_else(|| secrets.told("", |_| odd.to_owned(), odd))?;
+            let (name, value) = pair.ok_or_else(|| secrets.message("", |_| odd.to_owned(), odd))?;
             options.insert(&decoded(name)?, decoded(value)?)?;
         }
         Ok(options)
@@ -150,7 +150,7 @@ impl Options {
     pub(crate) fn insert(&mut self, name: &str, value: String) -> Parsed<()> {
         let twice = |name: &str| format!("the option `{name}` stands there twice");
         match self.given.insert(name.to_owned(), value) {
-            Some(_) => Err(self.secrets.told(name, twice, "an option stands there twice")),
+            Some(_) => Err(self.secrets.message(name, twice, "an option stands there twice")),
             None => Ok(()),
         }
     }
@@ -163,7 +163,7 @@ impl Options {
 
     /// The message for a wrong path. It shows the path only if that cannot be part of a password.
     pub(crate) fn wrong_path(&self, path: &str, why: &str) -> String {
-        self.secrets.told(path, |path| format!("`{path}` {why}"), &format!("the path {why}"))
+        self.secrets.message(path, |path| format!("`{path}` {why}"), &format!("the path {why}"))
     }
 
     pub(crate) fn take(&mut self, name: &str) -> Option<String> {
@@ -199,10 +199,10 @@ impl Options {
 
     /// Fails if an option is left over. `known` lists the valid options.
     pub(crate) fn nothing_left(&self, known: &str) -> Parsed<()> {
-        let told = |name: &str| format!("no option `{name}` here; there are {known}");
+        let unknown = |name: &str| format!("no option `{name}` here; there are {known}");
         let without = || format!("an option is none of {known}");
         match self.given.keys().next() {
-            Some(name) => Err(self.secrets.told(name, told, &without())),
+            Some(name) => Err(self.secrets.message(name, unknown, &without())),
             None => Ok(()),
         }
     }
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_means_is_refused_and_not_repeated() {
+    fn unintended_text_is_refused_and_not_repeated() {
         for (text, wanted) in [
             ("s://u:secret@h/a\r", "line end"),
             ("s://u:secret@h/a\r\n", "line end"),
@@ -285,7 +285,7 @@ mod tests {
         }
     }
 
-    /// Whoever pastes a password as it is into a URL cuts it into parts of which some look like a host, a path or an option.
+    /// An unencoded password splits a URL into parts that look like a host, a path or an option.
     #[test]
     fn no_part_of_a_password_is_repeated_wherever_it_is_cut() {
         let letters: Vec<_> = "KQXZVW7/?#@&=/?".chars().collect();
@@ -308,7 +308,7 @@ mod tests {
                 });
                 let why: Vec<_> = read.unwrap_err().chars().collect();
                 let secret: Vec<_> = password.chars().collect();
-                let is_told = |part: &[char]| why.windows(3).any(|told| told == part);
+                let is_told = |part: &[char]| why.windows(3).any(|unknown| unknown == part);
                 assert!(!secret.windows(3).any(is_told), "{url}: {why:?}");
             }
         }

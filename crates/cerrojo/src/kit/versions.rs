@@ -12,7 +12,7 @@ use super::on_drop::OnDrop;
 pub(crate) struct Versions<V> {
     known: watch::Sender<Known<V>>,
     /// Held while the key is rewritten.
-    anew: Mutex<()>,
+    rewrite: Mutex<()>,
 }
 
 /// The default is for a key that does not exist yet.
@@ -26,7 +26,7 @@ struct Known<V> {
 impl<V: Copy + Default + Ord> Versions<V> {
     pub(crate) fn new(newest: V, lost: V) -> Self {
         let known = watch::Sender::new(Known { newest, lost });
-        Self { known, anew: Mutex::default() }
+        Self { known, rewrite: Mutex::default() }
     }
 
     pub(crate) fn newest(&self) -> V {
@@ -34,7 +34,7 @@ impl<V: Copy + Default + Ord> Versions<V> {
     }
 
     /// Whether a lost request may yet do something.
-    pub(crate) fn is_doubtful(&self) -> bool {
+    pub(crate) fn has_lost_request(&self) -> bool {
         let Known { newest, lost } = *self.known.borrow();
         lost >= newest
     }
@@ -55,11 +55,11 @@ impl<V: Copy + Default + Ord> Versions<V> {
 
     /// The newest version. If a lost request names it, also the right to rewrite the key.
     pub(crate) async fn latest(&self) -> (V, Option<MutexGuard<'_, ()>>) {
-        if !self.is_doubtful() {
+        if !self.has_lost_request() {
             return (self.newest(), None);
         }
-        let anew = self.anew.lock().await;
-        (self.newest(), self.is_doubtful().then_some(anew))
+        let rewrite = self.rewrite.lock().await;
+        (self.newest(), self.has_lost_request().then_some(rewrite))
     }
 
     /// Tracks a request that names this version. The guard records the request as lost when it runs.
@@ -76,36 +76,30 @@ mod tests {
     fn only_a_request_without_a_certain_answer_spoils_its_version() {
         let versions = Versions::new(5, 0);
         versions.pending(5).run_if(false);
-        assert!(versions.is_safe(5) && !versions.is_doubtful());
+        assert!(versions.is_safe(5) && !versions.has_lost_request());
         versions.pending(5).run_if(true);
-        assert!(!versions.is_safe(5) && versions.is_doubtful());
+        assert!(!versions.is_safe(5) && versions.has_lost_request());
         versions.learn(6);
-        assert!(versions.is_safe(6) && !versions.is_doubtful());
+        assert!(versions.is_safe(6) && !versions.has_lost_request());
         drop(versions.pending(6));
         drop(versions.pending(5));
-        assert!(!versions.is_safe(6) && versions.is_doubtful());
+        assert!(!versions.is_safe(6) && versions.has_lost_request());
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[tokio::test]
-    async fn after_a_lost_request_the_key_is_written_anew_once() {
-        let versions = Versions::of(5);
+    async fn after_a_lost_request_the_key_is_rewritten_once() {
+        let versions = Versions::new(5, 0);
         assert!(versions.latest().await.1.is_none());
-        versions.pending(5).answered(&Ok(()));
-        assert!(!versions.is_doubtful());
-        versions.pending(5).answered::<()>(&Err(EtcdError::Leaders));
+        versions.pending(5).run_if(false);
+        assert!(!versions.has_lost_request());
         drop(versions.pending(5));
-        let (version, anew) = versions.latest().await;
-        assert!(version == 5 && anew.is_some());
+        let (version, rewrite) = versions.latest().await;
+        assert!(version == 5 && rewrite.is_some());
         versions.learn(6);
-        drop(anew);
+        drop(rewrite);
         assert!(versions.latest().await.1.is_none());
         // Of one that was sent before.
         drop(versions.pending(5));
-        assert!(!versions.is_doubtful());
+        assert!(!versions.has_lost_request());
     }
 }

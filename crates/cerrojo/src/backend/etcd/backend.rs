@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{
-    client::Inner,
+    client::EtcdClient,
     config::Config,
     error::EtcdError,
-    keys::{STANDS, owner_of},
+    keys::{DETACHED, owner_of},
     session::EtcdSession,
     wire::{KeyValue, LeaseGrantRequest, RangeRequest, TxnRequest},
 };
@@ -14,7 +14,7 @@ use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
     kit::{
         error::{At, StoreError},
-        sessions::{Home, SessionEnd, SessionStore, Sessions},
+        sessions::{SessionEnd, SessionRuntime, SessionStore, Sessions},
     },
 };
 
@@ -24,14 +24,14 @@ pub type Etcd = Sessions<EtcdStore>;
 /// An etcd cluster as a store of sessions.
 #[derive(Debug)]
 pub struct EtcdStore {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<EtcdClient>,
     id: StoreId,
 }
 
 impl Etcd {
     pub(super) async fn open(config: Config) -> Result<Self> {
-        let inner = Arc::new(Inner::new(&config).map_err(EtcdError::plain)?);
-        let id = inner.link.identify().await.at(&inner.place)?;
+        let inner = Arc::new(EtcdClient::new(&config).map_err(EtcdError::plain)?);
+        let id = inner.link.identify().await.at(&inner.endpoint)?;
         Ok(Self::new(EtcdStore { inner, id }, config.sharing))
     }
 }
@@ -43,29 +43,29 @@ impl EtcdStore {
         let granted = self.inner.link.ask(wanted).await?;
         let ttl = u64::try_from(granted.ttl).ok().and_then(|seconds| Ttl::secs(seconds).ok());
         let ttl = ttl.ok_or(EtcdError::Answer("a lease of a length that nobody asked for"))?;
-        let kind = if end == SessionEnd::Ttl { STANDS } else { &[] };
+        let kind = if end == SessionEnd::Ttl { DETACHED } else { &[] };
         Ok(EtcdSession::new(Arc::clone(&self.inner), granted.id, ttl, kind))
     }
 
     /// Retries if the entry is renewed or resumed meanwhile.
-    async fn remove_place(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
-        let read = RangeRequest::all(&self.inner.space.line(name));
+    async fn remove_entry(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
+        let read = RangeRequest::all(&self.inner.space.queue_keys(name));
         loop {
-            let places = self.inner.link.ask(read.clone()).await?.kvs;
-            let is_owners = |place: &KeyValue| owner_of(&place.key) == Some(owner);
-            let Some(place) = places.into_iter().find(is_owners) else { return Ok(false) };
-            if self.delete(&place).await? {
+            let entries = self.inner.link.ask(read.clone()).await?.kvs;
+            let is_owners = |entry: &KeyValue| owner_of(&entry.key) == Some(owner);
+            let Some(entry) = entries.into_iter().find(is_owners) else { return Ok(false) };
+            if self.delete(&entry).await? {
                 return Ok(true);
             }
         }
     }
 
     /// Deletes this key, if it has not changed since it was read.
-    pub(super) async fn delete(&self, place: &KeyValue) -> Result<bool, EtcdError> {
-        let delete = TxnRequest::remove(&place.key, place.mod_revision);
+    pub(super) async fn delete(&self, entry: &KeyValue) -> Result<bool, EtcdError> {
+        let delete = TxnRequest::remove(&entry.key, entry.mod_revision);
         let is_done = self.inner.batches.ask(delete).await?.succeeded;
         if is_done {
-            self.inner.end_if_it_stands(place.lease);
+            self.inner.revoke_if_detached(entry.lease);
         }
         Ok(is_done)
     }
@@ -82,25 +82,25 @@ impl SessionStore for EtcdStore {
         self.id
     }
 
-    fn home(&self) -> Option<&Home> {
-        Some(&self.inner.link.home)
+    fn home(&self) -> Option<&SessionRuntime> {
+        Some(&self.inner.link.runtime)
     }
 
     async fn close(&self) {
-        self.inner.ending.close();
-        self.inner.ending.wait().await;
+        self.inner.cleanup.close();
+        self.inner.cleanup.wait().await;
     }
 
     async fn open(&self, ttl: Ttl, end: SessionEnd) -> Result<EtcdSession> {
         match self.grant(ttl, end).await {
-            Err(error) if error.is_of_room() && end == SessionEnd::Ttl => {
+            Err(error) if error.is_database_full() && end == SessionEnd::Ttl => {
                 Ok(EtcdSession::without_lease(Arc::clone(&self.inner), ttl, error))
             }
-            session => session.at(&self.inner.place),
+            session => session.at(&self.inner.endpoint),
         }
     }
 
     async fn remove(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
-        self.remove_place(name, owner).await.at(&self.inner.place)
+        self.remove_entry(name, owner).await.at(&self.inner.endpoint)
     }
 }

@@ -54,8 +54,8 @@ struct Waiting {
 struct Item {
     txn: TxnRequest,
     /// The queue that it joins. Two entries from one batch would have the same revision.
-    line: Option<Keys>,
-    tell: oneshot::Sender<(Result<TxnResponse, EtcdError>, Receipt)>,
+    queue_keys: Option<Keys>,
+    reply: oneshot::Sender<(Result<TxnResponse, EtcdError>, Receipt)>,
 }
 
 impl Batches {
@@ -72,16 +72,20 @@ impl Batches {
     pub(super) async fn enter(
         &self,
         txn: TxnRequest,
-        line: &Keys,
+        queue_keys: &Keys,
     ) -> Result<TxnResponse, EtcdError> {
-        self.send(txn, Some(line.clone())).await
+        self.send(txn, Some(queue_keys.clone())).await
     }
 
-    async fn send(&self, txn: TxnRequest, line: Option<Keys>) -> Result<TxnResponse, EtcdError> {
-        let (tell, answer) = oneshot::channel();
-        if self.queue.add(Item { txn, line, tell }) {
+    async fn send(
+        &self,
+        txn: TxnRequest,
+        queue_keys: Option<Keys>,
+    ) -> Result<TxnResponse, EtcdError> {
+        let (reply, answer) = oneshot::channel();
+        if self.queue.add(Item { txn, queue_keys, reply }) {
             let (link, sender) = (Arc::clone(&self.link), Sender(Some(Arc::clone(&self.queue))));
-            self.link.home.spawn(sender.work(link));
+            self.link.runtime.spawn(sender.work(link));
         }
         // A transaction that is not sent by then is never sent.
         let answer = clock::within(self.limit, answer).await;
@@ -105,12 +109,12 @@ impl Waiting {
     /// The oldest requests that are still wanted.
     fn next(&mut self) -> Vec<Item> {
         let (mut batch, mut later) = (Vec::new(), VecDeque::new());
-        let mut lines = HashSet::new();
+        let mut queues = HashSet::new();
         while batch.len() < BATCH_MAX {
             let Some(item) = self.items.pop_front() else { break };
-            match &item.line {
-                _ if item.tell.is_closed() => {}
-                Some(line) if !lines.insert(line.clone()) => later.push_back(item),
+            match &item.queue_keys {
+                _ if item.reply.is_closed() => {}
+                Some(queue_keys) if !queues.insert(queue_keys.clone()) => later.push_back(item),
                 _ => batch.push(item),
             }
         }
@@ -157,8 +161,8 @@ impl Sender {
 }
 
 async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
-    let mut doubt = None;
-    batch.retain(|item| !item.tell.is_closed());
+    let mut unknown = None;
+    batch.retain(|item| !item.reply.is_closed());
     if batch.len() > 1 {
         let parts = batch.iter().map(|item| RequestOp::from(item.txn.clone()));
         match ask(link, TxnRequest::default().then(parts)).await {
@@ -169,20 +173,20 @@ async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
                 return Box::pin(send(link, unread, second)).await;
             }
             // The same, but they may have been done.
-            Err(error) if error.is_of_room() => doubt = Some(Arc::new(error)),
-            answer => return tell(unread, batch, answer),
+            Err(error) if error.is_database_full() => unknown = Some(Arc::new(error)),
+            answer => return deliver(unread, batch, answer),
         }
     }
-    for Item { txn, tell, .. } in batch.into_iter().filter(|item| !item.tell.is_closed()) {
-        let may_be_done = doubt.clone().filter(|_| txn.writes());
+    for Item { txn, reply, .. } in batch.into_iter().filter(|item| !item.reply.is_closed()) {
+        let may_be_done = unknown.clone().filter(|_| txn.writes());
         let answer = ask(link, txn).await;
         let answer = match (answer, may_be_done) {
             // Perhaps because it was done the first time.
             (Ok(answer), Some(error)) if !answer.succeeded => Err(EtcdError::Shared(error)),
             (answer, _) => answer,
         };
-        // Whoever asked may have gone.
-        drop(tell.send((answer, None)));
+        // The caller may have gone.
+        drop(reply.send((answer, None)));
     }
 }
 
@@ -192,14 +196,14 @@ async fn ask(link: &Link, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
     Ok(answer)
 }
 
-fn tell(unread: &Unread, batch: Vec<Item>, answer: Result<TxnResponse, EtcdError>) {
+fn deliver(unread: &Unread, batch: Vec<Item>, answer: Result<TxnResponse, EtcdError>) {
     let mut answers = answer.map(TxnResponse::parts).map_err(Arc::new);
     let receipt = unread.receipt(batch.len());
-    for Item { tell, .. } in batch {
+    for Item { reply, .. } in batch {
         let answer = match &mut answers {
             Ok(answers) => answers.next().ok_or(EtcdError::Answer("less than was asked for")),
             Err(error) => Err(EtcdError::Shared(Arc::clone(error))),
         };
-        drop(tell.send((answer, receipt.clone())));
+        drop(reply.send((answer, receipt.clone())));
     }
 }

@@ -6,7 +6,7 @@ use super::{
     backend::Etcd,
     config::{Config, Login, parse},
     error::EtcdError,
-    keys::Space,
+    keys::KeySpace,
 };
 use crate::{
     Result,
@@ -55,7 +55,9 @@ impl Builder {
     /// empty prefix, or another program's, locks are shared with `etcdctl lock` and other users of etcd's recipe.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
-        Self(self.0.and_then(|config| Ok(Config { space: Space::new(prefix.into())?, ..config })))
+        Self(
+            self.0.and_then(|config| Ok(Config { space: KeySpace::new(prefix.into())?, ..config })),
+        )
     }
 
     /// The user and the password; a URL shows up in places where a password should not.

@@ -9,7 +9,7 @@ use super::{
     config::Config,
     entry::Notes,
     error::EtcdError,
-    keys::{STANDS, Space},
+    keys::{DETACHED, KeySpace},
     link::Link,
     watches::Watches,
     wire::{LeaseRevokeRequest, RangeRequest},
@@ -17,25 +17,25 @@ use super::{
 use crate::Result;
 
 /// The state that the store and its sessions share.
-pub(super) struct Inner {
+pub(super) struct EtcdClient {
     pub(super) link: Arc<Link>,
     pub(super) batches: Batches,
     pub(super) watches: Watches,
-    pub(super) space: Space,
+    pub(super) space: KeySpace,
     pub(super) notes: Notes,
     /// The cluster's address, for messages.
-    pub(super) place: String,
+    pub(super) endpoint: String,
     /// The tasks that revoke empty leases.
-    pub(super) ending: TaskTracker,
+    pub(super) cleanup: TaskTracker,
 }
 
-impl fmt::Debug for Inner {
+impl fmt::Debug for EtcdClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Etcd").field("place", &self.place).finish_non_exhaustive()
+        f.debug_struct("Etcd").field("place", &self.endpoint).finish_non_exhaustive()
     }
 }
 
-impl Inner {
+impl EtcdClient {
     pub(super) fn new(config: &Config) -> Result<Self, EtcdError> {
         let link = Arc::new(Link::new(config)?);
         let members: Vec<_> = config.members.iter().map(ToString::to_string).collect();
@@ -45,17 +45,17 @@ impl Inner {
             link,
             space: config.space.clone(),
             notes: Notes::default(),
-            place: members.join(","),
-            ending: TaskTracker::new(),
+            endpoint: members.join(","),
+            cleanup: TaskTracker::new(),
         })
     }
 
     /// Revokes the lease if it belonged to a detached lock. Such a lease has no other lock and no other user.
-    pub(super) fn end_if_it_stands(&self, lease: i64) {
+    pub(super) fn revoke_if_detached(&self, lease: i64) {
         let (link, key) = (Arc::clone(&self.link), self.space.session(lease));
-        self.link.home.spawn(self.ending.track_future(async move {
+        self.link.runtime.spawn(self.cleanup.track_future(async move {
             let session = link.ask(RangeRequest::one(&key)).await;
-            if session.is_ok_and(|it| it.one().is_some_and(|it| it.value == STANDS)) {
+            if session.is_ok_and(|it| it.one().is_some_and(|it| it.value == DETACHED)) {
                 // If this fails, the TTL ends the lease.
                 drop(link.ask(LeaseRevokeRequest { id: lease }).await);
             }

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use super::keys::Space;
+use super::keys::KeySpace;
 use crate::kit::{
     sessions::Sharing,
     url::{self, Options, Parsed, Tls, Url, decoded},
@@ -19,7 +19,7 @@ pub(super) struct Config {
     pub(super) members: Vec<Address>,
     pub(super) login: Option<Login>,
     pub(super) tls: Option<Tls>,
-    pub(super) space: Space,
+    pub(super) space: KeySpace,
     pub(super) sharing: Sharing,
     pub(super) call_limit: Duration,
 }
@@ -66,7 +66,7 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
         members: url.hosts.split(',').map(address).collect::<Parsed<_>>()?,
         login: url.login.map(login_of).transpose()?,
         tls: if is_encrypted { Some(options.tls()?) } else { None },
-        space: Space::new(prefix(url.path, options)?)?,
+        space: KeySpace::new(prefix(url.path, options)?)?,
         sharing: Sharing::named(options.take("sessions").as_deref())?,
         call_limit: options.call_limit(CALL_LIMIT)?,
     };
@@ -96,6 +96,7 @@ fn prefix(path: &str, options: &mut Options) -> Parsed<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::etcd::Etcd;
 
     fn members(url: &str) -> String {
         let members = parse(url).unwrap().members;
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn errors_do_not_show_the_password() {
         let cases = [
             ("etcd:h", "://"),
             ("etc://h", "etcds"),
@@ -164,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_password_is_never_shown() {
-        let shown = format!("{:?}", Builder::new("etcd://ann:secret@h").login("bob", "secret"));
+        let shown = format!("{:?}", Etcd::builder("etcd://ann:secret@h").login("bob", "secret"));
         assert!(shown.contains("bob") && !shown.contains("secret"), "{shown}");
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Connection {
     silence: Silence,
     /// How long the member may leave all calls unanswered.
     limit: Duration,
-    is_left: AtomicBool,
+    is_retired: AtomicBool,
     ended: CancellationToken,
 }
 
@@ -59,7 +59,7 @@ impl Connection {
             token: None,
             silence: Silence::default(),
             limit,
-            is_left: AtomicBool::new(false),
+            is_retired: AtomicBool::new(false),
             ended,
         }
     }
@@ -98,7 +98,7 @@ impl Connection {
     }
 
     /// The same on a stream that stays open until the answer comes. A slow answer does not count as silence.
-    pub(super) async fn ask_openly<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
+    pub(super) async fn ask_streaming<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
         let (mut calls, path) = (self.calls.clone(), PathAndQuery::from_static(Q::PATH));
         let (open, questions) = mpsc::unbounded_channel();
         // Cannot fail: the receiver is here.
@@ -153,8 +153,8 @@ impl Connection {
     }
 
     /// New calls take another connection. Calls in flight continue.
-    pub(super) fn leave(&self) {
-        self.is_left.store(true, Ordering::Release);
+    pub(super) fn retire(&self) {
+        self.is_retired.store(true, Ordering::Release);
     }
 
     /// Calls in flight end too, with an unknown outcome.
@@ -166,8 +166,8 @@ impl Connection {
         self.ended.cancelled().await;
     }
 
-    pub(super) fn is_of_use(&self) -> bool {
-        !self.is_left.load(Ordering::Acquire) && !self.ended.is_cancelled()
+    pub(super) fn is_usable(&self) -> bool {
+        !self.is_retired.load(Ordering::Acquire) && !self.ended.is_cancelled()
     }
 }
 

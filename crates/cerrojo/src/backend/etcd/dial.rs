@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// How many cancelled calls are remembered, so that their late answers are no protocol error.
-const GIVEN_UP_MAX: usize = 10_000;
+const CANCELLED_MAX: usize = 10_000;
 
 /// Knows how members are reached.
 pub(super) struct Dial {
@@ -55,7 +55,7 @@ impl Dial {
     /// Connects and logs in. The caller sets the time limit.
     pub(super) async fn connect(&self, member: &Address) -> Result<Connection, EtcdError> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let wrong = |error| EtcdError::Dial { place: member.to_string(), error };
+        let wrong = |error| EtcdError::Dial { endpoint: member.to_string(), error };
         let uri: Uri = format!("{scheme}://{member}").parse().map_err(|e| wrong(Box::from(e)))?;
         let made = self.open(member, uri).await.map_err(wrong)?;
         let Some(login) = &self.login else { return Ok(made) };
@@ -64,12 +64,12 @@ impl Dial {
     }
 
     /// Whether the member uses TLS although we do not.
-    pub(super) async fn meets_tls(&self, member: &Address) -> bool {
+    pub(super) async fn uses_tls(&self, member: &Address) -> bool {
         if self.tls.is_some() {
             return false;
         }
-        let greeted = clock::within(self.limit, greet_by_tls(member));
-        greeted.await.is_ok_and(|greeted| greeted.unwrap_or(false))
+        let answered = clock::within(self.limit, probe_tls(member));
+        answered.await.is_ok_and(|answered| answered.unwrap_or(false))
     }
 
     async fn open(
@@ -78,19 +78,19 @@ impl Dial {
         uri: Uri,
     ) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
         let stream = self.connector.clone().call(uri.clone()).await?;
-        let Some(tls) = &self.tls else { return self.speak(stream, uri).await };
+        let Some(tls) = &self.tls else { return self.start_http2(stream, uri).await };
         let name = ServerName::try_from(member.host.clone())?;
         let stream = tls.connect(name, stream.into_inner()).await?;
-        self.speak(TokioIo::new(stream), uri).await
+        self.start_http2(TokioIo::new(stream), uri).await
     }
 
-    async fn speak(
+    async fn start_http2(
         &self,
         stream: impl Read + Write + Unpin + Send + 'static,
         uri: Uri,
     ) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
         let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder.max_concurrent_reset_streams(GIVEN_UP_MAX).max_local_error_reset_streams(None);
+        builder.max_concurrent_reset_streams(CANCELLED_MAX).max_local_error_reset_streams(None);
         let (sender, driver) = builder.handshake::<_, Body>(stream).await?;
         let ended = CancellationToken::new();
         let (end, given_up) = (ended.clone().drop_guard(), ended.clone());
@@ -108,14 +108,14 @@ impl Dial {
 }
 
 /// Whether the member answers a TLS handshake. No certificate is trusted, so no data is sent.
-async fn greet_by_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
+async fn probe_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
     let trusts_nobody = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(RootCertStore::empty());
     let tls = TlsConnector::from(Arc::new(trusts_nobody.with_no_client_auth()));
     let stream = TcpStream::connect((member.host.as_str(), member.port)).await?;
-    let greeted = tls.connect(ServerName::try_from(member.host.clone())?, stream).await;
-    let inner = greeted.as_ref().err().and_then(io::Error::get_ref);
+    let answered = tls.connect(ServerName::try_from(member.host.clone())?, stream).await;
+    let inner = answered.as_ref().err().and_then(io::Error::get_ref);
     let wrong = inner.and_then(|error| error.downcast_ref::<rustls::Error>());
     Ok(matches!(
         wrong,

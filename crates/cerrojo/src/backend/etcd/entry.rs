@@ -4,12 +4,12 @@ use std::{fmt, num::NonZeroU64, sync::Arc};
 
 use super::{
     error::EtcdError,
-    keys::line_of,
+    keys::queue_of,
     wire::{KeyValue, Keys},
 };
 use crate::{
     Identity,
-    kit::{mutex::Mutex, note::Note, sessions::Place},
+    kit::{mutex::Mutex, note::Note, sessions::Position},
 };
 
 /// An entry in a lock's queue. It is small, because a process may have thousands.
@@ -28,7 +28,7 @@ pub struct Entry {
     /// An entry that was first once stays first: later entries queue behind it.
     pub(super) is_first: bool,
     /// Whether it was found by its owner id, and so may have a lease of its own.
-    pub(super) may_stand: bool,
+    pub(super) may_be_detached: bool,
 }
 
 impl fmt::Debug for Entry {
@@ -54,22 +54,31 @@ impl Entry {
         let number = NonZeroU64::new(revision.cast_unsigned());
         let number = number.ok_or(EtcdError::Answer("a key that was never made"))?;
         let (key, before, changed) = (key.into(), None, revision);
-        Ok(Self { key, lease, number, changed, note, before, is_first: false, may_stand: false })
+        Ok(Self {
+            key,
+            lease,
+            number,
+            changed,
+            note,
+            before,
+            is_first: false,
+            may_be_detached: false,
+        })
     }
 
     /// The keys of its queue.
-    pub(super) fn line(&self) -> Keys {
-        line_of(&self.key)
+    pub(super) fn queue_keys(&self) -> Keys {
+        queue_of(&self.key)
     }
 
     pub(super) fn created(&self) -> i64 {
         self.number.get().cast_signed()
     }
 
-    pub(super) fn behind(&mut self, before: Option<KeyValue>) -> Place {
+    pub(super) fn behind(&mut self, before: Option<KeyValue>) -> Position {
         self.before = before.map(|before| before.key.into());
         self.is_first = self.before.is_none();
-        if self.is_first { Place::First } else { Place::Behind }
+        if self.is_first { Position::First } else { Position::Behind }
     }
 
     /// Records the result of a read.

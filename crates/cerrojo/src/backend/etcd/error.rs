@@ -1,4 +1,4 @@
-//! What can go wrong with a cluster, and what that means to a caller.
+//! The errors of this store, and their kinds.
 
 use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
@@ -18,19 +18,19 @@ pub(super) enum EtcdError {
     Pem(#[from] Unreadable),
     #[error("TLS cannot be set up: {0}")]
     Tls(#[source] rustls::Error),
-    #[error("cannot connect to {place}: {}", whole(&**error))]
+    #[error("cannot connect to {endpoint}: {}", with_causes(&**error))]
     Dial {
-        place: String,
+        endpoint: String,
         #[source]
         error: Box<dyn StdError + Send + Sync>,
     },
     #[error("{0} speaks TLS: the URL has to begin with `etcds://`")]
     SpeaksTls(String),
     #[error("{0}")]
-    Home(#[source] Error),
-    #[error("cannot connect to {place}: {error}")]
-    Unheard {
-        place: String,
+    SessionRuntime(#[source] Error),
+    #[error("cannot connect to {endpoint}: {error}")]
+    Handshake {
+        endpoint: String,
         #[source]
         error: Box<EtcdError>,
     },
@@ -47,7 +47,7 @@ pub(super) enum EtcdError {
     /// An error from a member.
     #[error("{}", .0.message())]
     Refused(Status),
-    #[error("the connection broke: {}", whole(.0))]
+    #[error("the connection broke: {}", with_causes(.0))]
     Broken(#[source] Status),
     #[error("no answer within {0:?}")]
     NoAnswer(Duration),
@@ -74,7 +74,7 @@ pub(super) enum EtcdError {
 }
 
 /// The message with all its causes.
-fn whole(error: &(dyn StdError + 'static)) -> String {
+fn with_causes(error: &(dyn StdError + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| (*error).source());
     let mut texts: Vec<_> = causes.map(ToString::to_string).collect();
     texts.dedup();
@@ -117,7 +117,7 @@ const OLD_TOKEN: [&str; 2] =
 
 impl EtcdError {
     /// Whether nothing was done, and may be done over another connection.
-    pub(super) fn is_of_connection(&self) -> bool {
+    pub(super) fn needs_another_member(&self) -> bool {
         match self {
             Self::NotSent => true,
             Self::Refused(status) => {
@@ -133,25 +133,25 @@ impl EtcdError {
     }
 
     /// Whether the answer was too long.
-    pub(super) fn is_of_length(&self) -> bool {
-        let is_too_long = |said: &str| said.contains(TOO_LONG) || said.starts_with(TOO_LARGE);
+    pub(super) fn is_answer_too_long(&self) -> bool {
+        let is_too_long = |text: &str| text.contains(TOO_LONG) || text.starts_with(TOO_LARGE);
         matches!(self, Self::Refused(status) if is_too_long(status.message()))
     }
 
     /// Whether `etcd grpc-proxy` has broken off a stream at the end of its requests.
-    pub(super) fn is_of_proxy(&self) -> bool {
+    pub(super) fn is_from_proxy(&self) -> bool {
         matches!(self, Self::Refused(status) if status.message() == "context canceled")
     }
 
     /// Whether the other side has ended the connection.
-    pub(super) fn is_of_end(&self) -> bool {
+    pub(super) fn is_disconnect(&self) -> bool {
         matches!(self, Self::NotSent | Self::Broken(_))
     }
 
     /// Whether the database is full. The request may have been done, but cannot be done later.
-    pub(super) fn is_of_room(&self) -> bool {
+    pub(super) fn is_database_full(&self) -> bool {
         match self {
-            Self::Shared(error) => error.is_of_room(),
+            Self::Shared(error) => error.is_database_full(),
             Self::Refused(status) => status.message() == NO_ROOM,
             _ => false,
         }
@@ -159,7 +159,7 @@ impl EtcdError {
 
     /// Whether the request may yet be done.
     pub(super) fn may_come_late(&self) -> bool {
-        self.kind() == ErrorKind::Indeterminate && !self.is_of_room()
+        self.kind() == ErrorKind::Indeterminate && !self.is_database_full()
     }
 }
 
@@ -174,14 +174,14 @@ impl StoreError for EtcdError {
             | Self::SpeaksTls(_)
             | Self::OtherStore(..)
             | Self::NotOurs(_) => ErrorKind::Invalid,
-            Self::Dial { error, .. } if of_tls(&**error).is_some() => ErrorKind::Invalid,
+            Self::Dial { error, .. } if tls_error(&**error).is_some() => ErrorKind::Invalid,
             Self::Dial { .. }
-            | Self::Unheard { .. }
+            | Self::Handshake { .. }
             | Self::DialTooSlow(_)
             | Self::NotSent
             | Self::Leaders => ErrorKind::Unavailable,
             Self::Shared(error) => error.kind(),
-            Self::Home(error) => error.kind(),
+            Self::SessionRuntime(error) => error.kind(),
             Self::Refused(status) => kind_of(status),
             Self::Broken(_) | Self::NoAnswer(_) | Self::Abandoned | Self::Answer(_) => {
                 ErrorKind::Indeterminate
@@ -194,8 +194,8 @@ impl StoreError for EtcdError {
     fn advice(&self) -> Cow<'static, str> {
         Cow::from(match self {
             Self::Shared(error) => return error.advice(),
-            Self::Unheard { error, .. } => return error.advice(),
-            Self::Dial { error, .. } => match of_tls(&**error) {
+            Self::Handshake { error, .. } => return error.advice(),
+            Self::Dial { error, .. } => match tls_error(&**error) {
                 Some(rustls::Error::InvalidMessage(_)) => {
                     "; it speaks no TLS there: the URL has to begin with `etcd://`"
                 }
@@ -221,18 +221,18 @@ impl StoreError for EtcdError {
 
 /// All that is not certainly "nothing was done" is unknown.
 fn kind_of(status: &Status) -> ErrorKind {
-    let said = status.message();
+    let text = status.message();
     match status.code() {
         // The request was not admitted.
         Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented => ErrorKind::Invalid,
-        _ if said.starts_with(TOO_LARGE) => ErrorKind::Invalid,
-        _ if !said.starts_with(OF_ETCD) => ErrorKind::Indeterminate,
-        // Only leases are looked for.
+        _ if text.starts_with(TOO_LARGE) => ErrorKind::Invalid,
+        _ if !text.starts_with(OF_ETCD) => ErrorKind::Indeterminate,
+        // Only a lease can be "not found".
         Code::NotFound => ErrorKind::Lost,
         // Checked before anything is done.
         Code::InvalidArgument | Code::FailedPrecondition => ErrorKind::Invalid,
         Code::OutOfRange => ErrorKind::Unavailable,
-        _ if NO_LEADER.contains(&said) || NOT_NOW.contains(&said) => ErrorKind::Unavailable,
+        _ if NO_LEADER.contains(&text) || NOT_NOW.contains(&text) => ErrorKind::Unavailable,
         _ => ErrorKind::Indeterminate,
     }
 }
@@ -246,7 +246,7 @@ fn advice(status: &Status) -> &'static str {
         (_, "etcdserver: authentication is not enabled") => {
             "; it knows no users: leave user and password out"
         }
-        (_, said) if said == TOO_MUCH || said.starts_with(TOO_LARGE) => {
+        (_, text) if text == TOO_MUCH || text.starts_with(TOO_LARGE) => {
             "; a server takes 1.5 MB at once, unless `--max-request-bytes` says otherwise"
         }
         (_, NO_ROOM) => "; compact it, defragment it, and disarm the alarm",
@@ -257,7 +257,7 @@ fn advice(status: &Status) -> &'static str {
 }
 
 /// The TLS error, if any: a wrong authority, a missing certificate, or no TLS at all.
-fn of_tls<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
+fn tls_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
     let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
     error.downcast_ref().or_else(|| inner?.downcast_ref())
 }
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_refused_was_not_done() {
+    fn a_refused_call_was_not_done() {
         let cases = [
             (Code::NotFound, "etcdserver: requested lease not found", ErrorKind::Lost),
             (Code::Unavailable, "etcdserver: no leader", ErrorKind::Unavailable),
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_been_done_is_unknown() {
+    fn a_call_that_may_have_been_done_is_unknown() {
         let cases = [
             (Code::ResourceExhausted, NO_ROOM),
             (Code::Unavailable, "etcdserver: server stopped"),
@@ -315,24 +315,27 @@ mod tests {
         for (code, message) in cases {
             let error = refused(code, message);
             assert_eq!(error.kind(), ErrorKind::Indeterminate, "{message}");
-            assert!(!error.is_of_connection() && !error.is_refusal(), "{message}");
+            assert!(!error.needs_another_member() && !error.is_refusal(), "{message}");
             assert_eq!(error.may_come_late(), message != NO_ROOM, "{message}");
         }
     }
 
     #[test]
-    fn what_it_gave_up_may_yet_be_done() {
+    fn an_abandoned_call_may_still_be_done() {
         let timed_out = refused(Code::Unavailable, "etcdserver: request timed out");
         assert_eq!(timed_out.kind(), ErrorKind::Indeterminate);
-        assert!(!timed_out.is_of_connection());
+        assert!(!timed_out.needs_another_member());
     }
 
     #[test]
-    fn what_never_left_is_told_from_what_broke_off() {
+    fn an_unsent_call_differs_from_an_interrupted_one() {
         let not_sent: EtcdError = Status::from_error(Box::new(NotSent)).into();
-        assert!(not_sent.is_of_connection());
+        assert!(not_sent.needs_another_member());
         let broken: EtcdError = Status::from_error("cut".into()).into();
-        assert_eq!((broken.kind(), broken.is_of_connection()), (ErrorKind::Indeterminate, false));
+        assert_eq!(
+            (broken.kind(), broken.needs_another_member()),
+            (ErrorKind::Indeterminate, false)
+        );
     }
 
     #[test]

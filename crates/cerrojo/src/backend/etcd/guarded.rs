@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{
     backend::Etcd,
-    client::Inner,
+    client::EtcdClient,
     error::EtcdError,
     keys::owner_of,
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},
@@ -26,7 +26,7 @@ use crate::{
 /// after [`Etcd::held_key`].
 #[derive(Clone)]
 pub struct HeldKey {
-    store: Arc<Inner>,
+    store: Arc<EtcdClient>,
     claim: Claim,
     key: Vec<u8>,
     versions: Arc<Versions<i64>>,
@@ -111,11 +111,11 @@ impl HeldKey {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn write(&self, writes: Writes) -> Result<()> {
-        self.try_write(writes).await.at(&self.store.place)
+        self.try_write(writes).await.at(&self.store.endpoint)
     }
 
     async fn try_write(&self, writes: Writes) -> Result<(), EtcdError> {
-        let holder = RangeRequest::first_made(&self.store.space.line(&self.claim.name));
+        let holder = RangeRequest::oldest(&self.store.space.queue_keys(&self.claim.name));
         loop {
             let version = self.version().await?;
             let write = TxnRequest::when([Compare::changed(&self.key, version)])
@@ -130,7 +130,7 @@ impl HeldKey {
             }
             let mut found = answer.found();
             match found.next_one()?.filter(|own| own.create_revision == self.create_revision()) {
-                // Nothing was done: the key was written anew, or renewed, meanwhile.
+                // Nothing was done: the key was rewritten or renewed meanwhile.
                 Some(own) => self.versions.learn(own.mod_revision),
                 None => return Err(refused(&self.claim, found.next_one()?)),
             }
@@ -139,11 +139,11 @@ impl HeldKey {
 
     /// A version that no lost write names.
     async fn version(&self) -> Result<i64, EtcdError> {
-        let (version, anew) = self.versions.latest().await;
-        if anew.is_none() {
+        let (version, rewrite) = self.versions.latest().await;
+        if rewrite.is_none() {
             return Ok(version);
         }
-        let (_, version) = write_anew(&self.store, &self.claim).await?;
+        let (_, version) = rewrite_key(&self.store, &self.claim).await?;
         self.versions.learn(version);
         Ok(version)
     }
@@ -182,19 +182,19 @@ impl Etcd {
             true => find(&store.inner, claim).await,
             false => Err(EtcdError::OtherStore(claim.name, claim.store)),
         };
-        found.at(&store.inner.place)
+        found.at(&store.inner.endpoint)
     }
 }
 
-async fn find(store: &Arc<Inner>, claim: Claim) -> Result<HeldKey, EtcdError> {
-    let (key, version) = write_anew(store, &claim).await?;
+async fn find(store: &Arc<EtcdClient>, claim: Claim) -> Result<HeldKey, EtcdError> {
+    let (key, version) = rewrite_key(store, &claim).await?;
     let versions = Arc::new(Versions::new(version, 0));
     Ok(HeldKey { store: Arc::clone(store), claim, key, versions })
 }
 
 /// Gives the holder's key a new version and changes nothing else. Returns key and version.
-async fn write_anew(store: &Inner, claim: &Claim) -> Result<(Vec<u8>, i64), EtcdError> {
-    let read = RangeRequest::first_made(&store.space.line(&claim.name));
+async fn rewrite_key(store: &EtcdClient, claim: &Claim) -> Result<(Vec<u8>, i64), EtcdError> {
+    let read = RangeRequest::oldest(&store.space.queue_keys(&claim.name));
     let is_claimed = |first: &KeyValue| {
         first.create_revision == created(claim) && owner_of(&first.key) == Some(claim.owner)
     };

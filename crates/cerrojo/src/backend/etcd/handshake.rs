@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     connection::Connection,
     error::EtcdError,
-    keys::Space,
+    keys::KeySpace,
     wire::{Compare, DeleteRangeRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest},
 };
 use crate::{ErrorKind, StoreId, kit::error::StoreError};
@@ -30,7 +30,7 @@ struct Record {
 
 /// The store's state, as one member reports it.
 #[derive(Debug)]
-pub(super) struct About {
+pub(super) struct StoreState {
     record: Option<Record>,
     /// When it was last written; 0: never.
     changed: i64,
@@ -40,8 +40,8 @@ pub(super) struct About {
     index: Option<i64>,
 }
 
-impl About {
-    pub(super) async fn ask(connection: &Connection, space: &Space) -> Result<Self, EtcdError> {
+impl StoreState {
+    pub(super) async fn ask(connection: &Connection, space: &KeySpace) -> Result<Self, EtcdError> {
         // A linearizable read: the member knows all earlier writes.
         let answer = connection.ask(RangeRequest::one(&space.store())).await?;
         let header = answer.header.unwrap_or_default();
@@ -63,15 +63,15 @@ impl About {
     /// The id of the store; none where there is no store yet, or where it was restored from a copy.
     pub(super) fn store(&self) -> Option<StoreId> {
         let record = self.record.as_ref()?;
-        let began_anew =
+        let has_restarted =
             self.index.is_some_and(|index| index - self.revision + SLACK < record.ahead);
-        let is_same = record.cluster == self.cluster && !began_anew;
+        let is_same = record.cluster == self.cluster && !has_restarted;
         record.store.parse().ok().filter(|_| is_same)
     }
 
     /// The transaction that gives the store a new id. `later` is a revision that was read after the index, so that
     /// the lead is not overestimated.
-    pub(super) fn new_id(self, space: &Space, later: i64) -> TxnRequest {
+    pub(super) fn new_id(self, space: &KeySpace, later: i64) -> TxnRequest {
         let record = Record {
             store: StoreId::random().to_string(),
             cluster: self.cluster,
@@ -85,22 +85,22 @@ impl About {
 
 /// Commits an empty change, so that the member knows all earlier writes. Before 3.5.28 a member may answer a read with
 /// stale data after a pause.
-pub(super) async fn catch_up(connection: &Connection, space: &Space) -> Result<(), EtcdError> {
+pub(super) async fn catch_up(connection: &Connection, space: &KeySpace) -> Result<(), EtcdError> {
     // There is no such session.
     let nothing = DeleteRangeRequest { key: space.session(0) };
     connection.ask(nothing).await.map(drop)
 }
 
 /// Deletes the id of a restored store, so that new clients detect the restore.
-pub(super) async fn disown(
+pub(super) async fn delete_id(
     connection: &Connection,
-    space: &Space,
-    (about, known): (&About, StoreId),
+    space: &KeySpace,
+    (state, known): (&StoreState, StoreId),
 ) -> Result<(), EtcdError> {
     let names_known = |record: &Record| record.store == known.to_string();
-    if about.record.as_ref().is_some_and(names_known) {
+    if state.record.as_ref().is_some_and(names_known) {
         let key = space.store();
-        let same = TxnRequest::when([Compare::changed(&key, about.changed)]);
+        let same = TxnRequest::when([Compare::changed(&key, state.changed)]);
         connection.ask(same.then([RequestOp::delete(&key)])).await?;
     }
     Ok(())
@@ -119,24 +119,24 @@ async fn index(connection: &Connection) -> Result<Option<i64>, EtcdError> {
 mod tests {
     use super::*;
 
-    fn about(cluster: &str, index: i64, revision: i64) -> About {
+    fn state(cluster: &str, index: i64, revision: i64) -> StoreState {
         let store = "0123456789abcdef0123456789abcdef".to_owned();
         let record = Some(Record { store, cluster: "c".to_owned(), ahead: 3 });
-        About { record, changed: 1, cluster: cluster.to_owned(), revision, index: Some(index) }
+        StoreState { record, changed: 1, cluster: cluster.to_owned(), revision, index: Some(index) }
     }
 
     #[test]
     fn a_cluster_that_goes_on_is_the_same_store() {
         for (index, revision) in [(10, 7), (1_000, 990), (1_000_000, 7)] {
-            assert!(about("c", index, revision).store().is_some(), "{index} {revision}");
+            assert!(state("c", index, revision).store().is_some(), "{index} {revision}");
         }
-        assert!(About { index: None, ..about("c", 4, 100) }.store().is_some());
+        assert!(StoreState { index: None, ..state("c", 4, 100) }.store().is_some());
     }
 
     #[test]
     fn a_restored_one_is_another() {
-        assert_eq!(about("c", 4, 100).store(), None);
-        assert_eq!(about("d", 1_000, 7).store(), None);
-        assert_eq!(About { record: None, ..about("c", 10, 7) }.store(), None);
+        assert_eq!(state("c", 4, 100).store(), None);
+        assert_eq!(state("d", 1_000, 7).store(), None);
+        assert_eq!(StoreState { record: None, ..state("c", 10, 7) }.store(), None);
     }
 }

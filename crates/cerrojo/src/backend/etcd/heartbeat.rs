@@ -20,56 +20,62 @@ const ROUND: Duration = Duration::from_millis(500);
 
 /// Sends the heartbeats of one lease.
 #[derive(Debug)]
-pub(super) struct Alive {
+pub(super) struct Heartbeat {
     lease: i64,
     ttl: Ttl,
     /// Whether a proxy is known to be in between.
     is_proxied: AtomicBool,
     /// Whether a proxy may yet get an answer that is to an earlier call.
-    is_owed: AtomicBool,
+    may_be_stale: AtomicBool,
 }
 
 /// The result of a heartbeat.
-pub(super) struct Kept {
+pub(super) struct Confirmed {
     /// From when the TTL counts, or earlier.
     pub(super) since: Instant,
     /// The Raft term of the answer.
     pub(super) term: u64,
 }
 
-impl Alive {
+impl Heartbeat {
     pub(super) fn new(lease: i64, ttl: Ttl) -> Self {
-        Self { lease, ttl, is_proxied: AtomicBool::default(), is_owed: AtomicBool::default() }
+        Self { lease, ttl, is_proxied: AtomicBool::default(), may_be_stale: AtomicBool::default() }
     }
 
-    pub(super) async fn show(&self, link: &Link) -> Result<Kept, EtcdError> {
+    pub(super) async fn send(&self, link: &Link) -> Result<Confirmed, EtcdError> {
         if !self.is_proxied.load(Ordering::Acquire) {
             let sent = Instant::now();
             match link.ask(LeaseKeepAliveRequest { id: self.lease }).await {
-                Err(error) if error.is_of_proxy() => self.is_proxied.store(true, Ordering::Release),
-                kept => return self.kept(sent, kept?),
+                Err(error) if error.is_from_proxy() => {
+                    self.is_proxied.store(true, Ordering::Release)
+                }
+                confirmed => return self.confirmed(sent, confirmed?),
             }
         }
-        self.show_by_proxy(link).await
+        self.send_by_proxy(link).await
     }
 
-    async fn show_by_proxy(&self, link: &Link) -> Result<Kept, EtcdError> {
-        let (sent, is_owed) = (Instant::now(), self.is_owed.swap(true, Ordering::AcqRel));
-        let kept = link.ask_openly(LeaseKeepAliveRequest { id: self.lease }, ROUND).await?;
-        self.is_owed.store(Instant::now().since(sent) >= ROUND, Ordering::Release);
-        if !is_owed || kept.ttl <= 0 {
-            return self.kept(sent, kept);
+    async fn send_by_proxy(&self, link: &Link) -> Result<Confirmed, EtcdError> {
+        let (sent, may_be_stale) = (Instant::now(), self.may_be_stale.swap(true, Ordering::AcqRel));
+        let confirmed = link.ask_streaming(LeaseKeepAliveRequest { id: self.lease }, ROUND).await?;
+        self.may_be_stale.store(Instant::now().since(sent) >= ROUND, Ordering::Release);
+        if !may_be_stale || confirmed.ttl <= 0 {
+            return self.confirmed(sent, confirmed);
         }
         let asked = Instant::now();
         let ttl = link.ask(LeaseTimeToLiveRequest { id: self.lease }).await?.ttl;
-        self.kept(asked, LeaseKeepAliveResponse { ttl, ..kept })
+        self.confirmed(asked, LeaseKeepAliveResponse { ttl, ..confirmed })
     }
 
     /// Reads the answer to a request that was sent at `asked`.
-    fn kept(&self, asked: Instant, answer: LeaseKeepAliveResponse) -> Result<Kept, EtcdError> {
+    fn confirmed(
+        &self,
+        asked: Instant,
+        answer: LeaseKeepAliveResponse,
+    ) -> Result<Confirmed, EtcdError> {
         let left = u64::try_from(answer.ttl).ok().filter(|left| *left > 0);
         let left = left.map(Duration::from_secs).ok_or(EtcdError::SessionEnded)?;
         let since = asked - self.ttl.get().saturating_sub(left);
-        Ok(Kept { since, term: answer.header.unwrap_or_default().raft_term })
+        Ok(Confirmed { since, term: answer.header.unwrap_or_default().raft_term })
     }
 }

@@ -22,7 +22,7 @@ const PAGE: (usize, usize) = (1_000, 1 << 20);
 
 impl EtcdStore {
     async fn first(&self, name: &LockName) -> Result<Option<KeyValue>, EtcdError> {
-        let read = RangeRequest::first_made(&self.inner.space.line(name));
+        let read = RangeRequest::oldest(&self.inner.space.queue_keys(name));
         Ok(self.inner.link.ask(read).await?.one())
     }
 
@@ -33,7 +33,7 @@ impl EtcdStore {
         let seconds = lease.ok().and_then(|lease| u64::try_from(lease.ttl).ok());
         let seconds = seconds.filter(|seconds| *seconds > 0);
         let ends_in = seconds.map(Duration::from_secs);
-        Ok(Some(HolderInfo { ends_in, ..shown(name, &first) }))
+        Ok(Some(HolderInfo { ends_in, ..holder_info(name, &first) }))
     }
 
     /// Reads all keys at one revision, because keys and names sort differently. Keeps only `limit` of them.
@@ -51,7 +51,7 @@ impl EtcdStore {
             let bytes = if count > 1 { PAGE.1 * 2 } else { ANSWER_MAX };
             let found = match Box::pin(self.inner.link.ask_up_to(bytes, page.clone())).await {
                 // Another program's keys may be large.
-                Err(error) if error.is_of_length() && count > 1 => {
+                Err(error) if error.is_answer_too_long() && count > 1 => {
                     count = count.div_ceil(8);
                     continue;
                 }
@@ -67,25 +67,25 @@ impl EtcdStore {
             // Just behind it.
             page.key = [last.as_slice(), &[0]].concat();
         }
-        Ok(firsts.iter().map(|(name, first)| shown(name, first)).collect())
+        Ok(firsts.iter().map(|(name, first)| holder_info(name, first)).collect())
     }
 
     fn add(
         &self,
         firsts: &mut BTreeMap<LockName, KeyValue>,
-        places: Vec<KeyValue>,
+        entries: Vec<KeyValue>,
         after: Option<&LockName>,
         limit: usize,
     ) {
-        for place in places {
-            let name = self.inner.space.lock_of(&place);
+        for entry in entries {
+            let name = self.inner.space.lock_of(&entry);
             let Some(name) = name.filter(|name| after.is_none_or(|after| name > after)) else {
                 continue;
             };
             let is_first =
-                firsts.get(&name).is_none_or(|first| place.create_revision < first.create_revision);
+                firsts.get(&name).is_none_or(|first| entry.create_revision < first.create_revision);
             if is_first {
-                firsts.insert(name, place);
+                firsts.insert(name, entry);
             }
             if firsts.len() > limit {
                 firsts.pop_last();
@@ -94,7 +94,7 @@ impl EtcdStore {
     }
 
     /// Breaks the grant that the first read finds, and no later one.
-    async fn take_away(
+    async fn break_grant(
         &self,
         name: &LockName,
         when: Break,
@@ -109,7 +109,7 @@ impl EtcdStore {
                 Break::AtExpiry => self.mark_broken(name, &first).await?,
             };
             if is_done {
-                return Ok(Some(shown(name, &first)));
+                return Ok(Some(holder_info(name, &first)));
             }
         }
         Ok(None)
@@ -127,7 +127,7 @@ impl EtcdStore {
 }
 
 /// Describes the holder of a key. Of another program's key only the lease is known.
-fn shown(name: &LockName, first: &KeyValue) -> HolderInfo {
+fn holder_info(name: &LockName, first: &KeyValue) -> HolderInfo {
     let note = Note::read(&first.value);
     let owner = owner_of(&first.key);
     HolderInfo {
@@ -143,15 +143,15 @@ fn shown(name: &LockName, first: &KeyValue) -> HolderInfo {
 
 impl Inspect for EtcdStore {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.find_all(after, limit).await.at(&self.inner.place)
+        self.find_all(after, limit).await.at(&self.inner.endpoint)
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.find_holder(name).await.at(&self.inner.place)
+        self.find_holder(name).await.at(&self.inner.endpoint)
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        self.take_away(name, when).await.at(&self.inner.place)
+        self.break_grant(name, when).await.at(&self.inner.endpoint)
     }
 
     /// There is nothing to prune: keys end with their leases.

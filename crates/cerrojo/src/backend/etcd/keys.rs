@@ -6,7 +6,7 @@
 use super::wire::{KeyValue, Keys};
 use crate::{
     LockName, OwnerId, Result,
-    kit::sessions::{read, spelled},
+    kit::sessions::{decode_name, encode_name},
 };
 
 /// The longest prefix, in bytes.
@@ -14,9 +14,9 @@ const PREFIX_BYTES_MAX: usize = 256;
 
 /// All keys with one prefix. No encoded lock name contains `!`.
 #[derive(Clone, Debug)]
-pub(super) struct Space(String);
+pub(super) struct KeySpace(String);
 
-impl Space {
+impl KeySpace {
     pub(super) fn new(prefix: String) -> Result<Self, String> {
         let is_visible = !prefix.chars().any(char::is_control);
         match is_visible && prefix.len() <= PREFIX_BYTES_MAX {
@@ -43,13 +43,13 @@ impl Space {
     }
 
     /// The keys of a lock's queue.
-    pub(super) fn line(&self, name: &LockName) -> Keys {
-        Keys::beginning_with(format!("{}{}/", self.0, spelled(name)).as_bytes())
+    pub(super) fn queue_keys(&self, name: &LockName) -> Keys {
+        Keys::beginning_with(format!("{}{}/", self.0, encode_name(name)).as_bytes())
     }
 
     /// The key of one entry.
-    pub(super) fn place(&self, name: &LockName, lease: i64, owner: OwnerId) -> Vec<u8> {
-        format!("{}{}/{lease:x}/{}", self.0, spelled(name), owner.to_hex()).into_bytes()
+    pub(super) fn entry(&self, name: &LockName, lease: i64, owner: OwnerId) -> Vec<u8> {
+        format!("{}{}/{lease:x}/{}", self.0, encode_name(name), owner.to_hex()).into_bytes()
     }
 
     /// All keys of the store.
@@ -61,15 +61,15 @@ impl Space {
     pub(super) fn lock_of(&self, key: &KeyValue) -> Option<LockName> {
         let behind = std::str::from_utf8(&key.key).ok()?.strip_prefix(&self.0)?;
         let (name, _) = behind.split_once('/')?;
-        read(name).filter(|_| key.lease != 0)
+        decode_name(name).filter(|_| key.lease != 0)
     }
 }
 
 /// The keys of the queue that this entry of ours is in.
-pub(super) fn line_of(place: &[u8]) -> Keys {
-    let slashes = place.iter().enumerate().rev().filter(|(_, byte)| **byte == b'/');
+pub(super) fn queue_of(entry: &[u8]) -> Keys {
+    let slashes = entry.iter().enumerate().rev().filter(|(_, byte)| **byte == b'/');
     let end = slashes.map(|(at, _)| at + 1).nth(1);
-    Keys::beginning_with(end.and_then(|end| place.get(..end)).unwrap_or(place))
+    Keys::beginning_with(end.and_then(|end| entry.get(..end)).unwrap_or(entry))
 }
 
 /// The owner of an entry. `None` for another program's.
@@ -79,7 +79,7 @@ pub(super) fn owner_of(key: &[u8]) -> Option<OwnerId> {
 }
 
 /// The value of a detached session's key. Other sessions have an empty value.
-pub(super) const STANDS: &[u8] = b"stands";
+pub(super) const DETACHED: &[u8] = b"stands";
 
 #[cfg(test)]
 mod tests {
@@ -90,18 +90,18 @@ mod tests {
     }
 
     #[test]
-    fn a_place_says_for_which_lock_and_whose_it_is() {
-        let (space, owner) = (Space::new("l/".to_owned()).unwrap(), OwnerId::random());
+    fn an_entry_names_its_lock_and_owner() {
+        let (space, owner) = (KeySpace::new("l/".to_owned()).unwrap(), OwnerId::random());
         let name: LockName = "a/b".parse().unwrap();
-        let place = space.place(&name, 255, owner);
-        assert_eq!(place, format!("l/a%2Fb/ff/{}", owner.to_hex()).into_bytes());
-        assert_eq!(line_of(&place), space.line(&name));
-        assert_eq!((space.lock_of(&key(&place)), owner_of(&place)), (Some(name), Some(owner)));
+        let entry = space.entry(&name, 255, owner);
+        assert_eq!(entry, format!("l/a%2Fb/ff/{}", owner.to_hex()).into_bytes());
+        assert_eq!(queue_of(&entry), space.queue_keys(&name));
+        assert_eq!((space.lock_of(&key(&entry)), owner_of(&entry)), (Some(name), Some(owner)));
     }
 
     #[test]
-    fn what_is_no_place_is_for_no_lock() {
-        let space = Space::new("l/".to_owned()).unwrap();
+    fn other_keys_belong_to_no_lock() {
+        let space = KeySpace::new("l/".to_owned()).unwrap();
         for other in [space.store(), space.session(7), b"l/a".to_vec(), b"m/a/7".to_vec()] {
             assert_eq!(space.lock_of(&key(&other)), None, "{other:?}");
         }

@@ -15,14 +15,14 @@ use super::{
     connection::{ANSWER_MAX, Connection},
     dial::Dial,
     error::EtcdError,
-    handshake::{self, About},
-    keys::Space,
+    handshake::{self, StoreState},
+    keys::KeySpace,
     wire::{Call, RangeRequest},
 };
 use crate::{
     ErrorKind, StoreId,
     clock::{self, Instant},
-    kit::{error::StoreError, mutex::Mutex, reconnect::FailedAttempt, sessions::Home},
+    kit::{error::StoreError, mutex::Mutex, reconnect::FailedAttempt, sessions::SessionRuntime},
     runtime::{backoff::Backoff, rng},
 };
 
@@ -31,7 +31,7 @@ type Attempt = watch::Receiver<Option<Result<Arc<Connection>, Arc<FailedAttempt<
 
 pub(super) struct Link {
     /// Runs the connection and its tasks.
-    pub(super) home: Home,
+    pub(super) runtime: SessionRuntime,
     to: Arc<Cluster>,
     limit: Duration,
     attempt: Mutex<Attempt>,
@@ -43,7 +43,7 @@ struct Cluster {
     members: Vec<Address>,
     /// The next member to try, modulo their number.
     next: AtomicUsize,
-    space: Space,
+    space: KeySpace,
     store: OnceLock<StoreId>,
     /// The highest revision that a member has reported.
     seen: AtomicI64,
@@ -67,7 +67,7 @@ impl Link {
         // A closed channel: no attempt is running.
         let (_, attempt) = watch::channel(None);
         Ok(Self {
-            home: Home::start().map_err(EtcdError::Home)?,
+            runtime: SessionRuntime::start().map_err(EtcdError::SessionRuntime)?,
             to,
             limit: config.call_limit * 2,
             attempt: Mutex::new(attempt),
@@ -78,12 +78,12 @@ impl Link {
     pub(super) async fn identify(&self) -> Result<StoreId, EtcdError> {
         let space = &self.to.space;
         loop {
-            let about = About::ask(&*self.connection().await?, space).await?;
-            if let Some(store) = about.store() {
+            let state = StoreState::ask(&*self.connection().await?, space).await?;
+            if let Some(store) = state.store() {
                 return Ok(*self.to.store.get_or_init(|| store));
             }
             let later = self.ask(RangeRequest::one(&space.store())).await?.revision();
-            self.ask(about.new_id(space, later)).await?;
+            self.ask(state.new_id(space, later)).await?;
         }
     }
 
@@ -111,8 +111,8 @@ impl Link {
             let connection = connection.unwrap_or(Err(EtcdError::DialTooSlow(self.limit)))?;
             let answer = clock::until(end, connection.ask_up_to(bytes, question.clone())).await;
             match answer.unwrap_or(Err(EtcdError::NoAnswer(self.limit))) {
-                Err(error) if error.is_of_connection() => {
-                    connection.leave();
+                Err(error) if error.needs_another_member() => {
+                    connection.retire();
                     tries = tries.checked_sub(1).ok_or(error)?;
                 }
                 answer => return answer,
@@ -121,13 +121,13 @@ impl Link {
     }
 
     /// The same on a stream that stays open until the answer comes. `longer` is added to the time limit.
-    pub(super) async fn ask_openly<Q: Call>(
+    pub(super) async fn ask_streaming<Q: Call>(
         &self,
         question: Q,
         longer: Duration,
     ) -> Result<Q::Answer, EtcdError> {
         let limit = self.limit + longer;
-        let work = async { self.connection().await?.ask_openly(question).await };
+        let work = async { self.connection().await?.ask_streaming(question).await };
         clock::within(limit, work).await.unwrap_or(Err(EtcdError::NoAnswer(limit)))
     }
 
@@ -148,26 +148,26 @@ impl Link {
     fn attempt(&self) -> Attempt {
         let mut attempt = self.attempt.lock();
         let before = attempt.borrow().clone();
-        let is_of_use = match &before {
-            Some(Ok(connection)) => connection.is_of_use(),
+        let is_usable = match &before {
+            Some(Ok(connection)) => connection.is_usable(),
             Some(Err(failure)) => failure.is_pausing(),
             None => attempt.has_changed().is_ok(),
         };
-        if !is_of_use {
+        if !is_usable {
             let backoff = before.and_then(Result::err).map(|failure| failure.backoff);
-            *attempt = start(&self.home, Arc::clone(&self.to), backoff);
+            *attempt = start(&self.runtime, Arc::clone(&self.to), backoff);
         }
         attempt.clone()
     }
 }
 
 /// Connects in a task, because the first caller may be cancelled.
-fn start(home: &Home, to: Arc<Cluster>, backoff: Option<Backoff>) -> Attempt {
-    let (tell, attempt) = watch::channel(None);
-    home.spawn(async move {
+fn start(runtime: &SessionRuntime, to: Arc<Cluster>, backoff: Option<Backoff>) -> Attempt {
+    let (reply, attempt) = watch::channel(None);
+    runtime.spawn(async move {
         let made = to.any_member().await.map(Arc::new);
         let made = made.map_err(|error| Arc::new(FailedAttempt::new(error, backoff)));
-        tell.send_replace(Some(made));
+        reply.send_replace(Some(made));
     });
     attempt
 }
@@ -182,20 +182,20 @@ impl Cluster {
             let made = clock::within(self.limit, self.one_member(member)).await;
             match made.unwrap_or(Err(EtcdError::DialTooSlow(self.limit))) {
                 Ok(connection) => return Ok(connection),
-                Err(error) => failure = self.why_not(member, error).await,
+                Err(error) => failure = self.explain(member, error).await,
             }
         }
         Err(failure)
     }
 
     /// Explains a failed connection attempt. No request was sent yet, so no outcome is unknown.
-    async fn why_not(&self, member: &Address, error: EtcdError) -> EtcdError {
-        let place = member.to_string();
-        if error.is_of_end() && self.dial.meets_tls(member).await {
-            return EtcdError::SpeaksTls(place);
+    async fn explain(&self, member: &Address, error: EtcdError) -> EtcdError {
+        let endpoint = member.to_string();
+        if error.is_disconnect() && self.dial.uses_tls(member).await {
+            return EtcdError::SpeaksTls(endpoint);
         }
-        match error.is_of_end() || error.kind() == ErrorKind::Indeterminate {
-            true => EtcdError::Unheard { place, error: Box::new(error) },
+        match error.is_disconnect() || error.kind() == ErrorKind::Indeterminate {
+            true => EtcdError::Handshake { endpoint, error: Box::new(error) },
             false => error,
         }
     }
@@ -204,19 +204,19 @@ impl Cluster {
     async fn one_member(&self, member: &Address) -> Result<Connection, EtcdError> {
         let connection = self.dial.connect(member).await?;
         let seen = self.seen.load(Ordering::Acquire);
-        let mut about = About::ask(&connection, &self.space).await?;
-        if about.revision() < seen {
+        let mut state = StoreState::ask(&connection, &self.space).await?;
+        if state.revision() < seen {
             handshake::catch_up(&connection, &self.space).await?;
-            about = About::ask(&connection, &self.space).await?;
+            state = StoreState::ask(&connection, &self.space).await?;
         }
         if let Some(store) = self.store.get()
-            && (about.revision() < seen || about.store() != Some(*store))
+            && (state.revision() < seen || state.store() != Some(*store))
         {
-            let disowned = handshake::disown(&connection, &self.space, (&about, *store)).await;
+            let disowned = handshake::delete_id(&connection, &self.space, (&state, *store)).await;
             tell!(debug, ?disowned, "etcd: another store than before");
             return Err(EtcdError::AnotherStore);
         }
-        self.seen.fetch_max(about.revision(), Ordering::AcqRel);
+        self.seen.fetch_max(state.revision(), Ordering::AcqRel);
         Ok(connection)
     }
 }

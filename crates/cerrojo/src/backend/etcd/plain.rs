@@ -16,7 +16,7 @@ pub(super) async fn ask(link: &Link, txn: TxnRequest) -> Result<TxnResponse, Etc
     }
     let removal = txn.removal();
     match (link.ask(txn).await, removal) {
-        (Err(error), Some(removal)) if error.is_of_room() => remove(link, removal).await,
+        (Err(error), Some(removal)) if error.is_database_full() => remove(link, removal).await,
         (answer, _) => answer,
     }
 }

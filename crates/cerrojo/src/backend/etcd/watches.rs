@@ -15,7 +15,7 @@ use tonic::Streaming;
 use super::{
     connection::Connection,
     error::EtcdError,
-    keys::Space,
+    keys::KeySpace,
     link::Link,
     wire::{
         RangeRequest, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
@@ -63,7 +63,7 @@ pub(super) struct Broken;
 
 /// How soon a stalled member must be detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Haste {
+pub(super) enum Urgency {
     /// A waiter depends on the watch.
     Waiter,
     /// The next heartbeat is soon enough.
@@ -85,30 +85,30 @@ const CAUGHT_UP: Duration = Duration::from_millis(250);
 struct OneWatch {
     stream: Arc<Stream>,
     id: i64,
-    haste: Haste,
+    urgency: Urgency,
     seen: watch::Receiver<Seen>,
 }
 
 impl Watches {
-    pub(super) fn new(link: Arc<Link>, space: &Space, limit: Duration) -> Self {
+    pub(super) fn new(link: Arc<Link>, space: &KeySpace, limit: Duration) -> Self {
         Self { link, limit, question: RangeRequest::one(&space.store()), stream: Mutex::default() }
     }
 
     /// Watches this key. Every deletion after the return is reported.
-    pub(super) async fn of(&self, key: &[u8], haste: Haste) -> Result<Watch, Broken> {
-        let first = self.begin(key, haste)?;
-        let mut second = self.begin(key, haste)?;
+    pub(super) async fn of(&self, key: &[u8], urgency: Urgency) -> Result<Watch, Broken> {
+        let first = self.begin(key, urgency)?;
+        let mut second = self.begin(key, urgency)?;
         second.sees(Seen::Watched).await?;
         Ok(Watch { first: Some(first), second })
     }
 
-    fn begin(&self, key: &[u8], haste: Haste) -> Result<OneWatch, Broken> {
+    fn begin(&self, key: &[u8], urgency: Urgency) -> Result<OneWatch, Broken> {
         let mut stream = self.stream.lock();
-        if let Some(watch) = stream.as_ref().and_then(|stream| stream.watch(key, haste)) {
+        if let Some(watch) = stream.as_ref().and_then(|stream| stream.watch(key, urgency)) {
             return Ok(watch);
         }
         let new = stream.insert(self.open());
-        new.watch(key, haste).ok_or(Broken)
+        new.watch(key, urgency).ok_or(Broken)
     }
 
     /// A stream that begins with its first watch.
@@ -124,12 +124,12 @@ impl Watches {
         let (served, link, limit) = (Arc::clone(&stream), Arc::clone(&self.link), self.limit);
         // All watches break when the stream ends, for any reason.
         let ended = Arc::clone(&stream);
-        let ending = OnDrop::new(move || drop(ended.watches.lock().take()));
-        self.link.home.spawn(async move {
+        let cleanup = OnDrop::new(move || drop(ended.watches.lock().take()));
+        self.link.runtime.spawn(async move {
             if let Err(error) = served.serve(&link, to_send, limit).await {
                 tell!(debug, %error, "etcd: the watches are made anew");
             }
-            drop(ending);
+            drop(cleanup);
         });
         stream
     }
@@ -137,23 +137,23 @@ impl Watches {
 
 impl Stream {
     /// None: it has ended.
-    fn watch(self: &Arc<Self>, key: &[u8], haste: Haste) -> Option<OneWatch> {
-        let (tell, seen) = watch::channel(Seen::Nothing);
+    fn watch(self: &Arc<Self>, key: &[u8], urgency: Urgency) -> Option<OneWatch> {
+        let (reply, seen) = watch::channel(Seen::Nothing);
         // Locked until the request is sent: `etcd grpc-proxy` ignores our ids, and numbers the requests from 0.
         let mut watches = self.watches.lock();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        watches.as_mut()?.insert(id, tell);
-        self.count(haste, AtomicUsize::fetch_add);
+        watches.as_mut()?.insert(id, reply);
+        self.count(urgency, AtomicUsize::fetch_add);
         self.send(RequestUnion::CreateRequest(WatchCreateRequest {
             key: key.to_vec(),
             filters: vec![FilterType::Noput.into()],
             watch_id: id,
         }));
-        Some(OneWatch { stream: Arc::clone(self), id, haste, seen })
+        Some(OneWatch { stream: Arc::clone(self), id, urgency, seen })
     }
 
-    fn count(&self, haste: Haste, change: impl FnOnce(&AtomicUsize, usize, Ordering) -> usize) {
-        if haste == Haste::Waiter {
+    fn count(&self, urgency: Urgency, change: impl FnOnce(&AtomicUsize, usize, Ordering) -> usize) {
+        if urgency == Urgency::Waiter {
             change(&self.waiters, 1, Ordering::Relaxed);
         }
     }
@@ -173,25 +173,25 @@ impl Stream {
         let opened = clock::within(limit, connection.watch(requests)).await;
         let answers = opened.unwrap_or(Err(EtcdError::NoAnswer(limit)))?;
         tokio::select! {
-            ended = self.hear(answers) => ended,
-            ended = self.look_after(&connection, limit) => ended,
+            ended = self.receive(answers) => ended,
+            ended = self.probe(&connection, limit) => ended,
             () = connection.ended() => Ok(()),
         }
     }
 
     /// Dispatches events until the stream ends.
-    async fn hear(&self, mut answers: Streaming<WatchResponse>) -> Result<(), EtcdError> {
+    async fn receive(&self, mut answers: Streaming<WatchResponse>) -> Result<(), EtcdError> {
         while let Some(answer) = answers.message().await? {
             // One that was refused, as with a token that has expired, is tried again in another stream.
             if answer.created && answer.canceled {
                 return Err(EtcdError::Answer("no watch"));
             }
-            self.tell(&answer);
+            self.deliver(&answer);
         }
         Ok(())
     }
 
-    fn tell(&self, answer: &WatchResponse) {
+    fn deliver(&self, answer: &WatchResponse) {
         let mut watches = self.watches.lock();
         let Some(watches) = watches.as_mut() else { return };
         if answer.canceled {
@@ -204,13 +204,13 @@ impl Stream {
 
     /// Probes the member while there are waiters, because a stalled member looks like an idle one. Ready when the
     /// stream is no longer usable or needed.
-    async fn look_after(&self, connection: &Connection, limit: Duration) -> Result<(), EtcdError> {
+    async fn probe(&self, connection: &Connection, limit: Duration) -> Result<(), EtcdError> {
         while !self.end_unused() {
             clock::sleep(limit).await;
             if self.waiters.load(Ordering::Relaxed) > 0 {
                 let answer = connection.ask(self.question.clone()).await;
-                if answer.as_ref().is_err_and(EtcdError::is_of_connection) {
-                    connection.leave();
+                if answer.as_ref().is_err_and(EtcdError::needs_another_member) {
+                    connection.retire();
                     return answer.map(drop);
                 }
             }
@@ -259,7 +259,7 @@ impl Drop for OneWatch {
         if let Some(watches) = self.stream.watches.lock().as_mut() {
             watches.remove(&self.id);
         }
-        self.stream.count(self.haste, AtomicUsize::fetch_sub);
+        self.stream.count(self.urgency, AtomicUsize::fetch_sub);
         let cancel = WatchCancelRequest { watch_id: self.id };
         self.stream.send(RequestUnion::CancelRequest(cancel));
     }

@@ -72,12 +72,12 @@ impl RangeRequest {
     }
 
     /// The oldest key.
-    pub(super) fn first_made(keys: &Keys) -> Self {
+    pub(super) fn oldest(keys: &Keys) -> Self {
         Self { limit: 1, ..Self::all(keys) }.by_age(SortOrder::Ascend)
     }
 
     /// The newest keys, newest first.
-    pub(super) fn last_made(keys: &Keys, limit: i64) -> Self {
+    pub(super) fn youngest(keys: &Keys, limit: i64) -> Self {
         Self { limit, ..Self::all(keys) }.by_age(SortOrder::Descend)
     }
 
@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_removal_is_told_from_all_else() {
+    fn a_removal_is_recognised() {
         let removal = TxnRequest::remove(b"a", 5).removal().unwrap();
         assert_eq!((&*removal.key, removal.changed), (&b"a"[..], 5));
         let compare = || TxnRequest::when([Compare::changed(b"a", 5)]);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_reads_is_told_from_all_else() {
+    fn a_plain_read_is_recognised() {
         let read = RangeRequest::one(b"a");
         assert_eq!(TxnRequest::read(read.clone()).only_read(), Some(&read));
         let compares = TxnRequest::when([Compare::changed(b"a", 5)]).then([read.clone().into()]);

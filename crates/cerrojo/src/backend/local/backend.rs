@@ -3,14 +3,14 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use super::{
-    client::Inner,
+    client::LocalClient,
     error::LocalError,
     folder::Folder,
     lease::{LocalLease, Sent},
     listener::{Waiter, Waiters},
     machine::Machine,
     sockets::Sockets,
-    tables::{Ask, Granted, Held, Parting, Tables, nanos},
+    tables::{Acquire, Conflict, Ended, Granted, Tables, nanos},
     worker::Worker,
 };
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
 /// The embedded store in one folder. Clones share one thread and one database connection.
 #[derive(Clone, Debug)]
 pub struct Local {
-    inner: Arc<Inner>,
+    inner: Arc<LocalClient>,
 }
 
 impl Local {
@@ -36,7 +36,7 @@ impl Local {
         let sockets = Arc::new(Sockets::open(&folder)?);
         let waiters = Arc::new(Waiters::new(Arc::clone(&sockets), &machine));
         let (worker, store_id) = Worker::start(folder.clone(), machine.clone(), sockets).await?;
-        Ok(Self { inner: Arc::new(Inner { folder, machine, store_id, worker, waiters }) })
+        Ok(Self { inner: Arc::new(LocalClient { folder, machine, store_id, worker, waiters }) })
     }
 
     /// The random id that the store got when it was made.
@@ -45,7 +45,7 @@ impl Local {
         self.inner.store_id
     }
 
-    async fn attempt(&self, ask: &Ask, ttl: Ttl) -> Result<Result<LocalLease, Held>> {
+    async fn attempt(&self, ask: &Acquire, ttl: Ttl) -> Result<Result<LocalLease, Conflict>> {
         let sent = Sent::now();
         let answer = match self.ask_once(ask).await {
             // The first grant after a while: the mark has been moved up since.
@@ -57,7 +57,7 @@ impl Local {
         Ok(granted.map(|granted| self.lease(terms(), granted, sent)))
     }
 
-    async fn ask_once(&self, ask: &Ask) -> Result<Result<Granted, Held>, LocalError> {
+    async fn ask_once(&self, ask: &Acquire) -> Result<Result<Granted, Conflict>, LocalError> {
         let ask = ask.clone();
         self.inner.worker.call(move |tables| tables.acquire(&ask)).await
     }
@@ -72,7 +72,7 @@ impl Local {
     }
 
     /// Runs a step on an existing lease, and returns that lease.
-    async fn taken_up(
+    async fn existing_lease(
         &self,
         name: &LockName,
         owner: OwnerId,
@@ -85,18 +85,22 @@ impl Local {
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
-    async fn wait_in_line(&self, request: &Request, mut ask: Ask) -> Result<Acquired<LocalLease>> {
-        let place = InLine::enter(&self.inner, request)?;
-        ask.line = Some(self.inner.waiters.standing());
+    async fn wait_in_queue(
+        &self,
+        request: &Request,
+        mut ask: Acquire,
+    ) -> Result<Acquired<LocalLease>> {
+        let entry = QueueEntry::enter(&self.inner, request)?;
+        ask.queued = Some(self.inner.waiters.process_info());
         loop {
             match self.attempt(&ask, request.ttl()).await? {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
-                Err(held) if ask.line.is_none() => {
+                Err(held) if ask.queued.is_none() => {
                     return Ok(Acquired::Refused(Refusal::by(Some(held.holder))));
                 }
                 Err(held) => {
-                    if !place.next_chance(request, &held).await {
-                        ask.line = None;
+                    if !entry.wait_for_wake_up(request, &held).await {
+                        ask.queued = None;
                     }
                 }
             }
@@ -105,15 +109,15 @@ impl Local {
 }
 
 /// A waiter in the store's queue. It leaves the queue when dropped.
-struct InLine {
-    store: Arc<Inner>,
+struct QueueEntry {
+    store: Arc<LocalClient>,
     waiter: Waiter,
     name: LockName,
     owner: OwnerId,
 }
 
-impl InLine {
-    fn enter(store: &Arc<Inner>, request: &Request) -> Result<Self> {
+impl QueueEntry {
+    fn enter(store: &Arc<LocalClient>, request: &Request) -> Result<Self> {
         let waiter = store
             .waiters
             .enter(request.owner(), &store.worker)
@@ -123,14 +127,14 @@ impl InLine {
     }
 
     /// Waits for a wake-up or the end of the holder's TTL. False: the request has ended, and makes one last attempt.
-    async fn next_chance(&self, request: &Request, held: &Held) -> bool {
+    async fn wait_for_wake_up(&self, request: &Request, held: &Conflict) -> bool {
         if let Some(proof) = &held.proof {
             self.store.waiters.watch(proof, &self.store.machine);
         }
         let ends_in = held.holder.ends_in.unwrap_or(Duration::MAX);
         let chance = async {
             tokio::select! {
-                () = self.waiter.called() => {}
+                () = self.waiter.woken() => {}
                 () = clock::sleep(ends_in) => {}
             }
         };
@@ -138,7 +142,7 @@ impl InLine {
     }
 }
 
-impl Drop for InLine {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
         let (name, owner) = (self.name.clone(), self.owner);
         self.store.worker.send(move |tables| {
@@ -162,7 +166,7 @@ impl Backend for Local {
             Err(held) if !request.is_waiting() => {
                 Ok(Acquired::Refused(Refusal::by(Some(held.holder))))
             }
-            Err(_) => self.wait_in_line(request, ask).await,
+            Err(_) => self.wait_in_queue(request, ask).await,
         }
     }
 
@@ -178,7 +182,7 @@ impl Backend for Local {
             tables.leave(&asked, owner)?;
             Ok(released)
         });
-        lost_unless(released.await? == Parting::Done(()), name)
+        lost_unless(released.await? == Ended::Done(()), name)
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<LocalLease> {
@@ -187,19 +191,19 @@ impl Backend for Local {
         let (asked, proof) = (name.clone(), self.inner.own_proof());
         let step =
             move |tables: &mut Tables| tables.resume(&asked, owner, nanos(ttl), proof.as_deref());
-        match self.taken_up(name, owner, ttl, step).await {
+        match self.existing_lease(name, owner, ttl, step).await {
             Err(error) if error.kind() != ErrorKind::Lost => {
                 tell!(debug, lock = %name, %error, "taken up, and perhaps not bound to this process");
                 Ok(lease)
             }
-            taken_up => taken_up,
+            existing_lease => existing_lease,
         }
     }
 
     async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<LocalLease> {
         let asked = name.clone();
         let step = move |tables: &mut Tables| tables.prolong(&asked, owner, nanos(ttl));
-        self.taken_up(name, owner, ttl, step).await
+        self.existing_lease(name, owner, ttl, step).await
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -222,7 +226,7 @@ impl Inspect for Local {
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let asked = name.clone();
-        let found = self.inner.call(move |tables| tables.look(&asked)).await?;
+        let found = self.inner.call(move |tables| tables.current_grant(&asked)).await?;
         let Some((token, mut seen)) = found else {
             return Ok(None);
         };
@@ -230,9 +234,9 @@ impl Inspect for Local {
             let asked = name.clone();
             let step = move |tables: &mut Tables| tables.break_lock(&asked, (token, seen), when);
             match self.inner.call(step).await? {
-                Parting::Done(holder) => return Ok(Some(holder)),
-                Parting::Renewed(ends) => seen = ends,
-                Parting::Gone => return Ok(None),
+                Ended::Done(holder) => return Ok(Some(holder)),
+                Ended::Renewed(ends) => seen = ends,
+                Ended::Gone => return Ok(None),
             }
         }
     }

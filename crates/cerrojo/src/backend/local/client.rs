@@ -8,7 +8,7 @@ use super::{
     listener::Waiters,
     machine::Machine,
     process::Proof,
-    tables::{Ask, Parting, Tables, nanos, write_identity, write_proof},
+    tables::{Acquire, Ended, Tables, nanos, write_identity, write_proof},
     worker::Worker,
 };
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 };
 
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct LocalClient {
     pub(super) folder: Folder,
     pub(super) machine: Machine,
     pub(super) store_id: StoreId,
@@ -25,7 +25,7 @@ pub(super) struct Inner {
     pub(super) waiters: Arc<Waiters>,
 }
 
-impl Drop for Inner {
+impl Drop for LocalClient {
     fn drop(&mut self) {
         // After a fork the socket belongs to the parent.
         if !self.is_inherited() {
@@ -34,7 +34,7 @@ impl Drop for Inner {
     }
 }
 
-impl Inner {
+impl LocalClient {
     pub(super) async fn call<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
@@ -42,7 +42,7 @@ impl Inner {
         self.worker.call(step).await.map_err(|error| self.error(error))
     }
 
-    /// As [`Inner::call`], for a lease that is held: see [`Worker::renew`].
+    /// As [`LocalClient::call`], for a lease that is held: see [`Worker::renew`].
     pub(super) async fn renew<T: Send + 'static>(
         &self,
         step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
@@ -70,9 +70,9 @@ impl Inner {
             let asked = name.clone();
             let released = self.call(move |tables| tables.release(&asked, owner, Some(seen)));
             match released.await? {
-                Parting::Done(()) => return Ok(()),
-                Parting::Renewed(ends) => seen = ends,
-                Parting::Gone => return Err(not_held(name)),
+                Ended::Done(()) => return Ok(()),
+                Ended::Renewed(ends) => seen = ends,
+                Ended::Gone => return Err(not_held(name)),
             }
         }
     }
@@ -83,17 +83,17 @@ impl Inner {
 
     /// The proof by which others detect the end of this process.
     pub(super) fn own_proof(&self) -> Option<Arc<str>> {
-        self.waiters.standing().proof
+        self.waiters.process_info().proof
     }
 
-    pub(super) fn ask(&self, request: &Request) -> Ask {
-        Ask {
+    pub(super) fn ask(&self, request: &Request) -> Acquire {
+        Acquire {
             name: request.name().clone(),
             owner: request.owner(),
             ttl_ns: nanos(request.ttl()),
             identity: write_identity(request.identity()),
             proof: self.proof(request.bound_to()),
-            line: None,
+            queued: None,
         }
     }
 

@@ -14,23 +14,23 @@ use super::{
     error::{LocalError, Outcome},
     folder::{FileId, Files, Folder},
     machine::Machine,
-    maintenance::{self, Upkeep},
+    maintenance::{self, Maintenance},
     queue::{BatchOutcome, Completion, Job, Queue},
-    sockets::{Caller, PeerId, Sockets},
+    sockets::{PeerId, Sockets, Waker},
     spin::Spin,
     tables::Tables,
 };
 use crate::StoreId;
 
 /// The state of the thread.
-pub(super) struct Desk {
+pub(super) struct Database {
     folder: Folder,
     turn: Arc<File>,
     tables: Tables,
-    caller: Caller,
+    waker: Waker,
     /// The files that were opened. Other files at their paths would belong to another store.
     files: Files,
-    upkeep: Upkeep,
+    maintenance: Maintenance,
 }
 
 /// Our turn to write, until dropped. The kernel takes it back when the process ends in any way.
@@ -52,14 +52,14 @@ impl Drop for Turn {
     }
 }
 
-impl Desk {
+impl Database {
     pub(super) fn open(folder: Folder, machine: Machine, sockets: Arc<Sockets>) -> Outcome<Self> {
         let turn = Arc::new(folder.open_turn()?);
-        let caller = Caller::new(sockets)?;
-        let looked_at = look(&folder);
+        let waker = Waker::new(sockets)?;
+        let early = pre_open(&folder);
         let taken = Turn::take(&turn, &folder)?;
         let made = folder.make_database()?;
-        let opened = still_there(looked_at, &folder)
+        let opened = still_there(early, &folder)
             .map_or_else(|| connection(&folder), Ok)
             .and_then(|db| Tables::open(db, machine));
         let tables = match opened {
@@ -74,11 +74,11 @@ impl Desk {
         if made {
             folder.sync()?;
         }
-        tables.work_off_log(folder.log_bytes())?;
-        let upkeep = Upkeep::begin(&folder)?;
+        tables.checkpoint_long_log(folder.log_bytes())?;
+        let maintenance = Maintenance::begin(&folder)?;
         let files = folder.files()?;
         drop(taken);
-        Ok(Self { folder, turn, tables, caller, files, upkeep })
+        Ok(Self { folder, turn, tables, waker, files, maintenance })
     }
 
     pub(super) fn store_id(&self) -> StoreId {
@@ -89,7 +89,7 @@ impl Desk {
     pub(super) fn serve(mut self, mut queue: Queue) {
         let spin = Spin::default();
         let has_more = |queue: &mut Queue| {
-            queue.has_served_calls() && spin.find(|| queue.look().then_some(())).is_some()
+            queue.has_served_calls() && spin.find(|| queue.poll().then_some(())).is_some()
         };
         while has_more(&mut queue) || self.wait(&mut queue) {
             let (completions, committed) = self.serve_batch(queue.batch());
@@ -101,10 +101,10 @@ impl Desk {
 
     /// Waits for requests, and maintains the files meanwhile. False: the store is closed.
     fn wait(&mut self, queue: &mut Queue) -> bool {
-        while !queue.look() {
+        while !queue.poll() {
             match queue.wait(maintenance::TOUCH) {
                 Ok(()) => {}
-                Err(RecvTimeoutError::Timeout) => self.upkeep.look_after(&self.folder),
+                Err(RecvTimeoutError::Timeout) => self.maintenance.run_due(&self.folder),
                 Err(RecvTimeoutError::Disconnected) => return false,
             }
         }
@@ -157,9 +157,9 @@ impl Desk {
     /// After a commit: sends wake-ups, removes dead sockets, and reserves more tokens.
     fn follow_up(&mut self) {
         loop {
-            let news = self.tables.take_news();
-            news.gone.iter().for_each(|peer| self.caller.remove(*peer));
-            let gone = self.caller.tell(&news.wakes);
+            let effects = self.tables.take_effects();
+            effects.gone.iter().for_each(|peer| self.waker.remove(*peer));
+            let gone = self.waker.wake(&effects.wakes);
             if gone.is_empty() {
                 break;
             }
@@ -171,7 +171,7 @@ impl Desk {
         if let Err(error) = self.tables.reserve_if_low() {
             tell!(warn, %error, "no more tokens could be reserved; trying again with the next request");
         }
-        self.upkeep.look_after(&self.folder);
+        self.maintenance.run_due(&self.folder);
     }
 
     fn forget(&mut self, gone: &[PeerId]) -> Outcome<()> {
@@ -192,7 +192,7 @@ fn refuse(batch: Vec<Job>, error: LocalError) -> (Vec<Completion>, BatchOutcome<
 /// A connection that has read the database, and which file that was.
 ///
 /// SQLite hangs if another thread was inside it during a fork. It had better hang here than while holding the turn.
-fn look(folder: &Folder) -> Option<(Connection, FileId)> {
+fn pre_open(folder: &Folder) -> Option<(Connection, FileId)> {
     let file = folder.database_in_use()?;
     let db = connection(folder).ok()?;
     // Opening the tables reports any error.
@@ -201,8 +201,8 @@ fn look(folder: &Folder) -> Option<(Connection, FileId)> {
 }
 
 /// The connection, unless the file was replaced meanwhile. The caller has the turn.
-fn still_there(looked_at: Option<(Connection, FileId)>, folder: &Folder) -> Option<Connection> {
-    let (db, file) = looked_at?;
+fn still_there(early: Option<(Connection, FileId)>, folder: &Folder) -> Option<Connection> {
+    let (db, file) = early?;
     (folder.database_in_use() == Some(file)).then_some(db)
 }
 

@@ -1,4 +1,4 @@
-//! What can go wrong with the store's files, and what that means to a caller.
+//! The errors of this store, and their kinds.
 
 use std::{
     io,
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_needs_another_folder_or_right_is_not_worth_another_try() {
+    fn a_wrong_folder_or_missing_right_is_not_retried() {
         for (cause, kind) in [
             (io::ErrorKind::PermissionDenied, ErrorKind::Invalid),
             (io::ErrorKind::StorageFull, ErrorKind::Unavailable),

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    client::Inner,
-    tables::{Granted, Parting, Tables, nanos},
+    client::LocalClient,
+    tables::{Ended, Granted, Tables, nanos},
 };
 use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, Result,
@@ -16,7 +16,7 @@ use crate::{
 /// A lease of a [`Local`](super::Local) store.
 #[derive(Debug)]
 pub struct LocalLease {
-    pub(super) store: Arc<Inner>,
+    pub(super) store: Arc<LocalClient>,
     pub(super) terms: Terms,
     pub(super) granted: Granted,
     /// As in [`Sent`].
@@ -97,7 +97,7 @@ impl Lease for LocalLease {
         self.check_process()?;
         let (name, owner, seen) = (self.terms.name.clone(), self.terms.owner, self.granted.ends);
         let released = self.store.call(move |tables| tables.release(&name, owner, Some(seen)));
-        lost_unless(released.await? == Parting::Done(()), &self.terms.name)
+        lost_unless(released.await? == Ended::Done(()), &self.terms.name)
     }
 
     async fn detach(&mut self) -> Result<()> {

@@ -18,9 +18,9 @@ use tokio::sync::Notify;
 use super::{
     error::LocalError,
     machine::Machine,
-    process::{Life, Process, Proof},
+    process::{Liveness, Process, Proof},
     sockets::{OWNERS_MAX, PeerId, Sockets},
-    tables::{Standing, Tables, Waiting, write_proof},
+    tables::{Peer, Tables, Waiting, write_proof},
     worker::Worker,
 };
 use crate::{OwnerId, kit::mutex::Mutex, spi::BoundTo};
@@ -33,7 +33,7 @@ const WATCHED_MAX: usize = 256;
 /// The waiters of one open store, and the thread that listens for them.
 #[derive(Debug)]
 pub(super) struct Waiters {
-    standing: Standing,
+    process_info: Peer,
     sockets: Arc<Sockets>,
     peer: PeerId,
     state: Mutex<State>,
@@ -53,19 +53,19 @@ struct State {
 pub(super) struct Waiter {
     waiters: Arc<Waiters>,
     owner: OwnerId,
-    called: Arc<Notify>,
+    woken: Arc<Notify>,
 }
 
 impl Waiters {
     pub(super) fn new(sockets: Arc<Sockets>, machine: &Machine) -> Self {
         let peer = PeerId::from_bytes(*OwnerId::random().as_bytes());
         let proof = Proof::of(&BoundTo::ThisProcess, machine).as_ref().map(write_proof);
-        let standing = Standing { peer, proof };
-        Self { standing, sockets, peer, state: Mutex::default() }
+        let process_info = Peer { peer, proof };
+        Self { process_info, sockets, peer, state: Mutex::default() }
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        self.standing.clone()
+    pub(super) fn process_info(&self) -> Peer {
+        self.process_info.clone()
     }
 
     /// Registers `owner` before it joins the queue, so that no wake-up is missed.
@@ -74,19 +74,19 @@ impl Waiters {
         owner: OwnerId,
         worker: &Worker,
     ) -> Result<Waiter, LocalError> {
-        let called = Arc::new(Notify::new());
+        let woken = Arc::new(Notify::new());
         let mut state = self.state.lock();
         if !state.listening {
             self.start_listening(worker)?;
             state.listening = true;
         }
-        state.waiting.insert(owner, Arc::clone(&called));
+        state.waiting.insert(owner, Arc::clone(&woken));
         let first = state.waiting.len() == 1;
         drop(state);
         if first {
-            self.stir_listener();
+            self.wake_listener();
         }
-        Ok(Waiter { waiters: Arc::clone(self), owner, called })
+        Ok(Waiter { waiters: Arc::clone(self), owner, woken })
     }
 
     fn start_listening(self: &Arc<Self>, worker: &Worker) -> Result<(), LocalError> {
@@ -107,9 +107,9 @@ impl Waiters {
         }
         // The holder has ended since the tables were read.
         if proof.all_gone(machine) {
-            self.call_all();
+            self.wake_all();
         } else if self.watch_each(&proof.processes) {
-            self.stir_listener();
+            self.wake_listener();
         }
     }
 
@@ -121,25 +121,25 @@ impl Waiters {
             if state.watched.len() >= WATCHED_MAX || state.watched.contains_key(process) {
                 continue;
             }
-            if let Life::Alive(pidfd) = process.life() {
+            if let Liveness::Alive(pidfd) = process.liveness() {
                 state.watched.insert(*process, pidfd);
             }
         }
         state.watched.len() > before
     }
 
-    fn call(&self, owner: &OwnerId) {
-        if let Some(called) = self.state.lock().waiting.get(owner) {
-            called.notify_one();
+    fn wake(&self, owner: &OwnerId) {
+        if let Some(woken) = self.state.lock().waiting.get(owner) {
+            woken.notify_one();
         }
     }
 
-    fn call_all(&self) {
-        self.state.lock().waiting.values().for_each(|called| called.notify_one());
+    fn wake_all(&self) {
+        self.state.lock().waiting.values().for_each(|woken| woken.notify_one());
     }
 
     /// Wakes the listener with an empty message.
-    fn stir_listener(&self) {
+    fn wake_listener(&self) {
         let sent = UnixDatagram::unbound().and_then(|socket| {
             socket.set_nonblocking(true)?;
             socket.send_to(&[], self.sockets.path(self.peer))
@@ -158,15 +158,15 @@ impl Waiters {
         let listening = state.listening;
         drop(state);
         if listening {
-            self.stir_listener();
+            self.wake_listener();
             self.sockets.remove(self.peer);
         }
     }
 }
 
 impl Waiter {
-    pub(super) async fn called(&self) {
-        self.called.notified().await;
+    pub(super) async fn woken(&self) {
+        self.woken.notified().await;
     }
 }
 
@@ -200,7 +200,7 @@ impl Listener {
             let ticked = self.wait(&waiters);
             self.read(&waiters, &mut message);
             if ticked {
-                self.look_after(&waiters);
+                self.tick(&waiters);
             }
         }
     }
@@ -224,27 +224,27 @@ impl Listener {
             return ready == 0;
         }
         waiters.state.lock().watched.retain(|process, _| !ended.contains(process));
-        waiters.call_all();
+        waiters.wake_all();
         false
     }
 
     fn read(&self, waiters: &Waiters, message: &mut [u8]) {
         while let Ok(length) = self.socket.recv(message) {
             for owner in message.get(..length).unwrap_or_default().as_chunks::<16>().0 {
-                waiters.call(&OwnerId::from_bytes(*owner));
+                waiters.wake(&OwnerId::from_bytes(*owner));
             }
         }
     }
 
     /// Records a heartbeat, and reads the tables for missed wake-ups.
-    fn look_after(&self, waiters: &Arc<Waiters>) {
-        let (standing, waiters) = (waiters.standing(), Arc::downgrade(waiters));
+    fn tick(&self, waiters: &Arc<Waiters>) {
+        let (process_info, waiters) = (waiters.process_info(), Arc::downgrade(waiters));
         self.worker.send(move |tables: &mut Tables| {
-            let looked = tables.look_after(&standing)?;
+            let looked = tables.tick(&process_info)?;
             let machine = tables.machine().clone();
             Ok(move || {
                 if let Some(waiters) = waiters.upgrade() {
-                    waiters.take_note(&looked, &machine);
+                    waiters.apply_tick(&looked, &machine);
                 }
             })
         });
@@ -253,12 +253,12 @@ impl Listener {
 
 impl Waiters {
     /// Wakes the waiters whose lock is free, and those that the tables have lost, which then queue again.
-    fn take_note(&self, looked: &[Waiting], machine: &Machine) {
+    fn apply_tick(&self, looked: &[Waiting], machine: &Machine) {
         let known: HashMap<OwnerId, &Waiting> =
             looked.iter().map(|waiting| (waiting.owner, waiting)).collect();
-        for (owner, called) in &self.state.lock().waiting {
+        for (owner, woken) in &self.state.lock().waiting {
             if known.get(owner).is_none_or(|waiting| waiting.may_enter) {
-                called.notify_one();
+                woken.notify_one();
             }
         }
         for proof in looked.iter().filter_map(|waiting| waiting.proof.as_ref()) {

@@ -13,24 +13,24 @@ pub(super) const TOUCH: Duration = Duration::from_secs(60 * 60);
 const RESERVE: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(super) struct Upkeep {
+pub(super) struct Maintenance {
     /// With a shared lock, which systemd-tmpfiles heeds.
     folder: File,
     reserve_at: Instant,
     touch_at: Instant,
 }
 
-impl Upkeep {
+impl Maintenance {
     /// The caller has the turn.
     pub(super) fn begin(folder: &Folder) -> Result<Self, LocalError> {
         let now = Instant::now();
-        let mut upkeep = Self { folder: folder.open()?, reserve_at: now, touch_at: now };
-        upkeep.look_after(folder);
-        Ok(upkeep)
+        let mut maintenance = Self { folder: folder.open()?, reserve_at: now, touch_at: now };
+        maintenance.run_due(folder);
+        Ok(maintenance)
     }
 
     /// Runs the tasks that are due.
-    pub(super) fn look_after(&mut self, folder: &Folder) {
+    pub(super) fn run_due(&mut self, folder: &Folder) {
         let now = Instant::now();
         if now >= self.reserve_at {
             folder.reserve_log();

@@ -31,7 +31,7 @@ pub(super) struct Process {
 
 /// The state of a process.
 #[derive(Debug)]
-pub(super) enum Life {
+pub(super) enum Liveness {
     Gone,
     /// The descriptor becomes readable when it ends.
     Alive(OwnedFd),
@@ -74,22 +74,22 @@ impl Process {
     }
 
     fn is_gone(&self) -> bool {
-        matches!(self.life(), Life::Gone)
+        matches!(self.liveness(), Liveness::Gone)
     }
 
     /// Opens a pidfd first and reads the start time after: the descriptor pins the id.
-    pub(super) fn life(&self) -> Life {
+    pub(super) fn liveness(&self) -> Liveness {
         let Some(pid) = Pid::from_raw(self.pid) else {
-            return Life::Unknown;
+            return Liveness::Unknown;
         };
         // Without flags: kernels before 5.10 know none.
         let pidfd = match pidfd_open(pid, PidfdFlags::empty()) {
             Ok(pidfd) => pidfd,
-            Err(Errno::SRCH) => return Life::Gone,
-            Err(_) => return Life::Unknown,
+            Err(Errno::SRCH) => return Liveness::Gone,
+            Err(_) => return Liveness::Unknown,
         };
         let another = start_of(self.pid).is_some_and(|start| start != self.start);
-        if another || has_ended(&pidfd) { Life::Gone } else { Life::Alive(pidfd) }
+        if another || has_ended(&pidfd) { Liveness::Gone } else { Liveness::Alive(pidfd) }
     }
 }
 
@@ -138,7 +138,9 @@ mod tests {
         let mut child = child();
         let proof = proof(vec![child.id()], vec![]);
         assert!(!proof.all_gone(&machine));
-        let Life::Alive(pidfd) = proof.processes[0].life() else { panic!("a pidfd is expected") };
+        let Liveness::Alive(pidfd) = proof.processes[0].liveness() else {
+            panic!("a pidfd is expected")
+        };
         child.kill().unwrap();
         poll(&mut [PollFd::new(&pidfd, PollFlags::IN)], None).unwrap();
         assert!(proof.all_gone(&machine), "a zombie is gone");

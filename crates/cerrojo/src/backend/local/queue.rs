@@ -30,7 +30,7 @@ pub(super) enum Request {
 
 /// The sending side of the queue.
 #[derive(Debug)]
-pub(super) struct Entrance {
+pub(super) struct QueueSender {
     requests: Sender<Request>,
     /// Counted here, because a bounded channel initialises all its slots, which makes opening a store slow.
     waiting: Arc<AtomicUsize>,
@@ -46,7 +46,7 @@ pub(super) struct Queue {
     calls_were_served: bool,
 }
 
-pub(super) fn queue() -> (Entrance, Queue) {
+pub(super) fn queue() -> (QueueSender, Queue) {
     let (sender, receiver) = mpsc::channel();
     let waiting = Arc::new(AtomicUsize::new(0));
     let queue = Queue {
@@ -56,10 +56,10 @@ pub(super) fn queue() -> (Entrance, Queue) {
         renewals: VecDeque::new(),
         calls_were_served: false,
     };
-    (Entrance { requests: sender, waiting }, queue)
+    (QueueSender { requests: sender, waiting }, queue)
 }
 
-impl Entrance {
+impl QueueSender {
     pub(super) fn enter(&self, request: Request) -> Result<(), LocalError> {
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= REQUESTS_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
@@ -71,7 +71,7 @@ impl Entrance {
 
 impl Queue {
     /// Collects new requests. Returns whether there is work.
-    pub(super) fn look(&mut self) -> bool {
+    pub(super) fn poll(&mut self) -> bool {
         while let Ok(request) = self.requests.try_recv() {
             self.take(request);
         }
@@ -128,43 +128,43 @@ mod tests {
         Box::new(|_| None)
     }
 
-    fn enter(entrance: &Entrance, calls: usize, renewals: usize) {
-        (0..renewals).for_each(|_| entrance.enter(Request::Renewal(job())).unwrap());
-        (0..calls).for_each(|_| entrance.enter(Request::Call(job())).unwrap());
+    fn enter(queue_sender: &QueueSender, calls: usize, renewals: usize) {
+        (0..renewals).for_each(|_| queue_sender.enter(Request::Renewal(job())).unwrap());
+        (0..calls).for_each(|_| queue_sender.enter(Request::Call(job())).unwrap());
     }
 
     #[test]
     fn calls_go_first_and_take_turns_with_portions_of_renewals() {
-        let (entrance, mut queue) = queue();
-        enter(&entrance, 2 * CALLS_MAX + 3, 2 * RENEWALS_MAX + 5);
+        let (queue_sender, mut queue) = queue();
+        enter(&queue_sender, 2 * CALLS_MAX + 3, 2 * RENEWALS_MAX + 5);
         let mut sizes = vec![];
-        while queue.look() {
+        while queue.poll() {
             sizes.push(queue.batch().len());
         }
         assert_eq!(sizes, [CALLS_MAX, RENEWALS_MAX, CALLS_MAX, RENEWALS_MAX, 3, 5]);
-        enter(&entrance, 1, 0);
-        queue.look();
+        enter(&queue_sender, 1, 0);
+        queue.poll();
         assert_eq!(queue.batch().len(), 1, "nothing else was waiting");
     }
 
     #[test]
     fn one_more_than_may_wait_is_refused_until_some_are_served() {
-        let (entrance, mut queue) = queue();
-        enter(&entrance, REQUESTS_MAX, 0);
-        assert!(matches!(entrance.enter(Request::Call(job())), Err(LocalError::Overloaded)));
-        queue.look();
-        enter(&entrance, queue.batch().len(), 0);
-        assert!(matches!(entrance.enter(Request::Call(job())), Err(LocalError::Overloaded)));
+        let (queue_sender, mut queue) = queue();
+        enter(&queue_sender, REQUESTS_MAX, 0);
+        assert!(matches!(queue_sender.enter(Request::Call(job())), Err(LocalError::Overloaded)));
+        queue.poll();
+        enter(&queue_sender, queue.batch().len(), 0);
+        assert!(matches!(queue_sender.enter(Request::Call(job())), Err(LocalError::Overloaded)));
     }
 
     #[test]
-    fn what_came_before_the_end_is_served() {
-        let (entrance, mut queue) = queue();
-        enter(&entrance, 1, 1);
-        drop(entrance);
-        assert!(queue.look());
+    fn requests_from_before_the_close_are_served() {
+        let (queue_sender, mut queue) = queue();
+        enter(&queue_sender, 1, 1);
+        drop(queue_sender);
+        assert!(queue.poll());
         assert_eq!((queue.batch().len(), queue.batch().len()), (1, 1));
-        assert!(!queue.look());
+        assert!(!queue.poll());
         assert_eq!(queue.wait(Duration::ZERO), Err(RecvTimeoutError::Disconnected));
     }
 }

@@ -77,12 +77,12 @@ impl Sockets {
 
 /// Sends wake-ups.
 #[derive(Debug)]
-pub(super) struct Caller {
+pub(super) struct Waker {
     sockets: Arc<Sockets>,
     socket: UnixDatagram,
 }
 
-impl Caller {
+impl Waker {
     pub(super) fn new(sockets: Arc<Sockets>) -> Result<Self, LocalError> {
         let socket = UnixDatagram::unbound().and_then(|socket| {
             socket.set_nonblocking(true)?;
@@ -93,7 +93,7 @@ impl Caller {
     }
 
     /// Sends the wake-ups. Returns the processes that cannot be reached, which have gone.
-    pub(super) fn tell(&self, wakes: &[Wake]) -> Vec<PeerId> {
+    pub(super) fn wake(&self, wakes: &[Wake]) -> Vec<PeerId> {
         let mut by_peer: HashMap<PeerId, Vec<u8>> = HashMap::new();
         for wake in wakes {
             by_peer.entry(wake.peer).or_default().extend_from_slice(wake.owner.as_bytes());

@@ -8,35 +8,35 @@ use std::{
 use crate::clock::Instant;
 
 /// The longest spin.
-const LOOK: Duration = Duration::from_micros(100);
+const SPIN_MAX: Duration = Duration::from_micros(100);
 /// How many spins are skipped after one that failed, and at the start. Spinning is a waste on a busy machine, and in a
 /// short program.
-const PAUSE: u32 = 7;
+const SKIPS: u32 = 7;
 
 /// Spins for an answer, and learns whether that pays.
 #[derive(Debug)]
 pub(super) struct Spin {
-    left_out: AtomicU32,
+    skips: AtomicU32,
 }
 
 impl Default for Spin {
     fn default() -> Self {
-        Self { left_out: AtomicU32::new(PAUSE) }
+        Self { skips: AtomicU32::new(SKIPS) }
     }
 }
 
 impl Spin {
-    /// Polls for up to [`LOOK`], unless this spin is skipped.
-    pub(super) fn find<T>(&self, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    /// Polls for up to [`SPIN_MAX`], unless this spin is skipped.
+    pub(super) fn find<T>(&self, mut poll: impl FnMut() -> Option<T>) -> Option<T> {
         // A race on the counter costs one spin more or less.
-        let left_out = self.left_out.load(Ordering::Relaxed);
-        if left_out > 0 {
-            self.left_out.store(left_out - 1, Ordering::Relaxed);
+        let skips = self.skips.load(Ordering::Relaxed);
+        if skips > 0 {
+            self.skips.store(skips - 1, Ordering::Relaxed);
             return None;
         }
-        let until = Instant::now() + LOOK;
+        let until = Instant::now() + SPIN_MAX;
         loop {
-            if let Some(found) = look() {
+            if let Some(found) = poll() {
                 return Some(found);
             }
             if Instant::now() >= until {
@@ -44,7 +44,7 @@ impl Spin {
             }
             std::hint::spin_loop();
         }
-        self.left_out.store(PAUSE, Ordering::Relaxed);
+        self.skips.store(SKIPS, Ordering::Relaxed);
         None
     }
 }
@@ -54,10 +54,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn looks_pause_at_first_and_after_one_in_vain() {
+    fn spins_are_skipped_at_first_and_after_a_failure() {
         let spin = Spin::default();
         for _ in 0..2 {
-            for _ in 0..PAUSE {
+            for _ in 0..SKIPS {
                 assert_eq!(spin.find(|| Some(7)), None, "left out");
             }
             assert_eq!(spin.find(|| Some(7)), Some(7));

@@ -18,6 +18,6 @@ mod tokens;
 mod waiters;
 
 pub(super) use batch::Tables;
-pub(super) use leases::{Ask, Granted, Parting};
-pub(super) use record::{Held, nanos, write_identity, write_proof};
-pub(super) use waiters::{Standing, Waiting};
+pub(super) use leases::{Acquire, Ended, Granted};
+pub(super) use record::{Conflict, nanos, write_identity, write_proof};
+pub(super) use waiters::{Peer, Waiting};

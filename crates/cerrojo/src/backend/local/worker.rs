@@ -12,11 +12,11 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::{
-    database::Desk,
+    database::Database,
     error::{LocalError, Outcome},
     folder::Folder,
     machine::Machine,
-    queue::{self, BatchOutcome, Entrance, Job, Request},
+    queue::{self, BatchOutcome, Job, QueueSender, Request},
     sockets::Sockets,
     spin::Spin,
     tables::Tables,
@@ -34,32 +34,32 @@ const CLOSING_MAX: Duration = Duration::from_secs(1);
 /// Sends requests to the thread, which ends when the last of these is dropped.
 #[derive(Debug)]
 pub(super) struct Worker {
-    line: Arc<Line>,
+    channel: Arc<Channel>,
     /// Dropped after the channel, whose end stops the thread.
     _thread: Thread,
 }
 
 /// Sends requests as long as the store is open elsewhere.
 #[derive(Clone, Debug)]
-pub(super) struct WeakWorker(std::sync::Weak<Line>);
+pub(super) struct WeakWorker(std::sync::Weak<Channel>);
 
 /// The channel to the thread.
 #[derive(Debug)]
-struct Line {
-    entrance: Entrance,
+struct Channel {
+    queue_sender: QueueSender,
     /// How many callers wait for an answer.
     callers: AtomicUsize,
     spin: Spin,
-    home: Home,
+    parent: ParentProcess,
 }
 
 /// The process that has the thread.
 #[derive(Clone, Copy, Debug)]
-struct Home(u32);
+struct ParentProcess(u32);
 
-impl Home {
+impl ParentProcess {
     /// Whether this process was forked from it.
-    fn is_elsewhere(self) -> bool {
+    fn is_forked(self) -> bool {
         std::process::id() != self.0
     }
 }
@@ -67,7 +67,7 @@ impl Home {
 /// The thread. When this is dropped, it has ended.
 #[derive(Debug)]
 struct Thread {
-    home: Home,
+    parent: ParentProcess,
     /// Closed by its end.
     runs: Mutex<Receiver<()>>,
 }
@@ -75,7 +75,7 @@ struct Thread {
 /// A process that is forked while one of its threads is in SQLite has SQLite's mutexes locked for good.
 impl Drop for Thread {
     fn drop(&mut self) {
-        if !self.home.is_elsewhere() {
+        if !self.parent.is_forked() {
             let runs = self.runs.lock();
             // Closed, or not yet.
             let _ = runs.recv_timeout(CLOSING_MAX);
@@ -133,17 +133,17 @@ impl Worker {
         machine: Machine,
         sockets: Arc<Sockets>,
     ) -> Outcome<(Self, StoreId)> {
-        let (entrance, queue) = queue::queue();
+        let (queue_sender, queue) = queue::queue();
         let (opened, answer) = oneshot::channel();
         let (running, runs) = sync_channel(0);
         let path = folder.path().to_owned();
         let thread = std::thread::Builder::new().name("cerrojo-local".into());
         let spawned = thread.spawn(move || {
             let _running: SyncSender<()> = running;
-            match Desk::open(folder, machine, sockets) {
-                Ok(desk) => {
-                    drop(opened.send(Ok(desk.store_id())));
-                    desk.serve(queue);
+            match Database::open(folder, machine, sockets) {
+                Ok(database) => {
+                    drop(opened.send(Ok(database.store_id())));
+                    database.serve(queue);
                 }
                 Err(error) => drop(opened.send(Err(error))),
             }
@@ -153,10 +153,11 @@ impl Worker {
         let store_id = answer
             .map_err(|_| LocalError::NoAnswer { limit: CALL_LIMIT, started: false })?
             .map_err(|_| LocalError::WorkerEnded)??;
-        let home = Home(std::process::id());
-        let line = Line { entrance, callers: AtomicUsize::new(0), spin: Spin::default(), home };
-        let thread = Thread { home, runs: Mutex::new(runs) };
-        Ok((Self { line: Arc::new(line), _thread: thread }, store_id))
+        let parent = ParentProcess(std::process::id());
+        let channel =
+            Channel { queue_sender, callers: AtomicUsize::new(0), spin: Spin::default(), parent };
+        let thread = Thread { parent, runs: Mutex::new(runs) };
+        Ok((Self { channel: Arc::new(channel), _thread: thread }, store_id))
     }
 
     /// One request: done whole or not at all, and answered once it is committed.
@@ -185,15 +186,15 @@ impl Worker {
         let progress = Arc::new(Progress::new());
         let abandon = OnDrop::new(|| progress.abandon());
         let (reply, mut answer) = oneshot::channel();
-        let alone = self.line.callers.fetch_add(1, Ordering::Relaxed) == 0;
+        let alone = self.channel.callers.fetch_add(1, Ordering::Relaxed) == 0;
         let _counted = OnDrop::new(|| {
-            self.line.callers.fetch_sub(1, Ordering::Relaxed);
+            self.channel.callers.fetch_sub(1, Ordering::Relaxed);
         });
         let request = request(job(Arc::clone(&progress), step, reply));
         // A keeper that spun for each renewal would send them one by one.
-        let looks = alone && matches!(request, Request::Call(_));
-        self.line.enqueue(request)?;
-        if looks && let Some(answer) = self.line.spin.find(|| answer.try_recv().ok()) {
+        let spins = alone && matches!(request, Request::Call(_));
+        self.channel.enqueue(request)?;
+        if spins && let Some(answer) = self.channel.spin.find(|| answer.try_recv().ok()) {
             return answer;
         }
         let answer = clock::within(CALL_LIMIT, answer).await;
@@ -210,20 +211,20 @@ impl Worker {
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<F> + Send + 'static,
     ) {
-        self.line.send(step);
+        self.channel.send(step);
     }
 
     /// Whether this process was forked from the one that opened the store: nobody serves its requests.
     pub(super) fn is_inherited(&self) -> bool {
-        self.line.home.is_elsewhere()
+        self.channel.parent.is_forked()
     }
 
     pub(super) fn downgrade(&self) -> WeakWorker {
-        WeakWorker(Arc::downgrade(&self.line))
+        WeakWorker(Arc::downgrade(&self.channel))
     }
 }
 
-impl Line {
+impl Channel {
     fn send<F: FnOnce() + Send + 'static>(
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<F> + Send + 'static,
@@ -234,10 +235,10 @@ impl Line {
     }
 
     fn enqueue(&self, request: Request) -> Outcome<()> {
-        if self.home.is_elsewhere() {
+        if self.parent.is_forked() {
             return Err(LocalError::Forked);
         }
-        self.entrance.enter(request)
+        self.queue_sender.enter(request)
     }
 }
 
@@ -247,8 +248,8 @@ impl WeakWorker {
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<F> + Send + 'static,
     ) {
-        if let Some(line) = self.0.upgrade() {
-            line.send(step);
+        if let Some(channel) = self.0.upgrade() {
+            channel.send(step);
         }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) enum Answer {
     /// The lease has another end than the request named. Nothing was done.
     Renewed(Held),
     Released,
-    Gone(Present),
+    Gone(CurrentHolder),
     /// Another transaction holds the row: retry.
     Busy,
     /// It reached the store after its time limit, or its clock has jumped: nothing was done, ask again.
@@ -34,11 +34,11 @@ pub(crate) enum Answer {
 
 /// The current holder of a lock that the request's owner does not hold.
 #[derive(Clone, Debug)]
-pub(crate) enum Present {
+pub(crate) enum CurrentHolder {
     Holder(Held),
     Nobody,
     /// Stores that an earlier version has made do not say it.
-    Untold,
+    Unknown,
 }
 
 /// The holder, as the store reports it.
@@ -111,8 +111,8 @@ pub(crate) fn of_batch(row: &Row) -> Result<Vec<(usize, Answer)>, PgError> {
     let columns = requests.into_iter().zip(outcomes).zip(tokens.into_iter().zip(held));
     columns
         .map(|((request, outcome), (token, held))| {
-            let place = usize::try_from(request - 1).map_err(|_| wrong("a request"))?;
-            Ok((place, answer(&outcome, token, held.as_deref())?))
+            let index = usize::try_from(request - 1).map_err(|_| wrong("a request"))?;
+            Ok((index, answer(&outcome, token, held.as_deref())?))
         })
         .collect()
 }
@@ -130,9 +130,9 @@ pub(crate) fn answer(
         ("held", Some(held)) => Answer::Held(Held::of_json(held)?),
         ("renewed", Some(held)) => Answer::Renewed(Held::of_json(held)?),
         ("released", _) => Answer::Released,
-        ("gone", None) => Answer::Gone(Present::Untold),
-        ("gone", Some("null")) => Answer::Gone(Present::Nobody),
-        ("gone", Some(held)) => Answer::Gone(Present::Holder(Held::of_json(held)?)),
+        ("gone", None) => Answer::Gone(CurrentHolder::Unknown),
+        ("gone", Some("null")) => Answer::Gone(CurrentHolder::Nobody),
+        ("gone", Some(held)) => Answer::Gone(CurrentHolder::Holder(Held::of_json(held)?)),
         ("busy", _) => Answer::Busy,
         ("late", _) => Answer::Late,
         _ => return Err(wrong(outcome)),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_store_says_is_an_error() {
+    fn an_unexpected_answer_is_an_error() {
         for (outcome, token, held) in [
             ("granted", None, None),
             ("granted", Some(0), None),

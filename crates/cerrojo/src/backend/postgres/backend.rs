@@ -3,11 +3,11 @@
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
-    answer::{Answer, Granted, Held, Present},
-    client::{BUSY, Inner},
+    answer::{Answer, CurrentHolder, Granted, Held},
+    client::{BUSY, PgClient},
     config::Config,
     lease::PostgresLease,
-    worker::batch::What,
+    worker::batch::Operation,
 };
 use crate::{
     FencedGrant, LockName, OwnerId, Result, Ttl,
@@ -15,25 +15,25 @@ use crate::{
     kit::{
         error::{At, StoreError},
         lease::Terms,
-        waiters::Yours,
+        waiters::HandOver,
     },
     runtime::backoff::Backoff,
     spi::{Acquired, Backend, Refusal, Request},
 };
 
 /// How long a request that does not wait retries while another transaction holds the row.
-const BUSY_PATIENCE: Duration = Duration::from_secs(1);
+const BUSY_LIMIT: Duration = Duration::from_secs(1);
 
 /// Locks in one PostgreSQL database. Clones share three connections.
 #[derive(Clone, Debug)]
 pub struct Postgres {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<PgClient>,
 }
 
 impl Postgres {
     pub(super) async fn open(config: Config) -> Result<Self> {
-        let inner = Inner::new(config);
-        inner.workers.connect().await.at(&inner.place)?;
+        let inner = PgClient::new(config);
+        inner.workers.connect().await.at(&inner.endpoint)?;
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -44,8 +44,8 @@ impl Postgres {
     ) -> Result<(Instant, Answer)> {
         let asked = Instant::now();
         let (ttl, identity) = (request.ttl(), Arc::clone(request.identity()));
-        let what = What::Acquire { ttl, identity, channel, asked };
-        Ok((asked, self.inner.ask(request.name(), request.owner(), what).await?))
+        let operation = Operation::Acquire { ttl, identity, channel, asked };
+        Ok((asked, self.inner.ask(request.name(), request.owner(), operation).await?))
     }
 
     fn lease(&self, terms: Terms, Granted { number, ends_us }: Granted) -> Result<PostgresLease> {
@@ -63,14 +63,14 @@ impl Postgres {
     }
 
     async fn try_once(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
-        let end = Instant::now() + BUSY_PATIENCE;
+        let end = Instant::now() + BUSY_LIMIT;
         let mut backoff = Backoff::default();
         loop {
             match self.attempt(request, None).await? {
                 (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
                 (_, Answer::Held(held)) => return Ok(refused(request, &held)),
                 _ if Instant::now() >= end => {
-                    return Err(self.inner.busy(request.name()).await.at(&self.inner.place));
+                    return Err(self.inner.busy(request.name()).await.at(&self.inner.endpoint));
                 }
                 _ => clock::sleep(backoff.next(BUSY)).await,
             }
@@ -78,12 +78,12 @@ impl Postgres {
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
-    async fn wait_in_line(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
-        let Inner { waiters, ears, .. } = &*self.inner;
-        let mut place = None;
+    async fn wait_in_queue(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
+        let PgClient { waiters, listener, .. } = &*self.inner;
+        let mut waiter = None;
         let mut backoff = Backoff::default();
         loop {
-            let channel = ears.channel();
+            let channel = listener.channel();
             let (asked, held) = match self.attempt(request, Some(channel.clone())).await? {
                 (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
                 (asked, Answer::Held(held)) => (asked, held),
@@ -93,26 +93,26 @@ impl Postgres {
                 _ => return self.busy_to_the_end(request).await,
             };
             backoff = Backoff::default();
-            let place =
-                place.get_or_insert_with(|| waiters.enter(request.owner().to_hex().into_bytes()));
+            let waiter = waiter
+                .get_or_insert_with(|| waiters.register(request.owner().to_hex().into_bytes()));
             // If the channel has changed, notifications may have been missed.
-            let is_deaf = channel != ears.channel();
-            place.ask_again_in(match is_deaf {
+            let may_have_missed = channel != listener.channel();
+            waiter.ask_again_in(match may_have_missed {
                 true => Duration::ZERO,
-                false => ears.ask_again_in(held.ask_again_in()),
+                false => listener.ask_again_in(held.ask_again_in()),
             });
-            match request.while_waiting(place.due()).await {
-                Some(Some(yours)) => match self.handed_over(request, yours, asked)? {
+            match request.while_waiting(waiter.due()).await {
+                Some(Some(hand_over)) => match self.handed_over(request, hand_over, asked)? {
                     Some(lease) => return Ok(Acquired::Granted(lease)),
-                    None => place.listen(),
+                    None => waiter.reset(),
                 },
-                Some(None) => place.listen(),
+                Some(None) => waiter.reset(),
                 None => {
                     // It may have changed hands since it was last asked for.
                     return Ok(match self.leave(request).await {
-                        Present::Holder(holder) => refused(request, &holder),
-                        Present::Nobody => Acquired::Refused(Refusal::default()),
-                        Present::Untold => refused(request, &held),
+                        CurrentHolder::Holder(holder) => refused(request, &holder),
+                        CurrentHolder::Nobody => Acquired::Refused(Refusal::default()),
+                        CurrentHolder::Unknown => refused(request, &held),
                     });
                 }
             }
@@ -123,16 +123,16 @@ impl Postgres {
     fn handed_over(
         &self,
         request: &Request,
-        yours: Yours,
+        hand_over: HandOver,
         asked: Instant,
     ) -> Result<Option<PostgresLease>> {
-        if yours.asked < asked {
+        if hand_over.asked < asked {
             return Ok(None);
         }
-        let Some(number) = yours.number.and_then(NonZeroU64::new) else {
+        let Some(number) = hand_over.number.and_then(NonZeroU64::new) else {
             return Ok(None);
         };
-        self.lease(yours.terms(request), Granted { number, ends_us: None }).map(Some)
+        self.lease(hand_over.terms(request), Granted { number, ends_us: None }).map(Some)
     }
 
     /// Waiting is over, and another transaction still holds the row.
@@ -141,18 +141,18 @@ impl Postgres {
         if request.is_cancelled() {
             return Ok(Acquired::Refused(Refusal::default()));
         }
-        Err(self.inner.busy(request.name()).await.at(&self.inner.place))
+        Err(self.inner.busy(request.name()).await.at(&self.inner.endpoint))
     }
 
     /// Leaves the queue and returns the holder. If that fails, the entry or a provisional grant expires by itself.
-    async fn leave(&self, request: &Request) -> Present {
+    async fn leave(&self, request: &Request) -> CurrentHolder {
         match self.inner.release_whole(request.name(), request.owner(), None).await {
             Ok(Answer::Gone(present)) => present,
             // The lock was ours for a moment, and has been passed on.
-            Ok(_) => Present::Nobody,
+            Ok(_) => CurrentHolder::Nobody,
             Err(error) => {
                 tell!(debug, lock = %request.name(), %error, "could not leave the line");
-                Present::Untold
+                CurrentHolder::Unknown
             }
         }
     }
@@ -172,7 +172,7 @@ impl Backend for Postgres {
     async fn acquire(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
         if request.is_waiting() {
             // Boxed, to keep the future small for requests that do not wait.
-            return Box::pin(self.wait_in_line(request)).await;
+            return Box::pin(self.wait_in_queue(request)).await;
         }
         self.try_once(request).await
     }
@@ -183,7 +183,7 @@ impl Backend for Postgres {
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         // No lease ends at 0, so the first attempt only reads the real end.
-        let unseen = self.inner.workers.tells_ends().then_some(0);
+        let unseen = self.inner.workers.reports_ends().then_some(0);
         self.inner.release(name, owner, unseen).await
     }
 
@@ -192,7 +192,7 @@ impl Backend for Postgres {
     }
 
     async fn close(&self) {
-        self.inner.workers.rest().await;
+        self.inner.workers.drain().await;
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<PostgresLease> {

@@ -87,7 +87,7 @@ impl Builder {
         })
     }
 
-    /// Where the password comes from, asked anew for each connection: for one that is rotated, or a token that expires.
+    /// A function that gives the password for each new connection: for rotating passwords and expiring tokens.
     ///
     /// `source` must return at once, as from memory or a small file. Refresh a password from the network in a task of
     /// your own.

@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     answer::{Answer, Granted},
-    config::{Config, place},
+    config::{Config, endpoint},
     error::PgError,
-    listener::Ears,
+    listener::Listener,
     worker::{
         Workers,
-        batch::{Ask, What},
+        batch::{Call, Operation},
     },
 };
 use crate::{
@@ -32,23 +32,23 @@ pub(super) const BUSY: Pauses = Pauses::millis(5, 100);
 
 /// The state that all leases and waiters of a store share.
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct PgClient {
     /// The server and the table as messages name them.
-    pub(super) place: String,
+    pub(super) endpoint: String,
     pub(super) names: Names,
     pub(super) workers: Arc<Workers>,
     pub(super) waiters: Arc<Waiters>,
-    pub(super) ears: Ears,
+    pub(super) listener: Listener,
     pub(super) call_limit: Duration,
 }
 
-impl Inner {
+impl PgClient {
     pub(super) fn new(config: Config) -> Self {
         let waiters = Arc::new(Waiters::default());
         let workers = Arc::new(Workers::new(config.clone()));
         Self {
-            place: place(&config),
-            ears: Ears::new(&config, Arc::clone(&waiters), &workers),
+            endpoint: endpoint(&config),
+            listener: Listener::new(&config, Arc::clone(&waiters), &workers),
             names: config.names,
             workers,
             waiters,
@@ -56,16 +56,21 @@ impl Inner {
         }
     }
 
-    pub(super) async fn ask(&self, name: &LockName, owner: OwnerId, what: What) -> Result<Answer> {
-        let ask = Ask { name: name.clone(), owner, what };
-        self.workers.ask(ask, self.call_limit).await.at(&self.place)
+    pub(super) async fn ask(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        operation: Operation,
+    ) -> Result<Answer> {
+        let ask = Call { name: name.clone(), owner, operation };
+        self.workers.ask(ask, self.call_limit).await.at(&self.endpoint)
     }
 
     /// Retries while the row is busy, within `limit`. The last attempt also has time for its answer: a timeout closes
     /// the connection, and fails other requests too.
     async fn ask_until_free(
         &self,
-        ask: Ask,
+        ask: Call,
         limit: Duration,
     ) -> std::result::Result<Answer, PgError> {
         let end = Instant::now() + limit;
@@ -94,9 +99,9 @@ impl Inner {
         ttl: Ttl,
         limit: Duration,
     ) -> Result<(Granted, Instant)> {
-        let ask = Ask { name: name.clone(), owner, what: What::Renew { ttl } };
+        let ask = Call { name: name.clone(), owner, operation: Operation::Renew { ttl } };
         let counted_from = Instant::now();
-        match self.ask_until_free(ask, limit).await.at(&self.place)? {
+        match self.ask_until_free(ask, limit).await.at(&self.endpoint)? {
             Answer::Granted(granted) => Ok((granted, counted_from)),
             _ => Err(not_held(name)),
         }
@@ -134,12 +139,12 @@ impl Inner {
         owner: OwnerId,
         ends_us: Option<i64>,
     ) -> Result<Answer> {
-        let ask = Ask { name: name.clone(), owner, what: What::Release { ends_us } };
+        let ask = Call { name: name.clone(), owner, operation: Operation::Release { ends_us } };
         let answer = self.ask_until_free(ask, self.call_limit).await;
-        answer.at(&self.place)
+        answer.at(&self.endpoint)
     }
 
     pub(super) fn store(&self) -> Result<StoreId> {
-        self.workers.store().ok_or_else(|| PgError::Closed.at(&self.place))
+        self.workers.store().ok_or_else(|| PgError::Closed.at(&self.endpoint))
     }
 }

@@ -50,7 +50,7 @@ impl Config {
     /// One configuration for each host, with the current password.
     pub(crate) fn servers(&self) -> std::result::Result<Vec<tokio_postgres::Config>, PgError> {
         let mut servers = hosts::each(&self.server, self.tls.mode);
-        self.password.tell(&mut servers)?;
+        self.password.apply(&mut servers)?;
         Ok(servers)
     }
 
@@ -74,7 +74,7 @@ impl Config {
 }
 
 /// The servers and the table, for messages. Has no login.
-pub(crate) fn place(config: &Config) -> String {
+pub(crate) fn endpoint(config: &Config) -> String {
     let server = &config.server;
     let ports = server.get_ports();
     let hosts: Vec<_> = server

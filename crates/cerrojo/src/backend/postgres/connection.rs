@@ -15,7 +15,7 @@ use std::{
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio_postgres::{
-    AsyncMessage, Client, Connection, Row, Socket, Statement,
+    AsyncMessage, Client, Row, Socket, Statement,
     config::SslMode,
     error::SqlState,
     tls::MakeTlsConnect,
@@ -23,10 +23,10 @@ use tokio_postgres::{
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use self::prepared::Repeated;
+use self::prepared::CachedStatement;
 use super::{
     config::Config,
-    error::{PgError, is_of_tls, outcome},
+    error::{PgError, is_tls_error, outcome},
     tls::Mode,
 };
 use crate::clock::{self, Instant};
@@ -40,10 +40,10 @@ type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
 pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
 /// One connection. It has no task: it makes progress only while one of its methods is awaited.
-pub(crate) struct Wire {
+pub(crate) struct Connection {
     client: Client,
-    connection: Connection<Socket, Stream>,
-    heard: Heard,
+    driver: tokio_postgres::Connection<Socket, Stream>,
+    inbox: Inbox,
     tls: MakeRustlsConnect,
     /// Of the server's WAL; 0 for a standby.
     pub(crate) timeline: i64,
@@ -54,24 +54,24 @@ pub(crate) struct Wire {
 }
 
 /// Receives the server's notices and notifications.
-struct Heard {
-    ear: Ear,
+struct Inbox {
+    handler: MessageHandler,
     /// Whether a commit of the last call may be on no standby.
     is_unconfirmed: bool,
 }
 
-impl Heard {
-    fn hear(&mut self, message: AsyncMessage) {
+impl Inbox {
+    fn receive(&mut self, message: AsyncMessage) {
         self.is_unconfirmed |=
             matches!(&message, AsyncMessage::Notice(notice) if outcome::is_unconfirmed(notice));
-        (self.ear)(message);
+        (self.handler)(message);
     }
 }
 
 /// Handles the server's asynchronous messages.
-pub(crate) type Ear = Box<dyn FnMut(AsyncMessage) + Send>;
+pub(crate) type MessageHandler = Box<dyn FnMut(AsyncMessage) + Send>;
 
-impl Wire {
+impl Connection {
     /// Connects within the time limit. Among several writable servers it takes the one with the newest timeline: the
     /// others are old primaries. After the first success, the rest have `others` to answer.
     pub(crate) async fn dial(config: &Config, others: Duration) -> Result<Self, PgError> {
@@ -94,15 +94,15 @@ impl Wire {
         mode: Mode,
         tls: &MakeRustlsConnect,
     ) -> Result<Self, PgError> {
-        let (client, connection) = connect_by(server, mode, tls).await.map_err(PgError::Dial)?;
-        let heard = Heard { ear: Box::new(|_| {}), is_unconfirmed: false };
+        let (client, driver) = connect_by(server, mode, tls).await.map_err(PgError::Dial)?;
+        let inbox = Inbox { handler: Box::new(|_| {}), is_unconfirmed: false };
         let tls = tls.clone();
-        let mut wire =
-            Self { client, connection, heard, tls, timeline: 0, is_direct: false, is_over: false };
+        let mut connection =
+            Self { client, driver, inbox, tls, timeline: 0, is_direct: false, is_over: false };
         // The caller sets the time limit.
-        let told = wire.drive(Instant::from_nanos(u64::MAX), timeline).await?;
-        (wire.timeline, wire.is_direct) = told;
-        Ok(wire)
+        let server_state = connection.drive(Instant::from_nanos(u64::MAX), timeline).await?;
+        (connection.timeline, connection.is_direct) = server_state;
+        Ok(connection)
     }
 
     /// Runs `work` until `end`. After an error of the connection itself, the connection is unusable.
@@ -115,18 +115,18 @@ impl Wire {
         F: Future<Output = Result<T, PgError>>,
     {
         let start = Instant::now();
-        self.heard.is_unconfirmed = false;
+        self.inbox.is_unconfirmed = false;
         let mut work = pin!(work(&self.client));
         let both = poll_fn(|cx| {
             // First read, then poll the work, then write.
-            let cut = poll_connection(&mut self.connection, cx, &mut self.heard);
+            let cut = poll_connection(&mut self.driver, cx, &mut self.inbox);
             if let Poll::Ready(answer) = work.as_mut().poll(cx) {
                 return Poll::Ready(answer);
             }
             if let Poll::Ready(error) = cut {
                 return Poll::Ready(Err(error));
             }
-            match poll_connection(&mut self.connection, cx, &mut self.heard) {
+            match poll_connection(&mut self.driver, cx, &mut self.inbox) {
                 Poll::Ready(error) => match work.as_mut().poll(cx) {
                     Poll::Ready(answer) => Poll::Ready(answer),
                     Poll::Pending => Poll::Ready(Err(error)),
@@ -138,7 +138,7 @@ impl Wire {
         let answer = answer.unwrap_or(Err(PgError::NoAnswer(end.since(start))));
         self.is_over |= answer.as_ref().is_err_and(PgError::is_end);
         let answer = answer?;
-        if self.heard.is_unconfirmed { Err(PgError::Unconfirmed) } else { Ok(answer) }
+        if self.inbox.is_unconfirmed { Err(PgError::Unconfirmed) } else { Ok(answer) }
     }
 
     /// Rows, in one round trip and without a named statement.
@@ -158,15 +158,15 @@ impl Wire {
     pub(crate) async fn repeat(
         &mut self,
         end: Instant,
-        repeated: &mut Repeated,
+        cached: &mut CachedStatement,
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Row>, PgError> {
-        let Some(prepared) = &repeated.prepared else {
-            if !(self.is_direct && repeated.is_worth_preparing()) {
-                return self.query(end, &repeated.text, parameters).await;
+        let Some(prepared) = &cached.prepared else {
+            if !(self.is_direct && cached.is_worth_preparing()) {
+                return self.query(end, &cached.text, parameters).await;
             }
-            let (rows, prepared) = self.query_and_prepare(end, &repeated.text, parameters).await?;
-            repeated.prepared = prepared;
+            let (rows, prepared) = self.query_and_prepare(end, &cached.text, parameters).await?;
+            cached.prepared = prepared;
             return Ok(rows);
         };
         let values: Vec<_> = parameters.iter().map(|(value, _)| *value).collect();
@@ -176,7 +176,7 @@ impl Wire {
         .await
     }
 
-    /// In one flight, so that it takes no longer than the query alone.
+    /// In one round trip, so that it takes no longer than the query alone.
     async fn query_and_prepare(
         &mut self,
         end: Instant,
@@ -202,23 +202,23 @@ impl Wire {
         .await
     }
 
-    pub(crate) fn hear_with(&mut self, ear: Ear) {
-        self.heard.ear = ear;
+    pub(crate) fn set_handler(&mut self, handler: MessageHandler) {
+        self.inbox.handler = handler;
     }
 
     /// Receives messages until the connection breaks. Cancel safe.
-    pub(crate) async fn hear(&mut self) -> PgError {
-        poll_fn(|cx| poll_connection(&mut self.connection, cx, &mut self.heard)).await
+    pub(crate) async fn receive(&mut self) -> PgError {
+        poll_fn(|cx| poll_connection(&mut self.driver, cx, &mut self.inbox)).await
     }
 
     /// Closes cleanly once all requests are answered. Returns how the connection ended.
     pub(crate) async fn closed(self) -> PgError {
-        let Self { client, mut connection, mut heard, is_over, .. } = self;
+        let Self { client, mut driver, mut inbox, is_over, .. } = self;
         if is_over {
             return PgError::Closed;
         }
         drop(client);
-        poll_fn(|cx| poll_connection(&mut connection, cx, &mut heard)).await
+        poll_fn(|cx| poll_connection(&mut driver, cx, &mut inbox)).await
     }
 
     /// Sends a cancel request for the running statement, except through a pooler.
@@ -238,14 +238,14 @@ async fn connect_by(
     server: &tokio_postgres::Config,
     mode: Mode,
     tls: &MakeRustlsConnect,
-) -> Result<(Client, Connection<Socket, Stream>), tokio_postgres::Error> {
+) -> Result<(Client, tokio_postgres::Connection<Socket, Stream>), tokio_postgres::Error> {
     let first = match server.connect(tls.clone()).await {
         Err(error) => error,
         connected => return connected,
     };
     let other = match (mode, server.get_ssl_mode()) {
         (Mode::Allow, _) if is_shut_out(&first) => SslMode::Require,
-        (Mode::Prefer, SslMode::Prefer) if is_shut_out(&first) || is_of_tls(&first) => {
+        (Mode::Prefer, SslMode::Prefer) if is_shut_out(&first) || is_tls_error(&first) => {
             SslMode::Disable
         }
         _ => return Err(first),
@@ -253,13 +253,16 @@ async fn connect_by(
     tell!(debug, error = %first, "connecting again, with TLS instead of without or the other way round");
     match server.clone().ssl_mode(other).connect(tls.clone()).await {
         // The fallback was refused too, so the first error is more useful.
-        Err(second) if is_shut_out(&second) || is_of_tls(&second) => Err(first),
+        Err(second) if is_shut_out(&second) || is_tls_error(&second) => Err(first),
         connected => connected,
     }
 }
 
 /// The newer of two connections, or the later of two failures.
-fn newer(one: Result<Wire, PgError>, other: Result<Wire, PgError>) -> Result<Wire, PgError> {
+fn newer(
+    one: Result<Connection, PgError>,
+    other: Result<Connection, PgError>,
+) -> Result<Connection, PgError> {
     match (one, other) {
         (Ok(one), Ok(other)) if one.timeline < other.timeline => Ok(other),
         (Ok(one), _) => Ok(one),
@@ -269,14 +272,14 @@ fn newer(one: Result<Wire, PgError>, other: Result<Wire, PgError>) -> Result<Wir
 
 /// Ready when the connection is cut.
 fn poll_connection(
-    connection: &mut Connection<Socket, Stream>,
+    driver: &mut tokio_postgres::Connection<Socket, Stream>,
     cx: &mut std::task::Context<'_>,
-    heard: &mut Heard,
+    inbox: &mut Inbox,
 ) -> Poll<PgError> {
     loop {
-        match connection.poll_message(cx) {
+        match driver.poll_message(cx) {
             Poll::Pending => return Poll::Pending,
-            Poll::Ready(Some(Ok(message))) => heard.hear(message),
+            Poll::Ready(Some(Ok(message))) => inbox.receive(message),
             Poll::Ready(Some(Err(error))) => return Poll::Ready(PgError::Call(error)),
             Poll::Ready(None) => return Poll::Ready(PgError::Closed),
         }

@@ -1,4 +1,4 @@
-//! What can go wrong with a server, and what that means to a caller.
+//! The errors of this store, and their kinds.
 
 pub(super) mod outcome;
 
@@ -24,7 +24,7 @@ pub(crate) enum PgError {
     NoRoots,
     #[error("TLS cannot be set up: {0}")]
     Tls(#[source] rustls::Error),
-    #[error("cannot connect{}", said(.0))]
+    #[error("cannot connect{}", detail(.0))]
     Dial(#[source] tokio_postgres::Error),
     #[error("no connection within {0:?}")]
     DialTooSlow(Duration),
@@ -34,13 +34,13 @@ pub(crate) enum PgError {
     NoPassword(#[source] Box<dyn StdError + Send + Sync>),
     /// A login that worked before: passwords are rotated, and the new one does not arrive everywhere at once.
     #[error(transparent)]
-    NoLongerLetIn(Box<PgError>),
+    LoginRevoked(Box<PgError>),
     /// One failure of several requests.
     #[error(transparent)]
     Shared(Arc<PgError>),
-    #[error("the call failed{}", said(.0))]
+    #[error("the call failed{}", detail(.0))]
     Call(#[source] tokio_postgres::Error),
-    #[error("the tables were not made{}", said(.0))]
+    #[error("the tables were not made{}", detail(.0))]
     Init(#[source] tokio_postgres::Error),
     #[error("the server has closed the connection")]
     Closed,
@@ -51,7 +51,7 @@ pub(crate) enum PgError {
     #[error(
         "nothing is heard within {0:?}, as behind a pooler in transaction mode; `listen=HOST:PORT` goes past it"
     )]
-    Deaf(Duration),
+    NoNotifications(Duration),
     #[error("whoever was sending the request has gone with its runtime")]
     Abandoned,
     #[error(
@@ -155,7 +155,7 @@ impl PgError {
             Self::Dial(error) => error.code().is_some_and(|code| LOGIN.contains(code)),
             _ => false,
         };
-        if is_of_login { Self::NoLongerLetIn(Box::new(self)) } else { self }
+        if is_of_login { Self::LoginRevoked(Box::new(self)) } else { self }
     }
 
     /// Whether the role may not do that.
@@ -164,10 +164,10 @@ impl PgError {
     }
 
     /// Whether the connection is still usable after this error.
-    pub(crate) fn leaves_connection(&self) -> bool {
+    pub(crate) fn keeps_connection(&self) -> bool {
         match self {
-            Self::Call(error) => error.as_db_error().is_some_and(|said| {
-                !outcome::is_end(said) && !ANOTHER.contains(&said.code().code())
+            Self::Call(error) => error.as_db_error().is_some_and(|db_error| {
+                !outcome::is_end(db_error) && !ANOTHER.contains(&db_error.code().code())
             }),
             _ => false,
         }
@@ -184,7 +184,7 @@ impl PgError {
     }
 
     /// Whether the primary or the tables may have changed.
-    pub(crate) fn doubts_store(&self) -> bool {
+    pub(crate) fn may_be_another_store(&self) -> bool {
         match self {
             Self::Call(error) => error.code().is_some_and(|code| ANOTHER.contains(&code.code())),
             _ => false,
@@ -192,7 +192,7 @@ impl PgError {
     }
 
     /// Whether the wait for a row lock has timed out.
-    pub(crate) fn is_impatience(&self) -> bool {
+    pub(crate) fn is_lock_timeout(&self) -> bool {
         matches!(self, Self::Call(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE))
     }
 
@@ -201,10 +201,10 @@ impl PgError {
         match self {
             Self::Shared(error) => error.refused_function(),
             Self::Dial(error) | Self::Call(error) | Self::Init(error) => {
-                let said = error.as_db_error()?;
-                let is_refused = *said.code() == SqlState::INSUFFICIENT_PRIVILEGE;
+                let db_error = error.as_db_error()?;
+                let is_refused = *db_error.code() == SqlState::INSUFFICIENT_PRIVILEGE;
                 let mut words =
-                    said.message().split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+                    db_error.message().split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
                 words.find(|word| is_refused && word.starts_with("pg_"))
             }
             _ => None,
@@ -214,15 +214,15 @@ impl PgError {
     fn known_advice(&self) -> &'static str {
         match self {
             Self::Shared(error) => error.known_advice(),
-            Self::NoLongerLetIn(error) => error.known_advice(),
+            Self::LoginRevoked(error) => error.known_advice(),
             Self::DialTooSlow(_) => "; is it the right host and port, and is the server running?",
-            Self::Dial(error) if is_of_tls(error) => {
+            Self::Dial(error) if is_tls_error(error) => {
                 "; TLS is refused: `sslmode`, `sslrootcert`, `sslcert` and `sslkey` have to suit the server"
             }
             Self::Init(_) if self.lacks_right() => {
                 "; that is for a role with CREATE on the database, or for the one that owns the schema and what is in it"
             }
-            Self::Dial(error) if is_of_another_kind(error) => "; is it a PostgreSQL server?",
+            Self::Dial(error) if is_other_protocol(error) => "; is it a PostgreSQL server?",
             Self::Dial(error) | Self::Call(error) | Self::Init(error) => advice(error),
             _ => "",
         }
@@ -248,12 +248,12 @@ impl StoreError for PgError {
             Self::Shared(error) => error.kind(),
             Self::DialTooSlow(_)
             | Self::NoPassword(_)
-            | Self::NoLongerLetIn(_)
+            | Self::LoginRevoked(_)
             | Self::Standby
             | Self::OldTimeline(..)
             | Self::Busy { .. }
             | Self::NotSent(_)
-            | Self::Deaf(_)
+            | Self::NoNotifications(_)
             | Self::NotEntered(_)
             | Self::Undone(_) => ErrorKind::Unavailable,
             Self::Call(error) | Self::Init(error) => kind_of_call(error),
@@ -291,10 +291,15 @@ impl StoreError for PgError {
 }
 
 /// The message of the server or the system, which the driver keeps in the error's source.
-fn said(error: &tokio_postgres::Error) -> String {
+fn detail(error: &tokio_postgres::Error) -> String {
     match error.as_db_error() {
-        Some(said) => {
-            format!(": {}: {} (SQLSTATE {})", said.severity(), said.message(), said.code().code())
+        Some(db_error) => {
+            format!(
+                ": {}: {} (SQLSTATE {})",
+                db_error.severity(),
+                db_error.message(),
+                db_error.code().code()
+            )
         }
         None => match error.source() {
             Some(source) => format!(": {source}"),
@@ -308,19 +313,19 @@ fn kind_of_dial(error: &tokio_postgres::Error) -> ErrorKind {
     match error.code() {
         Some(code) if NEVER.contains(code) => ErrorKind::Invalid,
         Some(_) => ErrorKind::Unavailable,
-        None if is_of_io(error) => ErrorKind::Unavailable,
+        None if is_io_error(error) => ErrorKind::Unavailable,
         // A name that TLS does not take, an authentication that is not offered: a setting.
         None => ErrorKind::Invalid,
     }
 }
 
 fn kind_of_call(error: &tokio_postgres::Error) -> ErrorKind {
-    let Some(said) = error.as_db_error() else {
+    let Some(db_error) = error.as_db_error() else {
         return ErrorKind::Indeterminate;
     };
-    match said.code() {
+    match db_error.code() {
         code if NEVER.contains(code) => ErrorKind::Invalid,
-        _ if outcome::is_open(said) => ErrorKind::Indeterminate,
+        _ if outcome::is_unknown(db_error) => ErrorKind::Indeterminate,
         code if [NOT_READ_COMMITTED, NEWER].contains(&code.code()) => ErrorKind::Invalid,
         code if [STALE, LOST].contains(&code.code()) => ErrorKind::Lost,
         code if ["XX001", "XX002"].contains(&code.code()) => ErrorKind::Corrupt,
@@ -329,19 +334,19 @@ fn kind_of_call(error: &tokio_postgres::Error) -> ErrorKind {
     }
 }
 
-fn is_of_io(error: &tokio_postgres::Error) -> bool {
-    io_cause(error).map_or_else(|| error.is_closed(), |cause| !is_of_rustls(cause))
+fn is_io_error(error: &tokio_postgres::Error) -> bool {
+    io_cause(error).map_or_else(|| error.is_closed(), |cause| !is_rustls_error(cause))
 }
 
-pub(crate) fn is_of_tls(error: &tokio_postgres::Error) -> bool {
-    error.to_string().contains("TLS") || io_cause(error).is_some_and(is_of_rustls)
+pub(crate) fn is_tls_error(error: &tokio_postgres::Error) -> bool {
+    error.to_string().contains("TLS") || io_cause(error).is_some_and(is_rustls_error)
 }
 
 /// Whether the peer speaks another protocol.
-fn is_of_another_kind(error: &tokio_postgres::Error) -> bool {
+fn is_other_protocol(error: &tokio_postgres::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput, Other};
     io_cause(error).is_some_and(|cause| {
-        matches!(cause.kind(), InvalidData | InvalidInput | Other) && !is_of_rustls(cause)
+        matches!(cause.kind(), InvalidData | InvalidInput | Other) && !is_rustls_error(cause)
     })
 }
 
@@ -356,15 +361,15 @@ fn io_cause(error: &tokio_postgres::Error) -> Option<&io::Error> {
     None
 }
 
-fn is_of_rustls(error: &io::Error) -> bool {
+fn is_rustls_error(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>())
 }
 
 fn advice(error: &tokio_postgres::Error) -> &'static str {
-    let Some(said) = error.as_db_error() else {
+    let Some(db_error) = error.as_db_error() else {
         return "";
     };
-    match said.code().code() {
+    match db_error.code().code() {
         "28P01" | "28000" => "; user, password or pg_hba.conf is wrong",
         "3D000" => "; create the database, or name another",
         "3F000" | "42883" | "42P01" => {
@@ -379,7 +384,7 @@ fn advice(error: &tokio_postgres::Error) -> &'static str {
         NOT_READ_COMMITTED => {
             "; ALTER ROLE ... SET default_transaction_isolation = 'read committed'"
         }
-        "08P01" if said.message().contains("startup parameter") => {
+        "08P01" if db_error.message().contains("startup parameter") => {
             "; behind PgBouncer leave out startup parameters that it does not know"
         }
         _ => "",

@@ -13,7 +13,7 @@ use tokio_postgres::{Client, Row, Transaction, error::SqlState, types::Type};
 
 use super::{
     backend::Postgres,
-    client::Inner,
+    client::PgClient,
     connection::Parameter,
     error::{LOST, PgError, STALE},
 };
@@ -37,7 +37,7 @@ const FOLLOW: &str = "SELECT pg_catalog.pg_logical_emit_message(true, 'cerrojo',
 #[must_use = "dropping the transaction undoes what was done in it"]
 pub struct GuardedTransaction<'a> {
     client: &'a mut Client,
-    store: Arc<Inner>,
+    store: Arc<PgClient>,
     claim: Claim,
     is_over: bool,
 }
@@ -92,7 +92,7 @@ impl GuardedTransaction<'_> {
             Err(error) if !was_open || was_idle(&error) => {
                 Err(self.store.undone(&self.claim).await)
             }
-            Err(error) => Err(PgError::Call(error).at(&self.store.place)),
+            Err(error) => Err(PgError::Call(error).at(&self.store.endpoint)),
         }
     }
 
@@ -108,7 +108,7 @@ impl GuardedTransaction<'_> {
     pub async fn rollback(mut self) -> Result<()> {
         self.is_over = true;
         let undone = self.client.batch_execute("ROLLBACK").await;
-        undone.map_err(|error| PgError::Call(error).at(&self.store.place))
+        undone.map_err(|error| PgError::Call(error).at(&self.store.endpoint))
     }
 }
 
@@ -207,7 +207,7 @@ impl Postgres {
     }
 }
 
-impl Inner {
+impl PgClient {
     fn check_store(&self, claim: &Claim) -> Result<()> {
         if self.store()? == claim.store {
             return Ok(());
@@ -215,7 +215,7 @@ impl Inner {
         let Claim { name, store, .. } = claim;
         let message = format!(
             "postgres at {}: the claim on `{name}` is of another store, {store}",
-            self.place
+            self.endpoint
         );
         Err(Error::new(ErrorKind::Invalid, message))
     }
@@ -239,8 +239,9 @@ impl Inner {
         entering: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T> {
         let entered = clock::within(self.call_limit, entering).await;
-        let entered = entered.map_err(|_| PgError::NotEntered(self.call_limit).at(&self.place))?;
-        entered.map_err(|error| refused(claim, error).at(&self.place))
+        let entered =
+            entered.map_err(|_| PgError::NotEntered(self.call_limit).at(&self.endpoint))?;
+        entered.map_err(|error| refused(claim, error).at(&self.endpoint))
     }
 
     /// Makes sure of a commit that took suspiciously long. The server answers with success when it is told to wait for its standbys no longer, and
@@ -250,7 +251,7 @@ impl Inner {
             return Ok(());
         }
         let followed = self.workers.query(FOLLOW.to_owned(), Vec::new()).await;
-        followed.map(drop).map_err(|_| PgError::Unconfirmed.at(&self.place))
+        followed.map(drop).map_err(|_| PgError::Unconfirmed.at(&self.endpoint))
     }
 
     /// Why a transaction came to its end before it was committed, as far as can be learned.
@@ -264,7 +265,7 @@ impl Inner {
             Ok(token) if token != Some(presented) => PgError::Lost(name),
             _ => PgError::Undone(name),
         };
-        error.at(&self.place)
+        error.at(&self.endpoint)
     }
 }
 

@@ -3,8 +3,8 @@
 use tokio_postgres::types::Type;
 
 use super::{
-    config::{Config, place},
-    connection::{OTHERS_LIMIT, Wire, closing},
+    config::{Config, endpoint},
+    connection::{Connection, OTHERS_LIMIT, closing},
     error::PgError,
     schema,
 };
@@ -21,26 +21,26 @@ pub(super) async fn init(config: &Config, quoted_roles: &[String]) -> Result<()>
         }
         made => made,
     }
-    .map_err(|error| error.at_first(&place(config)))
+    .map_err(|error| error.at_first(&endpoint(config)))
 }
 
 async fn make(config: &Config, quoted_roles: &[String]) -> Result<(), PgError> {
     let transaction = schema::transaction(&config.names, quoted_roles);
-    let mut wire = Wire::dial(config, OTHERS_LIMIT).await?;
+    let mut connection = Connection::dial(config, OTHERS_LIMIT).await?;
     let start = Instant::now();
-    let made = wire.run(start + config.dial_limit(), &transaction).await;
-    closing::part(wire, start).await;
+    let made = connection.run(start + config.dial_limit(), &transaction).await;
+    closing::close(connection, start).await;
     made.map_err(PgError::of_init)
 }
 
 async fn is_up_to_date(config: &Config) -> Result<bool, PgError> {
-    let (mut wire, _) = Wire::dial_store(config, OTHERS_LIMIT).await?;
+    let (mut connection, _) = Connection::dial_store(config, OTHERS_LIMIT).await?;
     let start = Instant::now();
     let (names, texts) = schema::functions(&config.names);
     let statement = config.names.fill_in(include_str!("sql/missing.sql"));
     let parameters = [(&names as _, Type::TEXT_ARRAY), (&texts as _, Type::TEXT_ARRAY)];
-    let rows = wire.query(start + config.dial_limit(), &statement, &parameters).await;
-    closing::part(wire, start).await;
+    let rows = connection.query(start + config.dial_limit(), &statement, &parameters).await;
+    closing::close(connection, start).await;
     let rows = rows?;
     let row = rows.first().ok_or_else(|| PgError::Answer("nothing".to_owned()))?;
     Ok(row.try_get::<_, i64>("missing").map_err(PgError::Call)? == 0)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     answer::{self, Answer, Held},
     backend::Postgres,
-    client::{BUSY, Inner},
+    client::{BUSY, PgClient},
     error::PgError,
     worker::{queue::Value, sweep},
 };
@@ -30,15 +30,16 @@ fn is_meant(seen: Option<(i64, i64)>, held: &Held) -> bool {
     seen == Some(NOTHING_SEEN) || seen.is_some_and(|(token, _)| token == held.token)
 }
 
-impl Inner {
+impl PgClient {
     async fn rows(
         &self,
         function: &str,
         parameters: Vec<Value>,
     ) -> Result<Vec<tokio_postgres::Row>, PgError> {
-        let places: Vec<_> = (1..=parameters.len()).map(|number| format!("${number}")).collect();
+        let placeholders: Vec<_> =
+            (1..=parameters.len()).map(|number| format!("${number}")).collect();
         let statement =
-            format!("SELECT * FROM \"cerrojo\".\"lock_{function}\"({})", places.join(", "));
+            format!("SELECT * FROM \"cerrojo\".\"lock_{function}\"({})", placeholders.join(", "));
         self.workers.query(self.names.fill_in(&statement), parameters).await
     }
 
@@ -85,7 +86,7 @@ impl Inner {
     ) -> Result<Option<HolderInfo>, PgError> {
         let end = Instant::now() + self.call_limit;
         let mut backoff = Backoff::default();
-        let mut seen = self.workers.tells_ends().then_some(NOTHING_SEEN);
+        let mut seen = self.workers.reports_ends().then_some(NOTHING_SEEN);
         loop {
             match self.break_once(name, when, seen).await? {
                 Some(Answer::Held(held)) => return Ok(Some(held.info(name.clone()))),
@@ -137,19 +138,19 @@ impl Inner {
 
 impl Inspect for Postgres {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.inner.holders(after, limit).await.at(&self.inner.place)
+        self.inner.holders(after, limit).await.at(&self.inner.endpoint)
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.inner.holder(name).await.at(&self.inner.place)
+        self.inner.holder(name).await.at(&self.inner.endpoint)
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let broken = self.inner.break_until_free(name, when).await;
-        broken.at(&self.inner.place)
+        broken.at(&self.inner.endpoint)
     }
 
     async fn prune(&self) -> Result<u64> {
-        self.inner.prune().await.at(&self.inner.place)
+        self.inner.prune().await.at(&self.inner.endpoint)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{answer::Answer, client::Inner};
+use super::{answer::Answer, client::PgClient};
 use crate::{
     FencedGrant, FencingToken, Result,
     kit::lease::{Terms, lost_unless, methods_from_terms},
@@ -12,7 +12,7 @@ use crate::{
 /// A lease of a [`Postgres`](super::Postgres) store.
 #[derive(Debug)]
 pub struct PostgresLease {
-    pub(super) store: Arc<Inner>,
+    pub(super) store: Arc<PgClient>,
     pub(super) terms: Terms,
     pub(super) grant: FencedGrant,
     /// The end that the store last reported. A handed-over lease learns it at its first renewal.

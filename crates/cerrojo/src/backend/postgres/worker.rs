@@ -21,15 +21,16 @@ use tokio_util::{
 };
 
 use self::{
-    batch::{Ask, Batch, Terms},
-    queue::{Job, Load, Promise, Query, Queue, Value},
+    batch::{Batch, BatchOptions, Call},
+    queue::{Job, Load, Query, Queue, Reply, Value},
     sweep::Sweep,
 };
 use super::{
     answer::Answer,
     config::Config,
     connection::{
-        OTHERS_LIMIT, Parameter, Wire, closing::Parting, handshake::About, prepared::Repeated,
+        Connection, OTHERS_LIMIT, Parameter, closing::Closing, handshake::StoreInfo,
+        prepared::CachedStatement,
     },
     error::PgError,
 };
@@ -45,7 +46,7 @@ const WORKERS: usize = 2;
 /// How long a reconnect waits for the other servers. It is short, because leases wait for the connection.
 const OTHERS_LIMIT_AGAIN: Duration = Duration::from_millis(250);
 /// How long a request that is alone waits for its row: a few commits of others.
-const PATIENCE: Duration = Duration::from_millis(50);
+const ROW_WAIT: Duration = Duration::from_millis(50);
 
 /// Owns the worker tasks, which end when this is dropped.
 #[derive(Debug)]
@@ -59,52 +60,53 @@ struct Shared {
     config: Config,
     queue: Arc<Queue>,
     store: OnceLock<StoreId>,
-    /// See [`About::tells_ends`].
-    tells_ends: AtomicBool,
-    /// See [`About::names_blockers`].
+    /// See [`StoreInfo::reports_ends`].
+    reports_ends: AtomicBool,
+    /// See [`StoreInfo::names_blockers`].
     names_blockers: AtomicBool,
     /// The newest timeline of any connection. Older ones are refused.
     newest_timeline: AtomicI64,
     /// Which tasks are running. A task ends with its runtime.
     tasks: [Arc<AtomicBool>; WORKERS],
     /// How many workers are connected or connecting.
-    hopes: AtomicUsize,
+    connections: AtomicUsize,
     /// Makes all workers reconnect when one of them learns that the store may have changed.
-    doubt: watch::Sender<()>,
+    store_changed: watch::Sender<()>,
     /// Requests that the server may be working on.
-    under_way: TaskTracker,
+    in_flight: TaskTracker,
     ended: CancellationToken,
 }
 
 impl Shared {
-    async fn dial(&self) -> Result<(Wire, About), PgError> {
+    async fn dial(&self) -> Result<(Connection, StoreInfo), PgError> {
         let is_first = self.store.get().is_none();
         let others = if is_first { OTHERS_LIMIT } else { OTHERS_LIMIT_AGAIN };
-        let dialed = Wire::dial_store(&self.config, others).await;
-        let (wire, about) = dialed.map_err(|error| if is_first { error } else { error.later() })?;
-        if *self.store.get_or_init(|| about.store) != about.store {
+        let dialed = Connection::dial_store(&self.config, others).await;
+        let (connection, info) =
+            dialed.map_err(|error| if is_first { error } else { error.later() })?;
+        if *self.store.get_or_init(|| info.store) != info.store {
             return Err(PgError::AnotherStore);
         }
-        let newest = self.newest_timeline.fetch_max(wire.timeline, Ordering::Relaxed);
-        if wire.timeline < newest {
-            return Err(PgError::OldTimeline(wire.timeline, newest));
+        let newest = self.newest_timeline.fetch_max(connection.timeline, Ordering::Relaxed);
+        if connection.timeline < newest {
+            return Err(PgError::OldTimeline(connection.timeline, newest));
         }
-        if newest != 0 && wire.timeline > newest {
+        if newest != 0 && connection.timeline > newest {
             // The other connection may still lead to the old primary.
-            self.doubt.send_replace(());
+            self.store_changed.send_replace(());
         }
-        self.tells_ends.store(about.tells_ends, Ordering::Relaxed);
-        self.names_blockers.store(about.names_blockers, Ordering::Relaxed);
-        Ok((wire, about))
+        self.reports_ends.store(info.reports_ends, Ordering::Relaxed);
+        self.names_blockers.store(info.names_blockers, Ordering::Relaxed);
+        Ok((connection, info))
     }
 
     /// Whether the connection that brought this answer is of further use.
-    fn is_fine<T>(&self, answer: &Result<T, PgError>) -> bool {
+    fn is_usable<T>(&self, answer: &Result<T, PgError>) -> bool {
         let Err(error) = answer else { return true };
-        if error.doubts_store() {
-            self.doubt.send_replace(());
+        if error.may_be_another_store() {
+            self.store_changed.send_replace(());
         }
-        error.leaves_connection()
+        error.keeps_connection()
     }
 }
 
@@ -116,24 +118,24 @@ impl Workers {
             config,
             queue: Arc::default(),
             store: OnceLock::new(),
-            tells_ends: AtomicBool::new(false),
+            reports_ends: AtomicBool::new(false),
             names_blockers: AtomicBool::new(false),
             newest_timeline: AtomicI64::new(0),
             tasks: Default::default(),
-            hopes: AtomicUsize::new(0),
-            doubt: watch::Sender::default(),
-            under_way: TaskTracker::new(),
+            connections: AtomicUsize::new(0),
+            store_changed: watch::Sender::default(),
+            in_flight: TaskTracker::new(),
             ended: ended.clone(),
         };
         Self { shared: Arc::new(shared), _ends: ended.drop_guard() }
     }
 
     /// Sends a request within `limit`. If its row is busy, it is sent once more alone, and waits briefly for the row.
-    pub(crate) async fn ask(&self, ask: Ask, limit: Duration) -> Result<Answer, PgError> {
+    pub(crate) async fn ask(&self, ask: Call, limit: Duration) -> Result<Answer, PgError> {
         self.start();
         let until = Instant::now() + limit;
         match self.shared.queue.ask(ask.clone(), until).await? {
-            Answer::Busy => self.shared.queue.ask_patiently(ask, until).await,
+            Answer::Busy => self.shared.queue.ask_blocking(ask, until).await,
             answer => Ok(answer),
         }
     }
@@ -152,7 +154,10 @@ impl Workers {
     pub(crate) async fn connect(&self) -> Result<(), PgError> {
         self.start();
         // Long enough to get the real error.
-        self.shared.queue.hello(Instant::now() + 3 * self.shared.config.dial_limit()).await
+        self.shared
+            .queue
+            .wait_for_connection(Instant::now() + 3 * self.shared.config.dial_limit())
+            .await
     }
 
     pub(crate) fn config(&self) -> &Config {
@@ -161,9 +166,9 @@ impl Workers {
 
     /// Waits until the server has finished or cancelled all our requests. A program that exits earlier leaves them
     /// running.
-    pub(crate) async fn rest(&self) {
-        self.shared.under_way.close();
-        self.shared.under_way.wait().await;
+    pub(crate) async fn drain(&self) {
+        self.shared.in_flight.close();
+        self.shared.in_flight.wait().await;
     }
 
     /// Which store this is, once there was a connection.
@@ -172,8 +177,8 @@ impl Workers {
     }
 
     /// Whether requests may name until when a lease runs, once there was a connection.
-    pub(crate) fn tells_ends(&self) -> bool {
-        self.shared.tells_ends.load(Ordering::Relaxed)
+    pub(crate) fn reports_ends(&self) -> bool {
+        self.shared.reports_ends.load(Ordering::Relaxed)
     }
 
     /// Whether the store tells whose transactions hold a row, once there was a connection.
@@ -193,35 +198,35 @@ impl Workers {
 }
 
 /// Counts a worker as connected or connecting, until dropped.
-struct Hope(Arc<Shared>);
+struct ConnectionCount(Arc<Shared>);
 
-impl Hope {
+impl ConnectionCount {
     fn new(shared: &Arc<Shared>) -> Self {
-        shared.hopes.fetch_add(1, Ordering::Relaxed);
+        shared.connections.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(shared))
     }
 }
 
-impl Drop for Hope {
+impl Drop for ConnectionCount {
     fn drop(&mut self) {
-        self.0.hopes.fetch_sub(1, Ordering::Relaxed);
+        self.0.connections.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 struct Connected {
     shared: Arc<Shared>,
-    _hope: Hope,
-    wire: Wire,
-    about: About,
+    _counted: ConnectionCount,
+    connection: Connection,
+    info: StoreInfo,
     /// By the functions that they ask.
-    statements: HashMap<u8, Repeated>,
+    statements: HashMap<u8, CachedStatement>,
 }
 
 struct Worker {
     shared: Arc<Shared>,
     connected: Option<Connected>,
-    parting: Parting,
-    doubt: watch::Receiver<()>,
+    closing: Closing,
+    store_changed: watch::Receiver<()>,
     backoff: Backoff,
     /// The first of them prunes, now and then.
     sweep: Option<Sweep>,
@@ -230,9 +235,9 @@ struct Worker {
 impl Worker {
     fn new(shared: &Arc<Shared>, number: usize) -> Self {
         let sweep = (number == 0).then(Sweep::default);
-        let doubt = shared.doubt.subscribe();
-        let (parting, backoff) = (Parting::default(), Backoff::default());
-        Self { shared: Arc::clone(shared), connected: None, parting, doubt, backoff, sweep }
+        let store_changed = shared.store_changed.subscribe();
+        let (closing, backoff) = (Closing::default(), Backoff::default());
+        Self { shared: Arc::clone(shared), connected: None, closing, store_changed, backoff, sweep }
     }
 
     async fn work(mut self, running: OnDrop<impl FnOnce()>) {
@@ -256,9 +261,9 @@ impl Worker {
             Some(connected) => {
                 let load = tokio::select! {
                     biased;
-                    _ = self.doubt.changed() => None,
+                    _ = self.store_changed.changed() => None,
                     load = self.shared.queue.take() => Some(load),
-                    _ = connected.wire.hear() => None,
+                    _ = connected.connection.receive() => None,
                 };
                 match load {
                     Some(load) => self.serve(load).await,
@@ -269,17 +274,18 @@ impl Worker {
     }
 
     async fn connect(&mut self) {
-        self.doubt.mark_unchanged();
-        let hope = Hope::new(&self.shared);
+        self.store_changed.mark_unchanged();
+        let counted = ConnectionCount::new(&self.shared);
         match self.shared.dial().await {
-            Ok((wire, about)) => {
+            Ok((connection, info)) => {
                 let shared = Arc::clone(&self.shared);
                 let statements = HashMap::new();
-                self.connected = Some(Connected { shared, _hope: hope, wire, about, statements });
+                self.connected =
+                    Some(Connected { shared, _counted: counted, connection, info, statements });
                 self.backoff = Backoff::default();
             }
             Err(error) => {
-                drop(hope);
+                drop(counted);
                 tell!(debug, %error, "no connection");
                 self.fail_all(error);
                 // New requests wait for the next attempt, or for the other worker.
@@ -291,7 +297,7 @@ impl Worker {
     /// Fails the queued requests, unless another worker is connected or connecting.
     fn fail_all(&self, error: PgError) {
         let error = Arc::new(error);
-        while self.shared.hopes.load(Ordering::Relaxed) == 0
+        while self.shared.connections.load(Ordering::Relaxed) == 0
             && let Some(mut load) = self.shared.queue.take_now()
         {
             for job in std::mem::take(&mut load.jobs) {
@@ -302,38 +308,38 @@ impl Worker {
 
     async fn serve(&mut self, mut load: Load) {
         let Some(connected) = &mut self.connected else { return };
-        let (mut asks, mut patience) = (Vec::new(), Duration::ZERO);
-        let under_way = self.shared.under_way.token();
-        let (asked, mut is_fine) = (Instant::now(), true);
+        let (mut asks, mut row_wait) = (Vec::new(), Duration::ZERO);
+        let in_flight = self.shared.in_flight.token();
+        let (asked, mut is_usable) = (Instant::now(), true);
         for job in std::mem::take(&mut load.jobs) {
             match job {
-                Job::Ask(ask, promise) => asks.push((ask, promise)),
-                Job::Patient(ask, promise) => {
-                    asks.push((ask, promise));
-                    patience = PATIENCE;
+                Job::Call(ask, reply) => asks.push((ask, reply)),
+                Job::Blocking(ask, reply) => {
+                    asks.push((ask, reply));
+                    row_wait = ROW_WAIT;
                 }
-                Job::Hello(promise) => promise.keep(Ok(())),
-                Job::Query(query, promise) => {
-                    is_fine = query_for(connected, &query, promise).await;
+                Job::Connect(reply) => reply.send(Ok(())),
+                Job::Query(query, reply) => {
+                    is_usable = query_for(connected, &query, reply).await;
                 }
             }
         }
         if !asks.is_empty() {
-            is_fine = ask_for(connected, asks, patience).await;
+            is_usable = ask_for(connected, asks, row_wait).await;
         }
         drop(load);
-        if let (true, Some(sweep)) = (is_fine, &mut self.sweep) {
-            is_fine = sweep.go_on(&mut connected.wire, &self.shared.config).await;
+        if let (true, Some(sweep)) = (is_usable, &mut self.sweep) {
+            is_usable = sweep.advance(&mut connected.connection, &self.shared.config).await;
         }
-        if !is_fine && let Some(Connected { wire, .. }) = self.connected.take() {
-            self.parting.with(wire, asked, under_way).await;
+        if !is_usable && let Some(Connected { connection, .. }) = self.connected.take() {
+            self.closing.with(connection, asked, in_flight).await;
         }
     }
 }
 
 /// Answers whether the connection is of further use.
-async fn query_for(connected: &mut Connected, query: &Query, promise: Promise<Vec<Row>>) -> bool {
-    promise.note_sent();
+async fn query_for(connected: &mut Connected, query: &Query, reply: Reply<Vec<Row>>) -> bool {
+    reply.note_sent();
     let parameters: Vec<Parameter<'_>> = query
         .parameters
         .iter()
@@ -345,56 +351,52 @@ async fn query_for(connected: &mut Connected, query: &Query, promise: Promise<Ve
             }
         })
         .collect();
-    let rows = connected.wire.query(promise.until, &query.statement, &parameters).await;
-    let is_fine = connected.shared.is_fine(&rows);
-    promise.keep(rows);
-    is_fine
+    let rows = connected.connection.query(reply.until, &query.statement, &parameters).await;
+    let is_usable = connected.shared.is_usable(&rows);
+    reply.send(rows);
+    is_usable
 }
 
 async fn ask_for(
     connected: &mut Connected,
-    asks: Vec<(Ask, Promise<Answer>)>,
-    patience: Duration,
+    asks: Vec<(Call, Reply<Answer>)>,
+    row_wait: Duration,
 ) -> bool {
-    let (asks, promises): (Vec<_>, Vec<_>) = asks.into_iter().unzip();
-    promises.iter().for_each(Promise::note_sent);
+    let (asks, replies): (Vec<_>, Vec<_>) = asks.into_iter().unzip();
+    replies.iter().for_each(Reply::note_sent);
     // The earliest deadline applies to the batch, so that no request runs after its own.
-    let until = promises.iter().map(|promise| promise.until).min();
+    let until = replies.iter().map(|reply| reply.until).min();
     let until = until.unwrap_or_else(Instant::now);
-    let About { table, clock, .. } = connected.about;
-    let batch = Batch::of(&asks, &Terms { table, until_us: clock.at(until), patience });
+    let StoreInfo { table, clock, .. } = connected.info;
+    let batch = Batch::of(&asks, &BatchOptions { table, until_us: clock.at(until), row_wait });
     let names = &connected.shared.config.names;
     let statement = connected.statements.entry(batch.functions());
-    let statement = statement.or_insert_with(|| Repeated::new(batch.statement(names)));
-    let rows = connected.wire.repeat(until, statement, &batch.parameters()).await;
+    let statement = statement.or_insert_with(|| CachedStatement::new(batch.statement(names)));
+    let rows = connected.connection.repeat(until, statement, &batch.parameters()).await;
     if let Ok(rows) = &rows {
-        connected.about.clock = Batch::clock(rows, Instant::now()).unwrap_or(clock);
+        connected.info.clock = Batch::clock(rows, Instant::now()).unwrap_or(clock);
     }
     let answers = match rows {
-        Err(error) if error.is_impatience() => Ok(vec![Answer::Busy; asks.len()]),
+        Err(error) if error.is_lock_timeout() => Ok(vec![Answer::Busy; asks.len()]),
         rows => rows.and_then(|rows| batch.answers(&rows)),
     };
-    let is_fine = connected.shared.is_fine(&answers);
-    answer_all(&connected.shared.queue, promises, answers);
-    is_fine
+    let is_usable = connected.shared.is_usable(&answers);
+    answer_all(&connected.shared.queue, replies, answers);
+    is_usable
 }
 
-fn answer_all(
-    queue: &Queue,
-    promises: Vec<Promise<Answer>>,
-    answers: Result<Vec<Answer>, PgError>,
-) {
+fn answer_all(queue: &Queue, replies: Vec<Reply<Answer>>, answers: Result<Vec<Answer>, PgError>) {
     match answers {
         Ok(answers) => {
-            let receipt = queue.unread.receipt(promises.len());
-            for (promise, answer) in promises.into_iter().zip(answers) {
-                promise.keep_among_others(Ok(answer), receipt.clone());
+            let receipt = queue.unread.receipt(replies.len());
+            for (reply, answer) in replies.into_iter().zip(answers) {
+                reply.send_in_batch(Ok(answer), receipt.clone());
             }
         }
         Err(error) => {
             let error = Arc::new(error);
-            for promise in promises {
-                promise.keep(Err(PgError::Shared(Arc::clone(&error))));
+            for reply in replies {
+                reply.send(Err(PgError::Shared(Arc::clone(&error))));
             }
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::{error::RedisError, format::Seen};
+use super::{error::RedisError, format::LockState};
 
 /// The answer of `acquire.lua`.
 #[derive(Debug)]
@@ -36,10 +36,10 @@ impl Stamp {
 
 #[derive(Debug)]
 pub(crate) struct Refusal {
-    /// When a waiter asks again unless it is told to earlier.
+    /// When the waiter asks again, unless a notification comes first.
     pub(crate) ask_again_in: Duration,
     /// `None`: the lock is free, but others are first.
-    pub(crate) seen: Option<Seen>,
+    pub(crate) seen: Option<LockState>,
 }
 
 pub(crate) fn is_grant(answer: &Value) -> bool {
@@ -76,24 +76,24 @@ pub(crate) fn of_acquire(answer: Value) -> Result<Answer, RedisError> {
     else {
         return Err(wrong(&[]));
     };
-    let seen = bytes(held)?.map(|value| Seen { pttl, value, at: positive(at) });
+    let seen = bytes(held)?.map(|value| LockState { pttl, value, at: positive(at) });
     Ok(Answer::Refused(Refusal { ask_again_in: Duration::from_millis(positive(again)), seen }))
 }
 
 /// The answer of `release.lua`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GivenBack {
+pub(crate) enum Released {
     Done,
     NotHeld,
     /// It was renewed since, and ends then.
     Ends(u64),
 }
 
-pub(crate) fn of_release(answer: &Value) -> Result<GivenBack, RedisError> {
+pub(crate) fn of_release(answer: &Value) -> Result<Released, RedisError> {
     match answer {
-        Value::Int(0) => Ok(GivenBack::NotHeld),
-        Value::Int(1) => Ok(GivenBack::Done),
-        Value::Int(ends) => Ok(GivenBack::Ends(positive(*ends))),
+        Value::Int(0) => Ok(Released::NotHeld),
+        Value::Int(1) => Ok(Released::Done),
+        Value::Int(ends) => Ok(Released::Ends(positive(*ends))),
         other => Err(wrong(std::slice::from_ref(other))),
     }
 }
@@ -111,7 +111,7 @@ pub(crate) fn is_done(answer: &Value) -> bool {
 }
 
 /// Reads the answer of `holder.lua`, or of a `break.lua` that did nothing.
-pub(crate) fn of_look(answer: Value) -> Result<Option<Seen>, RedisError> {
+pub(crate) fn of_holder(answer: Value) -> Result<Option<LockState>, RedisError> {
     let parts: Result<[Value; 3], _> = match answer {
         Value::Nil => return Ok(None),
         Value::Array(parts) => parts.try_into(),
@@ -120,7 +120,7 @@ pub(crate) fn of_look(answer: Value) -> Result<Option<Seen>, RedisError> {
     let [Value::Int(pttl), held, Value::Int(at)] = parts.map_err(|parts| wrong(&parts))? else {
         return Err(wrong(&[]));
     };
-    Ok(bytes(held)?.map(|value| Seen { pttl, value, at: positive(at) }))
+    Ok(bytes(held)?.map(|value| LockState { pttl, value, at: positive(at) }))
 }
 
 fn bytes(value: Value) -> Result<Option<Vec<u8>>, RedisError> {
@@ -178,12 +178,12 @@ mod tests {
     }
 
     #[test]
-    fn what_no_script_of_ours_answers_is_unknown() {
+    fn an_unexpected_answer_is_an_unknown_outcome() {
         let odd = [Value::Nil, Value::Okay, Value::Int(1), Value::Array(vec![]), held()];
         for value in odd {
             assert!(of_acquire(value.clone()).is_err(), "{value:?}");
         }
-        assert!(of_look(Value::Int(3)).is_err());
+        assert!(of_holder(Value::Int(3)).is_err());
         assert!(of_release(&Value::Nil).is_err());
         assert!(of_renew(&Value::Okay).is_err());
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     answer::{self, Answer, Stamp},
-    client::Inner,
+    client::RedisClient,
     config::Config,
     error::RedisError,
     format::{self, Keys},
@@ -17,7 +17,7 @@ use crate::{
     kit::{
         error::StoreError,
         lease::{Terms, lost_unless},
-        waiters::Yours,
+        waiters::HandOver,
     },
     spi::{Acquired, Backend, Refusal, Request},
 };
@@ -25,14 +25,14 @@ use crate::{
 /// Locks on one logical Redis server. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Redis {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<RedisClient>,
 }
 
 impl Redis {
     pub(super) async fn open(config: Config) -> Result<Self> {
-        let inner = Inner::new(config).map_err(RedisError::plain)?;
-        inner.link.connection().await.map_err(|error| error.at_first(&inner.place))?;
-        inner.check_it_has_all_slots().await.map_err(|error| error.at_first(&inner.place))?;
+        let inner = RedisClient::new(config).map_err(RedisError::plain)?;
+        inner.link.connection().await.map_err(|error| error.at_first(&inner.endpoint))?;
+        inner.check_it_has_all_slots().await.map_err(|error| error.at_first(&inner.endpoint))?;
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -57,22 +57,23 @@ impl Redis {
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
-    async fn wait_in_line(
+    async fn wait_in_queue(
         &self,
         keys: &Keys,
         request: &Request,
         mut refusal: answer::Refusal,
     ) -> Result<Acquired<RedisLease>> {
-        let mut place = self.inner.waiters.enter(self.inner.config.format.owner(request.owner()));
+        let mut waiter =
+            self.inner.waiters.register(self.inner.config.format.owner(request.owner()));
         loop {
-            place.ask_again_in(refusal.ask_again_in);
-            match request.while_waiting(place.due()).await {
+            waiter.ask_again_in(refusal.ask_again_in);
+            match request.while_waiting(waiter.due()).await {
                 // With `replicas`, the waiter asks again so that they acknowledge the grant.
-                Some(Some(yours)) if self.inner.replicas.is_none() => {
-                    let lease = self.lease(yours.terms(request), stamp_of(yours));
+                Some(Some(hand_over)) if self.inner.replicas.is_none() => {
+                    let lease = self.lease(hand_over.terms(request), stamp_of(hand_over));
                     return Ok(Acquired::Granted(lease));
                 }
-                Some(_) => place.listen(),
+                Some(_) => waiter.reset(),
                 None => return Ok(self.give_up(keys, request, &refusal).await),
             }
             refusal = match self.attempt(keys, request, true).await? {
@@ -127,7 +128,7 @@ impl Backend for Redis {
         match self.attempt(&keys, request, waits).await? {
             Ok(lease) => Ok(Acquired::Granted(lease)),
             // Boxed, to keep the future small for requests that do not wait.
-            Err(refusal) if waits => Box::pin(self.wait_in_line(&keys, request, refusal)).await,
+            Err(refusal) if waits => Box::pin(self.wait_in_queue(&keys, request, refusal)).await,
             Err(refusal) => Ok(self.refused(request, &refusal)),
         }
     }
@@ -152,7 +153,7 @@ impl Backend for Redis {
 }
 
 /// A hand-over says when it ends, unless a client of an earlier version has made it.
-fn stamp_of(yours: Yours) -> Stamp {
-    let ends = yours.number.unwrap_or(0);
-    Stamp { ends, since: ends.saturating_sub(millis(yours.ttl)) }
+fn stamp_of(hand_over: HandOver) -> Stamp {
+    let ends = hand_over.number.unwrap_or(0);
+    Stamp { ends, since: ends.saturating_sub(millis(hand_over.ttl)) }
 }

@@ -21,7 +21,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 use super::{
     error::was_refused,
     script::Script,
-    server::One,
+    server::Server,
     timing::{PROVISIONAL, millis},
 };
 use crate::{
@@ -44,51 +44,51 @@ const PACE: Duration = Duration::from_millis(1);
 
 /// The operation on one name, in the script's order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum What {
-    Take,
-    GiveBack,
+pub(crate) enum Operation {
+    Acquire,
+    Release,
     Renew,
 }
 
 /// One name's part of a batch. `lua/together.lua` explains the arguments.
 #[derive(Debug)]
-pub(crate) struct Errand {
-    what: What,
+pub(crate) struct BatchCall {
+    operation: Operation,
     /// LOCK LINE OWNER MARK MORE.
     words: Cmd,
 }
 
 /// The calls that are under way on one connection, and those that are to be sent.
 #[derive(Debug)]
-pub(super) struct Together {
+pub(super) struct Batcher {
     /// The runtime of the connection.
-    home: Handle,
+    runtime: Handle,
     limit: Duration,
     /// Whether the server is a node of a cluster that has all slots: no script may name keys of two.
     has_slots: AtomicBool,
-    under_way: AtomicUsize,
+    in_flight: AtomicUsize,
     unread: Unread,
-    due: Mutex<Vec<Due>>,
+    queued: Mutex<Vec<Queued>>,
 }
 
 #[derive(Debug)]
-struct Due {
-    errand: Errand,
-    tell: oneshot::Sender<(RedisResult<u64>, Receipt)>,
+struct Queued {
+    batch_call: BatchCall,
+    reply: oneshot::Sender<(RedisResult<u64>, Receipt)>,
 }
 
 /// Counts a call as in flight until it is dropped.
 #[derive(Debug)]
-pub(crate) struct UnderWay(Arc<Together>);
+pub(crate) struct InFlight(Arc<Batcher>);
 
 /// The duty to send the list. If it is dropped, as when the runtime ends, all calls on the list fail.
-struct ToSend(Option<Arc<Together>>);
+struct ToSend(Option<Arc<Batcher>>);
 
-impl Errand {
-    pub(crate) fn new(what: What, [lock, line]: [&str; 2], head: &[u8]) -> Self {
-        let mut words = Cmd::with_capacity(5, lock.len() + line.len() + head.len() + 128);
-        words.arg(lock).arg(line).arg(head);
-        Self { what, words }
+impl BatchCall {
+    pub(crate) fn new(operation: Operation, [lock, queue]: [&str; 2], head: &[u8]) -> Self {
+        let mut words = Cmd::with_capacity(5, lock.len() + queue.len() + head.len() + 128);
+        words.arg(lock).arg(queue).arg(head);
+        Self { operation, words }
     }
 
     pub(crate) fn with(mut self, mark: impl ToRedisArgs, more: impl ToRedisArgs) -> Self {
@@ -104,94 +104,97 @@ impl Errand {
     }
 }
 
-impl Together {
+impl Batcher {
     pub(super) fn new(limit: Duration) -> Arc<Self> {
-        let (under_way, due) = (AtomicUsize::new(0), Mutex::default());
-        let (home, has_slots) = (Handle::current(), AtomicBool::new(false));
+        let (in_flight, queued) = (AtomicUsize::new(0), Mutex::default());
+        let (runtime, has_slots) = (Handle::current(), AtomicBool::new(false));
         // The callers have shorter limits of their own.
         Arc::new(Self {
-            home,
+            runtime,
             limit: limit * 2,
             has_slots,
-            under_way,
+            in_flight,
             unread: Unread::default(),
-            due,
+            queued,
         })
     }
 
-    pub(super) fn set_out(self: &Arc<Self>) -> UnderWay {
-        self.under_way.fetch_add(1, Ordering::Relaxed);
-        UnderWay(Arc::clone(self))
+    pub(super) fn begin_call(self: &Arc<Self>) -> InFlight {
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        InFlight(Arc::clone(self))
     }
 
     /// The script's answer for this call. With 0 the caller must ask alone.
     pub(super) fn ask(
         self: &Arc<Self>,
-        one: &One,
+        server: &Server,
         script: &'static Script,
-        errand: Errand,
+        batch_call: BatchCall,
     ) -> impl Future<Output = RedisResult<u64>> + use<> {
-        let (tell, told) = oneshot::channel();
-        self.add(one, script, Due { errand, tell });
+        let (reply, report) = oneshot::channel();
+        self.add(server, script, Queued { batch_call, reply });
         let ended = |_| std::io::Error::from(std::io::ErrorKind::BrokenPipe);
-        async move { told.await.map_err(ended)?.0 }
+        async move { report.await.map_err(ended)?.0 }
     }
 
     /// Half of all calls go ahead, so that the server works on these while the others are made ready. Renewals are in no hurry.
-    fn add(self: &Arc<Self>, one: &One, script: &'static Script, call: Due) {
-        let half = (self.under_way.load(Ordering::Relaxed) / 2).clamp(EARLY_MIN, NAMES_MAX);
-        let is_urgent = call.errand.what != What::Renew;
-        let mut due = self.due.lock();
-        due.push(call);
-        if due.len() == 1 {
-            drop(due);
-            self.home.spawn(ToSend(Some(Arc::clone(self))).send(one.clone(), script));
-        } else if is_urgent && (half..=NAMES_MAX).contains(&due.len()) {
-            let mut early = mem::replace(&mut *due, Vec::with_capacity(half));
-            drop(due);
-            early.sort_by_key(|due| due.errand.what);
-            self.home.spawn(send(Arc::clone(self), one.clone(), script, early));
+    fn add(self: &Arc<Self>, server: &Server, script: &'static Script, call: Queued) {
+        let half = (self.in_flight.load(Ordering::Relaxed) / 2).clamp(EARLY_MIN, NAMES_MAX);
+        let is_urgent = call.batch_call.operation != Operation::Renew;
+        let mut queued = self.queued.lock();
+        queued.push(call);
+        if queued.len() == 1 {
+            drop(queued);
+            self.runtime.spawn(ToSend(Some(Arc::clone(self))).send(server.clone(), script));
+        } else if is_urgent && (half..=NAMES_MAX).contains(&queued.len()) {
+            let mut early = mem::replace(&mut *queued, Vec::with_capacity(half));
+            drop(queued);
+            early.sort_by_key(|queued| queued.batch_call.operation);
+            self.runtime.spawn(send(Arc::clone(self), server.clone(), script, early));
         }
     }
 }
 
-impl UnderWay {
-    pub(crate) fn has_company(&self) -> bool {
-        self.0.under_way.load(Ordering::Relaxed) > ALONE_MAX
+impl InFlight {
+    pub(crate) fn is_worth_batching(&self) -> bool {
+        self.0.in_flight.load(Ordering::Relaxed) > ALONE_MAX
             && !self.0.has_slots.load(Ordering::Relaxed)
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl ToSend {
-    async fn send(mut self, one: One, script: &'static Script) {
-        after_those_who_can_run().await;
-        if let Some(together) = &self.0 {
-            together.unread.wait().await;
+    async fn send(mut self, server: Server, script: &'static Script) {
+        yield_to_ready_tasks().await;
+        if let Some(batcher) = &self.0 {
+            batcher.unread.wait().await;
         }
-        let Some(together) = self.0.take() else { return };
-        let mut due = mem::take(&mut *together.due.lock());
-        due.sort_by_key(|due| due.errand.what);
-        while due.len() > NAMES_MAX {
-            let rest = due.split_off(NAMES_MAX);
-            let is_patient = due.first().is_some_and(|due| due.errand.what == What::Renew);
-            let sent = together.home.spawn(send(Arc::clone(&together), one.clone(), script, due));
-            if is_patient {
+        let Some(batcher) = self.0.take() else { return };
+        let mut queued = mem::take(&mut *batcher.queued.lock());
+        queued.sort_by_key(|queued| queued.batch_call.operation);
+        while queued.len() > NAMES_MAX {
+            let rest = queued.split_off(NAMES_MAX);
+            let is_paced = queued
+                .first()
+                .is_some_and(|queued| queued.batch_call.operation == Operation::Renew);
+            let sent =
+                batcher.runtime.spawn(send(Arc::clone(&batcher), server.clone(), script, queued));
+            if is_paced {
                 drop(clock::within(PACE, sent).await);
             }
-            due = rest;
+            queued = rest;
         }
-        send(together, one, script, due).await;
+        send(batcher, server, script, queued).await;
     }
 }
 
 /// Unlike Tokio's own way to yield, any worker may go on with the task: the one that runs here may be busy for long.
-async fn after_those_who_can_run() {
+async fn yield_to_ready_tasks() {
     let mut is_first = true;
     poll_fn(|context| {
         if !mem::take(&mut is_first) {
@@ -205,55 +208,62 @@ async fn after_those_who_can_run() {
 
 impl Drop for ToSend {
     fn drop(&mut self) {
-        if let Some(together) = &self.0 {
-            together.due.lock().clear();
+        if let Some(batcher) = &self.0 {
+            batcher.queued.lock().clear();
         }
     }
 }
 
 /// Sends one script for the calls that are still wanted.
-async fn send(together: Arc<Together>, one: One, script: &'static Script, mut due: Vec<Due>) {
-    let asked = clock::within(together.limit, ask(&one, script, &mut due)).await;
+async fn send(
+    batcher: Arc<Batcher>,
+    server: Server,
+    script: &'static Script,
+    mut queued: Vec<Queued>,
+) {
+    let asked = clock::within(batcher.limit, ask(&server, script, &mut queued)).await;
     let Ok(Some(mut answers)) = asked else { return };
     if let Err(error) = &answers
         && error.code() == Some("CROSSSLOT")
     {
-        together.has_slots.store(true, Ordering::Relaxed);
+        batcher.has_slots.store(true, Ordering::Relaxed);
     }
-    let receipt = together.unread.receipt(due.len());
-    for Due { errand, tell } in due {
+    let receipt = batcher.unread.receipt(queued.len());
+    for Queued { batch_call, reply } in queued {
         let answer = match &mut answers {
             Ok(answers) => number(answers.next().as_ref()),
             // Each call retries alone, to find the one at fault. But a release that may have been done would find
             // nothing then.
-            Err(error) if errand.what != What::GiveBack && error.code().is_some() => Ok(0),
+            Err(error) if batch_call.operation != Operation::Release && error.code().is_some() => {
+                Ok(0)
+            }
             Err(error) if was_refused(error) => Ok(0),
             Err(error) => Err(error.clone()),
         };
         // The caller may have gone.
-        drop(tell.send((answer, receipt.clone())));
+        drop(reply.send((answer, receipt.clone())));
     }
 }
 
 /// One answer for each call. `None`: all callers have gone. A server that does not know the script gets its text.
 async fn ask(
-    one: &One,
+    server: &Server,
     script: &Script,
-    due: &mut Vec<Due>,
+    queued: &mut Vec<Queued>,
 ) -> Option<RedisResult<vec::IntoIter<Value>>> {
     let mut by_hash = true;
     loop {
-        due.retain(|due| !due.tell.is_closed());
-        if due.is_empty() {
+        queued.retain(|queued| !queued.reply.is_closed());
+        if queued.is_empty() {
             return None;
         }
-        let call = call(script, due);
+        let call = call(script, queued);
         let answer = match by_hash {
-            true => one.ask(&call).await,
-            false => one.ask(&script.with_text(&call)).await,
+            true => server.ask(&call).await,
+            false => server.ask(&script.with_text(&call)).await,
         };
         return Some(match answer {
-            Ok(Value::Array(answers)) if answers.len() == due.len() => Ok(answers.into_iter()),
+            Ok(Value::Array(answers)) if answers.len() == queued.len() => Ok(answers.into_iter()),
             Ok(_) => Err((ErrorKind::UnexpectedReturnType, "not an answer for each").into()),
             Err(error) if by_hash && error.kind() == ServerErrorKind::NoScript.into() => {
                 by_hash = false;
@@ -272,19 +282,20 @@ fn number(answer: Option<&Value>) -> RedisResult<u64> {
 }
 
 /// As `lua/many.lua` reads it.
-fn call(script: &Script, due: &[Due]) -> Cmd {
-    let bytes: usize = due.iter().flat_map(|due| due.errand.words()).map(<[u8]>::len).sum();
-    let mut call = script.call_for(2 * due.len(), (5 * due.len() + 6, bytes + 64));
+fn call(script: &Script, queued: &[Queued]) -> Cmd {
+    let bytes: usize =
+        queued.iter().flat_map(|queued| queued.batch_call.words()).map(<[u8]>::len).sum();
+    let mut call = script.call_for(2 * queued.len(), (5 * queued.len() + 6, bytes + 64));
     for at in 0..2 {
-        for word in due.iter().filter_map(|due| due.errand.words().nth(at)) {
+        for word in queued.iter().filter_map(|queued| queued.batch_call.words().nth(at)) {
             call.arg(word);
         }
     }
-    for what in [What::Take, What::GiveBack] {
-        call.arg(due.iter().filter(|due| due.errand.what == what).count());
+    for operation in [Operation::Acquire, Operation::Release] {
+        call.arg(queued.iter().filter(|queued| queued.batch_call.operation == operation).count());
     }
     call.arg(millis(PROVISIONAL));
-    for word in due.iter().flat_map(|due| due.errand.words().skip(2)) {
+    for word in queued.iter().flat_map(|queued| queued.batch_call.words().skip(2)) {
         call.arg(word);
     }
     call

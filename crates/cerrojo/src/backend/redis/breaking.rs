@@ -7,7 +7,7 @@ use redis::Cmd;
 use super::{
     answer,
     error::RedisError,
-    format::{Format, Seen},
+    format::{Format, LockState},
     link::Link,
     script,
 };
@@ -20,17 +20,17 @@ pub(crate) const TRIES: u32 = 16;
 #[derive(Debug)]
 pub(crate) struct Breaking {
     /// A call of [`script::HOLDER`].
-    look: Cmd,
+    read_holder: Cmd,
     /// A call of [`script::BREAK`], still without the state that was read.
     take: Cmd,
     owner_len: usize,
 }
 
 impl Breaking {
-    pub(crate) fn new(look: Cmd, mut take: Cmd, format: Format, when: Break) -> Self {
+    pub(crate) fn new(read_holder: Cmd, mut take: Cmd, format: Format, when: Break) -> Self {
         let owner_len = format.owner_len();
         take.arg(owner_len).arg(if when == Break::Now { "now" } else { "at expiry" });
-        Self { look, take, owner_len }
+        Self { read_holder, take, owner_len }
     }
 
     /// Returns the broken grant. `None`: the lock is free, was released meanwhile, or `is_meant` refuses its holder.
@@ -38,10 +38,10 @@ impl Breaking {
         &self,
         link: &Arc<Link>,
         limit: Duration,
-        is_meant: impl Fn(&Seen) -> bool,
-    ) -> Result<Option<Seen>, RedisError> {
-        let looked = link.run_within(limit, &script::HOLDER, &self.look).await?;
-        let mut seen = answer::of_look(looked)?.filter(is_meant);
+        is_meant: impl Fn(&LockState) -> bool,
+    ) -> Result<Option<LockState>, RedisError> {
+        let answer = link.run_within(limit, &script::HOLDER, &self.read_holder).await?;
+        let mut seen = answer::of_holder(answer)?.filter(is_meant);
         for _ in 0..TRIES {
             let Some(meant) = seen else { return Ok(None) };
             let mut take = self.take.clone();
@@ -50,8 +50,8 @@ impl Breaking {
             if answer::is_done(&answer) {
                 return Ok(Some(meant));
             }
-            seen = answer::of_look(answer)?.filter(|now| now.is_grant_of(&meant, self.owner_len));
+            seen = answer::of_holder(answer)?.filter(|now| now.is_grant_of(&meant, self.owner_len));
         }
-        Err(RedisError::Restless(TRIES))
+        Err(RedisError::KeptChanging(TRIES))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     Format,
     backend::Redis,
-    config::{Config, Login, Servers, checked_space, parse},
+    config::{Config, Login, check, checked_space, parse},
     error::RedisError,
 };
 use crate::{
@@ -117,20 +117,7 @@ impl Builder {
     ///
     /// May be dropped at any time.
     pub async fn connect(self) -> Result<Redis> {
-        let config = self.0.map_err(|why| RedisError::Config(why).plain())?;
-        Redis::open(check(config)?).await
+        let config = self.0.and_then(check).map_err(|why| RedisError::Config(why).plain())?;
+        Redis::open(config).await
     }
-}
-
-/// Refuses settings that conflict.
-fn check(config: Config) -> Result<Config> {
-    let is_cluster = matches!(config.servers, Servers::Cluster(_));
-    let why = if is_cluster && config.replicas > 0 {
-        "`replicas` does not work on a cluster: WAIT would ask another node than the lock's"
-    } else if is_cluster && config.db != 0 {
-        "a cluster has database 0 only"
-    } else {
-        return Ok(config);
-    };
-    Err(RedisError::Config(why.to_owned()).plain())
 }

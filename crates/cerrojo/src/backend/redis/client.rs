@@ -11,20 +11,20 @@ use std::{
 use redis::{Cmd, Value};
 
 use super::{
-    answer::{self, Answer, GivenBack, Stamp},
-    batch::{Errand, What},
+    answer::{self, Answer, Released, Stamp},
+    batch::{BatchCall, Operation},
     breaking::TRIES,
-    config::{Config, Servers, place},
+    config::{Config, Servers, endpoint},
     dial::Dial,
     error::RedisError,
-    format::{self, Keys, Seen},
-    handshake::{Greeting, Inspects},
+    format::{self, Keys, LockState},
+    handshake::{Handshake, InfoCheck},
     info::Info,
     link::Link,
-    listener::ear,
+    listener::listener,
     replicas::Replicas,
     script::{self, Script},
-    timing::{PLACE, POLL, PROVISIONAL, TICK, millis},
+    timing::{POLL, PROVISIONAL, QUEUE_TTL, TICK, millis},
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result, Ttl,
@@ -43,10 +43,10 @@ const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(100);
 
 /// The state that all leases and waiters of a store share.
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct RedisClient {
     pub(super) config: Config,
     /// The server as messages name it.
-    pub(super) place: String,
+    pub(super) endpoint: String,
     pub(super) link: Arc<Link>,
     pub(super) replicas: Option<Replicas>,
     pub(super) waiters: Arc<Waiters>,
@@ -59,28 +59,28 @@ pub(super) struct Inner {
     may_hold: AtomicBool,
 }
 
-impl Inner {
+impl RedisClient {
     pub(super) fn new(config: Config) -> Result<Self, RedisError> {
         let dial = Dial::new(&config)?;
         let waiters = Arc::new(Waiters::default());
         let channel = format!("{}:waiter:{}", config.space, OwnerId::random().to_hex());
-        let place = place(&config.servers);
+        let endpoint = endpoint(&config.servers);
         let is_named = matches!(config.servers, Servers::One(_) | Servers::Socket(_));
         let is_shard = Arc::<AtomicBool>::default();
-        let greeting = Greeting {
-            hears: Some((ear(&waiters), channel.clone())),
-            inspects: Some(inspects(place.clone(), is_named, Arc::clone(&is_shard))),
-            asks_settings: false,
-            asks: None,
+        let handshake = Handshake {
+            subscription: Some((listener(&waiters), channel.clone())),
+            check_info: Some(check_info(endpoint.clone(), is_named, Arc::clone(&is_shard))),
+            reads_settings: false,
+            probe: None,
             loads: Vec::new(),
         };
         let replicas =
             (config.replicas > 0).then(|| Replicas::new(&dial, config.replicas, config.call_limit));
         Ok(Self {
-            place,
+            endpoint,
             is_cluster: dial.is_cluster(),
             flags: flags(&config, dial.is_cluster()),
-            link: Link::new(dial, greeting, config.call_limit),
+            link: Link::new(dial, handshake, config.call_limit),
             replicas,
             waiters,
             channel,
@@ -96,7 +96,7 @@ impl Inner {
             return Ok(());
         }
         match self.link.ask(redis::cmd("CLUSTER").arg("INFO")).await {
-            Ok(told) if Info::of(&told).is_one_of_several() => {
+            Ok(report) if Info::of(&report).is_one_of_several() => {
                 Err(RedisError::Config(self.config.advice_for_cluster()))
             }
             _ => Ok(()),
@@ -105,7 +105,7 @@ impl Inner {
 
     pub(super) fn keys(&self, name: &LockName) -> Result<Keys> {
         if self.is_cluster && self.config.format.is_foreign() && format::has_braces(name) {
-            return Err(RedisError::Braces(name.clone()).at(&self.place));
+            return Err(RedisError::Braces(name.clone()).at(&self.endpoint));
         }
         Ok(Keys::of(self.config.format, &self.config.space, name))
     }
@@ -122,7 +122,7 @@ impl Inner {
     }
 
     async fn run(&self, script: &Script, call: &Cmd) -> Result<Value> {
-        self.link.run(script, call).await.at(&self.place)
+        self.link.run(script, call).await.at(&self.endpoint)
     }
 
     /// One request for the lock. A waiting request that is refused joins the queue.
@@ -144,12 +144,12 @@ impl Inner {
             Some(replicas) => Box::pin(replicas.run(&script::ACQUIRE, &call(), answer::is_grant))
                 .await
                 .and_then(answer::of_acquire),
-            None => self.ask_among_others(keys, request, (may_hold, call)).await,
+            None => self.acquire_batched(keys, request, (may_hold, call)).await,
         };
         if !may_hold && answer.is_ok() {
             self.may_hold.store(true, Ordering::Relaxed);
         }
-        answer.at(&self.place)
+        answer.at(&self.endpoint)
     }
 
     fn call_to_acquire(
@@ -162,7 +162,7 @@ impl Inner {
         call.arg(millis(request.ttl().get()))
             .arg(self.config.format.details(request.identity()))
             .arg(if waits { self.channel.as_str() } else { "" })
-            .arg(millis(PLACE))
+            .arg(millis(QUEUE_TTL))
             .arg(millis(rng::jitter(TICK)))
             .arg(millis(rng::jitter(POLL)))
             .arg(asked.as_nanos());
@@ -170,60 +170,61 @@ impl Inner {
     }
 
     /// Tries a batch first, which can take a free lock.
-    async fn ask_among_others(
+    async fn acquire_batched(
         &self,
         keys: &Keys,
         request: &Request,
         (may_hold, call): (bool, impl Fn() -> Cmd),
     ) -> Result<Answer, RedisError> {
-        let mut turn = self.link.turn(self.link.limit()).await?;
-        let errand = || {
+        let mut exchange = self.link.exchange(self.link.limit()).await?;
+        let batch_call = || {
             let owner = self.config.format.owner(request.owner());
-            let errand = Errand::new(What::Take, keys.first_two(), &owner);
-            errand.with(self.config.format.details(request.identity()), millis(request.ttl().get()))
+            let batch_call = BatchCall::new(Operation::Acquire, keys.first_two(), &owner);
+            batch_call
+                .with(self.config.format.details(request.identity()), millis(request.ttl().get()))
         };
         if may_hold {
-            match turn.ask_together(&script::TOGETHER, errand).await? {
+            match exchange.ask_in_batch(&script::BATCH, batch_call).await? {
                 Some(since @ 1..) => return Ok(Answer::Granted(Stamp { since, ends: 0 })),
-                Some(0) => turn.begin_anew(),
+                Some(0) => exchange.restart_limit(),
                 None => {}
             }
         }
-        answer::of_acquire(turn.run(&script::ACQUIRE, &call()).await?)
+        answer::of_acquire(exchange.run(&script::ACQUIRE, &call()).await?)
     }
 
     /// Returns the new end, by the server's clock. Unless `since` is 0, only the grant with that start is renewed.
     pub(super) async fn renew(&self, terms: &Terms, since: u64) -> Result<u64> {
         let Terms { ref name, owner, ttl, .. } = *terms;
         let (keys, ttl_ms) = (self.keys(name)?, millis(ttl.get()));
-        let renewed = self.renew_among_others(&keys, owner, (ttl_ms, since), limit_of(ttl)).await;
-        renewed.at(&self.place)?.ok_or_else(|| not_held(name))
+        let renewed = self.renew_batched(&keys, owner, (ttl_ms, since), limit_of(ttl)).await;
+        renewed.at(&self.endpoint)?.ok_or_else(|| not_held(name))
     }
 
-    async fn renew_among_others(
+    async fn renew_batched(
         &self,
         keys: &Keys,
         owner: OwnerId,
         (ttl_ms, since): (u64, u64),
         limit: Duration,
     ) -> Result<Option<u64>, RedisError> {
-        let mut turn = self.link.turn(limit.min(self.link.limit())).await?;
-        let errand = || {
+        let mut exchange = self.link.exchange(limit.min(self.link.limit())).await?;
+        let batch_call = || {
             let mut head = self.config.format.owner(owner);
             head.push(b' ');
             if since > 0 && !self.config.format.is_foreign() {
                 head.extend(format!("{since} ").bytes());
             }
-            Errand::new(What::Renew, keys.first_two(), &head).with("", ttl_ms)
+            BatchCall::new(Operation::Renew, keys.first_two(), &head).with("", ttl_ms)
         };
-        match turn.ask_together(&script::TOGETHER, errand).await? {
+        match exchange.ask_in_batch(&script::BATCH, batch_call).await? {
             Some(ends @ 1..) => return Ok(Some(ends)),
-            Some(0) => turn.begin_anew(),
+            Some(0) => exchange.restart_limit(),
             None => {}
         }
         let mut call = self.call_of(&script::RENEW, &keys.lock(), owner);
         call.arg(ttl_ms).arg(since);
-        answer::of_renew(&turn.run(&script::RENEW, &call).await?)
+        answer::of_renew(&exchange.run(&script::RENEW, &call).await?)
     }
 
     /// Releases the lease, even if another process has renewed it.
@@ -237,13 +238,13 @@ impl Inner {
     ) -> Result<()> {
         let keys = self.keys(name)?;
         for _ in 0..TRIES {
-            match self.release_once(&keys, owner, *ends).await.at(&self.place)? {
-                GivenBack::Done => return Ok(()),
-                GivenBack::NotHeld => return Err(not_held(name)),
-                GivenBack::Ends(other) => *ends = other,
+            match self.release_once(&keys, owner, *ends).await.at(&self.endpoint)? {
+                Released::Done => return Ok(()),
+                Released::NotHeld => return Err(not_held(name)),
+                Released::Ends(other) => *ends = other,
             }
         }
-        Err(RedisError::Restless(TRIES).at(&self.place))
+        Err(RedisError::KeptChanging(TRIES).at(&self.endpoint))
     }
 
     /// Releases the lease if it has this end.
@@ -252,23 +253,23 @@ impl Inner {
         keys: &Keys,
         owner: OwnerId,
         ends: u64,
-    ) -> Result<GivenBack, RedisError> {
-        let mut turn = self.link.turn(self.link.limit()).await?;
-        let errand = || {
+    ) -> Result<Released, RedisError> {
+        let mut exchange = self.link.exchange(self.link.limit()).await?;
+        let batch_call = || {
             let head = self.config.format.owner(owner);
-            Errand::new(What::GiveBack, keys.first_two(), &head).with(ends, &self.flags)
+            BatchCall::new(Operation::Release, keys.first_two(), &head).with(ends, &self.flags)
         };
         // Without a known end, the single script must report it first.
         if ends > 0 {
-            match turn.ask_together(&script::TOGETHER, errand).await? {
-                Some(1..) => return Ok(GivenBack::Done),
-                Some(0) => turn.begin_anew(),
+            match exchange.ask_in_batch(&script::BATCH, batch_call).await? {
+                Some(1..) => return Ok(Released::Done),
+                Some(0) => exchange.restart_limit(),
                 None => {}
             }
         }
         let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
         call.arg(ends);
-        answer::of_release(&turn.run(&script::RELEASE, &call).await?)
+        answer::of_release(&exchange.run(&script::RELEASE, &call).await?)
     }
 
     /// Removes the owner's lease or queue entry unconditionally: no other process knows this owner. False: it did not
@@ -276,30 +277,30 @@ impl Inner {
     pub(super) async fn take_back(&self, keys: &Keys, owner: OwnerId) -> Result<bool> {
         let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
         let answer = self.link.run_at_once(&script::RELEASE, call.arg("")).await;
-        let given_back = answer.and_then(|answer| answer::of_release(&answer));
-        Ok(given_back.at(&self.place)? == GivenBack::Done)
+        let released = answer.and_then(|answer| answer::of_release(&answer));
+        Ok(released.at(&self.endpoint)? == Released::Done)
     }
 
     pub(super) async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         let call = self.call(&script::HOLDER, &self.keys(name)?.lock(), b"");
-        self.seen(name, answer::of_look(self.run(&script::HOLDER, &call).await?))
+        self.seen(name, answer::of_holder(self.run(&script::HOLDER, &call).await?))
     }
 
     pub(super) fn seen(
         &self,
         name: &LockName,
-        seen: Result<Option<Seen>, RedisError>,
+        seen: Result<Option<LockState>, RedisError>,
     ) -> Result<Option<HolderInfo>> {
-        let seen = seen.at(&self.place)?;
+        let seen = seen.at(&self.endpoint)?;
         Ok(seen.and_then(|seen| format::holder(self.config.format, name, &seen)))
     }
 }
 
 /// Warns about a server that may forget locks. Refuses a replica that the URL names directly.
-fn inspects(place: String, is_named: bool, is_shard: Arc<AtomicBool>) -> Inspects {
+fn check_info(endpoint: String, is_named: bool, is_shard: Arc<AtomicBool>) -> InfoCheck {
     Arc::new(move |info| {
         is_shard.store(is_named && info.is_shard(), Ordering::Relaxed);
-        info.warn(&place);
+        info.warn(&endpoint);
         if is_named && info.is_replica() { Err(RedisError::Replica) } else { Ok(()) }
     })
 }

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use super::{
     config::Address,
     error,
-    server::{One, Place, Reach, patient},
+    server::{Connector, Location, Server, without_timeouts},
 };
 use crate::{clock, kit::on_drop::OnDrop};
 
@@ -32,7 +32,7 @@ const PAUSES: [Duration; 5] = [
 
 /// The driver's connections to all nodes. Clones share them.
 #[derive(Clone)]
-pub(super) struct Shards {
+pub(super) struct Cluster {
     driver: ClusterConnection,
     nodes: Arc<Nodes>,
     /// Closed with the last clone.
@@ -41,21 +41,24 @@ pub(super) struct Shards {
 
 /// Connects to single nodes, without the driver.
 pub(super) struct Nodes {
-    pub(super) reach: Reach,
+    pub(super) connector: Connector,
     pub(super) settings: RedisConnectionInfo,
     /// The host of the first seed node. It stands in where an address has no host.
     pub(super) first_host: Option<String>,
 }
 
 impl Nodes {
-    pub(super) async fn connect(&self, (host, port): &Address) -> Result<One, error::RedisError> {
+    pub(super) async fn connect(
+        &self,
+        (host, port): &Address,
+    ) -> Result<Server, error::RedisError> {
         let first = self.first_host.as_ref().filter(|_| ["", "?"].contains(&host.as_str()));
-        let place = Place::Host((first.unwrap_or(host).clone(), *port));
-        self.reach.connect(&place, &self.settings, patient()).await
+        let location = Location::Host((first.unwrap_or(host).clone(), *port));
+        self.connector.connect(&location, &self.settings, without_timeouts()).await
     }
 }
 
-impl Shards {
+impl Cluster {
     /// Of a driver that lives on this runtime, and ends with it.
     pub(super) fn new(driver: ClusterConnection, nodes: Nodes, ended: &Arc<AtomicBool>) -> Self {
         let (in_use, gone) = oneshot::channel();
@@ -72,7 +75,7 @@ impl Shards {
     pub(super) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
         for pause in PAUSES {
             match self.ask_once(command).await {
-                // The driver looks meanwhile where the slots are.
+                // The driver reloads the slot map meanwhile.
                 Err(error) if is_moving(&error) => clock::sleep(pause).await,
                 answer => return answer,
             }
@@ -84,18 +87,18 @@ impl Shards {
         let answer = self.driver.req_packed_command(command).await;
         match answer.and_then(Value::extract_error) {
             Err(error) if error.kind() == ServerErrorKind::Ask.into() => {
-                self.ask_next_home(error, command).await
+                self.follow_ask(error, command).await
             }
             answer => answer,
         }
     }
 
     /// Follows an ASK redirect to the slot's new node, which the driver may not know yet.
-    async fn ask_next_home(&self, asked: RedisError, command: &Cmd) -> RedisResult<Value> {
+    async fn follow_ask(&self, asked: RedisError, command: &Cmd) -> RedisResult<Value> {
         let next = asked.redirect_node().and_then(|(node, _)| address(node));
         let Some(next) = next else { return Err(asked) };
         match self.nodes.connect(&next).await {
-            Ok(mut node) => node.ask_ahead(command).await,
+            Ok(mut node) => node.ask_importing(command).await,
             Err(_) => Err(asked),
         }
     }
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_home_of_a_slot_is_read_from_its_redirection() {
+    fn the_new_node_of_a_slot_is_read_from_its_redirect() {
         assert_eq!(address("10.0.0.1:7"), Some(("10.0.0.1".to_owned(), 7)));
         assert_eq!(address("::1:7"), Some(("::1".to_owned(), 7)));
         assert_eq!(address("nonsense"), None);

@@ -70,7 +70,7 @@ impl std::fmt::Debug for Login {
 
 /// How a scheme reaches its servers.
 #[derive(Clone, Copy)]
-enum Way {
+enum Topology {
     One,
     Socket,
     Sentinels,
@@ -78,26 +78,28 @@ enum Way {
 }
 
 /// Every scheme, with whether it is encrypted.
-const SCHEMES: [(&str, (Way, bool)); 7] = [
-    ("redis", (Way::One, false)),
-    ("rediss", (Way::One, true)),
-    ("redis+unix", (Way::Socket, false)),
-    ("redis+sentinel", (Way::Sentinels, false)),
-    ("rediss+sentinel", (Way::Sentinels, true)),
-    ("redis+cluster", (Way::Cluster, false)),
-    ("rediss+cluster", (Way::Cluster, true)),
+const SCHEMES: [(&str, (Topology, bool)); 7] = [
+    ("redis", (Topology::One, false)),
+    ("rediss", (Topology::One, true)),
+    ("redis+unix", (Topology::Socket, false)),
+    ("redis+sentinel", (Topology::Sentinels, false)),
+    ("rediss+sentinel", (Topology::Sentinels, true)),
+    ("redis+cluster", (Topology::Cluster, false)),
+    ("rediss+cluster", (Topology::Cluster, true)),
 ];
 
 /// The URL itself is not repeated: it may hold a password.
 pub(crate) fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
-    let (way, encrypted) = choose("scheme", url.scheme, &SCHEMES)?;
+    let (topology, encrypted) = choose("scheme", url.scheme, &SCHEMES)?;
     let (hosts, path, options) = (url.hosts, url.path, &mut url.options);
-    let (servers, db) = match way {
-        Way::One => (Servers::One(one_address(hosts)?), database(path, options)?),
-        Way::Socket => (Servers::Socket(socket(hosts, path)?), options.number("db")?.unwrap_or(0)),
-        Way::Sentinels => sentinels(hosts, path, options)?,
-        Way::Cluster => (Servers::Cluster(addresses(hosts, PORT)?), database(path, options)?),
+    let (servers, db) = match topology {
+        Topology::One => (Servers::One(one_address(hosts)?), database(path, options)?),
+        Topology::Socket => {
+            (Servers::Socket(socket(hosts, path)?), options.number("db")?.unwrap_or(0))
+        }
+        Topology::Sentinels => sentinels(hosts, path, options)?,
+        Topology::Cluster => (Servers::Cluster(addresses(hosts, PORT)?), database(path, options)?),
     };
     let config = Config {
         servers,
@@ -177,7 +179,7 @@ fn yes(options: &mut Options, name: &str) -> Parsed<bool> {
 }
 
 /// The servers, for messages. Has no login.
-pub(crate) fn place(servers: &Servers) -> String {
+pub(crate) fn endpoint(servers: &Servers) -> String {
     let join = |addresses: &[(String, u16)]| {
         addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",")
     };
@@ -189,6 +191,19 @@ pub(crate) fn place(servers: &Servers) -> String {
         }
         Servers::Cluster(addresses) => format!("cluster {}", join(addresses)),
     }
+}
+
+/// Refuses settings that conflict.
+pub(super) fn check(config: Config) -> Parsed<Config> {
+    let is_cluster = matches!(config.servers, Servers::Cluster(_));
+    let why = if is_cluster && config.replicas > 0 {
+        "`replicas` does not work on a cluster: WAIT would ask another node than the lock's"
+    } else if is_cluster && config.db != 0 {
+        "a cluster has database 0 only"
+    } else {
+        return Ok(config);
+    };
+    Err(why.to_owned())
 }
 
 #[cfg(test)]
@@ -240,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn errors_do_not_show_the_password() {
         let cases = [
             ("redis:h", "//"),
             ("redis+pigeon://h", "redis+cluster"),

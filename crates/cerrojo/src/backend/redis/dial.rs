@@ -19,14 +19,14 @@ use redis::{
 };
 
 use super::{
-    batch::{Errand, Together, UnderWay},
-    cluster::{Nodes, Shards, masters},
+    batch::{BatchCall, Batcher, InFlight},
+    cluster::{Cluster, Nodes, masters},
     config::{Address, Config, Login, Servers},
     error::RedisError,
-    listener::Ear,
+    listener::Listener,
     script::Script,
     sentinels::Sentinels,
-    server::{One, Place, Reach, keepalive, patient},
+    server::{Connector, Location, Server, keepalive, without_timeouts},
 };
 use crate::kit::{certificates::Unreadable, url::Tls};
 
@@ -37,17 +37,17 @@ pub(crate) struct Connection {
 }
 
 struct Shared {
-    to: To,
+    to: Transport,
     ended: Arc<AtomicBool>,
 }
 
-enum To {
-    One(One, Arc<Together>),
-    Cluster(Shards),
+enum Transport {
+    Server(Server, Arc<Batcher>),
+    Cluster(Cluster),
 }
 
 impl Connection {
-    fn new(to: To, ended: Arc<AtomicBool>) -> Self {
+    fn new(to: Transport, ended: Arc<AtomicBool>) -> Self {
         Self { shared: Arc::new(Shared { to, ended }) }
     }
 
@@ -59,36 +59,38 @@ impl Connection {
 
     pub(crate) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
         match &self.shared.to {
-            To::One(one, _) => one.ask(command).await,
+            Transport::Server(server, _) => server.ask(command).await,
             // Boxed, to keep the future small outside clusters.
-            To::Cluster(cluster) => Box::pin(async { cluster.clone().ask(command).await }).await,
+            Transport::Cluster(cluster) => {
+                Box::pin(async { cluster.clone().ask(command).await }).await
+            }
         }
     }
 
     /// Counts a call as in flight. `None` in a cluster, which has no batches.
-    pub(super) fn set_out(&self) -> Option<UnderWay> {
+    pub(super) fn begin_call(&self) -> Option<InFlight> {
         match &self.shared.to {
-            To::One(_, together) => Some(together.set_out()),
-            To::Cluster(_) => None,
+            Transport::Server(_, batcher) => Some(batcher.begin_call()),
+            Transport::Cluster(_) => None,
         }
     }
 
     /// Adds a call to the next batch. `None` in a cluster.
-    pub(super) fn ask_together(
+    pub(super) fn ask_in_batch(
         &self,
         script: &'static Script,
-        errand: Errand,
+        batch_call: BatchCall,
     ) -> Option<impl Future<Output = RedisResult<u64>> + use<>> {
         match &self.shared.to {
-            To::One(one, together) => Some(together.ask(one, script, errand)),
-            To::Cluster(_) => None,
+            Transport::Server(server, batcher) => Some(batcher.ask(server, script, batch_call)),
+            Transport::Cluster(_) => None,
         }
     }
 
     async fn subscribe(&mut self, channel: &str) -> RedisResult<()> {
         match &self.shared.to {
-            To::One(one, _) => one.clone().subscribe(channel).await,
-            To::Cluster(cluster) => cluster.clone().subscribe(channel).await,
+            Transport::Server(server, _) => server.clone().subscribe(channel).await,
+            Transport::Cluster(cluster) => cluster.clone().subscribe(channel).await,
         }
     }
 }
@@ -96,63 +98,63 @@ impl Connection {
 /// Makes connections.
 #[derive(Clone)]
 pub(crate) struct Dial {
-    way: Way,
-    reach: Reach,
+    topology: Topology,
+    connector: Connector,
     settings: RedisConnectionInfo,
     pub(super) limit: Duration,
 }
 
 #[derive(Clone)]
-enum Way {
-    One(Place),
+enum Topology {
+    Server(Location),
     Sentinels(Sentinels),
     Cluster(Box<ClusterClient>, Vec<Address>),
 }
 
 impl Dial {
     pub(crate) fn new(config: &Config) -> Result<Self, RedisError> {
-        let way = match &config.servers {
-            Servers::One(address) => Way::One(Place::Host(address.clone())),
-            Servers::Socket(path) => Way::One(Place::Socket(path.clone())),
-            Servers::Sentinels { addresses, master, login } => Way::Sentinels(Sentinels {
+        let topology = match &config.servers {
+            Servers::One(address) => Topology::Server(Location::Host(address.clone())),
+            Servers::Socket(path) => Topology::Server(Location::Socket(path.clone())),
+            Servers::Sentinels { addresses, master, login } => Topology::Sentinels(Sentinels {
                 addresses: addresses.clone(),
                 master: master.clone(),
                 login: with_login(RedisConnectionInfo::default(), login),
             }),
             Servers::Cluster(nodes) => {
-                Way::Cluster(Box::new(cluster(config, nodes)?), nodes.clone())
+                Topology::Cluster(Box::new(cluster(config, nodes)?), nodes.clone())
             }
         };
-        let (reach, limit) =
-            (Reach::new(config.tls.as_ref(), config.call_limit)?, config.call_limit);
-        Ok(Self { way, reach, settings: settings(config), limit })
+        let (connector, limit) =
+            (Connector::new(config.tls.as_ref(), config.call_limit)?, config.call_limit);
+        Ok(Self { topology, connector, settings: settings(config), limit })
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
-        matches!(self.way, Way::Cluster(..))
+        matches!(self.topology, Topology::Cluster(..))
     }
 
     /// Connects, and subscribes to the channel if one is given. The caller sets the time limit.
     pub(crate) async fn dial(
         &self,
-        hears: Option<&(Ear, String)>,
+        subscription: Option<&(Listener, String)>,
     ) -> Result<Connection, RedisError> {
         let ended = Arc::new(AtomicBool::new(false));
-        let ear = hears.map(|(ear, _)| ear);
-        let config = || patient().set_push_sender(heard_by(ear, &ended));
-        let to = match &self.way {
-            Way::One(place) => {
-                self.single(self.reach.connect(place, &self.settings, config()).await?)
+        let listener = subscription.map(|(listener, _)| listener);
+        let config = || without_timeouts().set_push_sender(push_handler(listener, &ended));
+        let to = match &self.topology {
+            Topology::Server(location) => {
+                self.single(self.connector.connect(location, &self.settings, config()).await?)
             }
-            Way::Sentinels(sentinels) => {
-                let way = (config, self.limit);
-                self.single(sentinels.connect(&self.reach, &self.settings, way).await?)
+            Topology::Sentinels(sentinels) => {
+                let topology = (config, self.limit);
+                self.single(sentinels.connect(&self.connector, &self.settings, topology).await?)
             }
-            Way::Cluster(client, _) => {
+            Topology::Cluster(client, _) => {
                 // The loss of one node does not end the connection.
-                let connect = |patience| {
-                    let config = ClusterConfig::new().set_connection_timeout(patience);
-                    let config = config.set_push_sender(heard_by(ear, &Arc::default()));
+                let connect = |wait_max| {
+                    let config = ClusterConfig::new().set_connection_timeout(wait_max);
+                    let config = config.set_push_sender(push_handler(listener, &Arc::default()));
                     client.get_async_connection_with_config(config)
                 };
                 // The driver waits for all seed nodes, then for all others. One stalled node must not use up the limit.
@@ -162,13 +164,13 @@ impl Dial {
                     connected => connected,
                 };
                 match driver {
-                    Ok(driver) => To::Cluster(Shards::new(driver, self.nodes(), &ended)),
+                    Ok(driver) => Transport::Cluster(Cluster::new(driver, self.nodes(), &ended)),
                     Err(error) => return Err(self.why(error).await),
                 }
             }
         };
         let mut connection = Connection::new(to, ended);
-        if let Some((_, channel)) = hears
+        if let Some((_, channel)) = subscription
             && let Err(error) = connection.subscribe(channel).await
         {
             return Err(self.why(error).await);
@@ -177,16 +179,16 @@ impl Dial {
     }
 
     /// A connection to one server, with its batches.
-    fn single(&self, one: One) -> To {
-        To::One(one, Together::new(self.limit))
+    fn single(&self, server: Server) -> Transport {
+        Transport::Server(server, Batcher::new(self.limit))
     }
 
     fn nodes(&self) -> Nodes {
-        let first_host = match &self.way {
-            Way::Cluster(_, nodes) => nodes.first().map(|(first, _)| first.clone()),
+        let first_host = match &self.topology {
+            Topology::Cluster(_, nodes) => nodes.first().map(|(first, _)| first.clone()),
             _ => None,
         };
-        Nodes { reach: self.reach.clone(), settings: self.settings.clone(), first_host }
+        Nodes { connector: self.connector.clone(), settings: self.settings.clone(), first_host }
     }
 
     /// Connects to one node of a cluster.
@@ -198,15 +200,19 @@ impl Dial {
     /// Finds out why the driver reaches no node. Usually the nodes announce addresses that are unreachable or not in
     /// their certificates, so these are tried.
     async fn why(&self, error: redis::RedisError) -> RedisError {
-        let nodes = match &self.way {
-            Way::Cluster(_, nodes) if error.kind() == ErrorKind::ClusterConnectionNotFound => nodes,
+        let nodes = match &self.topology {
+            Topology::Cluster(_, nodes) if error.kind() == ErrorKind::ClusterConnectionNotFound => {
+                nodes
+            }
             _ => return RedisError::Dial(error),
         };
         for node in nodes {
             let Ok(announced) = self.announced_by(node).await else { continue };
             for address in announced {
-                let place = Place::Host(address.clone());
-                if let Err(error) = self.reach.connect(&place, &self.settings, patient()).await {
+                let location = Location::Host(address.clone());
+                if let Err(error) =
+                    self.connector.connect(&location, &self.settings, without_timeouts()).await
+                {
                     return error.elsewhere("the node that the cluster announces as", &address);
                 }
             }
@@ -216,9 +222,10 @@ impl Dial {
 
     /// The masters' addresses, by this node.
     async fn announced_by(&self, node: &Address) -> Result<Vec<Address>, RedisError> {
-        let place = Place::Host(node.clone());
-        let one = self.reach.connect(&place, &self.settings, patient()).await?;
-        let slots = one.ask(redis::cmd("CLUSTER").arg("SLOTS")).await.map_err(RedisError::Dial)?;
+        let location = Location::Host(node.clone());
+        let server = self.connector.connect(&location, &self.settings, without_timeouts()).await?;
+        let slots =
+            server.ask(redis::cmd("CLUSTER").arg("SLOTS")).await.map_err(RedisError::Dial)?;
         Ok(masters(&slots, &node.0))
     }
 }
@@ -231,17 +238,17 @@ impl std::fmt::Debug for Dial {
 }
 
 /// Needed even without a listener, to detect that an idle connection has closed.
-fn heard_by(
-    ear: Option<&Ear>,
+fn push_handler(
+    listener: Option<&Listener>,
     ended: &Arc<AtomicBool>,
 ) -> impl Fn(PushInfo) -> Result<(), Infallible> + use<> {
-    let (ear, ended) = (ear.cloned(), Arc::clone(ended));
+    let (listener, ended) = (listener.cloned(), Arc::clone(ended));
     move |info| {
         if info.kind == PushKind::Disconnection {
             ended.store(true, Ordering::Relaxed);
         }
-        if let Some(ear) = &ear {
-            ear(info);
+        if let Some(listener) = &listener {
+            listener(info);
         }
         Ok(())
     }

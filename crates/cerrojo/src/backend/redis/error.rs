@@ -1,4 +1,4 @@
-//! What can go wrong with a server, and what that means to a caller.
+//! The errors of this store, and their kinds.
 
 use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
@@ -22,10 +22,10 @@ pub(crate) enum RedisError {
     #[error("cannot connect")]
     Dial(#[source] redis::RedisError),
     /// Of a server that the URL does not name, or is not the only one that it names.
-    #[error("{what} {place}: {error}")]
+    #[error("{what} {endpoint}: {error}")]
     Elsewhere {
         what: &'static str,
-        place: String,
+        endpoint: String,
         #[source]
         error: Box<RedisError>,
     },
@@ -35,7 +35,7 @@ pub(crate) enum RedisError {
     DialTooSlow(Duration),
     /// Why there was no connection a moment ago.
     #[error(transparent)]
-    Resting(Arc<RedisError>),
+    BackingOff(Arc<RedisError>),
     #[error("it has left a call without an answer, and is being connected anew")]
     Silent,
     #[error("all connections that wait for replicas were busy for {0:?}")]
@@ -45,11 +45,11 @@ pub(crate) enum RedisError {
     #[error("no answer within {0:?}")]
     NoAnswer(Duration),
     #[error("the lease was renewed each of the {0} times that it was to be ended")]
-    Restless(u32),
+    KeptChanging(u32),
     #[error("an answer that no server of locks gives: {0}")]
     Answer(String),
     #[error("it is unknown whether replicas have the grant: {0}")]
-    Unwaited(#[source] Box<RedisError>),
+    WaitFailed(#[source] Box<RedisError>),
     #[error("{held} of {wanted} replicas have acknowledged the grant, so it was given back")]
     Replicas { held: i64, wanted: usize },
     #[error(
@@ -73,7 +73,7 @@ pub(crate) enum RedisError {
 impl RedisError {
     /// The same error, of a server that another one has named.
     pub(super) fn elsewhere(self, what: &'static str, (host, port): &Address) -> Self {
-        Self::Elsewhere { what, place: format!("{host}:{port}"), error: Box::new(self) }
+        Self::Elsewhere { what, endpoint: format!("{host}:{port}"), error: Box::new(self) }
     }
 
     /// Whether the server's memory is full.
@@ -106,18 +106,18 @@ impl StoreError for RedisError {
             | Self::Twin(_)
             | Self::Anonymous => ErrorKind::Invalid,
             Self::Dial(error) => kind_of_dial(error),
-            Self::Resting(error) => error.kind(),
+            Self::BackingOff(error) => error.kind(),
             Self::Elsewhere { error, .. } => error.kind(),
             Self::Replica
             | Self::Unmonitored
             | Self::DialTooSlow(_)
             | Self::Silent
             | Self::Busy(_)
-            | Self::Restless(_)
+            | Self::KeptChanging(_)
             | Self::Replicas { .. } => ErrorKind::Unavailable,
             Self::Call(error) => kind_of_call(error),
-            Self::Unwaited(error) if error.kind() == ErrorKind::Invalid => ErrorKind::Invalid,
-            Self::NoAnswer(_) | Self::Answer(_) | Self::Unwaited(_) => ErrorKind::Indeterminate,
+            Self::WaitFailed(error) if error.kind() == ErrorKind::Invalid => ErrorKind::Invalid,
+            Self::NoAnswer(_) | Self::Answer(_) | Self::WaitFailed(_) => ErrorKind::Indeterminate,
         }
     }
 
@@ -127,11 +127,11 @@ impl StoreError for RedisError {
                 format!(": {}{}", described(error), advice_for_dial(error))
             }
             Self::Call(error) => format!(": {}{}", described(error), advice(error)),
-            Self::Resting(error) => return error.advice(),
+            Self::BackingOff(error) => return error.advice(),
             Self::Elsewhere { error, .. } => return error.advice(),
-            Self::Unwaited(error) => return error.advice(),
+            Self::WaitFailed(error) => return error.advice(),
 
-            Self::DialTooSlow(_) => NOT_HEARD.to_owned(),
+            Self::DialTooSlow(_) => NO_HANDSHAKE.to_owned(),
             Self::NoAnswer(_) => "; it may be stopped or slow, or the network is cut".to_owned(),
             _ => String::new(),
         })
@@ -140,14 +140,14 @@ impl StoreError for RedisError {
     fn is_replica(&self) -> bool {
         match self {
             Self::Replica => true,
-            Self::Resting(error) => error.is_replica(),
+            Self::BackingOff(error) => error.is_replica(),
             _ => false,
         }
     }
 }
 
 /// Why a server may not answer the handshake.
-const NOT_HEARD: &str =
+const NO_HANDSHAKE: &str =
     "; it may be stopped or slow, the network may be cut, or only one side speaks TLS";
 
 /// Answers of a server that has done nothing, and may do it later.
@@ -173,7 +173,7 @@ fn kind_of_dial(error: &redis::RedisError) -> ErrorKind {
         || LATER.contains(&code(error))
         || has_too_many_clients(error)
         || error.kind() == Driver::ClusterConnectionNotFound;
-    let is_odd = is_garbled(error) || is_of_tls(error);
+    let is_odd = is_garbled(error) || is_tls_error(error);
     if may_pass && !is_odd { ErrorKind::Unavailable } else { ErrorKind::Invalid }
 }
 
@@ -194,11 +194,11 @@ fn kind_of_call(error: &redis::RedisError) -> ErrorKind {
 /// The error code. Up to Redis 6.2, the code of a command in a script is inside the text:
 /// `ERR Error running script (...): @user_script: 1: -OOM command ...`.
 fn code(error: &redis::RedisError) -> &str {
-    let said = error.detail().filter(|said| said.starts_with("Error running script"));
-    let inner = said.and_then(|said| {
+    let text = error.detail().filter(|text| text.starts_with("Error running script"));
+    let inner = text.and_then(|text| {
         let mut codes = LATER.iter().chain(&NEVER);
         let is_there =
-            |code: &str| [": -", ": "].iter().any(|mark| said.contains(&format!("{mark}{code} ")));
+            |code: &str| [": -", ": "].iter().any(|mark| text.contains(&format!("{mark}{code} ")));
         codes.find(|code| is_there(code))
     });
     inner.copied().or(error.code()).unwrap_or_default()
@@ -219,13 +219,13 @@ fn is_garbled(error: &redis::RedisError) -> bool {
 }
 
 /// Whether TLS failed: a wrong authority, a missing certificate, or no TLS at all.
-fn is_of_tls(error: &redis::RedisError) -> bool {
+fn is_tls_error(error: &redis::RedisError) -> bool {
     let cause = io_error(error).and_then(io::Error::get_ref);
     cause.is_some_and(|cause| cause.is::<rustls::Error>())
 }
 
 /// Whether the peer accepted the connection and then closed it.
-pub(super) fn was_hung_up_on(error: &redis::RedisError) -> bool {
+pub(super) fn was_closed_by_peer(error: &redis::RedisError) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     let kind = io_error(error).map(io::Error::kind);
     matches!(kind, Some(BrokenPipe | ConnectionReset | UnexpectedEof))
@@ -240,14 +240,14 @@ fn io_error(error: &redis::RedisError) -> Option<&io::Error> {
 const DENIED_IN_SCRIPT: [&str; 2] = ["The user executing the script", "ACL failure in script"];
 
 fn lacks_rights(error: &redis::RedisError) -> bool {
-    let said = described(error);
-    code(error) == "NOPERM" || DENIED_IN_SCRIPT.iter().any(|denied| said.contains(denied))
+    let text = described(error);
+    code(error) == "NOPERM" || DENIED_IN_SCRIPT.iter().any(|denied| text.contains(denied))
 }
 
 /// Renamed or removed, where it is not for the user's rights.
 fn lacks_scripts(error: &redis::RedisError) -> bool {
-    let said = described(error);
-    said.contains("unknown command") && said.contains("EVAL")
+    let text = described(error);
+    text.contains("unknown command") && text.contains("EVAL")
 }
 
 /// In one line.
@@ -257,8 +257,8 @@ fn described(error: &redis::RedisError) -> String {
 
 fn advice_for_dial(error: &redis::RedisError) -> &'static str {
     match error {
-        error if error.is_timeout() => NOT_HEARD,
-        error if was_hung_up_on(error) => {
+        error if error.is_timeout() => NO_HANDSHAKE,
+        error if was_closed_by_peer(error) => {
             "; it hung up: one that speaks TLS needs rediss:, and one that has as many clients as `maxclients` says takes no more"
         }
         error => advice(error),
@@ -290,10 +290,12 @@ fn advice(error: &redis::RedisError) -> &'static str {
             "; docs/backends/redis.md says what the user must be allowed to do"
         }
         _ if is_garbled(error) => "; whatever it is, it is not a Redis server",
-        _ if is_of_tls(error) && described(error).contains("not valid for name") => {
+        _ if is_tls_error(error) && described(error).contains("not valid for name") => {
             "; the server has a certificate for other names than the one by which it was reached"
         }
-        _ if is_of_tls(error) => "; TLS is refused: `ca`, `cert` and `key` have to suit the server",
+        _ if is_tls_error(error) => {
+            "; TLS is refused: `ca`, `cert` and `key` have to suit the server"
+        }
         _ if error.kind() == Driver::AuthenticationFailed => "; user or password is wrong",
         _ if error.kind() == Driver::RESP3NotSupported => "; it has to be Redis 7.0 or later",
         _ => "",
@@ -309,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_server_refused_was_not_done() {
+    fn a_refused_call_was_not_done() {
         for code in LATER {
             assert_eq!(RedisError::Call(answer(code)).kind(), ErrorKind::Unavailable, "{code}");
         }
@@ -320,28 +322,28 @@ mod tests {
 
     #[test]
     fn a_right_that_is_missing_inside_of_a_script_is_told_by_every_version() {
-        let said = [
+        let text = [
             "The user executing the script can't run this command or subcommand script: f, on @user_script:7.",
             "ACL failure in script: User reader has no permissions to run the 'set' command",
         ];
-        for said in said {
-            let error = redis::make_extension_error("ERR".to_owned(), Some(said.to_owned()));
+        for text in text {
+            let error = redis::make_extension_error("ERR".to_owned(), Some(text.to_owned()));
             let error = RedisError::Call(error);
-            assert_eq!(error.kind(), ErrorKind::Invalid, "{said}");
-            assert!(error.message("h:1").contains("docs/backends/redis.md"), "{said}");
+            assert_eq!(error.kind(), ErrorKind::Invalid, "{text}");
+            assert!(error.message("h:1").contains("docs/backends/redis.md"), "{text}");
         }
     }
 
     #[test]
-    fn what_refuses_a_command_inside_of_a_script_is_told_by_older_versions_too() {
+    fn a_refusal_inside_a_script_is_recognised_on_older_versions_too() {
         let in_script = "Error running script (call to f_61): @user_script:1: ";
-        for (said, wanted, word) in [
+        for (text, wanted, word) in [
             ("@user_script: 1: -OOM command not allowed", ErrorKind::Unavailable, "memory"),
             ("@user_script: 1: -READONLY You can't write", ErrorKind::Unavailable, "replica"),
             ("WRONGTYPE Operation against a key", ErrorKind::Invalid, "another name"),
         ] {
-            let said = format!("{in_script}{said}");
-            let error = redis::make_extension_error("ERR".to_owned(), Some(said));
+            let text = format!("{in_script}{text}");
+            let error = redis::make_extension_error("ERR".to_owned(), Some(text));
             let error = RedisError::Call(error);
             assert_eq!(error.kind(), wanted, "{error:?}");
             assert!(error.message("h:1").contains(word), "{}", error.message("h:1"));
@@ -352,13 +354,13 @@ mod tests {
     #[test]
     fn a_grant_that_nobody_waited_for_is_unknown() {
         for code in LATER {
-            let error = RedisError::Unwaited(Box::new(RedisError::Call(answer(code))));
+            let error = RedisError::WaitFailed(Box::new(RedisError::Call(answer(code))));
             assert_eq!(error.kind(), ErrorKind::Indeterminate, "{code}");
         }
     }
 
     #[test]
-    fn what_broke_off_is_unknown_unless_nothing_was_sent() {
+    fn an_interrupted_call_is_unknown_unless_nothing_was_sent() {
         let cut = || redis::RedisError::from(io::Error::from(io::ErrorKind::BrokenPipe));
         assert_eq!(RedisError::Call(cut()).kind(), ErrorKind::Indeterminate);
         assert!(RedisError::Call(cut()).ends_connection());

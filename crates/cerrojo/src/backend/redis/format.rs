@@ -95,8 +95,8 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// A slot is chosen by what stands between the first braces, so the name's own are escaped. That a name has been
-    /// escaped is told by the `%` before the braces: no two names have the same keys.
+    /// The text between the first braces chooses the slot, so braces in the name are escaped. A `%` before the braces
+    /// marks an escaped name, so no two names have the same keys.
     pub(crate) fn of(format: Format, space: &str, name: &LockName) -> Self {
         let mut text = String::with_capacity(3 * (space.len() + name.as_str().len()) + 48);
         let foreign = format.is_foreign().then(|| [format.prefix(), name.as_str()].concat());
@@ -115,16 +115,16 @@ impl Keys {
     }
 
     pub(crate) fn all(&self) -> [&str; 3] {
-        let [lock, line] = self.ends;
-        let (first_two, wants) = self.text.split_at(line);
-        let (lock, line) = first_two.split_at(lock);
-        [lock, line, wants]
+        let [lock, queue] = self.ends;
+        let (first_two, wants) = self.text.split_at(queue);
+        let (lock, queue) = first_two.split_at(lock);
+        [lock, queue, wants]
     }
 
-    /// The lock and its line.
+    /// The lock and its queue.
     pub(crate) fn first_two(&self) -> [&str; 2] {
-        let [lock, line, _] = self.all();
-        [lock, line]
+        let [lock, queue, _] = self.all();
+        [lock, queue]
     }
 
     /// For scripts that do not need the queue. The other keys may be on another node while a slot moves.
@@ -179,7 +179,7 @@ pub(crate) fn name_of(format: Format, space: &str, key: &str) -> Option<LockName
 
 /// A held lock, as the server reports it.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct LockState {
     pub(crate) pttl: i64,
     pub(crate) value: Vec<u8>,
     /// The server's time in ms.
@@ -189,7 +189,7 @@ pub(crate) struct Seen {
 /// When a lease ends whose key has no expiry: `lua/value.lua` says so too.
 const NEVER: u64 = 9_007_199_254_740_991;
 
-impl Seen {
+impl LockState {
     /// By the server's clock, in ms.
     pub(crate) fn ends(&self) -> u64 {
         u64::try_from(self.pttl).map_or(NEVER, |left| self.at.saturating_add(left))
@@ -206,7 +206,7 @@ impl Seen {
 }
 
 /// Describes the holder. `None` if the value is no lock of this format.
-pub(crate) fn holder(format: Format, name: &LockName, seen: &Seen) -> Option<HolderInfo> {
+pub(crate) fn holder(format: Format, name: &LockName, seen: &LockState) -> Option<HolderInfo> {
     if !format.may_have_written(&seen.value) {
         return None;
     }
@@ -291,17 +291,17 @@ mod tests {
         assert_eq!(keys("a/b").all()[1], "cerrojo:{a/b}:line");
         assert_eq!(keys("{x}").all()[0], "cerrojo:%{%7Bx%7D}");
         let hostile = ["{x}", "%7Bx%7D", "x}", "{", "}", "%", "%25", "x}:line", "x"];
-        for one in hostile {
-            let lock = keys(one).all()[0].to_owned();
+        for server in hostile {
+            let lock = keys(server).all()[0].to_owned();
             assert_eq!(lock.matches(['{', '}']).count(), 2, "{lock}");
-            assert_eq!(name_of(Format::Cerrojo, "cerrojo", &lock), Some(name(one)));
-            let same = hostile.iter().filter(|other| keys(other) == keys(one));
-            assert_eq!(same.count(), 1, "{one}");
+            assert_eq!(name_of(Format::Cerrojo, "cerrojo", &lock), Some(name(server)));
+            let same = hostile.iter().filter(|other| keys(other) == keys(server));
+            assert_eq!(same.count(), 1, "{server}");
         }
     }
 
     #[test]
-    fn foreign_locks_have_foreign_keys_and_a_line_of_ours_in_the_same_slot() {
+    fn foreign_locks_have_foreign_keys_and_our_queue_in_the_same_slot() {
         let keys = Keys::of(Format::RedLockNet, "cerrojo", &name("a"));
         assert_eq!(keys.all()[0], "redlock:a");
         assert_eq!(keys.all()[1], "cerrojo:{redlock:a}:line");
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pattern_finds_locks_and_not_their_lines() {
+    fn the_pattern_finds_locks_and_not_their_queues() {
         assert_eq!(pattern(Format::Cerrojo, "a*b"), "a\\*b:*}");
         assert_eq!(pattern(Format::RedLockNet, "x"), "redlock:*");
         assert_eq!(name_of(Format::Cerrojo, "cerrojo", "cerrojo:{a}:line"), None);
@@ -326,7 +326,7 @@ mod tests {
         let mut value = Format::Cerrojo.owner(owner());
         value.extend(b" 1000 ");
         value.extend(Format::Cerrojo.details(&identity));
-        let seen = Seen { pttl: 500, value, at: 3_000 };
+        let seen = LockState { pttl: 500, value, at: 3_000 };
         let info = holder(Format::Cerrojo, &name("x"), &seen).unwrap();
         assert_eq!((info.owner.as_str(), info.broken), ("00112233", false));
         assert_eq!(info.identity, identity);
@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn a_grant_is_the_same_once_it_is_broken_and_another_is_not() {
-        let seen = |value: &str| Seen { pttl: 1, value: value.into(), at: 0 };
+        let seen = |value: &str| LockState { pttl: 1, value: value.into(), at: 0 };
         let same = |now: &str, before: &str| seen(now).is_grant_of(&seen(before), 4);
         assert!(same("ours!170 x", "ours 170 x"));
         assert!(same("ours!", "ours"), "a foreign one");
@@ -347,14 +347,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_stranger_wrote_is_shown_as_far_as_it_goes() {
+    fn a_foreign_value_is_shown_as_far_as_it_can_be_read() {
         for value in ["", "!", "short", "00112233445566778899aabbccddeeff!", "x y z"] {
-            let seen = Seen { pttl: -1, value: value.into(), at: 0 };
+            let seen = LockState { pttl: -1, value: value.into(), at: 0 };
             let info = holder(Format::Cerrojo, &name("x"), &seen).unwrap();
             assert_eq!(info.ends_in, None);
             assert_eq!(info.broken, value.len() == 33);
         }
-        let seen = Seen { pttl: 1, value: b"an ordinary value".to_vec(), at: 0 };
+        let seen = LockState { pttl: 1, value: b"an ordinary value".to_vec(), at: 0 };
         assert!(holder(Format::RedisPy, &name("x"), &seen).is_none());
     }
 }

@@ -9,44 +9,45 @@ use super::{
     dial::{Connection, Dial},
     error::{RedisError, refuses},
     info::Info,
-    listener::Ear,
+    listener::Listener,
     script::Script,
 };
 use crate::clock;
 
 /// The steps that prepare a new connection.
 #[derive(Clone, Default)]
-pub(crate) struct Greeting {
+pub(crate) struct Handshake {
     /// The listener and its channel.
-    pub(crate) hears: Option<(Ear, String)>,
+    pub(crate) subscription: Option<(Listener, String)>,
     /// Checks the server's INFO, and may refuse the server.
-    pub(crate) inspects: Option<Inspects>,
+    pub(crate) check_info: Option<InfoCheck>,
     /// Whether to read the server's sync settings too.
-    pub(crate) asks_settings: bool,
+    pub(crate) reads_settings: bool,
     /// A further query, after INFO.
-    pub(crate) asks: Option<Arc<dyn Asks>>,
+    pub(crate) probe: Option<Arc<dyn Probe>>,
     /// The scripts to preload. A call of an unknown script must be sent twice, and the process may exit in between.
     pub(crate) loads: Vec<&'static Script>,
 }
 
-pub(crate) type Inspects = Arc<dyn Fn(&Info) -> Result<(), RedisError> + Send + Sync>;
+pub(crate) type InfoCheck = Arc<dyn Fn(&Info) -> Result<(), RedisError> + Send + Sync>;
 
 /// A query for the server of each new connection.
-pub(crate) trait Asks: Send + Sync {
+pub(crate) trait Probe: Send + Sync {
     fn question(&self, info: &Info) -> Cmd;
 
     /// None: the server refuses to answer.
-    fn hear(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError>;
+    fn receive(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError>;
 }
 
-impl Greeting {
+impl Handshake {
     pub(super) async fn connect(&self, dial: &Dial) -> Result<Connection, RedisError> {
-        let hears = self.hears.as_ref();
-        let mut connection = dial.dial(hears).await?;
-        self.look(dial, &mut connection).await?;
+        let subscription = self.subscription.as_ref();
+        let mut connection = dial.dial(subscription).await?;
+        self.check(dial, &mut connection).await?;
         // Locks must not wait for a stalled node of a cluster.
-        if self.inspects.is_some()
-            && let Ok(proved) = clock::within(dial.limit / 4, prove(&mut connection)).await
+        if self.check_info.is_some()
+            && let Ok(proved) =
+                clock::within(dial.limit / 4, check_scripting(&mut connection)).await
         {
             proved.map_err(RedisError::Dial)?;
         }
@@ -60,36 +61,36 @@ impl Greeting {
         Ok(connection)
     }
 
-    pub(super) async fn look(
+    pub(super) async fn check(
         &self,
         dial: &Dial,
         connection: &mut Connection,
     ) -> Result<(), RedisError> {
-        let Greeting { inspects: Some(inspects), asks, .. } = self else {
+        let Handshake { check_info: Some(check_info), probe, .. } = self else {
             return Ok(());
         };
         if dial.is_cluster() {
-            return Self::look_at_masters(dial, connection, inspects).await;
+            return Self::check_masters(dial, connection, check_info).await;
         }
         let info = self.info(connection).await?;
-        inspects(&info)?;
-        let Some(asks) = asks else {
+        check_info(&info)?;
+        let Some(probe) = probe else {
             return Ok(());
         };
-        let answer = permitted(connection.ask(&asks.question(&info)).await)?;
-        asks.hear(&info, answer.as_ref())
+        let answer = permitted(connection.ask(&probe.question(&info)).await)?;
+        probe.receive(&info, answer.as_ref())
     }
 
     /// Locks are not to wait for a master that hangs.
-    async fn look_at_masters(
+    async fn check_masters(
         dial: &Dial,
         connection: &mut Connection,
-        inspects: &Inspects,
+        check_info: &InfoCheck,
     ) -> Result<(), RedisError> {
-        let (question, patience) = (redis::cmd("INFO"), dial.limit / 4);
-        match clock::within(patience, connection.ask(&question)).await {
-            Ok(Ok(Value::Map(told))) => {
-                told.iter().try_for_each(|(_, info)| inspects(&Info::of(info)))
+        let (question, wait_max) = (redis::cmd("INFO"), dial.limit / 4);
+        match clock::within(wait_max, connection.ask(&question)).await {
+            Ok(Ok(Value::Map(report))) => {
+                report.iter().try_for_each(|(_, info)| check_info(&Info::of(info)))
             }
             _ => Ok(()),
         }
@@ -97,9 +98,9 @@ impl Greeting {
 
     /// Empty if the user may not ask.
     async fn info(&self, connection: &mut Connection) -> Result<Info, RedisError> {
-        let told = permitted(connection.ask(&redis::cmd("INFO")).await)?;
-        let info = told.map(|told| Info::of(&told)).unwrap_or_default();
-        if !self.asks_settings {
+        let report = permitted(connection.ask(&redis::cmd("INFO")).await)?;
+        let info = report.map(|report| Info::of(&report)).unwrap_or_default();
+        if !self.reads_settings {
             return Ok(info);
         }
         let mut command = redis::cmd("CONFIG");
@@ -118,7 +119,7 @@ fn permitted(answer: redis::RedisResult<Value>) -> Result<Option<Value>, RedisEr
 }
 
 /// Checks that the user may run scripts, before it takes a lock that it could not release.
-async fn prove(connection: &mut Connection) -> RedisResult<()> {
+async fn check_scripting(connection: &mut Connection) -> RedisResult<()> {
     let script = Script::new("return 1");
     let no_keys: [&str; 0] = [];
     let by_hash = script.call(&no_keys);

@@ -72,7 +72,7 @@ impl Info {
 
     fn get(&self, field: &str) -> Option<&str> {
         let mut lines = self.text.lines();
-        lines.find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))
+        lines.find_map(|queue| queue.strip_prefix(field)?.strip_prefix(':'))
     }
 
     pub(crate) fn is_replica(&self) -> bool {
@@ -80,19 +80,24 @@ impl Info {
     }
 
     /// Logs the settings that are allowed, but may cost locks.
-    pub(crate) fn warn(&self, place: &str) {
+    pub(crate) fn warn(&self, endpoint: &str) {
         if let Some(policy) = self.evicts() {
-            tell!(warn, place, policy, "the server may evict locks when its memory is full");
+            tell!(
+                warn,
+                place = endpoint,
+                policy,
+                "the server may evict locks when its memory is full"
+            );
         }
         match self.good_replicas() {
             Some(_) if self.is_before(7) => tell!(
                 warn,
-                place,
+                place = endpoint,
                 "`min-replicas-to-write` does nothing for locks here: before Redis 7.0 scripts write all the same"
             ),
             Some(replicas @ ..=1) => tell!(
                 info,
-                place,
+                place = endpoint,
                 replicas,
                 "the loss of one replica stops all locks, since `min-replicas-to-write` is set"
             ),
@@ -106,7 +111,7 @@ impl Info {
         (self.get("maxmemory") != Some("0")).then_some(policy)
     }
 
-    /// How many replicas count for `min-replicas-to-write`; it is told only where that is set.
+    /// How many replicas count for `min-replicas-to-write`, if that is set.
     fn good_replicas(&self) -> Option<u32> {
         self.get("min_slaves_good_slaves")?.parse().ok()
     }
@@ -147,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn who_it_is_and_for_how_long_is_read() {
+    fn run_id_and_uptime_are_read() {
         let zeros = "0".repeat(40);
         let text = format!(
             "run_id:abc\r\nuptime_in_seconds:7\r\ncluster_enabled:1\r\nmaster_replid2:{zeros}\r\n"

@@ -1,7 +1,7 @@
 //! Listing and breaking locks.
 
 use super::{
-    backend::Redis, breaking::Breaking, client::Inner, config::Config, format, scan, script,
+    backend::Redis, breaking::Breaking, client::RedisClient, config::Config, format, scan, script,
 };
 use crate::{
     HolderInfo, LockName, Result,
@@ -12,9 +12,9 @@ use crate::{
 impl Inspect for Redis {
     /// Walks through all keys of the database: a store of locks alone is quick to list.
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        let Inner { link, config: Config { format, space, .. }, place, .. } = &*self.inner;
+        let RedisClient { link, config: Config { format, space, .. }, endpoint, .. } = &*self.inner;
         let pattern = format::pattern(*format, space);
-        let keys = scan::keys(link, &pattern).await.at(place)?;
+        let keys = scan::keys(link, &pattern).await.at(endpoint)?;
         let names = keys.iter().filter_map(|key| format::name_of(*format, space, key)).collect();
         scan::holders(self, names, after, limit).await
     }
@@ -25,9 +25,9 @@ impl Inspect for Redis {
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let (inner, keys) = (&self.inner, self.inner.keys(name)?);
-        let look = inner.call(&script::HOLDER, &keys.lock(), b"");
+        let read_holder = inner.call(&script::HOLDER, &keys.lock(), b"");
         let take = inner.call(&script::BREAK, &keys.all(), b"");
-        let breaking = Breaking::new(look, take, inner.config.format, when);
+        let breaking = Breaking::new(read_holder, take, inner.config.format, when);
         let was = inner.seen(name, breaking.of(&inner.link, inner.link.limit(), |_| true).await)?;
         Ok(was.map(|holder| HolderInfo { broken: true, ..holder }))
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    answer::{GivenBack, Stamp},
-    client::Inner,
+    answer::{Released, Stamp},
+    client::RedisClient,
 };
 use crate::{
     NoToken, Result,
@@ -19,7 +19,7 @@ use crate::{
 /// A lease of a [`Redis`](super::Redis) store.
 #[derive(Debug)]
 pub struct RedisLease {
-    pub(super) store: Arc<Inner>,
+    pub(super) store: Arc<RedisClient>,
     pub(super) terms: Terms,
     /// From the server's last answer. Another end means that another process has renewed the lease.
     pub(super) stamp: Stamp,
@@ -47,6 +47,6 @@ impl Lease for RedisLease {
         let Terms { ref name, owner, .. } = self.terms;
         let keys = self.store.keys(name)?;
         let answer = self.store.release_once(&keys, owner, self.stamp.ends).await;
-        lost_unless(answer.at(&self.store.place)? == GivenBack::Done, name)
+        lost_unless(answer.at(&self.store.endpoint)? == Released::Done, name)
     }
 }

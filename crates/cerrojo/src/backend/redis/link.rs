@@ -12,11 +12,11 @@ use redis::{Cmd, ServerErrorKind, Value};
 use tokio::sync::watch;
 
 use super::{
-    batch::{Errand, UnderWay},
+    batch::{BatchCall, InFlight},
     config::Address,
     dial::{Connection, Dial},
     error::RedisError,
-    handshake::Greeting,
+    handshake::Handshake,
     script::{self, Script},
 };
 use crate::{
@@ -28,11 +28,11 @@ use crate::{
 const TIMEOUTS_MAX: u32 = 2;
 
 /// Several calls on one connection within one time limit.
-pub(crate) struct Turn<'a> {
+pub(crate) struct Exchange<'a> {
     link: &'a Link,
     on: Numbered,
     limit: (Duration, Instant),
-    under_way: Option<UnderWay>,
+    in_flight: Option<InFlight>,
 }
 
 /// A connection and its generation.
@@ -40,7 +40,7 @@ pub(crate) type Numbered = (Connection, u64);
 
 pub(crate) struct Link {
     dial: Dial,
-    greeting: Greeting,
+    handshake: Handshake,
     limit: Duration,
     state: RwLock<State>,
     /// How many calls in a row had no answer.
@@ -106,24 +106,24 @@ async fn run_text(
     }
 }
 
-impl Turn<'_> {
+impl Exchange<'_> {
     /// Sends the call in a batch; an answer of 0 means that nothing was done. `None`: too few calls are in flight for a
     /// batch.
-    pub(crate) async fn ask_together(
+    pub(crate) async fn ask_in_batch(
         &mut self,
         script: &'static Script,
-        errand: impl FnOnce() -> Errand,
+        batch_call: impl FnOnce() -> BatchCall,
     ) -> Result<Option<u64>, RedisError> {
-        if !self.under_way.as_ref().is_some_and(UnderWay::has_company) {
+        if !self.in_flight.as_ref().is_some_and(InFlight::is_worth_batching) {
             return Ok(None);
         }
-        let Some(answer) = self.on.0.ask_together(script, errand()) else { return Ok(None) };
+        let Some(answer) = self.on.0.ask_in_batch(script, batch_call()) else { return Ok(None) };
         let work = async move |_: &mut Connection| answer.await;
         self.link.bounded_on(&mut self.on, self.limit, work).await.map(Some)
     }
 
     /// Restarts the time limit.
-    pub(crate) fn begin_anew(&mut self) {
+    pub(crate) fn restart_limit(&mut self) {
         self.limit.1 = Instant::now() + self.limit.0;
     }
 
@@ -141,10 +141,10 @@ impl Turn<'_> {
 
 impl Link {
     /// `limit` is for connecting, and for calls that set none of their own.
-    pub(crate) fn new(dial: Dial, greeting: Greeting, limit: Duration) -> Arc<Self> {
+    pub(crate) fn new(dial: Dial, handshake: Handshake, limit: Duration) -> Arc<Self> {
         let (state, timeouts) = (RwLock::default(), AtomicU32::default());
         let dialed = watch::Sender::new(0);
-        Arc::new(Self { dial, greeting, limit, state, timeouts, dialed })
+        Arc::new(Self { dial, handshake, limit, state, timeouts, dialed })
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -184,16 +184,19 @@ impl Link {
     }
 
     /// For several calls within one limit.
-    pub(crate) async fn turn(self: &Arc<Self>, limit: Duration) -> Result<Turn<'_>, RedisError> {
+    pub(crate) async fn exchange(
+        self: &Arc<Self>,
+        limit: Duration,
+    ) -> Result<Exchange<'_>, RedisError> {
         let end = Instant::now() + limit;
         let on = self.connection_within(limit).await?;
-        Ok(self.turn_on(on, (limit, end)))
+        Ok(self.exchange_on(on, (limit, end)))
     }
 
     /// The same on this connection and no other.
-    pub(crate) fn turn_on(&self, on: Numbered, limit: (Duration, Instant)) -> Turn<'_> {
-        let under_way = on.0.set_out();
-        Turn { link: self, on, limit, under_way }
+    pub(crate) fn exchange_on(&self, on: Numbered, limit: (Duration, Instant)) -> Exchange<'_> {
+        let in_flight = on.0.begin_call();
+        Exchange { link: self, on, limit, in_flight }
     }
 
     pub(crate) async fn ask(self: &Arc<Self>, command: &Cmd) -> Result<Value, RedisError> {
@@ -262,7 +265,7 @@ impl Link {
         }
         let failure = self.read().failure.as_ref().map(|failure| Arc::clone(&failure.error));
         self.start_dialing()?;
-        Err(failure.map_or(RedisError::Silent, RedisError::Resting))
+        Err(failure.map_or(RedisError::Silent, RedisError::BackingOff))
     }
 
     pub(crate) async fn connection_within(
@@ -290,7 +293,7 @@ impl Link {
         drop(dialed.changed().await);
         match (self.present(), &self.read().failure) {
             (Some(present), _) => Ok(present),
-            (None, Some(failure)) => Err(RedisError::Resting(Arc::clone(&failure.error))),
+            (None, Some(failure)) => Err(RedisError::BackingOff(Arc::clone(&failure.error))),
             (None, None) => Err(RedisError::DialTooSlow(self.limit)),
         }
     }
@@ -307,7 +310,7 @@ impl Link {
         let failure = state.failure.as_ref();
         // After a failure, other callers do not wait for the retry.
         if let Some(failure) = failure.filter(|f| state.is_dialing || f.is_pausing()) {
-            return Err(RedisError::Resting(Arc::clone(&failure.error)));
+            return Err(RedisError::BackingOff(Arc::clone(&failure.error)));
         }
         if state.is_dialing {
             return Ok(());
@@ -317,18 +320,18 @@ impl Link {
         let dialing = Dialing(Arc::clone(self));
         tokio::spawn(async move {
             let link = &dialing.0;
-            let made = clock::within(link.limit, link.greeting.connect(&link.dial)).await;
+            let made = clock::within(link.limit, link.handshake.connect(&link.dial)).await;
             link.found(made.unwrap_or(Err(RedisError::DialTooSlow(link.limit))));
         });
         Ok(())
     }
 
     /// Repeats the checks of the handshake, and drops the connection if the server now fails them.
-    pub(crate) async fn look_again(&self) {
+    pub(crate) async fn recheck(&self) {
         let Some((mut connection, generation)) = self.present() else {
             return;
         };
-        let check = self.greeting.look(&self.dial, &mut connection);
+        let check = self.handshake.check(&self.dial, &mut connection);
         if let Ok(Err(error)) = clock::within(self.limit, check).await {
             tell!(debug, %error, "a server is not what it was");
             self.give_up(generation);

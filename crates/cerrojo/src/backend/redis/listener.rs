@@ -6,23 +6,23 @@ use redis::{PushInfo, PushKind, Value};
 
 use crate::kit::waiters::Waiters;
 
-pub(crate) fn ear(waiters: &Arc<Waiters>) -> Ear {
+pub(crate) fn listener(waiters: &Arc<Waiters>) -> Listener {
     let waiters = Arc::downgrade(waiters);
     Arc::new(move |info| {
         if let Some(waiters) = waiters.upgrade() {
-            hear(&waiters, &info);
+            receive(&waiters, &info);
         }
     })
 }
 
-fn hear(waiters: &Waiters, info: &PushInfo) {
+fn receive(waiters: &Waiters, info: &PushInfo) {
     match (&info.kind, info.data.as_slice()) {
         // Notifications may have been lost.
         (PushKind::Disconnection, _) => waiters.wake_all(),
-        (PushKind::Message, [_channel, Value::BulkString(message)]) => waiters.hear(message),
+        (PushKind::Message, [_channel, Value::BulkString(message)]) => waiters.dispatch(message),
         _ => {}
     }
 }
 
 /// Handles the server's push messages. Must not block.
-pub(crate) type Ear = Arc<dyn Fn(PushInfo) + Send + Sync>;
+pub(crate) type Listener = Arc<dyn Fn(PushInfo) + Send + Sync>;

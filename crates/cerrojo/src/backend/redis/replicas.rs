@@ -14,7 +14,7 @@ use std::{
 use redis::{Cmd, Value};
 use tokio::sync::Mutex;
 
-use super::{dial::Dial, error::RedisError, handshake::Greeting, link::Link, script::Script};
+use super::{dial::Dial, error::RedisError, handshake::Handshake, link::Link, script::Script};
 use crate::clock;
 
 /// How many such connections there are.
@@ -30,13 +30,13 @@ pub(super) struct Replicas {
 
 impl Replicas {
     pub(super) fn new(dial: &Dial, wanted: usize, limit: Duration) -> Self {
-        let link = |_| Mutex::new(Link::new(dial.clone(), Greeting::default(), limit));
+        let link = |_| Mutex::new(Link::new(dial.clone(), Handshake::default(), limit));
         Self { wanted, limit, links: std::array::from_fn(link), next: AtomicUsize::default() }
     }
 
     /// Runs the script. If the answer is a grant, waits until enough replicas have it.
     ///
-    /// After an error the lock may be the owner's: it is to be given back.
+    /// After an error the owner may hold the lock, and must release it.
     pub(super) async fn run(
         &self,
         script: &Script,
@@ -56,10 +56,10 @@ impl Replicas {
 
     /// The server gives up a little before we do.
     async fn wait(&self, link: &Arc<Link>) -> Result<(), RedisError> {
-        let patience = u64::try_from((self.limit / 2).as_millis()).unwrap_or(u64::MAX);
+        let wait_max = u64::try_from((self.limit / 2).as_millis()).unwrap_or(u64::MAX);
         let mut wait = redis::cmd("WAIT");
-        wait.arg(self.wanted).arg(patience);
-        match link.ask(&wait).await.map_err(|error| RedisError::Unwaited(Box::new(error)))? {
+        wait.arg(self.wanted).arg(wait_max);
+        match link.ask(&wait).await.map_err(|error| RedisError::WaitFailed(Box::new(error)))? {
             Value::Int(held) if usize::try_from(held).is_ok_and(|held| held >= self.wanted) => {
                 Ok(())
             }

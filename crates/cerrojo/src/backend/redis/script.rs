@@ -26,7 +26,7 @@ script!(RENEW, "value", "renew");
 script!(RELEASE, "release_quickly", "value", "line", "release");
 script!(BREAK, "value", "line", "break");
 script!(HOLDER, "value", "holder");
-pub(super) static TOGETHER: LazyLock<Script> =
+pub(super) static BATCH: LazyLock<Script> =
     LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
 
 impl Script {

@@ -9,7 +9,7 @@ use super::{
     config::Address,
     error::RedisError,
     info::Info,
-    server::{One, Place, Reach, patient},
+    server::{Connector, Location, Server, without_timeouts},
 };
 use crate::clock::{self, Instant};
 
@@ -22,10 +22,10 @@ pub(super) struct Sentinels {
 }
 
 /// The result of one of the concurrent requests.
-enum Heard {
+enum Reply {
     /// `None`: that Sentinel knows no master of this name.
     Named(Option<Address>),
-    Connected(Address, One),
+    Connected(Address, Server),
     Failed(Rank, RedisError),
 }
 
@@ -37,7 +37,7 @@ enum Rank {
     Master,
 }
 
-type Asked<'a> = FuturesUnordered<Pin<Box<dyn Future<Output = Heard> + Send + 'a>>>;
+type Asked<'a> = FuturesUnordered<Pin<Box<dyn Future<Output = Reply> + Send + 'a>>>;
 
 impl Sentinels {
     /// Connects to the master. All Sentinels are asked at once, and each master that they name is tried. So a stalled
@@ -47,39 +47,40 @@ impl Sentinels {
     /// Sentinels name.
     pub(super) async fn connect(
         &self,
-        reach: &Reach,
+        connector: &Connector,
         settings: &RedisConnectionInfo,
         (config, limit): (impl Fn() -> AsyncConnectionConfig + Sync, Duration),
-    ) -> Result<One, RedisError> {
+    ) -> Result<Server, RedisError> {
         let start = Instant::now();
         // End before the caller's limit, so that it gets the real error.
         let (soon, end) = (start + limit / 8, start + limit * 9 / 10);
-        let asked = self.addresses.iter().map(|address| Box::pin(self.ask(reach, address)) as _);
+        let asked =
+            self.addresses.iter().map(|address| Box::pin(self.ask(connector, address)) as _);
         let mut asked: Asked<'_> = asked.collect();
         let (mut named, mut masters, mut why) = (Vec::new(), Vec::new(), None);
         while !self.is_settled(&named, &masters)
             && let due = if masters.is_empty() { end } else { soon }
-            && let Ok(Some(heard)) = clock::until(due, asked.next()).await
+            && let Ok(Some(reply)) = clock::until(due, asked.next()).await
         {
-            match heard {
-                Heard::Connected(master, one) => masters.push((master, one)),
-                Heard::Named(Some(master)) => {
+            match reply {
+                Reply::Connected(master, server) => masters.push((master, server)),
+                Reply::Named(Some(master)) => {
                     if !named.contains(&master) {
-                        let tried = try_master(reach, master.clone(), settings, config());
+                        let tried = try_master(connector, master.clone(), settings, config());
                         asked.push(Box::pin(tried));
                     }
                     named.push(master);
                 }
-                Heard::Named(None) => note(&mut why, Rank::Unknown, RedisError::Unmonitored),
-                Heard::Failed(rank, error) => note(&mut why, rank, error),
+                Reply::Named(None) => note(&mut why, Rank::Unknown, RedisError::Unmonitored),
+                Reply::Failed(rank, error) => note(&mut why, rank, error),
             }
         }
         // The address breaks a tie, so that all clients agree.
         let chosen = masters.into_iter().max_by(|(a, _), (b, _)| {
             votes(&named, a).cmp(&votes(&named, b)).then_with(|| a.cmp(b))
         });
-        if let Some((_, one)) = chosen {
-            return Ok(one);
+        if let Some((_, server)) = chosen {
+            return Ok(server);
         }
         let silent = || RedisError::DialTooSlow(limit);
         Err(match (why, named.pop()) {
@@ -91,25 +92,25 @@ impl Sentinels {
     }
 
     /// Whether more than half of all name one of these masters.
-    fn is_settled(&self, named: &[Address], masters: &[(Address, One)]) -> bool {
+    fn is_settled(&self, named: &[Address], masters: &[(Address, Server)]) -> bool {
         masters.iter().any(|(master, _)| votes(named, master) > self.addresses.len() / 2)
     }
 
-    async fn ask(&self, reach: &Reach, address: &Address) -> Heard {
+    async fn ask(&self, connector: &Connector, address: &Address) -> Reply {
         let failed = |error: RedisError| {
-            Heard::Failed(Rank::Sentinel, error.elsewhere("the Sentinel", address))
+            Reply::Failed(Rank::Sentinel, error.elsewhere("the Sentinel", address))
         };
-        let (to, config) = (Place::Host(address.clone()), patient());
-        let sentinel = match reach.connect(&to, &self.login, config).await {
+        let (to, config) = (Location::Host(address.clone()), without_timeouts());
+        let sentinel = match connector.connect(&to, &self.login, config).await {
             Ok(sentinel) => sentinel,
             Err(error) => return failed(error),
         };
         let mut question = redis::cmd("SENTINEL");
         question.arg("GET-MASTER-ADDR-BY-NAME").arg(&self.master);
         match sentinel.ask(&question).await {
-            Ok(Value::Nil) => Heard::Named(None),
+            Ok(Value::Nil) => Reply::Named(None),
             Ok(answer) => match FromRedisValue::from_redis_value(answer) {
-                Ok(master) => Heard::Named(Some(master)),
+                Ok(master) => Reply::Named(Some(master)),
                 Err(error) => failed(RedisError::Answer(error.to_string())),
             },
             Err(error) => failed(RedisError::Dial(error)),
@@ -134,21 +135,21 @@ fn of_master(master: &Address, error: RedisError) -> RedisError {
 
 /// One that has become a replica is named until the Sentinels agree on another.
 async fn try_master(
-    reach: &Reach,
+    connector: &Connector,
     master: Address,
     settings: &RedisConnectionInfo,
     config: AsyncConnectionConfig,
-) -> Heard {
-    let failed = |error| Heard::Failed(Rank::Master, of_master(&master, error));
-    let one = match reach.connect(&Place::Host(master.clone()), settings, config).await {
-        Ok(one) => one,
+) -> Reply {
+    let failed = |error| Reply::Failed(Rank::Master, of_master(&master, error));
+    let server = match connector.connect(&Location::Host(master.clone()), settings, config).await {
+        Ok(server) => server,
         Err(error) => return failed(error),
     };
     let mut question = redis::cmd("INFO");
-    match one.ask(question.arg("replication")).await {
+    match server.ask(question.arg("replication")).await {
         Ok(answer) if Info::of(&answer).is_replica() => failed(RedisError::Replica),
         Err(error) if error.code().is_none() => failed(RedisError::Dial(error)),
         // A user who may not ask finds out at the first write.
-        _ => Heard::Connected(master, one),
+        _ => Reply::Connected(master, server),
     }
 }

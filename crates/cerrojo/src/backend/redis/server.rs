@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     config::Address,
-    error::{RedisError, was_hung_up_on},
+    error::{RedisError, was_closed_by_peer},
 };
 use crate::{
     clock,
@@ -26,28 +26,28 @@ use crate::{
 };
 
 /// How long to wait for the error message of a server that closes connections.
-const LAST_WORDS: Duration = Duration::from_millis(300);
+const REFUSAL_LIMIT: Duration = Duration::from_millis(300);
 
 /// How many bytes of that message are read.
-const WORDS_MAX: u64 = 2_048;
+const REFUSAL_BYTES_MAX: u64 = 2_048;
 
 /// Where a server is.
 #[derive(Clone, Debug)]
-pub(super) enum Place {
+pub(super) enum Location {
     Host(Address),
     Socket(PathBuf),
 }
 
 /// How all servers of a store are reached.
 #[derive(Clone)]
-pub(super) struct Reach {
+pub(super) struct Connector {
     tls: Option<TlsConnector>,
     limit: Duration,
 }
 
 /// A connection to one server, which ends with its last clone.
 #[derive(Clone)]
-pub(super) struct One {
+pub(super) struct Server {
     connection: MultiplexedConnection,
     _driver: Arc<AbortOnDropHandle<()>>,
 }
@@ -56,13 +56,13 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-impl One {
+impl Server {
     pub(super) async fn ask(&self, command: &Cmd) -> RedisResult<Value> {
         self.connection.clone().req_packed_command(command).await?.extract_error()
     }
 
     /// Sends the command after ASKING, to a node that imports its slot.
-    pub(super) async fn ask_ahead(&mut self, command: &Cmd) -> RedisResult<Value> {
+    pub(super) async fn ask_importing(&mut self, command: &Cmd) -> RedisResult<Value> {
         let mut both = redis::pipe();
         both.cmd("ASKING").add_command(command.clone());
         let mut answers = self.connection.req_packed_commands(&both, 1, 1).await?;
@@ -74,7 +74,7 @@ impl One {
     }
 }
 
-impl Reach {
+impl Connector {
     pub(super) fn new(tls: Option<&Tls>, limit: Duration) -> Result<Self, RedisError> {
         Ok(Self { tls: tls.map(connector).transpose()?, limit })
     }
@@ -82,18 +82,18 @@ impl Reach {
     /// The caller bounds the time it takes.
     pub(super) async fn connect(
         &self,
-        to: &Place,
+        to: &Location,
         settings: &RedisConnectionInfo,
         config: AsyncConnectionConfig,
-    ) -> Result<One, RedisError> {
+    ) -> Result<Server, RedisError> {
         let stream = self.stream(to).await.map_err(|error| RedisError::Dial(error.into()))?;
         match MultiplexedConnection::new_with_config(settings, stream, config).await {
             Ok((connection, driver)) => {
                 let driver = Arc::new(AbortOnDropHandle::new(tokio::spawn(driver)));
-                Ok(One { connection, _driver: driver })
+                Ok(Server { connection, _driver: driver })
             }
-            Err(error) if was_hung_up_on(&error) => {
-                Err(RedisError::Dial(self.last_words(to).await.unwrap_or(error)))
+            Err(error) if was_closed_by_peer(&error) => {
+                Err(RedisError::Dial(self.read_refusal(to).await.unwrap_or(error)))
             }
             Err(error) => Err(RedisError::Dial(error)),
         }
@@ -101,24 +101,24 @@ impl Reach {
 
     /// Reads why a server refuses connections, as with too many clients or in protected mode. The driver loses this
     /// message. A TLS server sends none.
-    async fn last_words(&self, to: &Place) -> Option<redis::RedisError> {
+    async fn read_refusal(&self, to: &Location) -> Option<redis::RedisError> {
         if self.tls.is_some() {
             return None;
         }
-        let mut said = String::new();
+        let mut text = String::new();
         let listening = async {
             let stream = self.stream(to).await.ok()?;
-            stream.take(WORDS_MAX).read_to_string(&mut said).await.ok()
+            stream.take(REFUSAL_BYTES_MAX).read_to_string(&mut text).await.ok()
         };
-        clock::within(LAST_WORDS, listening).await.ok()??;
-        let (code, why) = said.strip_prefix('-')?.trim_end().split_once(' ')?;
+        clock::within(REFUSAL_LIMIT, listening).await.ok()??;
+        let (code, why) = text.strip_prefix('-')?.trim_end().split_once(' ')?;
         Some(redis::make_extension_error(code.to_owned(), Some(why.to_owned())))
     }
 
-    async fn stream(&self, to: &Place) -> io::Result<Box<dyn Stream>> {
+    async fn stream(&self, to: &Location) -> io::Result<Box<dyn Stream>> {
         let (host, port) = match to {
-            Place::Socket(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
-            Place::Host(address) => address,
+            Location::Socket(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
+            Location::Host(address) => address,
         };
         let stream = self.tcp(host, *port).await?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
@@ -156,6 +156,6 @@ fn connector(tls: &Tls) -> Result<TlsConnector, RedisError> {
 }
 
 /// Time limits for answers are the caller's.
-pub(super) fn patient() -> AsyncConnectionConfig {
+pub(super) fn without_timeouts() -> AsyncConnectionConfig {
     AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None)
 }

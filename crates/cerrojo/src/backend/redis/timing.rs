@@ -7,7 +7,7 @@ pub(crate) const PROVISIONAL: Duration = Duration::from_secs(2);
 /// How long a waiter goes without a notification before it asks again.
 pub const TICK: Duration = Duration::from_secs(10);
 /// How long a waiter stays in the queue without a heartbeat.
-pub(crate) const PLACE: Duration = Duration::from_secs(30);
+pub(crate) const QUEUE_TTL: Duration = Duration::from_secs(30);
 /// As [`TICK`], for the first waiter in a foreign format, where a release sends no notification.
 pub(crate) const POLL: Duration = Duration::from_millis(50);
 

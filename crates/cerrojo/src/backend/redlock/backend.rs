@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     ballot::{Late, Tally},
-    client::{GivenBack, Inner, Then},
+    client::{QueueAction, RedlockClient, Release},
     config::Settings,
     lease::RedlockLease,
     round::Waiting,
     summary::{Status, Summary},
-    version::{Version, Which},
+    version::{Version, VersionMatch},
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Ttl,
@@ -22,13 +22,13 @@ use crate::{
 /// Locks on a majority of independent Redis servers. Clones share one connection for each.
 #[derive(Clone, Debug)]
 pub struct Redlock {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<RedlockClient>,
 }
 
 impl Redlock {
     pub(super) async fn open(configs: Vec<Config>, settings: Settings) -> Result<Self> {
-        let inner = Arc::new(Inner::new(configs, settings).map_err(RedisError::plain)?);
-        inner.greet().await?;
+        let inner = Arc::new(RedlockClient::new(configs, settings).map_err(RedisError::plain)?);
+        inner.check_nodes().await?;
         Ok(Self { inner })
     }
 
@@ -62,10 +62,10 @@ impl Redlock {
         let (Some(id), Some(again_in)) = (&waiting.id, again_in) else {
             return false;
         };
-        let place = waiting.place.get_or_insert_with(|| self.inner.waiters.enter(id.clone()));
-        place.ask_again_in(again_in);
-        let due = request.while_waiting(place.due()).await.is_some();
-        place.listen();
+        let waiter = waiting.waiter.get_or_insert_with(|| self.inner.waiters.register(id.clone()));
+        waiter.ask_again_in(again_in);
+        let due = request.while_waiting(waiter.due()).await.is_some();
+        waiter.reset();
         due
     }
 
@@ -74,9 +74,9 @@ impl Redlock {
         let Some(id) = &waiting.id else {
             return;
         };
-        let (name, ttl, then) = (request.name(), request.ttl(), Then::Call(Some(id)));
-        let given_back = GivenBack { which: Which::Any, name, owner, ttl, then, late };
-        if let Err(error) = self.inner.release(given_back).await {
+        let (name, ttl, then) = (request.name(), request.ttl(), QueueAction::Leave(Some(id)));
+        let release = Release { which: VersionMatch::Any, name, owner, ttl, then, late };
+        if let Err(error) = self.inner.release(release).await {
             tell!(debug, lock = %request.name(), %error, "could not leave the lines");
         }
     }
@@ -88,7 +88,7 @@ impl Redlock {
         request: &Request,
         waiting: &Waiting,
     ) -> Option<Option<HolderInfo>> {
-        if waiting.place.is_none() || request.is_cancelled() {
+        if waiting.waiter.is_none() || request.is_cancelled() {
             return None;
         }
         Inspect::holder(self, request.name()).await.ok()
@@ -132,7 +132,7 @@ impl Backend for Redlock {
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.inner.note_spent(owner);
-        self.inner.release_by_owner(name, owner, Which::Any).await
+        self.inner.release_by_owner(name, owner, VersionMatch::Any).await
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedlockLease> {
@@ -144,19 +144,19 @@ impl Backend for Redlock {
             store: Arc::clone(&self.inner),
             terms,
             identity,
-            place: None,
+            queue_id: None,
             late: Late::default(),
         })
     }
 
     async fn anew(&self) -> Result<Option<Self>> {
         let (configs, settings) = (self.inner.configs.clone(), self.inner.settings.clone());
-        let inner = Inner::new(configs, settings).map_err(RedisError::plain)?;
+        let inner = RedlockClient::new(configs, settings).map_err(RedisError::plain)?;
         Ok(Some(Self { inner: Arc::new(inner) }))
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.inner.note_spent(owner);
-        self.inner.release_by_owner(name, owner, Which::Latest(Version::first())).await
+        self.inner.release_by_owner(name, owner, VersionMatch::Latest(Version::first())).await
     }
 }

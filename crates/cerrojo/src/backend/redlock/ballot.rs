@@ -10,7 +10,7 @@ use super::{
     summary::{Failure, Status, Summary},
 };
 use crate::{
-    backend::redis::{error::RedisError, format::Seen},
+    backend::redis::{error::RedisError, format::LockState},
     clock::{self, Instant},
     kit::error::StoreError,
 };
@@ -26,11 +26,11 @@ impl Nodes {
 }
 
 /// Pending calls. Each answer comes with its node's number.
-pub(super) type Asked<T> = FuturesUnordered<Pin<Box<dyn Future<Output = (usize, T)> + Send>>>;
+pub(super) type Pending<T> = FuturesUnordered<Pin<Box<dyn Future<Output = (usize, T)> + Send>>>;
 
 /// Reads answers until `is_decided` returns true. The other calls stay in `asked`.
 pub(super) async fn until_decided<T>(
-    asked: &mut Asked<T>,
+    asked: &mut Pending<T>,
     mut is_decided: impl FnMut(usize, T) -> bool,
 ) {
     while let Some((number, answer)) = asked.next().await {
@@ -42,8 +42,8 @@ pub(super) async fn until_decided<T>(
 
 /// The same, then reads further answers for `patience`.
 pub(super) async fn until_decided_and_longer<T>(
-    asked: &mut Asked<T>,
-    patience: Duration,
+    asked: &mut Pending<T>,
+    wait_max: Duration,
     mut is_decided: impl FnMut(usize, T) -> bool,
 ) {
     until_decided(asked, &mut is_decided).await;
@@ -51,23 +51,25 @@ pub(super) async fn until_decided_and_longer<T>(
         is_decided(number, answer);
         false
     });
-    let _ = clock::within(patience, others).await;
+    let _ = clock::within(wait_max, others).await;
 }
 
 /// Finishes the remaining calls in a task, so that a dead connection is detected. The token is cancelled when all have
 /// ended. `None`: they have already.
-pub(super) fn hear_out<T: Send + 'static>(mut asked: Asked<T>) -> Option<CancellationToken> {
+pub(super) fn finish_in_background<T: Send + 'static>(
+    mut asked: Pending<T>,
+) -> Option<CancellationToken> {
     // Answers that are there need no task.
     while let Some(answer) = asked.next().now_or_never() {
         answer?;
     }
-    let heard = CancellationToken::new();
-    let ends = heard.clone().drop_guard();
+    let finished = CancellationToken::new();
+    let ends = finished.clone().drop_guard();
     tokio::spawn(async move {
         while asked.next().await.is_some() {}
         drop((asked, ends));
     });
-    Some(heard)
+    Some(finished)
 }
 
 /// The nodes that had not voted when a round was decided. A release may overtake a request that still waits for a
@@ -75,12 +77,12 @@ pub(super) fn hear_out<T: Send + 'static>(mut asked: Asked<T>) -> Option<Cancell
 #[derive(Clone, Debug, Default)]
 pub(super) struct Late {
     voted: Arc<[usize]>,
-    heard: Option<CancellationToken>,
+    finished: Option<CancellationToken>,
 }
 
 impl Late {
-    pub(super) fn of<T: Send + 'static>(voted: &[usize], asked: Asked<T>) -> Self {
-        Self { voted: voted.into(), heard: hear_out(asked) }
+    pub(super) fn of<T: Send + 'static>(voted: &[usize], asked: Pending<T>) -> Self {
+        Self { voted: voted.into(), finished: finish_in_background(asked) }
     }
 
     pub(super) fn has_voted(&self, number: usize) -> bool {
@@ -92,8 +94,8 @@ impl Late {
         &self,
         number: usize,
     ) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let heard = self.heard.as_ref().filter(|heard| !heard.is_cancelled())?;
-        (!self.has_voted(number)).then(|| heard.clone().cancelled_owned())
+        let finished = self.finished.as_ref().filter(|finished| !finished.is_cancelled())?;
+        (!self.has_voted(number)).then(|| finished.clone().cancelled_owned())
     }
 }
 
@@ -141,7 +143,7 @@ pub(super) struct Tally {
     pub(super) voted: Vec<usize>,
     pub(super) acquired: usize,
     /// The answers of the nodes where another owner has the lock.
-    pub(super) conflicts: Vec<Seen>,
+    pub(super) conflicts: Vec<LockState>,
     failures: Vec<Failure>,
 }
 
@@ -151,12 +153,12 @@ impl Tally {
     }
 
     /// Counts a vote. True: the round is decided.
-    pub(super) fn count(&mut self, number: usize, place: &str, vote: Vote) -> bool {
+    pub(super) fn count(&mut self, number: usize, endpoint: &str, vote: Vote) -> bool {
         match vote {
             Vote::Acquired => self.acquired += 1,
             Vote::Conflicted(seen) => self.conflicts.push(seen),
             Vote::Failed(reason) => {
-                self.failures.push(failure(place, &reason));
+                self.failures.push(failure(endpoint, &reason));
                 return self.is_decided();
             }
         }
@@ -186,8 +188,9 @@ impl Tally {
     }
 
     /// A node's answer about an owner with a majority, whose release is worth waiting for.
-    pub(super) fn holder(&self, owner_len: usize) -> Option<&Seen> {
-        let owner = |seen: &Seen| seen.value.iter().take(owner_len).copied().collect::<Vec<_>>();
+    pub(super) fn holder(&self, owner_len: usize) -> Option<&LockState> {
+        let owner =
+            |seen: &LockState| seen.value.iter().take(owner_len).copied().collect::<Vec<_>>();
         self.conflicts.iter().find(|one| {
             let same = self.conflicts.iter().filter(|other| owner(other) == owner(one));
             same.count() >= self.nodes.quorum()
@@ -221,9 +224,9 @@ impl Tally {
     }
 }
 
-fn failure(place: &str, reason: &Reason) -> Failure {
+fn failure(endpoint: &str, reason: &Reason) -> Failure {
     let (why, quarantined_until) = match reason {
-        Reason::Error(error) => (error.message(place), None),
+        Reason::Error(error) => (error.message(endpoint), None),
         Reason::QuarantinedUntil(until) => {
             let rest = until.remaining().as_secs_f64();
             (
@@ -234,7 +237,7 @@ fn failure(place: &str, reason: &Reason) -> Failure {
             )
         }
     };
-    Failure { node: place.to_owned(), why, quarantined_until }
+    Failure { node: endpoint.to_owned(), why, quarantined_until }
 }
 
 #[cfg(test)]
@@ -242,7 +245,7 @@ mod tests {
     use super::*;
 
     fn conflict(owner: &str, pttl: i64) -> Vote {
-        Vote::Conflicted(Seen { pttl, value: owner.into(), at: 0 })
+        Vote::Conflicted(LockState { pttl, value: owner.into(), at: 0 })
     }
 
     fn failed() -> Vote {
@@ -250,14 +253,14 @@ mod tests {
     }
 
     fn tally(nodes: usize, votes: impl IntoIterator<Item = Vote>) -> (Tally, usize) {
-        let (mut tally, mut heard) = (Tally::new(Nodes(nodes)), 0);
+        let (mut tally, mut finished) = (Tally::new(Nodes(nodes)), 0);
         for vote in votes {
-            heard += 1;
-            if tally.count(heard, "n", vote) {
+            finished += 1;
+            if tally.count(finished, "n", vote) {
                 break;
             }
         }
-        (tally, heard)
+        (tally, finished)
     }
 
     #[test]
@@ -268,10 +271,10 @@ mod tests {
 
     #[test]
     fn a_majority_is_not_kept_waiting() {
-        let (tally, heard) =
+        let (tally, finished) =
             tally(5, [Vote::Acquired, failed(), Vote::Acquired, Vote::Acquired, failed()]);
         assert!(tally.has_quorum());
-        assert_eq!(heard, 4);
+        assert_eq!(finished, 4);
     }
 
     #[test]
@@ -307,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_is_who_has_a_majority() {
+    fn the_holder_is_the_owner_with_a_majority() {
         let (held, _) = tally(3, [conflict("aa 1", 5), conflict("aa 2", 9)]);
         assert_eq!(held.holder(2).unwrap().pttl, 5);
         let (split, _) = tally(3, [conflict("aa", 5), conflict("bb", 9), Vote::Acquired]);

@@ -6,24 +6,26 @@ use futures_util::FutureExt;
 use redis::Cmd;
 
 use super::{
-    ballot::{Asked, Late, Nodes, Poll, hear_out, until_decided, until_decided_and_longer},
+    ballot::{
+        Late, Nodes, Pending, Poll, finish_in_background, until_decided, until_decided_and_longer,
+    },
     config::Settings,
-    node::{Ask, Node, Renewal, Withdrawal},
-    quarantine::Register,
+    node::{Node, NodeRelease, Renewal, VoteRequest},
+    quarantine::Quarantine,
     script,
-    version::{Version, Which},
+    version::{Version, VersionMatch},
 };
 use crate::{
     Drift, Error, ErrorKind, Identity, LockName, OwnerId, Result, Ttl,
     backend::redis::{
         Format,
-        config::{Config, place},
+        config::{Config, endpoint},
         dial::Dial,
         error::RedisError,
-        format::{self, Keys},
-        handshake::Greeting,
+        format::Keys,
+        handshake::Handshake,
         link::Link,
-        listener::ear,
+        listener::listener,
         script::Script,
         timing::millis,
     },
@@ -40,7 +42,7 @@ const SPENT_MAX: usize = 1_024;
 
 /// The state that all leases and waiters of a store share.
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct RedlockClient {
     pub(super) nodes: Vec<Arc<Node>>,
     pub(super) waiters: Arc<Waiters>,
     channel: String,
@@ -56,45 +58,45 @@ pub(super) struct Inner {
 
 /// The parameters of a release.
 #[derive(Clone)]
-pub(super) struct GivenBack<'a> {
-    pub(super) which: Which,
+pub(super) struct Release<'a> {
+    pub(super) which: VersionMatch,
     pub(super) name: &'a LockName,
     pub(super) owner: OwnerId,
     pub(super) ttl: Ttl,
-    pub(super) then: Then<'a>,
+    pub(super) then: QueueAction<'a>,
     pub(super) late: &'a Late,
 }
 
 /// How a release treats the queue.
 #[derive(Clone, Copy)]
-pub(super) enum Then<'a> {
+pub(super) enum QueueAction<'a> {
     /// Keep the entry and wake no waiter: the caller tries again.
-    Hush,
+    Stay,
     /// Remove this entry, if any, and wake the first waiter.
-    Call(Option<&'a [u8]>),
+    Leave(Option<&'a [u8]>),
 }
 
-impl Inner {
+impl RedlockClient {
     pub(super) fn new(configs: Vec<Config>, settings: Settings) -> Result<Self, RedisError> {
         let first = configs.first().ok_or_else(|| RedisError::Config("no nodes".to_owned()))?;
         let waiters = Arc::new(Waiters::default());
         let channel = format!("{}:waiter:{}", first.space, OwnerId::random().to_hex());
-        let places: Vec<_> = configs.iter().map(|config| place(&config.servers)).collect();
+        let endpoints: Vec<_> = configs.iter().map(|config| endpoint(&config.servers)).collect();
         let mark = format!("{}:kept", first.space);
-        let register = Register::new(mark, settings.restart_grace(), places.clone());
-        let node = |(number, (config, place)): (usize, (&Config, String))| {
-            let greeting = Greeting {
-                hears: Some((ear(&waiters), channel.clone())),
-                inspects: Some(register.inspects(number)),
-                asks_settings: true,
-                asks: Some(register.asks(number)),
-                loads: vec![&script::RELEASE, &script::TOGETHER],
+        let quarantine = Quarantine::new(mark, settings.restart_grace(), endpoints.clone());
+        let node = |(number, (config, endpoint)): (usize, (&Config, String))| {
+            let handshake = Handshake {
+                subscription: Some((listener(&waiters), channel.clone())),
+                check_info: Some(quarantine.check_info(number)),
+                reads_settings: true,
+                probe: Some(quarantine.probe(number)),
+                loads: vec![&script::RELEASE, &script::BATCH],
             };
-            let link = Link::new(Dial::new(config)?, greeting, config.call_limit);
-            Ok(Arc::new(Node::new(place, link, number, &register)))
+            let link = Link::new(Dial::new(config)?, handshake, config.call_limit);
+            Ok(Arc::new(Node::new(endpoint, link, number, &quarantine)))
         };
         let nodes: Result<_, RedisError> =
-            configs.iter().zip(places).enumerate().map(node).collect();
+            configs.iter().zip(endpoints).enumerate().map(node).collect();
         Ok(Self {
             nodes: nodes?,
             waiters,
@@ -126,25 +128,26 @@ impl Inner {
         &self,
         terms: &Terms,
         identity: &Identity,
-        place: Option<&[u8]>,
-    ) -> Arc<Ask> {
+        queue_id: Option<&[u8]>,
+    ) -> Arc<VoteRequest> {
         let details = self.format.details(identity);
-        let place = place.map(|place| (place.to_vec(), self.channel.clone())).unwrap_or_default();
-        Arc::new(Ask {
+        let queue_id =
+            queue_id.map(|queue_id| (queue_id.to_vec(), self.channel.clone())).unwrap_or_default();
+        Arc::new(VoteRequest {
             keys: self.keys(&terms.name),
             owner: self.format.owner(terms.owner),
             details,
             ttl_ms: millis(terms.ttl.get()),
-            place,
+            queue_id,
         })
     }
 
-    fn withdrawal(&self, name: &LockName, owner: OwnerId, then: Then<'_>) -> Withdrawal {
-        let (place, then) = match then {
-            Then::Hush => (Vec::new(), "hush"),
-            Then::Call(place) => (place.unwrap_or_default().to_vec(), "call"),
+    fn node_release(&self, name: &LockName, owner: OwnerId, then: QueueAction<'_>) -> NodeRelease {
+        let (queue_id, then) = match then {
+            QueueAction::Stay => (Vec::new(), "hush"),
+            QueueAction::Leave(queue_id) => (queue_id.unwrap_or_default().to_vec(), "call"),
         };
-        Withdrawal { keys: self.keys(name), owner: self.format.owner(owner), place, then }
+        NodeRelease { keys: self.keys(name), owner: self.format.owner(owner), queue_id, then }
     }
 
     /// How long a node is given.
@@ -156,7 +159,7 @@ impl Inner {
     pub(super) fn ask_all<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         ask: impl Fn(Arc<Node>) -> F,
-    ) -> Asked<T> {
+    ) -> Pending<T> {
         self.ask_some(0..self.nodes.len(), ask)
     }
 
@@ -164,7 +167,7 @@ impl Inner {
         &self,
         numbers: impl IntoIterator<Item = usize>,
         ask: impl Fn(Arc<Node>) -> F,
-    ) -> Asked<T> {
+    ) -> Pending<T> {
         let nodes =
             numbers.into_iter().filter_map(|number| Some((number, self.nodes.get(number)?)));
         let asked = nodes.map(|(number, node)| {
@@ -174,10 +177,10 @@ impl Inner {
     }
 
     /// Collects answers until a majority agrees or all have answered.
-    async fn poll(&self, mut asked: Asked<Result<bool, RedisError>>) -> Poll {
+    async fn poll(&self, mut asked: Pending<Result<bool, RedisError>>) -> Poll {
         let mut poll = Poll::new(self.count());
         until_decided(&mut asked, |number, answer| poll.count(number, answer)).await;
-        hear_out(asked);
+        finish_in_background(asked);
         poll
     }
 
@@ -193,11 +196,11 @@ impl Inner {
     pub(super) fn ask_to_release(
         &self,
         numbers: impl IntoIterator<Item = usize>,
-        given_back: GivenBack<'_>,
-    ) -> Asked<Result<bool, RedisError>> {
-        let GivenBack { which, name, owner, ttl, then, late } = given_back;
+        release: Release<'_>,
+    ) -> Pending<Result<bool, RedisError>> {
+        let Release { which, name, owner, ttl, then, late } = release;
         let (limit, call) =
-            (self.limit(ttl), Arc::new((self.withdrawal(name, owner, then), which)));
+            (self.limit(ttl), Arc::new((self.node_release(name, owner, then), which)));
         self.ask_some(numbers, |node| {
             let (call, late) = (Arc::clone(&call), late.until_over(node.number));
             async move {
@@ -216,9 +219,9 @@ impl Inner {
     }
 
     /// Releases on all nodes. False: the owner had no majority.
-    pub(super) async fn release(&self, given_back: GivenBack<'_>) -> Result<bool> {
-        let name = given_back.name;
-        let asked = self.ask_to_release(0..self.nodes.len(), given_back);
+    pub(super) async fn release(&self, release: Release<'_>) -> Result<bool> {
+        let name = release.name;
+        let asked = self.ask_to_release(0..self.nodes.len(), release);
         let poll = self.poll(asked).await;
         self.answer("release", name, &poll)
     }
@@ -228,11 +231,11 @@ impl Inner {
         &self,
         name: &LockName,
         owner: OwnerId,
-        which: Which,
+        which: VersionMatch,
     ) -> Result<()> {
         let (ttl, late) = (self.settings.ttl_max, &Late::default());
-        let then = Then::Call(None);
-        lost_unless(self.release(GivenBack { which, name, owner, ttl, then, late }).await?, name)
+        let then = QueueAction::Leave(None);
+        lost_unless(self.release(Release { which, name, owner, ttl, then, late }).await?, name)
     }
 
     /// Renews the lease. If a majority confirms it, restores it on the nodes that have lost it; these do not count in
@@ -253,16 +256,16 @@ impl Inner {
         });
         let mut poll = Poll::new(self.count());
         // A node that has lost the lock may answer after the majority.
-        let patience = limit.min(ttl.get() / 20);
-        until_decided_and_longer(&mut asked, patience, |number, answer| poll.count(number, answer))
+        let wait_max = limit.min(ttl.get() / 20);
+        until_decided_and_longer(&mut asked, wait_max, |number, answer| poll.count(number, answer))
             .await;
-        hear_out(asked);
+        finish_in_background(asked);
         let renewed = self.answer("renew", name, &poll)?;
         if renewed && !poll.no.is_empty() {
             let ask = self.ask_for(terms, identity, None);
             let asked = self.ask_some(poll.no, |node| {
                 let ask = Arc::clone(&ask);
-                async move { node.put_back(limit, &ask).await }
+                async move { node.restore(limit, &ask).await }
             });
             // Awaited, so that a later release finds the restored lock.
             self.poll(asked).await;

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn errors_do_not_show_the_password() {
         let cases = [
             ("redis://a", "redlock://"),
             ("redlock://", "no nodes"),

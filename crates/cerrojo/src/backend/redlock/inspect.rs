@@ -4,15 +4,15 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use super::{
     Redlock,
-    ballot::{Asked, hear_out, until_decided, until_decided_and_longer},
-    client::Inner,
+    ballot::{Pending, finish_in_background, until_decided, until_decided_and_longer},
+    client::RedlockClient,
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result,
     backend::redis::{
         breaking::Breaking,
         error::RedisError,
-        format::{self, Seen},
+        format::{self, LockState},
         scan, script as single,
     },
     clock::Instant,
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How much longer than for a majority a start waits for the others.
-const PATIENCE: Duration = Duration::from_millis(100);
+const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
 
 /// A larger difference between the nodes' clocks is logged.
 const SKEW_MAX: Duration = Duration::from_millis(10);
@@ -29,9 +29,9 @@ const SKEW_MAX: Duration = Duration::from_millis(10);
 /// The difference between a node's clock and ours, in ns: it lies between these two.
 type Offset = (i128, i128);
 
-impl Inner {
+impl RedlockClient {
     /// Checks all nodes. Fails if a server can never be a node, or if no majority answers.
-    pub(super) async fn greet(&self) -> Result<()> {
+    pub(super) async fn check_nodes(&self) -> Result<()> {
         let mut asked = self.ask_all(|node| async move { node.time().await });
         let (mut offsets, mut failures) = (Vec::new(), Vec::new());
         let quorum = self.count().quorum();
@@ -43,17 +43,17 @@ impl Inner {
             offsets.len() >= quorum
         };
         // A slower node is checked by its handshake, before its first vote.
-        until_decided_and_longer(&mut asked, PATIENCE, &mut has_quorum).await;
-        hear_out(asked);
+        until_decided_and_longer(&mut asked, STRAGGLER_WAIT, &mut has_quorum).await;
+        finish_in_background(asked);
         self.compare(&offsets);
-        let place = |number: usize| self.nodes.get(number).map_or("", |node| &node.place);
+        let endpoint = |number: usize| self.nodes.get(number).map_or("", |node| &node.endpoint);
         let is_never = |error: &RedisError| error.kind_at_first() == ErrorKind::Invalid;
         let never = failures.iter().position(|(_, error)| is_never(error));
         match never.map(|at| failures.swap_remove(at)) {
-            Some((number, error)) => Err(error.at_first(place(number))),
+            Some((number, error)) => Err(error.at_first(endpoint(number))),
             None if offsets.len() >= self.count().quorum() => Ok(()),
             None => {
-                let why = failures.iter().map(|(number, error)| error.message(place(*number)));
+                let why = failures.iter().map(|(number, error)| error.message(endpoint(*number)));
                 let why = why.collect::<Vec<_>>().join("; ");
                 let message = format!("redlock: no majority of the nodes can be reached: {why}");
                 Err(Error::new(ErrorKind::Unavailable, message))
@@ -68,19 +68,20 @@ impl Inner {
         if let (Some((ahead, (least, _))), Some((behind, (_, most)))) = (latest, earliest)
             && least - most > allowed
         {
-            let place = |number: &usize| self.nodes.get(*number).map_or("", |node| &node.place);
+            let endpoint =
+                |number: &usize| self.nodes.get(*number).map_or("", |node| &node.endpoint);
             let apart_ms = (least - most) / 1_000_000;
-            let (ahead, behind) = (place(ahead), place(behind));
+            let (ahead, behind) = (endpoint(ahead), endpoint(behind));
             tell!(warn, ahead, behind, %apart_ms, "the nodes' clocks differ: see to their NTP");
         }
     }
 
     /// The answers of the nodes where the lock is held. Without a majority of answers, fails with this kind.
-    async fn hear(
+    async fn receive(
         &self,
-        mut asked: Asked<Result<Option<Seen>, RedisError>>,
-        unheard: ErrorKind,
-    ) -> Result<Vec<Seen>> {
+        mut asked: Pending<Result<Option<LockState>, RedisError>>,
+        kind: ErrorKind,
+    ) -> Result<Vec<LockState>> {
         let (mut seen, mut free, mut failures) = (Vec::new(), 0, Vec::new());
         until_decided(&mut asked, |_, answer| {
             match answer {
@@ -92,32 +93,32 @@ impl Inner {
         })
         .await;
         if seen.len() + free < self.count().quorum() {
-            return Err(unanswered(unheard, &failures));
+            return Err(unanswered(kind, &failures));
         }
         Ok(seen)
     }
 
-    async fn look(&self, name: &LockName) -> Result<Vec<Seen>> {
+    async fn read_lock(&self, name: &LockName) -> Result<Vec<LockState>> {
         let (limit, call) = (self.call_limit, Arc::new(self.call(&single::HOLDER, name, b"")));
         let asked = self.ask_all(|node| {
             let call = Arc::clone(&call);
-            async move { node.look(limit, &call).await }
+            async move { node.read_lock(limit, &call).await }
         });
-        self.hear(asked, ErrorKind::Unavailable).await
+        self.receive(asked, ErrorKind::Unavailable).await
     }
 
-    fn owner_of(&self, seen: &Seen) -> Vec<u8> {
+    fn owner_of(&self, seen: &LockState) -> Vec<u8> {
         seen.value.iter().take(self.format.owner_len()).copied().collect()
     }
 
-    fn owner_with_majority(&self, seen: &[Seen]) -> Option<Vec<u8>> {
+    fn owner_with_majority(&self, seen: &[LockState]) -> Option<Vec<u8>> {
         let owners: Vec<_> = seen.iter().map(|seen| self.owner_of(seen)).collect();
         let count = |one: &Vec<u8>| owners.iter().filter(|other| *other == one).count();
         owners.iter().find(|owner| count(owner) >= self.count().quorum()).cloned()
     }
 
     /// The owner with a majority, and the end of that majority.
-    fn holder_of(&self, name: &LockName, mut seen: Vec<Seen>) -> Option<HolderInfo> {
+    fn holder_of(&self, name: &LockName, mut seen: Vec<LockState>) -> Option<HolderInfo> {
         let holder = self.owner_with_majority(&seen)?;
         seen.retain(|one| self.owner_of(one) == holder);
         seen.sort_by_key(|one| std::cmp::Reverse(one.pttl));
@@ -163,13 +164,13 @@ impl Inspect for Redlock {
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        Ok(self.inner.holder_of(name, self.inner.look(name).await?))
+        Ok(self.inner.holder_of(name, self.inner.read_lock(name).await?))
     }
 
     /// Reads first, so that a slow node does not break the next holder's lock.
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let (inner, limit) = (&self.inner, self.inner.call_limit);
-        let seen = inner.look(name).await?;
+        let seen = inner.read_lock(name).await?;
         if seen.is_empty() {
             return Ok(None);
         }
@@ -178,13 +179,14 @@ impl Inspect for Redlock {
             Some(holder) => vec![holder],
             None => seen.iter().map(|seen| inner.owner_of(seen)).collect(),
         };
-        let [look, take] = [&single::HOLDER, &single::BREAK].map(|it| inner.call(it, name, b""));
-        let breaking = Arc::new((Breaking::new(look, take, inner.format, when), owners));
+        let [read_holder, take] =
+            [&single::HOLDER, &single::BREAK].map(|it| inner.call(it, name, b""));
+        let breaking = Arc::new((Breaking::new(read_holder, take, inner.format, when), owners));
         let asked = inner.ask_all(|node| {
             let breaking = Arc::clone(&breaking);
-            async move { node.take_away(limit, &breaking.0, &breaking.1).await }
+            async move { node.break_lock(limit, &breaking.0, &breaking.1).await }
         });
-        let was = inner.holder_of(name, inner.hear(asked, ErrorKind::Indeterminate).await?);
+        let was = inner.holder_of(name, inner.receive(asked, ErrorKind::Indeterminate).await?);
         Ok(was.map(|holder| HolderInfo { broken: true, ..holder }))
     }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{
     ballot::Late,
-    client::{GivenBack, Inner, Then},
-    version::{Version, Which},
+    client::{QueueAction, RedlockClient, Release},
+    version::{Version, VersionMatch},
 };
 use crate::{
     Identity, NoToken, Result,
@@ -17,23 +17,23 @@ use crate::{
 /// A lease of a [`Redlock`](super::Redlock) store.
 #[derive(Debug)]
 pub struct RedlockLease {
-    pub(super) store: Arc<Inner>,
+    pub(super) store: Arc<RedlockClient>,
     pub(super) terms: Terms,
     pub(super) identity: Arc<Identity>,
     /// As it was seen last.
     pub(super) version: Version,
     /// Its id in the nodes' queues, if it waited.
-    pub(super) place: Option<Vec<u8>>,
+    pub(super) queue_id: Option<Vec<u8>>,
     /// The nodes that had not voted yet when it was granted.
     pub(super) late: Late,
 }
 
 impl RedlockLease {
-    async fn give_back(&self, which: Which) -> Result<()> {
+    async fn give_back(&self, which: VersionMatch) -> Result<()> {
         let (Terms { name, owner, ttl, .. }, late) = (&self.terms, &self.late);
-        let then = Then::Call(self.place.as_deref());
-        let given_back = GivenBack { which, name, owner: *owner, ttl: *ttl, then, late };
-        lost_unless(self.store.release(given_back).await?, name)
+        let then = QueueAction::Leave(self.queue_id.as_deref());
+        let release = Release { which, name, owner: *owner, ttl: *ttl, then, late };
+        lost_unless(self.store.release(release).await?, name)
     }
 }
 
@@ -53,10 +53,10 @@ impl Lease for RedlockLease {
     }
 
     async fn release(&mut self) -> Result<()> {
-        self.give_back(Which::Latest(self.version.clone())).await
+        self.give_back(VersionMatch::Latest(self.version.clone())).await
     }
 
     async fn abandon(&mut self) -> Result<()> {
-        self.give_back(Which::Seen(self.version.clone())).await
+        self.give_back(VersionMatch::LockState(self.version.clone())).await
     }
 }

@@ -11,12 +11,12 @@ use crate::{
 };
 
 /// How much longer than its own length a grace is recorded. A node in use is checked again before that.
-const LOOKED_AT_WITHIN: Duration = Duration::from_secs(60);
+const RECHECKED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The client's knowledge of the node.
 #[derive(Debug)]
-pub(super) struct Question<'a> {
-    pub(super) life: &'a str,
+pub(super) struct MarkQuery<'a> {
+    pub(super) incarnation: &'a str,
     pub(super) former: Option<&'a str>,
     pub(super) syncs: bool,
     /// For how long the node has kept everything if the mark does not tell.
@@ -27,7 +27,7 @@ pub(super) struct Question<'a> {
 
 /// The content of the mark.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct Mark {
     pub(super) kept_for: Duration,
     pub(super) seen: u64,
     /// For how long there has been a mark.
@@ -56,10 +56,10 @@ impl Graces {
     }
 
     /// Adds the graces from a mark.
-    pub(super) fn learn(&mut self, told: &Told) {
+    pub(super) fn learn(&mut self, report: &Mark) {
         let now = Instant::now();
         self.others.retain(|_, ends| *ends > now);
-        for (grace, rest) in &told.graces {
+        for (grace, rest) in &report.graces {
             let ends = now + Duration::from_millis(*rest);
             let known = self.others.entry(*grace).or_insert(ends);
             *known = ends.max(*known);
@@ -67,33 +67,33 @@ impl Graces {
     }
 
     /// The graces to send, so that a node that has lost them learns them again.
-    fn told(&self) -> impl Iterator<Item = (u64, u64)> {
-        let own = Duration::from_millis(self.own_ms) + LOOKED_AT_WITHIN;
+    fn report(&self) -> impl Iterator<Item = (u64, u64)> {
+        let own = Duration::from_millis(self.own_ms) + RECHECKED_WITHIN;
         let others = self.others.iter().map(|(grace, ends)| (*grace, millis(ends.remaining())));
         others.chain((self.own_ms > 0).then(|| (self.own_ms, millis(own))))
     }
 }
 
-impl Question<'_> {
+impl MarkQuery<'_> {
     pub(super) fn call(&self, key: &str, graces: &Graces) -> Cmd {
         let mut call = script::MARK.call(&[key]);
-        call.arg(self.life)
+        call.arg(self.incarnation)
             .arg(self.former.unwrap_or("-"))
             .arg(u8::from(self.syncs))
             .arg(millis(self.kept_for))
             .arg(self.seen);
-        for (grace, rest) in graces.told() {
+        for (grace, rest) in graces.report() {
             call.arg(grace).arg(rest);
         }
         script::MARK.with_text(&call)
     }
 }
 
-pub(super) fn told(answer: &Value) -> Result<Told, RedisError> {
+pub(super) fn report(answer: &Value) -> Result<Mark, RedisError> {
     let wrong = || RedisError::Answer(format!("{answer:?}"));
     let numbers: Result<Vec<u64>, _> = redis::FromRedisValue::from_redis_value(answer.clone());
     match numbers.map_err(|_| wrong())?.as_slice() {
-        [kept_for, seen, marked_for, graces @ ..] => Ok(Told {
+        [kept_for, seen, marked_for, graces @ ..] => Ok(Mark {
             kept_for: Duration::from_millis(*kept_for),
             seen: *seen,
             marked_for: Duration::from_millis(*marked_for),

@@ -11,20 +11,20 @@ use std::{
 use redis::{Cmd, Value};
 
 use super::{
-    quarantine::Register,
+    quarantine::Quarantine,
     script,
-    version::{Version, Which},
+    version::{Version, VersionMatch},
 };
 use crate::{
     backend::redis::{
-        answer::{self, Answer, GivenBack, Refusal},
-        batch::{Errand, What},
+        answer::{self, Answer, Refusal, Released},
+        batch::{BatchCall, Operation},
         breaking::{Breaking, TRIES},
         error::RedisError,
-        format::{Keys, Seen},
-        link::{Link, Numbered, Turn},
+        format::{Keys, LockState},
+        link::{Exchange, Link, Numbered},
         scan, script as single,
-        timing::{PLACE, millis},
+        timing::{QUEUE_TTL, millis},
     },
     clock::Instant,
 };
@@ -36,33 +36,33 @@ const SILENT_LIMIT: Duration = Duration::from_millis(50);
 /// A connection to one node, and its number among them.
 #[derive(Debug)]
 pub(super) struct Node {
-    pub(super) place: Arc<str>,
+    pub(super) endpoint: Arc<str>,
     pub(super) link: Arc<Link>,
     pub(super) number: usize,
-    register: Arc<Register>,
+    quarantine: Arc<Quarantine>,
     /// Whether the user is known to have all rights that a holder needs: the script of acquire looks at them.
     may_hold: AtomicBool,
 }
 
 /// A request for a vote.
 #[derive(Debug)]
-pub(super) struct Ask {
+pub(super) struct VoteRequest {
     pub(super) keys: Keys,
     pub(super) owner: Vec<u8>,
     /// The holder's identity; empty in a foreign format.
     pub(super) details: Vec<u8>,
     pub(super) ttl_ms: u64,
     /// The waiter's id and its channel. Both are empty if the request does not wait.
-    pub(super) place: (Vec<u8>, String),
+    pub(super) queue_id: (Vec<u8>, String),
 }
 
 /// A release on one node.
 #[derive(Debug)]
-pub(super) struct Withdrawal {
+pub(super) struct NodeRelease {
     pub(super) keys: Keys,
     pub(super) owner: Vec<u8>,
     /// The queue entry to remove; empty to keep it.
-    pub(super) place: Vec<u8>,
+    pub(super) queue_id: Vec<u8>,
     /// `call` the first waiter, or `hush`.
     pub(super) then: &'static str,
 }
@@ -80,7 +80,7 @@ pub(super) struct Renewal {
 #[derive(Debug)]
 pub(super) enum Vote {
     Acquired,
-    Conflicted(Seen),
+    Conflicted(LockState),
     Failed(Reason),
 }
 
@@ -91,37 +91,38 @@ pub(super) enum Reason {
     QuarantinedUntil(Instant),
 }
 
-impl Ask {
-    fn errand(&self) -> Errand {
-        let errand = Errand::new(What::Take, self.keys.first_two(), &self.owner);
-        errand.with(&self.details, self.ttl_ms)
+impl VoteRequest {
+    fn batch_call(&self) -> BatchCall {
+        let batch_call = BatchCall::new(Operation::Acquire, self.keys.first_two(), &self.owner);
+        batch_call.with(&self.details, self.ttl_ms)
     }
 
     fn call(&self) -> Cmd {
-        let (place, channel) = &self.place;
+        let (queue_id, channel) = &self.queue_id;
         let mut call = script::call(&script::ACQUIRE, &self.keys, &self.owner);
-        call.arg(self.ttl_ms).arg(&self.details).arg(place).arg(channel);
-        call.arg(millis(PLACE)).arg("?");
+        call.arg(self.ttl_ms).arg(&self.details).arg(queue_id).arg(channel);
+        call.arg(millis(QUEUE_TTL)).arg("?");
         call
     }
 }
 
-impl Withdrawal {
-    fn errand(&self, version: &[u8]) -> Errand {
-        Errand::new(What::GiveBack, self.keys.first_two(), &self.owner).with(version, &self.place)
+impl NodeRelease {
+    fn batch_call(&self, version: &[u8]) -> BatchCall {
+        BatchCall::new(Operation::Release, self.keys.first_two(), &self.owner)
+            .with(version, &self.queue_id)
     }
 
     fn call(&self, version: &[u8]) -> Cmd {
         let mut call = script::call(&script::RELEASE, &self.keys, &self.owner);
-        call.arg(&self.place).arg(self.then).arg(version);
+        call.arg(&self.queue_id).arg(self.then).arg(version);
         call
     }
 }
 
 impl Renewal {
-    fn errand(&self) -> Errand {
-        let errand = Errand::new(What::Renew, self.keys.first_two(), &self.owner);
-        errand.with(self.version.as_bytes(), self.ttl_ms)
+    fn batch_call(&self) -> BatchCall {
+        let batch_call = BatchCall::new(Operation::Renew, self.keys.first_two(), &self.owner);
+        batch_call.with(self.version.as_bytes(), self.ttl_ms)
     }
 
     fn call(&self) -> Cmd {
@@ -133,39 +134,39 @@ impl Renewal {
 
 impl Node {
     pub(super) fn new(
-        place: String,
+        endpoint: String,
         link: Arc<Link>,
         number: usize,
-        register: &Arc<Register>,
+        quarantine: &Arc<Quarantine>,
     ) -> Self {
-        let (register, may_hold) = (Arc::clone(register), AtomicBool::default());
-        Self { place: place.into(), link, number, register, may_hold }
+        let (quarantine, may_hold) = (Arc::clone(quarantine), AtomicBool::default());
+        Self { endpoint: endpoint.into(), link, number, quarantine, may_hold }
     }
 
     /// A node in quarantine is not asked.
     ///
     /// A free lock goes to the first command. The script runs only after a refusal or on first use: it reports the
     /// holder and joins the queue.
-    pub(super) async fn acquire(&self, limit: Duration, ask: &Ask) -> Vote {
+    pub(super) async fn acquire(&self, limit: Duration, ask: &VoteRequest) -> Vote {
         // A reconnect may reveal a restart. So connect first, and use only this connection.
         let (on, limit) = match self.connected_within(limit).await {
             Ok(connected) => connected,
             Err(error) => return Vote::Failed(Reason::Error(error)),
         };
-        self.look_if_due();
-        if let Some(until) = self.register.quarantined_until(self.number) {
+        self.check_if_due();
+        if let Some(until) = self.quarantine.quarantined_until(self.number) {
             return Vote::Failed(Reason::QuarantinedUntil(until));
         }
         let may_hold = self.may_hold.load(Ordering::Relaxed);
-        let mut turn = self.link.turn_on(on, (limit, Instant::now() + limit));
+        let mut exchange = self.link.exchange_on(on, (limit, Instant::now() + limit));
         if may_hold {
-            match self.take_if_free(&mut turn, ask).await {
+            match self.take_if_free(&mut exchange, ask).await {
                 Ok(true) => return Vote::Acquired,
-                Ok(false) => turn.begin_anew(),
+                Ok(false) => exchange.restart_limit(),
                 Err(error) => return Vote::Failed(Reason::Error(error)),
             }
         }
-        let answer = turn.run(&script::ACQUIRE, &ask.call()).await;
+        let answer = exchange.run(&script::ACQUIRE, &ask.call()).await;
         if !may_hold && answer.is_ok() {
             self.may_hold.store(true, Ordering::Relaxed);
         }
@@ -179,11 +180,15 @@ impl Node {
         }
     }
 
-    async fn take_if_free(&self, turn: &mut Turn<'_>, ask: &Ask) -> Result<bool, RedisError> {
-        if let Some(since) = turn.ask_together(&script::TOGETHER, || ask.errand()).await? {
+    async fn take_if_free(
+        &self,
+        exchange: &mut Exchange<'_>,
+        ask: &VoteRequest,
+    ) -> Result<bool, RedisError> {
+        if let Some(since) = exchange.ask_in_batch(&script::BATCH, || ask.batch_call()).await? {
             return Ok(since > 0);
         }
-        match turn.ask(&self.take(ask)).await {
+        match exchange.ask(&self.take(ask)).await {
             Ok(answer) => Ok(answer != Value::Nil),
             // A queued waiter may get the lock even with full memory. The script decides.
             Err(error) if error.is_full() => Ok(false),
@@ -192,10 +197,10 @@ impl Node {
     }
 
     /// Takes the lock if it is free.
-    fn take(&self, ask: &Ask) -> Cmd {
+    fn take(&self, ask: &VoteRequest) -> Cmd {
         let mut value = ask.owner.clone();
         if !ask.details.is_empty() {
-            let since = self.register.time_of(self.number).as_millis();
+            let since = self.quarantine.time_of(self.number).as_millis();
             value.extend(format!(" {since} ").bytes());
             value.extend(&ask.details);
         }
@@ -214,15 +219,19 @@ impl Node {
     }
 
     /// Checks a node in use from time to time, in a task.
-    fn look_if_due(&self) {
-        if self.register.is_look_due(self.number) {
+    fn check_if_due(&self) {
+        if self.quarantine.is_check_due(self.number) {
             let link = Arc::clone(&self.link);
-            tokio::spawn(async move { link.look_again().await });
+            tokio::spawn(async move { link.recheck().await });
         }
     }
 
     /// Restores a running lease on this node, even in quarantine. True: it was written.
-    pub(super) async fn put_back(&self, limit: Duration, ask: &Ask) -> Result<bool, RedisError> {
+    pub(super) async fn restore(
+        &self,
+        limit: Duration,
+        ask: &VoteRequest,
+    ) -> Result<bool, RedisError> {
         Ok(self.link.ask_within(limit, &self.take(ask)).await? != Value::Nil)
     }
 
@@ -231,49 +240,49 @@ impl Node {
         limit: Duration,
         renewal: &Renewal,
     ) -> Result<bool, RedisError> {
-        self.look_if_due();
-        let mut turn = self.link.turn(limit).await?;
-        if let Some(1..) = turn.ask_together(&script::TOGETHER, || renewal.errand()).await? {
+        self.check_if_due();
+        let mut exchange = self.link.exchange(limit).await?;
+        if let Some(1..) = exchange.ask_in_batch(&script::BATCH, || renewal.batch_call()).await? {
             return Ok(true);
         }
-        turn.begin_anew();
-        Ok(answer::of_renew(&turn.run(&script::RENEW, &renewal.call()).await?)?.is_some())
+        exchange.restart_limit();
+        Ok(answer::of_renew(&exchange.run(&script::RENEW, &renewal.call()).await?)?.is_some())
     }
 
     /// False: the owner does not hold the lock here, or has renewed it since.
     pub(super) async fn release(
         &self,
         limit: Duration,
-        withdrawal: &Withdrawal,
-        which: &Which,
+        node_release: &NodeRelease,
+        which: &VersionMatch,
     ) -> Result<bool, RedisError> {
-        let mut turn = self.link.turn(limit).await?;
-        let errand = || withdrawal.errand(which.version());
+        let mut exchange = self.link.exchange(limit).await?;
+        let batch_call = || node_release.batch_call(which.version());
         // The script for many always calls the first waiter.
-        if withdrawal.then == "call"
-            && turn.ask_together(&script::TOGETHER, errand).await? == Some(1)
+        if node_release.then == "call"
+            && exchange.ask_in_batch(&script::BATCH, batch_call).await? == Some(1)
         {
             return Ok(true);
         }
-        release_by_itself(&mut turn, withdrawal, which).await
+        release_by_itself(&mut exchange, node_release, which).await
     }
 
-    pub(super) async fn look(
+    pub(super) async fn read_lock(
         &self,
         limit: Duration,
         call: &Cmd,
-    ) -> Result<Option<Seen>, RedisError> {
-        answer::of_look(self.link.run_within(limit, &single::HOLDER, call).await?)
+    ) -> Result<Option<LockState>, RedisError> {
+        answer::of_holder(self.link.run_within(limit, &single::HOLDER, call).await?)
     }
 
     /// Takes the lock from one of these owners, if one has it here.
-    pub(super) async fn take_away(
+    pub(super) async fn break_lock(
         &self,
         limit: Duration,
         breaking: &Breaking,
         owners: &[Vec<u8>],
-    ) -> Result<Option<Seen>, RedisError> {
-        let is_meant = |seen: &Seen| owners.iter().any(|owner| seen.value.starts_with(owner));
+    ) -> Result<Option<LockState>, RedisError> {
+        let is_meant = |seen: &LockState| owners.iter().any(|owner| seen.value.starts_with(owner));
         breaking.of(&self.link, limit, is_meant).await
     }
 
@@ -293,18 +302,18 @@ impl Node {
 }
 
 async fn release_by_itself(
-    turn: &mut Turn<'_>,
-    withdrawal: &Withdrawal,
-    which: &Which,
+    exchange: &mut Exchange<'_>,
+    node_release: &NodeRelease,
+    which: &VersionMatch,
 ) -> Result<bool, RedisError> {
     let mut version = which.version().to_vec();
     for _ in 0..TRIES {
-        turn.begin_anew();
-        match turn.run(&script::RELEASE, &withdrawal.call(&version)).await? {
+        exchange.restart_limit();
+        match exchange.run(&script::RELEASE, &node_release.call(&version)).await? {
             Value::BulkString(now) if which.is_latest() => version = now,
             Value::BulkString(_) => return Ok(false),
-            answer => return Ok(answer::of_release(&answer)? == GivenBack::Done),
+            answer => return Ok(answer::of_release(&answer)? == Released::Done),
         }
     }
-    Err(RedisError::Restless(TRIES))
+    Err(RedisError::KeptChanging(TRIES))
 }

@@ -8,11 +8,11 @@ use std::{sync::Arc, time::Duration};
 
 use redis::{Cmd, Value};
 
-use super::mark::{self, Graces, Question};
+use super::mark::{self, Graces, MarkQuery};
 use crate::{
     backend::redis::{
         error::RedisError,
-        handshake::{Asks, Inspects},
+        handshake::{InfoCheck, Probe},
         info::Info,
     },
     clock::Instant,
@@ -20,40 +20,40 @@ use crate::{
 };
 
 /// How often a node in use is checked.
-const LOOK: Duration = Duration::from_secs(20);
+const RECHECK: Duration = Duration::from_secs(20);
 
 /// How much younger a node's mark may be than another's. The first client marks all new nodes within less.
-const TOGETHER: Duration = Duration::from_secs(60);
+const MARK_SPREAD_MAX: Duration = Duration::from_secs(60);
 
 /// The quarantine state of all nodes.
 #[derive(Debug)]
-pub(super) struct Register {
+pub(super) struct Quarantine {
     /// The key of the mark.
     key: String,
-    known: Mutex<AllKnown>,
+    known: Mutex<State>,
 }
 
 #[derive(Debug)]
-struct AllKnown {
+struct State {
     graces: Graces,
-    nodes: Vec<Known>,
+    nodes: Vec<NodeState>,
 }
 
 /// The state of one node.
 #[derive(Clone, Debug, Default)]
-struct Known {
-    place: String,
+struct NodeState {
+    endpoint: String,
     /// Tells servers apart.
     run_id: Option<String>,
     /// The result of the last check.
-    look: Option<Look>,
+    check: Option<Check>,
     /// The node's wall clock at an instant of ours. For display only.
     time: Option<(Duration, Instant)>,
 }
 
 #[derive(Clone, Debug)]
-struct Look {
-    life: Life,
+struct Check {
+    incarnation: Incarnation,
     kept_since: Since,
     /// Since when it has had a mark, if it takes one.
     marked_since: Option<Since>,
@@ -64,14 +64,14 @@ struct Look {
 
 /// Changes whenever a node may have lost data: with each start, and with each promotion.
 #[derive(Clone, Debug)]
-struct Life {
+struct Incarnation {
     run_id: String,
     former_history: Option<String>,
 }
 
 /// Queries one node's mark.
-struct AsksForMark {
-    register: Arc<Register>,
+struct MarkProbe {
+    quarantine: Arc<Quarantine>,
     number: usize,
 }
 
@@ -100,73 +100,78 @@ impl Since {
     }
 }
 
-impl Life {
+impl Incarnation {
     fn of(info: &Info) -> Self {
         let run_id = info.run_id().unwrap_or_default().to_owned();
         Self { run_id, former_history: info.former_history().map(str::to_owned) }
     }
 
     /// That a history is forgotten is no promotion.
-    fn goes_on_in(&self, later: &Self) -> bool {
+    fn continues_in(&self, later: &Self) -> bool {
         let is_promoted =
             later.former_history.is_some() && later.former_history != self.former_history;
         self.run_id == later.run_id && !is_promoted
     }
 }
 
-impl AllKnown {
+impl State {
     /// A node without a mark looks unused. But if another node was marked long before, this one has lost its data or
     /// replaces an old node.
     fn kept_since(&self, number: usize) -> Option<Since> {
-        let look = self.nodes.get(number)?.look.as_ref()?;
-        let marked = self.nodes.iter().filter_map(|node| node.look.as_ref()?.marked_since);
+        let check = self.nodes.get(number)?.check.as_ref()?;
+        let marked = self.nodes.iter().filter_map(|node| node.check.as_ref()?.marked_since);
         let is_late = |marked_since: &Since| {
-            let first = marked.min().map_or(*marked_since, |first| first.later_by(TOGETHER));
+            let first = marked.min().map_or(*marked_since, |first| first.later_by(MARK_SPREAD_MAX));
             first < *marked_since
         };
-        let late = look.marked_since.filter(is_late);
-        Some(late.map_or(look.kept_since, |since| since.max(look.kept_since)))
+        let late = check.marked_since.filter(is_late);
+        Some(late.map_or(check.kept_since, |since| since.max(check.kept_since)))
     }
 }
 
-impl Known {
+impl NodeState {
     /// The last check, by the node's clock.
     fn seen(&self) -> Option<u64> {
-        self.look.as_ref()?.seen
+        self.check.as_ref()?.seen
     }
 
     /// For how long the node has kept everything, if its mark does not tell.
-    fn kept_without_a_mark(&self, life: &Life, info: &Info) -> Duration {
-        match &self.look {
-            Some(look) if look.life.goes_on_in(life) => look.kept_since.elapsed(),
+    fn kept_without_a_mark(&self, incarnation: &Incarnation, info: &Info) -> Duration {
+        match &self.check {
+            Some(check) if check.incarnation.continues_in(incarnation) => {
+                check.kept_since.elapsed()
+            }
             // Counted on our clock: the node's own uptime goes by its wall clock.
             Some(_) => Duration::ZERO,
-            // When it was promoted is not told.
-            None if life.former_history.is_some() => Duration::ZERO,
+            // The time of the promotion is unknown.
+            None if incarnation.former_history.is_some() => Duration::ZERO,
             None => info.uptime().unwrap_or_default(),
         }
     }
 }
 
-impl Register {
+impl Quarantine {
     pub(super) fn new(
         key: String,
         grace: Duration,
-        places: impl IntoIterator<Item = String>,
+        endpoints: impl IntoIterator<Item = String>,
     ) -> Arc<Self> {
-        let nodes = places.into_iter().map(|place| Known { place, ..Known::default() }).collect();
-        Arc::new(Self { key, known: Mutex::new(AllKnown { graces: Graces::new(grace), nodes }) })
+        let nodes = endpoints
+            .into_iter()
+            .map(|endpoint| NodeState { endpoint, ..NodeState::default() })
+            .collect();
+        Arc::new(Self { key, known: Mutex::new(State { graces: Graces::new(grace), nodes }) })
     }
 
     /// The check for each new connection to this node.
-    pub(super) fn inspects(self: &Arc<Self>, number: usize) -> Inspects {
-        let register = Arc::clone(self);
-        Arc::new(move |info| register.inspect(number, info))
+    pub(super) fn check_info(self: &Arc<Self>, number: usize) -> InfoCheck {
+        let quarantine = Arc::clone(self);
+        Arc::new(move |info| quarantine.inspect(number, info))
     }
 
     /// The query for its mark.
-    pub(super) fn asks(self: &Arc<Self>, number: usize) -> Arc<dyn Asks> {
-        Arc::new(AsksForMark { register: Arc::clone(self), number })
+    pub(super) fn probe(self: &Arc<Self>, number: usize) -> Arc<dyn Probe> {
+        Arc::new(MarkProbe { quarantine: Arc::clone(self), number })
     }
 
     /// Until when the node has no vote, if it has none now.
@@ -178,10 +183,10 @@ impl Register {
     }
 
     /// Whether a check is due. True for one caller only.
-    pub(super) fn is_look_due(&self, number: usize) -> bool {
+    pub(super) fn is_check_due(&self, number: usize) -> bool {
         let (mut known, now) = (self.known.lock(), Instant::now());
-        let look = known.nodes.get_mut(number).and_then(|known| known.look.as_mut());
-        look.filter(|look| look.next <= now).map(|look| look.next = now + LOOK).is_some()
+        let check = known.nodes.get_mut(number).and_then(|known| known.check.as_mut());
+        check.filter(|check| check.next <= now).map(|check| check.next = now + RECHECK).is_some()
     }
 
     /// The node's wall clock now, unless it has jumped.
@@ -204,12 +209,12 @@ impl Register {
         let mut known = self.known.lock();
         let mut others = known.nodes.iter().enumerate().filter(|(other, _)| *other != number);
         if let Some((_, twin)) = others.find(|(_, known)| known.run_id.as_deref() == Some(run_id)) {
-            return Err(RedisError::Twin(twin.place.clone()));
+            return Err(RedisError::Twin(twin.endpoint.clone()));
         }
         if let Some(known) = known.nodes.get_mut(number) {
             // Warn once for each start of the node.
             if known.run_id.as_deref() != Some(run_id) {
-                info.warn(&known.place);
+                info.warn(&known.endpoint);
             }
             known.run_id = Some(run_id.to_owned());
             known.time = info.time().map(|time| (time, Instant::now()));
@@ -218,17 +223,17 @@ impl Register {
     }
 
     fn question(&self, number: usize, info: &Info) -> Cmd {
-        let (known, life) = (self.known.lock(), Life::of(info));
+        let (known, incarnation) = (self.known.lock(), Incarnation::of(info));
         let node = known.nodes.get(number);
-        let seen = node.and_then(Known::seen);
+        let seen = node.and_then(NodeState::seen);
         let kept_for = match (seen, node) {
-            (None, Some(node)) => node.kept_without_a_mark(&life, info),
+            (None, Some(node)) => node.kept_without_a_mark(&incarnation, info),
             // If the mark has gone, locks may have gone too.
             _ => Duration::ZERO,
         };
-        let question = Question {
-            life: &life.run_id,
-            former: life.former_history.as_deref(),
+        let question = MarkQuery {
+            incarnation: &incarnation.run_id,
+            former: incarnation.former_history.as_deref(),
             syncs: info.syncs(),
             kept_for,
             seen: seen.unwrap_or_default(),
@@ -236,38 +241,43 @@ impl Register {
         question.call(&self.key, &known.graces)
     }
 
-    fn hear(&self, number: usize, info: &Info, answer: Option<&Value>) -> Result<(), RedisError> {
-        let told = answer.map(mark::told).transpose()?;
-        let (mut known, life) = (self.known.lock(), Life::of(info));
-        if let Some(told) = &told {
-            known.graces.learn(told);
+    fn receive(
+        &self,
+        number: usize,
+        info: &Info,
+        answer: Option<&Value>,
+    ) -> Result<(), RedisError> {
+        let report = answer.map(mark::report).transpose()?;
+        let (mut known, incarnation) = (self.known.lock(), Incarnation::of(info));
+        if let Some(report) = &report {
+            known.graces.learn(report);
         }
         let Some(node) = known.nodes.get_mut(number) else {
             return Ok(());
         };
-        let kept_for = match &told {
-            Some(told) => told.kept_for,
-            None => node.kept_without_a_mark(&life, info),
+        let kept_for = match &report {
+            Some(report) => report.kept_for,
+            None => node.kept_without_a_mark(&incarnation, info),
         };
         // A clock jump must not hide a known loss of data.
-        let before = node.look.as_ref().map(|look| look.kept_since);
+        let before = node.check.as_ref().map(|check| check.kept_since);
         let kept_since = Since::ago(kept_for).max(before.unwrap_or(Since(i128::MIN)));
-        let marked = node.look.as_ref().and_then(|look| look.marked_since);
-        let marked_since = told.as_ref().map(|told| Since::ago(told.marked_for)).or(marked);
-        let seen = told.map(|told| told.seen).or(node.seen());
-        let next = Instant::now() + LOOK;
-        node.look = Some(Look { life, kept_since, marked_since, seen, next });
+        let marked = node.check.as_ref().and_then(|check| check.marked_since);
+        let marked_since = report.as_ref().map(|report| Since::ago(report.marked_for)).or(marked);
+        let seen = report.map(|report| report.seen).or(node.seen());
+        let next = Instant::now() + RECHECK;
+        node.check = Some(Check { incarnation, kept_since, marked_since, seen, next });
         Ok(())
     }
 }
 
-impl Asks for AsksForMark {
+impl Probe for MarkProbe {
     fn question(&self, info: &Info) -> Cmd {
-        self.register.question(self.number, info)
+        self.quarantine.question(self.number, info)
     }
 
-    fn hear(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError> {
-        self.register.hear(self.number, info, answer)
+    fn receive(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError> {
+        self.quarantine.receive(self.number, info, answer)
     }
 }
 
@@ -280,11 +290,11 @@ mod tests {
 
     const GRACE: Duration = Duration::from_secs(60);
 
-    fn register_with(grace: Duration) -> Arc<Register> {
-        Register::new("cerrojo:kept".to_owned(), grace, ["a".to_owned(), "b".to_owned()])
+    fn register_with(grace: Duration) -> Arc<Quarantine> {
+        Quarantine::new("cerrojo:kept".to_owned(), grace, ["a".to_owned(), "b".to_owned()])
     }
 
-    fn register() -> Arc<Register> {
+    fn quarantine() -> Arc<Quarantine> {
         register_with(GRACE)
     }
 
@@ -293,69 +303,69 @@ mod tests {
         Info::of(&Value::BulkString(text.into_bytes()))
     }
 
-    /// A look at a node that takes no mark.
-    fn look(register: &Arc<Register>, number: usize, info: &Info) {
-        register.inspects(number)(info).unwrap();
-        register.asks(number).hear(info, None).unwrap();
+    /// Checks a node that takes no mark.
+    fn check(quarantine: &Arc<Quarantine>, number: usize, info: &Info) {
+        quarantine.check_info(number)(info).unwrap();
+        quarantine.probe(number).receive(info, None).unwrap();
     }
 
-    /// A look at one whose mark says for how many seconds it has kept everything, and maybe a grace and for how long it counts, in ms.
-    fn look_at_mark(register: &Arc<Register>, number: usize, kept_for: i64, graces: &[i64]) {
-        look_at_age(register, number, (kept_for, kept_for), graces);
+    /// Checks a node whose mark has this age in seconds, and perhaps a grace with its remaining time in ms.
+    fn check_mark(quarantine: &Arc<Quarantine>, number: usize, kept_for: i64, graces: &[i64]) {
+        check_age(quarantine, number, (kept_for, kept_for), graces);
     }
 
     /// The same where the mark is of another age.
-    fn look_at_age(
-        register: &Arc<Register>,
+    fn check_age(
+        quarantine: &Arc<Quarantine>,
         number: usize,
         (kept_for, marked_for): (i64, i64),
         graces: &[i64],
     ) {
-        let told = [&[kept_for * 1_000, 1, marked_for * 1_000], graces].concat();
-        let numbers = told.into_iter().map(Value::Int);
-        let told = Value::Array(numbers.collect());
-        register.asks(number).hear(&info("x", 0, ""), Some(&told)).unwrap();
+        let report = [&[kept_for * 1_000, 1, marked_for * 1_000], graces].concat();
+        let numbers = report.into_iter().map(Value::Int);
+        let report = Value::Array(numbers.collect());
+        quarantine.probe(number).receive(&info("x", 0, ""), Some(&report)).unwrap();
     }
 
-    fn rest(register: &Register, number: usize) -> u64 {
-        let until = register.quarantined_until(number);
+    fn rest(quarantine: &Quarantine, number: usize) -> u64 {
+        let until = quarantine.quarantined_until(number);
         until.map_or(0, |until| (until.remaining() + Duration::from_millis(500)).as_secs())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_started_a_moment_ago_waits_for_the_rest_of_the_grace() {
-        let register = register();
-        look(&register, 0, &info("x", 21, ""));
-        assert_eq!(rest(&register, 0), 40);
-        look(&register, 1, &info("y", 61, ""));
-        assert_eq!(rest(&register, 1), 0);
+        let quarantine = quarantine();
+        check(&quarantine, 0, &info("x", 21, ""));
+        assert_eq!(rest(&quarantine, 0), 40);
+        check(&quarantine, 1, &info("y", 61, ""));
+        assert_eq!(rest(&quarantine, 1), 0);
         clock::sleep(Duration::from_secs(41)).await;
-        assert_eq!(rest(&register, 0), 0);
+        assert_eq!(rest(&quarantine, 0), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_restart_that_we_see_counts_on_our_clock_whatever_the_node_says() {
-        let register = register();
-        look(&register, 0, &info("x", 1_000, ""));
-        look(&register, 0, &info("x", 1_000, ""));
-        assert_eq!(rest(&register, 0), 0);
-        look(&register, 0, &info("z", 1_000, ""));
-        assert_eq!(rest(&register, 0), 60);
-        look_at_mark(&register, 0, 1_000, &[]);
-        assert_eq!(rest(&register, 0), 60);
+        let quarantine = quarantine();
+        check(&quarantine, 0, &info("x", 1_000, ""));
+        check(&quarantine, 0, &info("x", 1_000, ""));
+        assert_eq!(rest(&quarantine, 0), 0);
+        check(&quarantine, 0, &info("z", 1_000, ""));
+        assert_eq!(rest(&quarantine, 0), 60);
+        check_mark(&quarantine, 0, 1_000, &[]);
+        assert_eq!(rest(&quarantine, 0), 60);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_promotion_is_a_restart_and_a_history_that_is_forgotten_is_none() {
-        let register = register();
-        look(&register, 0, &promoted_as("x"));
-        assert_eq!(rest(&register, 0), 60);
-        look(&register, 1, &info("y", 1_000, ""));
-        look(&register, 1, &promoted_as("y"));
-        assert_eq!(rest(&register, 1), 60);
+        let quarantine = quarantine();
+        check(&quarantine, 0, &promoted_as("x"));
+        assert_eq!(rest(&quarantine, 0), 60);
+        check(&quarantine, 1, &info("y", 1_000, ""));
+        check(&quarantine, 1, &promoted_as("y"));
+        assert_eq!(rest(&quarantine, 1), 60);
         clock::sleep(Duration::from_secs(61)).await;
-        look(&register, 1, &info("y", 1_000, ""));
-        assert_eq!(rest(&register, 1), 0);
+        check(&quarantine, 1, &info("y", 1_000, ""));
+        assert_eq!(rest(&quarantine, 1), 0);
     }
 
     fn promoted_as(run_id: &str) -> Info {
@@ -364,77 +374,77 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_mark_counts_and_not_the_uptime() {
-        let register = register();
-        look_at_mark(&register, 0, 100, &[]);
-        assert_eq!(rest(&register, 0), 0);
-        look_at_mark(&register, 1, 10, &[]);
-        assert_eq!(rest(&register, 1), 50);
+        let quarantine = quarantine();
+        check_mark(&quarantine, 0, 100, &[]);
+        assert_eq!(rest(&quarantine, 0), 0);
+        check_mark(&quarantine, 1, 10, &[]);
+        assert_eq!(rest(&quarantine, 1), 50);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_takes_no_mark_for_a_while_has_forgotten_nothing() {
-        let register = register();
-        look_at_mark(&register, 0, 100, &[]);
-        look(&register, 0, &info("x", 1, ""));
-        assert_eq!(rest(&register, 0), 0);
+        let quarantine = quarantine();
+        check_mark(&quarantine, 0, 100, &[]);
+        check(&quarantine, 0, &info("x", 1, ""));
+        assert_eq!(rest(&quarantine, 0), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_longest_grace_counts_for_all_nodes_while_it_is_known() {
-        let register = register_with(Duration::from_secs(5));
-        look_at_mark(&register, 0, 10, &[]);
-        assert_eq!(rest(&register, 0), 0);
-        look_at_mark(&register, 1, 1_000, &[60_000, 20_000, 15_000, 90_000]);
-        assert_eq!(rest(&register, 0), 20, "a waiter sleeps until then");
-        look_at_mark(&register, 1, 1_000, &[60_000, 90_000]);
-        assert_eq!(rest(&register, 0), 50);
+        let quarantine = register_with(Duration::from_secs(5));
+        check_mark(&quarantine, 0, 10, &[]);
+        assert_eq!(rest(&quarantine, 0), 0);
+        check_mark(&quarantine, 1, 1_000, &[60_000, 20_000, 15_000, 90_000]);
+        assert_eq!(rest(&quarantine, 0), 20, "a waiter sleeps until then");
+        check_mark(&quarantine, 1, 1_000, &[60_000, 90_000]);
+        assert_eq!(rest(&quarantine, 0), 50);
         clock::sleep(Duration::from_secs(51)).await;
-        assert_eq!(rest(&register, 0), 0);
+        assert_eq!(rest(&quarantine, 0), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_was_marked_long_after_another_has_lost_its_data() {
-        let register = register();
-        look_at_age(&register, 1, (1_000, 10), &[]);
-        assert_eq!(rest(&register, 1), 0, "nobody has used it yet");
-        look_at_age(&register, 0, (1_000, 60), &[]);
-        assert_eq!(rest(&register, 1), 0, "all were marked by whoever came first");
-        look_at_age(&register, 0, (1_000, 900), &[]);
-        assert_eq!((rest(&register, 0), rest(&register, 1)), (0, 50));
+        let quarantine = quarantine();
+        check_age(&quarantine, 1, (1_000, 10), &[]);
+        assert_eq!(rest(&quarantine, 1), 0, "nobody has used it yet");
+        check_age(&quarantine, 0, (1_000, 60), &[]);
+        assert_eq!(rest(&quarantine, 1), 0, "all were marked by whoever came first");
+        check_age(&quarantine, 0, (1_000, 900), &[]);
+        assert_eq!((rest(&quarantine, 0), rest(&quarantine, 1)), (0, 50));
         clock::sleep(Duration::from_secs(51)).await;
-        assert_eq!(rest(&register, 1), 0);
+        assert_eq!(rest(&quarantine, 1), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_node_in_use_is_looked_at_now_and_then() {
-        let register = register();
-        look(&register, 0, &info("x", 21, ""));
-        assert!(!register.is_look_due(0));
-        clock::sleep(LOOK).await;
-        assert!(register.is_look_due(0));
-        assert!(!register.is_look_due(0), "by one who asks, not by all");
+        let quarantine = quarantine();
+        check(&quarantine, 0, &info("x", 21, ""));
+        assert!(!quarantine.is_check_due(0));
+        clock::sleep(RECHECK).await;
+        assert!(quarantine.is_check_due(0));
+        assert!(!quarantine.is_check_due(0), "by one who asks, not by all");
     }
 
     #[test]
-    fn what_is_no_node_is_refused() {
-        let register = register();
-        register.inspects(0)(&info("x", 100, "")).unwrap();
+    fn an_unsuitable_server_is_refused() {
+        let quarantine = quarantine();
+        quarantine.check_info(0)(&info("x", 100, "")).unwrap();
         for (twin, wanted) in [
             (info("x", 100, ""), "same server"),
             (info("y", 100, "role:slave\r\n"), "replica"),
             (info("y", 100, "cluster_enabled:1\r\n"), "cluster"),
             (Info::default(), "INFO"),
         ] {
-            let why = register.inspects(1)(&twin).unwrap_err().to_string();
+            let why = quarantine.check_info(1)(&twin).unwrap_err().to_string();
             assert!(why.contains(wanted), "{why}");
         }
     }
 
     #[test]
     fn without_a_grace_all_vote() {
-        let register = register_with(Duration::ZERO);
-        look(&register, 0, &info("x", 0, ""));
-        look(&register, 0, &info("y", 0, ""));
-        assert_eq!(register.quarantined_until(0), None);
+        let quarantine = register_with(Duration::ZERO);
+        check(&quarantine, 0, &info("x", 0, ""));
+        check(&quarantine, 0, &info("y", 0, ""));
+        assert_eq!(quarantine.quarantined_until(0), None);
     }
 }

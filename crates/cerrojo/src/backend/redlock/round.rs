@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    ballot::{Late, Tally, hear_out, until_decided},
-    client::{GivenBack, Inner, Then},
+    ballot::{Late, Tally, finish_in_background, until_decided},
+    client::{QueueAction, RedlockClient, Release},
     lease::RedlockLease,
-    version::{Version, Which},
+    version::{Version, VersionMatch},
 };
 use crate::{
     Drift, OwnerId, Result, Ttl,
@@ -15,7 +15,7 @@ use crate::{
         timing::{POLL, TICK},
     },
     clock::Instant,
-    kit::{lease::Terms, waiters::Place},
+    kit::{lease::Terms, waiters::Waiter},
     runtime::{
         backoff::{Backoff, Pauses},
         rng,
@@ -32,7 +32,7 @@ const BACK: Duration = Duration::from_secs(1);
 pub(super) struct Waiting {
     /// None: it does not wait.
     pub(super) id: Option<Vec<u8>>,
-    pub(super) place: Option<Place>,
+    pub(super) waiter: Option<Waiter>,
     backoff: Backoff,
 }
 
@@ -43,24 +43,24 @@ pub(super) struct Failed {
     took: Duration,
 }
 
-impl Inner {
+impl RedlockClient {
     /// One round of votes. Unless the lock is granted, the votes are released.
     pub(super) async fn round(
         self: &Arc<Self>,
         request: &Request,
         owner: OwnerId,
-        place: Option<&[u8]>,
+        queue_id: Option<&[u8]>,
     ) -> Result<RedlockLease, Failed> {
         let counted_from = Instant::now();
         let (name, ttl, identity) = (request.name(), request.ttl(), request.identity());
         let terms = Terms::new(name, owner, ttl, counted_from);
-        let (limit, ask) = (self.limit(ttl), self.ask_for(&terms, identity, place));
+        let (limit, ask) = (self.limit(ttl), self.ask_for(&terms, identity, queue_id));
         let mut asked = self.ask_all(|node| {
             let ask = Arc::clone(&ask);
             async move { node.acquire(limit, &ask).await }
         });
         let mut tally = Tally::new(self.count());
-        let node = |number: usize| self.nodes.get(number).map_or("", |node| &node.place);
+        let node = |number: usize| self.nodes.get(number).map_or("", |node| &node.endpoint);
         until_decided(&mut asked, |number, vote| tally.count(number, node(number), vote)).await;
         let late = Late::of(&tally.voted, asked);
         if tally.has_quorum() && self.is_worth_it(counted_from, ttl) {
@@ -69,7 +69,7 @@ impl Inner {
                 terms,
                 identity: Arc::clone(identity),
                 version: Version::first(),
-                place: place.map(<[u8]>::to_vec),
+                queue_id: queue_id.map(<[u8]>::to_vec),
                 late,
             });
         }
@@ -93,11 +93,12 @@ impl Inner {
             self.note_spent(owner);
         }
         let (name, ttl) = (request.name(), request.ttl());
-        let given_back = GivenBack { which: Which::Any, name, owner, ttl, then: Then::Hush, late };
+        let release =
+            Release { which: VersionMatch::Any, name, owner, ttl, then: QueueAction::Stay, late };
         let (voters, others): (Vec<_>, Vec<_>) =
             (0..self.nodes.len()).partition(|number| late.has_voted(*number));
-        hear_out(self.ask_to_release(others, given_back.clone()));
-        let mut voters = self.ask_to_release(voters, given_back);
+        finish_in_background(self.ask_to_release(others, release.clone()));
+        let mut voters = self.ask_to_release(voters, release);
         until_decided(&mut voters, |_, _| false).await;
     }
 }
@@ -106,7 +107,7 @@ impl Waiting {
     pub(super) fn of(request: &Request) -> Self {
         let waits = request.is_waiting();
         let id = waits.then(|| OwnerId::random().to_hex().into_bytes());
-        Self { id, place: None, backoff: Backoff::default() }
+        Self { id, waiter: None, backoff: Backoff::default() }
     }
 
     /// The pause before the next round, unless a notification comes first. `None`: too few nodes vote, and no

@@ -46,7 +46,7 @@ pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
     ))
 });
 
-pub(super) static TOGETHER: LazyLock<Script> =
+pub(super) static BATCH: LazyLock<Script> =
     LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
 
 pub(super) static MARK: LazyLock<Script> =

@@ -10,13 +10,13 @@ pub(super) struct Version(Arc<[u8]>);
 
 /// The version that a release applies to.
 #[derive(Clone, Debug)]
-pub(super) enum Which {
+pub(super) enum VersionMatch {
     /// Any version: no other process knows the owner.
     Any,
     /// The current version, starting from the last known one. A late request does nothing to a newer version.
     Latest(Version),
     /// Only this version.
-    Seen(Version),
+    LockState(Version),
 }
 
 impl Version {
@@ -35,11 +35,11 @@ impl Version {
     }
 }
 
-impl Which {
+impl VersionMatch {
     pub(super) fn version(&self) -> &[u8] {
         match self {
             Self::Any => b"",
-            Self::Latest(version) | Self::Seen(version) => version.as_bytes(),
+            Self::Latest(version) | Self::LockState(version) => version.as_bytes(),
         }
     }
 

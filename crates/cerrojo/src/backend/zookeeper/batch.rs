@@ -4,30 +4,30 @@ use std::{fmt, future::Future, sync::Arc};
 
 use tokio::sync::oneshot;
 
-use crate::kit::{mutex::Mutex, sessions::Home};
+use crate::kit::{mutex::Mutex, sessions::SessionRuntime};
 
 /// The largest batch.
-const TOGETHER_MAX: usize = 1_000;
+const BATCH_MAX: usize = 1_000;
 
 /// The pending requests, each with the channel for its answer.
 type Waiting<Q, A> = Arc<Mutex<Vec<(Q, oneshot::Sender<A>)>>>;
 
 /// Collects the requests of a session. A cancelled caller does not affect the others.
-pub(super) struct Together<Q, A> {
-    home: Home,
+pub(super) struct Batcher<Q, A> {
+    runtime: SessionRuntime,
     waiting: Waiting<Q, A>,
 }
 
-impl<Q, A> fmt::Debug for Together<Q, A> {
+impl<Q, A> fmt::Debug for Batcher<Q, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The questions have owners in them.
-        f.debug_struct("Together").finish_non_exhaustive()
+        f.debug_struct("Batcher").finish_non_exhaustive()
     }
 }
 
-impl<Q: Send + 'static, A: Send + 'static> Together<Q, A> {
-    pub(super) fn new(home: Home) -> Self {
-        Self { home, waiting: Arc::default() }
+impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
+    pub(super) fn new(runtime: SessionRuntime) -> Self {
+        Self { runtime, waiting: Arc::default() }
     }
 
     /// The first caller starts `work`, which answers the collected requests in order. `None`: it has panicked.
@@ -39,22 +39,22 @@ impl<Q: Send + 'static, A: Send + 'static> Together<Q, A> {
     where
         F: Future<Output = Vec<A>> + Send + 'static,
     {
-        let (tell, answer) = oneshot::channel();
-        if add(&self.waiting, (question, tell)) {
+        let (reply, answer) = oneshot::channel();
+        if add(&self.waiting, (question, reply)) {
             let waiting = Arc::clone(&self.waiting);
-            self.home.spawn(async move {
+            self.runtime.spawn(async move {
                 let mut all = std::mem::take(&mut *waiting.lock());
                 loop {
                     // A cancelled request must not run after its caller's next request.
-                    all.retain(|(_, tell)| !tell.is_closed());
+                    all.retain(|(_, reply)| !reply.is_closed());
                     if all.is_empty() {
                         return;
                     }
-                    let later = all.split_off(all.len().min(TOGETHER_MAX));
-                    let (questions, tell): (Vec<_>, Vec<_>) = all.into_iter().unzip();
-                    for (tell, answer) in tell.into_iter().zip(work(questions).await) {
-                        // Whoever asked may have gone.
-                        drop(tell.send(answer));
+                    let later = all.split_off(all.len().min(BATCH_MAX));
+                    let (questions, reply): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+                    for (reply, answer) in reply.into_iter().zip(work(questions).await) {
+                        // The caller may have gone.
+                        drop(reply.send(answer));
                     }
                     all = later;
                 }
@@ -77,7 +77,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_has_its_own_answer_also_when_the_first_has_gone() {
-        let together = Arc::new(Together::new(Home::start().unwrap()));
+        let together = Arc::new(Batcher::new(SessionRuntime::start().unwrap()));
         let double = |all: Vec<u32>| async move { all.into_iter().map(|one| one * 2).collect() };
         let first = Arc::clone(&together);
         let goes = tokio::spawn(async move { first.ask(0, double).await });

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn errors_do_not_show_the_password() {
         for (url, wanted) in [
             ("zookeeper:h", "//"),
             ("zk://u:secret@h", "no scheme `zk`"),

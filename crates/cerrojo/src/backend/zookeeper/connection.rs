@@ -12,9 +12,9 @@ use zookeeper_client::{
 };
 
 use super::{
-    error::{ZkError, is_broken_off, is_refusal},
-    queue::{Line, SessionNumber},
-    tree::Site,
+    error::{ZkError, is_connection_loss, is_refusal},
+    queue::{Queue, SessionNumber},
+    tree::Tree,
 };
 use crate::{
     Result,
@@ -24,9 +24,9 @@ use crate::{
 /// The pause before a retry, which then waits for the next connection.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// A session. Clones share it; the servers are told of its end when the last one goes.
+/// The connection of one session. Clones share it, and the last one closes the session.
 #[derive(Clone, Debug)]
-pub(super) struct Wire {
+pub(super) struct Connection {
     client: Arc<Client>,
     limit: Duration,
 }
@@ -38,7 +38,7 @@ pub(super) type Content = (Vec<u8>, Stat);
 pub(super) struct Entered {
     pub(super) node: String,
     pub(super) stat: Stat,
-    pub(super) line: Line,
+    pub(super) queue: Queue,
 }
 
 /// The result of a conditional write.
@@ -59,11 +59,11 @@ fn found<T>(answer: Result<T, Driver>) -> Result<Option<T>, Driver> {
     }
 }
 
-fn line(nodes: Result<Vec<String>, Driver>) -> Result<Line, Driver> {
-    Ok(found(nodes)?.map(Line::of).unwrap_or_default())
+fn queue(nodes: Result<Vec<String>, Driver>) -> Result<Queue, Driver> {
+    Ok(found(nodes)?.map(Queue::of).unwrap_or_default())
 }
 
-impl Wire {
+impl Connection {
     pub(super) fn new(client: Client, limit: Duration) -> Self {
         Self { client: Arc::new(client), limit }
     }
@@ -95,15 +95,15 @@ impl Wire {
 
     /// The same for a repeatable call: it is retried after a lost connection, within the same limit. If the retry is
     /// refused, the first attempt may still have been done.
-    async fn answer_anyhow<T, F>(&self, ask: impl Fn() -> F) -> Result<T, ZkError>
+    async fn answer_with_retries<T, F>(&self, ask: impl Fn() -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, Driver>>,
     {
         self.answer(Box::pin(async {
-            let mut broken_off = None;
+            let mut lost = None;
             loop {
-                match (ask().await, broken_off) {
-                    (Err(error), _) if is_broken_off(&error) => broken_off = Some(error),
+                match (ask().await, lost) {
+                    (Err(error), _) if is_connection_loss(&error) => lost = Some(error),
                     // Nothing was done below a node that is not there.
                     (Err(error), Some(before)) if error != Driver::NoNode && is_refusal(&error) => {
                         return Err(before);
@@ -117,12 +117,12 @@ impl Wire {
     }
 
     /// Sends a heartbeat through our server to the leader. Returns when it was sent.
-    pub(super) async fn beat(&self, site: &Site) -> Result<Instant, ZkError> {
+    pub(super) async fn beat(&self, tree: &Tree) -> Result<Instant, ZkError> {
         let beat = || {
-            let (before, sync) = (Instant::now(), self.client.sync(&site.root));
+            let (before, sync) = (Instant::now(), self.client.sync(&tree.root));
             async move { sync.await.map(|()| before) }
         };
-        self.answer_anyhow(beat).await
+        self.answer_with_retries(beat).await
     }
 
     pub(super) async fn read(&self, path: &str) -> Result<Option<Content>, ZkError> {
@@ -130,7 +130,7 @@ impl Wire {
             let content = self.client.get_data(path);
             async { found(content.await) }
         };
-        self.answer_anyhow(read).await
+        self.answer_with_retries(read).await
     }
 
     /// The names of the nodes below this one.
@@ -139,46 +139,46 @@ impl Wire {
             let (sync, nodes) = (self.client.sync(path), self.client.list_children(path));
             async { tokio::try_join!(sync, nodes).map(|((), nodes)| nodes) }
         };
-        self.answer_anyhow(list).await
+        self.answer_with_retries(list).await
     }
 
     /// The queue as our server has it. An entry that is first there stays first.
-    pub(super) async fn line_here(&self, lock: &str) -> Result<Line, ZkError> {
+    pub(super) async fn local_queue(&self, lock: &str) -> Result<Queue, ZkError> {
         let list = || {
             let nodes = self.client.list_children(lock);
-            async { line(nodes.await) }
+            async { queue(nodes.await) }
         };
-        self.answer_anyhow(list).await
+        self.answer_with_retries(list).await
     }
 
     /// The entries as the leader has them.
-    pub(super) async fn line(&self, lock: &str) -> Result<Line, ZkError> {
+    pub(super) async fn queue(&self, lock: &str) -> Result<Queue, ZkError> {
         let list = || {
             let (sync, nodes) = (self.client.sync(lock), self.client.list_children(lock));
             async {
                 let (sync, nodes) = tokio::join!(sync, nodes);
-                sync.and(line(nodes))
+                sync.and(queue(nodes))
             }
         };
-        self.answer_anyhow(list).await
+        self.answer_with_retries(list).await
     }
 
     /// The entries as the leader has them, and what is in one of them.
-    pub(super) async fn line_with(
+    pub(super) async fn queue_with(
         &self,
         lock: &str,
         entry: &str,
-    ) -> Result<(Line, Option<Content>), ZkError> {
+    ) -> Result<(Queue, Option<Content>), ZkError> {
         let look = || {
             let (sync, nodes) = (self.client.sync(lock), self.client.list_children(lock));
             let content = self.client.get_data(entry);
             async {
                 let (sync, nodes, content) = tokio::join!(sync, nodes, content);
                 sync?;
-                Ok((line(nodes)?, found(content)?))
+                Ok((queue(nodes)?, found(content)?))
             }
         };
-        self.answer_anyhow(look).await
+        self.answer_with_retries(look).await
     }
 
     /// The content of each node, as the leader has it. `None`: the node does not exist.
@@ -199,7 +199,7 @@ impl Wire {
                 Ok(answers)
             }
         };
-        match self.answer_anyhow(look).await {
+        match self.answer_with_retries(look).await {
             Ok(contents) => contents,
             Err(error) => {
                 let error = Arc::new(error);
@@ -212,57 +212,57 @@ impl Wire {
     ///
     /// The leader orders all writes, and refuses those from a server that the session has left. So earlier requests are
     /// settled once this empty write is. `sync` does not guarantee that.
-    pub(super) async fn line_after_all(&self, site: &Site, lock: &str) -> Result<Line, ZkError> {
+    pub(super) async fn settled_queue(&self, tree: &Tree, lock: &str) -> Result<Queue, ZkError> {
         let list = || {
-            let write = self.client.new_check_writer(&site.root, None).map(CheckWriter::commit);
+            let write = self.client.new_check_writer(&tree.root, None).map(CheckWriter::commit);
             let nodes = self.client.list_children(lock);
             async {
                 let (written, nodes) = tokio::join!(write?, nodes);
                 written.map_err(Driver::from)?;
-                line(nodes)
+                queue(nodes)
             }
         };
-        self.answer_anyhow(list).await
+        self.answer_with_retries(list).await
     }
 
     /// Creates an entry and reads the queue, in one round trip. With `above`, creates the lock's node first. A lost
     /// connection may leave more than one entry.
     pub(super) async fn enter(
         &self,
-        site: &Site,
+        tree: &Tree,
         (lock, prefix, note): (&str, &str, &[u8]),
         above: Option<CreateMode>,
     ) -> Result<Entered, ZkError> {
         let (path, entry) = (format!("{lock}/{prefix}"), CreateMode::EphemeralSequential);
         let enter = || {
-            let above = above.map(|mode| self.client.create(lock, &[], &site.options(mode)));
-            let made = self.client.create(&path, note, &site.options(entry));
+            let above = above.map(|mode| self.client.create(lock, &[], &tree.options(mode)));
+            let made = self.client.create(&path, note, &tree.options(entry));
             let nodes = self.client.list_children(lock);
             async {
                 let (above, made, nodes) = tokio::join!(unless_there(above), made, nodes);
                 above?;
                 let (stat, number) = made?;
-                Ok(Entered { node: format!("{prefix}{number}"), stat, line: line(nodes)? })
+                Ok(Entered { node: format!("{prefix}{number}"), stat, queue: queue(nodes)? })
             }
         };
-        self.answer_anyhow(enter).await
+        self.answer_with_retries(enter).await
     }
 
     /// Makes a node that stays. False: the node above it is not there.
     pub(super) async fn create(
         &self,
-        site: &Site,
+        tree: &Tree,
         path: &str,
         content: &[u8],
     ) -> Result<bool, ZkError> {
-        let options = site.options(CreateMode::Persistent);
+        let options = tree.options(CreateMode::Persistent);
         let made = self.client.create(path, content, &options);
         self.answer(async { Ok(found(unless_there(Some(made)).await)?.is_some()) }).await
     }
 
     /// Makes the node and all above it.
-    pub(super) async fn create_all(&self, site: &Site, path: &str) -> Result<(), ZkError> {
-        let options = site.options(CreateMode::Persistent);
+    pub(super) async fn create_all(&self, tree: &Tree, path: &str) -> Result<(), ZkError> {
+        let options = tree.options(CreateMode::Persistent);
         self.answer(self.client.mkdir(path, &options)).await
     }
 
@@ -281,10 +281,10 @@ impl Wire {
     /// unknown.
     pub(super) async fn remove(&self, path: &str) -> Result<bool, ZkError> {
         let removing = async {
-            let mut broken_off = None;
+            let mut lost = None;
             loop {
-                match (self.client.delete(path, None).await, broken_off) {
-                    (Err(error), _) if is_broken_off(&error) => broken_off = Some(error),
+                match (self.client.delete(path, None).await, lost) {
+                    (Err(error), _) if is_connection_loss(&error) => lost = Some(error),
                     (Err(error), Some(before)) if is_refusal(&error) => return Err(before),
                     (removed, _) => return Ok(found(removed)?.is_some()),
                 }
@@ -347,15 +347,15 @@ impl Wire {
         Ok(removed.iter().flatten().map(|removed| u64::from(*removed)).sum())
     }
 
-    /// Removes one node and makes another that hangs from this session, in one step. False: the first has changed since it was read, or is gone.
+    /// Replaces a node with one of this session, atomically. False: the old node has changed or gone since it was read.
     pub(super) async fn take_over(
         &self,
-        site: &Site,
+        tree: &Tree,
         (old, read): (&str, &Stat),
         (new, note): (&str, &[u8]),
     ) -> Result<bool, ZkError> {
         let mut writer = self.client.new_multi_writer();
-        let options = site.options(CreateMode::Ephemeral);
+        let options = tree.options(CreateMode::Ephemeral);
         writer.add_delete(old, Some(read.version)).map_err(ZkError::Call)?;
         writer.add_create(new, note, &options).map_err(ZkError::Call)?;
         let written = writer.commit();
@@ -365,7 +365,7 @@ impl Wire {
     /// Makes all changes, if the node is there in this version, and else none.
     pub(super) async fn write_if(
         &self,
-        site: &Site,
+        tree: &Tree,
         (node, version): (&str, i32),
         writes: &[Write],
     ) -> Result<Written, ZkError> {
@@ -374,7 +374,7 @@ impl Wire {
         for write in writes {
             let added = match write {
                 Write::Create(path, content) => {
-                    writer.add_create(path, content, &site.options(CreateMode::Persistent))
+                    writer.add_create(path, content, &tree.options(CreateMode::Persistent))
                 }
                 Write::Set(path, content) => writer.add_set_data(path, content, None),
                 Write::Delete(path) => writer.add_delete(path, None),
@@ -401,24 +401,24 @@ impl Wire {
             let watched = self.client.get_and_watch_data(path);
             async { found(watched.await) }
         };
-        Ok(self.answer_anyhow(watch).await?.map(|(_, _, watcher)| watcher))
+        Ok(self.answer_with_retries(watch).await?.map(|(_, _, watcher)| watcher))
     }
 
-    /// The same, and the entries as they are then, in one flight.
-    pub(super) async fn watch_in_line(
+    /// The same, and reads the queue in the same round trip.
+    pub(super) async fn watch_in_queue(
         &self,
         path: &str,
         lock: &str,
-    ) -> Result<(Option<OneshotWatcher>, Line), ZkError> {
+    ) -> Result<(Option<OneshotWatcher>, Queue), ZkError> {
         let watch = || {
             let (watched, nodes) =
                 (self.client.get_and_watch_data(path), self.client.list_children(lock));
             async {
                 let (watched, nodes) = tokio::join!(watched, nodes);
-                Ok((found(watched)?.map(|(_, _, watcher)| watcher), line(nodes)?))
+                Ok((found(watched)?.map(|(_, _, watcher)| watcher), queue(nodes)?))
             }
         };
-        self.answer_anyhow(watch).await
+        self.answer_with_retries(watch).await
     }
 }
 
@@ -426,7 +426,7 @@ fn refused(write: &Write, error: Driver) -> ZkError {
     ZkError::Write(write.path().to_owned(), error)
 }
 
-/// Waits until the servers have ended the session, or were told to.
+/// Waits until the session has expired or is closed.
 pub(super) async fn until_ended(mut states: StateWatcher) {
     while !states.state().is_terminated() {
         states.changed().await;
@@ -434,10 +434,10 @@ pub(super) async fn until_ended(mut states: StateWatcher) {
 }
 
 /// Waits for an event of the node, or the end of the session.
-pub(super) async fn word(watcher: OneshotWatcher) -> Result<(), ZkError> {
+pub(super) async fn next_event(watcher: OneshotWatcher) -> Result<(), ZkError> {
     // The driver panics if its task has ended with its runtime.
-    let told = AssertUnwindSafe(watcher.changed()).catch_unwind().await;
-    told.map(drop).map_err(|_| ZkError::Ended)
+    let event = AssertUnwindSafe(watcher.changed()).catch_unwind().await;
+    event.map(drop).map_err(|_| ZkError::Ended)
 }
 
 /// False: the node has children.
@@ -449,7 +449,7 @@ async fn unless_in_use(removed: impl Future<Output = Result<(), Driver>>) -> Res
     }
 }
 
-/// Somebody else may have made the node meanwhile.
+/// Another client may have created the node meanwhile.
 async fn unless_there<T>(
     made: Option<impl Future<Output = Result<T, Driver>>>,
 ) -> Result<(), Driver> {

@@ -15,12 +15,12 @@ use zookeeper_client::{Client, Connector, Error as Driver};
 
 use super::{
     config::Config,
-    connection::{Wire, until_ended},
+    connection::{Connection, until_ended},
     error::ZkError,
 };
 use crate::{
     clock::{self, Instant},
-    kit::sessions::{Home, SessionEnd},
+    kit::sessions::{SessionEnd, SessionRuntime},
     spi::CALL_LIMIT,
 };
 
@@ -34,7 +34,7 @@ const ANOTHER: (Duration, usize) = (Duration::from_millis(300), 4);
 /// Opens sessions on the store's runtime.
 #[derive(Debug)]
 pub(super) struct Dial {
-    pub(super) home: Home,
+    pub(super) runtime: SessionRuntime,
     to: Arc<Servers>,
 }
 
@@ -77,34 +77,42 @@ impl Dial {
             },
             call_limit: config.call_limit,
         });
-        Ok(Self { home: Home::start().map_err(ZkError::Home)?, to })
+        Ok(Self { runtime: SessionRuntime::start().map_err(ZkError::SessionRuntime)?, to })
     }
 
     /// Opens a session. The servers may grant another timeout.
-    pub(super) async fn open(&self, timeout: Duration, end: SessionEnd) -> Result<Wire, ZkError> {
+    pub(super) async fn open(
+        &self,
+        timeout: Duration,
+        end: SessionEnd,
+    ) -> Result<Connection, ZkError> {
         let to = Arc::clone(&self.to);
         // If the caller has gone, the session is closed as soon as it is open.
-        let opened = self.home.run(async move { to.open(timeout.max(TIMEOUT_MIN), end).await });
-        let wire = opened.await.map_err(ZkError::Home)??;
+        let opened = self.runtime.run(async move { to.open(timeout.max(TIMEOUT_MIN), end).await });
+        let connection = opened.await.map_err(ZkError::SessionRuntime)??;
         // Keeps the runtime alive until the driver has closed the session.
-        self.home.spawn(until_ended(wire.states()));
-        Ok(wire)
+        self.runtime.spawn(until_ended(connection.states()));
+        Ok(connection)
     }
 }
 
 impl Servers {
-    async fn open(self: Arc<Self>, timeout: Duration, end: SessionEnd) -> Result<Wire, ZkError> {
+    async fn open(
+        self: Arc<Self>,
+        timeout: Duration,
+        end: SessionEnd,
+    ) -> Result<Connection, ZkError> {
         let limit = self.limit();
         let client = clock::within(limit, Box::pin(self.first_client(timeout, end))).await;
         match client.map_err(|clock::Elapsed| ZkError::DialTooSlow(limit))? {
-            Ok(client) => Ok(Wire::new(client, self.call_limit)),
-            Err(Driver::NoHosts) if self.is_turned_away().await => Err(ZkError::TooMany),
+            Ok(client) => Ok(Connection::new(client, self.call_limit)),
+            Err(Driver::NoHosts) if self.is_refused().await => Err(ZkError::TooMany),
             Err(error) => Err(ZkError::Dial(error)),
         }
     }
 
     /// Whether a server accepts connections and closes them at once. The driver does not report that.
-    async fn is_turned_away(&self) -> bool {
+    async fn is_refused(&self) -> bool {
         let addresses = self.addresses.clone();
         let ask = move || addresses.split(',').any(|address| hangs_up(address).unwrap_or(false));
         tokio::task::spawn_blocking(ask).await.unwrap_or(false)
@@ -176,14 +184,14 @@ impl Servers {
         is_login_first: bool,
     ) -> Result<Client, Driver> {
         loop {
-            let patience = Instant::now() + self.silence(timeout);
+            let slow_after = Instant::now() + self.silence(timeout);
             let connector = self.connector(timeout, end);
             let connector = match &self.login {
                 Some(login) if is_login_first => connector.with_auth("digest", login.0.as_bytes()),
                 _ => connector,
             };
             match self.connect(connector).await {
-                Err(Driver::NoHosts) if Instant::now() >= patience => {}
+                Err(Driver::NoHosts) if Instant::now() >= slow_after => {}
                 answer => return answer,
             }
         }

@@ -2,8 +2,8 @@
 
 use std::{fmt, num::NonZeroU64};
 
-use super::queue::Line;
-use crate::kit::sessions::Place;
+use super::queue::Queue;
+use crate::kit::sessions::Position;
 
 /// Our node in a lock's queue. It is small, because a process may have thousands.
 pub struct Entry {
@@ -55,19 +55,19 @@ impl Entry {
         self.is_next
     }
 
-    /// Another node has taken its place.
+    /// Another node has replaced this one.
     pub(super) fn becomes(&mut self, node: &str) {
         let (lock, _) = self.parts();
         self.path = path(lock, node);
     }
 
-    pub(super) fn place(&mut self, line: &Line) -> Place {
+    pub(super) fn position(&mut self, queue: &Queue) -> Position {
         let (_, node) = self.parts();
-        let Some(before) = line.before(node) else { return Place::Gone };
-        self.is_next = before.is_some() && before == line.first();
+        let Some(before) = queue.before(node) else { return Position::Gone };
+        self.is_next = before.is_some() && before == queue.first();
         self.before = before.map(Into::into);
         self.is_first = self.before.is_none();
-        if self.is_first { Place::First } else { Place::Behind }
+        if self.is_first { Position::First } else { Position::Behind }
     }
 }
 

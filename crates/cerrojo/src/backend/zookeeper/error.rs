@@ -1,4 +1,4 @@
-//! What can go wrong with the servers, and what that means to a caller.
+//! The errors of this store, and their kinds.
 
 use std::{borrow::Cow, sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ pub(super) enum ZkError {
     #[error("TLS cannot be set up: {0}")]
     Tls(#[source] Driver),
     #[error("{0}")]
-    Home(#[source] Error),
+    SessionRuntime(#[source] Error),
     #[error("no session was opened: {0}")]
     Dial(#[source] Driver),
     #[error(
@@ -58,7 +58,7 @@ pub(super) enum ZkError {
     #[error("the claim on `{0}` is of another store, {1}")]
     OtherStore(LockName, StoreId),
     #[error("the entry for `{0}` has changed whenever something was to be done with it")]
-    Restless(LockName),
+    KeptChanging(LockName),
     #[error(
         "{0} was made by another program, which goes on until it releases or ends: only to be free at once can its lock be broken"
     )]
@@ -89,8 +89,8 @@ impl ZkError {
     }
 
     /// Whether the connection has ended before the answer came.
-    pub(super) fn is_broken_off(&self) -> bool {
-        matches!(self, Self::Call(error) if is_broken_off(error))
+    pub(super) fn is_connection_loss(&self) -> bool {
+        matches!(self, Self::Call(error) if is_connection_loss(error))
     }
 
     /// Whether the servers have certainly not done what was asked for.
@@ -112,9 +112,9 @@ impl StoreError for ZkError {
             | Self::OtherStore(..) => ErrorKind::Invalid,
             #[cfg(feature = "zookeeper-tls")]
             Self::Pem(_) | Self::Tls(_) => ErrorKind::Invalid,
-            Self::Home(error) => error.kind(),
+            Self::SessionRuntime(error) => error.kind(),
             Self::Dial(error) => kind_of_dial(error),
-            Self::DialTooSlow(_) | Self::TooMany | Self::Restless(_) => ErrorKind::Unavailable,
+            Self::DialTooSlow(_) | Self::TooMany | Self::KeptChanging(_) => ErrorKind::Unavailable,
             Self::Call(error) => kind_of_call(error),
             Self::NoAnswer(_) | Self::Answer(_) => ErrorKind::Indeterminate,
             Self::Ended | Self::Stale(_) | Self::NotHeld(_) => ErrorKind::Lost,
@@ -162,7 +162,7 @@ fn kind_of_dial(error: &Driver) -> ErrorKind {
     }
 }
 
-pub(super) fn is_broken_off(error: &Driver) -> bool {
+pub(super) fn is_connection_loss(error: &Driver) -> bool {
     matches!(error, Driver::ConnectionLoss | Driver::Timeout | Driver::Custom(_))
 }
 
@@ -251,12 +251,12 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_session_is_a_loss_to_those_who_hang_from_it() {
+    fn the_end_of_a_session_is_a_loss_for_its_locks() {
         for error in [Driver::SessionExpired, Driver::ClientClosed] {
             assert_eq!(ZkError::Call(error).of_session().kind(), ErrorKind::Lost);
         }
-        let broken_off = ZkError::Call(Driver::ConnectionLoss).of_session();
-        assert_eq!(broken_off.kind(), ErrorKind::Indeterminate);
+        let lost = ZkError::Call(Driver::ConnectionLoss).of_session();
+        assert_eq!(lost.kind(), ErrorKind::Indeterminate);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{
     backend::{ZooKeeper, ZooKeeperStore},
-    connection::{Content, Wire, Write, Written},
+    connection::{Connection, Content, Write, Written},
     error::ZkError,
     node::Node,
     queue::owner_of,
@@ -127,7 +127,7 @@ impl HeldNode {
         match self.write_all(store, &writes.0).await {
             Ok(true) => Ok(()),
             Ok(false) => Err(refused(store, &self.claim).await),
-            Err(error) => Err(store.site.error(error)),
+            Err(error) => Err(store.tree.error(error)),
         }
     }
 
@@ -139,15 +139,16 @@ impl HeldNode {
             return Ok(());
         }
         let path = &self.found.path;
-        let try_it =
-            |wire: Wire| async move { wire.write_if(&store.site, (path, i32::MIN), writes).await };
+        let try_it = |connection: Connection| async move {
+            connection.write_if(&store.tree, (path, i32::MIN), writes).await
+        };
         for _ in 0..2 {
             match store.ask_once(&try_it).await {
-                Err(error) if error.is_broken_off() => {}
+                Err(error) if error.is_connection_loss() => {}
                 _ => return Ok(()),
             }
             // It is not the network.
-            store.read(|wire| async move { wire.read(path).await }).await?;
+            store.read(|connection| async move { connection.read(path).await }).await?;
         }
         Err(ZkError::TooLarge(size))
     }
@@ -166,7 +167,7 @@ impl HeldNode {
                 }
             }
         }
-        Err(ZkError::Restless(self.claim.name.clone()))
+        Err(ZkError::KeptChanging(self.claim.name.clone()))
     }
 }
 
@@ -174,7 +175,7 @@ impl HeldNode {
 async fn refused(store: &ZooKeeperStore, claim: &Claim) -> Error {
     let (presented, holder) = (claim.token.get(), store.holder(&claim.name).await);
     let highest = holder.ok().flatten().and_then(|holder| holder.token).unwrap_or_default();
-    store.site.error(match highest > presented {
+    store.tree.error(match highest > presented {
         true => ZkError::Stale(Stale { presented, highest }),
         false => ZkError::NotHeld(claim.name.clone()),
     })
@@ -196,9 +197,9 @@ impl ZooKeeper {
     pub async fn held_node(&self, claim: impl Into<Claim>) -> Result<HeldNode> {
         let (store, claim) = (self.store(), claim.into());
         if claim.store != store.id() {
-            return Err(store.site.error(ZkError::OtherStore(claim.name, claim.store)));
+            return Err(store.tree.error(ZkError::OtherStore(claim.name, claim.store)));
         }
-        match held(store, &claim).await.map_err(|error| store.site.error(error))? {
+        match held(store, &claim).await.map_err(|error| store.tree.error(error))? {
             Some(node) => {
                 let found = Arc::new(node);
                 let now = Arc::new(Mutex::new(Arc::clone(&found)));
@@ -212,7 +213,7 @@ impl ZooKeeper {
 /// The node that holds the claim now, if any.
 async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkError> {
     for _ in 0..TRIES_MAX {
-        let find = |wire| async move { find(store, &wire, claim).await };
+        let find = |connection| async move { find(store, &connection, claim).await };
         let Some((path, content)) = store.read(find).await? else { return Ok(None) };
         let Some(content) = content else { continue };
         if number(&content)?.get() != claim.token.get() {
@@ -222,19 +223,19 @@ async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkE
             return Ok(Some(node));
         }
     }
-    Err(ZkError::Restless(claim.name.clone()))
+    Err(ZkError::KeptChanging(claim.name.clone()))
 }
 
 /// The owner's entry if it is first, and its content unless it has just been removed or replaced.
 async fn find(
     store: &ZooKeeperStore,
-    wire: &Wire,
+    connection: &Connection,
     claim: &Claim,
 ) -> Result<Option<(String, Option<Content>)>, ZkError> {
-    let lock = store.site.lock(&claim.name);
-    let line = wire.line(&lock).await?;
-    let held = line.first().filter(|first| owner_of(first) == Some(claim.owner));
+    let lock = store.tree.lock(&claim.name);
+    let queue = connection.queue(&lock).await?;
+    let held = queue.first().filter(|first| owner_of(first) == Some(claim.owner));
     let Some(path) = held.map(|first| format!("{lock}/{first}")) else { return Ok(None) };
-    let content = wire.read(&path).await?;
+    let content = connection.read(&path).await?;
     Ok(Some((path, content)))
 }

@@ -4,13 +4,13 @@ use std::net::IpAddr;
 
 use super::{
     backend::ZooKeeperStore,
-    connection::{Content, Wire},
+    connection::{Connection, Content},
     error::ZkError,
-    queue::{Line, owner_of},
+    queue::{Queue, owner_of},
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result,
-    kit::{note::Note, sessions::read},
+    kit::{note::Note, sessions::decode_name},
     spi::{Break, Inspect},
 };
 
@@ -29,7 +29,7 @@ struct First {
 }
 
 impl First {
-    /// Whether this is the same grant, though it may hang from another session.
+    /// Whether this is the same grant, perhaps in another session.
     fn is_of(&self, other: &Self) -> bool {
         self.path == other.path || self.owner.is_some() && self.owner == other.owner
     }
@@ -70,49 +70,61 @@ impl ZooKeeperStore {
     /// `None`: the queue was empty, or its first entry has gone since.
     async fn first(
         &self,
-        wire: &Wire,
+        connection: &Connection,
         name: &LockName,
-        line: &Line,
+        queue: &Queue,
     ) -> Result<Option<First>, ZkError> {
-        let Some(entry) = line.first() else { return Ok(None) };
-        let path = format!("{}/{entry}", self.site.lock(name));
-        let content = wire.read(&path).await?;
+        let Some(entry) = queue.first() else { return Ok(None) };
+        let path = format!("{}/{entry}", self.tree.lock(name));
+        let content = connection.read(&path).await?;
         Ok(content.map(|content| {
             let holder = holder(name, entry, &content);
             First { path, owner: owner_of(entry), content, holder }
         }))
     }
 
-    async fn holder_of(&self, wire: &Wire, name: &LockName) -> Result<Option<HolderInfo>, ZkError> {
+    async fn holder_of(
+        &self,
+        connection: &Connection,
+        name: &LockName,
+    ) -> Result<Option<HolderInfo>, ZkError> {
         for _ in 0..TRIES_MAX {
-            let line = wire.line(&self.site.lock(name)).await?;
-            match self.first(wire, name, &line).await? {
-                None if line.first().is_some() => {}
+            let queue = connection.queue(&self.tree.lock(name)).await?;
+            match self.first(connection, name, &queue).await? {
+                None if queue.first().is_some() => {}
                 first => return Ok(first.map(|first| first.holder)),
             }
         }
-        Err(ZkError::Restless(name.clone()))
+        Err(ZkError::KeptChanging(name.clone()))
     }
 
     /// The current holder's entry. `None` also if it goes during the read.
-    async fn meant(&self, wire: &Wire, name: &LockName) -> Result<Option<First>, ZkError> {
-        let line = wire.line(&self.site.lock(name)).await?;
-        self.first(wire, name, &line).await
+    async fn current_holder(
+        &self,
+        connection: &Connection,
+        name: &LockName,
+    ) -> Result<Option<First>, ZkError> {
+        let queue = connection.queue(&self.tree.lock(name)).await?;
+        self.first(connection, name, &queue).await
     }
 
-    async fn holders(&self, wire: &Wire, names: &[LockName]) -> Result<Vec<HolderInfo>, ZkError> {
-        let locks: Vec<_> = names.iter().map(|name| self.site.lock(name)).collect();
-        let lines = wire.nodes_of_each(&locks).await?.into_iter().map(Line::of);
+    async fn holders(
+        &self,
+        connection: &Connection,
+        names: &[LockName],
+    ) -> Result<Vec<HolderInfo>, ZkError> {
+        let locks: Vec<_> = names.iter().map(|name| self.tree.lock(name)).collect();
+        let queues = connection.nodes_of_each(&locks).await?.into_iter().map(Queue::of);
         let firsts: Vec<_> = names
             .iter()
-            .zip(lines)
-            .filter_map(|(name, line)| Some((name, line.first()?.to_owned())))
+            .zip(queues)
+            .filter_map(|(name, queue)| Some((name, queue.first()?.to_owned())))
             .collect();
         let paths: Vec<_> = firsts
             .iter()
-            .map(|(name, entry)| format!("{}/{entry}", self.site.lock(name)))
+            .map(|(name, entry)| format!("{}/{entry}", self.tree.lock(name)))
             .collect();
-        let contents = wire.read_each(&paths).await?;
+        let contents = connection.read_each(&paths).await?;
         let held = firsts.iter().zip(contents);
         Ok(held.filter_map(|((name, entry), it)| Some(holder(name, entry, &it?))).collect())
     }
@@ -120,39 +132,39 @@ impl ZooKeeperStore {
     /// False: it has changed meanwhile, or has gone.
     async fn break_as_seen(
         &self,
-        wire: &Wire,
+        connection: &Connection,
         first: &First,
         when: Break,
     ) -> Result<bool, ZkError> {
         let (content, stat) = &first.content;
         match when {
-            Break::Now => wire.remove_if(&first.path, stat).await,
+            Break::Now => connection.remove_if(&first.path, stat).await,
             Break::AtExpiry => {
                 let mut note = Note::read(content).unwrap_or_default();
                 note.broken = true;
-                wire.replace(&first.path, &note.to_bytes(), stat).await
+                connection.replace(&first.path, &note.to_bytes(), stat).await
             }
         }
     }
 
-    async fn names(&self, wire: &Wire) -> Result<Vec<LockName>, ZkError> {
-        let nodes = wire.nodes(&self.site.root).await?;
-        let mut names: Vec<_> = nodes.iter().filter_map(|node| read(node)).collect();
+    async fn names(&self, connection: &Connection) -> Result<Vec<LockName>, ZkError> {
+        let nodes = connection.nodes(&self.tree.root).await?;
+        let mut names: Vec<_> = nodes.iter().filter_map(|node| decode_name(node)).collect();
         names.sort_unstable();
         Ok(names)
     }
 
     async fn page(
         &self,
-        wire: &Wire,
+        connection: &Connection,
         after: Option<&LockName>,
         limit: usize,
     ) -> Result<Vec<HolderInfo>, ZkError> {
-        let names = self.names(wire).await?;
+        let names = self.names(connection).await?;
         let from = names.partition_point(|name| after.is_some_and(|after| name <= after));
         let mut holders = Vec::new();
         for some in names.get(from..).unwrap_or_default().chunks(PAGE) {
-            holders.extend(self.holders(wire, some).await?);
+            holders.extend(self.holders(connection, some).await?);
             if holders.len() >= limit {
                 break;
             }
@@ -164,32 +176,32 @@ impl ZooKeeperStore {
     /// Breaks this grant and no later one. Retries while the same grant changes. False: it has ended by itself.
     async fn break_grant(
         &self,
-        wire: &Wire,
+        connection: &Connection,
         (name, meant): (&LockName, &First),
         when: Break,
     ) -> Result<bool, ZkError> {
-        let (mut changed, mut is_in_doubt) = (None, false);
+        let (mut changed, mut may_be_done) = (None, false);
         for _ in 0..TRIES_MAX {
             let seen = changed.as_ref().unwrap_or(meant);
-            match self.break_as_seen(wire, seen, when).await {
+            match self.break_as_seen(connection, seen, when).await {
                 Ok(false) => {}
-                Err(error) if error.is_broken_off() => is_in_doubt = true,
+                Err(error) if error.is_connection_loss() => may_be_done = true,
                 done => return done,
             }
-            let line = wire.line_after_all(&self.site, &self.site.lock(name)).await?;
-            changed = self.first(wire, name, &line).await?.filter(|now| now.is_of(meant));
+            let queue = connection.settled_queue(&self.tree, &self.tree.lock(name)).await?;
+            changed = self.first(connection, name, &queue).await?.filter(|now| now.is_of(meant));
             if changed.is_none() {
-                return Ok(is_in_doubt);
+                return Ok(may_be_done);
             }
         }
-        Err(ZkError::Restless(name.clone()))
+        Err(ZkError::KeptChanging(name.clone()))
     }
 
-    async fn remove_empty(&self, wire: &Wire) -> Result<u64, ZkError> {
+    async fn remove_empty(&self, connection: &Connection) -> Result<u64, ZkError> {
         let mut removed = 0;
-        for some in self.names(wire).await?.chunks(PAGE) {
-            let locks: Vec<_> = some.iter().map(|name| self.site.lock(name)).collect();
-            removed += wire.remove_empty(&locks).await?;
+        for some in self.names(connection).await?.chunks(PAGE) {
+            let locks: Vec<_> = some.iter().map(|name| self.tree.lock(name)).collect();
+            removed += connection.remove_empty(&locks).await?;
         }
         Ok(removed)
     }
@@ -197,29 +209,29 @@ impl ZooKeeperStore {
 
 impl Inspect for ZooKeeperStore {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.ask(|wire| async move { self.page(&wire, after, limit).await }).await
+        self.ask(|connection| async move { self.page(&connection, after, limit).await }).await
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.ask(|wire| async move { self.holder_of(&wire, name).await }).await
+        self.ask(|connection| async move { self.holder_of(&connection, name).await }).await
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let look = |wire| async move { self.meant(&wire, name).await };
+        let look = |connection| async move { self.current_holder(&connection, name).await };
         let Some(meant) = self.ask(look).await? else { return Ok(None) };
         if when == Break::AtExpiry && meant.owner.is_none() {
-            return Err(self.site.error(ZkError::Foreign(meant.path)));
+            return Err(self.tree.error(ZkError::Foreign(meant.path)));
         }
         let grant = (name, &meant);
-        let broken = |wire| async move { self.break_grant(&wire, grant, when).await };
+        let broken = |connection| async move { self.break_grant(&connection, grant, when).await };
         Ok(self.change(broken).await?.then_some(meant.holder))
     }
 
     /// The servers remove empty nodes themselves, but not at once.
     async fn prune(&self) -> Result<u64> {
-        if !self.site.format.is_own() {
+        if !self.tree.format.is_own() {
             return Ok(0);
         }
-        self.ask(|wire| async move { self.remove_empty(&wire).await }).await
+        self.ask(|connection| async move { self.remove_empty(&connection).await }).await
     }
 }

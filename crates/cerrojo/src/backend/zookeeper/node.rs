@@ -6,7 +6,7 @@ use zookeeper_client::Error as Driver;
 
 use super::{
     backend::ZooKeeperStore,
-    connection::{Content, Wire, Write, Written},
+    connection::{Connection, Content, Write, Written},
     error::ZkError,
 };
 use crate::kit::versions::Versions;
@@ -27,7 +27,8 @@ async fn raise(
     path: &str,
     (content, stat): &Content,
 ) -> Result<Option<i32>, ZkError> {
-    let raise = |wire: Wire| async move { wire.replace(path, content, stat).await };
+    let raise =
+        |connection: Connection| async move { connection.replace(path, content, stat).await };
     Ok(store.ask_once(&raise).await?.then_some(stat.version.wrapping_add(1)))
 }
 
@@ -55,8 +56,8 @@ impl Node {
         };
         let Some(version) = version else { return Ok(Written::Gone) };
         let pending = self.versions.pending(version);
-        let write = |wire: Wire| async move {
-            wire.write_if(&store.site, (&self.path, version), writes).await
+        let write = |connection: Connection| async move {
+            connection.write_if(&store.tree, (&self.path, version), writes).await
         };
         let written = store.ask_once(&write).await;
         pending.run_if(written.as_ref().is_err_and(|error| !error.is_certain()));
@@ -69,7 +70,7 @@ impl Node {
     /// The current version, raised if an abandoned write names it. `None`: the node has gone.
     async fn next_version(&self, store: &ZooKeeperStore) -> Result<Option<i32>, ZkError> {
         for _ in 0..TRIES_MAX {
-            let read = |wire: Wire| async move { wire.read(&self.path).await };
+            let read = |connection: Connection| async move { connection.read(&self.path).await };
             let Some(content) = store.ask_once(&read).await? else { return Ok(None) };
             let version = match self.versions.is_safe(content.1.version) {
                 true => Some(content.1.version),

@@ -48,9 +48,9 @@ fn number(node: &str) -> Option<i32> {
 
 /// The entries of one lock, in the order in which they came, whatever program made them.
 #[derive(Debug, Default)]
-pub(super) struct Line(Vec<String>);
+pub(super) struct Queue(Vec<String>);
 
-impl Line {
+impl Queue {
     pub(super) fn of(nodes: Vec<String>) -> Self {
         let mut entries: Vec<_> =
             nodes.into_iter().filter_map(|node| Some((number(&node)?, node))).collect();
@@ -84,8 +84,8 @@ impl Line {
 mod tests {
     use super::*;
 
-    fn line(nodes: &[&str]) -> Line {
-        Line::of(nodes.iter().map(|node| (*node).to_owned()).collect())
+    fn queue(nodes: &[&str]) -> Queue {
+        Queue::of(nodes.iter().map(|node| (*node).to_owned()).collect())
     }
 
     #[test]
@@ -93,22 +93,22 @@ mod tests {
         let ours = format!("{}0000000007", prefix(OwnerId::random(), -2));
         let kazoo = "aa__lock__0000000008";
         let curator = "_c_3f0c7a4e-0000-4000-8000-000000000000-lock-0000000006";
-        let line = line(&[kazoo, "config", &ours, curator, "-lock-000000001x", "é0000000"]);
-        assert_eq!(line.0, [curator, &ours, kazoo]);
-        assert_eq!(line.first(), Some(curator));
-        assert_eq!(line.before(curator), Some(None));
-        assert_eq!(line.before(kazoo), Some(Some(ours.as_str())));
-        assert_eq!(line.before("config"), None);
+        let queue = queue(&[kazoo, "config", &ours, curator, "-lock-000000001x", "é0000000"]);
+        assert_eq!(queue.0, [curator, &ours, kazoo]);
+        assert_eq!(queue.first(), Some(curator));
+        assert_eq!(queue.before(curator), Some(None));
+        assert_eq!(queue.before(kazoo), Some(Some(ours.as_str())));
+        assert_eq!(queue.before("config"), None);
     }
 
     #[test]
-    fn the_order_goes_on_when_numbers_begin_anew() {
+    fn the_order_survives_the_wrap_of_sequence_numbers() {
         let numbers = ["2147483646", "2147483647", "-2147483648", "-2147483647"];
         let nodes = numbers.map(|number| format!("_c_a-lock-{number}"));
         let [first, second, third, fourth] = nodes.each_ref().map(String::as_str);
-        assert_eq!(line(&[third, first, fourth, second]).0, [first, second, third, fourth]);
+        assert_eq!(queue(&[third, first, fourth, second]).0, [first, second, third, fourth]);
         let nodes = ["x-lock--000000001", "x-lock-0000000000", "x__lock__0000000001"];
-        assert_eq!(line(&nodes).0, nodes);
+        assert_eq!(queue(&nodes).0, nodes);
     }
 
     #[test]
@@ -116,17 +116,17 @@ mod tests {
         let (owner, other) = (OwnerId::random(), OwnerId::random());
         let node = format!("{}0000000001", prefix(owner, -7));
         assert_eq!(owner_of(&node), Some(owner));
-        let line = line(&[&node, &format!("{}0000000002", prefix(other, 7))]);
-        assert_eq!(line.of_owner(owner), [node.as_str()]);
-        assert_eq!(line.with(&prefix(owner, 7)).len(), 0);
-        assert_eq!(line.with(&prefix(owner, -7)).len(), 1);
+        let queue = queue(&[&node, &format!("{}0000000002", prefix(other, 7))]);
+        assert_eq!(queue.of_owner(owner), [node.as_str()]);
+        assert_eq!(queue.with(&prefix(owner, 7)).len(), 0);
+        assert_eq!(queue.with(&prefix(owner, -7)).len(), 1);
         let curator = "_c_3f0c7a4e-0000-4000-8000-000000000000-lock-0000000006";
         assert_eq!(owner_of(curator), None);
         assert_eq!(digits(&node), Some("0000000001"));
     }
 
     #[test]
-    fn a_successor_has_the_same_owner_and_place_and_another_name() {
+    fn a_successor_has_the_same_owner_and_position_and_another_name() {
         let owner = OwnerId::random();
         for digits in ["0000000001", "-000000001", "-2147483648"] {
             let first = format!("{}{digits}", prefix(owner, 7));
@@ -135,10 +135,10 @@ mod tests {
             assert_ne!(back, first);
             for node in [&first, &moved, &back] {
                 assert_eq!((owner_of(node), super::digits(node)), (Some(owner), Some(digits)));
-                // As Curator and kazoo find an entry's place.
-                assert_eq!(node.rsplit_once("-lock-").map(|(_, place)| place), Some(digits));
+                // As Curator and kazoo find an entry's position.
+                assert_eq!(node.rsplit_once("-lock-").map(|(_, position)| position), Some(digits));
             }
-            assert_eq!(line(&[&back]).with(&prefix(owner, 7)), [back.as_str()]);
+            assert_eq!(queue(&[&back]).with(&prefix(owner, 7)), [back.as_str()]);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A session at the servers, and the entries that hang from it.
+//! A session and its entries.
 
 use std::{
     future::Future,
@@ -13,20 +13,20 @@ use std::{
 use zookeeper_client::{Error as Driver, Stat, StateWatcher};
 
 use super::{
-    batch::Together,
-    connection::{Content, Entered, Wire, until_ended, word},
+    batch::Batcher,
+    connection::{Connection, Content, Entered, next_event, until_ended},
     entry::Entry,
     error::ZkError,
     queue,
-    shared_connection::SharedWire,
-    tree::Site,
+    shared_connection::SharedConnection,
+    tree::Tree,
 };
 use crate::{
     LockName, OwnerId, Result, Ttl,
     clock::Instant,
     kit::{
         note::Note,
-        sessions::{Home, Place, Session, Standing},
+        sessions::{HeldEntry, Position, Session, SessionRuntime},
     },
     spi::Request,
 };
@@ -37,14 +37,14 @@ const TRIES_MAX: usize = 5;
 /// A session of a [`ZooKeeperStore`](super::ZooKeeperStore), with a connection of its own.
 #[derive(Debug)]
 pub struct ZooKeeperSession {
-    site: Arc<Site>,
-    wire: SharedWire,
+    tree: Arc<Tree>,
+    connection: SharedConnection,
     number: queue::SessionNumber,
     states: StateWatcher,
     ttl: Ttl,
-    looks: Together<Box<str>, Result<Option<Content>, ZkError>>,
+    reads: Batcher<Box<str>, Result<Option<Content>, ZkError>>,
     /// When the last request that reached the leader was sent.
-    heard: AtomicU64,
+    last_heartbeat: AtomicU64,
 }
 
 /// The id of the transaction that created a node. These ids rise across leader changes.
@@ -75,72 +75,73 @@ fn is_unbroken(content: Option<&Content>) -> Result<bool, ZkError> {
 }
 
 /// The token of the entry at this path, unless it is gone or broken.
-async fn number_at(wire: &Wire, path: &str) -> Result<Option<NonZeroU64>, ZkError> {
-    let Some(content) = wire.read(path).await? else { return Ok(None) };
+async fn number_at(connection: &Connection, path: &str) -> Result<Option<NonZeroU64>, ZkError> {
+    let Some(content) = connection.read(path).await? else { return Ok(None) };
     Ok(unbroken(&content)?.map(|(_, number)| number))
 }
 
 impl ZooKeeperSession {
     pub(super) fn new(
-        wire: SharedWire,
+        connection: SharedConnection,
         ttl: Ttl,
-        site: Arc<Site>,
-        home: &Home,
+        tree: Arc<Tree>,
+        runtime: &SessionRuntime,
     ) -> Result<Self, ZkError> {
-        let now = wire.get().ok_or(ZkError::Ended)?;
+        let now = connection.get().ok_or(ZkError::Ended)?;
         let (number, states) = (now.number(), now.states());
-        let (looks, heard) = (Together::new(home.clone()), AtomicU64::new(0));
-        Ok(Self { site, wire, number, states, ttl, looks, heard })
+        let (reads, last_heartbeat) = (Batcher::new(runtime.clone()), AtomicU64::new(0));
+        Ok(Self { tree, connection, number, states, ttl, reads, last_heartbeat })
     }
 
-    fn wire(&self) -> Result<Wire, ZkError> {
-        self.wire.get().ok_or(ZkError::Ended)
+    fn connection(&self) -> Result<Connection, ZkError> {
+        self.connection.get().ok_or(ZkError::Ended)
     }
 
     /// An answer from the leader also counts as a heartbeat.
-    async fn hearing<T>(
+    async fn as_heartbeat<T>(
         &self,
         asking: impl Future<Output = Result<T, ZkError>>,
     ) -> Result<T, ZkError> {
         let before = Instant::now();
         let answer = asking.await?;
-        self.heard.fetch_max(before.as_nanos(), Ordering::AcqRel);
+        self.last_heartbeat.fetch_max(before.as_nanos(), Ordering::AcqRel);
         Ok(answer)
     }
 
-    fn told<T>(&self, answer: Result<T, ZkError>) -> Result<T> {
-        answer.map_err(|error| self.site.error(error.of_session()))
+    fn convert<T>(&self, answer: Result<T, ZkError>) -> Result<T> {
+        answer.map_err(|error| self.tree.error(error.of_session()))
     }
 
     /// Always creates an entry. The leader orders it after this owner's earlier requests, so the following read shows
     /// their entries too. The oldest one is kept.
-    async fn make(&self, request: &Request) -> Result<(Entry, Place), ZkError> {
-        let wire = self.wire()?;
-        let lock = self.site.lock(request.name());
+    async fn make(&self, request: &Request) -> Result<(Entry, Position), ZkError> {
+        let connection = self.connection()?;
+        let lock = self.tree.lock(request.name());
         let prefix = queue::prefix(request.owner(), self.number);
-        let before = self.site.highest();
-        let Entered { node, stat, line } = self.make_in(&wire, &lock, &prefix, request).await?;
+        let before = self.tree.highest();
+        let Entered { node, stat, queue } =
+            self.make_in(&connection, &lock, &prefix, request).await?;
         let mut entry = Entry::new(&lock, &node, created(&stat)?);
-        if !self.site.rises(before, entry.number) {
-            return Err(ZkError::AnotherStore(self.site.root.clone()));
+        if !self.tree.rises(before, entry.number) {
+            return Err(ZkError::AnotherStore(self.tree.root.clone()));
         }
-        if let [first, again @ ..] = &line.with(&prefix)[..]
+        if let [first, again @ ..] = &queue.with(&prefix)[..]
             && *first != node
         {
-            wire.remove_all(&lock, again).await?;
+            connection.remove_all(&lock, again).await?;
             entry.becomes(first);
-            let Some(number) = number_at(&wire, entry.path()).await? else {
-                return Ok((entry, Place::Gone));
+            let Some(number) = number_at(&connection, entry.path()).await? else {
+                return Ok((entry, Position::Gone));
             };
             entry.number = number;
         }
-        let place = entry.place(&line);
-        Ok((entry, place))
+        let position = entry.position(&queue);
+        Ok((entry, position))
     }
 
     async fn make_in(
         &self,
-        wire: &Wire,
+        connection: &Connection,
         lock: &str,
         prefix: &str,
         request: &Request,
@@ -151,102 +152,111 @@ impl ZooKeeperSession {
         let what = (lock, prefix, note.as_slice());
         let mut above = None;
         for _ in 0..TRIES_MAX {
-            match wire.enter(&self.site, what, above).await {
-                Err(ZkError::Call(Driver::NoNode)) => above = Some(self.site.format.parents()),
+            match connection.enter(&self.tree, what, above).await {
+                Err(ZkError::Call(Driver::NoNode)) => above = Some(self.tree.format.parents()),
                 made => return made,
             }
         }
-        Err(ZkError::AnotherStore(self.site.root.clone()))
+        Err(ZkError::AnotherStore(self.tree.root.clone()))
     }
 
     /// Reads a holder's entry in a batch, after one `sync` for all.
-    async fn look_at_first(&self, wire: Wire, path: Box<str>) -> Result<Option<Content>, ZkError> {
+    async fn read_in_batch(
+        &self,
+        connection: Connection,
+        path: Box<str>,
+    ) -> Result<Option<Content>, ZkError> {
         let look = move |paths: Vec<_>| {
-            let wire = wire.clone();
-            async move { wire.latest(&paths).await }
+            let connection = connection.clone();
+            async move { connection.latest(&paths).await }
         };
-        self.looks.ask(path, look).await.unwrap_or_else(no_answer)
+        self.reads.ask(path, look).await.unwrap_or_else(no_answer)
     }
 
     fn has_named(&self, owner: OwnerId, node: &str) -> bool {
         node.starts_with(&queue::prefix(owner, self.number))
     }
 
-    async fn look_at(&self, entry: &mut Entry) -> Result<Place, ZkError> {
+    async fn read_position(&self, entry: &mut Entry) -> Result<Position, ZkError> {
         // An entry of another session ends with that session.
         let (_, node) = entry.parts();
         if !queue::owner_of(node).is_some_and(|owner| self.has_named(owner, node)) {
-            return Ok(Place::Gone);
+            return Ok(Position::Gone);
         }
-        let wire = self.wire()?;
+        let connection = self.connection()?;
         if entry.is_first() {
-            let content = self.hearing(self.look_at_first(wire, entry.path().into())).await?;
-            return Ok(if is_unbroken(content.as_ref())? { Place::First } else { Place::Gone });
+            let content =
+                self.as_heartbeat(self.read_in_batch(connection, entry.path().into())).await?;
+            return Ok(if is_unbroken(content.as_ref())? {
+                Position::First
+            } else {
+                Position::Gone
+            });
         }
         let (lock, _) = entry.parts();
-        let (line, content) = self.hearing(wire.line_with(lock, entry.path())).await?;
-        Ok(if is_unbroken(content.as_ref())? { entry.place(&line) } else { Place::Gone })
+        let (queue, content) = self.as_heartbeat(connection.queue_with(lock, entry.path())).await?;
+        Ok(if is_unbroken(content.as_ref())? { entry.position(&queue) } else { Position::Gone })
     }
 
     /// Waits for the predecessor. Heartbeats are sent separately.
-    async fn hear_of(&self, entry: &mut Entry) -> Result<Place, ZkError> {
+    async fn wait_for_predecessor(&self, entry: &mut Entry) -> Result<Position, ZkError> {
         if let Some(before) = entry.before() {
             let (lock, _) = entry.parts();
             // Hold no reference to the session while waiting, so that it can be closed.
             let watcher = if entry.is_next() {
                 // The holder may have released meanwhile.
-                let (watcher, line) = self.wire()?.watch_in_line(&before, lock).await?;
-                match entry.place(&line) {
-                    Place::Behind => watcher,
-                    place => return Ok(place),
+                let (watcher, queue) = self.connection()?.watch_in_queue(&before, lock).await?;
+                match entry.position(&queue) {
+                    Position::Behind => watcher,
+                    position => return Ok(position),
                 }
             } else {
-                self.wire()?.watch(&before).await?
+                self.connection()?.watch(&before).await?
             };
             if let Some(watcher) = watcher {
-                word(watcher).await?;
+                next_event(watcher).await?;
             }
         }
-        let line = self.wire()?.line_here(entry.parts().0).await?;
-        Ok(entry.place(&line))
+        let queue = self.connection()?.local_queue(entry.parts().0).await?;
+        Ok(entry.position(&queue))
     }
 
     async fn remove_all_of(&self, name: &LockName, owner: OwnerId) -> Result<bool, ZkError> {
-        let (wire, lock) = (self.wire()?, self.site.lock(name));
-        let line = wire.line_after_all(&self.site, &lock).await?;
-        wire.remove_all(&lock, &line.with(&queue::prefix(owner, self.number))).await
+        let (connection, lock) = (self.connection()?, self.tree.lock(name));
+        let queue = connection.settled_queue(&self.tree, &lock).await?;
+        connection.remove_all(&lock, &queue.with(&queue::prefix(owner, self.number))).await
     }
 
     async fn find_held(
         &self,
         name: &LockName,
         owner: OwnerId,
-    ) -> Result<Option<Standing<Entry>>, ZkError> {
-        let (wire, lock) = (self.wire()?, self.site.lock(name));
+    ) -> Result<Option<HeldEntry<Entry>>, ZkError> {
+        let (connection, lock) = (self.connection()?, self.tree.lock(name));
         for _ in 0..TRIES_MAX {
-            let line = wire.line_after_all(&self.site, &lock).await?;
-            let held = line.first().filter(|first| queue::owner_of(first) == Some(owner));
+            let queue = connection.settled_queue(&self.tree, &lock).await?;
+            let held = queue.first().filter(|first| queue::owner_of(first) == Some(owner));
             let Some(node) = held else { return Ok(None) };
-            let content = wire.read(&format!("{lock}/{node}")).await?;
+            let content = connection.read(&format!("{lock}/{node}")).await?;
             let Some(content) = content else { continue };
             let Some((note, number)) = unbroken(&content)? else { return Ok(None) };
             // Entries that an earlier release has made do not say it.
             let ttl = note.ttl_ms.and_then(|ttl| Ttl::millis(ttl).ok()).unwrap_or(self.ttl);
             let entry = Entry::new(&lock, node, number);
-            return Ok(Some(Standing { entry, ttl }));
+            return Ok(Some(HeldEntry { entry, ttl }));
         }
-        Err(ZkError::Restless(name.clone()))
+        Err(ZkError::KeptChanging(name.clone()))
     }
 
     /// A node cannot change its session, so a new entry replaces it, with the same sequence number and token. This is
     /// done within a session too, so that an earlier keeper cannot remove the entry.
     async fn take_over(&self, entry: &mut Entry) -> Result<bool, ZkError> {
-        let (wire, old) = (self.wire()?, entry.path());
-        let mut content = wire.read(old).await?;
+        let (connection, old) = (self.connection()?, entry.path());
+        let mut content = connection.read(old).await?;
         if content.is_none() {
             // Our server may be behind the one by which it was made.
-            wire.line_after_all(&self.site, entry.parts().0).await?;
-            content = wire.read(old).await?;
+            connection.settled_queue(&self.tree, entry.parts().0).await?;
+            content = connection.read(old).await?;
         }
         let Some(content) = content else { return Ok(false) };
         let Some((mut note, number)) = unbroken(&content)? else { return Ok(false) };
@@ -256,11 +266,11 @@ impl ZooKeeperSession {
         let node = queue::successor((owner, self.number), (node, content.1.czxid));
         let new = format!("{lock}/{node}");
         let new = (&*new, &*note.to_bytes());
-        let is_taken = match wire.take_over(&self.site, (old, &content.1), new).await {
+        let is_taken = match connection.take_over(&self.tree, (old, &content.1), new).await {
             // Perhaps only the answer was lost. The request cannot take effect after this read.
             Err(error) if !error.is_certain() => {
-                let line = wire.line_after_all(&self.site, lock).await?;
-                if line.before(&node).is_none() {
+                let queue = connection.settled_queue(&self.tree, lock).await?;
+                if queue.before(&node).is_none() {
                     return Err(error);
                 }
                 true
@@ -292,30 +302,30 @@ impl Session for ZooKeeperSession {
     }
 
     async fn beat(&self) -> Result<Instant> {
-        let heard = Instant::from_nanos(self.heard.load(Ordering::Acquire));
-        if Instant::now().since(heard) < self.ttl.get() / 20 {
-            return Ok(heard);
+        let last_heartbeat = Instant::from_nanos(self.last_heartbeat.load(Ordering::Acquire));
+        if Instant::now().since(last_heartbeat) < self.ttl.get() / 20 {
+            return Ok(last_heartbeat);
         }
-        let wire = self.told(self.wire())?;
-        self.told(wire.beat(&self.site).await)
+        let connection = self.convert(self.connection())?;
+        self.convert(connection.beat(&self.tree).await)
     }
 
     async fn ended(&self) {
         until_ended(self.states.clone()).await;
     }
 
-    async fn enter(&self, request: &Request) -> Result<Option<(Entry, Place)>> {
-        self.told(Box::pin(self.make(request)).await).map(Some)
+    async fn enter(&self, request: &Request) -> Result<Option<(Entry, Position)>> {
+        self.convert(Box::pin(self.make(request)).await).map(Some)
     }
 
-    async fn look(&self, entry: &mut Entry) -> Result<Place> {
-        let place = self.look_at(entry).await;
-        self.told(place)
+    async fn look(&self, entry: &mut Entry) -> Result<Position> {
+        let position = self.read_position(entry).await;
+        self.convert(position)
     }
 
-    async fn news(&self, entry: &mut Entry) -> Result<Place> {
-        let place = Box::pin(self.hear_of(entry)).await;
-        self.told(place)
+    async fn news(&self, entry: &mut Entry) -> Result<Position> {
+        let position = Box::pin(self.wait_for_predecessor(entry)).await;
+        self.convert(position)
     }
 
     fn number(&self, entry: &Entry) -> NonZeroU64 {
@@ -323,12 +333,12 @@ impl Session for ZooKeeperSession {
     }
 
     async fn leave(&self, entry: &Entry) -> Result<bool> {
-        let wire = self.told(self.wire())?;
-        self.told(wire.remove(entry.path()).await)
+        let connection = self.convert(self.connection())?;
+        self.convert(connection.remove(entry.path()).await)
     }
 
     async fn withdraw(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
-        self.told(self.remove_all_of(name, owner).await)
+        self.convert(self.remove_all_of(name, owner).await)
     }
 
     async fn adopt(&self, name: &LockName, owner: OwnerId) -> Result<Option<Entry>> {
@@ -338,20 +348,20 @@ impl Session for ZooKeeperSession {
                 return Ok(Some(held.entry));
             }
         }
-        self.told(Err(ZkError::Restless(name.clone())))
+        self.convert(Err(ZkError::KeptChanging(name.clone())))
     }
 
-    async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<Standing<Entry>>> {
-        self.told(self.find_held(name, owner).await)
+    async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<HeldEntry<Entry>>> {
+        self.convert(self.find_held(name, owner).await)
     }
 
     async fn take(&self, entry: &mut Entry) -> Result<bool> {
-        self.told(self.take_over(entry).await)
+        self.convert(self.take_over(entry).await)
     }
 
     /// The driver closes the session when its last reference is dropped.
     async fn close(&self) {
-        self.wire.close();
+        self.connection.close();
         self.ended().await;
     }
 }

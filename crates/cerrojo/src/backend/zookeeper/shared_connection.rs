@@ -2,25 +2,25 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use super::connection::Wire;
+use super::connection::Connection;
 
-/// Clones share it. The servers are told of its end once it is closed and nothing is under way on it.
+/// Clones share it. The session ends once this is closed and no call is in flight.
 #[derive(Clone, Debug)]
-pub(super) struct SharedWire(Arc<RwLock<Option<Wire>>>);
+pub(super) struct SharedConnection(Arc<RwLock<Option<Connection>>>);
 
-impl SharedWire {
-    pub(super) fn new(wire: Wire) -> Self {
-        Self(Arc::new(RwLock::new(Some(wire))))
+impl SharedConnection {
+    pub(super) fn new(connection: Connection) -> Self {
+        Self(Arc::new(RwLock::new(Some(connection))))
     }
 
     /// `None`: it was closed.
-    pub(super) fn get(&self) -> Option<Wire> {
+    pub(super) fn get(&self) -> Option<Connection> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     pub(super) fn close(&self) {
-        let wire = self.0.write().unwrap_or_else(PoisonError::into_inner).take();
-        drop(wire);
+        let connection = self.0.write().unwrap_or_else(PoisonError::into_inner).take();
+        drop(connection);
     }
 
     /// Whether it has a user beside the store and the caller.
@@ -28,8 +28,8 @@ impl SharedWire {
         Arc::strong_count(&self.0) > 2
     }
 
-    /// `None`: somebody else uses it.
-    pub(super) fn into_last(self) -> Option<Wire> {
+    /// `None`: it has another user.
+    pub(super) fn into_last(self) -> Option<Connection> {
         Arc::into_inner(self.0)?.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,7 +10,7 @@ use zookeeper_client::{Acl, Acls, CreateMode, CreateOptions};
 use super::{config::Config, error::ZkError, format::Format};
 use crate::{
     Error, LockName,
-    kit::{error::StoreError, sessions::spelled},
+    kit::{error::StoreError, sessions::encode_name},
 };
 
 /// Beside the locks, and never the name of one.
@@ -18,9 +18,9 @@ const STORE: &str = "!store";
 
 /// The state that all sessions of a store share.
 #[derive(Debug)]
-pub(super) struct Site {
+pub(super) struct Tree {
     /// The servers as messages name them.
-    place: String,
+    endpoint: String,
     pub(super) root: String,
     pub(super) format: Format,
     acl: Vec<Acl>,
@@ -28,20 +28,20 @@ pub(super) struct Site {
     highest: AtomicU64,
 }
 
-impl Site {
+impl Tree {
     pub(super) fn new(config: &Config) -> Result<Self, ZkError> {
-        let (place, root) = (config.servers.clone(), config.root.clone());
+        let (endpoint, root) = (config.servers.clone(), config.root.clone());
         let acl = config.acl().map_err(ZkError::Config)?;
-        Ok(Self { place, root, format: config.format, acl, highest: AtomicU64::new(0) })
+        Ok(Self { endpoint, root, format: config.format, acl, highest: AtomicU64::new(0) })
     }
 
     pub(super) fn error(&self, error: ZkError) -> Error {
-        error.at(&self.place)
+        error.at(&self.endpoint)
     }
 
     /// The node that the entries for this name are in.
     pub(super) fn lock(&self, name: &LockName) -> String {
-        format!("{}/{}", self.root, spelled(name))
+        format!("{}/{}", self.root, encode_name(name))
     }
 
     /// The node that says which store this is.

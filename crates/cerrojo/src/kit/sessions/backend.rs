@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     SessionStore,
-    client::{Inner, TRIES_MAX, ended_too_soon, remove_all},
+    client::{Client, TRIES_MAX, ended_too_soon, remove_all},
     lease::SessionLease,
     pool::{Pool, Sharing},
     waiting::{Entered, Outcome},
@@ -27,12 +27,12 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Locks in a store of this kind. Clones share everything.
 #[derive(Debug)]
 pub struct Sessions<S: SessionStore> {
-    inner: Arc<Inner<S>>,
+    client: Arc<Client<S>>,
 }
 
 impl<S: SessionStore> Clone for Sessions<S> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner) }
+        Self { client: Arc::clone(&self.client) }
     }
 }
 
@@ -43,11 +43,11 @@ impl<S: SessionStore> Sessions<S> {
         let store = Arc::new(store);
         let pool = Arc::new(Pool::new(Arc::clone(&store)));
         Self {
-            inner: Arc::new(Inner {
+            client: Arc::new(Client {
                 store,
                 pool,
                 sharing,
-                doubts: Mutex::default(),
+                uncertain: Mutex::default(),
                 moving: Semaphore::new(MOVING_MAX),
             }),
         }
@@ -56,7 +56,7 @@ impl<S: SessionStore> Sessions<S> {
     /// The store itself.
     #[must_use]
     pub fn store(&self) -> &S {
-        &self.inner.store
+        &self.client.store
     }
 }
 
@@ -64,28 +64,28 @@ impl<S: SessionStore> Backend for Sessions<S> {
     type Lease = SessionLease<S>;
 
     fn kind(&self) -> &'static str {
-        self.inner.store.kind()
+        self.client.store.kind()
     }
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<SessionLease<S>>> {
-        let inner = &self.inner;
+        let client = &self.client;
         for tries in 0_u32.. {
             if tries >= TRIES_MAX && request.while_waiting(clock::sleep(PAUSE)).await.is_none() {
                 break;
             }
-            let live = Box::pin(inner.session_for(request)).await?;
-            let entering = Box::pin(inner.enter(&live, request));
-            let entered = inner.in_session(&live, request, entering).await?;
+            let slot = Box::pin(client.session_for(request)).await?;
+            let entering = Box::pin(client.enter(&slot, request));
+            let entered = client.in_session(&slot, request, entering).await?;
             let outcome = match entered {
                 Some(Entered::Done(outcome)) => outcome,
-                Some(Entered::Behind(entry)) => Box::pin(inner.wait(live, request, entry)).await?,
+                Some(Entered::Behind(entry)) => Box::pin(client.wait(slot, request, entry)).await?,
                 None => Outcome::Gone,
             };
             match outcome {
                 Outcome::Granted(lease) => return Ok(Acquired::Granted(lease)),
                 Outcome::Refused => {
                     // The refusal is certain even if the holder cannot be read.
-                    let holder = Box::pin(inner.store.holder(request.name())).await;
+                    let holder = Box::pin(client.store.holder(request.name())).await;
                     return Ok(Acquired::Refused(Refusal::by(holder.unwrap_or_default())));
                 }
                 Outcome::Gone => {}
@@ -95,39 +95,39 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        let mut doubtful = self.inner.doubts.lock().remove(&owner).unwrap_or_default().sessions;
-        doubtful.retain(|live| !live.has_ended());
-        if doubtful.is_empty() {
+        let mut sessions = self.client.uncertain.lock().remove(&owner).unwrap_or_default().sessions;
+        sessions.retain(|slot| !slot.has_ended());
+        if sessions.is_empty() {
             return self.release(name, owner).await;
         }
         let mut was_there = false;
-        for live in doubtful {
-            was_there |= remove_all(&live, name, owner).await?;
+        for slot in sessions {
+            was_there |= remove_all(&slot, name, owner).await?;
         }
         lost_unless(was_there, name)
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<SessionLease<S>> {
-        self.inner.take_up(name, owner, ttl).await
+        self.client.resume(name, owner, ttl).await
     }
 
     async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<SessionLease<S>> {
-        self.inner.leave_standing(name, owner, ttl).await
+        self.client.detach(name, owner, ttl).await
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        let was_there = self.inner.store.remove(name, owner).await?;
+        let was_there = self.client.store.remove(name, owner).await?;
         lost_unless(was_there, name)
     }
 
     /// A store with a runtime of its own outlives the caller's runtime.
     async fn anew(&self) -> Result<Option<Self>> {
-        Ok(self.inner.store.home().map(|_| self.clone()))
+        Ok(self.client.store.home().map(|_| self.clone()))
     }
 
     /// Closes the sessions that have no other user, such as another locker.
     async fn close(&self) {
-        let closed = async { tokio::join!(self.inner.pool.close(), self.inner.store.close()) };
+        let closed = async { tokio::join!(self.client.pool.close(), self.client.store.close()) };
         // If the store does not answer, the TTL ends the sessions.
         let _ = clock::within(CLOSE_LIMIT, closed).await;
     }
@@ -135,18 +135,18 @@ impl<S: SessionStore> Backend for Sessions<S> {
 
 impl<S: SessionStore> Inspect for Sessions<S> {
     async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.inner.store.list(after, limit).await
+        self.client.store.list(after, limit).await
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.inner.store.holder(name).await
+        self.client.store.holder(name).await
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        self.inner.store.break_lock(name, when).await
+        self.client.store.break_lock(name, when).await
     }
 
     async fn prune(&self) -> Result<u64> {
-        self.inner.store.prune().await
+        self.client.store.prune().await
     }
 }

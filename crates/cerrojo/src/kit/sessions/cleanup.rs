@@ -20,9 +20,9 @@ const PAUSES: Pauses = Pauses::millis(50, 1_000);
 
 /// The start of the current TTL.
 #[derive(Debug)]
-pub(super) struct Beaten(pub(super) AtomicU64);
+pub(super) struct LastHeartbeat(pub(super) AtomicU64);
 
-impl Beaten {
+impl LastHeartbeat {
     pub(super) fn get(&self) -> Instant {
         Instant::from_nanos(self.0.load(Ordering::Acquire))
     }
@@ -34,29 +34,29 @@ impl Beaten {
 
 /// A scheduled removal.
 #[derive(Debug)]
-pub(super) struct Chore<E> {
-    pub(super) what: What<E>,
+pub(super) struct Removal<E> {
+    pub(super) target: Target<E>,
     pub(super) due: Instant,
 }
 
 /// A message to the clean-up task.
 #[derive(Debug)]
-pub(super) enum Order<E> {
-    Remove(Chore<E>),
+pub(super) enum Command<E> {
+    Remove(Removal<E>),
     /// Cancels this owner's removals, and confirms it.
-    Spare(OwnerId, oneshot::Sender<()>),
+    Cancel(OwnerId, oneshot::Sender<()>),
 }
 
 /// The entries to remove.
 #[derive(Debug)]
-pub(super) enum What<E> {
+pub(super) enum Target<E> {
     /// This entry of the owner's.
     Entry(OwnerId, E),
     /// All entries that the owner has, or may still get.
     AllOf(OwnerId, LockName),
 }
 
-impl<E> What<E> {
+impl<E> Target<E> {
     fn owner(&self) -> OwnerId {
         let (Self::Entry(owner, _) | Self::AllOf(owner, _)) = self;
         *owner
@@ -76,16 +76,16 @@ pub(super) fn is_done(removed: &Result<bool>) -> bool {
 }
 
 /// Runs the scheduled removals of a session, and closes it.
-pub(super) struct Attendant<S: Session> {
+pub(super) struct CleanupTask<S: Session> {
     pub(super) session: Arc<S>,
-    pub(super) beaten: Arc<Beaten>,
-    pub(super) told: mpsc::UnboundedReceiver<Order<S::Entry>>,
-    pub(super) left: Vec<Chore<S::Entry>>,
+    pub(super) heartbeat: Arc<LastHeartbeat>,
+    pub(super) received: mpsc::UnboundedReceiver<Command<S::Entry>>,
+    pub(super) removals: Vec<Removal<S::Entry>>,
     pub(super) backoff: Backoff,
 }
 
-impl<S: Session> Attendant<S> {
-    pub(super) async fn attend(mut self, end: DropGuard) {
+impl<S: Session> CleanupTask<S> {
+    pub(super) async fn run(mut self, end: DropGuard) {
         let session = Arc::clone(&self.session);
         tokio::select! {
             () = session.ended() => {}
@@ -100,17 +100,17 @@ impl<S: Session> Attendant<S> {
     /// Runs until the session has neither users nor removals, or has had no heartbeat for a TTL.
     async fn work(&mut self) {
         let mut is_in_use = true;
-        while is_in_use || !self.left.is_empty() {
-            let silent = self.beaten.get() + self.session.ttl().get();
+        while is_in_use || !self.removals.is_empty() {
+            let silent = self.heartbeat.get() + self.session.ttl().get();
             if Instant::now() >= silent {
                 return;
             }
-            let due = self.left.iter().map(|chore| chore.due).min().unwrap_or(silent);
+            let due = self.removals.iter().map(|removal| removal.due).min().unwrap_or(silent);
             tokio::select! {
                 // Commands go before removals that are due.
                 biased;
-                order = self.told.recv(), if is_in_use => match order {
-                    Some(order) => self.obey(order),
+                command = self.received.recv(), if is_in_use => match command {
+                    Some(command) => self.apply(command),
                     None => is_in_use = false,
                 },
                 () = clock::sleep_until(due.min(silent)) => self.remove_due().await,
@@ -118,12 +118,12 @@ impl<S: Session> Attendant<S> {
         }
     }
 
-    fn obey(&mut self, order: Order<S::Entry>) {
-        match order {
-            Order::Remove(chore) => self.left.push(chore),
-            Order::Spare(owner, certain) => {
-                self.left.retain(|chore| chore.what.owner() != owner);
-                // Whoever asked may have gone.
+    fn apply(&mut self, command: Command<S::Entry>) {
+        match command {
+            Command::Remove(removal) => self.removals.push(removal),
+            Command::Cancel(owner, certain) => {
+                self.removals.retain(|removal| removal.target.owner() != owner);
+                // The caller may have gone.
                 let _ = certain.send(());
             }
         }
@@ -132,14 +132,14 @@ impl<S: Session> Attendant<S> {
     /// Stops at the first failure: the store cannot be reached.
     async fn remove_due(&mut self) {
         let now = Instant::now();
-        while let Some(at) = self.left.iter().position(|chore| chore.due <= now) {
-            let mut chore = self.left.swap_remove(at);
-            if is_done(&chore.what.remove_from(&*self.session).await) {
+        while let Some(at) = self.removals.iter().position(|removal| removal.due <= now) {
+            let mut removal = self.removals.swap_remove(at);
+            if is_done(&removal.target.remove_from(&*self.session).await) {
                 self.backoff = Backoff::default();
                 continue;
             }
-            chore.due = Instant::now() + self.backoff.next(PAUSES);
-            self.left.push(chore);
+            removal.due = Instant::now() + self.backoff.next(PAUSES);
+            self.removals.push(removal);
             return;
         }
     }

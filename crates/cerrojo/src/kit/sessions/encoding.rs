@@ -8,7 +8,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'
 
 /// Percent-encodes all but `[A-Za-z0-9._-]`, so that no name is a prefix of another name's path. `.` and `..` are
 /// encoded too, because no path may have them as a part.
-pub(crate) fn spelled(name: &LockName) -> String {
+pub(crate) fn encode_name(name: &LockName) -> String {
     match name.as_str() {
         dots @ ("." | "..") => dots.replace('.', "%2E"),
         text => utf8_percent_encode(text, ENCODED).to_string(),
@@ -16,9 +16,9 @@ pub(crate) fn spelled(name: &LockName) -> String {
 }
 
 /// The reverse. `None` if the text is not the encoding of a lock name.
-pub(crate) fn read(text: &str) -> Option<LockName> {
+pub(crate) fn decode_name(text: &str) -> Option<LockName> {
     let name: LockName = percent_decode_str(text).decode_utf8().ok()?.parse().ok()?;
-    (spelled(&name) == text).then_some(name)
+    (encode_name(&name) == text).then_some(name)
 }
 
 #[cfg(test)]
@@ -36,15 +36,15 @@ mod tests {
         ];
         for (name, spelling) in cases {
             let name: LockName = name.parse().unwrap();
-            assert_eq!(spelled(&name), spelling);
-            assert_eq!(read(spelling), Some(name));
+            assert_eq!(encode_name(&name), spelling);
+            assert_eq!(decode_name(spelling), Some(name));
         }
     }
 
     #[test]
-    fn what_is_spelled_otherwise_is_no_name_of_ours() {
+    fn another_encoding_is_no_name_of_ours() {
         for text in ["", "a/b", "%2f", "%61", "%", "%FF", "!store", "."] {
-            assert_eq!(read(text), None, "{text}");
+            assert_eq!(decode_name(text), None, "{text}");
         }
     }
 }

@@ -8,10 +8,10 @@ use std::{
 };
 
 use super::{
-    Place, Session, SessionStore,
-    cleanup::What,
-    client::Inner,
-    live::{Carrying, Live},
+    Position, Session, SessionStore,
+    cleanup::Target,
+    client::Client,
+    live::{LiveSession, Slot},
     store::EntryOf,
 };
 use crate::{
@@ -23,11 +23,11 @@ use crate::{
 
 /// A lock in a store of [`Sessions`](super::Sessions).
 pub struct SessionLease<S: SessionStore> {
-    pub(super) locks: Arc<Inner<S>>,
+    pub(super) client: Arc<Client<S>>,
     pub(super) name: LockName,
     pub(super) owner: OwnerId,
     /// `None` after a release or a detach.
-    pub(super) place: Option<Hanging<S::Session>>,
+    pub(super) attached: Option<Attached<S::Session>>,
     pub(super) length: Length,
     pub(super) number: NonZeroU64,
     pub(super) counted_from: Instant,
@@ -35,8 +35,8 @@ pub struct SessionLease<S: SessionStore> {
 
 /// The entry of a lease, and its session.
 #[derive(Debug)]
-pub(super) struct Hanging<S: Session> {
-    pub(super) live: Carrying<S>,
+pub(super) struct Attached<S: Session> {
+    pub(super) live: Slot<S>,
     pub(super) entry: S::Entry,
     /// Until when another user of the owner id may rely on the lock.
     pub(super) promised: Instant,
@@ -55,9 +55,9 @@ impl Length {
     }
 }
 
-impl<S: Session> Hanging<S> {
+impl<S: Session> Attached<S> {
     /// By how much the session is longer than the lease has to be.
-    fn spare(&self, length: Length) -> Duration {
+    fn surplus(&self, length: Length) -> Duration {
         self.live.session.certain_for().saturating_sub(length.certain_for)
     }
 
@@ -67,7 +67,7 @@ impl<S: Session> Hanging<S> {
     }
 
     /// Whether the session is too long, and the lease's own TTL now covers every promise.
-    fn may_go_home(&self, length: Length) -> bool {
+    fn may_move_to_own_ttl(&self, length: Length) -> bool {
         self.live.session.ttl() > length.ttl && Instant::now() + length.ttl.get() >= self.promised
     }
 }
@@ -86,37 +86,37 @@ impl<S: SessionStore> SessionLease<S> {
     /// From now on with this length, though the session may have a longer one.
     pub(super) fn keep_for(&mut self, length: Length) {
         self.length = length;
-        if let Some(place) = &mut self.place {
-            place.promised = self.counted_from + place.live.session.ttl().get();
+        if let Some(attached) = &mut self.attached {
+            attached.promised = self.counted_from + attached.live.session.ttl().get();
         }
     }
 
     /// Moves the entry to a session with the lease's own TTL, unless the entry has changed.
-    async fn go_home(&mut self) -> Result<()> {
-        let home = self.locks.session(self.length.ttl).await?;
-        let Some(place) = &mut self.place else { return Ok(()) };
-        let what = What::AllOf(self.owner, self.name.clone());
-        let left = home.left(what, Instant::now() + home.session.ttl().get());
-        home.spare(self.owner).await;
-        let taken = match home.beat_within(Duration::ZERO).await {
-            Ok(_) => home.session.take(&mut place.entry).await,
+    async fn move_to_own_ttl(&mut self) -> Result<()> {
+        let full = self.client.session(self.length.ttl).await?;
+        let Some(attached) = &mut self.attached else { return Ok(()) };
+        let target = Target::AllOf(self.owner, self.name.clone());
+        let guard = full.removal_guard(target, Instant::now() + full.session.ttl().get());
+        full.cancel_removals(self.owner).await;
+        let taken = match full.heartbeat_within(Duration::ZERO).await {
+            Ok(_) => full.session.take(&mut attached.entry).await,
             Err(error) => Err(error),
         };
         match taken {
-            Ok(true) => place.live = home.carry(self.locks.store.weight(&self.name)),
+            Ok(true) => attached.live = full.reserve(self.client.store.weight(&self.name)),
             Ok(false) => {}
             // The target session has expired unused. The next renewal tries a new one.
-            Err(error) if error.kind() == ErrorKind::Lost => home.end(),
+            Err(error) if error.kind() == ErrorKind::Lost => full.end(),
             Err(error) => return Err(error),
         }
-        left.settle();
+        guard.disarm();
         Ok(())
     }
 
     /// Finds the entry after another process has renewed or resumed it, which may have moved it.
     async fn follow(&mut self) -> Result<()> {
-        let mut found = self.locks.take_up(&self.name, self.owner, self.length.ttl).await?;
-        (self.place, self.counted_from) = (found.place.take(), found.counted_from);
+        let mut found = self.client.resume(&self.name, self.owner, self.length.ttl).await?;
+        (self.attached, self.counted_from) = (found.attached.take(), found.counted_from);
         Ok(())
     }
 }
@@ -129,7 +129,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
     }
 
     fn grant(&self) -> FencedGrant {
-        FencedGrant { number: self.number, store: self.locks.store.id() }
+        FencedGrant { number: self.number, store: self.client.store.id() }
     }
 
     fn counted_from(&self) -> Instant {
@@ -146,52 +146,55 @@ impl<S: SessionStore> Lease for SessionLease<S> {
 
     /// The session lives, and the entry is still first in it.
     async fn renew(&mut self) -> Result<()> {
-        if self.place.as_ref().is_some_and(|place| place.may_go_home(self.length)) {
-            Box::pin(self.go_home()).await?;
+        if self.attached.as_ref().is_some_and(|attached| attached.may_move_to_own_ttl(self.length))
+        {
+            Box::pin(self.move_to_own_ttl()).await?;
         }
-        let Some(place) = &mut self.place else { return Err(not_held(&self.name)) };
-        let (sent, spare) = (Instant::now(), place.spare(self.length));
-        let (look, beat) =
-            (place.live.session.look(&mut place.entry), place.live.beat_lately(spare));
-        let (found, beaten) = tokio::join!(look, beat);
-        if found? != Place::First {
+        let Some(attached) = &mut self.attached else { return Err(not_held(&self.name)) };
+        let (sent, spare) = (Instant::now(), attached.surplus(self.length));
+        let (look, beat) = (
+            attached.live.session.look(&mut attached.entry),
+            attached.live.recent_heartbeat(spare),
+        );
+        let (found, heartbeat) = tokio::join!(look, beat);
+        if found? != Position::First {
             return Box::pin(self.follow()).await;
         }
-        self.counted_from = sent.min(beaten? + spare);
+        self.counted_from = sent.min(heartbeat? + spare);
         Ok(())
     }
 
     /// Removes the entry from any session.
     async fn release(&mut self) -> Result<()> {
-        let Some(place) = &self.place else { return Err(not_held(&self.name)) };
-        let was_there = place.live.session.leave(&place.entry).await?
-            || self.locks.store.remove(&self.name, self.owner).await?;
-        self.place = None;
+        let Some(attached) = &self.attached else { return Err(not_held(&self.name)) };
+        let was_there = attached.live.session.leave(&attached.entry).await?
+            || self.client.store.remove(&self.name, self.owner).await?;
+        self.attached = None;
         lost_unless(was_there, &self.name)
     }
 
     /// Removes the entry only from the known session: elsewhere another process relies on it. A lock with a longer
     /// promise is detached instead.
     async fn abandon(&mut self) -> Result<()> {
-        let Some(place) = &self.place else { return Err(not_held(&self.name)) };
-        if place.is_promised(self.length) {
+        let Some(attached) = &self.attached else { return Err(not_held(&self.name)) };
+        if attached.is_promised(self.length) {
             return self.detach().await;
         }
-        let was_there = place.live.session.leave(&place.entry).await?;
-        self.place = None;
+        let was_there = attached.live.session.leave(&attached.entry).await?;
+        self.attached = None;
         lost_unless(was_there, &self.name)
     }
 
     async fn detach(&mut self) -> Result<()> {
-        let standing = self.locks.leave_standing(&self.name, self.owner, self.length.ttl).await?;
-        self.place = None;
-        self.counted_from = standing.counted_from;
+        let detached = self.client.detach(&self.name, self.owner, self.length.ttl).await?;
+        self.attached = None;
+        self.counted_from = detached.counted_from;
         Ok(())
     }
 
     async fn ended(&mut self) {
-        match &self.place {
-            Some(place) => place.live.ended().await,
+        match &self.attached {
+            Some(attached) => attached.live.ended().await,
             None => std::future::pending().await,
         }
     }
@@ -200,29 +203,29 @@ impl<S: SessionStore> Lease for SessionLease<S> {
 /// The holder may act until the TTL ends, and the session may live longer. So the entry is removed then.
 impl<S: SessionStore> Drop for SessionLease<S> {
     fn drop(&mut self) {
-        if let Some(Hanging { live, entry, promised }) = self.place.take() {
+        if let Some(Attached { live, entry, promised }) = self.attached.take() {
             let end = promised.max(self.counted_from + self.length.ttl.get());
-            live.remove_at(What::Entry(self.owner, entry), end);
+            live.remove_at(Target::Entry(self.owner, entry), end);
         }
     }
 }
 
-impl<S: SessionStore> Inner<S> {
+impl<S: SessionStore> Client<S> {
     pub(super) fn lease(
         self: &Arc<Self>,
-        live: &Arc<Live<S::Session>>,
+        live: &Arc<LiveSession<S::Session>>,
         (name, owner): (&LockName, OwnerId),
         entry: EntryOf<S>,
         counted_from: Instant,
     ) -> SessionLease<S> {
         SessionLease {
             number: live.session.number(&entry),
-            locks: Arc::clone(self),
+            client: Arc::clone(self),
             name: name.clone(),
             owner,
             length: Length::of(&*live.session),
-            place: Some(Hanging {
-                live: live.carry(self.store.weight(name)),
+            attached: Some(Attached {
+                live: live.reserve(self.store.weight(name)),
                 entry,
                 promised: counted_from,
             }),

@@ -14,8 +14,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::{
     Session, WEIGHT_MAX,
-    cleanup::{Attendant, Beaten, Chore, Order, What, is_done},
-    runtime::{self, Home},
+    cleanup::{CleanupTask, Command, LastHeartbeat, Removal, Target, is_done},
+    runtime::{self, SessionRuntime},
 };
 use crate::{
     Error, ErrorKind, OwnerId, Result,
@@ -25,12 +25,12 @@ use crate::{
 
 /// An open session. It is closed when its last user has gone, or after a TTL without a heartbeat.
 #[derive(Debug)]
-pub(super) struct Live<S: Session> {
+pub(super) struct LiveSession<S: Session> {
     pub(super) session: Arc<S>,
-    beaten: Arc<Beaten>,
+    heartbeat: Arc<LastHeartbeat>,
     /// Held while a heartbeat is sent. Contains the last failure.
     turn: Mutex<Option<Failure>>,
-    orders: mpsc::UnboundedSender<Order<S::Entry>>,
+    commands: mpsc::UnboundedSender<Command<S::Entry>>,
     ended: CancellationToken,
     /// The sum over its entries.
     weight: AtomicUsize,
@@ -40,26 +40,26 @@ pub(super) struct Live<S: Session> {
 
 /// Room for one entry in a session. Its weight counts until this is dropped.
 #[derive(Debug)]
-pub(super) struct Carrying<S: Session> {
-    live: Arc<Live<S>>,
+pub(super) struct Slot<S: Session> {
+    live: Arc<LiveSession<S>>,
     weight: usize,
 }
 
-impl<S: Session> Carrying<S> {
-    pub(super) fn session(&self) -> Arc<Live<S>> {
+impl<S: Session> Slot<S> {
+    pub(super) fn session(&self) -> Arc<LiveSession<S>> {
         Arc::clone(&self.live)
     }
 }
 
-impl<S: Session> Deref for Carrying<S> {
-    type Target = Live<S>;
+impl<S: Session> Deref for Slot<S> {
+    type Target = LiveSession<S>;
 
-    fn deref(&self) -> &Live<S> {
+    fn deref(&self) -> &LiveSession<S> {
         &self.live
     }
 }
 
-impl<S: Session> Drop for Carrying<S> {
+impl<S: Session> Drop for Slot<S> {
     fn drop(&mut self) {
         self.live.weight.fetch_sub(self.weight, Ordering::AcqRel);
     }
@@ -79,63 +79,67 @@ pub(super) fn shared(error: Arc<Error>) -> Error {
 
 /// Schedules a removal when dropped, unless it is disarmed.
 #[derive(Debug)]
-pub(super) struct Left<'a, S: Session> {
-    live: &'a Live<S>,
-    what: Option<What<S::Entry>>,
+pub(super) struct RemovalGuard<'a, S: Session> {
+    live: &'a LiveSession<S>,
+    target: Option<Target<S::Entry>>,
     due: Instant,
 }
 
-impl<S: Session> Left<'_, S> {
-    pub(super) fn settle(mut self) {
-        self.what = None;
+impl<S: Session> RemovalGuard<'_, S> {
+    pub(super) fn disarm(mut self) {
+        self.target = None;
     }
 
     /// Removes now. If that fails or is cancelled, the removal is scheduled.
     pub(super) async fn remove(mut self) -> Result<bool> {
-        let Some(what) = &self.what else { return Ok(false) };
-        let removed = what.remove_from(&*self.live.session).await;
+        let Some(target) = &self.target else { return Ok(false) };
+        let removed = target.remove_from(&*self.live.session).await;
         if is_done(&removed) {
-            self.what = None;
+            self.target = None;
         }
         removed
     }
 }
 
-impl<S: Session> Drop for Left<'_, S> {
+impl<S: Session> Drop for RemovalGuard<'_, S> {
     fn drop(&mut self) {
-        if let Some(what) = self.what.take() {
-            self.live.remove_at(what, self.due);
+        if let Some(target) = self.target.take() {
+            self.live.remove_at(target, self.due);
         }
     }
 }
 
-impl<S: Session> Live<S> {
+impl<S: Session> LiveSession<S> {
     /// `opened` is an instant before the session was opened.
-    pub(super) fn start(session: S, opened: Instant, home: Option<&Home>) -> Arc<Self> {
+    pub(super) fn start(
+        session: S,
+        opened: Instant,
+        runtime: Option<&SessionRuntime>,
+    ) -> Arc<Self> {
         let (session, ended) = (Arc::new(session), CancellationToken::new());
         let closed = CancellationToken::new();
-        let beaten = Arc::new(Beaten(AtomicU64::new(opened.as_nanos())));
-        let (orders, told) = mpsc::unbounded_channel();
-        let attendant = Attendant {
+        let heartbeat = Arc::new(LastHeartbeat(AtomicU64::new(opened.as_nanos())));
+        let (commands, received) = mpsc::unbounded_channel();
+        let cleanup = CleanupTask {
             session: Arc::clone(&session),
-            beaten: Arc::clone(&beaten),
-            told,
-            left: Vec::new(),
+            heartbeat: Arc::clone(&heartbeat),
+            received,
+            removals: Vec::new(),
             backoff: Backoff::default(),
         };
         // The guards also fire when the runtime ends.
         let (end, done) = (ended.clone().drop_guard(), closed.clone().drop_guard());
-        runtime::spawn(home, async move {
-            attendant.attend(end).await;
+        runtime::spawn(runtime, async move {
+            cleanup.run(end).await;
             drop(done);
         });
         let (turn, weight) = (Mutex::default(), AtomicUsize::default());
-        Arc::new(Self { session, beaten, turn, orders, ended, weight, closed })
+        Arc::new(Self { session, heartbeat, turn, commands, ended, weight, closed })
     }
 
-    pub(super) fn carry(self: &Arc<Self>, weight: usize) -> Carrying<S> {
+    pub(super) fn reserve(self: &Arc<Self>, weight: usize) -> Slot<S> {
         self.weight.fetch_add(weight, Ordering::AcqRel);
-        Carrying { live: Arc::clone(self), weight }
+        Slot { live: Arc::clone(self), weight }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -162,47 +166,49 @@ impl<S: Session> Live<S> {
     }
 
     /// The last heartbeat. Sends a new one if that is older than both `spare` and a twentieth of the TTL.
-    pub(super) async fn beat_lately(&self, spare: Duration) -> Result<Instant> {
-        self.beat_within(spare.max(self.session.ttl().get() / 20)).await
+    pub(super) async fn recent_heartbeat(&self, spare: Duration) -> Result<Instant> {
+        self.heartbeat_within(spare.max(self.session.ttl().get() / 20)).await
     }
 
     /// The last heartbeat if it is younger than `age`, otherwise a new one.
-    pub(super) async fn beat_within(&self, age: Duration) -> Result<Instant> {
-        let young = || Some(self.beaten.get()).filter(|beaten| Instant::now().since(*beaten) < age);
-        if let Some(beaten) = young() {
-            return Ok(beaten);
+    pub(super) async fn heartbeat_within(&self, age: Duration) -> Result<Instant> {
+        let young = || {
+            Some(self.heartbeat.get()).filter(|heartbeat| Instant::now().since(*heartbeat) < age)
+        };
+        if let Some(heartbeat) = young() {
+            return Ok(heartbeat);
         }
         let wanted = Instant::now();
         let mut last = self.turn.lock().await;
-        if let Some(beaten) = young() {
-            return Ok(beaten);
+        if let Some(heartbeat) = young() {
+            return Ok(heartbeat);
         }
         if let Some(failure) = last.as_ref().filter(|failure| failure.sent >= wanted) {
             return Err(shared(Arc::clone(&failure.error)));
         }
         let sent = Instant::now();
-        let beaten = self.session.beat().await.map_err(Arc::new);
-        if let Err(error) = &beaten {
+        let heartbeat = self.session.beat().await.map_err(Arc::new);
+        if let Err(error) = &heartbeat {
             *last = Some(Failure { sent, error: Arc::clone(error) });
         }
-        let beaten = beaten.map_err(shared)?;
-        self.beaten.set(beaten);
-        Ok(beaten)
+        let heartbeat = heartbeat.map_err(shared)?;
+        self.heartbeat.set(heartbeat);
+        Ok(heartbeat)
     }
 
     /// Sends heartbeats while it is awaited. Ready when the session has ended.
     pub(super) async fn keep_alive(&self) {
         tokio::select! {
             () = self.ended() => {}
-            () = self.beat_on() => {}
+            () = self.send_heartbeats() => {}
         }
     }
 
-    async fn beat_on(&self) {
+    async fn send_heartbeats(&self) {
         let ttl = self.session.ttl().get();
         loop {
-            clock::sleep_until(self.beaten.get() + ttl / 3).await;
-            match self.beat_within(ttl / 3).await {
+            clock::sleep_until(self.heartbeat.get() + ttl / 3).await;
+            match self.heartbeat_within(ttl / 3).await {
                 Err(error) if error.kind() == ErrorKind::Lost => return,
                 Err(_) => clock::sleep(rng::jitter(ttl / 30)).await,
                 Ok(_) => {}
@@ -211,29 +217,33 @@ impl<S: Session> Live<S> {
     }
 
     /// Removes now. If that fails or is cancelled, the clean-up task retries.
-    pub(super) async fn remove(&self, what: What<S::Entry>) -> Result<bool> {
-        self.left(what, Instant::now()).remove().await
+    pub(super) async fn remove(&self, target: Target<S::Entry>) -> Result<bool> {
+        self.removal_guard(target, Instant::now()).remove().await
     }
 
     /// A guard that schedules the removal for `due`.
-    pub(super) fn left(&self, what: What<S::Entry>, due: Instant) -> Left<'_, S> {
-        Left { live: self, what: Some(what), due }
+    pub(super) fn removal_guard(
+        &self,
+        target: Target<S::Entry>,
+        due: Instant,
+    ) -> RemovalGuard<'_, S> {
+        RemovalGuard { live: self, target: Some(target), due }
     }
 
     /// Schedules a removal.
-    pub(super) fn remove_at(&self, what: What<S::Entry>, due: Instant) {
-        self.tell(Order::Remove(Chore { what, due }));
+    pub(super) fn remove_at(&self, target: Target<S::Entry>, due: Instant) {
+        self.send(Command::Remove(Removal { target, due }));
     }
 
     /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll.
-    pub(super) async fn spare(&self, owner: OwnerId) {
+    pub(super) async fn cancel_removals(&self, owner: OwnerId) {
         let (certain, is_certain) = oneshot::channel();
-        self.tell(Order::Spare(owner, certain));
+        self.send(Command::Cancel(owner, certain));
         drop(is_certain.await);
     }
 
-    fn tell(&self, order: Order<S::Entry>) {
+    fn send(&self, command: Command<S::Entry>) {
         // Without the task, the session has ended.
-        drop(self.orders.send(order));
+        drop(self.commands.send(command));
     }
 }

@@ -7,17 +7,17 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Session, SessionEnd, SessionLease, SessionStore,
-    cleanup::What,
-    client::{Inner, TRIES_MAX, ended_too_soon},
+    cleanup::Target,
+    client::{Client, TRIES_MAX, ended_too_soon},
     lease::Length,
-    live::{Left, Live},
+    live::{LiveSession, RemovalGuard},
     pool,
     store::EntryOf,
 };
 use crate::{ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, spi::not_held};
 
 /// How often a move is tried while the entry keeps changing.
-const LOOKS_MAX: u32 = TRIES_MAX * 3;
+const MOVES_MAX: u32 = TRIES_MAX * 3;
 
 /// The result of a move.
 enum Moved<E> {
@@ -42,8 +42,8 @@ async fn move_to<S: Session>(
     }
     // In one round trip. The keeper relies on a whole TTL from its last heartbeat, which may be later than the start of
     // this session.
-    let (taken, beaten) = tokio::join!(session.take(&mut held.entry), session.beat());
-    match (taken?, beaten) {
+    let (taken, heartbeat) = tokio::join!(session.take(&mut held.entry), session.beat());
+    match (taken?, heartbeat) {
         (false, _) => Ok(Moved::Changed),
         (true, Err(error)) if error.kind() == ErrorKind::Lost => Err(error),
         (true, _) => Ok(Moved::Here(held.entry)),
@@ -51,59 +51,59 @@ async fn move_to<S: Session>(
 }
 
 /// The session may live long. So the entry is removed after a TTL, unless a lease takes it over.
-async fn left_in<'a, S: Session>(
-    live: &'a Live<S>,
+async fn guard_for_ttl<'a, S: Session>(
+    live: &'a LiveSession<S>,
     name: &LockName,
     owner: OwnerId,
-) -> Left<'a, S> {
+) -> RemovalGuard<'a, S> {
     let end = Instant::now() + live.session.ttl().get();
-    let left = live.left(What::AllOf(owner, name.clone()), end);
+    let guard = live.removal_guard(Target::AllOf(owner, name.clone()), end);
     // Left by an earlier attempt.
-    live.spare(owner).await;
-    left
+    live.cancel_removals(owner).await;
+    guard
 }
 
 /// Moves the entry here and returns the start of the session's TTL. `None`: the entry has changed.
 pub(super) async fn take<S: Session>(
-    live: &Live<S>,
+    live: &LiveSession<S>,
     entry: &mut S::Entry,
 ) -> Result<Option<Instant>> {
     // Before the move: the session may have been idle for long.
-    let beaten = live.beat_lately(Duration::ZERO).await?;
-    Ok(live.session.take(entry).await?.then_some(beaten))
+    let heartbeat = live.recent_heartbeat(Duration::ZERO).await?;
+    Ok(live.session.take(entry).await?.then_some(heartbeat))
 }
 
-impl<S: SessionStore> Inner<S> {
+impl<S: SessionStore> Client<S> {
     /// Moves the owner's lock to a session of this process. `ttl` applies once earlier promises have ended.
-    pub(super) async fn take_up(
+    pub(super) async fn resume(
         self: &Arc<Self>,
         name: &LockName,
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<SessionLease<S>> {
-        for _ in 0..LOOKS_MAX {
-            let home = self.session(ttl).await?;
-            let left = left_in(&home, name, owner).await;
-            let held = match home.session.held(name, owner).await {
-                Err(_) if home.has_ended() => continue,
+        for _ in 0..MOVES_MAX {
+            let full = self.session(ttl).await?;
+            let guard = guard_for_ttl(&full, name, owner).await;
+            let held = match full.session.held(name, owner).await {
+                Err(_) if full.has_ended() => continue,
                 Err(error) if error.kind() == ErrorKind::Lost => {
-                    home.end();
+                    full.end();
                     continue;
                 }
                 held => held?,
             };
             let Some(held) = held else {
-                left.settle();
+                guard.disarm();
                 return Err(not_held(name));
             };
-            let live = match held.ttl > home.session.ttl() {
+            let live = match held.ttl > full.session.ttl() {
                 true => self.session_of(held.ttl).await?,
-                false => Arc::clone(&home),
+                false => Arc::clone(&full),
             };
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
-            left.settle();
+            guard.disarm();
             if let Some(mut lease) = taken {
-                lease.keep_for(Length::of(&*home.session));
+                lease.keep_for(Length::of(&*full.session));
                 return Ok(lease);
             }
         }
@@ -113,11 +113,11 @@ impl<S: SessionStore> Inner<S> {
     /// `None`: the entry has changed, or the session has ended.
     async fn take_into(
         self: &Arc<Self>,
-        live: &Arc<Live<S::Session>>,
+        live: &Arc<LiveSession<S::Session>>,
         (name, owner): (&LockName, OwnerId),
         mut entry: EntryOf<S>,
     ) -> Result<Option<SessionLease<S>>> {
-        let left = left_in(live, name, owner).await;
+        let guard = guard_for_ttl(live, name, owner).await;
         let taken = match take(live, &mut entry).await {
             Err(_) if live.has_ended() => None,
             Err(error) if error.kind() == ErrorKind::Lost => {
@@ -126,12 +126,12 @@ impl<S: SessionStore> Inner<S> {
             }
             taken => taken?,
         };
-        left.settle();
-        Ok(taken.map(|beaten| self.lease(live, (name, owner), entry, beaten)))
+        guard.disarm();
+        Ok(taken.map(|heartbeat| self.lease(live, (name, owner), entry, heartbeat)))
     }
 
     /// A session with this TTL or a longer one.
-    async fn session_of(&self, ttl: Ttl) -> Result<Arc<Live<S::Session>>> {
+    async fn session_of(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {
         let live = self.session(ttl).await?;
         match live.session.ttl() >= ttl {
             true => Ok(live),
@@ -140,14 +140,14 @@ impl<S: SessionStore> Inner<S> {
     }
 
     /// Moves the owner's lock to a session of its own, with this TTL or more. Its keeper follows it.
-    pub(super) async fn leave_standing(
+    pub(super) async fn detach(
         self: &Arc<Self>,
         name: &LockName,
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<SessionLease<S>> {
         let mut wanted = ttl;
-        for _ in 0..LOOKS_MAX {
+        for _ in 0..MOVES_MAX {
             let begun = Instant::now();
             let alone = self.store.open(wanted, SessionEnd::Ttl).await?;
             let moved = match move_to(&alone, name, owner).await {
@@ -159,11 +159,11 @@ impl<S: SessionStore> Inner<S> {
                 Moved::Here(entry) => {
                     return Ok(SessionLease {
                         number: alone.number(&entry),
-                        locks: Arc::clone(self),
+                        client: Arc::clone(self),
                         name: name.clone(),
                         owner,
                         length: Length::of(&alone),
-                        place: None,
+                        attached: None,
                         counted_from: begun,
                     });
                 }

@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::{
     Session, SessionEnd, SessionStore,
-    live::{Live, shared},
+    live::{LiveSession, shared},
     runtime,
 };
 use crate::{Error, ErrorKind, Result, Ttl, clock::Instant, kit::mutex::Mutex};
@@ -37,7 +37,7 @@ impl Sharing {
 }
 
 /// A session that all with its TTL share, or why there is none. `None`: it is being opened.
-type Opened<S> = Option<Result<Arc<Live<S>>, Arc<Error>>>;
+type Opened<S> = Option<Result<Arc<LiveSession<S>>, Arc<Error>>>;
 
 /// The sessions that locks share: one for each TTL that the store grants.
 #[derive(Debug)]
@@ -59,12 +59,12 @@ impl<S: Session> Row<S> {
         self.live().map_or(self.shortest, |live| live.session.ttl())
     }
 
-    fn live(&self) -> Option<Arc<Live<S>>> {
+    fn live(&self) -> Option<Arc<LiveSession<S>>> {
         self.opened.borrow().as_ref()?.as_ref().ok().map(Arc::clone)
     }
 
     /// False if opening failed or was interrupted, or if the session has ended or is full.
-    fn is_of_use(&self) -> bool {
+    fn is_usable(&self) -> bool {
         match &*self.opened.borrow() {
             Some(Ok(live)) => !live.has_ended() && !live.is_full(),
             Some(Err(_)) => false,
@@ -79,7 +79,10 @@ impl<S: SessionStore> Pool<S> {
     }
 
     /// An existing or new session for this TTL. Concurrent callers share one attempt to open it.
-    pub(super) async fn session(self: &Arc<Self>, ttl: Ttl) -> Result<Arc<Live<S::Session>>> {
+    pub(super) async fn session(
+        self: &Arc<Self>,
+        ttl: Ttl,
+    ) -> Result<Arc<LiveSession<S::Session>>> {
         loop {
             let mut row = self.row(ttl);
             let opened = row.wait_for(Option::is_some).await.ok().and_then(|opened| opened.clone());
@@ -98,28 +101,32 @@ impl<S: SessionStore> Pool<S> {
 
     fn row(self: &Arc<Self>, ttl: Ttl) -> watch::Receiver<Opened<S::Session>> {
         let mut rows = self.rows.lock();
-        rows.retain(Row::is_of_use);
+        rows.retain(Row::is_usable);
         let serves = |row: &&Row<_>| (row.shortest..=row.ttl()).contains(&ttl);
-        let found = rows.iter().find(serves).or_else(|| instead(&rows, ttl));
+        let found = rows.iter().find(serves).or_else(|| nearest(&rows, ttl));
         if let Some(row) = found {
             return row.opened.clone();
         }
-        let (tell, opened) = watch::channel(None);
+        let (sender, opened) = watch::channel(None);
         rows.push(Row { shortest: ttl, opened: opened.clone() });
         let pool = Arc::clone(self);
         // In a task: the first caller may be cancelled while others wait.
         runtime::spawn(self.store.home(), async move {
-            let opened = open(&*pool.store, ttl).await.map(|live| pool.only_one(ttl, live));
-            tell.send_replace(Some(opened.map_err(Arc::new)));
+            let opened = open(&*pool.store, ttl).await.map(|live| pool.deduplicate(ttl, live));
+            sender.send_replace(Some(opened.map_err(Arc::new)));
         });
         opened
     }
 
     /// Keeps one session for each granted TTL: an earlier one if there is one.
-    fn only_one(&self, asked: Ttl, live: Arc<Live<S::Session>>) -> Arc<Live<S::Session>> {
+    fn deduplicate(
+        &self,
+        asked: Ttl,
+        live: Arc<LiveSession<S::Session>>,
+    ) -> Arc<LiveSession<S::Session>> {
         let (mut rows, granted) = (self.rows.lock(), live.session.ttl());
         let before = rows.iter_mut().find_map(|row| {
-            let before = row.live().filter(|_| row.is_of_use())?;
+            let before = row.live().filter(|_| row.is_usable())?;
             if before.session.ttl() != granted {
                 return None;
             }
@@ -137,14 +144,14 @@ impl<S: SessionStore> Pool<S> {
         let rows = std::mem::take(&mut *self.rows.lock());
         let sessions: Vec<_> = rows.iter().filter_map(Row::live).collect();
         drop(rows);
-        for closed in sessions.into_iter().filter_map(Live::leave) {
+        for closed in sessions.into_iter().filter_map(LiveSession::leave) {
             closed.cancelled().await;
         }
     }
 }
 
 /// If the pool is full: the session with the next longer TTL, or else the longest.
-fn instead<S: Session>(rows: &[Row<S>], ttl: Ttl) -> Option<&Row<S>> {
+fn nearest<S: Session>(rows: &[Row<S>], ttl: Ttl) -> Option<&Row<S>> {
     if rows.len() < SESSIONS_MAX {
         return None;
     }
@@ -152,7 +159,10 @@ fn instead<S: Session>(rows: &[Row<S>], ttl: Ttl) -> Option<&Row<S>> {
     longer.or_else(|| rows.iter().max_by_key(|row| row.ttl()))
 }
 
-pub(super) async fn open<S: SessionStore>(store: &S, ttl: Ttl) -> Result<Arc<Live<S::Session>>> {
+pub(super) async fn open<S: SessionStore>(
+    store: &S,
+    ttl: Ttl,
+) -> Result<Arc<LiveSession<S::Session>>> {
     let before = Instant::now();
-    Ok(Live::start(store.open(ttl, SessionEnd::Closed).await?, before, store.home()))
+    Ok(LiveSession::start(store.open(ttl, SessionEnd::Closed).await?, before, store.home()))
 }

@@ -10,18 +10,18 @@ use crate::{Error, ErrorKind, Result};
 /// A thread with a runtime of its own. Locks on any runtime share its sessions. So the end of one runtime ends no
 /// session, and the entries that it leaves are removed.
 ///
-/// It ends when its last clone has gone and all tasks that were [spawned](Home::spawn) there are done.
+/// It ends when its last clone has gone and all tasks that were [spawned](SessionRuntime::spawn) there are done.
 #[derive(Clone)]
-pub struct Home(Arc<Inner>);
+pub struct SessionRuntime(Arc<Inner>);
 
 struct Inner {
     runtime: Handle,
     tasks: TaskTracker,
 }
 
-impl fmt::Debug for Home {
+impl fmt::Debug for SessionRuntime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Home").field("tasks", &self.0.tasks.len()).finish_non_exhaustive()
+        f.debug_struct("SessionRuntime").field("tasks", &self.0.tasks.len()).finish_non_exhaustive()
     }
 }
 
@@ -31,7 +31,7 @@ impl Drop for Inner {
     }
 }
 
-impl Home {
+impl SessionRuntime {
     /// Starts the thread.
     ///
     /// # Errors
@@ -78,9 +78,12 @@ impl Home {
 }
 
 /// Spawns on the store's runtime if there is one, otherwise on the current runtime.
-pub(super) fn spawn(home: Option<&Home>, task: impl Future<Output = ()> + Send + 'static) {
-    match home {
-        Some(home) => home.spawn(task),
+pub(super) fn spawn(
+    runtime: Option<&SessionRuntime>,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    match runtime {
+        Some(runtime) => runtime.spawn(task),
         None => drop(tokio::spawn(task)),
     }
 }

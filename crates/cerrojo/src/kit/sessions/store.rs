@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, future::Future, num::NonZeroU64, time::Duration};
 
-use super::runtime::Home;
+use super::runtime::SessionRuntime;
 use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
     clock::Instant,
@@ -28,7 +28,7 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
 
     /// The runtime of the sessions and their tasks. With `None`, the default, a session runs on the runtime that opened
     /// it, and ends with that runtime.
-    fn home(&self) -> Option<&Home> {
+    fn home(&self) -> Option<&SessionRuntime> {
         None
     }
 
@@ -85,7 +85,7 @@ pub enum SessionEnd {
 
 /// The position of an entry in its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Position {
     /// The owner holds the lock. The store has proved that the entry exists, belongs to this session and is first.
     First,
     /// Behind another entry.
@@ -96,7 +96,7 @@ pub enum Place {
 
 /// The entry by which an owner holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing<E> {
+pub struct HeldEntry<E> {
     /// The entry, which may belong to any session.
     pub entry: E,
     /// The TTL of that session, or more.
@@ -134,13 +134,13 @@ pub trait Session: Debug + Send + Sync + 'static {
     fn enter(
         &self,
         request: &Request,
-    ) -> impl Future<Output = Result<Option<(Self::Entry, Place)>>> + Send;
+    ) -> impl Future<Output = Result<Option<(Self::Entry, Position)>>> + Send;
 
     /// Reads the entry's position.
-    fn look(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Place>> + Send;
+    fn look(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;
 
     /// Waits until the entry's predecessor has gone, then reads the position.
-    fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Place>> + Send;
+    fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;
 
     /// The fencing token of this entry.
     fn number(&self, entry: &Self::Entry) -> NonZeroU64;
@@ -171,10 +171,10 @@ pub trait Session: Debug + Send + Sync + 'static {
         &self,
         name: &LockName,
         owner: OwnerId,
-    ) -> impl Future<Output = Result<Option<Standing<Self::Entry>>>> + Send {
+    ) -> impl Future<Output = Result<Option<HeldEntry<Self::Entry>>>> + Send {
         async move {
             let entry = self.adopt(name, owner).await?;
-            Ok(entry.map(|entry| Standing { entry, ttl: self.ttl() }))
+            Ok(entry.map(|entry| HeldEntry { entry, ttl: self.ttl() }))
         }
     }
 

@@ -70,7 +70,7 @@ async fn locks_share_one_session_for_each_ttl_that_is_granted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_wait_for_one_session_to_open_and_hear_the_same_error() {
+async fn all_wait_for_one_session_to_open_and_get_the_same_error() {
     let script = Script::default();
     let locks = shared(&script);
     script.fail(true);
@@ -118,7 +118,7 @@ async fn a_lock_may_have_a_session_of_its_own_which_goes_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_without_a_sign_of_life_is_closed_after_its_ttl() {
+async fn a_session_without_a_heartbeat_is_closed_after_its_ttl() {
     let script = Script::default();
     let locks = shared(&script);
     let mut silent = granted(&locks, "a", secs(10)).await;
@@ -131,7 +131,7 @@ async fn a_session_without_a_sign_of_life_is_closed_after_its_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn renewals_share_signs_of_life() {
+async fn renewals_share_heartbeats() {
     let script = Script::default();
     let locks = shared(&script);
     let mut held = Vec::new();
@@ -185,7 +185,7 @@ async fn a_lease_that_is_dropped_ends_with_its_ttl_though_others_keep_the_sessio
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_removed_now_is_removed_as_soon_as_it_can_be() {
+async fn a_failed_removal_is_retried() {
     let script = Script::default();
     let (locks, other) = (shared(&script), shared(&script));
     let mut held = granted(&other, "a", secs(300)).await;
@@ -222,7 +222,7 @@ async fn a_waiter_whose_session_has_ended_queues_anew() {
     assert!(waiting.await.unwrap().unwrap().is_some());
 }
 
-/// Long enough for the session to need signs of life of the waiter's, and no word of the store comes.
+/// Long enough that the session needs the waiter's heartbeats. No notification comes.
 #[tokio::test(start_paused = true)]
 async fn a_waiter_keeps_its_session_and_looks_by_itself() {
     let script = Script::default();
@@ -257,7 +257,7 @@ async fn an_entry_whose_answer_was_lost_is_found_in_its_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_given_back_is_not_removed_once_more() {
+async fn a_released_entry_is_not_removed_again() {
     let script = Script::default();
     let locks = shared(&script);
     let mut kept = [granted(&locks, "kept", secs(30)).await];
@@ -278,9 +278,9 @@ async fn an_owner_that_asks_again_and_goes_leaves_nothing() {
     assert_eq!(script.entries("a"), 0);
 }
 
-/// As whoever gives back has a time limit of its own, and a runtime may end while others that use the session go on.
+/// A release has a time limit, and its runtime may end while others still use the session.
 #[tokio::test(start_paused = true)]
-async fn what_nobody_waits_for_any_more_is_removed_all_the_same() {
+async fn a_cancelled_removal_is_finished() {
     let script = Script::default();
     let (locks, other) = (shared(&script), shared(&script));
     let _kept = granted(&locks, "kept", secs(300)).await;
@@ -296,7 +296,7 @@ async fn what_nobody_waits_for_any_more_is_removed_all_the_same() {
     assert_eq!(script.entries("a"), 1);
 }
 
-/// The last sign of life may be just on its way when the session is closed.
+/// The last heartbeat may be in flight when the session is closed.
 #[tokio::test(start_paused = true)]
 async fn a_session_that_is_closed_is_lost_before_others_can_enter() {
     let script = Script::default();
@@ -308,8 +308,8 @@ async fn a_session_that_is_closed_is_lost_before_others_can_enter() {
     clock::within(Duration::ZERO, held.ended()).await.unwrap();
 }
 
-/// A lock of its owner's, who has gone.
-async fn left_standing(locks: &Sessions<Script>, lock: &str) -> OwnerId {
+/// A detached lock whose process has gone.
+async fn detached(locks: &Sessions<Script>, lock: &str) -> OwnerId {
     let mut lease = granted(locks, lock, secs(300)).await;
     lease.detach().await.unwrap();
     lease.owner()
@@ -329,7 +329,7 @@ async fn a_lock_that_was_taken_up_at_the_second_try_is_kept() {
     let script = Script::default();
     let locks = shared(&script);
     let kept = granted(&locks, "kept", secs(30)).await;
-    let owner = left_standing(&locks, "a").await;
+    let owner = detached(&locks, "a").await;
     script.fail(true);
     locks.resume(&name("a"), owner, secs(30)).await.unwrap_err();
     script.fail(false);
@@ -342,14 +342,14 @@ async fn a_lock_is_taken_up_though_the_session_for_it_had_ended() {
     let script = Script::default();
     let locks = shared(&script);
     let _kept = granted(&locks, "kept", secs(30)).await;
-    let owner = left_standing(&locks, "a").await;
+    let owner = detached(&locks, "a").await;
     script.be_silent();
     script.end_sessions_of(secs(30));
     locks.resume(&name("a"), owner, secs(30)).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_left_standing_moves_and_ends_by_itself() {
+async fn a_detached_lock_moves_and_ends_by_itself() {
     let script = Script::default();
     let locks = shared(&script);
     let mut lease = granted(&locks, "a", secs(30)).await;
@@ -370,7 +370,7 @@ async fn what_is_left_standing_moves_and_ends_by_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_left_standing_without_an_answer_can_be_released() {
+async fn a_lock_can_be_released_after_an_unanswered_detach() {
     let script = Script::default();
     let mut lease = granted(&shared(&script), "a", secs(3_600)).await;
     script.lose_one_answer();
@@ -384,7 +384,7 @@ async fn what_was_left_standing_without_an_answer_can_be_released() {
 async fn a_lock_whose_owner_is_at_work_stands_though_renewing_it_failed() {
     let script = Script::default();
     let locks = shared(&script);
-    let owner = left_standing(&locks, "a").await;
+    let owner = detached(&locks, "a").await;
     let guard = Locker::new(locks).resume(&name("a"), owner, secs(300)).await.unwrap();
     script.fail(true);
     guard.detach().await.unwrap_err();

@@ -6,11 +6,11 @@
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
-    Place, Session, SessionStore,
-    cleanup::What,
-    client::{Inner, Room, TRIES_MAX, all_of},
+    Position, Session, SessionStore,
+    cleanup::Target,
+    client::{Client, SlotOf, TRIES_MAX, all_of},
     lease::SessionLease,
-    live::Live,
+    live::LiveSession,
     moves::take,
     store::EntryOf,
 };
@@ -22,9 +22,9 @@ use crate::{
 };
 
 /// How often a waiter checks its position, in case a notification was lost.
-const LOOK_AGAIN: Duration = Duration::from_secs(20);
+const RECHECK: Duration = Duration::from_secs(20);
 /// The TTL of a waiter's session, if the store grants it. A short pause of a process or store costs no position.
-pub(crate) const WAITING: Duration = Duration::from_secs(6);
+pub(crate) const WAITER_TTL: Duration = Duration::from_secs(6);
 /// How long a waiter stays in the session in which it has asked.
 const MOMENT: Duration = Duration::from_millis(100);
 /// The pause between checks while the store cannot be reached.
@@ -46,7 +46,7 @@ pub(super) enum Entered<S: SessionStore> {
 }
 
 /// The result of one step of waiting.
-enum Turn<S: SessionStore> {
+enum Step<S: SessionStore> {
     First(EntryOf<S>),
     /// Perhaps it has moved up.
     Behind(EntryOf<S>),
@@ -55,7 +55,7 @@ enum Turn<S: SessionStore> {
 
 /// The result of moving an entry to another session.
 enum Moved<S: SessionStore> {
-    To(Room<S>),
+    To(SlotOf<S>),
     /// The entry stays where it was, for example because the store is full.
     Not,
     /// The entry has gone, or its session is unknown.
@@ -64,30 +64,30 @@ enum Moved<S: SessionStore> {
 
 impl<S: SessionStore> Moved<S> {
     /// The entry's slot after the move.
-    fn from(self, before: Room<S>) -> Option<Room<S>> {
+    fn from(self, before: SlotOf<S>) -> Option<SlotOf<S>> {
         match self {
-            Self::To(room) => Some(room),
+            Self::To(slot) => Some(slot),
             Self::Not => Some(before),
             Self::Gone => None,
         }
     }
 }
 
-impl<S: SessionStore> Inner<S> {
+impl<S: SessionStore> Client<S> {
     pub(super) async fn enter(
         self: &Arc<Self>,
-        live: &Room<S>,
+        live: &SlotOf<S>,
         request: &Request,
     ) -> Result<Entered<S>> {
         // In one round trip.
-        let (entered, beaten) =
-            tokio::join!(live.session.enter(request), live.beat_lately(Duration::ZERO));
-        let Some((entry, place)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
-        beaten?;
-        Ok(match place {
-            Place::First => Entered::Done(self.granted(live, request, entry).await?),
-            Place::Behind => Entered::Behind(entry),
-            Place::Gone => {
+        let (entered, heartbeat) =
+            tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
+        let Some((entry, position)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
+        heartbeat?;
+        Ok(match position {
+            Position::First => Entered::Done(self.granted(live, request, entry).await?),
+            Position::Behind => Entered::Behind(entry),
+            Position::Gone => {
                 leave(live, request, entry).await?;
                 Entered::Done(Outcome::Gone)
             }
@@ -96,11 +96,11 @@ impl<S: SessionStore> Inner<S> {
 
     async fn granted(
         self: &Arc<Self>,
-        live: &Room<S>,
+        live: &SlotOf<S>,
         request: &Request,
         entry: EntryOf<S>,
     ) -> Result<Outcome<S>> {
-        let counted_from = live.beat_lately(Duration::ZERO).await?;
+        let counted_from = live.recent_heartbeat(Duration::ZERO).await?;
         if live.has_ended() {
             return Ok(Outcome::Gone);
         }
@@ -112,7 +112,7 @@ impl<S: SessionStore> Inner<S> {
     /// Waits until the entry is first or has gone, or the request ends.
     pub(super) async fn wait(
         self: &Arc<Self>,
-        live: Room<S>,
+        live: SlotOf<S>,
         request: &Request,
         entry: EntryOf<S>,
     ) -> Result<Outcome<S>> {
@@ -121,7 +121,7 @@ impl<S: SessionStore> Inner<S> {
             Some(Entered::Behind(entry)) => {
                 let made_in = Arc::downgrade(&live.session());
                 let outcome = self.wait_on(live, request, entry).await;
-                self.doubt_moves(request, &made_in);
+                self.mark_moved(request, &made_in);
                 outcome
             }
             Some(Entered::Done(outcome)) => Ok(outcome),
@@ -132,39 +132,42 @@ impl<S: SessionStore> Inner<S> {
     /// Waits in a short session, as soon as there is one.
     async fn wait_on(
         self: &Arc<Self>,
-        mut at: Room<S>,
+        mut at: SlotOf<S>,
         request: &Request,
         mut entry: EntryOf<S>,
     ) -> Result<Outcome<S>> {
         let mut entry = loop {
-            let moving = Box::pin(self.leave_home(&at, request, &mut entry));
-            let moved = staying(&at, request, moving).await?;
-            let Some(room) = moved.from(at) else { return Ok(Outcome::Gone) };
-            at = room;
-            match self.in_session(&at, request, Box::pin(self.turn(&at, request, entry))).await? {
-                Some(Turn::First(first)) => break first,
-                Some(Turn::Behind(behind)) => entry = behind,
-                Some(Turn::Never(outcome)) => return Ok(outcome),
+            let moving = Box::pin(self.move_to_short_session(&at, request, &mut entry));
+            let moved = keep_alive_during(&at, request, moving).await?;
+            let Some(slot) = moved.from(at) else { return Ok(Outcome::Gone) };
+            at = slot;
+            match self
+                .in_session(&at, request, Box::pin(self.wait_step(&at, request, entry)))
+                .await?
+            {
+                Some(Step::First(first)) => break first,
+                Some(Step::Behind(behind)) => entry = behind,
+                Some(Step::Never(outcome)) => return Ok(outcome),
                 None => return Ok(Outcome::Gone),
             }
         };
-        let moving = Box::pin(self.take_home(&at, request, &mut entry));
-        let moved = staying(&at, request, moving).await?;
-        let Some(home) = moved.from(at) else { return Ok(Outcome::Gone) };
-        let granted = Box::pin(self.granted(&home, request, entry));
-        Ok(self.in_session(&home, request, granted).await?.unwrap_or(Outcome::Gone))
+        let moving = Box::pin(self.move_to_full_session(&at, request, &mut entry));
+        let moved = keep_alive_during(&at, request, moving).await?;
+        let Some(full) = moved.from(at) else { return Ok(Outcome::Gone) };
+        let granted = Box::pin(self.granted(&full, request, entry));
+        Ok(self.in_session(&full, request, granted).await?.unwrap_or(Outcome::Gone))
     }
 
     /// Where locks are held for moments, no entry needs to move.
     async fn wait_a_moment(
         self: &Arc<Self>,
-        live: &Room<S>,
+        live: &SlotOf<S>,
         request: &Request,
         mut entry: EntryOf<S>,
     ) -> Result<Entered<S>> {
-        let news = clock::within(MOMENT, next_place(live, &mut entry));
+        let news = clock::within(MOMENT, next_position(live, &mut entry));
         match request.while_waiting(news).await {
-            Some(Ok(Ok(Place::First))) => {
+            Some(Ok(Ok(Position::First))) => {
                 self.granted(live, request, entry).await.map(Entered::Done)
             }
             // The next step finds any other result again.
@@ -173,23 +176,24 @@ impl<S: SessionStore> Inner<S> {
     }
 
     /// Moves the entry to a short session, unless there is none or the request ends.
-    async fn leave_home(
+    async fn move_to_short_session(
         &self,
-        home: &Room<S>,
+        full: &SlotOf<S>,
         request: &Request,
         entry: &mut EntryOf<S>,
     ) -> Result<Moved<S>> {
-        let Some(ttl) = Ttl::try_from(WAITING).ok().filter(|ttl| *ttl < home.session.ttl()) else {
+        let Some(ttl) = Ttl::try_from(WAITER_TTL).ok().filter(|ttl| *ttl < full.session.ttl())
+        else {
             return Ok(Moved::Not);
         };
         let short = request.while_waiting(async {
             // The permit comes first: the session gets no heartbeats until an entry is in it.
-            let turn = self.moving.acquire().await;
-            self.session(ttl).await.map(|short| (turn, short))
+            let permit = self.moving.acquire().await;
+            self.session(ttl).await.map(|short| (permit, short))
         });
         match short.await {
-            Some(Ok((_turn, short))) if short.session.ttl() < home.session.ttl() => {
-                self.move_entry((home, self.room(&short, request)), request, entry).await
+            Some(Ok((_permit, short))) if short.session.ttl() < full.session.ttl() => {
+                self.move_entry((full, self.slot(&short, request)), request, entry).await
             }
             _ => Ok(Moved::Not),
         }
@@ -198,20 +202,22 @@ impl<S: SessionStore> Inner<S> {
     /// The entry keeps its position.
     async fn move_entry(
         &self,
-        (from, to): (&Room<S>, Room<S>),
+        (from, to): (&SlotOf<S>, SlotOf<S>),
         request: &Request,
         entry: &mut EntryOf<S>,
     ) -> Result<Moved<S>> {
-        let there = to.left(all_of(request), Instant::now());
+        let there = to.removal_guard(all_of(request), Instant::now());
         let taken = take(&to, entry).await.map(|taken| taken.is_some());
         let has_moved = match taken {
             Ok(taken) => taken,
             // Perhaps only the answer got lost.
             Err(_) => is_in(&to, entry).await,
         };
-        let is_here =
-            !has_moved && taken.is_err() && is_void(&to, request).await && is_in(from, entry).await;
-        there.settle();
+        let is_here = !has_moved
+            && taken.is_err()
+            && has_no_entry(&to, request).await
+            && is_in(from, entry).await;
+        there.disarm();
         if has_moved {
             return Ok(Moved::To(to));
         }
@@ -221,41 +227,41 @@ impl<S: SessionStore> Inner<S> {
         if is_here {
             return Ok(Moved::Not);
         }
-        self.doubt(from.session(), request);
-        self.doubt(to.session(), request);
+        self.mark_uncertain(from.session(), request);
+        self.mark_uncertain(to.session(), request);
         match taken {
             Err(error) if !to.has_ended() => Err(error),
             _ => Ok(Moved::Gone),
         }
     }
 
-    async fn turn(
+    async fn wait_step(
         &self,
-        live: &Room<S>,
+        live: &SlotOf<S>,
         request: &Request,
         mut entry: EntryOf<S>,
-    ) -> Result<Turn<S>> {
+    ) -> Result<Step<S>> {
         let is_short = live.session.ttl() < request.ttl();
-        match request.while_waiting(next_place(live, &mut entry)).await {
-            Some(Ok(Place::First)) => Ok(Turn::First(entry)),
-            Some(Ok(Place::Behind)) => Ok(Turn::Behind(entry)),
-            Some(Ok(Place::Gone)) => {
-                leave(live, request, entry).await.map(|()| Turn::Never(Outcome::Gone))
+        match request.while_waiting(next_position(live, &mut entry)).await {
+            Some(Ok(Position::First)) => Ok(Step::First(entry)),
+            Some(Ok(Position::Behind)) => Ok(Step::Behind(entry)),
+            Some(Ok(Position::Gone)) => {
+                leave(live, request, entry).await.map(|()| Step::Never(Outcome::Gone))
             }
             // The entry keeps its position while the short session lives.
             Some(Err(error)) if is_short && error.kind().may_pass() && !live.has_ended() => {
                 request.while_waiting(clock::sleep(rng::jitter(PAUSE))).await;
-                Ok(Turn::Behind(entry))
+                Ok(Step::Behind(entry))
             }
             Some(Err(error)) => Err(error),
-            None => leave(live, request, entry).await.map(|()| Turn::Never(Outcome::Refused)),
+            None => leave(live, request, entry).await.map(|()| Step::Never(Outcome::Refused)),
         }
     }
 
     /// Moves the entry to a session with the lock's TTL. If there is none, the lock is held in the short session.
-    async fn take_home(
+    async fn move_to_full_session(
         &self,
-        short: &Room<S>,
+        short: &SlotOf<S>,
         request: &Request,
         entry: &mut EntryOf<S>,
     ) -> Result<Moved<S>> {
@@ -263,22 +269,22 @@ impl<S: SessionStore> Inner<S> {
             return Ok(Moved::Not);
         }
         for _ in 0..TRIES_MAX {
-            let _turn = self.moving.acquire().await;
+            let _permit = self.moving.acquire().await;
             if short.has_ended() {
                 break;
             }
-            let home = match self.session(request.ttl()).await {
-                Ok(home) if home.session.ttl() > short.session.ttl() => home,
+            let full = match self.session(request.ttl()).await {
+                Ok(full) if full.session.ttl() > short.session.ttl() => full,
                 Err(error) if !error.kind().may_pass() => {
-                    self.doubt(short.session(), request);
+                    self.mark_uncertain(short.session(), request);
                     return Err(error);
                 }
                 _ => break,
             };
-            let to = self.room(&home, request);
+            let to = self.slot(&full, request);
             match self.move_entry((short, to), request, entry).await? {
                 // The target session has expired unused.
-                Moved::Not if home.has_ended() => {}
+                Moved::Not if full.has_ended() => {}
                 moved => return Ok(moved),
             }
         }
@@ -287,46 +293,53 @@ impl<S: SessionStore> Inner<S> {
 }
 
 /// Keeps this session alive while an entry moves out of it. If this future is dropped, the entry is removed.
-async fn staying<S: Session, T>(
-    live: &Live<S>,
+async fn keep_alive_during<S: Session, T>(
+    live: &LiveSession<S>,
     request: &Request,
     mut moving: Pin<Box<impl Future<Output = T>>>,
 ) -> T {
-    let left = live.left(all_of(request), Instant::now());
+    let guard = live.removal_guard(all_of(request), Instant::now());
     let moved = tokio::select! {
         biased;
         moved = &mut moving => moved,
         () = live.keep_alive() => moving.await,
     };
-    left.settle();
+    guard.disarm();
     moved
 }
 
-async fn is_in<S: Session>(live: &Live<S>, entry: &mut S::Entry) -> bool {
-    live.session.look(entry).await.is_ok_and(|place| place != Place::Gone)
+async fn is_in<S: Session>(live: &LiveSession<S>, entry: &mut S::Entry) -> bool {
+    live.session.look(entry).await.is_ok_and(|position| position != Position::Gone)
 }
 
 /// Whether the request has no entry in the session, and can no longer get one.
-async fn is_void<S: Session>(live: &Live<S>, request: &Request) -> bool {
+async fn has_no_entry<S: Session>(live: &LiveSession<S>, request: &Request) -> bool {
     match live.session.withdraw(request.name(), request.owner()).await {
         Ok(was_there) => !was_there,
         Err(error) => error.kind() == ErrorKind::Lost,
     }
 }
 
-async fn leave<S: Session>(live: &Live<S>, request: &Request, entry: S::Entry) -> Result<()> {
-    live.remove(What::Entry(request.owner(), entry)).await.map(drop)
+async fn leave<S: Session>(
+    live: &LiveSession<S>,
+    request: &Request,
+    entry: S::Entry,
+) -> Result<()> {
+    live.remove(Target::Entry(request.owner(), entry)).await.map(drop)
 }
 
 /// The entry's position after the next notification or periodic check. Sends heartbeats meanwhile.
-async fn next_place<S: Session>(live: &Live<S>, entry: &mut S::Entry) -> Result<Place> {
-    let news = clock::within(LOOK_AGAIN + rng::jitter(LOOK_AGAIN / 4), live.session.news(entry));
-    let place = tokio::select! {
-        place = news => place,
-        () = live.keep_alive() => return Ok(Place::Gone),
+async fn next_position<S: Session>(
+    live: &LiveSession<S>,
+    entry: &mut S::Entry,
+) -> Result<Position> {
+    let news = clock::within(RECHECK + rng::jitter(RECHECK / 4), live.session.news(entry));
+    let position = tokio::select! {
+        position = news => position,
+        () = live.keep_alive() => return Ok(Position::Gone),
     };
-    match place {
-        Ok(place) => place,
+    match position {
+        Ok(position) => position,
         Err(clock::Elapsed) => live.session.look(entry).await,
     }
 }

@@ -27,12 +27,12 @@ pub(crate) struct Tables {
     /// Whether the batch is one step, which then needs no savepoint.
     pub(super) alone: bool,
     /// Applied once the batch is committed.
-    pub(super) news: News,
+    pub(super) effects: Effects,
 }
 
 /// The effects of a batch outside the tables.
 #[derive(Debug, Default)]
-pub(crate) struct News {
+pub(crate) struct Effects {
     /// The waiters to wake.
     pub(crate) wakes: Vec<Wake>,
     /// Processes that were found to be gone: their sockets go too.
@@ -62,7 +62,7 @@ impl Tables {
 
     /// Undoes the batch. Where SQLite has rolled back on its own, there is nothing left to do.
     pub(crate) fn roll_back(&mut self) {
-        self.news = News::default();
+        self.effects = Effects::default();
         if self.is_in_batch()
             && let Err(error) = self.run("ROLLBACK")
         {
@@ -75,12 +75,12 @@ impl Tables {
         if self.alone {
             return step(self).inspect_err(|_| self.roll_back());
         }
-        let before = (self.news.wakes.len(), self.news.gone.len());
+        let before = (self.effects.wakes.len(), self.effects.gone.len());
         self.run("SAVEPOINT step")?;
         let result = step(self);
         if result.is_err() {
-            self.news.wakes.truncate(before.0);
-            self.news.gone.truncate(before.1);
+            self.effects.wakes.truncate(before.0);
+            self.effects.gone.truncate(before.1);
             self.undo_step()?;
         }
         if self.is_in_batch() {
@@ -109,8 +109,8 @@ impl Tables {
         result
     }
 
-    pub(crate) fn take_news(&mut self) -> News {
-        std::mem::take(&mut self.news)
+    pub(crate) fn take_effects(&mut self) -> Effects {
+        std::mem::take(&mut self.effects)
     }
 
     pub(super) fn execute(&self, text: &str, values: impl Params) -> Outcome<()> {

@@ -6,8 +6,8 @@ use rusqlite::{OptionalExtension, params};
 
 use super::{
     Tables,
-    record::{Held, Record, signed, unsigned},
-    waiters::Standing,
+    record::{Conflict, Record, signed, unsigned},
+    waiters::Peer,
 };
 use crate::{
     HolderInfo, LockName, OwnerId,
@@ -20,14 +20,14 @@ use crate::{
 
 /// The parameters of an acquire.
 #[derive(Clone, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct Acquire {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
     pub(crate) ttl_ns: u64,
     pub(crate) identity: Arc<str>,
     pub(crate) proof: Option<Arc<str>>,
     /// The waiting process, if the request waits.
-    pub(crate) line: Option<Standing>,
+    pub(crate) queued: Option<Peer>,
 }
 
 /// A granted lease.
@@ -40,7 +40,7 @@ pub(crate) struct Granted {
 
 /// The result of a release or break that names the end that it has read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Parting<T> {
+pub(crate) enum Ended<T> {
     Done(T),
     /// The lease was renewed since, and now has this end.
     Renewed(u64),
@@ -57,28 +57,28 @@ impl Granted {
 }
 
 impl Tables {
-    /// Grants to the owner that has it already, or to the first in line if it is free.
-    pub(crate) fn acquire(&mut self, ask: &Ask) -> Outcome<Result<Granted, Held>> {
+    /// Grants to the current holder again, or to the first waiter if the lock is free.
+    pub(crate) fn acquire(&mut self, ask: &Acquire) -> Outcome<Result<Granted, Conflict>> {
         let now = self.now;
         if let Some(record) = self.live(&ask.name, now)? {
             if let Some(granted) = self.lengthen(&ask.name, ask.owner, ask.ttl_ns)? {
                 return Ok(Ok(granted));
             }
-            self.stand_in_line(ask, now)?;
+            self.enqueue(ask, now)?;
             return Ok(Err(record.held(now)));
         }
-        let line = self.line(&ask.name)?;
-        let is_in_line = line.iter().any(|waiter| waiter.owner == ask.owner);
-        match self.first_of(line, now)? {
+        let queued = self.queue(&ask.name)?;
+        let is_queued = queued.iter().any(|waiter| waiter.owner == ask.owner);
+        match self.first_of(queued, now)? {
             Some(first) if first.owner != ask.owner => {
-                self.stand_in_line(ask, now)?;
+                self.enqueue(ask, now)?;
                 let holder = HolderInfo::new(ask.name.clone(), &first.owner);
-                self.call(&ask.name, &first);
-                Ok(Err(Held { holder, proof: None }))
+                self.wake(&ask.name, &first);
+                Ok(Err(Conflict { holder, proof: None }))
             }
             _ => {
                 let granted = self.grant(ask, now)?;
-                if is_in_line {
+                if is_queued {
                     self.execute(sql!("leave"), [ask.owner.as_bytes()])?;
                 }
                 Ok(Ok(granted))
@@ -86,7 +86,7 @@ impl Tables {
         }
     }
 
-    fn grant(&mut self, ask: &Ask, now: u64) -> Outcome<Granted> {
+    fn grant(&mut self, ask: &Acquire, now: u64) -> Outcome<Granted> {
         let token = self.take_token()?;
         let ends = now.saturating_add(ask.ttl_ns);
         let row = params![
@@ -187,14 +187,14 @@ impl Tables {
         name: &LockName,
         owner: OwnerId,
         seen: Option<u64>,
-    ) -> Outcome<Parting<()>> {
+    ) -> Outcome<Ended<()>> {
         let now = self.now;
         let Some(ends) = self.end(name, owner, seen)? else {
-            let standing = self.live(name, now)?.filter(|record| record.owner == owner);
-            return Ok(standing.map_or(Parting::Gone, |record| Parting::Renewed(record.expires_at)));
+            let process_info = self.live(name, now)?.filter(|record| record.owner == owner);
+            return Ok(process_info.map_or(Ended::Gone, |record| Ended::Renewed(record.expires_at)));
         };
-        self.call_first(name, now)?;
-        Ok(if ends > now { Parting::Done(()) } else { Parting::Gone })
+        self.wake_first(name, now)?;
+        Ok(if ends > now { Ended::Done(()) } else { Ended::Gone })
     }
 
     /// Removes the owner's lease, and says when it would have ended. None: it has none with the end that was seen.
@@ -212,7 +212,7 @@ impl Tables {
     /// Removes a waiter from its queue, and wakes the next one if the lock is free.
     pub(crate) fn leave(&mut self, name: &LockName, owner: OwnerId) -> Outcome<()> {
         let left = self.statement(sql!("leave"))?.execute([owner.as_bytes()])?;
-        if left > 0 { self.call_next(name, self.now) } else { Ok(()) }
+        if left > 0 { self.wake_next(name, self.now) } else { Ok(()) }
     }
 
     pub(crate) fn holder(&self, name: &LockName) -> Outcome<Option<HolderInfo>> {
@@ -233,7 +233,7 @@ impl Tables {
     }
 
     /// The token and the end of the current grant.
-    pub(crate) fn look(&self, name: &LockName) -> Outcome<Option<(i64, u64)>> {
+    pub(crate) fn current_grant(&self, name: &LockName) -> Outcome<Option<(i64, u64)>> {
         Ok(self.live(name, self.now)?.map(|record| (record.token, record.expires_at)))
     }
 
@@ -243,22 +243,22 @@ impl Tables {
         name: &LockName,
         (token, seen): (i64, u64),
         when: Break,
-    ) -> Outcome<Parting<HolderInfo>> {
+    ) -> Outcome<Ended<HolderInfo>> {
         let now = self.now;
         let Some(record) = self.live(name, now)?.filter(|record| record.token == token) else {
-            return Ok(Parting::Gone);
+            return Ok(Ended::Gone);
         };
         if record.expires_at != seen {
-            return Ok(Parting::Renewed(record.expires_at));
+            return Ok(Ended::Renewed(record.expires_at));
         }
         match when {
             Break::AtExpiry => self.execute(sql!("break"), [name.as_str()])?,
             Break::Now => {
                 self.execute(sql!("free"), [name.as_str()])?;
-                self.call_next(name, now)?;
+                self.wake_next(name, now)?;
             }
         }
-        Ok(Parting::Done(HolderInfo { broken: true, ..record.held(now).holder }))
+        Ok(Ended::Done(HolderInfo { broken: true, ..record.held(now).holder }))
     }
 
     /// Removes leases that have ended and processes that are gone.
@@ -268,7 +268,7 @@ impl Tables {
             self.records()?.into_iter().filter(|record| self.has_ended(record, now)).collect();
         for record in &ended {
             self.statement(sql!("free"))?.execute([record.name.as_str()])?;
-            self.call_next(&record.name, now)?;
+            self.wake_next(&record.name, now)?;
         }
         let gone = self.gone_peers()?;
         for peer in &gone {
@@ -291,7 +291,7 @@ impl Tables {
     pub(super) fn live(&self, name: &LockName, now: u64) -> Outcome<Option<Record>> {
         let found = self.record(name)?.filter(|record| !self.has_ended(record, now));
         match found {
-            Some(record) if record.counts_from > now => self.count_anew(record, now).map(Some),
+            Some(record) if record.counts_from > now => self.restart_ttl(record, now).map(Some),
             found => Ok(found),
         }
     }
@@ -305,12 +305,12 @@ impl Tables {
     fn has_ended(&self, record: &Record, now: u64) -> bool {
         let gone = |proof: &Proof| proof.all_gone(&self.machine);
         record.expires_at <= now
-            || record.is_of_another_life(now)
+            || record.is_from_another_boot(now)
             || record.proof.as_ref().is_some_and(gone)
     }
 
     /// Restarts a TTL that begins in the future, after a reboot or a restored snapshot.
-    fn count_anew(&self, record: Record, now: u64) -> Outcome<Record> {
+    fn restart_ttl(&self, record: Record, now: u64) -> Outcome<Record> {
         let record = record.counted_from(now);
         let row = params![record.name.as_str(), signed(record.expires_at), signed(now)];
         self.execute(sql!("count_anew"), row)?;
@@ -318,17 +318,17 @@ impl Tables {
     }
 
     /// For a clock that cannot be compared with the one before.
-    pub(super) fn count_all_anew(&self) -> Outcome<()> {
+    pub(super) fn restart_all_ttls(&self) -> Outcome<()> {
         let now = self.now;
-        self.records()?.into_iter().try_for_each(|record| self.count_anew(record, now).map(drop))
+        self.records()?.into_iter().try_for_each(|record| self.restart_ttl(record, now).map(drop))
     }
 
-    fn stand_in_line(&self, ask: &Ask, now: u64) -> Outcome<()> {
-        let Some(standing) = &ask.line else {
+    fn enqueue(&self, ask: &Acquire, now: u64) -> Outcome<()> {
+        let Some(process_info) = &ask.queued else {
             return Ok(());
         };
-        self.stir(standing, now)?;
-        let row = params![ask.name.as_str(), ask.owner.as_bytes(), standing.peer.as_bytes()];
+        self.heartbeat(process_info, now)?;
+        let row = params![ask.name.as_str(), ask.owner.as_bytes(), process_info.peer.as_bytes()];
         self.statement(sql!("join"))?.execute(row)?;
         Ok(())
     }

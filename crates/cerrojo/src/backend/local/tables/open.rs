@@ -2,7 +2,7 @@
 
 use rusqlite::{Connection, config::DbConfig, params};
 
-use super::{Tables, batch::News, record::signed, tokens};
+use super::{Tables, batch::Effects, record::signed, tokens};
 use crate::{
     StoreId,
     backend::local::{
@@ -15,7 +15,7 @@ use crate::{
 /// A longer write-ahead log is checkpointed on opening, because the first process to open it must read all of it.
 const LOG_LONG_BYTES: u64 = 256 * 1_024;
 /// "CERR": marks the file as ours.
-const APPLICATION_ID: i64 = 0x4345_5252;
+pub(super) const APPLICATION_ID: i64 = 0x4345_5252;
 const SCHEMA: i64 = 1;
 /// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
 const ADDED: [(&str, &str, &str); 2] = [
@@ -38,14 +38,14 @@ impl Tables {
             tokens_low: true,
             suspended: None,
             alone: false,
-            news: News::default(),
+            effects: Effects::default(),
         };
         tables.check_schema()?;
         tables.configure()?;
         if tables.pragma("user_version")? == 0 {
-            tables.synced(|tables| tables.found())?;
+            tables.synced(|tables| tables.create())?;
         }
-        tables.recognise()?;
+        tables.read_store()?;
         tables.reserve_if_low()?;
         Ok(tables)
     }
@@ -70,13 +70,13 @@ impl Tables {
         Ok(self.db.query_row(count, [], |row| row.get(0))?)
     }
 
-    fn pragma(&self, name: &str) -> Outcome<i64> {
+    pub(super) fn pragma(&self, name: &str) -> Outcome<i64> {
         Ok(self.db.pragma_query_value(None, name, |row| row.get(0))?)
     }
 
     fn configure(&self) -> Outcome<()> {
         self.db.set_prepared_statement_cache_capacity(64);
-        // Else SQLite plans a statement anew for each value that is bound to it, which takes longer than the statement itself.
+        // Otherwise SQLite replans a statement for each bound value, which takes longer than running it.
         self.db.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
         // Records are small, and the write-ahead log takes whole pages. Only a new file takes the size.
         self.db.pragma_update(None, "page_size", 1_024)?;
@@ -93,7 +93,7 @@ impl Tables {
     }
 
     /// Checkpoints a long write-ahead log. A concurrent reader prevents that; the next process tries again.
-    pub(crate) fn work_off_log(&self, log_bytes: u64) -> Outcome<()> {
+    pub(crate) fn checkpoint_long_log(&self, log_bytes: u64) -> Outcome<()> {
         if log_bytes > LOG_LONG_BYTES {
             self.db.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(()))?;
         }
@@ -101,7 +101,7 @@ impl Tables {
     }
 
     /// Reads the store's id and state, and records a new boot.
-    fn recognise(&mut self) -> Outcome<()> {
+    fn read_store(&mut self) -> Outcome<()> {
         let (store_id, boot_id, time_ns, left) = self.db.query_row(sql!("store"), [], |row| {
             let boot_id: String = row.get(1)?;
             Ok((row.get(0)?, boot_id, row.get::<_, i64>(2)?, row.get::<_, i64>(3)?))
@@ -113,12 +113,12 @@ impl Tables {
         if same_boot && !same_clock {
             return Err(LocalError::TimeNamespace);
         }
-        self.complete()?;
+        self.upgrade()?;
         if same_boot { Ok(()) } else { self.note_boot(same_clock) }
     }
 
     /// Upgrades a store of the first release.
-    fn complete(&mut self) -> Outcome<()> {
+    fn upgrade(&mut self) -> Outcome<()> {
         for (what, there, add) in ADDED {
             let is_there: bool = self.db.query_row(there, [what], |row| row.get(0))?;
             if !is_there {
@@ -128,11 +128,11 @@ impl Tables {
             }
         }
         self.run("BEGIN IMMEDIATE")?;
-        let looked = self.look_for_suspends();
+        let looked = self.check_suspends();
         looked.and_then(|()| self.commit()).inspect_err(|_| self.roll_back())
     }
 
-    fn found(&self) -> Outcome<()> {
+    fn create(&self) -> Outcome<()> {
         self.db.execute_batch(sql!("schema"))?;
         let id = StoreId::random();
         let machine = &self.machine;
@@ -150,7 +150,7 @@ impl Tables {
         self.tokens_low = true;
         self.synced(|tables| {
             if !same_clock {
-                tables.count_all_anew()?;
+                tables.restart_all_ttls()?;
             }
             tables.forget_silent()?;
             let machine = &tables.machine;

@@ -51,7 +51,7 @@ impl Record {
 
     /// Whether the grant lies in the future: it is from an earlier boot, or the machine was set back. Its holder is not
     /// running.
-    pub(super) fn is_of_another_life(&self, now: u64) -> bool {
+    pub(super) fn is_from_another_boot(&self, now: u64) -> bool {
         self.granted_at > now
     }
 
@@ -62,7 +62,7 @@ impl Record {
         Self { granted_at, expires_at: now.saturating_add(ttl_ns), counts_from: now, ..self }
     }
 
-    pub(super) fn held(self, now: u64) -> Held {
+    pub(super) fn held(self, now: u64) -> Conflict {
         let mut holder = HolderInfo::new(self.name, &self.owner);
         let ends_in = self.expires_at.saturating_sub(now.max(self.counts_from));
         let now = Instant::from_nanos(now);
@@ -71,7 +71,7 @@ impl Record {
         holder.held_for = Some(now.since(Instant::from_nanos(self.granted_at)));
         holder.ends_in = Some(Duration::from_nanos(ends_in));
         holder.broken = self.broken;
-        Held { holder, proof: self.proof }
+        Conflict { holder, proof: self.proof }
     }
 }
 
@@ -122,7 +122,7 @@ pub(super) fn unsigned(number: i64) -> u64 {
 
 /// Why an acquire was refused.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
+pub(crate) struct Conflict {
     pub(crate) holder: HolderInfo,
     /// The processes whose end frees the lock early.
     pub(crate) proof: Option<Proof>,

@@ -18,23 +18,23 @@ impl Tables {
     /// Sets one time for the whole batch, so that a suspend between two steps cannot end a lease.
     pub(super) fn read_clock(&mut self) -> Outcome<()> {
         self.now = now();
-        while self.put_off_by_suspends()? {
+        while self.extend_after_suspend()? {
             self.now = now();
         }
         Ok(())
     }
 
     /// Extends all leases after a suspend; the first process to notice does it. False: there was no suspend.
-    fn put_off_by_suspends(&mut self) -> Outcome<bool> {
+    fn extend_after_suspend(&mut self) -> Outcome<bool> {
         let has_slept = self.suspended.is_some_and(|then| !clock::suspended_since(then).is_zero());
         if has_slept {
-            self.look_for_suspends()?;
+            self.check_suspends()?;
         }
         Ok(has_slept)
     }
 
     /// Compares the suspend time with the tables. The caller has begun a transaction.
-    pub(super) fn look_for_suspends(&mut self) -> Outcome<()> {
+    pub(super) fn check_suspends(&mut self) -> Outcome<()> {
         let noted: Option<i64> =
             self.statement(sql!("suspended"))?.query_row([], |row| row.get(0))?;
         let noted = noted.map(unsigned).map(Duration::from_nanos);
@@ -42,18 +42,18 @@ impl Tables {
         let since = noted.map(|noted| suspended.saturating_sub(noted));
         let since = since.filter(|since| *since > SLACK).unwrap_or_default();
         if !since.is_zero() {
-            self.put_off(since)?;
+            self.extend_all(since)?;
         }
         // Less than was recorded: the machine has rebooted.
-        let is_another_life = noted.is_none_or(|noted| suspended + SLACK < noted);
-        if is_another_life || !since.is_zero() {
+        let has_rebooted = noted.is_none_or(|noted| suspended + SLACK < noted);
+        if has_rebooted || !since.is_zero() {
             self.execute(sql!("note_suspended"), [nanos(suspended)])?;
         }
         self.suspended = Some(suspended);
         Ok(())
     }
 
-    fn put_off(&self, since: Duration) -> Outcome<()> {
+    fn extend_all(&self, since: Duration) -> Outcome<()> {
         // Grants from after the suspend come from an older version, and need no extension.
         self.execute(sql!("put_off_leases"), params![nanos(since), signed(now())])?;
         self.execute(sql!("put_off_peers"), [nanos(since)])

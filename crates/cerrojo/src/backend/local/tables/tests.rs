@@ -6,17 +6,13 @@ use rusqlite::{Connection, StatementStatus, params};
 use tempfile::TempDir;
 
 use super::{
+    open::APPLICATION_ID,
     record::{now, signed, unsigned},
     *,
 };
 use crate::{
-    Identity, LockName, OwnerId, Ttl,
-    backend::local::{
-        error::{LocalError, Outcome},
-        machine::Machine,
-        process::Proof,
-        sockets::PeerId,
-    },
+    Identity, LockName, OwnerId, StoreId, Ttl,
+    backend::local::{error::Outcome, machine::Machine, process::Proof, sockets::PeerId},
     spi::{BoundTo, Break},
 };
 
@@ -44,9 +40,9 @@ impl Store {
         done
     }
 
-    fn acquire(&mut self, owner: OwnerId, ttl_ns: u64) -> Result<Granted, Box<Held>> {
+    fn acquire(&mut self, owner: OwnerId, ttl_ns: u64) -> Result<Granted, Box<Conflict>> {
         let identity = write_identity(&Identity::default());
-        let ask = Ask { name: job(), owner, ttl_ns, identity, proof: None, line: None };
+        let ask = Acquire { name: job(), owner, ttl_ns, identity, proof: None, queued: None };
         self.step(|tables| tables.acquire(&ask)).map_err(Box::new)
     }
 
@@ -54,8 +50,8 @@ impl Store {
         self.step(|tables| tables.prolong(&job(), owner, ttl_ns)).unwrap().ends
     }
 
-    fn look(&mut self) -> Option<(i64, u64)> {
-        self.step(|tables| tables.look(&job()))
+    fn current_grant(&mut self) -> Option<(i64, u64)> {
+        self.step(|tables| tables.current_grant(&job()))
     }
 
     /// As if all that was written had been written by a clock that stood that much later.
@@ -65,7 +61,7 @@ impl Store {
     }
 
     fn ends_in(&mut self) -> Option<Duration> {
-        self.look().map(|(_, ends)| Duration::from_nanos(ends.saturating_sub(now())))
+        self.current_grant().map(|(_, ends)| Duration::from_nanos(ends.saturating_sub(now())))
     }
 }
 
@@ -101,9 +97,9 @@ fn a_lease_that_stands_when_a_batch_begins_stands_until_the_batch_ends() {
     while now() <= ends {
         std::hint::spin_loop();
     }
-    assert!(store.tables.look(&job()).unwrap().is_some());
+    assert!(store.tables.current_grant(&job()).unwrap().is_some());
     store.tables.commit().unwrap();
-    assert_eq!(store.look(), None);
+    assert_eq!(store.current_grant(), None);
 }
 
 #[test]
@@ -178,11 +174,11 @@ fn a_release_that_comes_after_a_renewal_says_so_and_frees_nothing() {
     let seen = store.acquire(owner, SHORT_NS).unwrap().ends;
     let ends = store.prolong(owner, LONG_NS);
     let late = store.step(|tables| tables.release(&job(), owner, Some(seen)));
-    assert_eq!(late, Parting::Renewed(ends));
-    assert!(store.look().is_some(), "freed");
+    assert_eq!(late, Ended::Renewed(ends));
+    assert!(store.current_grant().is_some(), "freed");
     let released = store.step(|tables| tables.release(&job(), owner, Some(ends)));
-    assert_eq!(released, Parting::Done(()));
-    assert_eq!(store.look(), None);
+    assert_eq!(released, Ended::Done(()));
+    assert_eq!(store.current_grant(), None);
 }
 
 #[test]
@@ -190,25 +186,25 @@ fn a_break_that_comes_after_the_next_grant_breaks_nobody() {
     for when in [Break::Now, Break::AtExpiry] {
         let (mut store, first, next) = (Store::new(), owner(), owner());
         store.acquire(first, SHORT_NS).unwrap();
-        let (token, seen) = store.look().unwrap();
+        let (token, seen) = store.current_grant().unwrap();
         let ends = store.prolong(first, LONG_NS);
         let late = store.step(|tables| tables.break_lock(&job(), (token, seen), when));
-        assert!(matches!(late, Parting::Renewed(found) if found == ends), "{late:?}");
+        assert!(matches!(late, Ended::Renewed(found) if found == ends), "{late:?}");
         store.step(|tables| tables.release(&job(), first, None));
         store.acquire(next, SHORT_NS).unwrap();
         let late = store.step(|tables| tables.break_lock(&job(), (token, ends), when));
-        assert!(matches!(late, Parting::Gone), "{late:?}");
+        assert!(matches!(late, Ended::Gone), "{late:?}");
         let holder = store.step(|tables| tables.holder(&job())).unwrap();
         assert!(!holder.broken, "{when:?}");
     }
 }
 
 #[test]
-fn a_lease_of_another_life_of_the_machine_is_free() {
+fn a_lease_from_another_boot_is_free() {
     let mut store = Store::new();
     store.acquire(owner(), SHORT_NS).unwrap();
     store.set_clock_back(DAY_NS, "granted_at = granted_at + BY, expires_at = expires_at + BY");
-    assert_eq!(store.look(), None);
+    assert_eq!(store.current_grant(), None);
     assert!(store.step(|tables| tables.list("", 10)).is_empty());
     store.acquire(owner(), SHORT_NS).unwrap();
 }
@@ -243,7 +239,7 @@ fn a_program_of_the_first_release_shortens_nothing() {
     let row = params!["job", holder.as_bytes(), signed(now()), signed(now() + SHORT_NS)];
     let text = "UPDATE lease SET expires_at = ?4 WHERE name = ?1 AND owner = ?2 AND expires_at > ?3 AND broken = 0";
     assert_eq!(store.tables.db.execute(text, row).unwrap(), 1);
-    let (_, ends) = store.look().unwrap();
+    let (_, ends) = store.current_grant().unwrap();
     assert!(ends > promised, "{ends} after {promised}");
 }
 
@@ -267,20 +263,21 @@ fn a_store_of_the_first_release_keeps_its_leases_and_goes_on_above_its_tokens() 
     assert_eq!(tables.store_id(), StoreId::from_bytes([7; 16]));
     assert_eq!(tables.pragma("user_version").unwrap(), 1, "older programs must be able to open it");
     let mut store = Store { tables, _folder: folder };
-    assert_eq!(store.look().map(|(token, _)| token), Some(7));
+    assert_eq!(store.current_grant().map(|(token, _)| token), Some(7));
     assert!(store.acquire(owner(), SHORT_NS).is_err(), "taken from its holder");
     store.prolong(holder, LONG_NS);
     let released = store.step(|tables| tables.release(&job(), holder, None));
-    assert_eq!(released, Parting::Done(()));
+    assert_eq!(released, Ended::Done(()));
 }
 
 #[test]
-fn a_waiter_of_another_life_of_the_machine_holds_up_nobody() {
+fn a_waiter_from_another_boot_delays_nobody() {
     let (mut store, holder) = (Store::new(), owner());
     store.acquire(holder, SHORT_NS).unwrap();
-    let line = Some(Standing { peer: PeerId::from_bytes([1; 16]), proof: None });
+    let queued = Some(Peer { peer: PeerId::from_bytes([1; 16]), proof: None });
     let identity = write_identity(&Identity::default());
-    let ask = Ask { name: job(), owner: owner(), ttl_ns: SHORT_NS, identity, proof: None, line };
+    let ask =
+        Acquire { name: job(), owner: owner(), ttl_ns: SHORT_NS, identity, proof: None, queued };
     assert!(store.step(|tables| tables.acquire(&ask)).is_err());
     store.step(|tables| tables.release(&job(), holder, None));
     assert!(store.acquire(holder, SHORT_NS).is_err(), "a living waiter is next");

@@ -19,17 +19,17 @@ use crate::{
 };
 
 /// How long a heartbeat is valid. A stopped process at the head of a queue delays the others for so long.
-const PEER_LIVES: Duration = Duration::from_secs(2);
+const HEARTBEAT_TTL: Duration = Duration::from_secs(2);
 
 /// A process with waiters.
 #[derive(Clone, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct Peer {
     pub(crate) peer: PeerId,
     pub(crate) proof: Option<Arc<str>>,
 }
 
 /// One row of a queue.
-pub(super) struct InLine {
+pub(super) struct QueueRow {
     pub(super) owner: OwnerId,
     peer: PeerId,
     alive_until: u64,
@@ -47,20 +47,24 @@ pub(crate) struct Waiting {
 }
 
 impl Tables {
-    /// A sign of life of a process with waiters.
-    pub(super) fn stir(&self, standing: &Standing, now: u64) -> Outcome<()> {
-        let alive_until = Instant::from_nanos(now) + PEER_LIVES;
-        let row = params![standing.peer.as_bytes(), standing.proof, signed(alive_until.as_nanos())];
+    /// Records the heartbeat of a process with waiters.
+    pub(super) fn heartbeat(&self, process_info: &Peer, now: u64) -> Outcome<()> {
+        let alive_until = Instant::from_nanos(now) + HEARTBEAT_TTL;
+        let row = params![
+            process_info.peer.as_bytes(),
+            process_info.proof,
+            signed(alive_until.as_nanos())
+        ];
         self.statement(sql!("stir"))?.execute(row)?;
         Ok(())
     }
 
     /// Records a heartbeat, and returns the state of the process's waiters.
-    pub(crate) fn look_after(&self, standing: &Standing) -> Outcome<Vec<Waiting>> {
+    pub(crate) fn tick(&self, process_info: &Peer) -> Outcome<Vec<Waiting>> {
         let now = self.now;
-        self.stir(standing, now)?;
+        self.heartbeat(process_info, now)?;
         let mut statement = self.statement(sql!("waiting"))?;
-        let mut rows = statement.query(params![standing.peer.as_bytes(), signed(now)])?;
+        let mut rows = statement.query(params![process_info.peer.as_bytes(), signed(now)])?;
         let mut waiting = vec![];
         while let Some(row) = rows.next()? {
             let expires_at: Option<i64> = row.get(1)?;
@@ -74,29 +78,29 @@ impl Tables {
     }
 
     /// Wakes the first waiter, if the lock is free.
-    pub(super) fn call_next(&mut self, name: &LockName, now: u64) -> Outcome<()> {
-        if self.live(name, now)?.is_none() { self.call_first(name, now) } else { Ok(()) }
+    pub(super) fn wake_next(&mut self, name: &LockName, now: u64) -> Outcome<()> {
+        if self.live(name, now)?.is_none() { self.wake_first(name, now) } else { Ok(()) }
     }
 
     /// Wakes the first waiter of a free lock.
-    pub(super) fn call_first(&mut self, name: &LockName, now: u64) -> Outcome<()> {
-        let line = self.line(name)?;
-        if let Some(first) = self.first_of(line, now)? {
-            self.call(name, &first);
+    pub(super) fn wake_first(&mut self, name: &LockName, now: u64) -> Outcome<()> {
+        let queue = self.queue(name)?;
+        if let Some(first) = self.first_of(queue, now)? {
+            self.wake(name, &first);
         }
         Ok(())
     }
 
-    pub(super) fn call(&mut self, name: &LockName, first: &InLine) {
-        self.news.wakes.push(Wake { peer: first.peer, owner: first.owner, name: name.clone() });
+    pub(super) fn wake(&mut self, name: &LockName, first: &QueueRow) {
+        self.effects.wakes.push(Wake { peer: first.peer, owner: first.owner, name: name.clone() });
     }
 
     /// The first waiter whose process has a recent heartbeat. Others are skipped, and removed if they have gone.
-    pub(super) fn first_of(&mut self, line: Vec<InLine>, now: u64) -> Outcome<Option<InLine>> {
+    pub(super) fn first_of(&mut self, queue: Vec<QueueRow>, now: u64) -> Outcome<Option<QueueRow>> {
         let mut gone = vec![];
         let mut first = None;
-        for waiter in line {
-            if stirs(waiter.alive_until, now) {
+        for waiter in queue {
+            if is_alive(waiter.alive_until, now) {
                 first = Some(waiter);
                 break;
             }
@@ -105,38 +109,38 @@ impl Tables {
             }
         }
         for peer in gone {
-            self.take_out(peer)?;
+            self.remove_peer(peer)?;
         }
         Ok(first)
     }
 
-    pub(super) fn line(&self, name: &LockName) -> Outcome<Vec<InLine>> {
+    pub(super) fn queue(&self, name: &LockName) -> Outcome<Vec<QueueRow>> {
         let mut statement = self.statement(sql!("line"))?;
         let mut rows = statement.query([name.as_str()])?;
-        let mut line = vec![];
+        let mut queue = vec![];
         while let Some(row) = rows.next()? {
-            line.push(InLine {
+            queue.push(QueueRow {
                 owner: OwnerId::from_bytes(row.get(0)?),
                 peer: PeerId::from_bytes(row.get(1)?),
                 alive_until: unsigned(row.get::<_, Option<i64>>(2)?.unwrap_or(0)),
                 proof: read_proof(row.get(3)?)?,
             });
         }
-        Ok(line)
+        Ok(queue)
     }
 
     /// Removes a dead process from all queues, and wakes the waiters behind it.
     pub(crate) fn forget(&mut self, peer: PeerId) -> Outcome<()> {
-        let names = self.take_out(peer)?;
+        let names = self.remove_peer(peer)?;
         for name in names {
-            self.call_next(&read_name(&name)?, self.now)?;
+            self.wake_next(&read_name(&name)?, self.now)?;
         }
         Ok(())
     }
 
     /// Removes a process and its waiters; says for which names it waited.
-    fn take_out(&mut self, peer: PeerId) -> Outcome<Vec<String>> {
-        self.news.gone.push(peer);
+    fn remove_peer(&mut self, peer: PeerId) -> Outcome<Vec<String>> {
+        self.effects.gone.push(peer);
         self.statement(sql!("forget_peer"))?.execute([peer.as_bytes()])?;
         let mut statement = self.statement(sql!("forget_waiters"))?;
         let names = statement.query_map([peer.as_bytes()], |row| row.get(0))?;
@@ -150,8 +154,8 @@ impl Tables {
     /// Removes the processes without a recent heartbeat. One that was only stopped queues again when it continues.
     pub(super) fn forget_silent(&mut self) -> Outcome<()> {
         let now = self.now;
-        let silent = self.peers(|alive_until, _| !stirs(alive_until, now))?;
-        silent.into_iter().try_for_each(|peer| self.take_out(peer).map(drop))
+        let silent = self.peers(|alive_until, _| !is_alive(alive_until, now))?;
+        silent.into_iter().try_for_each(|peer| self.remove_peer(peer).map(drop))
     }
 
     fn peers(&self, wanted: impl Fn(u64, Option<Proof>) -> bool) -> Outcome<Vec<PeerId>> {
@@ -168,7 +172,7 @@ impl Tables {
 }
 
 /// Whether a heartbeat is valid. One that lasts too long comes from a clock that was ahead of ours.
-fn stirs(alive_until: u64, now: u64) -> bool {
+fn is_alive(alive_until: u64, now: u64) -> bool {
     let (now, alive_until) = (Instant::from_nanos(now), Instant::from_nanos(alive_until));
-    now < alive_until && alive_until <= now + PEER_LIVES
+    now < alive_until && alive_until <= now + HEARTBEAT_TTL
 }

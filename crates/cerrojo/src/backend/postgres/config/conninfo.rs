@@ -24,22 +24,22 @@ use crate::{
 };
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);
-const TORN: &str = "a part of it stands where it has no meaning: in a user or a password `@` is written %40, `/` %2F, `?` %3F, `#` %23 and `%` %25";
+const UNENCODED: &str = "a part of it stands where it has no meaning: in a user or a password `@` is written %40, `/` %2F, `?` %3F, `#` %23 and `%` %25";
 
 /// Neither URL nor value is repeated in an error: it may hold a password.
 pub(crate) fn parse(text: &str) -> Parsed<Config> {
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
-    let mut said = match is_url {
-        true => Said::by_url(text)?,
-        false => Said::by_words(words(text.strip_prefix("postgres:").unwrap_or(text))?)?,
+    let mut info = match is_url {
+        true => ConnInfo::by_url(text)?,
+        false => ConnInfo::by_words(words(text.strip_prefix("postgres:").unwrap_or(text))?)?,
     };
-    said.ask_service()?;
-    let Said { mut server, mut options } = said;
+    info.ask_service()?;
+    let ConnInfo { mut server, mut options } = info;
     let tls = tls(&mut options, server.get_ssl_negotiation() == SslNegotiation::Direct)?;
     let names = names(&mut options)?;
     let listen = listen(&mut options)?;
     let call_limit = options.call_limit(CALL_LIMIT)?;
-    settle(&mut server, tls.mode, call_limit);
+    apply_defaults(&mut server, tls.mode, call_limit);
     if tls.is_direct && server.get_ssl_mode() == SslMode::Prefer {
         return Err("`sslnegotiation=direct` needs `sslmode=require` or more".to_owned());
     }
@@ -51,7 +51,7 @@ pub(crate) fn parse(text: &str) -> Parsed<Config> {
 }
 
 /// Applies libpq's defaults, and the settings that locks need.
-fn settle(server: &mut tokio_postgres::Config, mode: Mode, call_limit: Duration) {
+fn apply_defaults(server: &mut tokio_postgres::Config, mode: Mode, call_limit: Duration) {
     if server.get_hosts().is_empty() {
         // TLS and errors need a name.
         for address in server.get_hostaddrs().to_vec() {
@@ -74,25 +74,25 @@ fn settle(server: &mut tokio_postgres::Config, mode: Mode, call_limit: Duration)
 }
 
 /// A parsed connection string: the driver's part and ours.
-struct Said {
+struct ConnInfo {
     server: tokio_postgres::Config,
     options: Options,
 }
 
-impl Said {
+impl ConnInfo {
     fn by_url(text: &str) -> Parsed<Self> {
         checked(text)?;
         let (head, query) = text.split_once('?').unwrap_or((text, ""));
-        if is_torn(head) {
-            return Err(TORN.to_owned());
+        if has_unencoded_login(head) {
+            return Err(UNENCODED.to_owned());
         }
         let mut options = Options::default();
         let mut left = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
-            let wrong = || if pair.contains('@') { TORN } else { "an option is name=value" };
+            let wrong = || if pair.contains('@') { UNENCODED } else { "an option is name=value" };
             let (name, value) = pair.split_once('=').ok_or_else(wrong)?;
             let value = decoded(value)?;
-            match sort(&mut options, name, &value)? {
+            match route(&mut options, name, &value)? {
                 // The driver takes the first `@` for the end of the login, wherever it stands.
                 Some(same) if same == value => left.push(pair.replace('@', "%40")),
                 Some(other) => left.push(format!("{name}={other}")),
@@ -102,8 +102,8 @@ impl Said {
         let mark = if left.is_empty() { "" } else { "?" };
         let rest = format!("{head}{mark}{}", left.join("&"));
         let server = tokio_postgres::Config::from_str(&rest);
-        let server = server.map_err(|error| match is_perhaps_torn(text) {
-            true => format!("it cannot be read: {TORN}; or an option is unknown"),
+        let server = server.map_err(|error| match may_have_unencoded_login(text) {
+            true => format!("it cannot be read: {UNENCODED}; or an option is unknown"),
             false => unreadable(&error),
         })?;
         Ok(Self { server, options })
@@ -116,7 +116,7 @@ impl Said {
             if name.contains(char::is_whitespace) {
                 return Err("a value with a space in it stands in single quotes".to_owned());
             }
-            if let Some(value) = sort(&mut options, &name, &value)? {
+            if let Some(value) = route(&mut options, &name, &value)? {
                 let value = value.replace('\\', r"\\").replace('\'', r"\'");
                 left.push_str(&format!("{name}='{value}' "));
             }
@@ -175,14 +175,14 @@ fn unreadable(error: &tokio_postgres::Error) -> String {
 }
 
 /// Whether a login ends too early, at an `@` that is not encoded. The rest of a password would be taken for a host, looked up, and shown.
-fn is_torn(head: &str) -> bool {
+fn has_unencoded_login(head: &str) -> bool {
     let Some((_, behind)) = head.split_once('@') else { return false };
     let (host, path) = behind.split_once('/').unwrap_or((behind, ""));
     host.contains('@') || path.rsplit_once('@').is_some_and(|(_, host)| host.contains('/'))
 }
 
 /// A weaker test, for a text that has already failed to parse.
-fn is_perhaps_torn(text: &str) -> bool {
+fn may_have_unencoded_login(text: &str) -> bool {
     let behind = text.split_once("://").map_or(text, |(_, behind)| behind);
     behind.split_once(['/', '?']).is_some_and(|(_, rest)| rest.contains('@'))
 }
@@ -217,7 +217,7 @@ fn value(text: &str) -> Parsed<(String, &str)> {
 }
 
 /// Keeps an option of ours, and returns the value of one for the driver.
-fn sort(options: &mut Options, name: &str, value: &str) -> Parsed<Option<String>> {
+fn route(options: &mut Options, name: &str, value: &str) -> Parsed<Option<String>> {
     match keywords::reader(name, value)? {
         Reader::Driver(value) => return Ok(Some(value)),
         Reader::Nobody => {
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn what_other_clients_need_is_taken() {
+    fn options_of_other_clients_are_accepted() {
         let text = "postgres://u@h/app?target_session_attrs=primary&gssencmode=disable&keepalives_count=3&client_encoding=UTF8";
         let config = parse(text).unwrap();
         assert_eq!(config.server.get_target_session_attrs(), TargetSessionAttrs::ReadWrite);
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_password() {
+    fn errors_do_not_show_the_password() {
         for (text, wanted) in [
             ("postgres://u:secret@h?pool=3", "pool"),
             ("postgres://u:secret@h:x/", "port"),

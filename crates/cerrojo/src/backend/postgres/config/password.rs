@@ -42,10 +42,10 @@ impl fmt::Debug for Password {
 
 impl Password {
     /// Gives each server the current password.
-    pub(crate) fn tell(&self, servers: &mut [tokio_postgres::Config]) -> Result<(), PgError> {
+    pub(crate) fn apply(&self, servers: &mut [tokio_postgres::Config]) -> Result<(), PgError> {
         match self {
             Self::Settled => Ok(()),
-            Self::File(path, first) => tell_by_file(path, first, servers),
+            Self::File(path, first) => apply_file(path, first, servers),
             Self::From(source) => {
                 let password = (source.0)().map_err(PgError::NoPassword)?;
                 for server in servers {
@@ -59,7 +59,7 @@ impl Password {
 
 /// A host without a line of its own gets the password of the URL's first host. If that is a socket, `localhost` matches
 /// it too.
-fn tell_by_file(
+fn apply_file(
     path: &Path,
     first: &tokio_postgres::Config,
     servers: &mut [tokio_postgres::Config],

@@ -8,7 +8,7 @@ use std::{pin::pin, time::Duration};
 use tokio::task::JoinHandle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::Wire;
+use super::Connection;
 use crate::{
     backend::postgres::error::PgError,
     clock::{self, Instant},
@@ -17,32 +17,37 @@ use crate::{
 /// The least age of a request that is cancelled. Cancelling a wait for a standby commits locally, and notifies the next
 /// holder of a hand-over. After half of its 2 s a hand-over is renewed before use, and that renewal waits for a standby
 /// again.
-const UNTOUCHED: Duration = Duration::from_millis(1_500);
+const CANCEL_AFTER: Duration = Duration::from_millis(1_500);
 /// The time limit for cancelling. After that the server is unreachable or stalled.
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// The task that closes a worker's previous connection. There is one at most.
 #[derive(Default)]
-pub(crate) struct Parting(Option<JoinHandle<()>>);
+pub(crate) struct Closing(Option<JoinHandle<()>>);
 
-impl Parting {
+impl Closing {
     /// Waits for the previous task, then closes this connection. Its last request was sent at `asked`.
-    pub(crate) async fn with(&mut self, wire: Wire, asked: Instant, under_way: TaskTrackerToken) {
+    pub(crate) async fn with(
+        &mut self,
+        connection: Connection,
+        asked: Instant,
+        in_flight: TaskTrackerToken,
+    ) {
         if let Some(earlier) = self.0.take() {
             drop(earlier.await);
         }
         self.0 = Some(tokio::spawn(async move {
-            part(wire, asked).await;
-            drop(under_way);
+            close(connection, asked).await;
+            drop(in_flight);
         }));
     }
 }
 
 /// Closes the connection once its request is answered or cancelled.
-pub(crate) async fn part(wire: Wire, asked: Instant) {
-    let cancel = wire.cancel();
-    let mut closed = pin!(wire.closed());
-    let end = asked + UNTOUCHED;
+pub(crate) async fn close(connection: Connection, asked: Instant) {
+    let cancel = connection.cancel();
+    let mut closed = pin!(connection.closed());
+    let end = asked + CANCEL_AFTER;
     let cancelled = async {
         match clock::until(end, &mut closed).await {
             Ok(why) if is_answered(&why) => {}

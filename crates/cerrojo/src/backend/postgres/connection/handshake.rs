@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio_postgres::{Client, types::Type};
 
-use super::{Wire, closing, server_clock::ServerClock};
+use super::{Connection, closing, server_clock::ServerClock};
 use crate::{
     StoreId,
     backend::postgres::{config::Config, error::PgError, schema::VERSION},
@@ -14,19 +14,19 @@ use crate::{
 
 /// The result of the handshake.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct About {
+pub(crate) struct StoreInfo {
     pub(crate) store: StoreId,
     /// The table's OID, which each acquire names.
     pub(crate) table: i64,
     pub(crate) clock: ServerClock,
     /// Whether the store reports the ends of leases, and takes requests that name them. The first release does not.
-    pub(crate) tells_ends: bool,
+    pub(crate) reports_ends: bool,
     /// Whether the store reports which transactions hold a row. Earlier versions do not.
     pub(crate) names_blockers: bool,
 }
 
 /// Refuses a missing store, one of another version or cluster, a standby, and an encoding that would fold names.
-async fn greet(client: &Client, names: &Names) -> Result<About, PgError> {
+async fn identify(client: &Client, names: &Names) -> Result<StoreInfo, PgError> {
     let statement = names.fill_in(include_str!("../sql/greet.sql"));
     // A pooler connects only then.
     let rows = client.query_typed(&statement, &[] as &[(_, Type)]).await.map_err(PgError::Dial)?;
@@ -51,26 +51,26 @@ async fn greet(client: &Client, names: &Names) -> Result<About, PgError> {
     let store = store.replace('-', "").parse().map_err(|_| PgError::Answer("a store id".into()))?;
     let micros = row.try_get("clock_us").map_err(PgError::Call)?;
     let table = row.try_get("table_oid").map_err(PgError::Call)?;
-    let tells_ends = row.try_get("tells_ends").map_err(PgError::Call)?;
+    let reports_ends = row.try_get("tells_ends").map_err(PgError::Call)?;
     let names_blockers = row.try_get("names_blockers").map_err(PgError::Call)?;
     let clock = ServerClock { read_at: Instant::now(), micros };
-    Ok(About { store, table, clock, tells_ends, names_blockers })
+    Ok(StoreInfo { store, table, clock, reports_ends, names_blockers })
 }
 
-impl Wire {
+impl Connection {
     /// Connects, and identifies the lock store.
     pub(crate) async fn dial_store(
         config: &Config,
         others: Duration,
-    ) -> Result<(Self, About), PgError> {
-        let mut wire = Self::dial(config, others).await?;
+    ) -> Result<(Self, StoreInfo), PgError> {
+        let mut connection = Self::dial(config, others).await?;
         let start = Instant::now();
-        let greeting =
-            wire.drive(start + config.dial_limit(), |client| greet(client, &config.names));
-        match greeting.await {
-            Ok(about) => Ok((wire, about)),
+        let identifying =
+            connection.drive(start + config.dial_limit(), |client| identify(client, &config.names));
+        match identifying.await {
+            Ok(info) => Ok((connection, info)),
             Err(error) => {
-                closing::part(wire, start).await;
+                closing::close(connection, start).await;
                 Err(error)
             }
         }

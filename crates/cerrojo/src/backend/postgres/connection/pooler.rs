@@ -24,25 +24,25 @@ const PROCESS_ID: std::ops::Range<usize> = 8..12;
 
 /// Whether the key is that of this process of the server.
 pub(crate) async fn is_key_of(process: i32, token: &CancelToken) -> bool {
-    let heard = Heard::default();
+    let recorder = Recorder::default();
     // The driver reveals the process id only in a cancel request.
-    let told = token.cancel_query_raw(heard.clone(), Plain).await;
-    told.is_ok() && heard.process_id() == Some(process)
+    let sent = token.cancel_query_raw(recorder.clone(), Plain).await;
+    sent.is_ok() && recorder.process_id() == Some(process)
 }
 
 /// An in-memory stream that records what is written, and pretends to accept TLS.
 #[derive(Clone, Default)]
-struct Heard(Arc<Mutex<Vec<u8>>>);
+struct Recorder(Arc<Mutex<Vec<u8>>>);
 
-impl Heard {
+impl Recorder {
     fn process_id(&self) -> Option<i32> {
-        let said = self.0.lock();
-        let message = said.get(said.len().checked_sub(MESSAGE_BYTES)?..)?;
+        let written = self.0.lock();
+        let message = written.get(written.len().checked_sub(MESSAGE_BYTES)?..)?;
         message.get(PROCESS_ID)?.try_into().ok().map(i32::from_be_bytes)
     }
 }
 
-impl AsyncRead for Heard {
+impl AsyncRead for Recorder {
     fn poll_read(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
@@ -53,14 +53,14 @@ impl AsyncRead for Heard {
     }
 }
 
-impl AsyncWrite for Heard {
+impl AsyncWrite for Recorder {
     fn poll_write(
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
-        said: &[u8],
+        written: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.0.lock().extend_from_slice(said);
-        Poll::Ready(Ok(said.len()))
+        self.0.lock().extend_from_slice(written);
+        Poll::Ready(Ok(written.len()))
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -72,7 +72,7 @@ impl AsyncWrite for Heard {
     }
 }
 
-impl TlsStream for Heard {
+impl TlsStream for Recorder {
     fn channel_binding(&self) -> ChannelBinding {
         ChannelBinding::none()
     }
@@ -80,12 +80,12 @@ impl TlsStream for Heard {
 
 struct Plain;
 
-impl TlsConnect<Heard> for Plain {
-    type Stream = Heard;
+impl TlsConnect<Recorder> for Plain {
+    type Stream = Recorder;
     type Error = io::Error;
-    type Future = std::future::Ready<io::Result<Heard>>;
+    type Future = std::future::Ready<io::Result<Recorder>>;
 
-    fn connect(self, stream: Heard) -> Self::Future {
+    fn connect(self, stream: Recorder) -> Self::Future {
         std::future::ready(Ok(stream))
     }
 }

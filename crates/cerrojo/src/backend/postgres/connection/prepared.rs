@@ -6,13 +6,13 @@ use tokio_postgres::Statement;
 const PREPARED_AT: u32 = 4;
 
 /// A statement's text, and its prepared form.
-pub(crate) struct Repeated {
+pub(crate) struct CachedStatement {
     pub(crate) text: String,
     pub(crate) prepared: Option<Statement>,
     asked: u32,
 }
 
-impl Repeated {
+impl CachedStatement {
     pub(crate) fn new(text: String) -> Self {
         Self { text, prepared: None, asked: 0 }
     }

@@ -21,8 +21,8 @@ const NOT_PASSED_ON: [&str; 4] = [
 const GIVES_UP_STANDBYS: &str = "SyncRepWaitForLSN";
 
 /// Whether the statement that failed so may have been done.
-pub(crate) fn is_open(error: &DbError) -> bool {
-    leaves_open(error.code().code(), is_end(error), error.message())
+pub(crate) fn is_unknown(error: &DbError) -> bool {
+    is_unknown_code(error.code().code(), is_end(error), error.message())
 }
 
 /// Whether this error ends the connection.
@@ -35,7 +35,7 @@ pub(crate) fn is_end(error: &DbError) -> bool {
     is_fatal || error.code().code().starts_with("08")
 }
 
-fn leaves_open(code: &str, is_end: bool, words: &str) -> bool {
+fn is_unknown_code(code: &str, is_end: bool, words: &str) -> bool {
     let is_certain = IDLE.contains(&code)
         || code == "08P01" && NOT_PASSED_ON.iter().any(|known| words.starts_with(known));
     (is_end || OPEN.iter().any(|known| code.starts_with(known))) && !is_certain
@@ -51,8 +51,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_certainly_undone_is_open() {
-        for (code, is_end, words, is_open) in [
+    fn an_outcome_is_unknown_without_a_certain_rollback() {
+        for (code, is_end, words, is_unknown) in [
             ("08P01", true, "server conn crashed?", true),
             ("08P01", true, "query_timeout", true),
             ("08P01", true, "query_wait_timeout", false),
@@ -69,7 +69,7 @@ mod tests {
             ("57014", false, "canceling statement due to user request", false),
             ("53100", false, "query_wait_timeout", false),
         ] {
-            assert_eq!(leaves_open(code, is_end, words), is_open, "{code} {words}");
+            assert_eq!(is_unknown_code(code, is_end, words), is_unknown, "{code} {words}");
         }
     }
 }

@@ -329,7 +329,7 @@ tjzsgGicAiBW5JqD4/mED3EM1Ht/o8ovAZImv6lNDiDCZKELiuHciw==
             let (server, provider) = (read(SERVER), ring::default_provider());
             let algorithms = provider.signature_verification_algorithms.all;
             let trust = Trust::new(&[read(trusted)], &server, algorithms, now);
-            // Whoever shows an authority is not believed for that.
+            // Sending an authority's certificate proves nothing.
             for shown in [[].as_slice(), &[read(ROOT)]] {
                 let reached = trust.reaches(&server, shown);
                 let said = reached.map_or_else(|why| why.to_string(), |()| "good".to_owned());
@@ -339,7 +339,7 @@ tjzsgGicAiBW5JqD4/mED3EM1Ht/o8ovAZImv6lNDiDCZKELiuHciw==
     }
 
     #[test]
-    fn who_is_no_authority_certifies_nobody_else() {
+    fn only_an_authority_certifies_others() {
         let pinned = CertificateDer::from_pem_slice(PINNED.as_bytes()).unwrap();
         let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
         assert!(is_root(&pinned, true, now));

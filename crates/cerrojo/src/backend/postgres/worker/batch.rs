@@ -24,14 +24,14 @@ use crate::{
 
 /// A request for one name.
 #[derive(Clone, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct Call {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
-    pub(crate) what: What,
+    pub(crate) operation: Operation,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) enum What {
+pub(crate) enum Operation {
     Acquire {
         ttl: Ttl,
         identity: std::sync::Arc<Identity>,
@@ -94,7 +94,7 @@ impl ToSql for Owners {
 #[derive(Default)]
 struct Columns {
     /// The index of each request in the batch.
-    places: Vec<usize>,
+    indexes: Vec<usize>,
     names: Vec<String>,
     owners: Owners,
     /// TTLs in ms; for releases, ends in µs.
@@ -105,14 +105,14 @@ struct Columns {
 }
 
 impl Columns {
-    fn add(&mut self, place: usize, ask: &Ask) {
-        self.places.push(place);
+    fn add(&mut self, index: usize, ask: &Call) {
+        self.indexes.push(index);
         self.names.push(ask.name.as_str().to_owned());
         self.owners.0.push(ask.owner.to_hex());
-        match &ask.what {
-            What::Release { ends_us } => self.times.extend(ends_us),
-            What::Renew { ttl } => self.times.push(millis(*ttl)),
-            What::Acquire { ttl, identity, channel, asked } => {
+        match &ask.operation {
+            Operation::Release { ends_us } => self.times.extend(ends_us),
+            Operation::Renew { ttl } => self.times.push(millis(*ttl)),
+            Operation::Acquire { ttl, identity, channel, asked } => {
                 self.times.push(millis(*ttl));
                 self.identities.push(note::to_array(identity));
                 self.channels.push(channel.clone());
@@ -141,39 +141,39 @@ pub(crate) struct Batch {
 }
 
 /// The parameters of a whole batch.
-pub(crate) struct Terms {
+pub(crate) struct BatchOptions {
     /// The tables that are to grant.
     pub(crate) table: i64,
     /// Until when grants may be made, by the server's clock.
     pub(crate) until_us: i64,
     /// How long a request that is alone waits for its row.
-    pub(crate) patience: Duration,
+    pub(crate) row_wait: Duration,
 }
 
 impl Batch {
-    pub(crate) fn of(asks: &[Ask], terms: &Terms) -> Self {
-        let patience_ms = i64::try_from(terms.patience.as_millis()).unwrap_or(0);
-        let numbers = [terms.table, terms.until_us, patience_ms];
+    pub(crate) fn of(asks: &[Call], options: &BatchOptions) -> Self {
+        let row_wait_ms = i64::try_from(options.row_wait.as_millis()).unwrap_or(0);
+        let numbers = [options.table, options.until_us, row_wait_ms];
         let mut batch = Self { columns: Default::default(), size: asks.len(), numbers };
         let mut order: Vec<_> = asks.iter().enumerate().collect();
         // All batches go through names in the same order.
         order.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
         let [acquire, renew, give_back, release] = &mut batch.columns;
-        for (place, ask) in order {
-            let columns = match ask.what {
-                What::Acquire { .. } => &mut *acquire,
-                What::Renew { .. } => &mut *renew,
-                What::Release { ends_us: Some(_) } => &mut *give_back,
-                What::Release { ends_us: None } => &mut *release,
+        for (index, ask) in order {
+            let columns = match ask.operation {
+                Operation::Acquire { .. } => &mut *acquire,
+                Operation::Renew { .. } => &mut *renew,
+                Operation::Release { ends_us: Some(_) } => &mut *give_back,
+                Operation::Release { ends_us: None } => &mut *release,
             };
-            columns.add(place, ask);
+            columns.add(index, ask);
         }
         batch
     }
 
     fn used(&self) -> impl Iterator<Item = (usize, Function, &Columns)> {
         let all = FUNCTIONS.into_iter().zip(&self.columns).enumerate();
-        all.filter(|(_, (_, columns))| !columns.places.is_empty()).map(|(at, (f, c))| (at, f, c))
+        all.filter(|(_, (_, columns))| !columns.indexes.is_empty()).map(|(at, (f, c))| (at, f, c))
     }
 
     /// Which functions it asks: the same ones have the same statement.
@@ -191,7 +191,7 @@ impl Batch {
                 write!(text, "{join}SELECT {at} AS function, * FROM \"cerrojo\".\"lock_{name}\"(");
             for argument in 0..arrays + numbers {
                 let comma = if argument == 0 { "" } else { ", " };
-                // Owners travel as text.
+                // Owners are sent as text.
                 let cast = if argument == 1 { "::uuid[]" } else { "" };
                 let _ = write!(text, "{comma}${next}{cast}");
                 next += 1;
@@ -225,8 +225,8 @@ impl Batch {
             let function: i32 = row.try_get("function").map_err(PgError::Call)?;
             let columns = usize::try_from(function).ok().and_then(|at| self.columns.get(at));
             for (at, answer) in answer::of_batch(row)? {
-                let place = columns.and_then(|columns| columns.places.get(at));
-                if let Some(slot) = place.and_then(|place| answers.get_mut(*place)) {
+                let index = columns.and_then(|columns| columns.indexes.get(at));
+                if let Some(slot) = index.and_then(|index| answers.get_mut(*index)) {
                     *slot = Some(answer);
                 }
             }
@@ -244,21 +244,22 @@ fn millis(ttl: Ttl) -> i64 {
 mod tests {
     use super::*;
 
-    fn ask(name: &str, what: What) -> Ask {
-        Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what }
+    fn ask(name: &str, operation: Operation) -> Call {
+        Call { name: name.parse().unwrap(), owner: OwnerId::random(), operation }
     }
 
     #[test]
     fn names_are_in_order_and_functions_are_joined() {
         let ttl = Ttl::secs(1).unwrap();
-        let release = |ends_us| What::Release { ends_us };
+        let release = |ends_us| Operation::Release { ends_us };
         let asks = [
             ask("c", release(None)),
-            ask("b", What::Renew { ttl }),
+            ask("b", Operation::Renew { ttl }),
             ask("a", release(None)),
             ask("d", release(Some(7))),
         ];
-        let batch = Batch::of(&asks, &Terms { table: 0, until_us: 0, patience: Duration::ZERO });
+        let batch =
+            Batch::of(&asks, &BatchOptions { table: 0, until_us: 0, row_wait: Duration::ZERO });
         assert_eq!(
             batch.statement(&Names::of("lock")),
             "SELECT 1 AS function, * FROM \"cerrojo\".\"lock_renew\"($1, $2::uuid[], $3, $4) UNION ALL \
@@ -268,6 +269,6 @@ mod tests {
         assert_eq!(batch.parameters().len(), 11);
         assert_eq!(batch.columns[2].times, [7]);
         assert_eq!(batch.columns[3].names, ["a", "c"]);
-        assert_eq!(batch.columns[3].places, [2, 0]);
+        assert_eq!(batch.columns[3].indexes, [2, 0]);
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use tokio::sync::{Notify, oneshot};
 use tokio_postgres::Row;
 
-use super::batch::{Ask, What};
+use super::batch::{Call, Operation};
 use crate::{
     LockName,
     backend::postgres::{answer::Answer, error::PgError},
@@ -30,7 +30,7 @@ const RENEWALS_MAX: usize = 500;
 
 /// Where an answer goes.
 #[derive(Debug)]
-pub(crate) struct Promise<T> {
+pub(crate) struct Reply<T> {
     answer: oneshot::Sender<(Result<T, PgError>, Receipt)>,
     /// Lanes are in this order.
     since: Instant,
@@ -39,13 +39,13 @@ pub(crate) struct Promise<T> {
     is_sent: Arc<AtomicBool>,
 }
 
-impl<T> Promise<T> {
-    pub(crate) fn keep(self, answer: Result<T, PgError>) {
-        self.keep_among_others(answer, None);
+impl<T> Reply<T> {
+    pub(crate) fn send(self, answer: Result<T, PgError>) {
+        self.send_in_batch(answer, None);
     }
 
-    pub(crate) fn keep_among_others(self, answer: Result<T, PgError>, receipt: Receipt) {
-        // Whoever asked may have gone.
+    pub(crate) fn send_in_batch(self, answer: Result<T, PgError>, receipt: Receipt) {
+        // The caller may have gone.
         drop(self.answer.send((answer, receipt)));
     }
 
@@ -76,43 +76,43 @@ pub(crate) enum Value {
 
 #[derive(Debug)]
 pub(crate) enum Job {
-    Ask(Ask, Promise<Answer>),
+    Call(Call, Reply<Answer>),
     /// The same, alone, and waiting for its row.
-    Patient(Ask, Promise<Answer>),
-    Query(Query, Promise<Vec<Row>>),
+    Blocking(Call, Reply<Answer>),
+    Query(Query, Reply<Vec<Row>>),
     /// Only checks that there is a connection.
-    Hello(Promise<()>),
+    Connect(Reply<()>),
 }
 
 impl Job {
     fn name(&self) -> Option<&LockName> {
         match self {
-            Self::Ask(ask, _) | Self::Patient(ask, _) => Some(&ask.name),
-            Self::Query(..) | Self::Hello(_) => None,
+            Self::Call(ask, _) | Self::Blocking(ask, _) => Some(&ask.name),
+            Self::Query(..) | Self::Connect(_) => None,
         }
     }
 
     fn is_wanted(&self, now: Instant) -> bool {
         match self {
-            Self::Ask(_, promise) | Self::Patient(_, promise) => promise.is_wanted(now),
-            Self::Query(_, promise) => promise.is_wanted(now),
-            Self::Hello(promise) => promise.is_wanted(now),
+            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.is_wanted(now),
+            Self::Query(_, reply) => reply.is_wanted(now),
+            Self::Connect(reply) => reply.is_wanted(now),
         }
     }
 
     fn since(&self) -> Instant {
         match self {
-            Self::Ask(_, promise) | Self::Patient(_, promise) => promise.since,
-            Self::Query(_, promise) => promise.since,
-            Self::Hello(promise) => promise.since,
+            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.since,
+            Self::Query(_, reply) => reply.since,
+            Self::Connect(reply) => reply.since,
         }
     }
 
     pub(crate) fn fail(self, error: PgError) {
         match self {
-            Self::Ask(_, promise) | Self::Patient(_, promise) => promise.keep(Err(error)),
-            Self::Query(_, promise) => promise.keep(Err(error)),
-            Self::Hello(promise) => promise.keep(Err(error)),
+            Self::Call(_, reply) | Self::Blocking(_, reply) => reply.send(Err(error)),
+            Self::Query(_, reply) => reply.send(Err(error)),
+            Self::Connect(reply) => reply.send(Err(error)),
         }
     }
 }
@@ -121,7 +121,7 @@ impl Job {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// Alone, and waiting for its row. One at a time, so that the other connection stays free.
-    Patient,
+    Blocking,
     /// Alone.
     Query,
     Acquire,
@@ -135,24 +135,24 @@ enum Kind {
 
 impl Kind {
     const ALL: [Self; 6] =
-        [Self::Patient, Self::Query, Self::Acquire, Self::Release, Self::Leave, Self::Renewal];
+        [Self::Blocking, Self::Query, Self::Acquire, Self::Release, Self::Leave, Self::Renewal];
 
     fn of(job: &Job) -> Self {
         match job {
-            Job::Patient(..) => Self::Patient,
-            Job::Query(..) | Job::Hello(_) => Self::Query,
-            Job::Ask(ask, _) => match ask.what {
-                What::Acquire { .. } => Self::Acquire,
-                What::Release { ends_us: Some(_) } => Self::Release,
-                What::Release { ends_us: None } => Self::Leave,
-                What::Renew { .. } => Self::Renewal,
+            Job::Blocking(..) => Self::Blocking,
+            Job::Query(..) | Job::Connect(_) => Self::Query,
+            Job::Call(ask, _) => match ask.operation {
+                Operation::Acquire { .. } => Self::Acquire,
+                Operation::Release { ends_us: Some(_) } => Self::Release,
+                Operation::Release { ends_us: None } => Self::Leave,
+                Operation::Renew { .. } => Self::Renewal,
             },
         }
     }
 
     fn rows_max(self) -> usize {
         match self {
-            Self::Patient | Self::Query => 1,
+            Self::Blocking | Self::Query => 1,
             Self::Acquire | Self::Release | Self::Leave => ROWS_MAX,
             Self::Renewal => RENEWALS_MAX,
         }
@@ -167,11 +167,11 @@ type Names = HashMap<LockName, Chain>;
 struct Chain {
     behind: VecDeque<Job>,
     /// Whether the request before them is in flight. Otherwise it is in its lane.
-    is_under_way: bool,
+    is_in_flight: bool,
 }
 
 fn is_free(job: &Job, names: &Names) -> bool {
-    job.name().and_then(|name| names.get(name)).is_none_or(|chain| !chain.is_under_way)
+    job.name().and_then(|name| names.get(name)).is_none_or(|chain| !chain.is_in_flight)
 }
 
 /// The jobs of one kind, each about a name of its own.
@@ -192,7 +192,7 @@ impl Lane {
 
     fn can_go(&self, names: &Names) -> bool {
         match self.kind {
-            Kind::Patient => !self.is_taken && self.waiting.iter().any(|job| is_free(job, names)),
+            Kind::Blocking => !self.is_taken && self.waiting.iter().any(|job| is_free(job, names)),
             _ => !self.waiting.is_empty(),
         }
     }
@@ -211,7 +211,7 @@ impl Drop for Load {
     fn drop(&mut self) {
         let mut state = self.queue.state.lock();
         for name in &self.names {
-            state.go_on(name);
+            state.advance(name);
         }
         if let Some(lane) = state.lane(self.kind) {
             lane.is_taken = false;
@@ -256,7 +256,7 @@ impl State {
 
     /// A job that waits for its row reserves its name only when it is taken, so that it does not delay others.
     fn add(&mut self, job: Job) {
-        let name = job.name().filter(|_| Kind::of(&job) != Kind::Patient);
+        let name = job.name().filter(|_| Kind::of(&job) != Kind::Blocking);
         match name.map(|name| self.names.entry(name.clone())) {
             Some(Entry::Occupied(earlier)) => return earlier.into_mut().behind.push_back(job),
             Some(Entry::Vacant(none)) => drop(none.insert(Chain::default())),
@@ -268,9 +268,9 @@ impl State {
     }
 
     /// Moves the next request for a name into its lane, before younger requests.
-    fn go_on(&mut self, name: &LockName) {
+    fn advance(&mut self, name: &LockName) {
         let Some(chain) = self.names.get_mut(name) else { return };
-        chain.is_under_way = false;
+        chain.is_in_flight = false;
         let Some(job) = chain.behind.pop_front() else { return drop(self.names.remove(name)) };
         if let Some(lane) = self.lane(Kind::of(&job)) {
             let at = lane.waiting.partition_point(|other| other.since() < job.since());
@@ -288,11 +288,11 @@ impl State {
             lane.turn = self.turns;
             let kind = lane.kind;
             let taken = match kind {
-                Kind::Patient => Vec::from_iter(self.take_patient(now)),
+                Kind::Blocking => Vec::from_iter(self.take_blocking(now)),
                 _ => self.take_batch(kind, now),
             };
             for name in taken.iter().filter_map(Job::name) {
-                self.names.entry(name.clone()).or_default().is_under_way = true;
+                self.names.entry(name.clone()).or_default().is_in_flight = true;
             }
             if !taken.is_empty() {
                 self.lane(kind)?.is_taken = true;
@@ -306,16 +306,16 @@ impl State {
         let count = lane.waiting.len().min(kind.rows_max());
         let (taken, unwanted): (Vec<_>, Vec<_>) =
             lane.waiting.drain(..count).partition(|job| job.is_wanted(now));
-        unwanted.iter().filter_map(Job::name).for_each(|name| self.go_on(name));
+        unwanted.iter().filter_map(Job::name).for_each(|name| self.advance(name));
         taken
     }
 
     /// The first whose name is not under way. It goes before the other requests for that name, which may never end.
-    fn take_patient(&mut self, now: Instant) -> Option<Job> {
-        let [patient, others @ ..] = &mut self.lanes;
-        patient.waiting.retain(|job| job.is_wanted(now));
-        let at = patient.waiting.iter().position(|job| is_free(job, &self.names))?;
-        let job = patient.waiting.remove(at)?;
+    fn take_blocking(&mut self, now: Instant) -> Option<Job> {
+        let [blocking, others @ ..] = &mut self.lanes;
+        blocking.waiting.retain(|job| job.is_wanted(now));
+        let at = blocking.waiting.iter().position(|job| is_free(job, &self.names))?;
+        let job = blocking.waiting.remove(at)?;
         if let Some(chain) = job.name().and_then(|name| self.names.get_mut(name))
             && let Some(next) = others.iter_mut().find_map(|lane| {
                 let at = lane.waiting.iter().position(|other| other.name() == job.name())?;
@@ -329,34 +329,33 @@ impl State {
 }
 
 impl Queue {
-    pub(crate) async fn ask(&self, ask: Ask, until: Instant) -> Result<Answer, PgError> {
-        self.submit(|promise| Job::Ask(ask, promise), until).await
+    pub(crate) async fn ask(&self, ask: Call, until: Instant) -> Result<Answer, PgError> {
+        self.submit(|reply| Job::Call(ask, reply), until).await
     }
 
-    pub(crate) async fn ask_patiently(&self, ask: Ask, until: Instant) -> Result<Answer, PgError> {
-        self.submit(|promise| Job::Patient(ask, promise), until).await
+    pub(crate) async fn ask_blocking(&self, ask: Call, until: Instant) -> Result<Answer, PgError> {
+        self.submit(|reply| Job::Blocking(ask, reply), until).await
     }
 
     pub(crate) async fn query(&self, query: Query, until: Instant) -> Result<Vec<Row>, PgError> {
-        self.submit(|promise| Job::Query(query, promise), until).await
+        self.submit(|reply| Job::Query(query, reply), until).await
     }
 
-    pub(crate) async fn hello(&self, until: Instant) -> Result<(), PgError> {
-        self.submit(Job::Hello, until).await
+    pub(crate) async fn wait_for_connection(&self, until: Instant) -> Result<(), PgError> {
+        self.submit(Job::Connect, until).await
     }
 
     /// Dropped before it is sent, it is never sent.
     async fn submit<T>(
         &self,
-        job: impl FnOnce(Promise<T>) -> Job,
+        job: impl FnOnce(Reply<T>) -> Job,
         until: Instant,
     ) -> Result<T, PgError> {
         let limit = to_millis(until.remaining());
         let is_sent = Arc::new(AtomicBool::new(false));
         let (answer, answered) = oneshot::channel();
-        let promise =
-            Promise { answer, since: Instant::now(), until, is_sent: Arc::clone(&is_sent) };
-        self.state.lock().add(job(promise));
+        let reply = Reply { answer, since: Instant::now(), until, is_sent: Arc::clone(&is_sent) };
+        self.state.lock().add(job(reply));
         self.arrived.notify_last();
         match clock::until(until, answered).await {
             Ok(Ok((answer, _))) => answer,
@@ -417,17 +416,17 @@ mod tests {
     fn add(queue: &Queue, name: &str, kind: Kind) -> Asked {
         let (answer, asked) = oneshot::channel();
         let until = Instant::now() + Duration::from_secs(9);
-        let what = match kind {
-            Kind::Renewal => What::Renew { ttl: Ttl::secs(30).unwrap() },
-            Kind::Leave => What::Release { ends_us: None },
-            _ => What::Release { ends_us: Some(1) },
+        let operation = match kind {
+            Kind::Renewal => Operation::Renew { ttl: Ttl::secs(30).unwrap() },
+            Kind::Leave => Operation::Release { ends_us: None },
+            _ => Operation::Release { ends_us: Some(1) },
         };
-        let ask = Ask { name: name.parse().unwrap(), owner: OwnerId::random(), what };
-        let job = if kind == Kind::Patient { Job::Patient } else { Job::Ask };
-        queue.state.lock().add(job(
-            ask,
-            Promise { answer, since: Instant::now(), until, is_sent: Arc::default() },
-        ));
+        let ask = Call { name: name.parse().unwrap(), owner: OwnerId::random(), operation };
+        let job = if kind == Kind::Blocking { Job::Blocking } else { Job::Call };
+        queue
+            .state
+            .lock()
+            .add(job(ask, Reply { answer, since: Instant::now(), until, is_sent: Arc::default() }));
         asked
     }
 
@@ -482,28 +481,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_waits_for_its_row_holds_up_nobody_who_asks_for_the_same_name() {
+    async fn a_blocking_job_delays_no_request_for_its_name() {
         let queue = Arc::new(Queue::default());
-        let _asked = ["a", "b"].map(|name| add(&queue, name, Kind::Patient));
+        let _asked = ["a", "b"].map(|name| add(&queue, name, Kind::Blocking));
         let first = queue.take_now().unwrap();
         let _renewal = add(&queue, "b", RENEWAL);
         let renewal = queue.take_now().unwrap();
-        assert_eq!((first.kind, renewal.kind), (Kind::Patient, Kind::Renewal));
+        assert_eq!((first.kind, renewal.kind), (Kind::Blocking, Kind::Renewal));
         assert!(queue.take_now().is_none(), "two at a time");
         drop(first);
         assert!(queue.take_now().is_none(), "two about one name");
         drop(renewal);
-        assert_eq!(queue.take_now().unwrap().kind, Kind::Patient);
+        assert_eq!(queue.take_now().unwrap().kind, Kind::Blocking);
     }
 
     #[tokio::test]
-    async fn what_waits_for_its_row_does_not_starve_behind_requests_for_its_name() {
+    async fn a_blocking_job_does_not_starve_behind_requests_for_its_name() {
         let queue = Arc::new(Queue::default());
         let _asked = [RELEASE, RELEASE, RENEWAL].map(|kind| add(&queue, "a", kind));
         let first = queue.take_now();
-        let _patient = add(&queue, "a", Kind::Patient);
+        let _patient = add(&queue, "a", Kind::Blocking);
         drop(first);
-        for kind in [Kind::Patient, RELEASE, RENEWAL] {
+        for kind in [Kind::Blocking, RELEASE, RENEWAL] {
             let load = queue.take_now().unwrap();
             assert_eq!(load.kind, kind);
             assert!(queue.take_now().is_none(), "two about one name");
@@ -512,7 +511,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_waited_for_its_name_does_not_wait_for_its_lane_again() {
+    async fn a_job_that_waited_for_its_name_does_not_wait_for_its_lane_again() {
         let queue = Arc::new(Queue::default());
         let _asked = [RELEASE; 3].map(|kind| add(&queue, "a", kind));
         let _others = add_many(&queue, 9 * ROWS_MAX, RELEASE);
@@ -533,7 +532,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_nobody_waits_for_any_more_is_not_sent_and_delays_nothing() {
+    async fn a_cancelled_job_is_not_sent_and_delays_nothing() {
         let queue = Arc::new(Queue::default());
         drop(add_many(&queue, 2 * ROWS_MAX, RELEASE));
         drop(add(&queue, "a", RENEWAL));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio_postgres::types::Type;
 
 use crate::{
-    backend::postgres::{config::Config, connection::Wire, error::PgError},
+    backend::postgres::{config::Config, connection::Connection, error::PgError},
     clock::Instant,
     kit::sql::Names,
     runtime::rng,
@@ -41,12 +41,12 @@ impl Default for Sweep {
 
 impl Sweep {
     /// Runs a step if one is due. Returns whether the connection is still usable.
-    pub(crate) async fn go_on(&mut self, wire: &mut Wire, config: &Config) -> bool {
+    pub(crate) async fn advance(&mut self, connection: &mut Connection, config: &Config) -> bool {
         if Instant::now() < self.due {
             return true;
         }
         let end = Instant::now() + config.call_limit;
-        match step(wire, end, &config.names, (&self.after, IDLE_MS)).await {
+        match step(connection, end, &config.names, (&self.after, IDLE_MS)).await {
             Ok(swept) => {
                 let pause = if swept.removed > 0 { PAUSE.1 } else { PAUSE.0 };
                 self.due = Instant::now() + rng::jitter(pause);
@@ -56,21 +56,21 @@ impl Sweep {
             Err(error) => {
                 tell!(debug, %error, "a step of pruning failed");
                 self.due = Instant::now() + PAUSE.0;
-                error.leaves_connection()
+                error.keeps_connection()
             }
         }
     }
 }
 
 async fn step(
-    wire: &mut Wire,
+    connection: &mut Connection,
     end: Instant,
     names: &Names,
     (after, idle_ms): (&str, i64),
 ) -> Result<Swept, PgError> {
     let parameters: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 3] =
         [(&after, Type::TEXT), (&STEP, Type::INT8), (&idle_ms, Type::INT8)];
-    let rows = wire.query(end, &statement(names), &parameters).await?;
+    let rows = connection.query(end, &statement(names), &parameters).await?;
     read(&rows)
 }
 

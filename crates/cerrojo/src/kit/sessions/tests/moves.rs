@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Leased, Script, ask, granted, left_standing, name, pass, pass_with, secs, shared};
+use super::{Leased, Script, ask, detached, granted, name, pass, pass_with, secs, shared};
 use crate::{
     ErrorKind,
     clock::{self, Instant},
@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn whoever_keeps_a_lock_goes_on_though_it_is_renewed_by_its_owner_id() {
+async fn the_keeper_goes_on_after_a_renewal_by_owner_id() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut kept = [granted(&locks, "a", secs(6)).await];
@@ -39,7 +39,7 @@ async fn keep(kept: &mut [Leased; 1], length: Duration) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_renewed_for_longer_stands_so_long_though_its_keeper_is_gone() {
+async fn a_longer_renewal_outlasts_the_keeper() {
     for keeps_on in [0, 2, 20] {
         let script = Script::default();
         let (locks, others) = (shared(&script), shared(&script));
@@ -55,7 +55,7 @@ async fn what_was_renewed_for_longer_stands_so_long_though_its_keeper_is_gone() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_goes_home_when_the_longer_promise_is_nearly_over() {
+async fn a_lock_moves_back_when_the_longer_promise_is_nearly_over() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut kept = [granted(&locks, "a", secs(6)).await];
@@ -66,9 +66,9 @@ async fn a_lock_goes_home_when_the_longer_promise_is_nearly_over() {
     assert_eq!(script.session_ttl_of("a"), Some(secs(6)));
 }
 
-/// Nobody has shown a sign of life by it since the lock moved.
+/// The session has had no heartbeat since the lock moved.
 #[tokio::test(start_paused = true)]
-async fn a_lock_is_kept_when_its_home_ends_just_as_it_comes_back() {
+async fn a_lock_is_kept_when_the_target_session_ends_during_the_move_back() {
     for early in (0..1_000).step_by(50).map(Duration::from_micros) {
         let script = Script::default();
         let (locks, others) = (shared(&script), shared(&script));
@@ -85,10 +85,10 @@ async fn a_lock_is_kept_when_its_home_ends_just_as_it_comes_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn taking_a_lock_up_never_shortens_what_was_promised() {
+async fn a_resume_never_shortens_a_promise() {
     let script = Script::default();
     let locks = shared(&script);
-    let owner = left_standing(&locks, "a").await;
+    let owner = detached(&locks, "a").await;
     let lease = locks.resume(&name("a"), owner, secs(10)).await.unwrap();
     assert_eq!(lease.ttl(), secs(10));
     drop((lease, locks));
@@ -99,12 +99,12 @@ async fn taking_a_lock_up_never_shortens_what_was_promised() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_that_was_taken_up_for_nobody_ends_with_its_ttl() {
+async fn a_resumed_lock_without_a_keeper_ends_with_its_ttl() {
     let script = Script::default();
     let locks = shared(&script);
     let mut kept = [granted(&locks, "kept", secs(300)).await];
     for trips in 0..8 {
-        let owner = left_standing(&locks, "a").await;
+        let owner = detached(&locks, "a").await;
         pass_with(&mut kept, Duration::from_secs(5)).await;
         let lock = name("a");
         let taken = locks.resume(&lock, owner, secs(300));
@@ -117,7 +117,7 @@ async fn a_lock_that_was_taken_up_for_nobody_ends_with_its_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_take_up_that_fails_leaves_the_lock_with_whoever_keeps_it() {
+async fn a_failed_resume_leaves_the_lock_with_its_keeper() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut kept = [granted(&locks, "a", secs(6)).await];
@@ -131,7 +131,7 @@ async fn a_take_up_that_fails_leaves_the_lock_with_whoever_keeps_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_has_lost_a_lock_gives_back_nothing_that_was_renewed_since() {
+async fn a_lost_lease_releases_nothing_that_was_renewed_since() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut lost = granted(&locks, "a", secs(6)).await;

@@ -1,4 +1,4 @@
-//! A store of entries in memory, that fails as it is told.
+//! A store of entries in memory, with scripted failures.
 
 use std::{
     collections::BTreeMap,
@@ -9,14 +9,14 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::super::{Place, Session, SessionEnd, SessionStore, Standing};
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
+    kit::sessions::{HeldEntry, Position, Session, SessionEnd, SessionStore},
     spi::{Break, Inspect, Request},
 };
 
-/// What it takes to ask.
+/// The time of a round trip.
 const TRIP: Duration = Duration::from_micros(100);
 /// How long it is waited for an answer that never comes.
 pub(super) const CALL_LIMIT: Duration = Duration::from_secs(2);
@@ -89,7 +89,7 @@ impl Script {
         self.state().hangs = true;
     }
 
-    /// No change is told any more.
+    /// No more notifications are sent.
     pub(super) fn be_silent(&self) {
         self.state().is_silent = true;
     }
@@ -111,7 +111,7 @@ impl Script {
         self.state().weight = weight;
     }
 
-    /// The most entries that hang from one session.
+    /// The most entries in one session.
     pub(super) fn most_in_one(&self) -> usize {
         let state = self.state();
         let count = |id| state.entries.values().filter(|entry| entry.session == id).count();
@@ -142,14 +142,14 @@ impl Script {
         self.entries(name) > 0
     }
 
-    /// Of the session that the first entry hangs from.
+    /// Of the first entry's session.
     pub(super) fn session_ttl_of(&self, name: &str) -> Option<Ttl> {
         let state = self.state();
         let first = state.entries.values().find(|entry| entry.name.as_str() == name)?;
         state.sessions.get(&first.session).copied()
     }
 
-    /// Of the sessions that the entries hang from, in their order.
+    /// Of the entries' sessions, in queue order.
     pub(super) fn session_ttls_of(&self, name: &str) -> Vec<Ttl> {
         let state = self.state();
         let entries = state.entries.values().filter(|entry| entry.name.as_str() == name);
@@ -206,13 +206,17 @@ impl ScriptedSession {
         Entry { name: name.clone(), owner, session: self.id, made_in: self.id }
     }
 
-    fn place(&self, number: u64) -> Place {
+    fn position(&self, number: u64) -> Position {
         let state = self.script.state();
         let Some(own) = state.entries.get(&number).filter(|own| own.session == self.id) else {
-            return Place::Gone;
+            return Position::Gone;
         };
         let first = state.entries.iter().find(|(_, entry)| entry.name == own.name);
-        if first.is_some_and(|(first, _)| *first == number) { Place::First } else { Place::Behind }
+        if first.is_some_and(|(first, _)| *first == number) {
+            Position::First
+        } else {
+            Position::Behind
+        }
     }
 }
 
@@ -283,7 +287,7 @@ impl Session for ScriptedSession {
         }
     }
 
-    async fn enter(&self, request: &Request) -> Result<Option<(u64, Place)>> {
+    async fn enter(&self, request: &Request) -> Result<Option<(u64, Position)>> {
         self.ask().await?;
         let own = self.entry(request.name(), request.owner());
         let mut state = self.script.state();
@@ -300,21 +304,21 @@ impl Session for ScriptedSession {
         drop(state);
         match is_lost {
             true => Err(Error::new(ErrorKind::Indeterminate, "told to lose the answer")),
-            false => Ok(Some((number, self.place(number)))),
+            false => Ok(Some((number, self.position(number)))),
         }
     }
 
-    async fn look(&self, entry: &mut u64) -> Result<Place> {
+    async fn look(&self, entry: &mut u64) -> Result<Position> {
         self.ask().await?;
-        Ok(self.place(*entry))
+        Ok(self.position(*entry))
     }
 
-    async fn news(&self, entry: &mut u64) -> Result<Place> {
+    async fn news(&self, entry: &mut u64) -> Result<Position> {
         loop {
             let changed = self.script.0.changed.notified();
             match self.look(entry).await? {
-                Place::Behind => changed.await,
-                place => return Ok(place),
+                Position::Behind => changed.await,
+                position => return Ok(position),
             }
         }
     }
@@ -352,12 +356,12 @@ impl Session for ScriptedSession {
         }))
     }
 
-    async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<Standing<u64>>> {
+    async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<HeldEntry<u64>>> {
         self.ask().await?;
         let mut state = self.script.state();
         let held = state.held(name, owner).map(|(number, entry)| (number, entry.session));
         Ok(held.and_then(|(entry, session)| {
-            state.sessions.get(&session).map(|ttl| Standing { entry, ttl: *ttl })
+            state.sessions.get(&session).map(|ttl| HeldEntry { entry, ttl: *ttl })
         }))
     }
 

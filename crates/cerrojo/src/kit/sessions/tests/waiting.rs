@@ -1,4 +1,4 @@
-//! Who waits, and in which session.
+//! Waiters and their sessions.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_hangs_from_a_short_session_and_who_holds_from_one_with_its_ttl() {
+async fn a_waiter_has_a_short_session_and_a_holder_one_with_its_ttl() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut held = granted(&others, "a", secs(300)).await;
@@ -46,7 +46,7 @@ async fn a_waiter_that_asks_again_keeps_its_place_where_it_has_not_moved() {
         let request = request.clone().with_wait(Wait::Forever);
         tokio::spawn(async move { ask(&locks, &request).await })
     };
-    // When its session ends, all look.
+    // When its session ends, all waiters check their position.
     let other = granted(&shared(&script), "other", secs(100)).await;
     let (locks, waits) = (shared(&script), Request::new(name("a"), secs(5)));
     let first = wait(locks.clone(), &waits);
@@ -64,7 +64,7 @@ async fn a_waiter_that_asks_again_keeps_its_place_where_it_has_not_moved() {
     assert!(!second.is_finished());
 }
 
-/// It is first, and has just come home, when the store cannot be asked any more.
+/// The store fails just after the first waiter has moved to its full session.
 #[tokio::test(start_paused = true)]
 async fn a_waiter_that_asks_again_never_waits_behind_itself() {
     let script = Script::default();
