@@ -1,0 +1,3 @@
+//! The backend of docs/writing-a-store.md compiles, and passes the conformance suite.
+
+include!(concat!(env!("OUT_DIR"), "/writing-a-store.rs"));
