@@ -22,7 +22,7 @@ const FIRST: &[&str] = &[
 const LAST: &[&str] = &["cerrojo-bench/fleets", "doctests"];
 /// These have no server and hardly use a core. They run beside the others, one at a time.
 const WAITING: &[&str] =
-    &["cerrojo-trials/released_backend", "cerrojo-trials/memory", "cerrojo/writing_a_store"];
+    &["cerrojo-trials/released_backend", "cerrojo-trials/memory", "cerrojo-trials/writing_a_store"];
 
 pub(crate) fn jobs() -> Result<usize, String> {
     let Ok(text) = std::env::var(JOBS) else {
