@@ -269,18 +269,18 @@ mod tests {
         [[0xA; 16], [0xB; 16]].map(StoreId::from_bytes)
     }
 
-    fn claim(token: u64, store: impl Into<Option<StoreId>>) -> Claim {
-        Claim::new(PresentedToken::try_from(token).unwrap(), store)
+    fn access(token: u64, store: impl Into<Option<StoreId>>) -> Access {
+        Access::new(PresentedToken::try_from(token).unwrap(), store)
     }
 
-    fn admit(state: State, claim: Claim) -> Result<State, FileError> {
-        state.admit(claim, Path::new("x"))
+    fn admit(state: State, access: Access) -> Result<State, FileError> {
+        state.admit(access, Path::new("x"))
     }
 
     #[test]
     fn a_state_is_read_as_it_was_written_and_nothing_else_is() {
         let [a, _] = stores();
-        for state in [State::default(), claim(7, a).into(), claim(u64::MAX / 2, None).into()] {
+        for state in [State::default(), access(7, a).into(), access(u64::MAX / 2, None).into()] {
             let line = state.to_line();
             assert_eq!(State::from_line(line.as_bytes()), Some(state));
             for at in 0..line.len() {
@@ -298,10 +298,10 @@ mod tests {
     #[test]
     fn the_first_token_names_the_store_and_others_are_refused() {
         let [a, b] = stores();
-        let state = admit(State::default(), claim(5, a)).unwrap();
+        let state = admit(State::default(), access(5, a)).unwrap();
         assert_eq!((state.highest(), state.store()), (5, Some(a)));
         for other in [Some(b), None] {
-            let refused = admit(state, claim(9, other));
+            let refused = admit(state, access(9, other));
             assert!(matches!(refused, Err(FileError::OtherStore { .. })), "{other:?}");
         }
         assert!(matches!(admit(state, access(4, a)), Err(FileError::Stale(_))));

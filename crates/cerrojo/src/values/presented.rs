@@ -111,3 +111,29 @@ impl From<PresentedGrant> for PresentedToken {
         grant.token
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn token(number: u64) -> PresentedToken {
+        number.try_into().unwrap()
+    }
+
+    #[test]
+    fn numbers_that_are_no_tokens_are_refused() {
+        for number in [0, FencingToken::MAX + 1, u64::MAX] {
+            assert_eq!(PresentedToken::try_from(number), Err(NotAToken(number.to_string())));
+        }
+    }
+
+    #[test]
+    fn a_token_is_read_as_it_is_displayed_and_in_no_other_way() {
+        for number in [1, 10, FencingToken::MAX] {
+            assert_eq!(token(number).to_string().parse(), Ok(token(number)));
+        }
+        for text in ["", "0", "007", "+7", "-7", " 7", "7 ", "7.0", "0x7", "9223372036854775808"] {
+            assert_eq!(text.parse::<PresentedToken>(), Err(NotAToken(text.into())));
+        }
+    }
+}
