@@ -28,6 +28,7 @@ impl Harness for MemoryHarness {
             .with(Capability::Fifo)
             .with(Capability::Sever)
             .with(Capability::NamesHolder)
+            .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
     }

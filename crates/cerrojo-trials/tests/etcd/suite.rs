@@ -115,6 +115,7 @@ impl Harness for EtcdHarness {
             .with(Capability::Processes)
             .with(Capability::NamesHolder)
             .with(Capability::Sever)
+            .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with_ttls(shortest.expect("a TTL"), Ttl::MAX)

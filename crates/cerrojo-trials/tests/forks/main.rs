@@ -10,6 +10,7 @@ use std::{
 use cerrojo::{OwnerId, StoreId};
 use cerrojo_testbed::Fork;
 
+mod of_blocking_lockers;
 mod of_local_stores;
 
 /// Set for the process that is forked.

@@ -36,6 +36,7 @@ impl Harness for LocalHarness {
             .with(Capability::Processes)
             .with(Capability::Sever)
             .with(Capability::ProofOfDeath)
+            .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with(Capability::NamesHolder)

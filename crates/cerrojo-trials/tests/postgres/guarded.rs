@@ -3,6 +3,7 @@
 
 pub(crate) mod child;
 mod crowd;
+mod drivers;
 mod ending;
 mod entering;
 mod frozen;
@@ -27,6 +28,8 @@ fn all(shared: &Shared) -> Vec<Trial> {
         entering::a_guarded_transaction_may_be_repeatable_read_or_serializable,
         entering::a_guard_that_meets_a_grant_under_way_is_refused,
         entering::two_names_in_opposite_order_never_deadlock,
+        drivers::a_transaction_of_sqlx_keeps_the_lock_and_refuses_an_overtaken_holder,
+        drivers::the_statement_may_be_prepared_without_types_and_hides_the_owner,
         grants::an_acquire_after_the_expiry_waits_for_the_transaction,
         grants::a_hand_over_waits_for_the_transaction,
         grants::a_break_waits_for_the_transaction,

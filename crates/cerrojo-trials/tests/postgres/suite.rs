@@ -123,6 +123,7 @@ impl Harness for PostgresHarness {
             .with(Capability::Fenced)
             .with(Capability::Fifo)
             .with(Capability::Processes)
+            .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with(Capability::NamesHolder)

@@ -136,6 +136,7 @@ impl Harness for RedisHarness {
         let can = Capabilities::none()
             .with(Capability::Fifo)
             .with(Capability::Processes)
+            .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with(Capability::NamesHolder);

@@ -114,6 +114,7 @@ impl Harness for RedlockHarness {
         let can = Capabilities::none()
             .with(Capability::Processes)
             .with(Capability::Sever)
+            .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with_ttls(Ttl::millis(50).expect("a TTL"), Ttl::MAX);

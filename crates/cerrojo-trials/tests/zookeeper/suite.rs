@@ -123,6 +123,7 @@ impl Harness for ZooKeeperHarness {
             .with(Capability::Processes)
             .with(Capability::NamesHolder)
             .with(Capability::Sever)
+            .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with_ttls(ttls[0], ttls[1])

@@ -13,7 +13,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, Identity, LockName, OwnerId, Result,
-    StoreId, Ttl,
+    StoreId, Ttl, WaiterInfo,
     clock::{self, Instant},
     kit::{lease::lost_unless, mutex::Mutex},
     runtime::scheduling::let_others_take_it,
@@ -54,6 +54,7 @@ struct Record {
 #[derive(Clone, Debug)]
 struct Waiter {
     owner: OwnerId,
+    identity: Arc<Identity>,
     woken: Arc<Notify>,
 }
 
@@ -270,7 +271,8 @@ struct QueueEntry<'a> {
 impl<'a> QueueEntry<'a> {
     fn join(store: &'a Store, request: &'a Request) -> Self {
         let woken = Arc::new(Notify::new());
-        let waiter = Waiter { owner: request.owner(), woken: Arc::clone(&woken) };
+        let identity = Arc::clone(request.identity());
+        let waiter = Waiter { owner: request.owner(), identity, woken: Arc::clone(&woken) };
         store.tables.lock().join(request.name(), waiter);
         Self { store, request, woken }
     }
@@ -385,6 +387,14 @@ impl Inspect for Memory {
                 let now = Instant::now();
                 tables.live(name, now).map(|record| record.info(name, now))
             })
+            .await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        let info =
+            |waiter: &Waiter| WaiterInfo::new(&waiter.owner, Identity::clone(&waiter.identity));
+        self.store
+            .call(|tables| tables.waiting.get(name).into_iter().flatten().map(info).collect())
             .await
     }
 

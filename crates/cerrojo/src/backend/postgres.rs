@@ -25,6 +25,7 @@ mod inspect;
 mod lease;
 mod listener;
 mod schema;
+mod statement;
 mod tls;
 mod worker;
 
@@ -33,3 +34,4 @@ pub use builder::Builder;
 pub use config::Listen;
 pub use guarded::GuardedTransaction;
 pub use lease::PostgresLease;
+pub use statement::GuardStatement;

@@ -25,6 +25,8 @@ pub enum Capability {
     PromisesStand,
     /// What a runtime leaves when it ends is given back from another one: [`Backend::anew`](crate::spi::Backend::anew) answers a backend.
     OutlivesRuntime,
+    /// The store keeps a queue, which [`Inspect::waiters`](crate::spi::Inspect::waiters) lists.
+    ListsWaiters,
 }
 
 impl Capability {
@@ -40,6 +42,7 @@ impl Capability {
             Self::NamesHolder => "names-holder",
             Self::PromisesStand => "promises-stand",
             Self::OutlivesRuntime => "outlives-runtime",
+            Self::ListsWaiters => "lists-waiters",
         }
     }
 }

@@ -67,6 +67,7 @@ fn users_side<H: Harness>() -> Vec<Case<H>> {
         case!(waiting::tasks_of_one_process_are_one_waiter_and_served_in_order),
         case!(waiting::connections_are_served_in_order, Fifo),
         case!(waiting::a_newcomer_does_not_overtake_who_waits, Fifo),
+        case!(waiting::waiters_are_listed_in_order_until_they_leave_or_enter, ListsWaiters),
         case!(names::hostile_names_are_locked_one_to_one),
         case!(names::a_bad_name_is_refused_before_any_call),
         case!(ttls::the_edges_are_granted),

@@ -10,7 +10,8 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Error, ErrorKind, HolderInfo, Instant, LockName, OwnerId, Result, Token, Ttl, clock,
+    Error, ErrorKind, HolderInfo, Instant, LockName, OwnerId, Result, Token, Ttl, WaiterInfo,
+    clock,
     spi::{Acquired, Backend, Break, Inspect, Lease, Request},
 };
 
@@ -298,6 +299,14 @@ impl<B: Backend> Inspect for Faulty<B> {
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         self.inner.holder(name).await
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.inner.holders(name).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.inner.waiters(name).await
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {

@@ -52,6 +52,7 @@ impl Fence {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::FencingToken;
 
     fn token(number: u64) -> PresentedToken {
         number.try_into().unwrap()

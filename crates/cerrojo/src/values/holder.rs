@@ -63,13 +63,19 @@ impl HolderInfo {
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaiterInfo {
-    /// Eight digits that tell waiters apart. On all stores but Redlock they are the beginning of the owner id.
+    /// A short text that tells waiters apart. Except on Redlock, it is the [`HolderInfo::owner`] of the coming grant.
     pub id: String,
     /// The waiter's host, process and label, as far as the store keeps them.
     pub identity: Identity,
 }
 
 impl WaiterInfo {
+    /// For stores in which holder and waiters are entries of one queue.
+    #[cfg(any(feature = "etcd", feature = "zookeeper"))]
+    pub(crate) fn of_entry(entry: HolderInfo) -> Self {
+        Self { id: entry.owner, identity: entry.identity }
+    }
+
     /// The greatest number of waiters that one call lists.
     pub const LISTED_MAX: usize = 1_000;
 

@@ -2,7 +2,7 @@
 //! brought up to date.
 
 use cerrojo::{Break, ErrorKind, Locker, backend::postgres::Postgres};
-use cerrojo_trials::{LONG, Outcome, soon, ttl};
+use cerrojo_trials::{LONG, Outcome, check_error, soon, ttl};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -80,12 +80,15 @@ pub(crate) async fn a_store_of_the_first_release_is_brought_up_to_date_beside_it
     assert_eq!(old.ask(&acquire(&[HELD])).await?, "granted");
     let before = all_works(&site).await?;
     exclude_each_other(&site, &old).await?;
+    let locks = site.locks().await?;
+    check_error(&locks.waiters("held").await.unwrap_err(), &[ErrorKind::Invalid], &["store init"])?;
     let ends = CancellationToken::new();
     let traffic = tokio::spawn(cycle(site.client().await?, ends.clone()));
     Postgres::builder(&site.url_of("postgres")).init().await?;
     ends.cancel();
     assert!(soon("the traffic", traffic).await??? > 0);
     // Its role was given nothing anew.
+    assert_eq!(locks.waiters("held").await?, []);
     let after = all_works(&site).await?;
     assert!(after > before + 1_000_000 && after < 1 << 53, "{after} after {before}");
     exclude_each_other(&site, &old).await

@@ -12,7 +12,7 @@ use super::{
     wire::{Compare, KeyValue, LeaseTimeToLiveRequest, RangeRequest, RequestOp, TxnRequest},
 };
 use crate::{
-    HolderInfo, Identity, LockName, Result,
+    HolderInfo, Identity, LockName, Result, WaiterInfo,
     kit::{error::At, note::Note},
     spi::{Break, Inspect},
 };
@@ -148,6 +148,18 @@ impl Inspect for EtcdStore {
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         self.find_holder(name).await.at(&self.inner.endpoint)
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        let limit = i64::try_from(1 + WaiterInfo::LISTED_MAX).unwrap_or(i64::MAX);
+        let read =
+            RangeRequest { limit, ..RangeRequest::oldest(&self.inner.space.queue_keys(name)) };
+        let entries = self.inner.link.ask(read).await.at(&self.inner.endpoint)?.kvs;
+        Ok(entries
+            .iter()
+            .skip(1)
+            .map(|entry| WaiterInfo::of_entry(holder_info(name, entry)))
+            .collect())
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {

@@ -14,7 +14,7 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl, clock,
+    ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl, WaiterInfo, clock,
     kit::lease::{Terms, lost_unless},
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
 };
@@ -222,6 +222,11 @@ impl Inspect for Local {
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         let name = name.clone();
         self.inner.call(move |tables| tables.holder(&name)).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        let name = name.clone();
+        self.inner.call(move |tables| tables.waiters(&name)).await
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {

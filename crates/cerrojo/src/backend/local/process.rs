@@ -40,6 +40,10 @@ pub(super) enum Liveness {
 }
 
 impl Proof {
+    pub(super) fn first_pid(&self) -> Option<u32> {
+        self.processes.first()?.pid.try_into().ok()
+    }
+
     /// `None`: the request is bound to nothing, or one of its processes cannot be found.
     pub(super) fn of(bound_to: &BoundTo, machine: &Machine) -> Option<Self> {
         let (pids, groups) = match bound_to {

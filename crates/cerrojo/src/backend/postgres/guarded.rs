@@ -12,19 +12,18 @@ use std::{
 use tokio_postgres::{Client, Row, Transaction, error::SqlState, types::Type};
 
 use super::{
-    backend::Postgres,
-    client::PgClient,
-    connection::Parameter,
-    error::{LOST, PgError, STALE},
+    backend::Postgres, client::PgClient, connection::Parameter, error::PgError,
+    statement::GuardStatement,
 };
+#[cfg(doc)]
+use crate::ErrorKind;
 use crate::{
-    Claim, Error, ErrorKind, Result, StoreId,
+    Claim, Error, Result,
     clock::{self, Instant},
     fence::Stale,
     kit::error::StoreError,
 };
 
-const GUARD: &str = "SELECT \"cerrojo\".\"lock_guard\"($1, $2::uuid, $3)";
 /// Of a transaction that has failed, COMMIT alone says that it went well; what stands before it is an error then.
 const COMMIT: &str = "SELECT; COMMIT";
 /// Writes to the log of changes and nowhere else: when this commit is on the synchronous standbys, all before it are.
@@ -157,14 +156,14 @@ impl Postgres {
         client: &'a mut Client,
     ) -> Result<GuardedTransaction<'a>> {
         let (store, claim) = (Arc::clone(&self.inner), claim.into());
-        store.check_store(&claim)?;
+        let guard = self.guard_statement(claim.clone())?;
         let transaction = GuardedTransaction { client, store, claim, is_over: false };
-        let GuardedTransaction { client, store, claim, .. } = &transaction;
+        let GuardedTransaction { client, store, .. } = &transaction;
         // The second leaves right behind the first, and is refused if that was.
         let both = async {
-            tokio::try_join!(biased; client.batch_execute("BEGIN"), store.guard(claim, client))
+            tokio::try_join!(biased; client.batch_execute("BEGIN"), execute(&guard, client))
         };
-        store.in_time(claim, both).await?;
+        store.in_time(&guard, both).await?;
         Ok(transaction)
     }
 
@@ -200,48 +199,26 @@ impl Postgres {
         claim: impl Into<Claim>,
         transaction: &Transaction<'_>,
     ) -> Result<()> {
-        let claim = claim.into();
-        self.inner.check_store(&claim)?;
-        let guard = self.inner.guard(&claim, transaction.client());
-        self.inner.in_time(&claim, guard).await.map(drop)
+        let guard = self.guard_statement(claim)?;
+        self.inner.in_time(&guard, execute(&guard, transaction.client())).await.map(drop)
     }
 }
 
 impl PgClient {
-    fn check_store(&self, claim: &Claim) -> Result<()> {
-        if self.store()? == claim.store {
-            return Ok(());
-        }
-        let Claim { name, store, .. } = claim;
-        let message = format!(
-            "postgres at {}: the claim on `{name}` is of another store, {store}",
-            self.endpoint
-        );
-        Err(Error::new(ErrorKind::Invalid, message))
-    }
-
-    async fn guard(
-        &self,
-        claim: &Claim,
-        client: &Client,
-    ) -> Result<Vec<Row>, tokio_postgres::Error> {
-        let statement = self.names.fill_in(GUARD);
-        let token = i64::try_from(claim.token.get()).unwrap_or(i64::MAX);
-        let owner = claim.owner.to_hex();
-        let parameters: [Parameter<'_>; 3] =
-            [(&claim.name.as_str(), Type::TEXT), (&owner, Type::TEXT), (&token, Type::INT8)];
-        client.query_typed(&statement, &parameters).await
-    }
-
     async fn in_time<T>(
         &self,
-        claim: &Claim,
+        guard: &GuardStatement,
         entering: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T> {
         let entered = clock::within(self.call_limit, entering).await;
         let entered =
             entered.map_err(|_| PgError::NotEntered(self.call_limit).at(&self.endpoint))?;
-        entered.map_err(|error| refused(claim, error).at(&self.endpoint))
+        entered.map_err(|error| {
+            let refusal = error
+                .as_db_error()
+                .and_then(|said| guard.refusal(said.code().code(), said.detail(), said.hint()));
+            refusal.unwrap_or_else(|| PgError::Call(error).at(&self.endpoint))
+        })
     }
 
     /// Makes sure of a commit that took suspiciously long. The server answers with success when it is told to wait for its standbys no longer, and
@@ -269,22 +246,13 @@ impl PgClient {
     }
 }
 
-/// Why the row was not the holder's.
-fn refused(claim: &Claim, error: tokio_postgres::Error) -> PgError {
-    let said = error.as_db_error();
-    let there = said.and_then(|said| said.hint()?.rsplit(' ').next()?.parse::<StoreId>().ok());
-    match said.map(|said| said.code().code()) {
-        Some(STALE | LOST) if there.is_some_and(|there| there != claim.store) => {
-            PgError::WrongDatabase(claim.name.as_str().to_owned())
-        }
-        Some("3F000" | "42883" | "42P01") => PgError::WrongDatabase(claim.name.as_str().to_owned()),
-        Some(STALE) => {
-            let highest = said.and_then(|said| said.detail()?.parse().ok()).unwrap_or_default();
-            PgError::Stale(Stale { presented: claim.token.get(), highest })
-        }
-        Some(LOST) => PgError::Lost(claim.name.as_str().to_owned()),
-        _ => PgError::Call(error),
-    }
+async fn execute(
+    guard: &GuardStatement,
+    client: &Client,
+) -> Result<Vec<Row>, tokio_postgres::Error> {
+    let parameters: [Parameter<'_>; 3] =
+        [(&guard.name(), Type::TEXT), (&guard.owner(), Type::TEXT), (&guard.token(), Type::INT8)];
+    client.query_typed(guard.sql(), &parameters).await
 }
 
 /// Whether the server had ended the transaction already.

@@ -10,9 +10,9 @@ use super::{
     worker::{queue::Value, sweep},
 };
 use crate::{
-    HolderInfo, LockName, Result,
+    Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo,
     clock::{self, Instant},
-    kit::error::At,
+    kit::{error::At, note},
     runtime::backoff::Backoff,
     spi::{Break, Inspect},
 };
@@ -25,6 +25,17 @@ const BLOCKERS_LIMIT: Duration = Duration::from_millis(250);
 
 /// The token and the end of no lease.
 const NOTHING_SEEN: (i64, i64) = (0, 0);
+
+/// Asked first, because the call of a missing function makes the client replace its connections.
+const LISTS_WAITERS: &str =
+    r#"SELECT 1 WHERE pg_catalog.to_regproc('"cerrojo"."lock_waiters"') IS NOT NULL"#;
+
+fn waiter_of(row: &tokio_postgres::Row) -> Result<WaiterInfo, tokio_postgres::Error> {
+    Ok(WaiterInfo {
+        id: row.try_get("owner")?,
+        identity: note::from_array(row.try_get("identity")?),
+    })
+}
 
 fn is_meant(seen: Option<(i64, i64)>, held: &Held) -> bool {
     seen == Some(NOTHING_SEEN) || seen.is_some_and(|(token, _)| token == held.token)
@@ -53,6 +64,16 @@ impl PgClient {
         let rows = self.rows("holders", vec![Value::Text(after), Value::Number(limit)]).await?;
         let holders = rows.iter().map(|row| Held::of_row(row).map(|(name, held)| held.info(name)));
         holders.collect()
+    }
+
+    /// `None`: an older release has made the tables.
+    async fn waiters(&self, name: &LockName) -> Result<Option<Vec<WaiterInfo>>, PgError> {
+        if self.workers.query(self.names.fill_in(LISTS_WAITERS), Vec::new()).await?.is_empty() {
+            return Ok(None);
+        }
+        let limit = Value::Number(i64::try_from(WaiterInfo::LISTED_MAX).unwrap_or(i64::MAX));
+        let rows = self.rows("waiters", vec![Value::Text(name.as_str().to_owned()), limit]).await?;
+        rows.iter().map(waiter_of).collect::<Result<_, _>>().map(Some).map_err(PgError::Call)
     }
 
     pub(super) async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>, PgError> {
@@ -143,6 +164,13 @@ impl Inspect for Postgres {
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         self.inner.holder(name).await.at(&self.inner.endpoint)
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.inner.waiters(name).await.at(&self.inner.endpoint)?.ok_or_else(|| {
+let message = format!("postgres at {}: these tables are too old to list waiters; run `cerrojo store init`", self.inner.endpoint);
+Error::new(ErrorKind::Invalid, message)
+})
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {

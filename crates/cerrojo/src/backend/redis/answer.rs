@@ -4,7 +4,11 @@ use std::time::Duration;
 
 use redis::Value;
 
-use super::{error::RedisError, format::LockState};
+use super::{
+    error::RedisError,
+    format::{LockState, shown},
+};
+use crate::{WaiterInfo, kit::note};
 
 /// The answer of `acquire.lua`.
 #[derive(Debug)]
@@ -121,6 +125,19 @@ pub(crate) fn of_holder(answer: Value) -> Result<Option<LockState>, RedisError> 
         return Err(wrong(&[]));
     };
     Ok(bytes(held)?.map(|value| LockState { pttl, value, at: positive(at) }))
+}
+
+/// The answer of `waiters.lua`.
+pub(crate) fn of_waiters(answer: Value) -> Result<Vec<WaiterInfo>, RedisError> {
+    let Value::Array(waiters) = answer else { return Err(wrong(&[answer])) };
+    let read = |waiter: &Value| match waiter.as_sequence() {
+        Some([Value::BulkString(owner), Value::BulkString(details)]) => {
+            let identity = note::from_array(&String::from_utf8_lossy(details));
+            Ok(WaiterInfo { id: shown(owner), identity })
+        }
+        _ => Err(wrong(&[])),
+    };
+    waiters.iter().map(read).collect()
 }
 
 fn bytes(value: Value) -> Result<Option<Vec<u8>>, RedisError> {

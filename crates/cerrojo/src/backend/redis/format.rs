@@ -223,7 +223,7 @@ pub(crate) fn holder(format: Format, name: &LockName, seen: &LockState) -> Optio
 }
 
 /// Enough to tell owners apart, not enough to act as one.
-fn shown(owner: &[u8]) -> String {
+pub(super) fn shown(owner: &[u8]) -> String {
     if owner.iter().all(u8::is_ascii_graphic) {
         return owner.iter().take(8).map(|byte| char::from(*byte)).collect();
     }

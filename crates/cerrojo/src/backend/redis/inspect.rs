@@ -1,10 +1,11 @@
 //! Listing and breaking locks.
 
 use super::{
-    backend::Redis, breaking::Breaking, client::RedisClient, config::Config, format, scan, script,
+    answer, backend::Redis, breaking::Breaking, client::RedisClient, config::Config, format, scan,
+    script,
 };
 use crate::{
-    HolderInfo, LockName, Result,
+    HolderInfo, LockName, Result, WaiterInfo,
     kit::error::At,
     spi::{Break, Inspect},
 };
@@ -21,6 +22,12 @@ impl Inspect for Redis {
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         self.inner.holder(name).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        let mut call = self.inner.call(&script::WAITERS, &self.inner.keys(name)?.all(), b"");
+        let answer = self.inner.link.run(&script::WAITERS, call.arg(WaiterInfo::LISTED_MAX)).await;
+        answer.and_then(answer::of_waiters).at(&self.inner.endpoint)
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {

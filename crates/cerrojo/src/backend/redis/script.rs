@@ -25,6 +25,7 @@ script!(ACQUIRE, "rights", "acquire_quickly", "value", "line", "acquire");
 script!(RENEW, "value", "renew");
 script!(RELEASE, "release_quickly", "value", "line", "release");
 script!(BREAK, "value", "line", "break");
+script!(WAITERS, "value", "line", "waiters");
 script!(HOLDER, "value", "holder");
 pub(super) static BATCH: LazyLock<Script> =
     LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));

@@ -1,6 +1,10 @@
 //! Queries of all nodes: the checks at the start, and listing and breaking locks.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use super::{
     Redlock,
@@ -8,7 +12,7 @@ use super::{
     client::RedlockClient,
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, Result,
+    Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo,
     backend::redis::{
         breaking::Breaking,
         error::RedisError,
@@ -76,12 +80,12 @@ impl RedlockClient {
         }
     }
 
-    /// The answers of the nodes where the lock is held. Without a majority of answers, fails with this kind.
-    async fn receive(
+    /// The answers of the nodes that have found something. Without a majority of answers, fails with this kind.
+    async fn receive<T>(
         &self,
-        mut asked: Pending<Result<Option<LockState>, RedisError>>,
+        mut asked: Pending<Result<Option<T>, RedisError>>,
         kind: ErrorKind,
-    ) -> Result<Vec<LockState>> {
+    ) -> Result<Vec<T>> {
         let (mut seen, mut free, mut failures) = (Vec::new(), 0, Vec::new());
         until_decided(&mut asked, |_, answer| {
             match answer {
@@ -132,6 +136,18 @@ fn offset((time, before, after): (Duration, Instant, Instant)) -> Offset {
     (time - nanos(after), time - nanos(before))
 }
 
+/// The waiters that a majority of the nodes has. The nodes' orders may differ: a waiter's last position counts.
+fn in_a_majority(queues: Vec<Vec<WaiterInfo>>, quorum: usize) -> Vec<WaiterInfo> {
+    let mut seen = BTreeMap::new();
+    for (position, waiter) in queues.into_iter().flat_map(|queue| queue.into_iter().enumerate()) {
+        let (nodes, last, _) = seen.entry(waiter.id.clone()).or_insert((0, 0, waiter));
+        (*nodes, *last) = (*nodes + 1, position.max(*last));
+    }
+    let mut agreed: Vec<_> = seen.into_values().filter(|(nodes, ..)| *nodes >= quorum).collect();
+    agreed.sort_by_key(|(_, last, _)| *last);
+    agreed.into_iter().map(|(.., waiter)| waiter).collect()
+}
+
 fn unanswered(kind: ErrorKind, failures: &[RedisError]) -> Error {
     let why = failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     Error::new(kind, format!("redlock: no majority of the nodes answered: {why}"))
@@ -165,6 +181,18 @@ impl Inspect for Redlock {
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         Ok(self.inner.holder_of(name, self.inner.read_lock(name).await?))
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        let (inner, limit) = (&self.inner, self.inner.call_limit);
+        let mut call = inner.call(&single::WAITERS, name, b"");
+        call.arg(WaiterInfo::LISTED_MAX);
+        let asked = inner.ask_all(|node| {
+            let call = call.clone();
+            async move { node.read_queue(limit, &call).await.map(Some) }
+        });
+        let queues = inner.receive(asked, ErrorKind::Unavailable).await?;
+        Ok(in_a_majority(queues, inner.count().quorum()))
     }
 
     /// Reads first, so that a slow node does not break the next holder's lock.

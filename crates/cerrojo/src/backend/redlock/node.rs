@@ -16,6 +16,7 @@ use super::{
     version::{Version, VersionMatch},
 };
 use crate::{
+    WaiterInfo,
     backend::redis::{
         answer::{self, Answer, Refusal, Released},
         batch::{BatchCall, Operation},
@@ -273,6 +274,14 @@ impl Node {
         call: &Cmd,
     ) -> Result<Option<LockState>, RedisError> {
         answer::of_holder(self.link.run_within(limit, &single::HOLDER, call).await?)
+    }
+
+    pub(super) async fn read_queue(
+        &self,
+        limit: Duration,
+        call: &Cmd,
+    ) -> Result<Vec<WaiterInfo>, RedisError> {
+        answer::of_waiters(self.link.run_within(limit, &single::WAITERS, call).await?)
     }
 
     /// Takes the lock from one of these owners, if one has it here.

@@ -9,7 +9,7 @@ use super::{
     queue::{Queue, owner_of},
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result,
+    HolderInfo, LockName, OwnerId, Result, WaiterInfo,
     kit::{note::Note, sessions::decode_name},
     spi::{Break, Inspect},
 };
@@ -108,7 +108,27 @@ impl ZooKeeperStore {
         self.first(connection, name, &queue).await
     }
 
-    async fn holders(
+    async fn waiters_of(
+        &self,
+        connection: &Connection,
+        name: &LockName,
+    ) -> Result<Vec<WaiterInfo>, ZkError> {
+        let (lock, mut waiters) = (self.tree.lock(name), Vec::new());
+        let queue = connection.queue(&lock).await?;
+        let entries: Vec<_> = queue.waiters().take(WaiterInfo::LISTED_MAX).collect();
+        for page in entries.chunks(PAGE) {
+            let paths: Vec<_> = page.iter().map(|entry| format!("{lock}/{entry}")).collect();
+            let contents = connection.read_each(&paths).await?;
+            let found = page
+                .iter()
+                .zip(contents)
+                .filter_map(|(entry, content)| Some(holder(name, entry, &content?)));
+            waiters.extend(found.map(WaiterInfo::of_entry));
+        }
+        Ok(waiters)
+    }
+
+    async fn holder_of_each(
         &self,
         connection: &Connection,
         names: &[LockName],
@@ -164,7 +184,7 @@ impl ZooKeeperStore {
         let from = names.partition_point(|name| after.is_some_and(|after| name <= after));
         let mut holders = Vec::new();
         for some in names.get(from..).unwrap_or_default().chunks(PAGE) {
-            holders.extend(self.holders(connection, some).await?);
+            holders.extend(self.holder_of_each(connection, some).await?);
             if holders.len() >= limit {
                 break;
             }
@@ -214,6 +234,10 @@ impl Inspect for ZooKeeperStore {
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         self.ask(|connection| async move { self.holder_of(&connection, name).await }).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.ask(|connection| async move { self.waiters_of(&connection, name).await }).await
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {

@@ -60,6 +60,10 @@ impl Queue {
         Self(entries.into_iter().map(|(_, node)| node).collect())
     }
 
+    pub(super) fn waiters(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().skip(1)
+    }
+
     pub(super) fn first(&self) -> Option<&str> {
         self.0.first().map(String::as_str)
     }

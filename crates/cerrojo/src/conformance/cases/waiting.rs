@@ -8,6 +8,7 @@ use std::{
 use tokio::task::JoinSet;
 
 use super::super::{
+    capability::Capability,
     faulty::{Call, Fault},
     harness::Harness,
     patience::{PATIENCE, eventually, soon},
@@ -15,7 +16,7 @@ use super::super::{
     verdict::{Failure, Verdict, check},
 };
 use crate::{
-    Deadline, ErrorKind, Instant, LeaseState, Locker, Wait, clock,
+    Deadline, ErrorKind, Instant, LeaseState, Locker, Wait, WaiterInfo, clock,
     spi::{Backend, Lease, Request},
 };
 
@@ -246,4 +247,46 @@ pub(super) async fn a_newcomer_does_not_overtake_who_waits<H: Harness>(site: Sit
         guard.release().await?;
     }
     Ok(())
+}
+
+pub(super) async fn waiters_are_listed_in_order_until_they_leave_or_enter<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
+    let (locker, ttl) = (site.locker().await?, site.long_ttl());
+    check!(locker.waiters(job()?).await?.is_empty(), "a free lock has waiters");
+    let guard = locker.acquire(job()?).ttl(ttl).wait(PATIENCE).await?;
+    check!(locker.waiters(job()?).await?.is_empty(), "the holder is listed as a waiter");
+    let wait =
+        |other: Locker<H::Backend>| tokio::spawn(async move { enter(&other, &job()?, ttl).await });
+    let first = wait(site.locker().await?);
+    let one = listed(&locker, 1).await?;
+    let second = wait(site.locker().await?);
+    let two = listed(&locker, 2).await?;
+    check!(two.starts_with(&one) && !two.ends_with(&one), "first {one:?}, then {two:?}");
+    let is_ours = |waiter: &WaiterInfo| waiter.identity.pid == Some(std::process::id());
+    check!(
+        !site.can().has(Capability::NamesHolder) || two.iter().all(is_ours),
+        "no pid in {two:?}"
+    );
+    check!(two.iter().all(|waiter| waiter.id.len() <= 8), "too much of an owner id in {two:?}");
+    check!(locker.holders(job()?).await?.len() == 1, "not exactly one holder");
+    first.abort();
+    let left = listed(&locker, 1).await?;
+    check!(two.ends_with(&left), "of {two:?}, {left:?} is left");
+    guard.release().await?;
+    let (guard, _) = soon("the second waiter", second).await???;
+    listed(&locker, 0).await?;
+    Ok(guard.release().await?)
+}
+
+/// The waiters, once there are `count` of them.
+async fn listed<B: Backend>(locker: &Locker<B>, count: usize) -> Result<Vec<WaiterInfo>, Failure> {
+    let end = Deadline::after(PATIENCE);
+    loop {
+        match locker.waiters(job()?).await {
+            Ok(waiters) if waiters.len() == count => return Ok(waiters),
+            other => check!(!end.has_passed(), "not {count} waiters, but {other:?}"),
+        }
+        clock::sleep(Duration::from_millis(10)).await;
+    }
 }

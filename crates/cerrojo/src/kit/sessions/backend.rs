@@ -12,7 +12,7 @@ use super::{
     waiting::{Entered, Outcome},
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Ttl, clock,
+    HolderInfo, LockName, OwnerId, Result, Ttl, WaiterInfo, clock,
     kit::{lease::lost_unless, mutex::Mutex},
     spi::{Acquired, Backend, Break, Inspect, Refusal, Request},
 };
@@ -140,6 +140,14 @@ impl<S: SessionStore> Inspect for Sessions<S> {
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         self.client.store.holder(name).await
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.client.store.holders(name).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.client.store.waiters(name).await
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {

@@ -9,7 +9,7 @@ use super::{
     record::{read_name, read_proof, signed, unsigned},
 };
 use crate::{
-    LockName, OwnerId,
+    Identity, LockName, OwnerId, WaiterInfo,
     backend::local::{
         error::Outcome,
         process::Proof,
@@ -112,6 +112,16 @@ impl Tables {
             self.remove_peer(peer)?;
         }
         Ok(first)
+    }
+
+    /// The waiters whose process has a recent heartbeat. Of a waiter's identity the tables have only the pid.
+    pub(crate) fn waiters(&self, name: &LockName) -> Outcome<Vec<WaiterInfo>> {
+        let alive = self.queue(name)?.into_iter().filter(|row| is_alive(row.alive_until, self.now));
+        let info = |row: QueueRow| {
+            let pid = row.proof.as_ref().and_then(Proof::first_pid);
+            WaiterInfo::new(&row.owner, Identity { pid, ..Identity::default() })
+        };
+        Ok(alive.map(info).collect())
     }
 
     pub(super) fn queue(&self, name: &LockName) -> Outcome<Vec<QueueRow>> {

@@ -6,7 +6,7 @@ REVOKE ALL ON FUNCTION "cerrojo"."lock_about", "cerrojo"."lock_wal", "cerrojo"."
     "cerrojo"."lock_tell", "cerrojo"."lock_warn", "cerrojo"."lock_first", "cerrojo"."lock_hand_over", "cerrojo"."lock_join",
     "cerrojo"."lock_ask", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_leave", "cerrojo"."lock_give_back",
     "cerrojo"."lock_release", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_guard", "cerrojo"."lock_holders",
-    "cerrojo"."lock_holder", "cerrojo"."lock_blockers", "cerrojo"."lock_prune"
+    "cerrojo"."lock_holder", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune"
     FROM PUBLIC;
 
 -- Whoever may release by the function of the first release may do so by the later ones.
@@ -18,7 +18,7 @@ BEGIN
         SELECT DISTINCT a.grantee FROM pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
         WHERE p.oid = '"cerrojo"."lock_release"'::regproc AND a.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION "cerrojo"."lock_give_back", "cerrojo"."lock_take_away", "cerrojo"."lock_blockers" TO %s', role);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION "cerrojo"."lock_give_back", "cerrojo"."lock_take_away", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters" TO %s', role);
     END LOOP;
 END
 $$;

@@ -41,3 +41,11 @@ BEGIN
         WHERE k.locktype = 'transactionid' AND k.mode = 'ExclusiveLock' AND k.transactionid::text = ANY (lockers);
 END
 $$;
+
+-- The first `number` waiters for a name, the next one first.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_waiters"(of_name text, number bigint) RETURNS TABLE (owner text, identity text)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT left(w.owner::text, 8), w.identity FROM "cerrojo"."lock_waiter" w
+    WHERE w.name = of_name AND w.alive_until > clock_timestamp() ORDER BY w.place LIMIT number
+$$;

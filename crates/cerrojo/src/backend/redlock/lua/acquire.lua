@@ -29,6 +29,6 @@ end
 if ARGV[7] ~= '' then
   join(ARGV[6])
   local wake, ttl = at + ARGV[8], tonumber(ARGV[4])
-  keep_until({owner = ARGV[6], wake = wake, ttl = ttl, asked = '0', channel = ARGV[7], details = ''}, at, tonumber(ARGV[8]))
+  keep_until({owner = ARGV[6], wake = wake, ttl = ttl, asked = '0', channel = ARGV[7], details = ARGV[5]}, at, tonumber(ARGV[8]))
 end
 return {0, 0, redis.call('PTTL', lock), held, at}
