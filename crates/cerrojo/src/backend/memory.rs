@@ -15,7 +15,10 @@ use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, Identity, LockName, OwnerId, Result,
     StoreId, Ttl, WaiterInfo,
     clock::{self, Instant},
-    kit::{lease::lost_unless, mutex::Mutex},
+    kit::{
+        lease::{Terms, lost_unless, methods_from_terms},
+        mutex::Mutex,
+    },
     runtime::scheduling::let_others_take_it,
     spi::{Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held},
 };
@@ -62,11 +65,8 @@ struct Waiter {
 #[derive(Debug)]
 pub struct MemoryLease {
     store: Arc<Store>,
-    name: LockName,
-    owner: OwnerId,
+    terms: Terms,
     grant: FencedGrant,
-    ttl: Ttl,
-    counted_from: Instant,
     /// When it ends by the store's last answer.
     ends_at: Instant,
 }
@@ -134,6 +134,11 @@ impl Store {
             )
             .with_source(elapsed)),
         }
+    }
+
+    async fn prolong(&self, Terms { name, owner, ttl, .. }: &Terms) -> Result<Answer> {
+        let answer = self.call(|tables| tables.prolong(name, *owner, *ttl, Instant::now()));
+        answer.await?.ok_or_else(|| not_held(name))
     }
 }
 
@@ -306,11 +311,8 @@ impl Memory {
         let (answer, counted_from) = self.store.call(step).await?;
         Ok(answer.map(|(grant, ends_at)| MemoryLease {
             store: Arc::clone(&self.store),
-            name: request.name().clone(),
-            owner: request.owner(),
+            terms: Terms::granted(request, counted_from),
             grant,
-            ttl: request.ttl(),
-            counted_from,
             ends_at,
         }))
     }
@@ -355,14 +357,9 @@ impl Backend for Memory {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<MemoryLease> {
-        let counted_from = Instant::now();
-        let (store, name) = (Arc::clone(&self.store), name.clone());
-        match store.call(|tables| tables.prolong(&name, owner, ttl, Instant::now())).await? {
-            Some((grant, ends_at)) => {
-                Ok(MemoryLease { store, name, owner, grant, ttl, counted_from, ends_at })
-            }
-            None => Err(not_held(&name)),
-        }
+        let terms = Terms::new(name, owner, ttl, Instant::now());
+        let (grant, ends_at) = self.store.prolong(&terms).await?;
+        Ok(MemoryLease { store: Arc::clone(&self.store), terms, grant, ends_at })
     }
 }
 
@@ -427,44 +424,28 @@ impl Inspect for Memory {
 impl Lease for MemoryLease {
     type Token = FencingToken;
 
-    fn owner(&self) -> OwnerId {
-        self.owner
-    }
+    methods_from_terms!();
 
     fn grant(&self) -> FencedGrant {
         self.grant
     }
 
-    fn counted_from(&self) -> Instant {
-        self.counted_from
-    }
-
-    fn ttl(&self) -> Ttl {
-        self.ttl
-    }
-
-    fn ends_by_itself(&self) -> bool {
-        true
-    }
-
     async fn renew(&mut self) -> Result<()> {
         let counted_from = Instant::now();
-        let (name, owner, ttl) = (&self.name, self.owner, self.ttl);
-        match self.store.call(|tables| tables.prolong(name, owner, ttl, Instant::now())).await? {
-            Some((_, ends_at)) => (self.counted_from, self.ends_at) = (counted_from, ends_at),
-            None => return Err(not_held(&self.name)),
-        }
+        (_, self.ends_at) = self.store.prolong(&self.terms).await?;
+        self.terms.renewed(counted_from);
         Ok(())
     }
 
     async fn release(&mut self) -> Result<()> {
-        let (name, owner) = (&self.name, self.owner);
+        let (name, owner) = (&self.terms.name, self.terms.owner);
         let released = self.store.call(|tables| tables.release(name, owner, Instant::now()));
-        lost_unless(released.await?, &self.name)
+        lost_unless(released.await?, name)
     }
+
     async fn abandon(&mut self) -> Result<()> {
-        let (name, owner, ends_at) = (&self.name, self.owner, self.ends_at);
+        let (name, owner, ends_at) = (&self.terms.name, self.terms.owner, self.ends_at);
         let released = self.store.call(|tables| tables.abandon(name, owner, ends_at));
-        lost_unless(released.await?, &self.name)
+        lost_unless(released.await?, name)
     }
 }

@@ -45,6 +45,7 @@ macro_rules! methods_from_terms {
             self.terms.counted_from
         }
 
+        #[allow(clippy::misnamed_getters, reason = "validity follows the TTL that runs")]
         fn ttl(&self) -> $crate::Ttl {
             self.terms.current_ttl
         }

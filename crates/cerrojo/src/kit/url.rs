@@ -308,7 +308,7 @@ mod tests {
                 });
                 let why: Vec<_> = read.unwrap_err().chars().collect();
                 let secret: Vec<_> = password.chars().collect();
-                let is_told = |part: &[char]| why.windows(3).any(|unknown| unknown == part);
+                let is_told = |part: &[char]| why.windows(3).any(|shown| shown == part);
                 assert!(!secret.windows(3).any(is_told), "{url}: {why:?}");
             }
         }

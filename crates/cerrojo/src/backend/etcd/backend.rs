@@ -49,7 +49,7 @@ impl EtcdStore {
 
     /// Retries if the entry is renewed or resumed meanwhile.
     async fn remove_entry(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
-        let read = RangeRequest::all(&self.inner.space.queue_keys(name));
+        let read = RangeRequest::all(&self.inner.space.queue(name));
         loop {
             let entries = self.inner.link.ask(read.clone()).await?.kvs;
             let is_owners = |entry: &KeyValue| owner_of(&entry.key) == Some(owner);

@@ -67,7 +67,7 @@ impl Entry {
     }
 
     /// The keys of its queue.
-    pub(super) fn queue_keys(&self) -> Keys {
+    pub(super) fn queue(&self) -> Keys {
         queue_of(&self.key)
     }
 

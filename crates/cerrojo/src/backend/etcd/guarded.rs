@@ -115,7 +115,7 @@ impl HeldKey {
     }
 
     async fn try_write(&self, writes: Writes) -> Result<(), EtcdError> {
-        let holder = RangeRequest::oldest(&self.store.space.queue_keys(&self.claim.name));
+        let holder = RangeRequest::oldest(&self.store.space.queue(&self.claim.name));
         loop {
             let version = self.version().await?;
             let write = TxnRequest::when([Compare::changed(&self.key, version)])
@@ -194,7 +194,7 @@ async fn find(store: &Arc<EtcdClient>, claim: Claim) -> Result<HeldKey, EtcdErro
 
 /// Gives the holder's key a new version and changes nothing else. Returns key and version.
 async fn rewrite_key(store: &EtcdClient, claim: &Claim) -> Result<(Vec<u8>, i64), EtcdError> {
-    let read = RangeRequest::oldest(&store.space.queue_keys(&claim.name));
+    let read = RangeRequest::oldest(&store.space.queue(&claim.name));
     let is_claimed = |first: &KeyValue| {
         first.create_revision == created(claim) && owner_of(&first.key) == Some(claim.owner)
     };

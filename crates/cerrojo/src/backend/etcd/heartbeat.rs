@@ -47,7 +47,7 @@ impl Heartbeat {
             let sent = Instant::now();
             match link.ask(LeaseKeepAliveRequest { id: self.lease }).await {
                 Err(error) if error.is_from_proxy() => {
-                    self.is_proxied.store(true, Ordering::Release)
+                    self.is_proxied.store(true, Ordering::Release);
                 }
                 confirmed => return self.confirmed(sent, confirmed?),
             }

@@ -22,7 +22,7 @@ const PAGE: (usize, usize) = (1_000, 1 << 20);
 
 impl EtcdStore {
     async fn first(&self, name: &LockName) -> Result<Option<KeyValue>, EtcdError> {
-        let read = RangeRequest::oldest(&self.inner.space.queue_keys(name));
+        let read = RangeRequest::oldest(&self.inner.space.queue(name));
         Ok(self.inner.link.ask(read).await?.one())
     }
 
@@ -152,8 +152,7 @@ impl Inspect for EtcdStore {
 
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
         let limit = i64::try_from(1 + WaiterInfo::LISTED_MAX).unwrap_or(i64::MAX);
-        let read =
-            RangeRequest { limit, ..RangeRequest::oldest(&self.inner.space.queue_keys(name)) };
+        let read = RangeRequest { limit, ..RangeRequest::oldest(&self.inner.space.queue(name)) };
         let entries = self.inner.link.ask(read).await.at(&self.inner.endpoint)?.kvs;
         Ok(entries
             .iter()

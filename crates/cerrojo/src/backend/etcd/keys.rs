@@ -43,7 +43,7 @@ impl KeySpace {
     }
 
     /// The keys of a lock's queue.
-    pub(super) fn queue_keys(&self, name: &LockName) -> Keys {
+    pub(super) fn queue(&self, name: &LockName) -> Keys {
         Keys::beginning_with(format!("{}{}/", self.0, encode_name(name)).as_bytes())
     }
 
@@ -95,7 +95,7 @@ mod tests {
         let name: LockName = "a/b".parse().unwrap();
         let entry = space.entry(&name, 255, owner);
         assert_eq!(entry, format!("l/a%2Fb/ff/{}", owner.to_hex()).into_bytes());
-        assert_eq!(queue_of(&entry), space.queue_keys(&name));
+        assert_eq!(queue_of(&entry), space.queue(&name));
         assert_eq!((space.lock_of(&key(&entry)), owner_of(&entry)), (Some(name), Some(owner)));
     }
 

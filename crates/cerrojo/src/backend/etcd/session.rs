@@ -86,7 +86,7 @@ impl EtcdSession {
     async fn ask_versioned(
         &self,
         mut txn: TxnRequest,
-        queue_keys: &Keys,
+        queue: &Keys,
     ) -> Result<Versioned, EtcdError> {
         let (version, rewrite) = self.versions.latest().await;
         let pending = self.versions.pending(version);
@@ -94,7 +94,7 @@ impl EtcdSession {
         let write = || RequestOp::put(&self.key, self.kind.to_vec(), self.lease);
         txn.success.extend(rewrite.as_ref().map(|_| write()));
         txn.failure.push(RequestOp::get(&self.key));
-        let answer = self.store.batches.enter(txn, queue_keys).await;
+        let answer = self.store.batches.enter(txn, queue).await;
         pending.run_if(answer.as_ref().is_err_and(EtcdError::may_come_late));
         let answer = answer?;
         if answer.succeeded {
@@ -114,21 +114,21 @@ impl EtcdSession {
     }
 
     async fn try_enter(&self, request: &Request) -> Result<Option<(Entry, Position)>, EtcdError> {
-        let queue_keys = self.store.space.queue_keys(request.name());
+        let queue = self.store.space.queue(request.name());
         let key = self.store.space.entry(request.name(), self.lease, request.owner());
         let note = self.store.notes.of(request.identity());
         let mut compares = vec![Compare::created(&key, 0)];
         if !request.is_waiting() {
-            compares.push(Compare::none_of(&queue_keys));
+            compares.push(Compare::none_of(&queue));
         }
         let enter = TxnRequest::when(compares)
             .then([
                 RequestOp::put(&key, note.to_vec(), self.lease),
-                RangeRequest::youngest(&queue_keys, 2).into(),
+                RangeRequest::youngest(&queue, 2).into(),
             ])
             .otherwise([RequestOp::get(&key)]);
         loop {
-            match self.ask_versioned(enter.clone(), &queue_keys).await? {
+            match self.ask_versioned(enter.clone(), &queue).await? {
                 Versioned::Done(answer) => {
                     let mut entry = Entry::made((&key, self.lease), answer.revision(), note)?;
                     let before = answer.found().next_all()?.into_iter().nth(1);
@@ -153,7 +153,7 @@ impl EtcdSession {
             true => RangeRequest::one(&entry.key),
             false => RangeRequest {
                 max_create_revision: entry.created(),
-                ..RangeRequest::youngest(&entry.queue_keys(), 2)
+                ..RangeRequest::youngest(&entry.queue(), 2)
             },
         };
         let found = self.ask(TxnRequest::read(look)).await?.found().next_all()?;
@@ -203,9 +203,9 @@ impl EtcdSession {
     }
 
     async fn remove_all(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
-        let queue_keys = self.store.space.queue_keys(name);
+        let queue = self.store.space.queue(name);
         let mut was_there = false;
-        for found in self.settled(&queue_keys).await? {
+        for found in self.settled(&queue).await? {
             if found.lease == self.lease && owner_of(&found.key) == Some(owner) {
                 let entry = Entry::new(found)?;
                 was_there |= self.remove(&entry).await?;
@@ -215,14 +215,14 @@ impl EtcdSession {
     }
 
     /// Reads a queue at a point after which no lost request can change it.
-    async fn settled(&self, queue_keys: &Keys) -> Result<Vec<KeyValue>, EtcdError> {
-        let read = TxnRequest::read(RangeRequest::all(queue_keys));
+    async fn settled(&self, queue: &Keys) -> Result<Vec<KeyValue>, EtcdError> {
+        let read = TxnRequest::read(RangeRequest::all(queue));
         loop {
             // Avoid a write: the database may be full.
             if !self.versions.has_lost_request() {
                 return self.ask(read).await?.found().next_all();
             }
-            if let Versioned::Done(answer) = self.ask_versioned(read.clone(), queue_keys).await? {
+            if let Versioned::Done(answer) = self.ask_versioned(read.clone(), queue).await? {
                 return answer.found().next_all();
             }
         }
@@ -230,8 +230,8 @@ impl EtcdSession {
 
     /// The first entry, if it is the owner's and not broken.
     async fn find_held(&self, name: &LockName, owner: OwnerId) -> Result<Option<Entry>, EtcdError> {
-        let queue_keys = self.store.space.queue_keys(name);
-        let read = TxnRequest::read(RangeRequest::oldest(&queue_keys));
+        let queue = self.store.space.queue(name);
+        let read = TxnRequest::read(RangeRequest::oldest(&queue));
         let first = self.ask(read).await?.found().next_one()?;
         let is_held =
             |first: &KeyValue| owner_of(&first.key) == Some(owner) && !is_broken(&first.value);
@@ -262,14 +262,14 @@ impl EtcdSession {
     async fn take_over(&self, entry: &mut Entry) -> Result<bool, EtcdError> {
         let mut note = Note::read(&entry.note).unwrap_or_default();
         note.moves = note.moves.wrapping_add(1);
-        let (note, queue_keys) = (note.to_bytes(), entry.queue_keys());
+        let (note, queue) = (note.to_bytes(), entry.queue());
         let take = TxnRequest::when([Compare::changed(&entry.key, entry.changed)])
             .then([RequestOp::put(&entry.key, note.clone(), self.lease)]);
         loop {
             let moving = OnDrop::new(|| {
-                self.store.link.runtime.spawn(self.again().settle_lost_move(queue_keys.clone()))
+                self.store.link.runtime.spawn(self.again().settle_lost_move(queue.clone()));
             });
-            let outcome = self.ask_versioned(take.clone(), &queue_keys).await;
+            let outcome = self.ask_versioned(take.clone(), &queue).await;
             moving.run_if(outcome.as_ref().is_err_and(EtcdError::may_come_late));
             match outcome? {
                 Versioned::Done(answer) => {
@@ -288,11 +288,11 @@ impl EtcdSession {
 
     /// An abandoned move could arrive just before this lease ends, and the keeper would notice too late. So this blocks
     /// the move, and restarts the TTL in case it was done.
-    async fn settle_lost_move(self, queue_keys: Keys) {
+    async fn settle_lost_move(self, queue: Keys) {
         let end = Instant::now() + self.ttl.get();
         while Instant::now() < end {
             let stays = async {
-                self.settled(&queue_keys).await?;
+                self.settled(&queue).await?;
                 self.send_heartbeat().await
             };
             // Nothing comes into a lease that has ended.

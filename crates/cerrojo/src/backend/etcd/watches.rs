@@ -127,7 +127,7 @@ impl Watches {
         let cleanup = OnDrop::new(move || drop(ended.watches.lock().take()));
         self.link.runtime.spawn(async move {
             if let Err(error) = served.serve(&link, to_send, limit).await {
-                tell!(debug, %error, "etcd: the watches are made anew");
+                tell!(debug, %error, "etcd: the watches are restarted");
             }
             drop(cleanup);
         });
@@ -138,11 +138,11 @@ impl Watches {
 impl Stream {
     /// None: it has ended.
     fn watch(self: &Arc<Self>, key: &[u8], urgency: Urgency) -> Option<OneWatch> {
-        let (reply, seen) = watch::channel(Seen::Nothing);
+        let (sender, seen) = watch::channel(Seen::Nothing);
         // Locked until the request is sent: `etcd grpc-proxy` ignores our ids, and numbers the requests from 0.
         let mut watches = self.watches.lock();
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        watches.as_mut()?.insert(id, reply);
+        watches.as_mut()?.insert(id, sender);
         self.count(urgency, AtomicUsize::fetch_add);
         self.send(RequestUnion::CreateRequest(WatchCreateRequest {
             key: key.to_vec(),

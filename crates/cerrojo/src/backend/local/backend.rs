@@ -91,7 +91,7 @@ impl Local {
         mut ask: Acquire,
     ) -> Result<Acquired<LocalLease>> {
         let entry = QueueEntry::enter(&self.inner, request)?;
-        ask.queued = Some(self.inner.waiters.process_info());
+        ask.queued = Some(self.inner.waiters.this_peer());
         loop {
             match self.attempt(&ask, request.ttl()).await? {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),

@@ -83,7 +83,7 @@ impl LocalClient {
 
     /// The proof by which others detect the end of this process.
     pub(super) fn own_proof(&self) -> Option<Arc<str>> {
-        self.waiters.process_info().proof
+        self.waiters.this_peer().proof
     }
 
     pub(super) fn ask(&self, request: &Request) -> Acquire {

@@ -164,7 +164,7 @@ impl Database {
                 break;
             }
             if let Err(error) = self.forget(&gone) {
-                tell!(warn, %error, "processes that are gone could not be taken out of the line");
+                tell!(warn, %error, "processes that are gone could not be taken out of the queue");
                 break;
             }
         }

@@ -33,7 +33,7 @@ const WATCHED_MAX: usize = 256;
 /// The waiters of one open store, and the thread that listens for them.
 #[derive(Debug)]
 pub(super) struct Waiters {
-    process_info: Peer,
+    this_peer: Peer,
     sockets: Arc<Sockets>,
     peer: PeerId,
     state: Mutex<State>,
@@ -60,12 +60,12 @@ impl Waiters {
     pub(super) fn new(sockets: Arc<Sockets>, machine: &Machine) -> Self {
         let peer = PeerId::from_bytes(*OwnerId::random().as_bytes());
         let proof = Proof::of(&BoundTo::ThisProcess, machine).as_ref().map(write_proof);
-        let process_info = Peer { peer, proof };
-        Self { process_info, sockets, peer, state: Mutex::default() }
+        let this_peer = Peer { peer, proof };
+        Self { this_peer, sockets, peer, state: Mutex::default() }
     }
 
-    pub(super) fn process_info(&self) -> Peer {
-        self.process_info.clone()
+    pub(super) fn this_peer(&self) -> Peer {
+        self.this_peer.clone()
     }
 
     /// Registers `owner` before it joins the queue, so that no wake-up is missed.
@@ -238,9 +238,9 @@ impl Listener {
 
     /// Records a heartbeat, and reads the tables for missed wake-ups.
     fn tick(&self, waiters: &Arc<Waiters>) {
-        let (process_info, waiters) = (waiters.process_info(), Arc::downgrade(waiters));
+        let (this_peer, waiters) = (waiters.this_peer(), Arc::downgrade(waiters));
         self.worker.send(move |tables: &mut Tables| {
-            let looked = tables.tick(&process_info)?;
+            let looked = tables.tick(&this_peer)?;
             let machine = tables.machine().clone();
             Ok(move || {
                 if let Some(waiters) = waiters.upgrade() {

@@ -151,7 +151,7 @@ impl Postgres {
             // The lock was ours for a moment, and has been passed on.
             Ok(_) => CurrentHolder::Nobody,
             Err(error) => {
-                tell!(debug, lock = %request.name(), %error, "could not leave the line");
+                tell!(debug, lock = %request.name(), %error, "could not leave the queue");
                 CurrentHolder::Unknown
             }
         }

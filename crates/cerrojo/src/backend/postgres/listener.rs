@@ -132,7 +132,7 @@ async fn listen(shared: Arc<Shared>, _running: OnDrop<impl FnOnce()>) {
         shared.set_listening(false);
         match stopped {
             Stopped::Disconnected(why) => {
-                tell!(debug, %why, "listening anew");
+                tell!(debug, %why, "the listener reconnects");
                 pause = RECONNECT.0;
             }
             Stopped::NoNotifications(why) => {

@@ -134,8 +134,10 @@ impl Workers {
     pub(crate) async fn ask(&self, ask: Call, limit: Duration) -> Result<Answer, PgError> {
         self.start();
         let until = Instant::now() + limit;
-        match self.shared.queue.ask(ask.clone(), until).await? {
-            Answer::Busy => self.shared.queue.ask_blocking(ask, until).await,
+        match self.shared.queue.submit(|reply| Job::Call(ask.clone(), reply), until).await? {
+            Answer::Busy => {
+                self.shared.queue.submit(|reply| Job::Blocking(ask, reply), until).await
+            }
             answer => Ok(answer),
         }
     }
@@ -147,7 +149,8 @@ impl Workers {
     ) -> Result<Vec<Row>, PgError> {
         self.start();
         let until = Instant::now() + self.shared.config.call_limit;
-        self.shared.queue.query(Query { statement, parameters }, until).await
+        let query = Query { statement, parameters };
+        self.shared.queue.submit(|reply| Job::Query(query, reply), until).await
     }
 
     /// Waits for the first connection to the store.
@@ -156,7 +159,7 @@ impl Workers {
         // Long enough to get the real error.
         self.shared
             .queue
-            .wait_for_connection(Instant::now() + 3 * self.shared.config.dial_limit())
+            .submit(Job::Connect, Instant::now() + 3 * self.shared.config.dial_limit())
             .await
     }
 

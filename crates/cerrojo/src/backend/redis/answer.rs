@@ -71,13 +71,8 @@ pub(crate) fn of_acquire(answer: Value) -> Result<Answer, RedisError> {
         let number = |at| stamp.get(at).map_or(0, number);
         return Ok(Answer::Granted(Stamp { since: number(0), ends: number(1) }));
     }
-    let parts: Result<[Value; 5], _> = match answer {
-        Value::Array(parts) => parts.try_into(),
-        other => Err(vec![other]),
-    };
-    let [_, Value::Int(again), Value::Int(pttl), held, Value::Int(at)] =
-        parts.map_err(|parts| wrong(&parts))?
-    else {
+
+    let [_, Value::Int(again), Value::Int(pttl), held, Value::Int(at)] = array(answer)? else {
         return Err(wrong(&[]));
     };
     let seen = bytes(held)?.map(|value| LockState { pttl, value, at: positive(at) });
@@ -116,12 +111,10 @@ pub(crate) fn is_done(answer: &Value) -> bool {
 
 /// Reads the answer of `holder.lua`, or of a `break.lua` that did nothing.
 pub(crate) fn of_holder(answer: Value) -> Result<Option<LockState>, RedisError> {
-    let parts: Result<[Value; 3], _> = match answer {
-        Value::Nil => return Ok(None),
-        Value::Array(parts) => parts.try_into(),
-        other => Err(vec![other]),
-    };
-    let [Value::Int(pttl), held, Value::Int(at)] = parts.map_err(|parts| wrong(&parts))? else {
+    if answer == Value::Nil {
+        return Ok(None);
+    }
+    let [Value::Int(pttl), held, Value::Int(at)] = array(answer)? else {
         return Err(wrong(&[]));
     };
     Ok(bytes(held)?.map(|value| LockState { pttl, value, at: positive(at) }))
@@ -162,6 +155,11 @@ fn positive(number: i64) -> u64 {
 
 fn wrong(parts: &[Value]) -> RedisError {
     RedisError::Answer(format!("{parts:?}"))
+}
+
+fn array<const N: usize>(answer: Value) -> Result<[Value; N], RedisError> {
+    let Value::Array(parts) = answer else { return Err(wrong(&[answer])) };
+    parts.try_into().map_err(|parts: Vec<_>| wrong(&parts))
 }
 
 #[cfg(test)]

@@ -103,7 +103,7 @@ impl Redis {
     /// If this fails, the entry or a provisional grant expires by itself.
     async fn leave(&self, keys: &Keys, request: &Request) {
         if let Err(error) = self.inner.take_back(keys, request.owner()).await {
-            tell!(debug, lock = %request.name(), %error, "could not leave the line");
+            tell!(debug, lock = %request.name(), %error, "could not leave the queue");
         }
     }
 

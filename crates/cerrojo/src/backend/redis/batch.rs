@@ -131,10 +131,10 @@ impl Batcher {
         script: &'static Script,
         batch_call: BatchCall,
     ) -> impl Future<Output = RedisResult<u64>> + use<> {
-        let (reply, report) = oneshot::channel();
+        let (reply, answer) = oneshot::channel();
         self.add(server, script, Queued { batch_call, reply });
         let ended = |_| std::io::Error::from(std::io::ErrorKind::BrokenPipe);
-        async move { report.await.map_err(ended)?.0 }
+        async move { answer.await.map_err(ended)?.0 }
     }
 
     /// Half of all calls go ahead, so that the server works on these while the others are made ready. Renewals are in no hurry.
@@ -149,7 +149,7 @@ impl Batcher {
         } else if is_urgent && (half..=NAMES_MAX).contains(&queued.len()) {
             let mut early = mem::replace(&mut *queued, Vec::with_capacity(half));
             drop(queued);
-            early.sort_by_key(|queued| queued.batch_call.operation);
+            early.sort_by_key(|it| it.batch_call.operation);
             self.runtime.spawn(send(Arc::clone(self), server.clone(), script, early));
         }
     }
@@ -176,12 +176,11 @@ impl ToSend {
         }
         let Some(batcher) = self.0.take() else { return };
         let mut queued = mem::take(&mut *batcher.queued.lock());
-        queued.sort_by_key(|queued| queued.batch_call.operation);
+        queued.sort_by_key(|it| it.batch_call.operation);
         while queued.len() > NAMES_MAX {
             let rest = queued.split_off(NAMES_MAX);
-            let is_paced = queued
-                .first()
-                .is_some_and(|queued| queued.batch_call.operation == Operation::Renew);
+            let is_paced =
+                queued.first().is_some_and(|it| it.batch_call.operation == Operation::Renew);
             let sent =
                 batcher.runtime.spawn(send(Arc::clone(&batcher), server.clone(), script, queued));
             if is_paced {
@@ -253,7 +252,7 @@ async fn ask(
 ) -> Option<RedisResult<vec::IntoIter<Value>>> {
     let mut by_hash = true;
     loop {
-        queued.retain(|queued| !queued.reply.is_closed());
+        queued.retain(|it| !it.reply.is_closed());
         if queued.is_empty() {
             return None;
         }
@@ -283,19 +282,18 @@ fn number(answer: Option<&Value>) -> RedisResult<u64> {
 
 /// As `lua/many.lua` reads it.
 fn call(script: &Script, queued: &[Queued]) -> Cmd {
-    let bytes: usize =
-        queued.iter().flat_map(|queued| queued.batch_call.words()).map(<[u8]>::len).sum();
+    let bytes: usize = queued.iter().flat_map(|it| it.batch_call.words()).map(<[u8]>::len).sum();
     let mut call = script.call_for(2 * queued.len(), (5 * queued.len() + 6, bytes + 64));
     for at in 0..2 {
-        for word in queued.iter().filter_map(|queued| queued.batch_call.words().nth(at)) {
+        for word in queued.iter().filter_map(|it| it.batch_call.words().nth(at)) {
             call.arg(word);
         }
     }
     for operation in [Operation::Acquire, Operation::Release] {
-        call.arg(queued.iter().filter(|queued| queued.batch_call.operation == operation).count());
+        call.arg(queued.iter().filter(|it| it.batch_call.operation == operation).count());
     }
     call.arg(millis(PROVISIONAL));
-    for word in queued.iter().flat_map(|queued| queued.batch_call.words().skip(2)) {
+    for word in queued.iter().flat_map(|it| it.batch_call.words().skip(2)) {
         call.arg(word);
     }
     call

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use redis::{Cmd, Value};
+use redis::Cmd;
 
 use super::{
     answer::{self, Answer, Released, Stamp},
@@ -121,10 +121,6 @@ impl RedisClient {
         self.call(script, keys, &self.config.format.owner(owner))
     }
 
-    async fn run(&self, script: &Script, call: &Cmd) -> Result<Value> {
-        self.link.run(script, call).await.at(&self.endpoint)
-    }
-
     /// One request for the lock. A waiting request that is refused joins the queue.
     pub(super) async fn ask(
         &self,
@@ -183,12 +179,10 @@ impl RedisClient {
             batch_call
                 .with(self.config.format.details(request.identity()), millis(request.ttl().get()))
         };
-        if may_hold {
-            match exchange.ask_in_batch(&script::BATCH, batch_call).await? {
-                Some(since @ 1..) => return Ok(Answer::Granted(Stamp { since, ends: 0 })),
-                Some(0) => exchange.restart_limit(),
-                None => {}
-            }
+        if may_hold
+            && let Some(since @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await?
+        {
+            return Ok(Answer::Granted(Stamp { since, ends: 0 }));
         }
         answer::of_acquire(exchange.run(&script::ACQUIRE, &call()).await?)
     }
@@ -217,10 +211,8 @@ impl RedisClient {
             }
             BatchCall::new(Operation::Renew, keys.first_two(), &head).with("", ttl_ms)
         };
-        match exchange.ask_in_batch(&script::BATCH, batch_call).await? {
-            Some(ends @ 1..) => return Ok(Some(ends)),
-            Some(0) => exchange.restart_limit(),
-            None => {}
+        if let Some(ends @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await? {
+            return Ok(Some(ends));
         }
         let mut call = self.call_of(&script::RENEW, &keys.lock(), owner);
         call.arg(ttl_ms).arg(since);
@@ -260,12 +252,10 @@ impl RedisClient {
             BatchCall::new(Operation::Release, keys.first_two(), &head).with(ends, &self.flags)
         };
         // Without a known end, the single script must report it first.
-        if ends > 0 {
-            match exchange.ask_in_batch(&script::BATCH, batch_call).await? {
-                Some(1..) => return Ok(Released::Done),
-                Some(0) => exchange.restart_limit(),
-                None => {}
-            }
+        if ends > 0
+            && let Some(1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await?
+        {
+            return Ok(Released::Done);
         }
         let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
         call.arg(ends);
@@ -283,7 +273,7 @@ impl RedisClient {
 
     pub(super) async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
         let call = self.call(&script::HOLDER, &self.keys(name)?.lock(), b"");
-        self.seen(name, answer::of_holder(self.run(&script::HOLDER, &call).await?))
+        self.seen(name, self.link.run(&script::HOLDER, &call).await.and_then(answer::of_holder))
     }
 
     pub(super) fn seen(

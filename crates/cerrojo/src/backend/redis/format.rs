@@ -203,6 +203,10 @@ impl LockState {
         };
         self.value == before.value || parts(self).is_some_and(|now| parts(before) == Some(now))
     }
+
+    pub(crate) fn owner(&self, owner_len: usize) -> &[u8] {
+        self.value.get(..owner_len).unwrap_or(&self.value)
+    }
 }
 
 /// Describes the holder. `None` if the value is no lock of this format.

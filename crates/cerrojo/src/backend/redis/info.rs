@@ -72,7 +72,7 @@ impl Info {
 
     fn get(&self, field: &str) -> Option<&str> {
         let mut lines = self.text.lines();
-        lines.find_map(|queue| queue.strip_prefix(field)?.strip_prefix(':'))
+        lines.find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))
     }
 
     pub(crate) fn is_replica(&self) -> bool {

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use redis::{Cmd, ServerErrorKind, Value};
+use redis::{Cmd, RedisResult, ServerErrorKind, Value};
 use tokio::sync::watch;
 
 use super::{
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    kit::reconnect::FailedAttempt,
+    kit::{on_drop::OnDrop, reconnect::FailedAttempt},
 };
 
 /// A server that has not answered so many calls in a row is given another connection: the old one may be half open.
@@ -58,16 +58,6 @@ struct State {
     failure: Option<FailedAttempt<RedisError>>,
 }
 
-/// The running connection attempt. When it is dropped, even with its runtime, another may start.
-struct Dialing(Arc<Link>);
-
-impl Drop for Dialing {
-    fn drop(&mut self) {
-        self.0.write().is_dialing = false;
-        self.0.dialed.send_modify(|dialed| *dialed += 1);
-    }
-}
-
 impl std::fmt::Debug for Link {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Link").field("limit", &self.limit).finish_non_exhaustive()
@@ -75,11 +65,7 @@ impl std::fmt::Debug for Link {
 }
 
 /// A server that does not know the script is sent its text.
-async fn run(
-    connection: &mut Connection,
-    script: &Script,
-    call: &Cmd,
-) -> redis::RedisResult<Value> {
+async fn run(connection: &mut Connection, script: &Script, call: &Cmd) -> RedisResult<Value> {
     match connection.ask(call).await {
         Err(error) if error.kind() == ServerErrorKind::NoScript.into() => {
             Box::pin(run_text(connection, script, call)).await
@@ -92,11 +78,7 @@ async fn run(
 }
 
 /// The same by the text at once.
-async fn run_text(
-    connection: &mut Connection,
-    script: &Script,
-    call: &Cmd,
-) -> redis::RedisResult<Value> {
+async fn run_text(connection: &mut Connection, script: &Script, call: &Cmd) -> RedisResult<Value> {
     match connection.ask(&script.with_text(call)).await {
         // A slot of a cluster moves: its keys may be on two nodes.
         Err(error) if error.kind() == ServerErrorKind::TryAgain.into() => {
@@ -107,8 +89,8 @@ async fn run_text(
 }
 
 impl Exchange<'_> {
-    /// Sends the call in a batch; an answer of 0 means that nothing was done. `None`: too few calls are in flight for a
-    /// batch.
+    /// Sends the call in a batch. After an answer of 0 nothing was done, and the time limit restarts for a single call.
+    /// `None`: too few calls are in flight for a batch.
     pub(crate) async fn ask_in_batch(
         &mut self,
         script: &'static Script,
@@ -119,7 +101,11 @@ impl Exchange<'_> {
         }
         let Some(answer) = self.on.0.ask_in_batch(script, batch_call()) else { return Ok(None) };
         let work = async move |_: &mut Connection| answer.await;
-        self.link.bounded_on(&mut self.on, self.limit, work).await.map(Some)
+        let answer = self.link.bounded_on(&mut self.on, self.limit, work).await?;
+        if answer == 0 {
+            self.restart_limit();
+        }
+        Ok(Some(answer))
     }
 
     /// Restarts the time limit.
@@ -232,7 +218,7 @@ impl Link {
     async fn bounded(
         self: &Arc<Self>,
         limit: Duration,
-        work: impl AsyncFnOnce(&mut Connection) -> redis::RedisResult<Value>,
+        work: impl AsyncFnOnce(&mut Connection) -> RedisResult<Value>,
     ) -> Result<Value, RedisError> {
         let end = Instant::now() + limit;
         let mut on = self.connection_within(limit).await?;
@@ -243,7 +229,7 @@ impl Link {
         &self,
         (connection, generation): &mut Numbered,
         (limit, end): (Duration, Instant),
-        work: impl AsyncFnOnce(&mut Connection) -> redis::RedisResult<T>,
+        work: impl AsyncFnOnce(&mut Connection) -> RedisResult<T>,
     ) -> Result<T, RedisError> {
         let answer = match clock::until(end, work(connection)).await {
             Ok(answer) => answer.map_err(RedisError::Call),
@@ -281,9 +267,6 @@ impl Link {
 
     /// The current connection, or a new one. Cancel safe: the attempt continues for the next caller.
     pub(crate) async fn connection(self: &Arc<Self>) -> Result<Numbered, RedisError> {
-        if let Some(present) = self.present() {
-            return Ok(present);
-        }
         let mut dialed = self.dialed.subscribe();
         if let Some(present) = self.present() {
             return Ok(present);
@@ -317,9 +300,14 @@ impl Link {
         }
         state.is_dialing = true;
         drop(state);
-        let dialing = Dialing(Arc::clone(self));
+        let (link, ended) = (Arc::clone(self), Arc::clone(self));
+        // Also runs if the task ends with its runtime, so that another attempt can start.
+        let dialing = OnDrop::new(move || {
+            ended.write().is_dialing = false;
+            ended.dialed.send_modify(|dialed| *dialed += 1);
+        });
         tokio::spawn(async move {
-            let link = &dialing.0;
+            let _dialing = dialing;
             let made = clock::within(link.limit, link.handshake.connect(&link.dial)).await;
             link.found(made.unwrap_or(Err(RedisError::DialTooSlow(link.limit))));
         });

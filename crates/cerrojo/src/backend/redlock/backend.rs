@@ -77,7 +77,7 @@ impl Redlock {
         let (name, ttl, then) = (request.name(), request.ttl(), QueueAction::Leave(Some(id)));
         let release = Release { which: VersionMatch::Any, name, owner, ttl, then, late };
         if let Err(error) = self.inner.release(release).await {
-            tell!(debug, lock = %request.name(), %error, "could not leave the lines");
+            tell!(debug, lock = %request.name(), %error, "could not leave the queues");
         }
     }
 

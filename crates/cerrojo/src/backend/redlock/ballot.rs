@@ -23,6 +23,12 @@ impl Nodes {
     pub(super) fn quorum(self) -> usize {
         self.0 / 2 + 1
     }
+
+    /// The first answer about an owner that holds the lock on a majority.
+    pub(super) fn majority(self, seen: &[LockState], owner_len: usize) -> Option<&LockState> {
+        let count = |owner| seen.iter().filter(|other| other.owner(owner_len) == owner).count();
+        seen.iter().find(|one| count(one.owner(owner_len)) >= self.quorum())
+    }
 }
 
 /// Pending calls. Each answer comes with its node's number.
@@ -189,12 +195,7 @@ impl Tally {
 
     /// A node's answer about an owner with a majority, whose release is worth waiting for.
     pub(super) fn holder(&self, owner_len: usize) -> Option<&LockState> {
-        let owner =
-            |seen: &LockState| seen.value.iter().take(owner_len).copied().collect::<Vec<_>>();
-        self.conflicts.iter().find(|one| {
-            let same = self.conflicts.iter().filter(|other| owner(other) == owner(one));
-            same.count() >= self.nodes.quorum()
-        })
+        self.nodes.majority(&self.conflicts, owner_len)
     }
 
     /// Whether a node failed that may be back at any time.

@@ -112,13 +112,11 @@ impl RedlockClient {
     }
 
     fn owner_of(&self, seen: &LockState) -> Vec<u8> {
-        seen.value.iter().take(self.format.owner_len()).copied().collect()
+        seen.owner(self.format.owner_len()).to_vec()
     }
 
     fn owner_with_majority(&self, seen: &[LockState]) -> Option<Vec<u8>> {
-        let owners: Vec<_> = seen.iter().map(|seen| self.owner_of(seen)).collect();
-        let count = |one: &Vec<u8>| owners.iter().filter(|other| *other == one).count();
-        owners.iter().find(|owner| count(owner) >= self.count().quorum()).cloned()
+        self.count().majority(seen, self.format.owner_len()).map(|seen| self.owner_of(seen))
     }
 
     /// The owner with a majority, and the end of that majority.

@@ -89,7 +89,7 @@ impl MarkQuery<'_> {
     }
 }
 
-pub(super) fn report(answer: &Value) -> Result<Mark, RedisError> {
+pub(super) fn parse(answer: &Value) -> Result<Mark, RedisError> {
     let wrong = || RedisError::Answer(format!("{answer:?}"));
     let numbers: Result<Vec<u64>, _> = redis::FromRedisValue::from_redis_value(answer.clone());
     match numbers.map_err(|_| wrong())?.as_slice() {

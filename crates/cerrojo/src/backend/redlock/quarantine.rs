@@ -247,7 +247,7 @@ impl Quarantine {
         info: &Info,
         answer: Option<&Value>,
     ) -> Result<(), RedisError> {
-        let report = answer.map(mark::report).transpose()?;
+        let report = answer.map(mark::parse).transpose()?;
         let (mut known, incarnation) = (self.known.lock(), Incarnation::of(info));
         if let Some(report) = &report {
             known.graces.learn(report);

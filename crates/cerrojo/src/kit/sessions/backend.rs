@@ -1,6 +1,6 @@
 //! A store with sessions as a backend.
 
-use std::{fmt::Debug, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::Semaphore;
 

@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    fmt::Debug,
     future::Future,
     pin::Pin,
     sync::{Arc, Weak},
@@ -122,18 +121,7 @@ impl<S: SessionStore> Client<S> {
         let guard = live.removal_guard(all_of(request), Instant::now());
         let done = work.await;
         guard.disarm();
-        match done {
-            Err(_) if live.has_ended() => Ok(None),
-            Err(error) if error.kind() == ErrorKind::Lost => {
-                live.end();
-                Ok(None)
-            }
-            Err(error) => {
-                self.mark_uncertain(live.session(), request);
-                Err(error)
-            }
-            done => done.map(Some),
-        }
+        live.unless_ended(done).inspect_err(|_| self.mark_uncertain(live.session(), request))
     }
 }
 

@@ -1,11 +1,6 @@
 //! The lease of an entry that is first in its queue.
 
-use std::{
-    fmt::{self, Debug},
-    num::NonZeroU64,
-    sync::Arc,
-    time::Duration,
-};
+use std::{fmt, num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
     Position, Session, SessionStore,
@@ -93,20 +88,18 @@ impl<S: SessionStore> SessionLease<S> {
 
     /// Moves the entry to a session with the lease's own TTL, unless the entry has changed.
     async fn move_to_own_ttl(&mut self) -> Result<()> {
-        let full = self.client.session(self.length.ttl).await?;
+        let own = self.client.session(self.length.ttl).await?;
         let Some(attached) = &mut self.attached else { return Ok(()) };
-        let target = Target::AllOf(self.owner, self.name.clone());
-        let guard = full.removal_guard(target, Instant::now() + full.session.ttl().get());
-        full.cancel_removals(self.owner).await;
-        let taken = match full.heartbeat_within(Duration::ZERO).await {
-            Ok(_) => full.session.take(&mut attached.entry).await,
+        let guard = own.move_guard(&self.name, self.owner).await;
+        let taken = match own.heartbeat_within(Duration::ZERO).await {
+            Ok(_) => own.session.take(&mut attached.entry).await,
             Err(error) => Err(error),
         };
         match taken {
-            Ok(true) => attached.live = full.reserve(self.client.store.weight(&self.name)),
+            Ok(true) => attached.live = own.reserve(self.client.store.weight(&self.name)),
             Ok(false) => {}
             // The target session has expired unused. The next renewal tries a new one.
-            Err(error) if error.kind() == ErrorKind::Lost => full.end(),
+            Err(error) if error.kind() == ErrorKind::Lost => own.end(),
             Err(error) => return Err(error),
         }
         guard.disarm();
@@ -152,11 +145,9 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         }
         let Some(attached) = &mut self.attached else { return Err(not_held(&self.name)) };
         let (sent, spare) = (Instant::now(), attached.surplus(self.length));
-        let (look, beat) = (
-            attached.live.session.look(&mut attached.entry),
-            attached.live.recent_heartbeat(spare),
-        );
-        let (found, heartbeat) = tokio::join!(look, beat);
+        let Attached { live, entry, .. } = attached;
+        let (found, heartbeat) =
+            tokio::join!(live.session.look(entry), live.recent_heartbeat(spare));
         if found? != Position::First {
             return Box::pin(self.follow()).await;
         }

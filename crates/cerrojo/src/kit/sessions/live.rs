@@ -18,7 +18,7 @@ use super::{
     runtime::{self, SessionRuntime},
 };
 use crate::{
-    Error, ErrorKind, OwnerId, Result,
+    Error, ErrorKind, LockName, OwnerId, Result,
     clock::{self, Instant},
     runtime::{backoff::Backoff, rng},
 };
@@ -245,5 +245,22 @@ impl<S: Session> LiveSession<S> {
     fn send(&self, command: Command<S::Entry>) {
         // Without the task, the session has ended.
         drop(self.commands.send(command));
+    }
+
+    /// For a move into this session, which may live long: unless the guard is disarmed, the entry is removed after a
+    /// TTL. Cancels the removals from earlier attempts.
+    pub(super) async fn move_guard(&self, name: &LockName, owner: OwnerId) -> RemovalGuard<'_, S> {
+        let end = Instant::now() + self.session.ttl().get();
+        let guard = self.removal_guard(Target::AllOf(owner, name.clone()), end);
+        self.cancel_removals(owner).await;
+        guard
+    }
+
+    /// The result of a call in this session. `None`: the call failed and the session has ended.
+    pub(super) fn unless_ended<T>(&self, result: Result<T>) -> Result<Option<T>> {
+        if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
+            self.end();
+        }
+        if result.is_err() && self.has_ended() { Ok(None) } else { result.map(Some) }
     }
 }

@@ -7,10 +7,9 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Session, SessionEnd, SessionLease, SessionStore,
-    cleanup::Target,
     client::{Client, TRIES_MAX, ended_too_soon},
     lease::Length,
-    live::{LiveSession, RemovalGuard},
+    live::LiveSession,
     pool,
     store::EntryOf,
 };
@@ -50,19 +49,6 @@ async fn move_to<S: Session>(
     }
 }
 
-/// The session may live long. So the entry is removed after a TTL, unless a lease takes it over.
-async fn guard_for_ttl<'a, S: Session>(
-    live: &'a LiveSession<S>,
-    name: &LockName,
-    owner: OwnerId,
-) -> RemovalGuard<'a, S> {
-    let end = Instant::now() + live.session.ttl().get();
-    let guard = live.removal_guard(Target::AllOf(owner, name.clone()), end);
-    // Left by an earlier attempt.
-    live.cancel_removals(owner).await;
-    guard
-}
-
 /// Moves the entry here and returns the start of the session's TTL. `None`: the entry has changed.
 pub(super) async fn take<S: Session>(
     live: &LiveSession<S>,
@@ -82,28 +68,22 @@ impl<S: SessionStore> Client<S> {
         ttl: Ttl,
     ) -> Result<SessionLease<S>> {
         for _ in 0..MOVES_MAX {
-            let full = self.session(ttl).await?;
-            let guard = guard_for_ttl(&full, name, owner).await;
-            let held = match full.session.held(name, owner).await {
-                Err(_) if full.has_ended() => continue,
-                Err(error) if error.kind() == ErrorKind::Lost => {
-                    full.end();
-                    continue;
-                }
-                held => held?,
-            };
+            let own = self.session(ttl).await?;
+            let guard = own.move_guard(name, owner).await;
+            let held = own.session.held(name, owner).await;
+            let Some(held) = own.unless_ended(held)? else { continue };
             let Some(held) = held else {
                 guard.disarm();
                 return Err(not_held(name));
             };
-            let live = match held.ttl > full.session.ttl() {
+            let live = match held.ttl > own.session.ttl() {
                 true => self.session_of(held.ttl).await?,
-                false => Arc::clone(&full),
+                false => Arc::clone(&own),
             };
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
             guard.disarm();
             if let Some(mut lease) = taken {
-                lease.keep_for(Length::of(&*full.session));
+                lease.keep_for(Length::of(&*own.session));
                 return Ok(lease);
             }
         }
@@ -117,15 +97,8 @@ impl<S: SessionStore> Client<S> {
         (name, owner): (&LockName, OwnerId),
         mut entry: EntryOf<S>,
     ) -> Result<Option<SessionLease<S>>> {
-        let guard = guard_for_ttl(live, name, owner).await;
-        let taken = match take(live, &mut entry).await {
-            Err(_) if live.has_ended() => None,
-            Err(error) if error.kind() == ErrorKind::Lost => {
-                live.end();
-                None
-            }
-            taken => taken?,
-        };
+        let guard = live.move_guard(name, owner).await;
+        let taken = live.unless_ended(take(live, &mut entry).await)?.flatten();
         guard.disarm();
         Ok(taken.map(|heartbeat| self.lease(live, (name, owner), entry, heartbeat)))
     }

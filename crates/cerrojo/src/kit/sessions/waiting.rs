@@ -151,11 +151,11 @@ impl<S: SessionStore> Client<S> {
                 None => return Ok(Outcome::Gone),
             }
         };
-        let moving = Box::pin(self.move_to_full_session(&at, request, &mut entry));
+        let moving = Box::pin(self.move_to_own_ttl(&at, request, &mut entry));
         let moved = keep_alive_during(&at, request, moving).await?;
-        let Some(full) = moved.from(at) else { return Ok(Outcome::Gone) };
-        let granted = Box::pin(self.granted(&full, request, entry));
-        Ok(self.in_session(&full, request, granted).await?.unwrap_or(Outcome::Gone))
+        let Some(own) = moved.from(at) else { return Ok(Outcome::Gone) };
+        let granted = Box::pin(self.granted(&own, request, entry));
+        Ok(self.in_session(&own, request, granted).await?.unwrap_or(Outcome::Gone))
     }
 
     /// Where locks are held for moments, no entry needs to move.
@@ -178,11 +178,11 @@ impl<S: SessionStore> Client<S> {
     /// Moves the entry to a short session, unless there is none or the request ends.
     async fn move_to_short_session(
         &self,
-        full: &SlotOf<S>,
+        own: &SlotOf<S>,
         request: &Request,
         entry: &mut EntryOf<S>,
     ) -> Result<Moved<S>> {
-        let Some(ttl) = Ttl::try_from(WAITER_TTL).ok().filter(|ttl| *ttl < full.session.ttl())
+        let Some(ttl) = Ttl::try_from(WAITER_TTL).ok().filter(|ttl| *ttl < own.session.ttl())
         else {
             return Ok(Moved::Not);
         };
@@ -192,8 +192,8 @@ impl<S: SessionStore> Client<S> {
             self.session(ttl).await.map(|short| (permit, short))
         });
         match short.await {
-            Some(Ok((_permit, short))) if short.session.ttl() < full.session.ttl() => {
-                self.move_entry((full, self.slot(&short, request)), request, entry).await
+            Some(Ok((_permit, short))) if short.session.ttl() < own.session.ttl() => {
+                self.move_entry((own, self.slot(&short, request)), request, entry).await
             }
             _ => Ok(Moved::Not),
         }
@@ -259,7 +259,7 @@ impl<S: SessionStore> Client<S> {
     }
 
     /// Moves the entry to a session with the lock's TTL. If there is none, the lock is held in the short session.
-    async fn move_to_full_session(
+    async fn move_to_own_ttl(
         &self,
         short: &SlotOf<S>,
         request: &Request,
@@ -273,18 +273,18 @@ impl<S: SessionStore> Client<S> {
             if short.has_ended() {
                 break;
             }
-            let full = match self.session(request.ttl()).await {
-                Ok(full) if full.session.ttl() > short.session.ttl() => full,
+            let own = match self.session(request.ttl()).await {
+                Ok(own) if own.session.ttl() > short.session.ttl() => own,
                 Err(error) if !error.kind().may_pass() => {
                     self.mark_uncertain(short.session(), request);
                     return Err(error);
                 }
                 _ => break,
             };
-            let to = self.slot(&full, request);
+            let to = self.slot(&own, request);
             match self.move_entry((short, to), request, entry).await? {
                 // The target session has expired unused.
-                Moved::Not if full.has_ended() => {}
+                Moved::Not if own.has_ended() => {}
                 moved => return Ok(moved),
             }
         }

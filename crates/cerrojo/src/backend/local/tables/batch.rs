@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rusqlite::{CachedStatement, Connection, Params};
+use rusqlite::{CachedStatement, Connection, Params, Row};
 
 use crate::{
     StoreId,
@@ -120,5 +120,15 @@ impl Tables {
 
     pub(super) fn statement(&self, text: &str) -> Outcome<CachedStatement<'_>> {
         Ok(self.db.prepare_cached(text)?)
+    }
+
+    /// All rows of a query.
+    pub(super) fn rows<T>(
+        &self,
+        text: &str,
+        values: impl Params,
+        read: impl FnMut(&Row<'_>) -> Outcome<T>,
+    ) -> Outcome<Vec<T>> {
+        self.statement(text)?.query_and_then(values, read)?.collect()
     }
 }

@@ -67,9 +67,9 @@ impl Tables {
             self.enqueue(ask, now)?;
             return Ok(Err(record.held(now)));
         }
-        let queued = self.queue(&ask.name)?;
-        let is_queued = queued.iter().any(|waiter| waiter.owner == ask.owner);
-        match self.first_of(queued, now)? {
+        let queue = self.queue(&ask.name)?;
+        let is_queued = queue.iter().any(|waiter| waiter.owner == ask.owner);
+        match self.first_of(queue, now)? {
             Some(first) if first.owner != ask.owner => {
                 self.enqueue(ask, now)?;
                 let holder = HolderInfo::new(ask.name.clone(), &first.owner);
@@ -190,8 +190,8 @@ impl Tables {
     ) -> Outcome<Ended<()>> {
         let now = self.now;
         let Some(ends) = self.end(name, owner, seen)? else {
-            let process_info = self.live(name, now)?.filter(|record| record.owner == owner);
-            return Ok(process_info.map_or(Ended::Gone, |record| Ended::Renewed(record.expires_at)));
+            let own = self.live(name, now)?.filter(|record| record.owner == owner);
+            return Ok(own.map_or(Ended::Gone, |record| Ended::Renewed(record.expires_at)));
         };
         self.wake_first(name, now)?;
         Ok(if ends > now { Ended::Done(()) } else { Ended::Gone })
@@ -223,13 +223,9 @@ impl Tables {
     pub(crate) fn list(&self, after: &str, limit: usize) -> Outcome<Vec<HolderInfo>> {
         let now = self.now;
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-        let mut statement = self.statement(sql!("leases"))?;
-        let mut rows = statement.query(params![after, signed(now), limit])?;
-        let mut holders = vec![];
-        while let Some(row) = rows.next()? {
-            holders.push(Record::read(row)?.held(now).holder);
-        }
-        Ok(holders)
+        self.rows(sql!("leases"), params![after, signed(now), limit], |row| {
+            Ok(Record::read(row)?.held(now).holder)
+        })
     }
 
     /// The token and the end of the current grant.
@@ -278,13 +274,7 @@ impl Tables {
     }
 
     fn records(&self) -> Outcome<Vec<Record>> {
-        let mut statement = self.statement(sql!("all_leases"))?;
-        let mut rows = statement.query([])?;
-        let mut records = vec![];
-        while let Some(row) = rows.next()? {
-            records.push(Record::read(row)?);
-        }
-        Ok(records)
+        self.rows(sql!("all_leases"), [], Record::read)
     }
 
     /// The record of a lease that has not ended.
@@ -313,7 +303,7 @@ impl Tables {
     fn restart_ttl(&self, record: Record, now: u64) -> Outcome<Record> {
         let record = record.counted_from(now);
         let row = params![record.name.as_str(), signed(record.expires_at), signed(now)];
-        self.execute(sql!("count_anew"), row)?;
+        self.execute(sql!("restart_ttl"), row)?;
         Ok(record)
     }
 
@@ -324,12 +314,11 @@ impl Tables {
     }
 
     fn enqueue(&self, ask: &Acquire, now: u64) -> Outcome<()> {
-        let Some(process_info) = &ask.queued else {
+        let Some(this_peer) = &ask.queued else {
             return Ok(());
         };
-        self.heartbeat(process_info, now)?;
-        let row = params![ask.name.as_str(), ask.owner.as_bytes(), process_info.peer.as_bytes()];
-        self.statement(sql!("join"))?.execute(row)?;
-        Ok(())
+        self.heartbeat(this_peer, now)?;
+        let row = params![ask.name.as_str(), ask.owner.as_bytes(), this_peer.peer.as_bytes()];
+        self.execute(sql!("join"), row)
     }
 }

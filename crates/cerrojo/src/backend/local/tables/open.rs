@@ -19,7 +19,11 @@ pub(super) const APPLICATION_ID: i64 = 0x4345_5252;
 const SCHEMA: i64 = 1;
 /// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
 const ADDED: [(&str, &str, &str); 2] = [
-    ("lease_never_shorter", "SELECT count(*) FROM sqlite_schema WHERE name = ?1", sql!("complete")),
+    (
+        "lease_never_shorter",
+        "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
+        sql!("never_shorter"),
+    ),
     (
         "suspended",
         "SELECT count(*) FROM pragma_table_info('store') WHERE name = ?1",
@@ -138,7 +142,7 @@ impl Tables {
         let machine = &self.machine;
         let boot_id = machine.boot_id.as_deref().unwrap_or_default();
         let row = params![id.as_bytes(), boot_id, signed(machine.time_namespace)];
-        self.db.execute(sql!("found"), row)?;
+        self.db.execute(sql!("create"), row)?;
         self.db.pragma_update(None, "application_id", APPLICATION_ID)?;
         self.db.pragma_update(None, "user_version", SCHEMA)?;
         Ok(())

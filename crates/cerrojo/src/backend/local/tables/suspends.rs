@@ -55,8 +55,8 @@ impl Tables {
 
     fn extend_all(&self, since: Duration) -> Outcome<()> {
         // Grants from after the suspend come from an older version, and need no extension.
-        self.execute(sql!("put_off_leases"), params![nanos(since), signed(now())])?;
-        self.execute(sql!("put_off_peers"), [nanos(since)])
+        self.execute(sql!("extend_leases"), params![nanos(since), signed(now())])?;
+        self.execute(sql!("extend_peers"), [nanos(since)])
     }
 }
 

@@ -161,7 +161,7 @@ fn no_statement_is_planned_anew_for_another_value() {
         let ends = renewed.map(|renewed| renewed.ends);
         store.step(|tables| tables.release(&job(), owner, ends));
     }
-    for text in [sql!("grant"), sql!("renew"), sql!("release"), sql!("lease"), sql!("line")] {
+    for text in [sql!("grant"), sql!("renew"), sql!("release"), sql!("lease"), sql!("queue")] {
         let statement = store.tables.statement(text).unwrap();
         assert!(statement.get_status(StatementStatus::Run) >= 3, "{text}");
         assert_eq!(statement.get_status(StatementStatus::RePrepare), 0, "{text}");

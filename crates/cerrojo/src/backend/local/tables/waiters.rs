@@ -48,33 +48,25 @@ pub(crate) struct Waiting {
 
 impl Tables {
     /// Records the heartbeat of a process with waiters.
-    pub(super) fn heartbeat(&self, process_info: &Peer, now: u64) -> Outcome<()> {
+    pub(super) fn heartbeat(&self, this_peer: &Peer, now: u64) -> Outcome<()> {
         let alive_until = Instant::from_nanos(now) + HEARTBEAT_TTL;
-        let row = params![
-            process_info.peer.as_bytes(),
-            process_info.proof,
-            signed(alive_until.as_nanos())
-        ];
-        self.statement(sql!("stir"))?.execute(row)?;
-        Ok(())
+        let row =
+            params![this_peer.peer.as_bytes(), this_peer.proof, signed(alive_until.as_nanos())];
+        self.execute(sql!("heartbeat"), row)
     }
 
     /// Records a heartbeat, and returns the state of the process's waiters.
-    pub(crate) fn tick(&self, process_info: &Peer) -> Outcome<Vec<Waiting>> {
+    pub(crate) fn tick(&self, this_peer: &Peer) -> Outcome<Vec<Waiting>> {
         let now = self.now;
-        self.heartbeat(process_info, now)?;
-        let mut statement = self.statement(sql!("waiting"))?;
-        let mut rows = statement.query(params![process_info.peer.as_bytes(), signed(now)])?;
-        let mut waiting = vec![];
-        while let Some(row) = rows.next()? {
+        self.heartbeat(this_peer, now)?;
+        self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), signed(now)], |row| {
             let expires_at: Option<i64> = row.get(1)?;
-            waiting.push(Waiting {
+            Ok(Waiting {
                 owner: OwnerId::from_bytes(row.get(0)?),
                 may_enter: expires_at.is_none_or(|expires_at| expires_at <= signed(now)),
                 proof: read_proof(row.get(2)?)?,
-            });
-        }
-        Ok(waiting)
+            })
+        })
     }
 
     /// Wakes the first waiter, if the lock is free.
@@ -125,18 +117,14 @@ impl Tables {
     }
 
     pub(super) fn queue(&self, name: &LockName) -> Outcome<Vec<QueueRow>> {
-        let mut statement = self.statement(sql!("line"))?;
-        let mut rows = statement.query([name.as_str()])?;
-        let mut queue = vec![];
-        while let Some(row) = rows.next()? {
-            queue.push(QueueRow {
+        self.rows(sql!("queue"), [name.as_str()], |row| {
+            Ok(QueueRow {
                 owner: OwnerId::from_bytes(row.get(0)?),
                 peer: PeerId::from_bytes(row.get(1)?),
                 alive_until: unsigned(row.get::<_, Option<i64>>(2)?.unwrap_or(0)),
                 proof: read_proof(row.get(3)?)?,
-            });
-        }
-        Ok(queue)
+            })
+        })
     }
 
     /// Removes a dead process from all queues, and wakes the waiters behind it.
@@ -152,9 +140,7 @@ impl Tables {
     fn remove_peer(&mut self, peer: PeerId) -> Outcome<Vec<String>> {
         self.effects.gone.push(peer);
         self.statement(sql!("forget_peer"))?.execute([peer.as_bytes()])?;
-        let mut statement = self.statement(sql!("forget_waiters"))?;
-        let names = statement.query_map([peer.as_bytes()], |row| row.get(0))?;
-        Ok(names.collect::<Result<_, _>>()?)
+        self.rows(sql!("forget_waiters"), [peer.as_bytes()], |row| Ok(row.get(0)?))
     }
 
     pub(super) fn gone_peers(&self) -> Outcome<Vec<PeerId>> {
@@ -169,15 +155,11 @@ impl Tables {
     }
 
     fn peers(&self, wanted: impl Fn(u64, Option<Proof>) -> bool) -> Outcome<Vec<PeerId>> {
-        let mut statement = self.statement(sql!("peers"))?;
-        let mut rows = statement.query([])?;
-        let mut found = vec![];
-        while let Some(row) = rows.next()? {
-            if wanted(unsigned(row.get(1)?), read_proof(row.get(2)?)?) {
-                found.push(PeerId::from_bytes(row.get(0)?));
-            }
-        }
-        Ok(found)
+        let found = self.rows(sql!("peers"), [], |row| {
+            let is_wanted = wanted(unsigned(row.get(1)?), read_proof(row.get(2)?)?);
+            Ok(is_wanted.then(|| row.get(0).map(PeerId::from_bytes)).transpose()?)
+        });
+        Ok(found?.into_iter().flatten().collect())
     }
 }
 

@@ -329,24 +329,8 @@ impl State {
 }
 
 impl Queue {
-    pub(crate) async fn ask(&self, ask: Call, until: Instant) -> Result<Answer, PgError> {
-        self.submit(|reply| Job::Call(ask, reply), until).await
-    }
-
-    pub(crate) async fn ask_blocking(&self, ask: Call, until: Instant) -> Result<Answer, PgError> {
-        self.submit(|reply| Job::Blocking(ask, reply), until).await
-    }
-
-    pub(crate) async fn query(&self, query: Query, until: Instant) -> Result<Vec<Row>, PgError> {
-        self.submit(|reply| Job::Query(query, reply), until).await
-    }
-
-    pub(crate) async fn wait_for_connection(&self, until: Instant) -> Result<(), PgError> {
-        self.submit(Job::Connect, until).await
-    }
-
-    /// Dropped before it is sent, it is never sent.
-    async fn submit<T>(
+    /// Queues a job and waits for its answer. If this is dropped before the job is sent, it is never sent.
+    pub(super) async fn submit<T>(
         &self,
         job: impl FnOnce(Reply<T>) -> Job,
         until: Instant,

@@ -5,12 +5,16 @@ use std::time::Duration;
 use tokio_postgres::types::Type;
 
 use crate::{
-    backend::postgres::{config::Config, connection::Connection, error::PgError},
+    backend::postgres::{
+        config::Config,
+        connection::{Connection, Parameter},
+        error::PgError,
+    },
     clock::Instant,
-    kit::sql::Names,
     runtime::rng,
 };
 
+const PRUNE: &str = "SELECT * FROM \"cerrojo\".\"lock_prune\"($1, $2, $3)";
 /// How many rows one step looks at.
 const STEP: i64 = 500;
 /// How long a row must have been free. A row that is reused soon stays.
@@ -46,7 +50,10 @@ impl Sweep {
             return true;
         }
         let end = Instant::now() + config.call_limit;
-        match step(connection, end, &config.names, (&self.after, IDLE_MS)).await {
+        let statement = config.names.fill_in(PRUNE);
+        let parameters: [Parameter<'_>; 3] =
+            [(&self.after, Type::TEXT), (&STEP, Type::INT8), (&IDLE_MS, Type::INT8)];
+        match connection.query(end, &statement, &parameters).await.and_then(|rows| read(&rows)) {
             Ok(swept) => {
                 let pause = if swept.removed > 0 { PAUSE.1 } else { PAUSE.0 };
                 self.due = Instant::now() + rng::jitter(pause);
@@ -60,22 +67,6 @@ impl Sweep {
             }
         }
     }
-}
-
-async fn step(
-    connection: &mut Connection,
-    end: Instant,
-    names: &Names,
-    (after, idle_ms): (&str, i64),
-) -> Result<Swept, PgError> {
-    let parameters: [(&(dyn tokio_postgres::types::ToSql + Sync), Type); 3] =
-        [(&after, Type::TEXT), (&STEP, Type::INT8), (&idle_ms, Type::INT8)];
-    let rows = connection.query(end, &statement(names), &parameters).await?;
-    read(&rows)
-}
-
-pub(crate) fn statement(names: &Names) -> String {
-    names.fill_in("SELECT * FROM \"cerrojo\".\"lock_prune\"($1, $2, $3)")
 }
 
 pub(crate) fn read(rows: &[tokio_postgres::Row]) -> Result<Swept, PgError> {

@@ -64,7 +64,7 @@ async fn a_waiter_that_asks_again_keeps_its_place_where_it_has_not_moved() {
     assert!(!second.is_finished());
 }
 
-/// The store fails just after the first waiter has moved to its full session.
+/// The store fails just after the first waiter has moved to the session with its own TTL.
 #[tokio::test(start_paused = true)]
 async fn a_waiter_that_asks_again_never_waits_behind_itself() {
     let script = Script::default();
