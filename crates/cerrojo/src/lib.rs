@@ -50,6 +50,7 @@ pub use locks::{
     acquire::Acquire,
     any_guard::{AnyGuard, LockGuard},
     any_locker::AnyLocker,
+    arguments::{IntoLockName, IntoTtl},
     connect::{Initialized, connect, init_store, init_store_sql, store_exists},
     fenced_locker::{ApproximateStore, FencedLocker, FencedStore},
     guard::{ApproximateGuard, FencedGuard, Guard},
@@ -57,7 +58,6 @@ pub use locks::{
     options::Options,
     renewed::{AnyRenewed, Renewed},
     request::LockRequest,
-    terms::{IntoLockName, IntoTtl},
 };
 pub use runtime::clock::{self, Deadline, Instant};
 pub use spi::{

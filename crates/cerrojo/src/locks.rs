@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod any_guard;
 pub(crate) mod any_locker;
+pub(crate) mod arguments;
 #[cfg(feature = "blocking")]
 pub mod blocking;
 pub(crate) mod connect;
@@ -13,4 +14,3 @@ pub(crate) mod locker;
 pub(crate) mod options;
 pub(crate) mod renewed;
 pub(crate) mod request;
-pub(crate) mod terms;

@@ -40,7 +40,7 @@ pub enum FileError {
     NotAFile {
         /// Where it is.
         path: PathBuf,
-        /// What is there.
+        /// The kind of file.
         what: &'static str,
     },
     /// The file that should hold a fence's state holds something else. Nothing was changed.
@@ -73,7 +73,7 @@ pub enum FileError {
         what: &'static str,
         /// To which file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         source: io::Error,
     },
 }

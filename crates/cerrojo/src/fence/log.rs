@@ -11,7 +11,7 @@
 //! Beside `LOG` stand `LOG.fence` and `LOG.fence.lock`, as with a [file](super::file).
 //!
 //! Each append is synced before it answers. A crash or a power loss in the middle of one leaves the records before it, and
-//! perhaps a torn end, which the next append cuts off. What is wrong in the middle, with whole records after it, is damage: it is
+//! perhaps a torn end, which the next append cuts off. A bad record in the middle, with whole records after it, is damage: it is
 //! never cut off, and nothing is appended to it.
 
 use std::{
@@ -37,7 +37,7 @@ const HEAD_MAX_BYTES: u64 = 128;
 /// A file of records that only grows, under a fence.
 ///
 /// The tokens of one store never fall from record to record. The fence is the greater of its state and the last record's
-/// token, so a lost state file admits nobody who is older than what was written.
+/// token, so a lost state file admits no holder that is older than the last record.
 ///
 /// One value remembers how far it has read, so that further appends do not read the log again; the first reads all of it.
 /// Only by this, or by records cut off at the end, may the file be changed. A log that has two names, by a hard link or since it is mounted without its
@@ -58,7 +58,7 @@ pub struct Record {
     pub token: PresentedToken,
     /// The store of that grant.
     pub store: StoreId,
-    /// What was appended.
+    /// The record's contents.
     pub bytes: Vec<u8>,
 }
 
@@ -165,7 +165,7 @@ impl FencedLog {
         self.fence.adopt(store).await
     }
 
-    /// What the fence remembers, by its state and by the last record.
+    /// The fence's state, from its state file and the last record.
     ///
     /// # Errors
     ///
@@ -211,7 +211,7 @@ impl FencedLog {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         *known = match known.advance(&self.path, file_bytes)? {
             further if further.end == file_bytes => further,
-            // What does not go on where we were: all of it has to be looked at.
+            // The log does not continue at our position, so all of it is read again.
             _ => Known::default().advance(&self.path, file_bytes)?,
         };
         known.check_tail(&self.path, file_bytes)?;

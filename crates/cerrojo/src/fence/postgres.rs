@@ -70,7 +70,7 @@ pub enum TableError {
         /// The store that was named with the token.
         presented: StoreId,
     },
-    /// Somebody else was at the fence: a serialization failure, a deadlock, a `lock_timeout`. Roll back and begin the transaction anew.
+    /// A conflict with another transaction: a serialization failure, a deadlock, a `lock_timeout`. Roll back and retry.
     #[error(
         "somebody else was at the fence of {resource:?} at the same time: begin the transaction anew"
     )]
@@ -134,7 +134,7 @@ impl FenceTable {
         transaction.commit().await.map_err(failed)
     }
 
-    /// What [`FenceTable::init`] would run, for somebody to read and apply.
+    /// The SQL that [`FenceTable::init`] would run, for an administrator to read and apply.
     ///
     /// # Errors
     ///
@@ -153,7 +153,7 @@ impl FenceTable {
     /// Admits a token that is not smaller than the greatest seen of this resource, and remembers it when the transaction commits.
     ///
     /// Call it before anything else in every transaction that touches the resource, also in one that only reads, and commit that too: a rolled
-    /// back transaction raises nothing, so what was read in it may be overwritten by somebody older. At any isolation level, but not in a READ
+    /// back transaction raises nothing, so what was read in it may be overwritten by an older holder. At any isolation level, but not in a READ
     /// ONLY transaction, nor inside of a savepoint: to roll back to that would lower the fence again.
     ///
     /// It waits for the end of any transaction that was admitted before, for at most the session's `lock_timeout`. Pass the
@@ -162,7 +162,7 @@ impl FenceTable {
     ///
     /// # Errors
     ///
-    /// [`TableError::Stale`] and [`TableError::OtherStore`]: do nothing for this holder. [`TableError::Busy`]: begin anew. In any case the
+    /// [`TableError::Stale`] and [`TableError::OtherStore`]: do nothing for this holder. [`TableError::Busy`]: retry. In any case the
     /// transaction can only be rolled back.
     ///
     /// # Cancel safety
@@ -185,7 +185,7 @@ impl FenceTable {
 
     /// From now on the resource's fence counts tokens of `store`, from the first: the store before it was replaced.
     ///
-    /// The fence forgets the greatest token of the old store, so make sure that nobody who holds one is still at work.
+    /// The fence forgets the greatest token of the old store, so make sure that no holder of its tokens is still at work.
     /// To adopt the store that it knows changes nothing. Only the role that owns the fences may.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
 /// How the state of a fence begins; what follows is the version of its form.
 const MAGIC: &str = "cerrojo-fence ";
 
-/// What a fence remembers: the greatest token that it has admitted, and the store that this came from.
+/// A fence's state: the greatest token that it has admitted, and that token's store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct State {
     store: Option<StoreId>,
@@ -176,7 +176,7 @@ impl StateFile {
 
     /// From now on the fence counts tokens of `store`, from the first: the store before it was replaced.
     ///
-    /// The fence forgets the greatest token of the old store, so make sure that nobody who holds one is still at work.
+    /// The fence forgets the greatest token of the old store, so make sure that no holder of its tokens is still at work.
     /// To adopt the store that it knows changes nothing.
     ///
     /// # Errors

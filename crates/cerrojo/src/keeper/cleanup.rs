@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::{record::Record, shared::Shared, shutdown::Leftover};
+use super::{record::LeaseRecord, shared::Shared, shutdown::Leftover};
 use crate::spi::{Backend, Request};
 
 /// Releases a lease on the shutdown thread when it is dropped, unless it was disarmed.
@@ -14,7 +14,7 @@ enum Subject<B: Backend> {
     /// A request that the store may have granted.
     Requested(Arc<Shared<B>>, Leftover),
     /// A lease that was granted.
-    Granted(Arc<Record<B>>),
+    Granted(Arc<LeaseRecord<B>>),
 }
 
 impl<B: Backend> Cleanup<B> {
@@ -28,7 +28,7 @@ impl<B: Backend> Cleanup<B> {
     }
 
     /// For work on a held lease.
-    pub(super) fn of(record: &Arc<Record<B>>) -> Self {
+    pub(super) fn of(record: &Arc<LeaseRecord<B>>) -> Self {
         Self(Some(Subject::Granted(Arc::clone(record))))
     }
 

@@ -16,7 +16,7 @@ use super::{
     cleanup::Cleanup,
     inline_task::InlineTask,
     queue::Turn,
-    record::{EndMode, EndRequest, Kept, Message, Record, Slot},
+    record::{EndMode, EndRequest, Kept, LeaseRecord, Message, Slot},
     release,
     renewal::keep,
     schedule::{Scheduled, Ticket, Work},
@@ -68,7 +68,7 @@ impl Hold {
     }
 }
 
-/// A [`Record`] without the type of its backend.
+/// A [`LeaseRecord`] without the type of its backend.
 trait AnyRecord: Send + Sync {
     /// The guard ends, and waits for the answer.
     fn end(self: Arc<Self>, mode: EndMode) -> Ending;
@@ -107,7 +107,7 @@ pub(super) fn start_hold<B: Backend>(
     if is_resumed {
         published.mark_detached();
     }
-    let record = Arc::new(Record {
+    let record = Arc::new(LeaseRecord {
         shared: Arc::clone(shared),
         published: Arc::clone(&published),
         runtime,
@@ -142,7 +142,7 @@ impl<L: Lease> Kept<L> {
     }
 }
 
-impl<B: Backend> Record<B> {
+impl<B: Backend> LeaseRecord<B> {
     fn span(&self) -> Option<tracing::Span> {
         events::span(|| tracing::debug_span!("lease", lock = %self.name()))
     }
@@ -194,7 +194,7 @@ impl<B: Backend> Record<B> {
     }
 }
 
-impl<B: Backend> AnyRecord for Record<B> {
+impl<B: Backend> AnyRecord for LeaseRecord<B> {
     fn end(self: Arc<Self>, mode: EndMode) -> Ending {
         // Another runtime may have no timers, or may end before the release does.
         let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
@@ -217,7 +217,7 @@ impl<B: Backend> AnyRecord for Record<B> {
     }
 }
 
-impl<B: Backend> Scheduled for Record<B> {
+impl<B: Backend> Scheduled for LeaseRecord<B> {
     fn on_due(self: Arc<Self>, ticket: Ticket) -> Option<Work<()>> {
         let mut slot = self.slot();
         match std::mem::replace(&mut *slot, Slot::Ended) {

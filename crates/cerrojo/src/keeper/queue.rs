@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_leaves_when_its_turn_has_come_passes_it_on() {
+    async fn a_waiter_that_leaves_when_its_turn_has_come_passes_it_on() {
         let queue = Arc::new(Queue::default());
         let name: LockName = "x".parse().unwrap();
         let first = queue.turn(&name).await;

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The shared state of one lease. A task takes the lease out of the slot to use it, so a lease has one call at a time.
-pub(super) struct Record<B: Backend> {
+pub(super) struct LeaseRecord<B: Backend> {
     pub(super) shared: Arc<Shared<B>>,
     pub(super) published: Arc<Published>,
     /// The runtime whose keeper renews the lease.
@@ -97,7 +97,7 @@ pub(super) struct Kept<L> {
     /// The lease was resumed, so another process may rely on the TTL that it had before.
     pub(super) is_resumed: bool,
     pub(super) due: Option<Due>,
-    /// Record until the lease has been given back: who is next in this process then asks the store.
+    /// Kept until the lease is released. Then the next task of this locker asks the store.
     pub(super) _turn: Option<Turn>,
     /// Keeps `Locker::close` waiting.
     pub(super) _open: TaskTrackerToken,
@@ -106,7 +106,7 @@ pub(super) struct Kept<L> {
 /// A lease that cannot be parked, since its guard has ended.
 pub(super) type Refused<L> = Box<(Kept<L>, EndRequest)>;
 
-impl<B: Backend> Record<B> {
+impl<B: Backend> LeaseRecord<B> {
     pub(super) fn name(&self) -> &LockName {
         &self.published.name
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     calls::{Cause, is_known, lost_error, renew_once, wait_for_retry},
     cleanup::Cleanup,
-    record::{EndMode, EndRequest, Kept, Record},
+    record::{EndMode, EndRequest, Kept, LeaseRecord},
     schedule::Work,
 };
 use crate::{
@@ -26,7 +26,7 @@ enum FollowUp {
 
 /// Ends the hold in the task that awaits the guard's release.
 pub(super) fn end_in_caller<B: Backend>(
-    record: Arc<Record<B>>,
+    record: Arc<LeaseRecord<B>>,
     mut kept: Kept<B::Lease>,
     mode: EndMode,
     mut cleanup: Cleanup<B>,
@@ -46,7 +46,7 @@ pub(super) fn end_in_caller<B: Backend>(
 
 /// Ends the hold of a guard that was dropped, or that could not take the lease out of the record.
 pub(super) async fn end_in_keeper<B: Backend>(
-    record: Arc<Record<B>>,
+    record: Arc<LeaseRecord<B>>,
     mut kept: Kept<B::Lease>,
     end_request: EndRequest,
     mut cleanup: Cleanup<B>,
@@ -63,7 +63,7 @@ pub(super) async fn end_in_keeper<B: Backend>(
 
 /// The first attempt, whose result the guard gets.
 async fn end_hold<B: Backend>(
-    record: &Record<B>,
+    record: &LeaseRecord<B>,
     kept: &mut Kept<B::Lease>,
     mode: EndMode,
     cleanup: &mut Cleanup<B>,
@@ -95,7 +95,7 @@ async fn end_hold<B: Backend>(
 ///
 /// A resumed lease is never released here: another process may work under it.
 async fn detach<B: Backend>(
-    record: &Record<B>,
+    record: &LeaseRecord<B>,
     kept: &mut Kept<B::Lease>,
     mode: EndMode,
 ) -> (Result<()>, FollowUp) {
@@ -105,7 +105,10 @@ async fn detach<B: Backend>(
     (detached, if must_release { FollowUp::Release } else { FollowUp::Nothing })
 }
 
-async fn renew_and_detach<B: Backend>(record: &Record<B>, kept: &mut Kept<B::Lease>) -> Result<()> {
+async fn renew_and_detach<B: Backend>(
+    record: &LeaseRecord<B>,
+    kept: &mut Kept<B::Lease>,
+) -> Result<()> {
     if kept.lease.is_provisional() {
         renew_once(&mut kept.lease, record.name()).await?;
     }
@@ -118,7 +121,7 @@ async fn renew_and_detach<B: Backend>(record: &Record<B>, kept: &mut Kept<B::Lea
 /// Releases a lost lease, once, unless it was renewed since. This process may have been paused while another one renewed for the
 /// same owner.
 pub(super) async fn abandon<B: Backend>(
-    record: &Record<B>,
+    record: &LeaseRecord<B>,
     kept: &mut Kept<B::Lease>,
     cause: Cause,
 ) {
@@ -130,7 +133,7 @@ pub(super) async fn abandon<B: Backend>(
 
 /// Retries the release until its outcome is known or the validity has ended.
 async fn retry_release<B: Backend>(
-    record: Arc<Record<B>>,
+    record: Arc<LeaseRecord<B>>,
     mut kept: Kept<B::Lease>,
     follow_up: FollowUp,
     mut cleanup: Cleanup<B>,
@@ -150,7 +153,7 @@ async fn retry_release<B: Backend>(
 }
 
 /// Released, not held, or unknown.
-async fn release<B: Backend>(record: &Record<B>, kept: &mut Kept<B::Lease>) -> Result<()> {
+async fn release<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>) -> Result<()> {
     match clock::within(CALL_LIMIT, kept.lease.release()).await {
         Ok(Err(error)) if error.kind() != ErrorKind::Lost => {
             Err(unknown_release(record.name()).with_source(error))

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use super::{
     calls::{Cause, Renewal, lost_error, pauses, renew},
     cleanup::Cleanup,
-    record::{EndRequest, Kept, Message, Record},
+    record::{EndRequest, Kept, LeaseRecord, Message},
     release::{abandon, end_in_keeper},
     schedule::{Ticket, Work},
 };
@@ -25,7 +25,7 @@ enum End {
 /// Renews the lease if it is time, and parks it again. If the store reports the end of a lease, this future keeps the lease and
 /// listens.
 pub(super) fn keep<B: Backend>(
-    record: Arc<Record<B>>,
+    record: Arc<LeaseRecord<B>>,
     mut kept: Kept<B::Lease>,
     ticket: Ticket,
     mut cleanup: Cleanup<B>,
@@ -80,7 +80,7 @@ pub(super) fn keep<B: Backend>(
 /// Releases a lost lease, but not before the validity or the guard ends. The user's work may still be stopping, and a broken lock
 /// is not yet free.
 async fn clean_up_after_loss<B: Backend>(
-    record: Arc<Record<B>>,
+    record: Arc<LeaseRecord<B>>,
     mut kept: Kept<B::Lease>,
     cause: Cause,
 ) {
@@ -98,7 +98,7 @@ async fn clean_up_after_loss<B: Backend>(
     }
 }
 
-impl<B: Backend> Record<B> {
+impl<B: Backend> LeaseRecord<B> {
     /// The next renewal, or the end of the validity.
     fn next_due(&self, kept: &Kept<B::Lease>) -> Instant {
         kept.renew_at.min(self.published.read().valid_until)

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use super::{
     any_guard::run_and_release,
-    terms::{IntoLockName, IntoTtl, Terms},
+    arguments::{Arguments, IntoLockName, IntoTtl},
 };
 use crate::{
     BoundTo, Error, Guard, LockName, Locker, Result, Ttl, Wait,
@@ -22,7 +22,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Contended`] when waiting was over, with [who holds it](Error::holder);
+    /// [`ErrorKind::Contended`] when waiting was over, with [the holder](Error::holder);
     /// [`ErrorKind::Invalid`] for a bad name, before any I/O, and outside of a Tokio runtime;
     /// [`ErrorKind::Unavailable`], [`ErrorKind::Indeterminate`] or [`ErrorKind::Corrupt`] when the store fails. Nothing is
     /// held after an error, but after an indeterminate one the name may stay locked for a TTL.
@@ -35,7 +35,7 @@ impl<B: Backend> Locker<B> {
         N: TryInto<LockName>,
         N::Error: Into<Error>,
     {
-        Acquire { locker: self, terms: Terms::new(name) }
+        Acquire { locker: self, arguments: Arguments::new(name) }
     }
 
     /// Acquires `name` only if it is free now. The same as `acquire(name).wait(Wait::No)`.
@@ -79,7 +79,7 @@ impl<B: Backend> Locker<B> {
         name: impl IntoLockName,
         work: impl AsyncFnOnce(&Guard<TokenOf<B>>) -> T,
     ) -> Result<T> {
-        Acquire { locker: self, terms: Terms::new(name) }.with(work).await
+        Acquire { locker: self, arguments: Arguments::new(name) }.with(work).await
     }
 }
 
@@ -88,7 +88,7 @@ impl<B: Backend> Locker<B> {
 #[derive(Debug)]
 pub struct Acquire<'a, B> {
     locker: &'a Locker<B>,
-    terms: Terms,
+    arguments: Arguments,
 }
 
 impl<B: Backend> Acquire<'_, B> {
@@ -102,19 +102,19 @@ impl<B: Backend> Acquire<'_, B> {
 
     /// The same for a [`Duration`](std::time::Duration). A length out of range fails the acquisition, before any I/O.
     pub fn ttl_of(mut self, length: impl IntoTtl) -> Self {
-        self.terms.ttl = length.into_ttl();
+        self.arguments.ttl = length.into_ttl();
         self
     }
 
     /// How long to wait: a [`Duration`](std::time::Duration) from now, a [`Deadline`], or a [`Wait`]. Default: [`Wait::Forever`].
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
-        self.terms.wait = wait.into();
+        self.arguments.wait = wait.into();
         self
     }
 
     /// The processes that must have ended before a store may pass the lease on early. Default: this process.
     pub fn bound_to(mut self, bound_to: BoundTo) -> Self {
-        self.terms.bound_to = bound_to;
+        self.arguments.bound_to = bound_to;
         self
     }
 
@@ -137,6 +137,6 @@ impl<'a, B: Backend> IntoFuture for Acquire<'a, B> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send + 'a>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.locker.acquire_on(self.terms))
+        Box::pin(self.locker.acquire_guard(self.arguments))
     }
 }

@@ -2,7 +2,7 @@
 
 use futures_util::{TryFutureExt, future::BoxFuture};
 
-use super::{any_guard::not_fenced, forward::forward, request::Grants, terms::Terms};
+use super::{any_guard::not_fenced, arguments::Arguments, forward::forward, request::Grants};
 use crate::{
     AnyGuard, AnyRenewed, Break, Deadline, Erased, FencedLocker, FencingToken, HolderInfo,
     IntoLockName, IntoTtl, LockName, LockRequest, Locker, NoToken, OwnerId, Result, Wait,
@@ -111,11 +111,13 @@ impl From<FencedLocker> for AnyLocker {
 }
 
 impl Grants<AnyGuard> for AnyLocker {
-    fn grant(&self, terms: Terms) -> BoxFuture<'_, Result<AnyGuard>> {
+    fn grant(&self, arguments: Arguments) -> BoxFuture<'_, Result<AnyGuard>> {
         match self {
-            Self::Fenced(locker) => Box::pin(locker.acquire_on(terms).map_ok(AnyGuard::Fenced)),
+            Self::Fenced(locker) => {
+                Box::pin(locker.acquire_guard(arguments).map_ok(AnyGuard::Fenced))
+            }
             Self::Approximate(locker) => {
-                Box::pin(locker.acquire_on(terms).map_ok(AnyGuard::Approximate))
+                Box::pin(locker.acquire_guard(arguments).map_ok(AnyGuard::Approximate))
             }
         }
     }

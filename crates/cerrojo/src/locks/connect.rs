@@ -156,7 +156,7 @@ pub fn store_exists(url: &str) -> Result<bool> {
     Ok(true)
 }
 
-/// What [`init_store`] has done.
+/// The outcome of [`init_store`].
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Initialized {
@@ -189,8 +189,8 @@ pub async fn init_store(url: &str, grant_to: &[&str]) -> Result<Initialized> {
     connect(url, Options::default()).await.map(|_| Initialized::Nothing)
 }
 
-/// The SQL that [`init_store`] would run, for somebody to read and apply; none where there is nothing to make. Does no I/O but to read
-/// what files the URL names.
+/// The SQL that [`init_store`] would run, for an administrator to read and apply; `None` for a store without tables. Reads only
+/// the files that the URL names.
 ///
 /// # Errors
 ///
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_who_connect_to_memory_share_one_store() {
+    async fn all_connections_to_memory_share_one_store() {
         let (first, second) = tokio::join!(
             connect("memory:", Options::default()),
             connect("memory:", Options::default())

@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use futures_util::future::BoxFuture;
 
-use super::{request::Grants, terms::Terms};
+use super::{arguments::Arguments, request::Grants};
 use crate::{
     Erased, FencedGuard, FencingToken, HolderInfo, IntoLockName, LockRequest, Locker, NoToken,
     Options, Result, Wait,
@@ -80,7 +80,7 @@ impl From<Locker<Erased<FencingToken>>> for FencedLocker {
 }
 
 impl Grants<FencedGuard> for FencedLocker {
-    fn grant(&self, terms: Terms) -> BoxFuture<'_, Result<FencedGuard>> {
-        Box::pin(self.0.acquire_on(terms))
+    fn grant(&self, arguments: Arguments) -> BoxFuture<'_, Result<FencedGuard>> {
+        Box::pin(self.0.acquire_guard(arguments))
     }
 }

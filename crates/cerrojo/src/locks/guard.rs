@@ -96,7 +96,7 @@ impl<T: Token> Guard<T> {
 
     /// Runs `work` under the lock, and drops it as soon as the lease is lost.
     ///
-    /// The clock is read before every poll of the work, so it is never polled after the end of validity. What cannot be stopped: a poll that runs on
+    /// The clock is read before every poll of the work, so it is never polled after the end of validity. Two things cannot be stopped: a poll that runs on
     /// past it, and work on other threads, such as [`spawn_blocking`](tokio::task::spawn_blocking) starts. That goes on after this has answered, and
     /// only a fence refuses what it writes.
     ///

@@ -12,8 +12,8 @@ use futures_util::future::{Either, select};
 use tracing::Instrument;
 
 use super::{
+    arguments::{Arguments, IntoLockName},
     options::check_label,
-    terms::{IntoLockName, Terms},
 };
 use crate::{
     Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId, Renewed,
@@ -349,13 +349,13 @@ impl Drop for CancelOnDrop {
 
 impl<B: Backend> Locker<B> {
     /// Every way to acquire ends here.
-    pub(super) async fn acquire_on(&self, terms: Terms) -> Result<Guard<TokenOf<B>>> {
-        let (name, ttl, wait) = (terms.name?, terms.ttl?, terms.wait);
+    pub(super) async fn acquire_guard(&self, arguments: Arguments) -> Result<Guard<TokenOf<B>>> {
+        let (name, ttl, wait) = (arguments.name?, arguments.ttl?, arguments.wait);
         check_label(&self.inner.identity)?;
         let timer = self.inner.shared.meters.acquisition(&name);
         let request = || {
             let request = Request::of(Arc::clone(&self.inner.identity), name.clone(), ttl);
-            request.with_wait(wait).with_bound_to(terms.bound_to.clone())
+            request.with_wait(wait).with_bound_to(arguments.bound_to.clone())
         };
         let span = tracing::debug_span!("acquire", lock = %name, ?ttl);
         let guard = pin!(self.valid_guard(&name, wait, request));

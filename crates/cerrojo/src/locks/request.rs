@@ -6,13 +6,13 @@ use futures_util::future::BoxFuture;
 
 use super::{
     any_guard::{LockGuard, run_and_release},
-    terms::{IntoLockName, Terms, setters},
+    arguments::{Arguments, IntoLockName, setters},
 };
 use crate::Result;
 
 /// A locker whose guards are of type `G`.
 pub(super) trait Grants<G>: Debug + Send + Sync {
-    fn grant(&self, terms: Terms) -> BoxFuture<'_, Result<G>>;
+    fn grant(&self, arguments: Arguments) -> BoxFuture<'_, Result<G>>;
 }
 
 /// An acquisition of a [`FencedLocker`](crate::FencedLocker) or an [`AnyLocker`](crate::AnyLocker) that has not started yet.
@@ -21,12 +21,12 @@ pub(super) trait Grants<G>: Debug + Send + Sync {
 #[derive(Debug)]
 pub struct LockRequest<'a, G> {
     locker: &'a dyn Grants<G>,
-    terms: Terms,
+    arguments: Arguments,
 }
 
 impl<'a, G: LockGuard> LockRequest<'a, G> {
     pub(super) fn new(locker: &'a dyn Grants<G>, name: impl IntoLockName) -> Self {
-        Self { locker, terms: Terms::new(name) }
+        Self { locker, arguments: Arguments::new(name) }
     }
 
     setters!();
@@ -42,6 +42,6 @@ impl<'a, G> IntoFuture for LockRequest<'a, G> {
     type IntoFuture = BoxFuture<'a, Result<G>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        self.locker.grant(self.terms)
+        self.locker.grant(self.arguments)
     }
 }

@@ -50,7 +50,7 @@ pub trait Lease: Debug + Send + 'static {
         self.ttl().get()
     }
 
-    /// Sets the TTL anew, if the lease is still this owner's.
+    /// Resets the TTL, if the lease is still this owner's.
     ///
     /// # Errors
     ///

@@ -77,7 +77,7 @@ impl fmt::Debug for Ttl {
     }
 }
 
-/// What is taken off a TTL because two clocks do not run at the same rate.
+/// The part of a TTL that is not trusted, because two clocks do not run at the same rate.
 ///
 /// The default, 1 % plus 2 ms, is Redlock's (redis.io, "Distributed Locks with Redis").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

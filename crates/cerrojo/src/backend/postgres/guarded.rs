@@ -76,7 +76,7 @@ impl GuardedTransaction<'_> {
     ///
     /// [`ErrorKind::Indeterminate`] when the connection broke meanwhile: it may or may not have been committed. Begin another transaction under the
     /// same lock, which waits for this one, and look. Also when the commit took longer than a call may take, and a second one is not known to be on the
-    /// synchronous standbys: somebody may have ended the wait for them, and a failover forgets it.
+    /// synchronous standbys: an administrator may have ended the wait for them, and a failover forgets it.
     ///
     /// # Cancel safety
     ///
@@ -121,7 +121,7 @@ impl Postgres {
     /// for the rest, and so do the others. Nor is one that is frozen while it reads a large result over a unix socket.)
     ///
     /// Transactions of one grant take turns: this one waits for an earlier one that is open still, for as long as a call may take, and sees what that
-    /// one did. So whoever had no answer to a commit begins anew, looks, and does only what was not done.
+    /// one did. So after a commit without an answer, begin another transaction and read whether the first took effect.
     ///
     /// The connection is from the user's own client or pool, to the same database by a role that may use the locks, directly or by a pooler. The
     /// transaction has the connection's default isolation level; for another, or to guard a transaction by two locks, there is [`Postgres::enter`].
@@ -169,7 +169,7 @@ impl Postgres {
 
     /// The same for a transaction that has just been begun: this has to be its first statement.
     ///
-    /// For an isolation level of one's own, for a transaction that two locks guard, and where the driver's type is wanted. What is sent
+    /// For an isolation level of one's own, for a transaction that two locks guard, and where the driver's type is wanted. A statement sent
     /// together with it, as by `tokio::try_join!`, costs no round trip more.
     ///
     /// ```no_run
@@ -189,7 +189,7 @@ impl Postgres {
     /// As [`Postgres::transaction`]; the transaction can only be rolled back then. [`ErrorKind::Invalid`] inside of a savepoint, with which the guard
     /// would end; [`ErrorKind::Unavailable`] for one of two transactions of a holder that cross. In REPEATABLE READ and SERIALIZABLE also
     /// [`ErrorKind::Unavailable`], with the server's serialization failure as its source, when a renewal or an earlier transaction of this
-    /// grant came in between: roll back and begin anew.
+    /// grant came in between: roll back and retry.
     ///
     /// # Cancel safety
     ///

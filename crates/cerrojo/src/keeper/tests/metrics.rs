@@ -1,4 +1,4 @@
-//! What is counted, under which labels.
+//! Metrics and their labels.
 
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@ use crate::{
     spi::Wait,
 };
 
-/// What may happen while a lease is held.
+/// An event during a hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Event {
     /// A renewal falls due. It takes a second, so that whatever follows comes while it is under way.

@@ -48,7 +48,7 @@ struct Lines {
     calls: Vec<(Call, OwnerId, Instant)>,
 }
 
-/// What is answered, and what was asked.
+/// The planned answers, and the calls so far.
 #[derive(Clone, Debug)]
 pub(super) struct Script {
     lines: Arc<Mutex<Lines>>,
@@ -125,7 +125,7 @@ impl Script {
         }
     }
 
-    /// Begins an acquisition. Answers what ends when all of it has been given back, and the answer to the one who asks.
+    /// Begins an acquisition. Returns a task that ends when its lease is released, and the caller's result.
     pub(super) fn serve(&self, wait: Wait, turn: Option<Turn>) -> (JoinHandle<()>, Reply) {
         let shared = Arc::new(Shared::new(Scripted(self.clone()), Options::default().for_keeper()));
         let request = Request::new(name(), self.ttl).with_wait(wait);
@@ -161,7 +161,7 @@ pub(super) fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// What timers may be late by, in paused time.
+/// How late a timer may be, in paused time.
 pub(super) const TIMER: Duration = Duration::from_millis(3);
 
 /// How long a lease of 30 s is valid: less 1 % and 2 ms.

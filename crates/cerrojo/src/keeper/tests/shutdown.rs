@@ -1,4 +1,4 @@
-//! What becomes of leases when the runtime of their keepers ends.
+//! Leases whose keeper's runtime ends.
 
 use std::{future::Future, pin::pin, sync::Arc, task::Poll, time::Duration};
 
@@ -38,7 +38,7 @@ fn end_with(leases: usize, locks: &Locker<Memory>, end: impl FnOnce(Runtime)) {
     end(runtime);
     for guard in guards {
         drop(guard);
-        // Whoever ends a program does more than that.
+        // A real program does more than that at its end.
         new_runtime().block_on(clock::sleep(Duration::from_millis(10)));
     }
 }

@@ -8,8 +8,8 @@ use crate::{
     OwnerId, Result, Wait, WaiterInfo,
     locks::{
         any_guard::unless_lost,
+        arguments::{Arguments, setters},
         request::Grants,
-        terms::{Terms, setters},
     },
 };
 
@@ -77,7 +77,7 @@ impl<G: LockGuard> Locker<G> {
 
     /// An acquisition with settings: `locks.request(name).ttl(ttl).wait(wait).acquire()`.
     pub fn request(&self, name: impl IntoLockName) -> LockRequest<'_, G> {
-        LockRequest { locker: self, terms: Terms::new(name) }
+        LockRequest { locker: self, arguments: Arguments::new(name) }
     }
 
     /// See [`crate::Locker::resume`], also for errors.
@@ -160,7 +160,7 @@ impl<G: LockGuard> Locker<G> {
 #[derive(Debug)]
 pub struct LockRequest<'a, G> {
     locker: &'a Locker<G>,
-    terms: Terms,
+    arguments: Arguments,
 }
 
 impl<G: LockGuard> LockRequest<'_, G> {
@@ -168,8 +168,8 @@ impl<G: LockGuard> LockRequest<'_, G> {
 
     /// [`Locker::acquire`] with these settings.
     pub fn acquire(self) -> Result<Guard<G>> {
-        let (locker, terms) = (self.locker.locker.clone(), self.terms);
-        self.locker.guard(self.locker.thread.call(async move { locker.grant(terms).await })?)
+        let (locker, arguments) = (self.locker.locker.clone(), self.arguments);
+        self.locker.guard(self.locker.thread.call(async move { locker.grant(arguments).await })?)
     }
 
     /// [`Locker::with`] with these settings.

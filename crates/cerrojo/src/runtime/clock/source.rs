@@ -14,7 +14,7 @@ mod real {
 
     use super::machine;
 
-    /// One moment by the machine's clock and by Tokio's, once a test of somebody's has paused the time.
+    /// One moment by the machine's clock and by Tokio's, once a user's test has paused the time.
     static PAUSED: OnceLock<(Duration, Instant)> = OnceLock::new();
 
     pub(in super::super) fn since_boot() -> Duration {

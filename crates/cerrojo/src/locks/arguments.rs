@@ -46,40 +46,40 @@ impl IntoTtl for Duration {
 
 /// A bad name or TTL is kept as its error, so that the caller needs one `?` only.
 #[derive(Debug)]
-pub(super) struct Terms {
+pub(super) struct Arguments {
     pub(super) name: Result<LockName>,
     pub(super) ttl: Result<Ttl>,
     pub(super) wait: Wait,
     pub(super) bound_to: BoundTo,
 }
 
-impl Terms {
+impl Arguments {
     pub(super) fn new(name: impl IntoLockName) -> Self {
         let (name, ttl) = (name.into_lock_name(), Ok(Ttl::default()));
         Self { name, ttl, wait: Wait::Forever, bound_to: BoundTo::default() }
     }
 }
 
-/// The setters of a builder that has a field `terms`.
+/// The setters of a builder that has a field `arguments`.
 macro_rules! setters {
     () => {
         /// The length of the lease: a [`Duration`](std::time::Duration) or a [`Ttl`](crate::Ttl), from 10 ms to 24 h. Default: 30 s.
         ///
         /// The lease is renewed at each third of it. After a crash of the holder, other clients wait that long.
         pub fn ttl(mut self, ttl: impl $crate::IntoTtl) -> Self {
-            self.terms.ttl = ttl.into_ttl();
+            self.arguments.ttl = ttl.into_ttl();
             self
         }
 
         /// How long to wait: see [`Acquire::wait`](crate::Acquire::wait). Default: without a limit.
         pub fn wait(mut self, wait: impl Into<$crate::Wait>) -> Self {
-            self.terms.wait = wait.into();
+            self.arguments.wait = wait.into();
             self
         }
 
         /// See [`Acquire::bound_to`](crate::Acquire::bound_to). Default: this process.
         pub fn bound_to(mut self, bound_to: $crate::BoundTo) -> Self {
-            self.terms.bound_to = bound_to;
+            self.arguments.bound_to = bound_to;
             self
         }
     };
