@@ -112,7 +112,7 @@ fn is_debian() -> bool {
     Path::new("/etc/debian_version").exists()
 }
 
-/// Whoever owns our entry in /proc is who we are.
+/// The owner of our entry in /proc is our user.
 fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|entry| entry.uid() == 0)
 }

@@ -8,7 +8,7 @@ use std::{
 
 use crate::process::{self, Outcome};
 
-/// What pins the versions.
+/// The files that pin the versions.
 const PINS: [&str; 3] = ["requirements.txt", "package.json", "package-lock.json"];
 
 /// Installs them into `target/peers`, unless just these versions are there already.

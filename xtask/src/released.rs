@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, process::Command};
 
 use crate::process::{self, Outcome};
 
-/// What counts as the first release.
+/// The commit of the first release.
 const COMMIT: &str = "9c80fe4";
 
 /// Each public crate can be packed for the registry; `more` may leave out that it is built from there.

@@ -16,7 +16,7 @@ pub(crate) struct Server {
     pub(crate) store: &'static str,
     pub(crate) version: &'static str,
     origin: Origin,
-    /// What the tests start, and where the package has it.
+    /// The programs that the tests start, and where the package has them.
     programs: &'static [(&'static str, &'static str)],
     /// Words in the names of trials of what it lacks, or its build.
     pub(crate) lacks: &'static [&'static str],

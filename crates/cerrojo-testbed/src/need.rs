@@ -1,4 +1,4 @@
-//! What becomes of a test for which a program is missing.
+//! Whether a test is ignored or fails when its program is missing.
 
 use std::{
     env,

@@ -31,7 +31,7 @@ impl Port {
 
     /// Two free ports, the second so much above the first.
     pub(crate) fn reserve_two(apart: u16) -> io::Result<(Self, Self)> {
-        // What does not fit is kept until then, or it could come again.
+        // Unsuitable ports stay reserved until then, or the kernel could offer them again.
         let mut others = vec![];
         loop {
             let port = Self::reserve()?;

@@ -180,7 +180,7 @@ impl Proxy {
         self.tell(Pump::heal)?
     }
 
-    /// What it has seen so far.
+    /// The traffic so far.
     ///
     /// # Errors
     ///

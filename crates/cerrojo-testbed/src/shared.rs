@@ -1,4 +1,4 @@
-//! What several tests use together.
+//! A server that several tests share.
 
 use std::{
     io,

@@ -193,7 +193,7 @@ impl ClockSkew {
         Ok(Self { shim, skew })
     }
 
-    /// The folder that whoever runs under the shim must be able to enter.
+    /// The folder that a process under the shim must be able to enter.
     pub(crate) fn folder(&self) -> &Path {
         self.shim.folder.path()
     }

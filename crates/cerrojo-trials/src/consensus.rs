@@ -38,7 +38,7 @@ pub fn play<S: Store>(role: &str, url: &str, more: &[&str]) -> Result<()> {
     }
 }
 
-/// What holds for all stores of the kind, the longest ones first. Some trials are of so many rounds.
+/// The trials for all stores of the kind, the longest ones first. Some trials are of so many rounds.
 pub fn trials<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
     let mut all = named![|name, proof| sites.broken(name, proof);
         count::no_update_is_lost_when_the_leader_is_frozen_for_ten_seconds,
@@ -82,7 +82,7 @@ pub fn trials<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
     all
 }
 
-/// Several who know one owner id, and what arrives after it was given up, asked again, and answered.
+/// Several clients that know one owner id, and what arrives after it was given up, asked again, and answered.
 pub fn owners<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
     named![|name, proof| sites.calm(name, proof);
         renewals::whoever_keeps_a_lock_goes_on_though_others_renew_it,

@@ -1,4 +1,4 @@
-//! What goes wrong with a server or on the way to it, and what must come of that whichever store it serves.
+//! Faults of a server or of the network, and the behaviour that every store must show then.
 
 use std::{
     error::Error,
@@ -24,7 +24,7 @@ pub const LIMIT: Duration = Duration::from_millis(700);
 /// A call and what is to be given back after it may each have to connect and to ask. Shorter than the core's own limit,
 /// which is the last resort.
 const IN_TIME: Duration = Duration::from_millis(4_500);
-/// What must never be shown.
+/// A password that must never be shown.
 pub const SECRET: &str = "hunter2hunter2";
 
 /// Lets nothing pass, until it heals.
@@ -167,7 +167,7 @@ pub async fn one_failed_renewal<B: Backend>(
             Direction::ToServer => now.to_server.arrived > before.to_server.arrived,
             Direction::ToClient => now.to_client.arrived > before.to_client.arrived,
         })?;
-        // What was held is lost with the connection.
+        // The delayed bytes are lost with the connection.
         proxy.cut()?;
         proxy.heal()?;
         goes_on(&guard).await?;

@@ -1,6 +1,6 @@
 //! Trials that are called what their functions are called.
 
-/// What `make` makes of each function and its name.
+/// Applies `make` to each function and its name.
 #[macro_export]
 macro_rules! named {
     (|$text:ident, $proof:ident| $make:expr; $($module:ident :: $name:ident,)*) => {

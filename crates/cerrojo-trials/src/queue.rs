@@ -2,7 +2,7 @@
 
 pub mod dead;
 pub mod ends;
-pub mod news;
+pub mod notifications;
 pub mod order;
 mod site;
 pub mod validity;

@@ -17,7 +17,7 @@ pub fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// What `work` answers, which must be within [`LONG`].
+/// The result of `work`, which must come within [`LONG`].
 pub async fn soon<T>(what: &str, work: impl Future<Output = T>) -> Outcome<T> {
     clock::within(LONG, work).await.map_err(|_| format!("{what}: not within {LONG:?}").into())
 }

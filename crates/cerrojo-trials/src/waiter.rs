@@ -31,7 +31,7 @@ impl<T: Token> Waiter<T> {
         }))
     }
 
-    /// What it got, within [`LONG`].
+    /// Its guard, within [`LONG`].
     pub async fn entered(self) -> Outcome<Entered<T>> {
         Ok(soon("a waiter", self.0).await???)
     }

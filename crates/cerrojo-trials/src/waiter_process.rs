@@ -18,7 +18,7 @@ use crate::{
 /// The role of such a child.
 pub const ROLE: &str = "waiter";
 
-/// What a child says of a grant.
+/// A grant as a child reports it.
 #[derive(Debug)]
 pub struct Granted {
     pub at: Instant,

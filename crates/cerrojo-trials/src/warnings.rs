@@ -1,4 +1,4 @@
-//! What is said to the operator while something runs.
+//! Records the warnings that the library logs.
 
 use std::{
     fmt::{Debug, Write},
@@ -49,12 +49,12 @@ impl Subscriber for Recorder {
     fn exit(&self, _: &Id) {}
 }
 
-/// Has all that is said reach those who write it down: what is said first where nobody listens may be left out from then on.
+/// Installs a global subscriber. Without one, `tracing` may disable for good a warning that first occurs outside a recording.
 pub fn prepare() {
     drop(tracing::subscriber::set_global_default(Recorder(Arc::default())));
 }
 
-/// What was said so far.
+/// The warnings so far.
 pub type Warnings = Arc<Mutex<String>>;
 
 /// The warnings while `work` runs, with all of its tasks on this thread; it can read along.

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use crate::process::{Outcome, cargo, root, run as run_command};
 
-/// What people have beside it, with the embedded store, which is a default feature.
+/// Crates that users have beside it, with the embedded store, which is a default feature.
 const OTHERS: &[(&str, &str)] = &[
     ("sqlx-0.8", r#"sqlx = { version = "0.8", features = ["sqlite", "runtime-tokio"] }"#),
     ("sqlx-0.9", r#"sqlx = { version = "0.9", features = ["sqlite", "runtime-tokio"] }"#),

@@ -20,7 +20,7 @@ pub(crate) fn are_allowed() -> Outcome {
     }
 }
 
-/// What stands in quotes in the list `allow`.
+/// The quoted names in the list `allow`.
 fn allowed_by(rules: &str) -> Vec<&str> {
     let list = rules.split_once("allow = [").and_then(|(_, rest)| rest.split_once(']'));
     list.map(|(list, _)| list.split('"').skip(1).step_by(2).collect()).unwrap_or_default()

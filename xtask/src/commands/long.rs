@@ -49,7 +49,7 @@ mod tests {
         assert_eq!(listed.collect::<BTreeSet<_>>(), with_a_long_form());
     }
 
-    /// What a source with a long form has: the variable, or a call that reads it.
+    /// The marks of a source with a long form: the variable, or a call that reads it.
     const MARKS: &[&str] = &[LONG, "rounds(", "Suite::new("];
 
     /// Every `PACKAGE/TARGET` that has a long form.

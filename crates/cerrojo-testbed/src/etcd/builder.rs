@@ -1,4 +1,4 @@
-//! What a server is to be like.
+//! The options of a server.
 
 use std::{io, time::Duration};
 

@@ -15,7 +15,7 @@ const LIMIT_S: &str = "60";
 /// Runs one command.
 type Run<'a> = dyn Fn(&[&str]) -> io::Result<String> + 'a;
 
-/// Who may speak to a server.
+/// The users of a server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Access {
     pub(super) is_demanded: bool,

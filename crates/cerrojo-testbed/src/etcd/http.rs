@@ -1,4 +1,4 @@
-//! What a server says of itself by HTTP.
+//! A server's health and metrics, read by HTTP.
 
 use std::{
     io::{self, BufRead, BufReader, Write},

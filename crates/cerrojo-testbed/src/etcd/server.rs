@@ -247,7 +247,7 @@ fn name(index: usize) -> String {
     format!("node-{index}")
 }
 
-/// What one says of the cluster.
+/// One member's view of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Status {
     pub(super) member: u64,
@@ -265,7 +265,7 @@ impl Status {
     }
 }
 
-/// What stands behind this name, whatever labels it has there. Large numbers are written with an exponent.
+/// The value of this metric, whatever labels it has there. Large numbers are written with an exponent.
 fn metric(said: &str, name: &str) -> Option<u64> {
     let rests = said.lines().filter_map(|line| line.strip_prefix(name));
     let samples = rests.filter(|rest| rest.starts_with([' ', '{']));

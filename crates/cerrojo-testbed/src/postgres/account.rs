@@ -1,4 +1,4 @@
-//! Who a server runs as that refuses to be root.
+//! The system user for servers that refuse to run as root.
 
 use std::{
     fs, io,
@@ -28,7 +28,7 @@ pub(super) fn command(program: &Path) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Gives `path` to whoever [`command`] runs programs as.
+/// Gives `path` to the user that [`command`] runs programs as.
 pub(super) fn own(path: &Path) -> io::Result<()> {
     let Some(account) = account()? else { return Ok(()) };
     chown(path, Some(account.user), Some(account.group))

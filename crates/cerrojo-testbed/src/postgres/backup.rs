@@ -83,7 +83,7 @@ impl Primary {
         Ok(&self.password)
     }
 
-    /// What its standby has to be told.
+    /// The setting that its standby needs.
     pub(super) fn option(&self) -> (String, String) {
         let (host, port) = (self.socket_dir.display(), self.port);
         ("primary_conninfo".to_owned(), format!("host={host} port={port} user={TESTBED}"))
@@ -125,7 +125,7 @@ impl Restore {
         Ok(&self.password)
     }
 
-    /// What it has to be told.
+    /// The settings of the restore.
     pub(super) fn options(&self) -> [(String, String); 3] {
         let wal = self.wal.display();
         [

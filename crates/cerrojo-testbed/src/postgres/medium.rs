@@ -1,4 +1,4 @@
-//! What the files of a server stand on.
+//! The storage for a server's files.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,7 @@ const PLACE_BYTES_MAX: usize = 45;
 /// Where temporary folders go if the usual place has too long a name.
 const SHORT: &str = "/tmp";
 
-/// What the files of a server stand on.
+/// The storage for a server's files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Medium {
     /// Where temporary folders are.

@@ -30,7 +30,7 @@ pub(super) struct Template {
 }
 
 impl Template {
-    /// The one of this process there. It is made by whoever asks first; all others wait.
+    /// The one of this process there. It is made by the first caller; all others wait.
     pub(super) fn on(medium: Medium) -> io::Result<&'static Self> {
         static DISK: OnceLock<Result<Template, String>> = OnceLock::new();
         static MEMORY: OnceLock<Result<Template, String>> = OnceLock::new();

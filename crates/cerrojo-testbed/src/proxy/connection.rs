@@ -40,7 +40,7 @@ impl Connection {
         Ok(Self { client, server, to_server: Pipe::default(), to_client: Pipe::default() })
     }
 
-    /// What is to be waited for. An end of which nothing is wanted is left out: it would report its hang-up again and
+    /// The events to poll for. An end of which nothing is wanted is left out: it would report its hang-up again and
     /// again.
     pub(super) fn interests(&self, rules: &Rules, now: Instant) -> Vec<PollFd<'_>> {
         let client = interest(&self.to_server, &self.to_client, &rules.to_client, now);
@@ -101,7 +101,7 @@ impl Connection {
     }
 }
 
-/// What an end is wanted for: the pipe that begins there, and the one that ends there.
+/// The events of interest at one end: the pipe that begins there, and the one that ends there.
 fn interest(from: &Pipe, to: &Pipe, to_rule: &Rule, now: Instant) -> PollFlags {
     let mut flags = PollFlags::empty();
     flags.set(PollFlags::IN, from.wants_to_read());

@@ -9,7 +9,7 @@ pub enum Direction {
     ToClient,
 }
 
-/// What went one way so far, over all connections.
+/// The traffic in one direction so far, over all connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Bytes {
     /// Bytes that reached the proxy.
@@ -18,7 +18,7 @@ pub struct Bytes {
     pub passed: u64,
 }
 
-/// What a proxy has seen so far.
+/// A proxy's connections and traffic so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Connections that clients made.

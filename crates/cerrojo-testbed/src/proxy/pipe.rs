@@ -12,10 +12,10 @@ use super::counts::Bytes;
 /// How much is kept for a pipe before its sender has to wait.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// What one read takes at most.
+/// The largest size of one read.
 const READ_BYTES_MAX: usize = 16 * 1024;
 
-/// What becomes of the bytes of a direction.
+/// How the bytes of a direction are treated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Flow {
     #[default]
@@ -24,7 +24,7 @@ pub(super) enum Flow {
     Swallowed,
 }
 
-/// What holds for all pipes of a direction.
+/// The rule for all pipes of a direction.
 #[derive(Debug, Default)]
 pub(super) struct Rule {
     pub(super) flow: Flow,
@@ -52,7 +52,7 @@ enum End {
     Reset,
 }
 
-/// What a connection has to do after a pipe moved.
+/// A connection's next step after a pipe moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     GoOn,
@@ -138,7 +138,7 @@ impl Pipe {
         Verdict::GoOn
     }
 
-    /// Whoever would get it has gone. The pipe that begins there tells the other end, when it flows.
+    /// The receiver has gone. The pipe that begins there tells the other end, when it flows.
     fn give_up(&mut self) {
         self.forget();
         self.is_closed = true;

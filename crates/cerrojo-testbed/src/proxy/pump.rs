@@ -71,7 +71,7 @@ impl Pump {
         wanted.extend(self.listener.as_ref().map(|it| PollFd::new(it, PollFlags::IN)));
         wanted.extend(self.connections.iter().flat_map(|it| it.interests(&self.rules, now)));
         let due = self.connections.iter().filter_map(|it| it.due(&self.rules));
-        // What is due already waits for its socket.
+        // Data that is due already waits for its socket.
         let next = due.filter(|due| *due > now).min();
         match poll(&mut wanted, timeout(next, now)?.as_ref()) {
             Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),

@@ -11,7 +11,7 @@ use std::{
 /// How long a server may take to answer: more than any command of the testbed takes on a busy machine.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
-/// What a server answered.
+/// A server's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// Nothing is there.

@@ -25,7 +25,7 @@ use crate::{
 /// How long a server may take to synchronize.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// What a process of `redis-server` is.
+/// The role of a `redis-server` process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Role {
     #[default]

@@ -102,7 +102,7 @@ impl ZooKeeperEnsemble {
         by_epoch.max().map(|(_, at)| at)
     }
 
-    /// What each member is; nothing for one that does not serve.
+    /// Each member's mode; nothing for one that does not serve.
     fn modes(&self) -> [String; 3] {
         self.nodes.each_ref().map(|node| node.mode().unwrap_or_default())
     }

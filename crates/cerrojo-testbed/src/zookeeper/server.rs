@@ -122,7 +122,7 @@ impl ZooKeeperServer {
         })
     }
 
-    /// What it is: `standalone`, `leader` or `follower`.
+    /// Its mode: `standalone`, `leader` or `follower`.
     ///
     /// # Errors
     ///
@@ -228,7 +228,7 @@ impl ZooKeeperServer {
         }
     }
 
-    /// What stands behind this label in the answer to `srvr`.
+    /// The value of this label in the answer to `srvr`.
     fn served(&self, label: &str) -> io::Result<String> {
         let said = self.ask("srvr", LOOK_LIMIT)?;
         let found = said.lines().find_map(|line| line.strip_prefix(label));

@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-/// What the server makes passwords from, beside a session's number. It is the same in every ZooKeeper.
+/// The secret from which the server makes passwords, beside a session's number. It is the same in every ZooKeeper.
 const SECRET: u64 = 0xB341_5C00;
 
 /// The request that ends a session.

@@ -1,4 +1,4 @@
-//! What locks and waiting cost.
+//! The cost of locks and of waiting.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub async fn a_thousand_locks_and_a_thousand_waiters_share_few_connections<S: St
 ) -> Outcome {
     let route = Route::start(&site)?;
     let store = S::connect(&route.url(&site)).await?;
-    // Two lines within this process, so that all who wait do so in the store.
+    // Two queues within this process, so that all waiters queue in the store.
     let (holder, waiting) = (Locker::new(store.clone()), Locker::new(store));
     let guards = hold(&holder, MANY).await?;
     let mut waiters = JoinSet::new();
@@ -50,7 +50,7 @@ pub async fn a_thousand_locks_and_a_thousand_waiters_share_few_connections<S: St
             Ok::<_, cerrojo::Error>(())
         });
     }
-    until("all in a line", async || Ok(site.entries()?.len() == 2 * MANY)).await?;
+    until("all in a queue", async || Ok(site.entries()?.len() == 2 * MANY)).await?;
     until("all watch one other", async || Ok(site.watches()? >= MANY)).await?;
     clock::sleep(WATCHED).await;
     let (open, watches) = (route.open()?, site.watches()?);
@@ -72,7 +72,7 @@ pub async fn a_waiting_process_uses_no_cpu<S: Store>(site: Site<S>) -> Outcome {
     let _guards = hold(&site.locks().await?, SOME).await?;
     let mut child = Child::open(&site.url(""))?;
     child.wait_for_many(SOME)?;
-    until("all in a line", async || Ok(site.entries()?.len() == 2 * SOME)).await?;
+    until("all in a queue", async || Ok(site.entries()?.len() == 2 * SOME)).await?;
     until("all watch one other", async || Ok(site.watches()? >= SOME)).await?;
     let before = cpu_ticks(child.0.id())?;
     clock::sleep(WATCHED).await;

@@ -24,13 +24,13 @@ use crate::{
 };
 
 const PROCESSES: usize = 8;
-/// The TTL of those who count.
+/// The TTL of the counting processes.
 const TTL_MS: u64 = 3_000;
 /// Within which everybody has counted again once a majority can be reached: a TTL for sessions that have died, and a few seconds for an election and
 /// for finding the way.
 const GOES_ON: Duration = Duration::from_secs(10);
 
-/// How often each process has counted, behind the token of who did it last.
+/// How often each process has counted, behind the token of the last writer.
 type Counts = [u64; PROCESSES];
 
 /// Processes that count together, and where.
@@ -166,7 +166,7 @@ async fn count(guard: FencedGuard, file: &FencedFile, number: usize) {
     if let Some(from) = trusted_at(&guard) {
         stay(&guard, from, file, number).await.say();
     }
-    // What is not released now is later, or ends with the session.
+    // A lock that is not released now is released later, or ends with the session.
     drop(guard.release().await);
 }
 

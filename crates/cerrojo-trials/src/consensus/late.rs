@@ -36,7 +36,7 @@ pub async fn a_request_that_arrives_after_the_release_blocks_nobody<S: Store>(
     let late = slow.await_counts(LONG, move |counts| counts.to_server.arrived > sent)?;
     front.lead_to(server)?;
     acquiring.await??.release().await?;
-    assert_eq!(site.line(NAME)?.len(), 0);
+    assert_eq!(site.queue(NAME)?.len(), 0);
     let arrived = late.to_server.arrived;
     slow.await_counts(LONG, move |counts| counts.to_server.passed >= arrived)?;
     passes_on(&site).await
@@ -71,5 +71,5 @@ async fn passes_on<S: Store>(site: &Site<S>) -> Outcome {
     }
     let took = Instant::now().since(start);
     assert!(took < SLACK, "{took:?}");
-    site.until_in_line(0).await
+    site.until_queued(0).await
 }

@@ -76,7 +76,7 @@ async fn after_a_kill<S: Store>(site: &Site<S>) -> Outcome<Duration> {
     child.wait_for_lock(TTL.as_secs() * 1_000)?;
     let token = child.granted()?.token;
     let waiter = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     child.0.kill()?;
     let (guard, delay) = waiter.entered_after(Instant::now()).await?;
     assert!(guard.token().get() > token);

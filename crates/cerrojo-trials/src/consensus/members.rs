@@ -41,7 +41,7 @@ pub async fn a_frozen_server_is_left_while_the_others_serve<S: Store>(site: Site
     let [holder, waiting, locks] = [site.locks().await?, site.locks().await?, site.locks().await?];
     let held = holder.acquire(NAME).ttl(ttl(30_000)).await?;
     let waiter = Waiter::start(&waiting, ttl(30_000));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     in_time(LEFT, async || slowest_while_one_is_frozen(&site, &locks).await).await?;
     until("a renewal", async || Ok(held.state() == LeaseState::Held)).await?;
     assert!(waiter.is_waiting(), "two at once");

@@ -19,7 +19,7 @@ use crate::{
 
 /// How late. The end of the connection comes later yet, so the request is carried out.
 const LATE: Duration = Duration::from_secs(6);
-/// Of whoever keeps a lock that others renew: its renewals do not come in between.
+/// The TTL of the holder of a lock that others renew: its renewals do not come in between.
 const SELDOM_MS: u64 = 40_000;
 
 /// A way to one server on which requests can be delayed, while new connections go straight there.
@@ -45,7 +45,7 @@ impl Detour {
         Ok(S::open(&self.url(site)).await?)
     }
 
-    /// What `work` asks after the first answer is late: where it looks first, what it does then.
+    /// Delays the requests of `work` after the first reply: its read passes, and its write is late.
     pub async fn delay_after_a_look<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -62,7 +62,7 @@ impl Detour {
         Ok(working.await?)
     }
 
-    /// What is asked from now on is late.
+    /// Delays all further requests.
     pub fn delay(&self) -> Outcome {
         self.slow.delay(Direction::ToServer, LATE)?;
         Ok(self.front.lead_to(self.server)?)
@@ -113,11 +113,11 @@ async fn leaves_the_next_one_alone<S: Store>(
     proxy: &Proxy,
     (breaker, when): (&Locker<impl Fenced>, Break),
 ) -> Outcome<bool> {
-    site.until_in_line(0).await?;
+    site.until_queued(0).await?;
     let locks = site.locks().await?;
     let meant = held(&locks, ENDLESS_MS).await?;
     let next = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     proxy.hold(Direction::ToClient)?;
     let before = proxy.counts()?;
     let breaking = tokio::spawn({
@@ -151,7 +151,7 @@ pub async fn a_break_that_is_overtaken_by_its_repetition_breaks_nobody_else<S: S
     let breaker = detour.locks(&site).await?;
     let broken = held(&site.locks().await?, SELDOM_MS).await?;
     let next = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     let again = breaker.clone();
     let first = async move { breaker.break_lock(&name(), Break::Now).await };
     assert!(kind(detour.delay_after_a_look(first).await?).is_some(), "it was not late");
@@ -163,14 +163,14 @@ pub async fn a_break_that_is_overtaken_by_its_repetition_breaks_nobody_else<S: S
     Ok(next.release().await?)
 }
 
-/// Whoever kept the lock asks until the release is known.
+/// The former holder retries until the release is known.
 pub async fn a_release_that_is_overtaken_by_its_repetition_frees_nobody_elses_lock<S: Store>(
     site: Site<S>,
 ) -> Outcome {
     let detour = Detour::start(&site)?;
     let guard = held(&detour.locks(&site).await?, ENDLESS_MS).await?;
     let next = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     detour.delay()?;
     drop(guard);
     let (next, _) = next.entered().await?;
@@ -213,7 +213,7 @@ pub async fn a_renewal_that_is_overtaken_by_a_longer_one_shortens_nothing<S: Sto
     Ok(next.release().await?)
 }
 
-/// Whoever keeps the lock goes on, and so does what it was renewed for.
+/// The holder goes on, and so does what it was renewed for.
 pub async fn a_take_up_that_is_overtaken_by_a_renewal_takes_nothing_away<S: Store>(
     site: Site<S>,
 ) -> Outcome {

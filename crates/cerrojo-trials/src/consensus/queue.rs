@@ -1,4 +1,4 @@
-//! Waiters who go before their turn has come, from the middle of the line, with and without a connection at that moment.
+//! Waiters who go before their turn has come, from the middle of the queue, with and without a connection at that moment.
 
 use std::time::Duration;
 
@@ -34,9 +34,9 @@ impl ThreeClients {
         let route = Route::start(site)?;
         let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
         let middle = middle(route.url(site)).await?;
-        site.until_in_line(2).await?;
+        site.until_queued(2).await?;
         let last = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
-        site.until_in_line(3).await?;
+        site.until_queued(3).await?;
         Ok((Self { held, last, route }, middle))
     }
 
@@ -44,17 +44,17 @@ impl ThreeClients {
         if is_cut { self.route.hold() } else { Ok(()) }
     }
 
-    /// The last one waits for the holder now, and for nobody else; nothing remains of who has gone. The way is still open.
+    /// The last one waits for the holder now, and for nobody else; nothing remains of the waiter that left. The route is still open.
     async fn moves_up<S: Store>(self, site: &Site<S>) -> Outcome<Route> {
         self.route.heal()?;
-        site.until_in_line(2).await?;
+        site.until_queued(2).await?;
         assert!(self.last.is_waiting(), "two at once");
         let released = Instant::now();
         self.held.release().await?;
         let (guard, delay) = self.last.entered_after(released).await?;
         assert!(delay < SLACK, "entered after {delay:?}");
         guard.release().await?;
-        site.until_in_line(0).await?;
+        site.until_queued(0).await?;
         Ok(self.route)
     }
 }
@@ -125,10 +125,10 @@ pub async fn a_waiter_whose_session_has_ended_queues_anew<S: Store>(site: Site<S
     })
     .await?;
     site.until_settled().await?;
-    let before = site.line(NAME)?;
+    let before = site.queue(NAME)?;
     site.end_session(before[1].session)?;
-    until("it is last in the line", async || {
-        let now = site.line(NAME)?;
+    until("it is last in the queue", async || {
+        let now = site.queue(NAME)?;
         Ok(now.len() == 3 && now[1].session == before[2].session)
     })
     .await?;
@@ -138,7 +138,7 @@ pub async fn a_waiter_whose_session_has_ended_queues_anew<S: Store>(site: Site<S
     guard.release().await?;
     let (guard, _) = middle.entered().await?;
     guard.release().await?;
-    site.until_in_line(0).await
+    site.until_queued(0).await
 }
 
 /// Its turn comes while it cannot run: it is passed over when its session has ended, and comes anew.
@@ -158,10 +158,10 @@ pub async fn a_waiter_that_is_frozen_holds_others_up_for_its_ttl_at_most<S: Stor
     let (guard, delay) = line.last.entered_after(released).await?;
     assert!(delay < TTL + SLACK, "entered after {delay:?}");
     middle.0.thaw()?;
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     let left = Instant::now();
     guard.release().await?;
     assert!(middle.granted()?.at > left, "two at once");
     middle.release()?;
-    site.until_in_line(0).await
+    site.until_queued(0).await
 }

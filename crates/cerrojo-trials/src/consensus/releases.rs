@@ -39,7 +39,7 @@ async fn released<S: Store>(site: &Site<S>, cut: Cut, is_dropped: bool) -> Outco
     let locks = S::open(&route.url(site)).await?;
     let guard = locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
     let waiter = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     cut(&route)?;
     if is_dropped {
         drop(guard);
@@ -51,6 +51,6 @@ async fn released<S: Store>(site: &Site<S>, cut: Cut, is_dropped: bool) -> Outco
     route.heal()?;
     let (guard, delay) = waiter.entered_after(Instant::now()).await?;
     guard.release().await?;
-    site.until_in_line(0).await?;
+    site.until_queued(0).await?;
     Ok(delay)
 }

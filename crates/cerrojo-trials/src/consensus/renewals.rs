@@ -15,12 +15,12 @@ use crate::{
     waiter::{NAME, Waiter},
 };
 
-/// Of whoever keeps the lock.
+/// The holder's TTL.
 const KEPT_MS: u64 = 5_000;
 const LONGER_MS: u64 = 7_000;
 const SHORTER_MS: u64 = 2_000;
 
-/// With TTLs above and below that of whoever keeps it.
+/// With TTLs above and below that of the holder.
 async fn renewed(locks: &Locker<impl Fenced>, guard: &FencedGuard, ttl_ms: u64) -> Outcome {
     let name: LockName = NAME.parse()?;
     let renewed = locks.renew(&name, guard.owner(), ttl(ttl_ms)).await?;
@@ -34,7 +34,7 @@ pub async fn whoever_keeps_a_lock_goes_on_though_others_renew_it<S: Store>(
     let (locks, others) = (site.locks().await?, site.locks().await?);
     let guard = locks.acquire(NAME).ttl(ttl(KEPT_MS)).await?;
     let waiter = Waiter::start(&others, ttl(ENDLESS_MS));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     for (ttl_ms, renewals) in [(LONGER_MS, 5), (SHORTER_MS, 2)] {
         renewed(&others, &guard, ttl_ms).await?;
         let enough = guard.renewals() + renewals;
@@ -48,7 +48,7 @@ pub async fn whoever_keeps_a_lock_goes_on_though_others_renew_it<S: Store>(
     assert_eq!(guard.state(), LeaseState::Held);
     guard.release().await?;
     waiter.entered_after(Instant::now()).await?.0.release().await?;
-    site.until_in_line(0).await
+    site.until_queued(0).await
 }
 
 pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S: Store>(
@@ -57,7 +57,7 @@ pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S
     let (route, others) = (Route::start(&site)?, site.locks().await?);
     let guard = S::open(&route.url(&site)).await?.acquire(NAME).ttl(ttl(KEPT_MS)).await?;
     let waiter = Waiter::start(&others, ttl(ENDLESS_MS));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     let promised = ttl(LONGER_MS).get();
     let begun = Instant::now();
     renewed(&others, &guard, LONGER_MS).await?;

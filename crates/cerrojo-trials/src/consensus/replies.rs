@@ -26,13 +26,13 @@ pub async fn a_lost_reply_leaves_one_entry_and_later_none<S: Store>(
             route.each(|proxy| proxy.cut_after(direction, round * STEP))?;
             let guard = locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG).await?;
             route.heal()?;
-            assert_eq!(site.line(NAME)?.len(), 1, "after {round} times {STEP} bytes");
+            assert_eq!(site.queue(NAME)?.len(), 1, "after {round} times {STEP} bytes");
             assert_eq!(kind(others.try_acquire(NAME).await), Some(ErrorKind::Contended));
             route.each(|proxy| proxy.cut_after(direction, round * STEP))?;
             let released = kind(guard.release().await);
             assert!(matches!(released, None | Some(ErrorKind::Indeterminate)), "{released:?}");
             route.heal()?;
-            site.until_in_line(0).await?;
+            site.until_queued(0).await?;
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! One client's way to all servers.
+//! One client's route to all servers.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use cerrojo_testbed::{Counts, Direction, Proxy};
 use super::{site::Site, store::Store};
 use crate::trial::Outcome;
 
-/// A proxy in front of each server. What befalls them befalls whoever goes by them, and nobody else.
+/// A proxy in front of each server. Their faults affect only the clients that use them.
 pub(super) struct Route(Vec<Proxy>);
 
 impl Route {

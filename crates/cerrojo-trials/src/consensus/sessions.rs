@@ -60,7 +60,7 @@ pub async fn a_ttl_below_the_shortest_is_rounded_up_and_told<S: Store>(site: Sit
     Ok(guard.release().await?)
 }
 
-/// As a program does before it ends: whoever looks then finds nothing of it.
+/// As a program does before it ends: another client then finds nothing of it.
 pub async fn a_locker_that_is_closed_has_ended_its_sessions<S: Store>(site: Site<S>) -> Outcome {
     let before = site.sessions()?;
     for _ in 0..3 {
@@ -83,7 +83,7 @@ pub async fn a_locker_that_is_closed_ends_no_session_of_another_one<S: Store>(
     one.acquire("b").ttl(ttl(ENDLESS_MS)).await?.release().await?;
     one.close(Deadline::after(LONG)).await?;
     other.acquire("b").ttl(ttl(ENDLESS_MS)).await?.release().await?;
-    assert_eq!(site.line(NAME)?.len(), 1);
+    assert_eq!(site.queue(NAME)?.len(), 1);
     Ok(held.release().await?)
 }
 

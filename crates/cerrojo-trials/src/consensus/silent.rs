@@ -27,7 +27,7 @@ pub async fn holders_and_waiters_whose_connection_went_silent_go_on_by_another<S
     let held = locks.acquire("held").ttl(ttl(9_000)).await?;
     let other = site.locks().await?.acquire(NAME).await?;
     let waiter = Waiter::start(&locks, ttl(9_000));
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     route.go_silent()?;
     other.release().await?;
     let (guard, delay) = waiter.entered_after(Instant::now()).await?;

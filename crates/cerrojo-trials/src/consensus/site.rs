@@ -21,7 +21,7 @@ use crate::{
 pub struct Sites<S: Store> {
     /// The three that nobody breaks.
     calm: Arc<Shared<Servers<S>>>,
-    /// Who breaks servers has three for itself, one trial after the other: the machine is small.
+    /// A trial that breaks servers has three for itself, one trial after the other: the machine is small.
     turn: Arc<Mutex<()>>,
 }
 
@@ -83,7 +83,7 @@ fn prove<S: Store, W: Future<Output = Outcome>>(
     runtime().block_on(bounded(proof(Site::on(servers))))
 }
 
-/// What a trial has at hand.
+/// The environment of one trial.
 pub struct Site<S: Store> {
     pub servers: Arc<Servers<S>>,
     /// Below it are its locks.
@@ -115,15 +115,15 @@ impl<S: Store> Site<S> {
         Ok(S::open(&self.url("")).await?)
     }
 
-    /// Waits until so many entries are in the line of [`NAME`], the holder's among them.
-    pub async fn until_in_line(&self, count: usize) -> Outcome {
-        let what = format!("{count} in the line");
-        until(&what, async || Ok(self.line(NAME)?.len() == count)).await
+    /// Waits until so many entries are in the queue of [`NAME`], the holder's among them.
+    pub async fn until_queued(&self, count: usize) -> Outcome {
+        let what = format!("{count} in the queue");
+        until(&what, async || Ok(self.queue(NAME)?.len() == count)).await
     }
 
-    /// Waits until all who wait for [`NAME`] do so in a session for that: who waits for a moment only stays where it has asked.
+    /// Waits until all waiters of [`NAME`] have moved to a session for waiters: a short wait stays in its first session.
     pub async fn until_settled(&self) -> Outcome {
-        let have_moved = async || Ok(self.line(NAME)?.iter().skip(1).all(|entry| entry.has_moved));
+        let have_moved = async || Ok(self.queue(NAME)?.iter().skip(1).all(|entry| entry.has_moved));
         until("all who wait have moved", have_moved).await
     }
 
@@ -148,14 +148,14 @@ impl<S: Store> Site<S> {
     }
 
     /// The entries for a lock, in order.
-    pub fn line(&self, name: &str) -> Outcome<Vec<Entry>> {
+    pub fn queue(&self, name: &str) -> Outcome<Vec<Entry>> {
         let mut all = self.entries()?;
         all.retain(|entry| entry.name == name);
         Ok(all)
     }
 
-    /// The entry of whoever has the lock.
+    /// The entry of the holder.
     pub fn first(&self, name: &str) -> Outcome<Entry> {
-        self.line(name)?.into_iter().next().ok_or_else(|| format!("no entry for {name}").into())
+        self.queue(name)?.into_iter().next().ok_or_else(|| format!("no entry for {name}").into())
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::trial::Outcome;
 
-/// What a machine may add to any delay that is promised, if it is busy with servers, clients and much else.
+/// The time that a machine may add to any delay that is promised, if it is busy with servers, clients and much else.
 pub(super) const SLACK: Duration = Duration::from_secs(15);
 /// A TTL that nobody lives to see the end of: what is free before it was freed by somebody.
 pub const ENDLESS_MS: u64 = 55_000;

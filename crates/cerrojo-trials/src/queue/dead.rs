@@ -8,7 +8,7 @@ use cerrojo_testbed::{Direction, Proxy};
 use super::site::{PROVISIONAL, QueueSite, SLACK};
 use crate::{time::ttl, trial::Outcome, waiter::NAME, waiter_process::Child};
 
-/// The TTL of all who take part: far longer than any delay that is allowed.
+/// The TTL of all clients: far longer than any delay that is allowed.
 const TTL_MS: u64 = 30_000;
 
 /// A holder, and processes that wait behind it in this order; none of them asks by itself for a while.
@@ -63,7 +63,7 @@ pub async fn a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_tur
     children[0].0.freeze()?;
     let delay = hand_over::<S>(guard, &children[1]).await?;
     assert!(delay < PROVISIONAL + SLACK, "{delay:?}");
-    // It finds the news that it was the holder, which it is not any more.
+    // It finds the notification that it was the holder, which it is not any more.
     children[0].0.thaw()?;
     enters_in_its_turn(&site, &mut children).await
 }

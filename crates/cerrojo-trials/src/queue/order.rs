@@ -1,4 +1,4 @@
-//! Who enters next.
+//! The order in which waiters get the lock.
 
 use std::{
     sync::{
@@ -68,7 +68,7 @@ pub async fn ten_enter_in_order_and_no_newcomer_overtakes<S: QueueSite>(site: S)
     let have_tried = || tries.iter().all(|tries| tries.load(Ordering::Relaxed) > 10);
     until("newcomers that try", async || Ok(have_tried())).await?;
     guard.release().await?;
-    // They come while the line moves.
+    // They come while the queue moves.
     for (who, locks) in (10..).zip(late) {
         visits.spawn(Arc::clone(&room).visit(locks, who));
     }

@@ -17,7 +17,7 @@ use crate::{
 pub const PROVISIONAL: Duration = Duration::from_secs(2);
 /// After how long everybody asks by itself, at the latest.
 pub const TICK: Duration = Duration::from_secs(10);
-/// What a busy machine may add to a delay. With it, a delay is still below the tick and far below most TTLs.
+/// The time that a busy machine may add to a delay. With it, a delay is still below the tick and far below most TTLs.
 pub const SLACK: Duration = Duration::from_secs(3);
 
 /// A store that one trial has for itself. "The lock" is [`NAME`](crate::waiter::NAME).

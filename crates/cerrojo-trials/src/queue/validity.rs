@@ -63,7 +63,7 @@ pub async fn a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_
     enters_validly(&site, waiter, ttl.get()).await
 }
 
-/// The news come when more than half of the TTL is over.
+/// The notification comes when more than half of the TTL is over.
 pub async fn late_news_are_never_valid_beyond_the_servers_expiry<S: QueueSite>(site: S) -> Outcome {
     let (ttl, proxy) = (ttl(1_500), Proxy::start(site.port())?);
     let guard = site.locks().await?.acquire(NAME).await?;

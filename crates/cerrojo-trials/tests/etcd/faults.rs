@@ -1,4 +1,4 @@
-//! What goes wrong with etcd's servers, with clients, and on the way between them, on clusters of three: no update is lost, whoever dies is
+//! Faults of etcd's servers, of clients, and of the network, on clusters of three: no update is lost, a dead holder is
 //! followed in time, and nothing is left behind. The trials are those of all stores of the kind; servers that are broken on purpose are a trial's own.
 
 mod room;

@@ -1,4 +1,4 @@
-//! What locks in etcd have beyond what all stores have: one line with `etcdctl lock`, sessions that others can end, writes that only the holder makes,
+//! What locks in etcd have beyond what all stores have: one queue with `etcdctl lock`, sessions that others can end, writes that only the holder makes,
 //! and who notices that a cluster was restored.
 
 mod fleet;

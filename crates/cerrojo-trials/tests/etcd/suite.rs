@@ -26,7 +26,7 @@ enum SetUp {
     Tls,
 }
 
-/// What a set-up has started.
+/// The running servers of a set-up.
 enum Servers {
     One(EtcdServer),
     Three(Box<EtcdCluster>),

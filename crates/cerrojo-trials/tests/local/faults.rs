@@ -1,4 +1,4 @@
-//! What goes wrong with the local store's files and processes: a clear error, nothing broken, and it works again
+//! Faults of the local store's files and processes: a clear error, nothing broken, and it works again
 //! once the cause is gone. Linux only; some trials need root for a disk of their own, and `cc` for a shim.
 
 use std::{

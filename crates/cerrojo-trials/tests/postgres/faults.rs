@@ -1,4 +1,4 @@
-//! What goes wrong with a PostgreSQL server, with a pooler, and on the way to them: every call ends in time, a lock that is lost
+//! Faults of a PostgreSQL server, of a pooler, and of the network: every call ends in time, a lock that is lost
 //! reads lost, and all works again once the cause is gone. Servers that are broken on purpose are a trial's own; the others share
 //! one, with a table for each.
 

@@ -1,4 +1,4 @@
-//! Fences in a PostgreSQL table: whoever was overtaken is refused, at any isolation level, and no update is lost. One server is shared, with a table
+//! Fences in a PostgreSQL table: an overtaken holder is refused, at any isolation level, and no update is lost. One server is shared, with a table
 //! for each trial.
 
 mod admitting;

@@ -1,4 +1,4 @@
-//! The waiting line in a PostgreSQL server: order, dead waiters, lost notifications, ends, costs, pruning and batches.
+//! The queue of waiters in a PostgreSQL server: order, dead waiters, lost notifications, ends, costs, pruning and batches.
 //! The trials share a server; each has a table of its own there.
 
 mod batches;
@@ -7,7 +7,7 @@ mod crowd;
 mod dead;
 mod ends;
 mod guarded;
-mod news;
+mod notifications;
 mod order;
 mod prune;
 mod site;
@@ -23,15 +23,15 @@ fn all(shared: &Shared) -> Vec<Trial> {
     named![|name, proof| shared.trial::<site::Site, _>(name, proof);
         prune::a_store_in_use_removes_rows_that_nobody_has_used_for_a_minute,
         crowd::ten_thousand_short_waits_leave_nothing,
-        news::a_lost_notification_is_noticed_by_the_next_in_line_and_by_the_tick,
-        news::a_row_freed_by_hand_is_noticed_by_the_tick,
-        news::the_next_enters_right_after_the_ttl_of_a_silent_holder,
-        news::holders_that_crash_one_after_another_cost_one_ttl_each,
-        news::who_moves_up_looks_after_the_holder,
-        news::who_listens_anew_asks_once_and_is_told_again,
-        news::what_happened_while_nobody_listened_is_found,
-        news::waiters_that_are_cut_all_enter,
-        news::waiters_of_a_server_that_was_restarted_enter_in_order,
+        notifications::a_lost_notification_is_noticed_by_the_next_in_line_and_by_the_tick,
+        notifications::a_row_freed_by_hand_is_noticed_by_the_tick,
+        notifications::the_next_enters_right_after_the_ttl_of_a_silent_holder,
+        notifications::holders_that_crash_one_after_another_cost_one_ttl_each,
+        notifications::who_moves_up_looks_after_the_holder,
+        notifications::who_listens_anew_asks_once_and_is_told_again,
+        notifications::what_happened_while_nobody_listened_is_found,
+        notifications::waiters_that_are_cut_all_enter,
+        notifications::waiters_of_a_server_that_was_restarted_enter_in_order,
         dead::a_killed_head_delays_the_rest_by_two_seconds,
         dead::a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_turn,
         dead::a_head_that_is_cut_off_delays_the_rest_by_two_seconds,

@@ -23,7 +23,7 @@ enum SetUp {
     Tls,
 }
 
-/// What a set-up has started.
+/// The running servers of a set-up.
 enum Servers {
     Plain(PostgresServer),
     PgBouncer(PostgresServer, PgBouncer),

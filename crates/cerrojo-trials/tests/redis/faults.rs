@@ -1,4 +1,4 @@
-//! What goes wrong with a Redis server, on the way to it, and with those who write to it: every call ends in time, a lock that
+//! Faults of a Redis server, of the network, and of other writers: every call ends in time, a lock that
 //! is lost reads lost, and all works again once the cause is gone. Each trial has servers of its own.
 
 pub(crate) mod child;

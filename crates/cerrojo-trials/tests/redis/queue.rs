@@ -1,11 +1,11 @@
-//! The waiting line in the Redis server: order, dead waiters, lost messages, ends, costs, and other libraries' locks.
+//! The queue of waiters in the Redis server: order, dead waiters, lost messages, ends, costs, and other libraries' locks.
 //! Each trial has a server of its own.
 
 mod costs;
 mod dead;
 mod ends;
 mod foreign;
-mod news;
+mod notifications;
 mod order;
 mod scripts;
 mod site;
@@ -30,13 +30,13 @@ fn all() -> Vec<Trial> {
         order::ten_connections_enter_in_order_and_no_newcomer_overtakes,
         order::a_newcomer_overtakes_only_if_it_may,
         order::after_an_overtaker_crashed_the_line_goes_on_at_its_ttl,
-        news::a_lost_push_is_noticed_by_the_next_in_line_and_by_the_tick,
-        news::a_key_deleted_by_hand_is_noticed_by_the_tick,
-        news::the_next_enters_right_after_the_ttl_of_a_silent_holder,
-        news::holders_that_crash_one_after_another_cost_one_ttl_each,
-        news::who_moves_up_looks_after_the_holder,
-        news::waiters_that_are_cut_all_enter,
-        news::waiters_of_a_server_restarted_empty_all_enter,
+        notifications::a_lost_push_is_noticed_by_the_next_in_line_and_by_the_tick,
+        notifications::a_key_deleted_by_hand_is_noticed_by_the_tick,
+        notifications::the_next_enters_right_after_the_ttl_of_a_silent_holder,
+        notifications::holders_that_crash_one_after_another_cost_one_ttl_each,
+        notifications::who_moves_up_looks_after_the_holder,
+        notifications::waiters_that_are_cut_all_enter,
+        notifications::waiters_of_a_server_restarted_empty_all_enter,
         ends::a_waiter_that_gives_up_leaves_nothing,
         ends::a_wait_in_vain_names_who_has_the_lock_by_then,
         ends::who_leaves_a_free_lock_passes_it_on,

@@ -31,7 +31,7 @@ fn tell_all(servers: &[RedisServer], command: &[&str]) -> std::io::Result<()> {
     servers.iter().try_for_each(|server| server.command(command).map(drop))
 }
 
-/// What a set-up has started.
+/// The running servers of a set-up.
 enum Servers {
     One(Box<RedisServer>),
     Tls(Box<RedisServer>, Certificates),

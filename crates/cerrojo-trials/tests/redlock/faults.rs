@@ -1,4 +1,4 @@
-//! What goes wrong with some of the nodes of a Redlock, and what must not come of it. Each trial has nodes of its own.
+//! Faults of some of the nodes of a Redlock, and what must not come of it. Each trial has nodes of its own.
 
 pub(crate) mod child;
 mod connecting;

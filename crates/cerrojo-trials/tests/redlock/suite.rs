@@ -37,7 +37,7 @@ const SET_UPS: [SetUp; 7] = [
 /// As many trials can have a database of their own; a foreign format has no prefix.
 const DATABASES: u32 = 4_096;
 
-/// What a set-up has started.
+/// The running servers of a set-up.
 struct Servers {
     nodes: Vec<RedisServer>,
     certificates: Option<Certificates>,

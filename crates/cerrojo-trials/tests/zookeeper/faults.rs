@@ -1,4 +1,4 @@
-//! What goes wrong with ZooKeeper's servers, with clients, and on the way between them, on clusters of three: no update is lost, whoever dies is
+//! Faults of ZooKeeper's servers, of clients, and of the network, on clusters of three: no update is lost, a dead holder is
 //! followed in time, and nothing is left behind. The trials are those of all stores of the kind; servers that are broken on purpose are a trial's own.
 
 pub(crate) mod site;
@@ -13,7 +13,7 @@ use libtest_mimic::Trial;
 
 use self::site::Sites;
 
-/// Those of several who know one owner id that do not rest on a request being overtaken: no session of ZooKeeper's allows that.
+/// Those of several clients that know one owner id that do not rest on a request being overtaken: no session of ZooKeeper's allows that.
 fn owners(sites: &Sites) -> Vec<Trial> {
     named![|name, proof| sites.calm(name, proof);
         renewals::whoever_keeps_a_lock_goes_on_though_others_renew_it,

@@ -24,7 +24,7 @@ enum SetUp {
     Tls,
 }
 
-/// What a set-up has started.
+/// The running servers of a set-up.
 enum Servers {
     One(ZooKeeperServer),
     Three(Box<ZooKeeperEnsemble>),

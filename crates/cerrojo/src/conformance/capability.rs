@@ -1,4 +1,4 @@
-//! What backends can do, and not all of them.
+//! Capabilities that only some backends have.
 
 use std::fmt;
 
@@ -23,14 +23,14 @@ pub enum Capability {
     /// A lease never ends earlier than was promised to anybody: a renewal does not shorten it, and what its holder gives back after a loss is only what nobody
     /// has renewed since.
     PromisesStand,
-    /// What a runtime leaves when it ends is given back from another one: [`Backend::anew`](crate::spi::Backend::anew) answers a backend.
+    /// The leases that a runtime leaves when it ends are given back from another one: [`Backend::anew`](crate::spi::Backend::anew) answers a backend.
     OutlivesRuntime,
     /// The store keeps a queue, which [`Inspect::waiters`](crate::spi::Inspect::waiters) lists.
     ListsWaiters,
 }
 
 impl Capability {
-    /// What a reader of the table sees.
+    /// The name in the printed table.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -53,7 +53,7 @@ impl fmt::Display for Capability {
     }
 }
 
-/// What one backend can do, and its bounds.
+/// The capabilities and bounds of one backend.
 #[derive(Clone, Debug)]
 pub struct Capabilities {
     has: Vec<Capability>,

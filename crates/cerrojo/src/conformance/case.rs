@@ -17,7 +17,7 @@ const CASE_LIMIT: Duration = Duration::from_secs(120);
 /// The longest that a case's runtime may take to end.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(2);
 
-/// What a case runs on.
+/// The runtime of a case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flavor {
     /// A multi-thread runtime of two workers.

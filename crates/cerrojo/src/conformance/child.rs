@@ -22,7 +22,7 @@ const CHILD: &str = "--conformance-child";
 /// How often [`Child::work`] is polled, and again after each renewal.
 pub(super) const BETWEEN_POLLS: Duration = Duration::from_millis(300);
 
-/// What such a process is for.
+/// The role of such a process.
 pub(super) enum Role {
     /// Opens the store with this URL and does what it is told.
     Puppet(String),
@@ -100,7 +100,7 @@ pub(crate) struct Child {
     lines: mpsc::UnboundedReceiver<String>,
 }
 
-/// What a puppet says of the lease that it has.
+/// A puppet's report on its lease.
 #[derive(Clone, Debug)]
 pub(crate) struct Told {
     /// `held`, `at_risk`, `lost` or `released`.
@@ -149,7 +149,7 @@ impl Child {
         self.told().await
     }
 
-    /// What it says of its lease now.
+    /// The state of its lease now.
     pub(crate) async fn told(&mut self) -> Result<Told, Failure> {
         self.say("tell")?;
         let answer = self.hear("told").await?;

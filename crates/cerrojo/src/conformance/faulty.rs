@@ -112,7 +112,7 @@ impl Faults {
         self.notes().calls.clone()
     }
 
-    /// What the store granted, in the order in which its answers came, lost ones too.
+    /// The store's grants, in the order in which its answers came, lost ones too.
     #[must_use]
     pub fn grants(&self) -> Vec<Grant> {
         self.notes().grants.clone()

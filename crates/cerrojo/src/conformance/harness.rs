@@ -7,7 +7,7 @@ use crate::{Result, spi::Backend};
 
 /// One set-up of one backend: how to make stores for the suite.
 pub trait Harness: Clone + Send + Sync + 'static {
-    /// What is tested.
+    /// The backend under test.
     type Backend: Backend;
     /// One store.
     type Instance: Instance<Backend = Self::Backend>;
@@ -43,7 +43,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
 
 /// One store that the suite uses alone.
 pub trait Instance: Send + Sync + 'static {
-    /// What is tested.
+    /// The backend under test.
     type Backend: Backend;
 
     /// Another backend value on this store, sharing nothing with the others that another process would not.

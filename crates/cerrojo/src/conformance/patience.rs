@@ -8,7 +8,7 @@ use crate::clock;
 /// How long anything may take that has no reason to wait: generous, for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What has to come, within [`PATIENCE`].
+/// Awaits `work`, for at most [`PATIENCE`].
 #[track_caller]
 pub(crate) fn soon<F: Future>(
     what: &str,

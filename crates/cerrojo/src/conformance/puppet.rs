@@ -34,7 +34,7 @@ pub(super) fn serve<H: Harness>(harness: &H, url: &str) -> Verdict {
         let mut puppet = Puppet::<H> { locker, faults, guard: None, polled_at };
         puppet.obey(lines()).await
     });
-    // What is held is left to the TTL, as after a crash.
+    // Held locks are left to the TTL, as after a crash.
     runtime.shutdown_background();
     verdict
 }

@@ -55,7 +55,7 @@ pub fn child_main<H: Harness>(harness: &H) -> Option<ExitCode> {
     Some(if verdict.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The case, until it ends or whoever started this process is gone.
+/// The case, until it ends or the parent process is gone.
 fn serve_case<H: Harness>(harness: &H, name: &str) -> Verdict {
     let case = cases::all::<H>().into_iter().find(|case| case.name == name);
     let case = case.ok_or_else(|| Failure::new(format!("no case {name}")))?;

@@ -1,4 +1,4 @@
-//! What a case has at hand: one empty store and ways to reach it.
+//! The environment of one case: one empty store and ways to reach it.
 
 use std::{
     future::Future,
@@ -157,7 +157,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // What cannot be removed is left to the system.
+        // A folder that cannot be removed is left to the system.
         drop(std::fs::remove_dir_all(&self.0));
     }
 }

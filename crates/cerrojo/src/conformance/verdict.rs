@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, panic::Location};
 
-/// What a case found.
+/// The result of a case.
 pub(crate) type Verdict = Result<(), Failure>;
 
 /// Why a case failed, and where.

@@ -106,7 +106,7 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     let (broken, kept) = (broken.await?, kept.await?);
     let waiter =
         tokio::spawn(async move { other.acquire(NAME).ttl(ttl(6_000)).wait(LONG * 2).await });
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     fill(&site).await?;
     assert!(etcdctl(&site.servers, &["alarm", "list"])?.contains("NOSPACE"));
     goes_on(&held).await?;
@@ -136,12 +136,12 @@ async fn without_room_whoever_waits_enters_whatever_its_ttl(site: Site) -> Outco
     let other = site.locks().await?;
     let waiter =
         tokio::spawn(async move { other.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG * 2).await });
-    site.until_in_line(2).await?;
+    site.until_queued(2).await?;
     site.until_settled().await?;
     fill(&site).await?;
     held.release().await?;
     let next = soon("the next", waiter).await???;
     goes_on(&next).await?;
     next.release().await?;
-    site.until_in_line(0).await
+    site.until_queued(0).await
 }

@@ -34,9 +34,9 @@ pub(crate) async fn etcdctl_and_we_stand_in_one_line(site: Site) -> Outcome {
         let locks = locks.clone();
         async move { locks.acquire(NAME).wait(LONG).await }
     });
-    eventually("two in line", || Ok(site.line()?.len() == 2)).await?;
+    eventually("two in line", || Ok(site.queue()?.len() == 2)).await?;
     let last = etcdctl_lock(&site, &last_file)?;
-    eventually("three in line", || Ok(site.line()?.len() == 3)).await?;
+    eventually("three in line", || Ok(site.queue()?.len() == 3)).await?;
     assert!(!ours.is_finished(), "entered beside etcdctl");
     fs::remove_file(&first_file)?;
     let guard = soon("our turn", ours).await???;
@@ -111,7 +111,7 @@ pub(crate) async fn a_waiter_whose_lease_died_is_granted_by_the_server_and_not_b
     site.until_settled().await?;
     // The next place may have the same key: its token is a later one.
     let later = locks.acquire("other").await?.token().get();
-    site.revoke_lease_of(&site.line()?[1])?;
+    site.revoke_lease_of(&site.queue()?[1])?;
     guard.release().await?;
     let guard = soon("the waiter", waiting).await???;
     assert!(guard.token().get() > later, "held by a dead place");

@@ -67,6 +67,6 @@ pub(crate) async fn another_client_can_compare_the_key(site: Site) -> Outcome {
     let held = store.held_key(&guard).await?;
     assert_eq!(u64::try_from(held.create_revision())?, guard.token().get());
     let key = String::from_utf8(held.key().to_vec())?;
-    assert_eq!(site.line()?, [key]);
+    assert_eq!(site.queue()?, [key]);
     Ok(guard.release().await?)
 }

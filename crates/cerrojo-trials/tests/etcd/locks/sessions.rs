@@ -25,7 +25,7 @@ pub(crate) async fn locks_may_have_a_session_each(site: Site) -> Outcome {
     let url = format!("{}?sessions=per-lock", site.url());
     let locks = Locker::new(connected(|| Etcd::connect(&url)).await?);
     let (first, second) = (locks.acquire(NAME).await?, locks.acquire("other").await?);
-    site.revoke_lease_of(&site.line()?[0])?;
+    site.revoke_lease_of(&site.queue()?[0])?;
     is_lost(&first).await?;
     assert_eq!(second.state(), LeaseState::Held);
     Ok(second.release().await?)
@@ -49,7 +49,7 @@ pub(crate) async fn a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no
         let (_, locks) = site.locks().await?;
         locks.renew(&name, owner, ttl(60_000)).await?;
         locks.close(Deadline::after(LONG)).await?;
-        assert_eq!((leases()?, site.line()?.len()), (1, 1));
+        assert_eq!((leases()?, site.queue()?.len()), (1, 1));
     }
     let (_, locks) = site.locks().await?;
     locks.release(&name, owner).await?;
@@ -86,13 +86,13 @@ pub(crate) async fn a_session_withdraws_only_what_hangs_from_it(site: Site) -> O
     assert!(first.enter(&request).await?.is_some());
     assert!(second.adopt(name, owner).await?.is_some());
     assert!(!first.withdraw(name, owner).await?);
-    assert_eq!(site.line()?.len(), 1);
+    assert_eq!(site.queue()?.len(), 1);
     assert!(second.withdraw(name, owner).await?);
-    assert_eq!(site.line()?.len(), 0);
+    assert_eq!(site.queue()?.len(), 0);
     Ok(())
 }
 
-/// The lease that it makes is old when the lock comes to it, and whoever keeps the lock has sent heartbeats meanwhile.
+/// The lease that it makes is old when the lock comes to it, and the holder has sent heartbeats meanwhile.
 pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl(
     site: Site,
 ) -> Outcome {

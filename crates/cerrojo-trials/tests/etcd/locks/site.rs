@@ -1,4 +1,4 @@
-//! What most trials share: a server, in it a prefix for each of them.
+//! The environment of most trials: a server, in it a prefix for each of them.
 
 use std::{future::Future, sync::Arc};
 
@@ -50,8 +50,8 @@ impl Site {
         Ok((store.clone(), Locker::new(store)))
     }
 
-    /// The places in the line of [`NAME`], in their order.
-    pub(crate) fn line(&self) -> Outcome<Vec<String>> {
+    /// The places in the queue of [`NAME`], in their order.
+    pub(crate) fn queue(&self) -> Outcome<Vec<String>> {
         let line = format!("{}{NAME}/", self.prefix);
         let words =
             ["get", "--prefix", "--keys-only", "--sort-by", "CREATE", "--order", "ASCEND", &line];
@@ -59,7 +59,7 @@ impl Site {
         Ok(said.lines().filter(|key| !key.is_empty()).map(str::to_owned).collect())
     }
 
-    /// Waits until somebody waits for [`NAME`] in the lease for that: who waits for a moment only stays where it has asked.
+    /// Waits until somebody waits for [`NAME`] in the lease for that: a short wait stays in its first session.
     pub(crate) async fn until_settled(&self) -> Outcome {
         let line = format!("{}{NAME}/", self.prefix);
         let has_moved =

@@ -103,7 +103,7 @@ async fn back() -> Outcome {
     works(&locks, "left").await
 }
 
-/// Also where nobody stands in the line.
+/// Also where nobody stands in the queue.
 async fn back_without_a_line() -> Outcome {
     let site = server().await?;
     let locks = site.direct().await?;

@@ -80,7 +80,7 @@ async fn just_in_time(site: Site) -> Outcome {
 
 const CYCLES: usize = 100;
 
-/// Sixteen tasks at a time, a fault at every tenth cycle, and one that stands in the line all the time.
+/// Sixteen tasks at a time, a fault at every tenth cycle, and one that stands in the queue all the time.
 async fn constant_connections(site: Site) -> Outcome {
     let (locks, others) = (locks_of(&site).await?, site.direct().await?);
     let held = others.acquire("held").ttl(ttl(60_000)).await?;

@@ -82,7 +82,7 @@ pub(crate) async fn on_a_thread<T: Send + 'static>(
 /// The longest time for which calls are counted.
 const COUNTED: Duration = Duration::from_secs(3);
 
-/// How often they asked within [`COUNTED`], and not before they stood in the line.
+/// How often they asked within [`COUNTED`], and not before they stood in the queue.
 async fn rate(site: &Site, waiters: i64, options: &str) -> Outcome<f64> {
     let (locks, polling) = (site.direct().await?, connect(&site.url(options)).await?);
     let mut held = Vec::new();

@@ -72,7 +72,7 @@ async fn polling(site: Site) -> Outcome {
     Ok(())
 }
 
-/// Whether it is told shows in what it says in the line.
+/// Whether it is told shows in what it says in the queue.
 async fn told(site: &Site, locks: &Locks, waits: &Locks) -> Outcome {
     let holder = locks.acquire("b").ttl(ttl(60_000)).await?;
     let waiting = waiter(waits.clone(), "b", 3_000);
@@ -191,7 +191,7 @@ async fn stopped(site: Site) -> Outcome {
     works(&locks, "a").await
 }
 
-/// With the pooler between: it hangs up on whoever was being served, and passes others on.
+/// With the pooler between: it hangs up on the active client, and passes others on.
 async fn ended_by_server(site: Site) -> Outcome {
     let way = Proxy::start(site.server.port())?;
     let by = way.port();

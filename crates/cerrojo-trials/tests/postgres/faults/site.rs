@@ -1,4 +1,4 @@
-//! What a trial has at hand.
+//! The environment of one trial.
 
 use std::{io, sync::Arc};
 
@@ -121,7 +121,7 @@ impl Site {
     }
 
     pub(crate) async fn until_waiting(&self, name: &str, number: i64) -> Outcome {
-        until("waiters in the line", async || Ok(self.waiting(name).await? == number)).await
+        until("waiters in the queue", async || Ok(self.waiting(name).await? == number)).await
     }
 
     /// Connections of the trial's clients, as the server sees them.
@@ -140,7 +140,7 @@ pub(crate) async fn connect(url: &str) -> Result<Locks> {
     crate::server::connect(url).await.map(Locker::new)
 }
 
-/// One that stands in the line in a task of its own, with connections of its own: those of one locker stand in a line
+/// One that stands in the queue in a task of its own, with connections of its own: those of one locker wait in a queue
 /// before the store's.
 pub(crate) fn waiter(locks: Locks, name: &str, ttl_ms: u64) -> Waiter {
     let name = name.to_owned();

@@ -1,4 +1,4 @@
-//! Who passes.
+//! The tokens that a fence admits.
 
 use cerrojo::{Locker, backend::memory::Memory, fence::postgres::TableError, spi::Break};
 use cerrojo_trials::{LONG, Outcome};
@@ -85,7 +85,7 @@ pub(crate) async fn an_admission_that_is_rolled_back_raises_nothing(site: Site) 
     Ok(())
 }
 
-/// Whoever rolls back to the savepoint would lower the fence, and write on.
+/// A client that rolls back to the savepoint would lower the fence, and write on.
 pub(crate) async fn an_admission_inside_of_a_savepoint_is_refused(site: Site) -> Outcome {
     let mut client = site.client().await?;
     for number in [33, 33] {

@@ -1,4 +1,4 @@
-//! What the trials share: a server, in it a fence table for each of them, and accesses.
+//! The environment of the trials: a server, in it a fence table for each of them, and accesses.
 
 use std::sync::Arc;
 

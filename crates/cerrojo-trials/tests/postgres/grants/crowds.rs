@@ -35,7 +35,7 @@ const TRIGGER: &str = "CREATE FUNCTION \"cerrojo\".\"lock_note\"() RETURNS trigg
 const FALLEN: &str = "SELECT count(*) FROM (
         SELECT token, lag(token) OVER (PARTITION BY name ORDER BY at) AS before FROM \"cerrojo\".\"lock_journal\") j
     WHERE token <= before";
-/// Whoever frees a lock with a waiter hands it over, in one commit; one that has expired is taken within a waiter's tick of 10 s.
+/// The release of a lock with a waiter hands it over, in one commit; one that has expired is taken within a waiter's tick of 10 s.
 const WAITED_FOR_BUT_FREE: &str = "SELECT count(*) FROM \"cerrojo\".\"lock\" l
     WHERE (l.owner IS NULL OR l.expires_at < clock_timestamp() - interval '20 s') AND EXISTS (
         SELECT FROM \"cerrojo\".\"lock_waiter\" w WHERE w.name = l.name AND w.alive_until > clock_timestamp())";

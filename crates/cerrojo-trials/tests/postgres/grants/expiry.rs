@@ -51,7 +51,7 @@ pub(crate) async fn a_lease_that_ended_long_before_the_first_request_after_a_res
     Ok(())
 }
 
-/// A lease that ends while it is being asked for: whoever has judged it held by one look at the clock, and free by the next, has not locked
+/// A lease that ends while it is being asked for: a request that has judged it held by one look at the clock, and free by the next, has not locked
 /// the row as a grant must, and walks past a guarded transaction.
 pub(crate) async fn a_lease_that_ends_while_it_is_asked_for_is_not_granted_past_a_guard(
     site: Site,

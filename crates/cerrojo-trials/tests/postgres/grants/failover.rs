@@ -96,10 +96,10 @@ pub(crate) async fn tokens_jump_also_where_the_standby_lacked_the_latest_grants(
     pair.fail_over()?;
     let next = pair.locks().await?.acquire("a").wait(LONG).await?;
     assert!(next.token() > forgotten.token());
-    // Whoever was forgotten learns it, and can do no harm where tokens are checked.
+    // A forgotten holder learns it, and can do no harm where tokens are checked.
     clock::within(LONG, forgotten.lost()).await?;
     next.release().await?;
-    // Those who knew the old primary go on at the new one.
+    // Clients that knew the old primary go on at the new one.
     Ok(locks.acquire("a").wait(LONG).await?.release().await?)
 }
 
@@ -221,7 +221,7 @@ pub(crate) async fn an_old_primary_that_is_back_grants_nothing_to_who_names_both
     let refused = newcomer.try_acquire("a").await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Contended, "{refused}");
     guard.release().await?;
-    // Who has seen the new primary waits for it.
+    // A client that has seen the new primary waits for it.
     pair.standby.stop()?;
     for locks in [&witness, &newcomer] {
         let refused = locks.acquire("a").wait(Duration::from_secs(2)).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Who gives up a request takes back what comes of it, also when the request's transaction is not over: its connection was lost, and the server's
+//! A client that gives up a request takes back what comes of it, also when the request's transaction is not over: its connection was lost, and the server's
 //! commit takes long.
 
 use std::time::Duration;

@@ -28,7 +28,7 @@ pub(crate) struct Ask {
     pub(crate) name: &'static str,
     pub(crate) owner: Owner,
     pub(crate) ttl_ms: u32,
-    /// Whether it takes a place in the line.
+    /// Whether it takes a place in the queue.
     pub(crate) waits: bool,
 }
 
@@ -106,7 +106,7 @@ impl Session {
         }
     }
 
-    /// Who has a name: the owner's number, nothing where nobody has it.
+    /// The holder of a name: the owner's number, nothing where nobody has it.
     pub(crate) async fn owner(&self, name: &str) -> Outcome<Option<Owner>> {
         let look = format!(
             "SELECT right(owner::text, 12) FROM \"cerrojo\".\"lock\"
@@ -123,7 +123,7 @@ impl Session {
         self.number(&format!("SELECT token FROM \"cerrojo\".\"lock\" WHERE name = '{name}'")).await
     }
 
-    /// How many stand in the line.
+    /// How many stand in the queue.
     pub(crate) async fn waiting(&self, name: &str) -> Outcome<i64> {
         let look = "SELECT count(*) FROM \"cerrojo\".\"lock_waiter\" WHERE name =";
         self.number(&format!("{look} '{name}'")).await

@@ -1,4 +1,4 @@
-//! What a trial has at hand: a server, a table of its own there, and ways to it.
+//! The environment of one trial: a server, a table of its own there, and ways to it.
 
 use std::sync::Arc;
 

@@ -86,7 +86,7 @@ pub(crate) async fn a_release_is_asked_again_until_the_row_is_nobodys(site: Site
     Ok(next.release().await?)
 }
 
-/// News of a hand-over that ended before the waiter's latest request: another has the lock, and the waiter is in the line.
+/// A notification of a hand-over that ended before the waiter's latest request: another has the lock, and the waiter is in the queue.
 pub(crate) async fn news_from_before_the_latest_request_are_not_taken_for_a_grant(
     site: Site,
 ) -> Outcome {

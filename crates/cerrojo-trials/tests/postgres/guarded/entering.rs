@@ -1,4 +1,4 @@
-//! Who may enter.
+//! The holders that may begin a guarded transaction.
 
 use std::error::Error as _;
 
@@ -9,7 +9,7 @@ use tokio_postgres::IsolationLevel;
 use super::site::{NAME, Site};
 use crate::server::Locks;
 
-/// Takes the lock from whoever has it, as another process would.
+/// Takes the lock from its holder, as another process would.
 pub(crate) async fn overtake(site: &Site) -> Outcome<FencedGuard> {
     let (_, locks) = site.locks().await?;
     locks.break_lock(&NAME.parse()?, Break::Now).await?;

@@ -1,4 +1,4 @@
-//! What the trials share: a server, in it tables for each of them, and ways to it.
+//! The environment of the trials: a server, in it tables for each of them, and ways to it.
 
 use std::sync::Arc;
 

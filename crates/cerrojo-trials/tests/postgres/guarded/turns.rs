@@ -52,7 +52,7 @@ fn add(site: &Site, entry: &str) -> String {
     format!("INSERT INTO {}_log VALUES ('{entry}')", site.account())
 }
 
-/// As whoever does not know what became of it: looks, and does it where it is not done.
+/// As a client that does not know what became of it: looks, and does it where it is not done.
 async fn add_if_missing(client: &impl GenericClient, site: &str, add: &str) -> Outcome {
     let found = client.query(&format!("SELECT FROM {site}_log"), &[]).await?;
     if found.is_empty() {
@@ -114,7 +114,7 @@ pub(crate) async fn a_transaction_that_waits_for_an_open_one_says_so_in_time(
     Ok(late.guard.release().await?)
 }
 
-/// Whoever rolls back to the savepoint would give up the guard, and write on.
+/// A client that rolls back to the savepoint would give up the guard, and write on.
 pub(crate) async fn a_guard_inside_of_a_savepoint_is_refused(site: Site) -> Outcome {
     let ((store, locks), mut client) = (site.locks().await?, site.client().await?);
     let guard = locks.acquire(NAME).ttl(ttl(60_000)).await?;

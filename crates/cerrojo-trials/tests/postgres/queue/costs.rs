@@ -18,7 +18,7 @@ use crate::server::{Locks, connect};
 
 /// How long waiters are watched.
 const WATCHED: Duration = Duration::from_secs(6);
-/// Whoever has come asks once more soon, once more when it begins to hear, and then after half of the tick at the earliest.
+/// A new waiter asks once more soon, once more when it begins to hear, and then after half of the tick at the earliest.
 const FIRST_ASKS: u64 = 3;
 /// Those at the front, who look after the holder.
 const OTHERS_MAX: u64 = 10;
@@ -79,7 +79,7 @@ pub(crate) async fn a_thousand_locks_and_a_thousand_waiters_share_three_connecti
         waiters.spawn(async move { waiting.acquire(job(number).as_str()).await?.release().await });
     }
     let line = "SELECT count(*) FROM LOCK_waiter";
-    until("all in a line", async || Ok(site.number(line).await? == 1_000)).await?;
+    until("all in a queue", async || Ok(site.number(line).await? == 1_000)).await?;
     let asked_max = watch(start, 1_000).await?;
     assert_eq!(site.connections().await?, 3);
     assert!(waiters.try_join_next().is_none(), "a waiter ended");
@@ -111,7 +111,7 @@ pub(crate) async fn a_waiting_process_uses_no_cpu(site: Site) -> Outcome {
     Ok(())
 }
 
-/// Connecting, notifications that are taken, and whoever cleans up.
+/// Connecting, notifications that are taken, and the clean-up.
 const COMMITS_BESIDE: i64 = 100;
 
 /// What has been committed in the database of `apart`, but for our own looks, when nobody is connected there. Seen from another one.
@@ -156,7 +156,7 @@ pub(crate) async fn an_uncontended_cycle_is_two_commits_and_knows_no_line(site: 
     Ok(())
 }
 
-/// The functions by which the line is kept.
+/// The functions by which the queue is kept.
 const OF_THE_LINE: [&str; 3] = ["join", "hand_over", "tell"];
 
 pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {

@@ -1,4 +1,4 @@
-//! Very many who hardly wait.
+//! Very many short waits.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ pub(crate) async fn ten_thousand_short_waits_leave_nothing(site: Site) -> Outcom
     for _ in 0..STORES {
         let store = connect(&site.url("")).await?;
         for _ in 0..TASKS {
-            // With a line of its own, so that all of them meet in the store's.
+            // With a queue of its own, so that all of them meet in the store's.
             let locks = locker(store.clone());
             crowd.spawn(wait_often(locks.clone()));
             lockers.push(locks);

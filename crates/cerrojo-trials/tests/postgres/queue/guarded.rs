@@ -1,4 +1,4 @@
-//! The line of a lock whose row is in its holder's transaction.
+//! The queue of a lock whose row is in its holder's transaction.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(crate) async fn a_release_waits_for_the_holders_transaction_and_then_hands_o
     let guard = locker(store.clone()).acquire(NAME).ttl(ttl(6_000)).await?;
     let (claim, mut user) = (guard.claim(), site.user().await?);
     let transaction = store.transaction(&guard, &mut user).await?;
-    // The line grows, and renewals pass.
+    // The queue grows, and renewals pass.
     let mut waiters = queued(&site, &lockers, 30_000).await?;
     let renewals = guard.renewals();
     work(&transaction, || guard.renewals() > renewals).await?;

@@ -1,4 +1,4 @@
-//! Who enters next.
+//! The order in which waiters get the lock.
 
 use cerrojo::ErrorKind;
 use cerrojo_trials::{

@@ -46,7 +46,7 @@ pub(crate) async fn pruning_goes_in_steps_and_leaves_locks_lines_and_tokens_alon
     let token = latest.token();
     latest.release().await?;
     let held = locks.acquire("held").await?;
-    // A line whose holder has ended, though nobody has noticed yet.
+    // A queue whose holder has ended, though nobody has noticed yet.
     site.hold_silently(60_000).await?;
     let waiters = queued(&site, &lockers, 30_000).await?;
     site.until_at_rest().await?;

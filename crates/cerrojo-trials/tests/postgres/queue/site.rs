@@ -1,4 +1,4 @@
-//! What the trials share: a server, in it a table for each of them, looks at what is there, and waiters.
+//! The environment of the trials: a server, in it a table for each of them, looks at what is there, and waiters.
 
 use std::{
     sync::{
@@ -20,7 +20,7 @@ use crate::server::{Locks, OnServer, ROLE, client, connect, fresh_name};
 /// For a thousand requests at once on a busy machine.
 pub(crate) const PATIENT: &str = "&call_limit_ms=20000";
 
-/// What a trial holds.
+/// The guard of this store.
 pub(crate) type Held = FencedGuard;
 
 /// What is rounded to µs, twice.
@@ -125,7 +125,7 @@ pub(crate) async fn open(url: &str) -> cerrojo::Result<Locks> {
     Ok(locker(connect(url).await?))
 }
 
-/// Without an allowance for drift, so that validity is as long as it can be. Two on one store share its connections but not the line that
+/// Without an allowance for drift, so that validity is as long as it can be. Two on one store share its connections but not the queue that
 /// each has of its own before the store's.
 pub(crate) fn locker(store: Postgres) -> Locks {
     let mut options = Options::default();

@@ -108,7 +108,7 @@ async fn serve_fleet(locks: &Locks, number: usize, ttl: Ttl) -> Result<()> {
         let _ = ended.send(());
     });
     while end.try_recv().is_err() {
-        // Some stand in the line, others come by.
+        // Some stand in the queue, others come by.
         let wait = if number.is_multiple_of(2) { millis(500) } else { Duration::ZERO };
         match locks.acquire("job").ttl(ttl).wait(wait).await {
             Ok(guard) => stay(guard, ttl.get() * 3 / 2).await,

@@ -77,7 +77,7 @@ async fn killed_node() -> Outcome {
     works(&locks, &doomed).await
 }
 
-/// Who comes then has all locks but its own.
+/// A client that connects then has all locks but its own.
 async fn hung_node() -> Outcome {
     let cluster = RedisCluster::start()?;
     let ((doomed, others), node) = (names(&cluster)?, cluster.node_of(LOCK)?);
@@ -98,7 +98,7 @@ async fn moving_slot() -> Outcome {
     let (locks, other) = (connect(&url(&cluster, "")).await?, connect(&url(&cluster, "")).await?);
     let held = locks.acquire("a").ttl(ttl(3_000)).await?;
     let moving = cluster.move_slot(LOCK)?;
-    // Beside the lock there is no line: some keys of a script are missing.
+    // Beside the lock there is no queue: some keys of a script are missing.
     goes_on(&held).await?;
     moving.take(LOCK)?;
     goes_on(&held).await?;
@@ -108,7 +108,7 @@ async fn moving_slot() -> Outcome {
     // Nothing is anywhere.
     works(&other, "a").await?;
     let held = locks.acquire("a").await?;
-    // Who is refused is told the expiry.
+    // A refused client is told the expiry.
     let refusals = || cluster.nodes().each_ref().map(|node| node.info("cmdstat_pttl").ok());
     let before = refusals();
     let waiting = tokio::spawn(async move { other.acquire("a").ttl(ttl(3_000)).wait(LONG).await });

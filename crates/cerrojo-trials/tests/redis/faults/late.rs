@@ -84,7 +84,7 @@ async fn stopped_waiter() -> Outcome {
     let locks = site.locks().await?;
     let guard = locks.acquire("a").ttl(ttl(60_000)).wait(LONG).await?;
     child.thaw()?;
-    eventually("a place in the line", || site.has_key("cerrojo:{a}:line")).await?;
+    eventually("a place in the queue", || site.has_key("cerrojo:{a}:line")).await?;
     clock::sleep(millis(200)).await;
     assert_eq!(guard.state(), LeaseState::Held);
     guard.release().await?;

@@ -130,7 +130,7 @@ const JUMP_NANOS: i64 = 3_600_000_000_000;
 async fn clock_jumps() -> Outcome {
     let site = Site::of(&RedisServer::builder().clock_skew())?;
     let locks = site.locks().await?;
-    // Each with a connection of its own: those of one locker stand in a line before the server's.
+    // Each with a connection of its own: those of one locker wait in a queue before the server's.
     let waiter = |others: Locks| {
         tokio::spawn(async move { others.acquire("a").ttl(ttl(3_000)).wait(LONG).await })
     };

@@ -20,7 +20,7 @@ use super::{
 };
 
 const LOCK: &str = "cerrojo:{a}";
-const LINE: &str = "cerrojo:{a}:line";
+const QUEUE: &str = "cerrojo:{a}:line";
 const HOUR: Duration = Duration::from_secs(3_600);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -38,7 +38,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Somebody whose requests can be kept back, and somebody who reaches the server all the same.
+/// A client whose requests can be delayed, and one that reaches the server all the same.
 struct Two {
     site: Site,
     slow: Locks,
@@ -94,7 +94,7 @@ impl Two {
         Ok(())
     }
 
-    /// What was kept back reaches the server, and is done.
+    /// The delayed request reaches the server, and is done.
     async fn arrive(&self) -> Outcome {
         let calls = self.calls()?;
         self.site.proxy.heal()?;
@@ -177,7 +177,7 @@ async fn release() -> Outcome {
     two.others.renew(request.name(), request.owner(), HOUR.try_into()?).await?;
     two.arrive().await?;
     two.stands()?;
-    // Who is there to ask again wants it released.
+    // A client that retries wants it released.
     lease.release().await?;
     assert!(!two.site.has_key(LOCK)?);
     Ok(())
@@ -222,14 +222,14 @@ async fn leave() -> Outcome {
     let holder = two.others.acquire("a").await?;
     let slow = two.slow.clone();
     let waiting = tokio::spawn(async move { slow.acquire("a").wait(millis(1_500)).await });
-    eventually("a place", || two.site.has_key(LINE)).await?;
+    eventually("a place", || two.site.has_key(QUEUE)).await?;
     two.site.proxy.strand()?;
     let error = waiting.await?.err().ok_or("entered")?;
     assert_eq!(error.kind(), ErrorKind::Contended, "{error}");
     holder.release().await?;
     let next = two.others.acquire("a").ttl(ttl(3_000)).wait(LONG).await?;
     two.site.proxy.heal()?;
-    eventually("the end of the line", || two.site.has_key(LINE).map(|is_there| !is_there)).await?;
+    eventually("the end of the line", || two.site.has_key(QUEUE).map(|is_there| !is_there)).await?;
     goes_on(&next).await?;
     Ok(next.release().await?)
 }

@@ -108,7 +108,7 @@ async fn idle() -> Outcome {
     for name in ["a", "b", "c", "d"] {
         locks.acquire(name).await?.release().await?;
     }
-    // Who hears pushes is left alone.
+    // A client that receives pushes is left alone.
     pair.site.proxy.await_counts(LONG, |counts| counts.connections_open <= 1)?;
     for name in ["a", "b", "c", "d"] {
         locks.try_acquire(name).await?.release().await?;

@@ -1,4 +1,4 @@
-//! What a trial has at hand.
+//! The environment of one trial.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Others who write to our keys.
+//! Other clients that write to our keys.
 
 use cerrojo::{ErrorKind, Instant, LeaseState, clock, spi::Break};
 use cerrojo_testbed::Process;

@@ -32,9 +32,9 @@ fn counts(site: &Site) -> Outcome<Counts> {
     Ok(Counts { scripts, connections: site.server.info("connected_clients")? })
 }
 
-/// So many stand in lines, and ask no more than they may.
+/// So many wait in queues, and ask no more than they may.
 async fn check(site: &Site, waiters: i64) -> Outcome {
-    // Whoever has come asks once more soon.
+    // A new waiter asks once more soon.
     clock::sleep(Duration::from_secs(3)).await;
     let (start, before) = (Instant::now(), counts(site)?);
     clock::sleep(COUNTED).await;
@@ -68,7 +68,7 @@ pub(crate) async fn a_thousand_waited_names_cost_no_connections(site: Site) -> O
         guards.push(holder.acquire(name.as_str()).ttl(ttl(3_600_000)).await?);
         waiters.spawn(async move { waiting.acquire(name.as_str()).await.map(drop) });
     }
-    eventually("all in a line", || Ok(site.number(&["DBSIZE"])? == 3_000)).await?;
+    eventually("all in a queue", || Ok(site.number(&["DBSIZE"])? == 3_000)).await?;
     check(&site, 1_000).await?;
     assert_eq!(connections, site.server.info("connected_clients")?);
     assert!(waiters.try_join_next().is_none(), "a waiter ended");

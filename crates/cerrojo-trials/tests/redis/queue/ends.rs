@@ -11,7 +11,7 @@ use cerrojo_trials::{
     waiter::{NAME, Waiter},
 };
 
-use super::site::{LINE, LOCK, Site, WANTS};
+use super::site::{LOCK, QUEUE, Site, WANTS};
 
 pub(crate) use cerrojo_trials::queue::ends::who_leaves_a_free_lock_passes_it_on;
 
@@ -23,12 +23,12 @@ pub(crate) async fn a_waiter_that_gives_up_leaves_nothing(site: Site) -> Outcome
     let locks = site.locks().await?;
     let answer = locks.acquire(NAME).wait(Duration::from_millis(300)).await;
     assert_eq!(kind_of(&answer), Some(ErrorKind::Contended), "{answer:?}");
-    assert_eq!(site.number(&["EXISTS", LINE, WANTS])?, 0);
+    assert_eq!(site.number(&["EXISTS", QUEUE, WANTS])?, 0);
     let waiter = Waiter::start(&locks, ttl(30_000));
     site.until_waiting(1).await?;
     waiter.abort();
     site.until_waiting(0).await?;
-    assert_eq!(site.number(&["EXISTS", LINE, WANTS])?, 0);
+    assert_eq!(site.number(&["EXISTS", QUEUE, WANTS])?, 0);
     guard.release().await?;
     assert_eq!(site.number(&["DBSIZE"])?, 0);
     Ok(())
@@ -66,7 +66,7 @@ pub(crate) async fn a_leave_that_is_lost_ends_by_its_lease(site: Site) -> Outcom
     waiter.abort();
     let next = Waiter::start(&site.locks().await?, ttl(30_000));
     site.until_waiting(2).await?;
-    for key in [LINE, WANTS] {
+    for key in [QUEUE, WANTS] {
         let pttl = site.number(&["PTTL", key])?;
         assert!((1..=PLACE_MS).contains(&pttl), "{key} ends in {pttl} ms");
     }
@@ -81,6 +81,6 @@ pub(crate) async fn a_leave_that_is_lost_ends_by_its_lease(site: Site) -> Outcom
 pub(crate) async fn a_waiter_cancelled_at_the_hand_over_passes_the_lock_on(site: Site) -> Outcome {
     cancelled_at_the_hand_over(&site, 200, Duration::from_micros(10)).await?;
     clock::sleep(Duration::from_millis(50)).await;
-    assert_eq!(site.number(&["EXISTS", LOCK, LINE, WANTS])?, 0);
+    assert_eq!(site.number(&["EXISTS", LOCK, QUEUE, WANTS])?, 0);
     Ok(())
 }

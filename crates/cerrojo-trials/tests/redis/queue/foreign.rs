@@ -150,7 +150,7 @@ async fn has_its_form(site: Site, form: Form) -> Outcome {
     Ok(())
 }
 
-/// Taken at once, and from the line.
+/// Taken at once, and from the queue.
 async fn renewed(site: Site, form: Form) -> Outcome {
     let locks = form.locks(&site).await?;
     let guard = locks.acquire(NAME).ttl(ttl(1_500)).await?;

@@ -14,7 +14,7 @@ use cerrojo_trials::{
     waiter::{NAME, Waiter},
 };
 
-use super::site::{LINE, LOCK, Site, WANTS};
+use super::site::{LOCK, QUEUE, Site, WANTS};
 
 fn name() -> LockName {
     NAME.parse().unwrap()
@@ -43,7 +43,7 @@ pub(crate) async fn acquire_is_idempotent_and_sets_the_ttl_anew(site: Site) -> O
     assert!(ask(&store, OwnerId::random(), 60_000).await?.is_none(), "granted to two");
     assert_eq!(site.ask(&["GET", LOCK])?, value);
     lease.release().await?;
-    assert_eq!(site.number(&["EXISTS", LOCK, LINE, WANTS])?, 0);
+    assert_eq!(site.number(&["EXISTS", LOCK, QUEUE, WANTS])?, 0);
     Ok(())
 }
 
@@ -112,7 +112,7 @@ pub(crate) async fn a_lock_that_an_earlier_version_hands_over_is_kept_and_releas
     for is_kept in [false, true] {
         let waiter = Waiter::start(&site.locks().await?, ttl(30_000));
         site.until_waiting(1).await?;
-        assert_eq!(site.number(&["EVAL", HAND_OVER, "3", LOCK, LINE, WANTS])?, 1);
+        assert_eq!(site.number(&["EVAL", HAND_OVER, "3", LOCK, QUEUE, WANTS])?, 1);
         let (guard, _) = waiter.entered().await?;
         if is_kept {
             eventually("the whole TTL", || Ok(guard.remaining() > PROVISIONAL)).await?;

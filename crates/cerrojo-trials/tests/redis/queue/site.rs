@@ -1,4 +1,4 @@
-//! What the trials share: a private server, looks at what is in it, and waiters.
+//! The environment of the trials: a private server, looks at what is in it, and waiters.
 
 use std::{future::Future, io, time::Duration};
 
@@ -8,12 +8,12 @@ use cerrojo_trials::{Outcome, bounded, eventually, queue::QueueSite, runtime};
 use libtest_mimic::Trial;
 
 pub(crate) type Locks = Locker<Redis>;
-/// What a trial holds.
+/// The guard of this store.
 pub(crate) type Held = ApproximateGuard;
 
-/// The lock of most trials in the server, its line, and what those in it want.
+/// The lock of most trials in the server, its queue, and what those in it want.
 pub(crate) const LOCK: &str = "cerrojo:{a}";
-pub(crate) const LINE: &str = "cerrojo:{a}:line";
+pub(crate) const QUEUE: &str = "cerrojo:{a}:line";
 pub(crate) const WANTS: &str = "cerrojo:{a}:wants";
 /// The server's clock counts whole milliseconds.
 const ROUNDING: Duration = Duration::from_millis(1);
@@ -52,7 +52,7 @@ impl Site {
     }
 
     pub(crate) async fn until_waiting_in(&self, line: &str, count: i64) -> Outcome {
-        let what = format!("{count} in the line");
+        let what = format!("{count} in the queue");
         eventually(&what, || Ok(self.number(&["ZCARD", line])? == count)).await
     }
 
@@ -121,7 +121,7 @@ impl QueueSite for Site {
     }
 
     async fn waiting(&self) -> Outcome<i64> {
-        self.number(&["ZCARD", LINE])
+        self.number(&["ZCARD", QUEUE])
     }
 
     async fn is_at_rest(&self) -> Outcome<bool> {

@@ -148,7 +148,7 @@ async fn held_and_restarted(
     Ok(guard)
 }
 
-/// Who has just come, and asks for the lock that A has: node 1 has forgotten it, and abstains.
+/// A new client asks for the lock that A has: node 1 has forgotten it, and abstains.
 async fn has_no_vote(fleet: &Fleet, guard: &ApproximateGuard) -> Outcome {
     assert_eq!(fleet.held_at("a", guard.owner()), 1, "node 1 has forgotten nothing");
     let newcomer = connect(&fleet.url(GRACE)).await?;

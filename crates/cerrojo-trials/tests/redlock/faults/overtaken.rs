@@ -38,7 +38,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Somebody whose requests can be kept back, and somebody who reaches the nodes all the same.
+/// A client whose requests can be delayed, and one that reaches the nodes all the same.
 struct Two {
     fleet: Fleet,
     slow: Locks,
@@ -122,7 +122,7 @@ impl Two {
         Ok(())
     }
 
-    /// What was kept back reaches the nodes, and is done.
+    /// The delayed request reaches the nodes, and is done.
     async fn arrive(&self) -> Outcome {
         let before = self.calls()?;
         self.fleet.nodes.iter().try_for_each(|node| node.proxy.heal())?;
@@ -202,7 +202,7 @@ async fn release() -> Outcome {
     two.others.renew(request.name(), request.owner(), HOUR.try_into()?).await?;
     two.arrive().await?;
     two.stands()?;
-    // Who is there to ask again wants it released.
+    // A client that retries wants it released.
     lease.release().await?;
     two.fleet.held_nowhere("a").await
 }

@@ -78,7 +78,7 @@ async fn conflict() -> Outcome {
     assert_eq!(holder.owner, guard.owner().short());
     let summary = summary(&error)?;
     assert_eq!((summary.status, summary.acquired), (Status::Conflicted, 0));
-    // Who is refused need not hear all.
+    // A refused client need not hear all.
     assert!(summary.conflicted >= 2 && summary.failures.is_empty(), "{summary}");
     guard.release().await?;
     Ok(others.acquire("a").await?.release().await?)

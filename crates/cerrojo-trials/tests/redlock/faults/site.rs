@@ -1,4 +1,4 @@
-//! What a trial has at hand.
+//! The environment of one trial.
 
 use std::{error::Error as _, io};
 
@@ -34,7 +34,7 @@ impl Node {
         Ok(self.server.command(&["EXISTS", key])? == "1")
     }
 
-    /// Who has a lock here, as all 32 digits.
+    /// The owner of a lock on this node, as all 32 digits.
     pub(crate) fn owner_of(&self, name: &str) -> io::Result<String> {
         let value = self.server.command(&["GET", &key(name)])?.to_string();
         Ok(value.chars().take(32).collect())
@@ -91,7 +91,7 @@ impl Fleet {
         self.nodes.iter().filter(|node| node.has_key(&key(name)).unwrap_or(true)).count()
     }
 
-    /// The owner has the lock everywhere: whoever was late to grant it, or had lost it, has it by now.
+    /// The owner has the lock everywhere: a node that was late to grant it, or had lost it, has it by now.
     pub(crate) async fn held_everywhere(&self, name: &str, guard: &ApproximateGuard) -> Outcome {
         let all = self.nodes.len();
         eventually("held everywhere", || Ok(self.held_at(name, guard.owner()) == all)).await

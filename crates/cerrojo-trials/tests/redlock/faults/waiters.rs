@@ -1,4 +1,4 @@
-//! Many who want one lock: one at a time, everybody in the end, and nobody is kept up by who is stopped.
+//! Many waiters for one lock: one at a time, everybody in the end, and nobody is kept up by a stopped waiter.
 
 use std::{
     fs,
@@ -67,7 +67,7 @@ async fn processes() -> Outcome {
     Ok(())
 }
 
-/// Waits until somebody stands in the line on each node.
+/// Waits until somebody stands in the queue on each node.
 async fn waits_everywhere(fleet: &Fleet, name: &str) -> Outcome {
     let line = format!("{}:line", key(name));
     eventually("a waiter on each node", || {
@@ -172,7 +172,7 @@ async fn count(
     Ok(entered)
 }
 
-/// Longer than a place in line is looked after, far shorter than the TTL.
+/// Longer than a place in the queue is looked after, far shorter than the TTL.
 const SOON: Duration = Duration::from_millis(4_500);
 
 async fn stopped_waiter() -> Outcome {

@@ -15,7 +15,7 @@ pub(crate) type Locks = Locker<ZooKeeper>;
 pub(crate) type Site = consensus::Site<TestedZooKeeper>;
 pub(crate) type Sites = consensus::Sites<TestedZooKeeper>;
 
-/// Followers get all that there is from whoever is elected: those of ZooKeeper 3.8 that get what they lack sometimes do not count before the next
+/// Followers get all that there is from the new leader: those of ZooKeeper 3.8 that get what they lack sometimes do not count before the next
 /// election, or the one after that (ZOOKEEPER-4685).
 pub(crate) fn builder() -> ZooKeeperBuilder {
     ZooKeeperServer::builder().fast().option("forceSnapshotSync", "true").option("initLimit", "15")

@@ -6,10 +6,10 @@ use cerrojo_trials::{LONG, Outcome, goes_on, is_lost, kind, millis, ttl};
 
 use super::site::{NAME, Site, opened};
 
-/// So much later requests arrive of whoever breaks: between two of them others have time to act.
+/// The delay of the breaking client's requests: between two of them others have time to act.
 const LATE_MS: u64 = 1_000;
 
-/// Whoever breaks, on a slow way, and with how many bytes a look at the holder is answered.
+/// The breaking client, on a slow route, and with how many bytes a look at the holder is answered.
 struct Breaking {
     proxy: Proxy,
     locks: super::site::Locks,

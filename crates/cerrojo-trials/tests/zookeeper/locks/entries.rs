@@ -37,7 +37,7 @@ pub(crate) async fn a_lock_of_another_program_is_shown_and_can_be_broken_at_once
 pub(crate) async fn whoever_writes_into_an_entry_breaks_it(site: Site) -> Outcome {
     let ((_, locks), client) = (site.locks().await?, site.client().await?);
     let guard = locks.acquire(NAME).ttl(ttl(3_000)).await?;
-    let entry = format!("{}/{}", site.lock(), site.line().await?[0]);
+    let entry = format!("{}/{}", site.lock(), site.queue().await?[0]);
     client.set_data(&entry, b"__REVOKE__", None).await?;
     is_lost(&guard).await?;
     drop(guard);

@@ -49,7 +49,7 @@ pub(crate) async fn the_node_of_a_lock_that_was_waited_for_stays(site: Site) -> 
     let before = others.acquire(NAME).await?;
     let waiting = tokio::spawn(async move { locks.acquire(NAME).wait(LONG).await });
     until("it has moved to where it waits", async || {
-        Ok(site.line().await?.get(1).is_some_and(|entry| entry.matches("-lock-").count() == 2))
+        Ok(site.queue().await?.get(1).is_some_and(|entry| entry.matches("-lock-").count() == 2))
     })
     .await?;
     before.release().await?;
@@ -114,7 +114,7 @@ pub(crate) async fn another_client_can_check_the_node(site: Site) -> Outcome {
     Ok(())
 }
 
-/// A write that was given up arrives after whoever gave it up has connected anew, and written something else.
+/// A write that was given up arrives after its client has connected anew, and written something else.
 pub(crate) async fn a_write_that_was_given_up_does_nothing_after_the_next_one(
     site: Site,
 ) -> Outcome {
@@ -134,7 +134,7 @@ pub(crate) async fn a_write_that_was_given_up_does_nothing_after_the_next_one(
     let arrived = proxy.counts()?.to_server.arrived;
     proxy.heal()?;
     proxy.await_counts(LONG, move |counts| counts.to_server.passed >= arrived)?;
-    // Whoever gave it up writes on, after all that it wrote before.
+    // The client writes on, after all that it wrote before.
     held.write(Writes::new()).await?;
     assert_eq!(value(&site, &data).await?, Some("next".into()));
     Ok(guard.release().await?)

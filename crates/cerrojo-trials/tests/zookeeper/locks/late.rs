@@ -1,4 +1,4 @@
-//! Requests of each kind that arrive when whoever sent them has given up, and others have acted since.
+//! Requests of each kind that arrive when their sender has given up, and others have acted since.
 
 use std::{future::Future, time::Duration};
 
@@ -106,9 +106,9 @@ pub(crate) async fn a_renewal_that_was_given_up_shortens_nothing(site: Site) -> 
         let short = async move { renewing.renew(&of, owner, ttl(2_000)).await };
         slow.give_up_after(all * part / 6, short).await?;
         locks.renew(&name, owner, ttl(50_000)).await?;
-        let before = site.line().await?;
+        let before = site.queue().await?;
         slow.arrive().await?;
-        assert_eq!(site.line().await?, before, "moved after {part} parts");
+        assert_eq!(site.queue().await?, before, "moved after {part} parts");
     }
     Ok(locks.release(&name, owner).await?)
 }

@@ -21,7 +21,7 @@ fn close_session_of(site: &Site, entry: &str) -> Outcome {
 pub(crate) async fn locks_may_have_a_session_each(site: Site) -> Outcome {
     let (_, locks) = opened(&format!("{}?sessions=per-lock", site.url())).await?;
     let (first, second) = (locks.acquire(NAME).await?, locks.acquire("other").await?);
-    close_session_of(&site, &site.line().await?[0])?;
+    close_session_of(&site, &site.queue().await?[0])?;
     is_lost(&first).await?;
     assert_eq!(second.state(), LeaseState::Held);
     Ok(second.release().await?)
@@ -65,7 +65,7 @@ pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> O
         session.enter(&Request::new(NAME.parse()?, ttl(6_000))).await?;
         opened.push(session);
     }
-    let line = site.line().await?;
+    let line = site.queue().await?;
     let [first, second] = &line[..] else { return Err(format!("{line:?}").into()) };
     assert_ne!(first.split('-').nth(1), second.split('-').nth(1));
     Ok(())

@@ -1,4 +1,4 @@
-//! What most trials share: a server, in its tree a place for each of them.
+//! The environment of most trials: a server, in its tree a place for each of them.
 
 use std::{future::Future, sync::Arc};
 
@@ -60,7 +60,7 @@ impl Site {
     }
 
     /// The entries of [`NAME`], in their order.
-    pub(crate) async fn line(&self) -> Outcome<Vec<String>> {
+    pub(crate) async fn queue(&self) -> Outcome<Vec<String>> {
         let mut line = self.client().await?.list_children(&self.lock()).await?;
         line.sort_by_key(|entry| entry[entry.len() - 10..].to_owned());
         Ok(line)

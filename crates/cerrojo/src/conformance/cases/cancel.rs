@@ -130,7 +130,7 @@ pub(super) async fn renew_may_be_dropped_at_any_poll<H: Harness>(site: Site<H>) 
         if polls % 2 == 0 {
             lease.renew().await?;
         }
-        // What was dropped does not take effect after this.
+        // The dropped call does not take effect after this.
         lease.release().await?;
         is_free(&other, ttl).await?;
         if completed {

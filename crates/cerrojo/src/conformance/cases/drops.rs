@@ -115,7 +115,7 @@ pub(super) async fn a_runtime_that_ends_takes_no_lock_of_another_one_with_it<H: 
     let ended = on_own_thread(move || async move {
         let locker = there.locker().await?;
         locker.acquire("elsewhere").ttl(ttl).await?.release().await?;
-        // Whoever waits for it has gone when it cannot be sent.
+        // The receiver has gone when it cannot be sent.
         drop(opened.send(locker));
         drop(ending.await);
         Ok::<_, Failure>(())

@@ -31,7 +31,7 @@ pub(super) async fn a_shorter_renewal_takes_nothing_away<H: Harness>(site: Site<
     let (backend, another) = (site.backend().await?, site.backend().await?);
     let request = Request::new(job()?, site.short_ttl());
     let mut keeper = granted(&backend, &request).await?;
-    // Longer than what the keeper renews by, and promised to whoever asked.
+    // Longer than what the keeper renews by, and promised to the caller.
     another.renew(&job()?, request.owner(), site.long_ttl()).await?;
     renewed(&mut keeper).await?;
     another.renew(&job()?, request.owner(), site.short_ttl()).await?;

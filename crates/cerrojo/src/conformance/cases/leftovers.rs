@@ -1,4 +1,4 @@
-//! What stays in the store.
+//! The data that stays in the store.
 
 use std::time::Duration;
 

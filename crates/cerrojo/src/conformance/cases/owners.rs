@@ -1,4 +1,4 @@
-//! What a store promises to one owner, asked directly.
+//! A store's promises to one owner, asked directly.
 
 use std::{collections::HashSet, time::Duration};
 

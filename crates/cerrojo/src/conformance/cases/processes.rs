@@ -82,7 +82,7 @@ pub(super) async fn a_killed_waiter_holds_up_nobody<H: Harness>(site: Site<H>) -
     Ok(())
 }
 
-/// Freezing is no end: nobody enters early. And whoever wakes too late neither works on nor reads held.
+/// Freezing is no end: nobody enters early. And a holder that wakes too late neither works on nor reads held.
 pub(super) async fn a_frozen_holder_is_taken_over_and_reads_lost<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
@@ -90,7 +90,7 @@ pub(super) async fn a_frozen_holder_is_taken_over_and_reads_lost<H: Harness>(
     let ttl = (site.short_ttl().get() * 2).try_into()?;
     child.acquire(ttl, "process").await?;
     child.work().await?;
-    // Between two renewals: whoever is frozen during one may keep others out of the store.
+    // Between two renewals: a process that is frozen during one may keep others out of the store.
     clock::sleep(ttl.get() * 5 / 6).await;
     let until = child.freeze_between_polls().await?.valid_until;
     let (guard, entered) = enter(&locker, &job()?, site.long_ttl()).await?;

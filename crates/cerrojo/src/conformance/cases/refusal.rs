@@ -1,4 +1,4 @@
-//! What others are told of a holder.
+//! The information that other clients get about a holder.
 
 use super::super::{
     harness::Harness,

@@ -16,7 +16,7 @@ use crate::{
 pub(super) async fn the_edges_are_granted<H: Harness>(site: Site<H>) -> Verdict {
     let backend = site.backend().await?;
     for (name, ttl) in [("shortest", site.can().ttl_min), ("longest", site.can().ttl_max)] {
-        // Whoever asks several servers may need several rounds until one leaves some of the shortest.
+        // A backend with several servers may need several rounds until one leaves some of the shortest.
         let request = Request::new(name.parse()?, ttl).with_wait(PATIENCE);
         let mut lease = granted(&backend, &request).await?;
         check!(lease.ttl() == ttl, "{ttl:?} was asked for, {:?} granted", lease.ttl());

@@ -51,7 +51,7 @@ pub(super) async fn a_deadline_that_has_passed_is_one_try<H: Harness>(site: Site
     let (locker, faults) = site.faulty().await?;
     let passed = Deadline::at(Instant::now() - Duration::from_secs(1));
     let guard = locker.acquire(job()?).wait(passed).await;
-    // What is free is granted: a deadline bounds waiting, and here nobody waits.
+    // A free lock is granted: a deadline bounds waiting, and here nobody waits.
     let guard = match guard {
         Ok(guard) => guard,
         Err(error) => {
@@ -151,7 +151,7 @@ pub(super) async fn a_waiter_of_3_ttls_gets_a_full_validity<H: Harness>(site: Si
     Ok(())
 }
 
-/// Grants whose news come when much of the TTL, or all of it, is over.
+/// Grants whose notification comes when much of the TTL, or all of it, is over.
 pub(super) async fn a_grant_whose_news_come_late_gets_a_full_validity<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
@@ -160,7 +160,7 @@ pub(super) async fn a_grant_whose_news_come_late_gets_a_full_validity<H: Harness
     for late in [ttl.get() * 3 / 4, ttl.get() * 3 / 2] {
         let (locker, faults) = site.faulty().await?;
         faults.plan(Call::Acquire, Fault::DelaysReply(late), 1);
-        // Whoever hands it out first and renews it then is seen.
+        // A locker that hands it out first and renews it then is seen.
         faults.plan(Call::Renew, Fault::Delays(ttl.get() / 10), 1);
         let (guard, _) = enter(&locker, &job()?, ttl).await?;
         let remaining = guard.remaining();

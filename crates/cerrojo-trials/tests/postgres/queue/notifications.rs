@@ -14,7 +14,7 @@ use cerrojo_trials::{
 use super::site::{Site, open, release};
 use crate::server::OnServer;
 
-pub(crate) use cerrojo_trials::queue::news::{
+pub(crate) use cerrojo_trials::queue::notifications::{
     holders_that_crash_one_after_another_cost_one_ttl_each,
     lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_notification_is_noticed_by_the_next_in_line_and_by_the_tick,
     the_next_enters_right_after_the_ttl_of_a_silent_holder,
@@ -49,7 +49,7 @@ async fn asked(site: &Site) -> Outcome<Option<i64>> {
     Ok(asked.and_then(|asked| asked.parse().ok()))
 }
 
-/// Waits until all in the line have asked since then, and hear.
+/// Waits until all in the queue have asked since then, and hear.
 async fn until_asked_since(site: &Site, start: Instant) -> Outcome {
     let start = i64::try_from(start.as_nanos())?;
     until("all ask", async || Ok(asked(site).await? > Some(start))).await
@@ -82,7 +82,7 @@ pub(crate) async fn who_listens_anew_asks_once_and_is_told_again(site: Site) -> 
     Ok(())
 }
 
-/// The lock is handed over, and ends, while the first in line cannot hear.
+/// The lock is handed over, and ends, while the first in the queue cannot hear.
 pub(crate) async fn what_happened_while_nobody_listened_is_found(site: Site) -> Outcome {
     let proxy = Proxy::start(site.server.port())?;
     let lockers = [site.locks_that_listen_at(proxy.port()).await?];
@@ -95,7 +95,7 @@ pub(crate) async fn what_happened_while_nobody_listened_is_found(site: Site) -> 
     guard.release().await?;
     proxy.await_counts(SLACK, move |counts| counts.to_client.arrived > arrived)?;
     let start = Instant::now();
-    // What was held is lost with the connection.
+    // The delayed bytes are lost with the connection.
     proxy.reset()?;
     let (guard, delay) = waiter.entered_after(start).await?;
     assert!(delay < PROVISIONAL, "{delay:?}");

@@ -1,4 +1,4 @@
-//! News that nobody tells: one that is lost, a lock that was freed by hand, a holder that is silent.
+//! Changes without a notification: a lost message, a lock that was freed by hand, a holder that is silent.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub async fn the_next_enters_right_after_the_ttl_of_a_silent_holder<S: QueueSite
     Ok(waiters.remove(0).entered().await?.0.release().await?)
 }
 
-/// Also those far back in the line, who were told to ask much later.
+/// Also those far back in the queue, who were told to ask much later.
 pub async fn holders_that_crash_one_after_another_cost_one_ttl_each<S: QueueSite>(
     site: S,
 ) -> Outcome {

@@ -9,9 +9,9 @@ use cerrojo_trials::{
     waiter::{NAME, Waiter, all_enter},
 };
 
-use super::site::{LINE, Site, WANTS};
+use super::site::{QUEUE, Site, WANTS};
 
-pub(crate) use cerrojo_trials::queue::news::{
+pub(crate) use cerrojo_trials::queue::notifications::{
     holders_that_crash_one_after_another_cost_one_ttl_each,
     lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_push_is_noticed_by_the_next_in_line_and_by_the_tick,
     the_next_enters_right_after_the_ttl_of_a_silent_holder,
@@ -25,7 +25,7 @@ pub(crate) async fn who_moves_up_looks_after_the_holder(site: Site) -> Outcome {
     let start = Instant::now();
     let mut waiters = queued(&site, &lockers, 30_000).await?;
     let last = waiters.pop().ok_or("nobody waits")?;
-    let owner = site.ask(&["ZRANGE", LINE, "-1", "-1"])?.to_string();
+    let owner = site.ask(&["ZRANGE", QUEUE, "-1", "-1"])?.to_string();
     eventually("the last one's second look", || {
         let want = site.ask(&["HGET", WANTS, &owner])?.to_string();
         let numbers: Vec<u64> = want.split(' ').take(2).map_while(|n| n.parse().ok()).collect();
