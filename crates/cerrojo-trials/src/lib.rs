@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 #![allow(async_fn_in_trait, reason = "a trial runs on the thread that started it")]
 
+mod admission;
 pub mod batched_renewals;
 mod checks;
 pub mod child;

@@ -78,10 +78,10 @@ impl Suite {
         if let Some(code) = self.parts.iter().find_map(|part| part.set_up.child_main()) {
             return code;
         }
-        theme::run([self.theme()].into_iter().chain(others()))
+        theme::run(self.themes().into_iter().chain(others()))
     }
 
-    fn theme(self) -> Theme {
+    fn themes(self) -> [Theme; 2] {
         let arguments = Arguments::from_args();
         let (mut all, mut left_out) = (Vec::new(), String::new());
         for Part { set_up, difference, needs } in self.parts {
@@ -96,6 +96,9 @@ impl Suite {
         if arguments.filter.is_none_or(|filter| filter == "[suite]") {
             eprint!("{left_out}");
         }
-        Theme::new("suite", all, self.at_once)
+        // One case with a thousand tasks keeps a small machine busy.
+        let (crowds, others): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|trial| trial.name().contains("::a_thousand_"));
+        [Theme::new("suite", others, self.at_once), Theme::new("crowds", crowds, 1)]
     }
 }

@@ -6,13 +6,18 @@ use cerrojo::clock;
 use cerrojo_testbed::Shared;
 use libtest_mimic::{Failed, Trial};
 
+use crate::admission::Admission;
+
 /// No trial takes longer.
 const TRIAL_LIMIT: Duration = Duration::from_secs(600);
 
 pub type Outcome<T = ()> = std::result::Result<T, Failed>;
 
 pub fn trial<F: Future<Output = Outcome> + 'static>(name: &str, proof: fn() -> F) -> Trial {
-    Trial::test(name, move || runtime().block_on(bounded(proof())))
+    Trial::test(name, move || {
+        let _admission = Admission::wait();
+        runtime().block_on(bounded(proof()))
+    })
 }
 
 /// A trial on servers that others use too, which the first that wants them starts.
@@ -25,6 +30,7 @@ pub fn trial_on<S: Send + Sync + 'static, W: Future<Output = Outcome>>(
     let servers = Arc::clone(servers);
     Trial::test(name, move || {
         let running = servers.get_or_start(start)?;
+        let _admission = Admission::wait();
         runtime().block_on(bounded(proof(running)))
     })
 }

@@ -12,6 +12,7 @@ use libtest_mimic::Trial;
 
 use super::store::{Entry, Member, Servers, Store};
 use crate::{
+    admission::Admission,
     time::until,
     trial::{Outcome, bounded, runtime, trial_on},
     waiter::NAME,
@@ -72,7 +73,10 @@ impl<S: Store> Sites<S> {
         start: fn() -> io::Result<S::Server>,
         proof: impl FnOnce(Site<S>) -> W + Send + 'static,
     ) -> Trial {
-        Trial::test(name, move || prove(Arc::new(Servers::One(start()?)), proof))
+        Trial::test(name, move || {
+            let _admission = Admission::wait();
+            prove(Arc::new(Servers::One(start()?)), proof)
+        })
     }
 }
 

@@ -8,16 +8,26 @@ use cerrojo::{
 };
 use cerrojo_testbed::{Direction, Proxy};
 
+use crate::admission::Admission;
+
 pub fn broken(error: io::Error) -> Error {
     Error::new(ErrorKind::Unavailable, "the servers did not start").with_source(error)
 }
 
 /// A prefix, table or database on shared servers. The servers run as long as their harness lives.
 pub struct Namespace<H> {
-    pub harness: H,
-    pub url: String,
+    harness: H,
+    url: String,
     /// Through which the URL leads. None: the servers cannot be cut off.
-    pub proxies: Vec<Arc<Proxy>>,
+    proxies: Vec<Arc<Proxy>>,
+    _admission: Admission,
+}
+
+impl<H> Namespace<H> {
+    /// Blocks while the machine is too busy for one more case.
+    pub fn new(harness: H, url: String, proxies: Vec<Arc<Proxy>>) -> Self {
+        Self { harness, url, proxies, _admission: Admission::wait() }
+    }
 }
 
 impl<H: Harness> Instance for Namespace<H> {

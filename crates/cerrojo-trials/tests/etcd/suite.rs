@@ -128,7 +128,7 @@ impl Harness for EtcdHarness {
         let proxies = servers.proxies().map_err(broken)?;
         let url = servers.url(&prefix, &proxies);
         let proxies = proxies.into_iter().map(Arc::new).collect();
-        Ok(Namespace { harness: self.clone(), url, proxies })
+        Ok(Namespace::new(self.clone(), url, proxies))
     }
 
     async fn open(&self, url: &str) -> Result<Etcd> {

@@ -137,7 +137,7 @@ impl Harness for PostgresHarness {
         make(&servers, &table)?;
         let proxy = servers.proxy().map_err(broken)?;
         let url = servers.url(&table, &proxy);
-        Ok(Namespace { harness: self.clone(), url, proxies: vec![Arc::new(proxy)] })
+        Ok(Namespace::new(self.clone(), url, vec![Arc::new(proxy)]))
     }
 
     async fn open(&self, url: &str) -> Result<Postgres> {

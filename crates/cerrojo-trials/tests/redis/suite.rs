@@ -151,7 +151,7 @@ impl Harness for RedisHarness {
     async fn fresh(&self) -> Result<Namespace<Self>> {
         let servers = self.servers.get_or_start(|| Servers::start(self.set_up)).map_err(broken)?;
         let (url, proxies) = servers.reached().map_err(broken)?;
-        Ok(Namespace { harness: self.clone(), url, proxies })
+        Ok(Namespace::new(self.clone(), url, proxies))
     }
 
     async fn open(&self, url: &str) -> Result<Redis> {

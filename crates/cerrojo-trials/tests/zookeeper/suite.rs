@@ -136,7 +136,7 @@ impl Harness for ZooKeeperHarness {
         let proxies = servers.proxies().map_err(broken)?;
         let url = servers.url(&proxies);
         servers.warm_up(&url).await;
-        Ok(Namespace { harness: self.clone(), url, proxies })
+        Ok(Namespace::new(self.clone(), url, proxies))
     }
 
     async fn open(&self, url: &str) -> Result<ZooKeeper> {
