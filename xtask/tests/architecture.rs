@@ -304,6 +304,17 @@ fn dependencies_have_reasons_and_stay_in_their_crates() {
     assert_none(&dependencies("crates/cerrojo-cli") & &drivers.map(String::from).into());
 }
 
+/// No lint reads SQL.
+#[test]
+fn the_local_store_asks_sqlite_for_no_time_and_no_randomness() {
+    for script in fs::read_dir(format!("{WORKSPACE}/crates/cerrojo/src/backend/local/sql")).unwrap()
+    {
+        let sql = fs::read_to_string(script.unwrap().path()).unwrap().to_lowercase();
+        let calls = ["current_time", "time(", "julianday(", "unixepoch(", "random(", "randomblob("];
+        assert!(!calls.iter().any(|call| sql.contains(call)), "{sql}");
+    }
+}
+
 #[test]
 fn the_check_finds_forbidden_imports_and_circles() {
     let files = BTreeMap::from([

@@ -25,8 +25,9 @@
 //! | Required methods of [`Backend`], [`Lease`] and [`Inspect`], and the contract | Stable. No method is added or changed. |
 //! | Provided methods | Stable. More may come, each with a default. A backend that wraps another one should forward all of them. |
 //! | [`Acquired`], [`Wait`], [`BoundTo`], [`Break`] | Stable. No variant is added. |
-//! | [`Request`], [`Refusal`], [`HolderInfo`](crate::HolderInfo), [`ErrorKind`] | May get more methods, fields or variants. |
-//! | [`poll_until_granted`], [`sessions`](crate::sessions), [`clock`](crate::clock) | Stable in the same way. |
+//! | [`Request`], [`Refusal`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
+//! | [`poll_until_granted`], [`not_held`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
+//! | [`Poll`], [`FencedGrant`](crate::FencedGrant), [`Identity`](crate::Identity) | Stable. No field is added. |
 //! | Conformance cases | A new case that asks more of a store needs a new capability, which a backend has to declare. |
 //! | The task that makes a call, the timing of renewals and retries, the value of [`CALL_LIMIT`], texts of errors | Not stable. |
 

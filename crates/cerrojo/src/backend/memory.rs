@@ -40,12 +40,12 @@ struct Store {
 #[derive(Debug, Default)]
 struct Tables {
     last_token: u64,
-    held: BTreeMap<LockName, Record>,
+    held: BTreeMap<LockName, LeaseRow>,
     waiting: BTreeMap<LockName, VecDeque<Waiter>>,
 }
 
 #[derive(Clone, Debug)]
-struct Record {
+struct LeaseRow {
     owner: OwnerId,
     grant: FencedGrant,
     granted_at: Instant,
@@ -144,12 +144,12 @@ impl Store {
 
 impl Tables {
     /// The record of a lease that has not ended.
-    fn live(&mut self, name: &LockName, now: Instant) -> Option<&mut Record> {
+    fn live(&mut self, name: &LockName, now: Instant) -> Option<&mut LeaseRow> {
         self.held.get_mut(name).filter(|record| now < record.expires_at)
     }
 
     /// The live record, if it is this owner's.
-    fn own(&mut self, name: &LockName, owner: OwnerId, now: Instant) -> Option<&mut Record> {
+    fn own(&mut self, name: &LockName, owner: OwnerId, now: Instant) -> Option<&mut LeaseRow> {
         self.live(name, now).filter(|record| record.owner == owner)
     }
 
@@ -177,7 +177,8 @@ impl Tables {
         let number = NonZeroU64::MIN.saturating_add(self.last_token - 1);
         let grant = FencedGrant { number, store };
         let identity = Arc::clone(request.identity());
-        let record = Record { owner, grant, granted_at: now, expires_at, broken: false, identity };
+        let record =
+            LeaseRow { owner, grant, granted_at: now, expires_at, broken: false, identity };
         self.held.insert(request.name().clone(), record);
         self.leave(request.name(), owner);
         Ok((grant, expires_at))
@@ -253,7 +254,7 @@ impl Waiter {
     }
 }
 
-impl Record {
+impl LeaseRow {
     fn info(&self, name: &LockName, now: Instant) -> HolderInfo {
         HolderInfo {
             token: Some(self.grant.number.get()),
@@ -291,7 +292,7 @@ impl<'a> QueueEntry<'a> {
                 () = clock::sleep(ends_in) => {}
             }
         };
-        self.request.while_waiting(chance).await.is_some()
+        self.request.while_queued(chance).await.is_some()
     }
 }
 

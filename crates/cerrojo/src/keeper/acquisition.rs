@@ -99,7 +99,7 @@ async fn obtain<B: Backend>(
                 cleanup.disarm();
                 return Err(contended(request.name(), refusal));
             }
-            Err(Failure { error, may_be_granted }) => {
+            Err(FailedAcquire { error, may_be_granted }) => {
                 if may_be_granted {
                     let (shared, request) = (Arc::clone(shared), request.clone());
                     drop(tokio::spawn(give_back_later(shared, request, cleanup, open.clone())));
@@ -131,7 +131,7 @@ async fn obtain<B: Backend>(
 }
 
 /// Why there is no lease.
-struct Failure {
+struct FailedAcquire {
     error: Error,
     /// Whether the store may have granted one all the same.
     may_be_granted: bool,
@@ -141,7 +141,7 @@ struct Failure {
 async fn acquire<B: Backend>(
     shared: &Shared<B>,
     request: &Request,
-) -> Result<Acquired<B::Lease>, Failure> {
+) -> Result<Acquired<B::Lease>, FailedAcquire> {
     let patience = shared.settings.outage_patience;
     let mut outage: Option<Outage> = None;
     loop {
@@ -150,10 +150,14 @@ async fn acquire<B: Backend>(
             Ok(answer) => return Ok(answer),
         };
         let outage = outage.get_or_insert_with(|| Outage::new(Instant::now()));
+        if request.take_was_queued() {
+            // The back-off stays, for a store that queues a request and then fails at once, each time.
+            outage.since = Instant::now();
+        }
         outage.may_be_granted |= error.kind() == ErrorKind::Indeterminate;
         if !error.kind().may_pass() || outage.is_over(request, patience) {
             let is_settled = Box::pin(give_back(shared, request)).await || !outage.may_be_granted;
-            return Err(Failure { error, may_be_granted: !is_settled });
+            return Err(FailedAcquire { error, may_be_granted: !is_settled });
         }
         tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");
         Box::pin(outage.pause(request)).await;
@@ -197,7 +201,7 @@ async fn give_back<B: Backend>(shared: &Shared<B>, request: &Request) -> bool {
     }
 }
 
-/// Retries for one TTL. By then the lease has ended by itself.
+/// Retries for one TTL, and once more at its end: a request that was delayed may have been granted just now.
 async fn give_back_later<B: Backend>(
     shared: Arc<Shared<B>>,
     request: Request,
@@ -206,8 +210,9 @@ async fn give_back_later<B: Backend>(
 ) {
     let ttl = request.ttl();
     let (end, mut backoff) = (Instant::now() + ttl.get(), Backoff::default());
-    while wait_for_retry(&mut backoff, ttl, end).await {
-        if give_back(&shared, &request).await {
+    loop {
+        let is_last = !wait_for_retry(&mut backoff, ttl, end).await;
+        if give_back(&shared, &request).await || is_last {
             break;
         }
     }

@@ -80,7 +80,7 @@ pub(super) fn pauses(ttl: Ttl) -> Pauses {
     Pauses { first: ttl.get() / 30, max: (ttl.get() / 6).min(PAUSE_MAX) }
 }
 
-/// Sleeps until a release may be retried. False: `end` has come, and the lease ends by itself.
+/// Sleeps until a release may be retried. False: `end` has come.
 pub(super) async fn wait_for_retry(backoff: &mut Backoff, ttl: Ttl, end: Instant) -> bool {
     clock::sleep(backoff.next(pauses(ttl)).min(end.remaining())).await;
     Instant::now() < end

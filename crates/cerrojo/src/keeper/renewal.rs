@@ -67,7 +67,7 @@ pub(super) fn keep<B: Backend>(
         record.unschedule(&mut kept);
         match end {
             End::Asked(end_request) => {
-                Box::pin(end_in_keeper(record, kept, end_request, cleanup)).await
+                Box::pin(end_in_keeper(record, kept, end_request, cleanup)).await;
             }
             End::Lost(cause) => {
                 cleanup.disarm();

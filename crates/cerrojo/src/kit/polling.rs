@@ -64,7 +64,7 @@ where
 async fn pause_before_next(request: &Request, pause: Duration, holder: Option<&HolderInfo>) {
     let ends_in = holder.and_then(|holder| holder.ends_in).unwrap_or(Duration::MAX);
     let due = Instant::now() + rng::jitter(pause).min(ends_in.max(Duration::from_millis(1)));
-    request.while_waiting(clock::sleep_until(due)).await;
+    request.while_queued(clock::sleep_until(due)).await;
 }
 
 #[cfg(test)]

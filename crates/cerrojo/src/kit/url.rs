@@ -18,7 +18,7 @@ pub(crate) struct Url<'a> {
     pub(crate) hosts: &'a str,
     /// Without the slash before it.
     pub(crate) path: &'a str,
-    pub(crate) options: Options,
+    pub(crate) options: UrlOptions,
 }
 
 /// Refuses invisible characters: two URLs that look the same must name the same store.
@@ -53,7 +53,7 @@ impl<'a> Url<'a> {
         if secrets.may_be_cut && !hosts.is_empty() && !hosts.split(',').all(is_host) {
             return Err(CUT.to_owned());
         }
-        let options = Options::of(query, secrets)?;
+        let options = UrlOptions::of(query, secrets)?;
         let prefix = options.given.get("prefix").is_some_and(|prefix| is_for_a_shell(prefix));
         if prefix || is_for_a_shell(path) {
             return Err(
@@ -129,12 +129,12 @@ pub(crate) struct Tls {
 
 /// The query of a URL. Each option is taken once; an option that is left over is an error.
 #[derive(Default)]
-pub(crate) struct Options {
+pub(crate) struct UrlOptions {
     given: BTreeMap<String, String>,
     secrets: Secrets,
 }
 
-impl Options {
+impl UrlOptions {
     fn of(query: &str, secrets: Secrets) -> Parsed<Self> {
         let mut options = Self { secrets, ..Self::default() };
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! A forked child does not have the thread. Its calls fail with [`Invalid`](crate::ErrorKind::Invalid), and it releases none of
-//! its parent's locks: connect again in the child.
+//! its parent's locks: connect again in the child. ZooKeeper's driver does not survive a fork, so there fork first and connect then.
 
 mod guard;
 mod locker;

@@ -212,3 +212,20 @@ pub(super) async fn run_until_lost<F: Future>(signal: &LostSignal, work: F) -> R
 pub(super) fn check_not_lost(signal: &LostSignal) -> Result<()> {
     if signal.state() == LeaseState::Lost { Err(lost_error(signal.name())) } else { Ok(()) }
 }
+
+/// Lets fences take a reference to any type that dereferences to a [`FencedGuard`].
+macro_rules! from_borrowed_guard {
+    ($guard:ty: $($proof:ty),*) => {$(
+        impl From<&$guard> for $proof {
+            fn from(guard: &$guard) -> Self {
+                Self::from(guard as &$crate::FencedGuard)
+            }
+        }
+    )*};
+}
+
+#[cfg(feature = "blocking")]
+pub(super) use from_borrowed_guard;
+
+// Inside of `with`, `guard` is a reference already.
+from_borrowed_guard!(&FencedGuard: Claim, PresentedGrant, PresentedToken);

@@ -315,11 +315,11 @@ impl<B: Backend> Locker<B> {
         })
     }
 
-    fn count_pending(&self) -> Result<Pending<'_>> {
+    fn count_pending(&self) -> Result<PendingAcquisition<'_>> {
         let (count, max) = (&self.inner.pending, self.inner.waiters_max);
         let one_more = |count| (count < max).then(|| count + 1);
         let counted = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
-        counted.map(|_| Pending(count)).map_err(|_| {
+        counted.map(|_| PendingAcquisition(count)).map_err(|_| {
             let message =
                 format!("as many acquisitions are under way as Options::waiters_max allows: {max}");
             Error::new(ErrorKind::Unavailable, message)
@@ -328,9 +328,9 @@ impl<B: Backend> Locker<B> {
 }
 
 /// Counts as a pending acquisition until it is dropped.
-struct Pending<'a>(&'a AtomicUsize);
+struct PendingAcquisition<'a>(&'a AtomicUsize);
 
-impl Drop for Pending<'_> {
+impl Drop for PendingAcquisition<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

@@ -77,7 +77,8 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
         request: &Request,
     ) -> impl Future<Output = Result<Acquired<Self::Lease>>> + Send;
 
-    /// Removes the lease and the waiter of `owner`: the clean-up after an acquire whose outcome is unknown.
+    /// Removes the lease and the waiter of `owner`: the clean-up after an acquire whose outcome is unknown. The default of
+    /// [`Backend::release`] calls it too, with an owner id from any process.
     ///
     /// # Errors
     ///

@@ -54,7 +54,8 @@ pub trait Lease: Debug + Send + 'static {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] when the store says that it is not; every other error is unknown.
+    /// [`ErrorKind::Lost`] when the store says that it is not, and [`ErrorKind::Corrupt`] when another store answers: both are a
+    /// final loss. Every other error is unknown.
     ///
     /// # Cancel safety
     ///
@@ -88,7 +89,7 @@ pub trait Lease: Debug + Send + 'static {
     }
 
     /// Makes the lease independent of this process: it lasts for one TTL from now, and no longer. Default: nothing, which is
-    /// right for a store without sessions.
+    /// right if a lease depends on neither a session nor a process.
     ///
     /// # Errors
     ///

@@ -1,6 +1,12 @@
 //! A request for a lock, as a backend receives it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use crate::{Identity, LockName, OwnerId, Ttl, clock::Deadline, runtime::flag::Flag};
 
@@ -81,12 +87,19 @@ pub struct Request {
     wait: Wait,
     identity: Arc<Identity>,
     bound_to: BoundTo,
-    withdrawn: Arc<Flag>,
+    signals: Arc<Signals>,
+}
+
+/// Shared by all clones of a request.
+#[derive(Debug, Default)]
+struct Signals {
+    cancelled: Flag,
+    was_queued: AtomicBool,
 }
 
 /// Cancels a [`Request`].
 #[derive(Clone, Debug)]
-pub struct CancelHandle(Arc<Flag>);
+pub struct CancelHandle(Arc<Signals>);
 
 impl Request {
     /// One attempt at `name`, by an owner that is new.
@@ -104,7 +117,7 @@ impl Request {
             wait: Wait::No,
             identity,
             bound_to: BoundTo::default(),
-            withdrawn: Arc::default(),
+            signals: Arc::default(),
         }
     }
 
@@ -185,13 +198,13 @@ impl Request {
     ///
     /// May be dropped at any time.
     pub async fn cancelled(&self) {
-        self.withdrawn.wait().await;
+        self.signals.cancelled.wait().await;
     }
 
     /// Whether the request is cancelled.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
-        self.withdrawn.is_set()
+        self.signals.cancelled.is_set()
     }
 
     /// Whether the caller still waits: the wait is not over, and the request is not cancelled.
@@ -216,16 +229,32 @@ impl Request {
         }
     }
 
+    /// [`Request::while_waiting`] after the store has answered "not yet". That answer ends an outage: a later error gets the whole
+    /// [`outage_patience`](crate::Options::outage_patience) again.
+    ///
+    /// # Cancel safety
+    ///
+    /// As cancel safe as `work`.
+    pub fn while_queued<F: Future>(&self, work: F) -> impl Future<Output = Option<F::Output>> {
+        self.signals.was_queued.store(true, Ordering::Relaxed);
+        self.while_waiting(work)
+    }
+
+    /// Whether the request was queued since this was last asked.
+    pub(crate) fn take_was_queued(&self) -> bool {
+        self.signals.was_queued.swap(false, Ordering::Relaxed)
+    }
+
     /// A handle that cancels this request.
     #[must_use]
     pub fn cancel_handle(&self) -> CancelHandle {
-        CancelHandle(Arc::clone(&self.withdrawn))
+        CancelHandle(Arc::clone(&self.signals))
     }
 }
 
 impl CancelHandle {
     /// Cancels the request.
     pub fn cancel(&self) {
-        self.0.set();
+        self.0.cancelled.set();
     }
 }

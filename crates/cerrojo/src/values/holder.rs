@@ -63,7 +63,7 @@ impl HolderInfo {
 #[non_exhaustive]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WaiterInfo {
-    /// A short text that tells waiters apart. Except on Redlock, it is the [`HolderInfo::owner`] of the coming grant.
+    /// A short text that tells waiters apart: the [`HolderInfo::owner`] of the coming grant.
     pub id: String,
     /// The waiter's host, process and label, as far as the store keeps them.
     pub identity: Identity,

@@ -75,6 +75,6 @@ fn closing_ends_a_wait_on_another_thread() -> Result<()> {
 #[tokio::test]
 async fn inside_of_a_runtime_nothing_panics() {
     let guard = locks().acquire("inside").unwrap();
-    assert_eq!(guard.run(async {}).unwrap_err().kind(), ErrorKind::Invalid);
+    assert_eq!(guard.run(async { guard.token() }).unwrap(), guard.token());
     assert_eq!(blocking::connect("nothing:").unwrap_err().kind(), ErrorKind::Invalid);
 }

@@ -8,7 +8,7 @@ use cerrojo::{
 async fn every_fence_takes_a_guard_and_refuses_an_older_grant()
 -> Result<(), Box<dyn std::error::Error>> {
     let (folder, locks) = (tempfile::tempdir()?, FencedLocker::new(Memory::new()));
-    let old = locks.with("job", async |guard| PresentedGrant::from(guard)).await?;
+    let old = locks.with("job", async |guard| PresentedGrant::from(&guard)).await?;
     let guard = locks.acquire("job").await?;
 
     let file = FencedFile::at(folder.path().join("file"));

@@ -39,12 +39,12 @@ pub(super) struct Batches {
 
 #[derive(Default)]
 struct Queue {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<Backlog>,
     unread: Unread,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct Backlog {
     items: VecDeque<Item>,
     senders: usize,
     /// Whether the last batch had to leave out requests for its queues.
@@ -105,7 +105,7 @@ impl Queue {
     }
 }
 
-impl Waiting {
+impl Backlog {
     /// The oldest requests that are still wanted.
     fn next(&mut self) -> Vec<Item> {
         let (mut batch, mut later) = (Vec::new(), VecDeque::new());

@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use super::keys::KeySpace;
 use crate::kit::{
     sessions::Sharing,
-    url::{self, Options, Parsed, Tls, Url, decoded},
+    url::{self, Parsed, Tls, Url, UrlOptions, decoded},
 };
 
 /// The port of a member that names none.
@@ -84,7 +84,7 @@ fn address(text: &str) -> Parsed<Address> {
 }
 
 /// A path gets a final slash; the option is used as given.
-fn prefix(path: &str, options: &mut Options) -> Parsed<String> {
+fn prefix(path: &str, options: &mut UrlOptions) -> Parsed<String> {
     match (path.trim_end_matches('/'), options.take("prefix")) {
         ("", None) => Ok(PREFIX.to_owned()),
         ("", Some(prefix)) => Ok(prefix),

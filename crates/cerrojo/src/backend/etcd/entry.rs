@@ -92,10 +92,10 @@ impl Entry {
 
 /// Caches the content of new entries, which is usually the same within a process.
 #[derive(Default)]
-pub(super) struct Notes(Mutex<Option<Written>>);
+pub(super) struct Notes(Mutex<Option<EncodedIdentity>>);
 
 /// An identity and its encoding.
-type Written = (Arc<Identity>, Arc<[u8]>);
+type EncodedIdentity = (Arc<Identity>, Arc<[u8]>);
 
 impl Notes {
     pub(super) fn of(&self, identity: &Arc<Identity>) -> Arc<[u8]> {

@@ -22,7 +22,7 @@ const SLACK: i64 = 8;
 
 /// The content of the store's own key.
 #[derive(Debug, Serialize, Deserialize)]
-struct Record {
+struct StoreRecord {
     store: String,
     cluster: String,
     ahead: i64,
@@ -31,7 +31,7 @@ struct Record {
 /// The store's state, as one member reports it.
 #[derive(Debug)]
 pub(super) struct StoreState {
-    record: Option<Record>,
+    record: Option<StoreRecord>,
     /// When it was last written; 0: never.
     changed: i64,
     cluster: String,
@@ -72,7 +72,7 @@ impl StoreState {
     /// The transaction that gives the store a new id. `later` is a revision that was read after the index, so that
     /// the lead is not overestimated.
     pub(super) fn new_id(self, space: &KeySpace, later: i64) -> TxnRequest {
-        let record = Record {
+        let record = StoreRecord {
             store: StoreId::random().to_string(),
             cluster: self.cluster,
             ahead: self.index.map_or(i64::MIN, |index| index - later),
@@ -97,7 +97,7 @@ pub(super) async fn delete_id(
     space: &KeySpace,
     (state, known): (&StoreState, StoreId),
 ) -> Result<(), EtcdError> {
-    let names_known = |record: &Record| record.store == known.to_string();
+    let names_known = |record: &StoreRecord| record.store == known.to_string();
     if state.record.as_ref().is_some_and(names_known) {
         let key = space.store();
         let same = TxnRequest::when([Compare::changed(&key, state.changed)]);
@@ -121,7 +121,7 @@ mod tests {
 
     fn state(cluster: &str, index: i64, revision: i64) -> StoreState {
         let store = "0123456789abcdef0123456789abcdef".to_owned();
-        let record = Some(Record { store, cluster: "c".to_owned(), ahead: 3 });
+        let record = Some(StoreRecord { store, cluster: "c".to_owned(), ahead: 3 });
         StoreState { record, changed: 1, cluster: cluster.to_owned(), revision, index: Some(index) }
     }
 

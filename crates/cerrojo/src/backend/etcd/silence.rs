@@ -26,13 +26,13 @@ impl Default for Silence {
 
 impl Silence {
     /// Counts a call until the guard is dropped.
-    pub(super) fn begins(&self) -> Waiting<'_> {
+    pub(super) fn begins(&self) -> PendingCall<'_> {
         let mut unanswered = self.0.lock();
         if unanswered.calls == 0 {
             unanswered.since = Instant::now();
         }
         unanswered.calls += 1;
-        Waiting(self)
+        PendingCall(self)
     }
 
     pub(super) fn length(&self) -> Duration {
@@ -45,16 +45,16 @@ impl Silence {
 }
 
 /// A call that waits for its answer.
-pub(super) struct Waiting<'a>(&'a Silence);
+pub(super) struct PendingCall<'a>(&'a Silence);
 
-impl Waiting<'_> {
+impl PendingCall<'_> {
     pub(super) fn answered(self) {
         let mut unanswered = self.0.0.lock();
         (unanswered.since, unanswered.before) = (Instant::now(), Duration::ZERO);
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         let mut unanswered = self.0.0.lock();
         unanswered.calls -= 1;

@@ -10,7 +10,7 @@ use super::{
     listener::{Waiter, Waiters},
     machine::Machine,
     sockets::Sockets,
-    tables::{Acquire, Conflict, Ended, Granted, Tables, nanos},
+    tables::{AcquireStep, Conflict, Ended, Granted, Tables, nanos},
     worker::Worker,
 };
 use crate::{
@@ -45,7 +45,7 @@ impl Local {
         self.inner.store_id
     }
 
-    async fn attempt(&self, ask: &Acquire, ttl: Ttl) -> Result<Result<LocalLease, Conflict>> {
+    async fn attempt(&self, ask: &AcquireStep, ttl: Ttl) -> Result<Result<LocalLease, Conflict>> {
         let sent = Sent::now();
         let answer = match self.ask_once(ask).await {
             // The first grant after a while: the mark has been moved up since.
@@ -57,7 +57,7 @@ impl Local {
         Ok(granted.map(|granted| self.lease(terms(), granted, sent)))
     }
 
-    async fn ask_once(&self, ask: &Acquire) -> Result<Result<Granted, Conflict>, LocalError> {
+    async fn ask_once(&self, ask: &AcquireStep) -> Result<Result<Granted, Conflict>, LocalError> {
         let ask = ask.clone();
         self.inner.worker.call(move |tables| tables.acquire(&ask)).await
     }
@@ -88,7 +88,7 @@ impl Local {
     async fn wait_in_queue(
         &self,
         request: &Request,
-        mut ask: Acquire,
+        mut ask: AcquireStep,
     ) -> Result<Acquired<LocalLease>> {
         let entry = QueueEntry::enter(&self.inner, request)?;
         ask.queued = Some(self.inner.waiters.this_peer());
@@ -138,7 +138,7 @@ impl QueueEntry {
                 () = clock::sleep(ends_in) => {}
             }
         };
-        request.while_waiting(chance).await.is_some()
+        request.while_queued(chance).await.is_some()
     }
 }
 
@@ -193,7 +193,7 @@ impl Backend for Local {
             move |tables: &mut Tables| tables.resume(&asked, owner, nanos(ttl), proof.as_deref());
         match self.existing_lease(name, owner, ttl, step).await {
             Err(error) if error.kind() != ErrorKind::Lost => {
-                tell!(debug, lock = %name, %error, "taken up, and perhaps not bound to this process");
+                tell!(debug, lock = %name, %error, "resumed, and perhaps not bound to this process");
                 Ok(lease)
             }
             existing_lease => existing_lease,

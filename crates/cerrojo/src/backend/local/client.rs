@@ -8,7 +8,7 @@ use super::{
     listener::Waiters,
     machine::Machine,
     process::Proof,
-    tables::{Acquire, Ended, Tables, nanos, write_identity, write_proof},
+    tables::{AcquireStep, Ended, Tables, nanos, write_identity, write_proof},
     worker::Worker,
 };
 use crate::{
@@ -86,8 +86,8 @@ impl LocalClient {
         self.waiters.this_peer().proof
     }
 
-    pub(super) fn ask(&self, request: &Request) -> Acquire {
-        Acquire {
+    pub(super) fn ask(&self, request: &Request) -> AcquireStep {
+        AcquireStep {
             name: request.name().clone(),
             owner: request.owner(),
             ttl_ns: nanos(request.ttl()),

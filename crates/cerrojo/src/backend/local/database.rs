@@ -34,9 +34,9 @@ pub(super) struct Database {
 }
 
 /// Our turn to write, until dropped. The kernel takes it back when the process ends in any way.
-struct Turn(Arc<File>);
+struct WriteLock(Arc<File>);
 
-impl Turn {
+impl WriteLock {
     fn take(file: &Arc<File>, folder: &Folder) -> Outcome<Self> {
         let failed = LocalError::io("lock the turn of", folder.path());
         file.lock().map_err(failed)?;
@@ -44,7 +44,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for WriteLock {
     fn drop(&mut self) {
         if let Err(error) = self.0.unlock() {
             tell!(warn, %error, "the turn was not given on");
@@ -57,7 +57,7 @@ impl Database {
         let turn = Arc::new(folder.open_turn()?);
         let waker = Waker::new(sockets)?;
         let early = pre_open(&folder);
-        let taken = Turn::take(&turn, &folder)?;
+        let taken = WriteLock::take(&turn, &folder)?;
         let made = folder.make_database()?;
         let opened = still_there(early, &folder)
             .map_or_else(|| connection(&folder), Ok)
@@ -125,8 +125,8 @@ impl Database {
         (completions, committed)
     }
 
-    fn take_turn(&self) -> Outcome<Turn> {
-        let turn = Turn::take(&self.turn, &self.folder)?;
+    fn take_turn(&self) -> Outcome<WriteLock> {
+        let turn = WriteLock::take(&self.turn, &self.folder)?;
         match self.folder.files() {
             Ok(found) if found == self.files => Ok(turn),
             _ => Err(LocalError::Replaced),

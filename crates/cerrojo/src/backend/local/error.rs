@@ -68,7 +68,7 @@ pub(super) enum LocalError {
     #[error("the database refused")]
     Sql(#[from] rusqlite::Error),
     #[error("a record cannot be read: {0}")]
-    Record(String),
+    LeaseRow(String),
     #[error("another request of the same transaction failed, and everything was rolled back")]
     RolledBack,
     #[error(transparent)]
@@ -116,7 +116,7 @@ impl LocalError {
             Self::Io { error, .. } if error.kind() == io::ErrorKind::PermissionDenied => {
                 ErrorKind::Invalid
             }
-            Self::Damaged(_) | Self::Record(_) | Self::Replaced => ErrorKind::Corrupt,
+            Self::Damaged(_) | Self::LeaseRow(_) | Self::Replaced => ErrorKind::Corrupt,
             Self::Io { .. } | Self::NoTokens | Self::Overloaded | Self::RolledBack => {
                 ErrorKind::Unavailable
             }

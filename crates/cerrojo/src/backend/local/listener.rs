@@ -20,7 +20,7 @@ use super::{
     machine::Machine,
     process::{Liveness, Process, Proof},
     sockets::{OWNERS_MAX, PeerId, Sockets},
-    tables::{Peer, Tables, Waiting, write_proof},
+    tables::{Peer, Tables, WaiterState, write_proof},
     worker::Worker,
 };
 use crate::{OwnerId, kit::mutex::Mutex, spi::BoundTo};
@@ -253,8 +253,8 @@ impl Listener {
 
 impl Waiters {
     /// Wakes the waiters whose lock is free, and those that the tables have lost, which then queue again.
-    fn apply_tick(&self, looked: &[Waiting], machine: &Machine) {
-        let known: HashMap<OwnerId, &Waiting> =
+    fn apply_tick(&self, looked: &[WaiterState], machine: &Machine) {
+        let known: HashMap<OwnerId, &WaiterState> =
             looked.iter().map(|waiting| (waiting.owner, waiting)).collect();
         for (owner, woken) in &self.state.lock().waiting {
             if known.get(owner).is_none_or(|waiting| waiting.may_enter) {

@@ -23,7 +23,7 @@ const CALLS_MAX: usize = 64;
 const RENEWALS_MAX: usize = 256;
 
 /// A job and its priority.
-pub(super) enum Request {
+pub(super) enum QueuedJob {
     Call(Job),
     Renewal(Job),
 }
@@ -31,14 +31,14 @@ pub(super) enum Request {
 /// The sending side of the queue.
 #[derive(Debug)]
 pub(super) struct QueueSender {
-    requests: Sender<Request>,
+    requests: Sender<QueuedJob>,
     /// Counted here, because a bounded channel initialises all its slots, which makes opening a store slow.
     waiting: Arc<AtomicUsize>,
 }
 
 /// The requests that are not served yet.
 pub(super) struct Queue {
-    requests: Receiver<Request>,
+    requests: Receiver<QueuedJob>,
     waiting: Arc<AtomicUsize>,
     calls: VecDeque<Job>,
     renewals: VecDeque<Job>,
@@ -60,7 +60,7 @@ pub(super) fn queue() -> (QueueSender, Queue) {
 }
 
 impl QueueSender {
-    pub(super) fn enter(&self, request: Request) -> Result<(), LocalError> {
+    pub(super) fn enter(&self, request: QueuedJob) -> Result<(), LocalError> {
         if self.waiting.fetch_add(1, Ordering::Relaxed) >= REQUESTS_MAX {
             self.waiting.fetch_sub(1, Ordering::Relaxed);
             return Err(LocalError::Overloaded);
@@ -90,10 +90,10 @@ impl Queue {
         Ok(())
     }
 
-    fn take(&mut self, request: Request) {
+    fn take(&mut self, request: QueuedJob) {
         match request {
-            Request::Call(job) => self.calls.push_back(job),
-            Request::Renewal(job) => self.renewals.push_back(job),
+            QueuedJob::Call(job) => self.calls.push_back(job),
+            QueuedJob::Renewal(job) => self.renewals.push_back(job),
         }
     }
 
@@ -129,8 +129,8 @@ mod tests {
     }
 
     fn enter(queue_sender: &QueueSender, calls: usize, renewals: usize) {
-        (0..renewals).for_each(|_| queue_sender.enter(Request::Renewal(job())).unwrap());
-        (0..calls).for_each(|_| queue_sender.enter(Request::Call(job())).unwrap());
+        (0..renewals).for_each(|_| queue_sender.enter(QueuedJob::Renewal(job())).unwrap());
+        (0..calls).for_each(|_| queue_sender.enter(QueuedJob::Call(job())).unwrap());
     }
 
     #[test]
@@ -151,10 +151,10 @@ mod tests {
     fn one_more_than_may_wait_is_refused_until_some_are_served() {
         let (queue_sender, mut queue) = queue();
         enter(&queue_sender, REQUESTS_MAX, 0);
-        assert!(matches!(queue_sender.enter(Request::Call(job())), Err(LocalError::Overloaded)));
+        assert!(matches!(queue_sender.enter(QueuedJob::Call(job())), Err(LocalError::Overloaded)));
         queue.poll();
         enter(&queue_sender, queue.batch().len(), 0);
-        assert!(matches!(queue_sender.enter(Request::Call(job())), Err(LocalError::Overloaded)));
+        assert!(matches!(queue_sender.enter(QueuedJob::Call(job())), Err(LocalError::Overloaded)));
     }
 
     #[test]

@@ -18,6 +18,6 @@ mod tokens;
 mod waiters;
 
 pub(super) use batch::Tables;
-pub(super) use leases::{Acquire, Ended, Granted};
+pub(super) use leases::{AcquireStep, Ended, Granted};
 pub(super) use record::{Conflict, nanos, write_identity, write_proof};
-pub(super) use waiters::{Peer, Waiting};
+pub(super) use waiters::{Peer, WaiterState};

@@ -16,7 +16,7 @@ use super::{
     error::{LocalError, Outcome},
     folder::Folder,
     machine::Machine,
-    queue::{self, BatchOutcome, Job, QueueSender, Request},
+    queue::{self, BatchOutcome, Job, QueueSender, QueuedJob},
     sockets::Sockets,
     spin::Spin,
     tables::Tables,
@@ -167,7 +167,7 @@ impl Worker {
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
-        self.ask(Request::Call, |tables| tables.step(step)).await
+        self.ask(QueuedJob::Call, |tables| tables.step(step)).await
     }
 
     /// The same for a renewal. It needs no savepoint: each of its changes is valid alone.
@@ -175,12 +175,12 @@ impl Worker {
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
-        self.ask(Request::Renewal, step).await
+        self.ask(QueuedJob::Renewal, step).await
     }
 
     async fn ask<T: Send + 'static>(
         &self,
-        request: fn(Job) -> Request,
+        request: fn(Job) -> QueuedJob,
         step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
     ) -> Outcome<T> {
         let progress = Arc::new(Progress::new());
@@ -192,7 +192,7 @@ impl Worker {
         });
         let request = request(job(Arc::clone(&progress), step, reply));
         // A keeper that spun for each renewal would send them one by one.
-        let spins = alone && matches!(request, Request::Call(_));
+        let spins = alone && matches!(request, QueuedJob::Call(_));
         self.channel.enqueue(request)?;
         if spins && let Some(answer) = self.channel.spin.find(|| answer.try_recv().ok()) {
             return answer;
@@ -229,12 +229,12 @@ impl Channel {
         &self,
         step: impl FnOnce(&mut Tables) -> Outcome<F> + Send + 'static,
     ) {
-        if let Err(error) = self.enqueue(Request::Call(job_without_reply(step))) {
+        if let Err(error) = self.enqueue(QueuedJob::Call(job_without_reply(step))) {
             tell!(warn, %error, "a request of the local store was dropped");
         }
     }
 
-    fn enqueue(&self, request: Request) -> Outcome<()> {
+    fn enqueue(&self, request: QueuedJob) -> Outcome<()> {
         if self.parent.is_forked() {
             return Err(LocalError::Forked);
         }

@@ -101,7 +101,7 @@ impl Postgres {
                 true => Duration::ZERO,
                 false => listener.ask_again_in(held.ask_again_in()),
             });
-            match request.while_waiting(waiter.due()).await {
+            match request.while_queued(waiter.due()).await {
                 Some(Some(hand_over)) => match self.handed_over(request, hand_over, asked)? {
                     Some(lease) => return Ok(Acquired::Granted(lease)),
                     None => waiter.reset(),

@@ -43,12 +43,12 @@ const NOTIFY: &str =
 /// Owns the listening task, which ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Listener {
-    shared: Arc<Shared>,
+    shared: Arc<ListenerState>,
     _ends: DropGuard,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct ListenerState {
     config: Config,
     channel: String,
     waiters: Arc<Waiters>,
@@ -63,7 +63,7 @@ impl Listener {
     /// Does no I/O.
     pub(super) fn new(config: &Config, waiters: Arc<Waiters>, workers: &Arc<Workers>) -> Self {
         let ended = CancellationToken::new();
-        let shared = Shared {
+        let shared = ListenerState {
             config: config.clone(),
             channel: format!("cerrojo_{}", OwnerId::random().to_hex()),
             waiters,
@@ -107,7 +107,7 @@ impl Listener {
     }
 }
 
-impl Shared {
+impl ListenerState {
     /// On a change all waiters ask again: they may have missed notifications, and must update their channel.
     fn set_listening(&self, is_listening: bool) {
         if self.is_listening.swap(is_listening, Ordering::Relaxed) != is_listening {
@@ -122,7 +122,7 @@ impl Shared {
     }
 }
 
-async fn listen(shared: Arc<Shared>, _running: OnDrop<impl FnOnce()>) {
+async fn listen(shared: Arc<ListenerState>, _running: OnDrop<impl FnOnce()>) {
     let mut pause = RECONNECT.0;
     loop {
         let stopped = tokio::select! {
@@ -160,7 +160,7 @@ enum Stopped {
     NotConnected(PgError),
 }
 
-async fn listen_once(shared: &Arc<Shared>) -> Stopped {
+async fn listen_once(shared: &Arc<ListenerState>) -> Stopped {
     let received = Arc::new(Notify::new());
     let mut connection = match Connection::dial(&shared.config.for_listening(), OTHERS_LIMIT).await
     {
@@ -194,14 +194,14 @@ async fn listen_once(shared: &Arc<Shared>) -> Stopped {
 }
 
 /// A pooler lends the listening connection to other clients. Our next statement most likely gets it again.
-async fn unlisten(shared: &Shared, connection: &mut Connection) {
+async fn unlisten(shared: &ListenerState, connection: &mut Connection) {
     let end = Instant::now() + shared.config.call_limit;
     drop(connection.run(end, &format!("UNLISTEN \"{}\"", shared.channel)).await);
 }
 
 /// Sends the test notification on a worker's connection, and waits for it.
 async fn self_test(
-    shared: &Shared,
+    shared: &ListenerState,
     connection: &mut Connection,
     received: &Notify,
 ) -> Result<(), PgError> {
@@ -221,7 +221,7 @@ async fn self_test(
     }
 }
 
-fn handler(shared: &Arc<Shared>, received: &Arc<Notify>) -> MessageHandler {
+fn handler(shared: &Arc<ListenerState>, received: &Arc<Notify>) -> MessageHandler {
     let (waiters, received) = (Arc::clone(&shared.waiters), Arc::clone(received));
     Box::new(move |message| {
         if let AsyncMessage::Notification(notification) = message {
@@ -244,12 +244,12 @@ mod tests {
         let waiters = Arc::new(Waiters::default());
         let workers = Arc::new(Workers::new(config.clone()));
         let listener = Listener::new(&config, Arc::clone(&waiters), &workers);
-        let mut placeholders = Vec::new();
+        let mut registered = Vec::new();
         for (waiting, at_most_ms) in
             [(1, 100), (100, 100), (500, 500), (1_000, 1_000), (3_000, 1_000)]
         {
-            placeholders.extend(
-                (placeholders.len()..waiting).map(|n| waiters.register(n.to_be_bytes().to_vec())),
+            registered.extend(
+                (registered.len()..waiting).map(|n| waiters.register(n.to_be_bytes().to_vec())),
             );
             let poll = listener.ask_again_in(Duration::from_secs(10));
             let at_most = Duration::from_millis(at_most_ms);

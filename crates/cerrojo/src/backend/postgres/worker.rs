@@ -51,12 +51,12 @@ const ROW_WAIT: Duration = Duration::from_millis(50);
 /// Owns the worker tasks, which end when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Workers {
-    shared: Arc<Shared>,
+    shared: Arc<WorkerState>,
     _ends: DropGuard,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct WorkerState {
     config: Config,
     queue: Arc<Queue>,
     store: OnceLock<StoreId>,
@@ -77,7 +77,7 @@ struct Shared {
     ended: CancellationToken,
 }
 
-impl Shared {
+impl WorkerState {
     async fn dial(&self) -> Result<(Connection, StoreInfo), PgError> {
         let is_first = self.store.get().is_none();
         let others = if is_first { OTHERS_LIMIT } else { OTHERS_LIMIT_AGAIN };
@@ -114,7 +114,7 @@ impl Workers {
     /// Does no I/O.
     pub(crate) fn new(config: Config) -> Self {
         let ended = CancellationToken::new();
-        let shared = Shared {
+        let shared = WorkerState {
             config,
             queue: Arc::default(),
             store: OnceLock::new(),
@@ -201,10 +201,10 @@ impl Workers {
 }
 
 /// Counts a worker as connected or connecting, until dropped.
-struct ConnectionCount(Arc<Shared>);
+struct ConnectionCount(Arc<WorkerState>);
 
 impl ConnectionCount {
-    fn new(shared: &Arc<Shared>) -> Self {
+    fn new(shared: &Arc<WorkerState>) -> Self {
         shared.connections.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(shared))
     }
@@ -217,7 +217,7 @@ impl Drop for ConnectionCount {
 }
 
 struct Connected {
-    shared: Arc<Shared>,
+    shared: Arc<WorkerState>,
     _counted: ConnectionCount,
     connection: Connection,
     info: StoreInfo,
@@ -226,7 +226,7 @@ struct Connected {
 }
 
 struct Worker {
-    shared: Arc<Shared>,
+    shared: Arc<WorkerState>,
     connected: Option<Connected>,
     closing: Closing,
     store_changed: watch::Receiver<()>,
@@ -236,7 +236,7 @@ struct Worker {
 }
 
 impl Worker {
-    fn new(shared: &Arc<Shared>, number: usize) -> Self {
+    fn new(shared: &Arc<WorkerState>, number: usize) -> Self {
         let sweep = (number == 0).then(Sweep::default);
         let store_changed = shared.store_changed.subscribe();
         let (closing, backoff) = (Closing::default(), Backoff::default());

@@ -14,7 +14,7 @@ use crate::{WaiterInfo, kit::note};
 #[derive(Debug)]
 pub(crate) enum Answer {
     Granted(Stamp),
-    Refused(Refusal),
+    Refused(Denial),
 }
 
 /// Identifies the state of a lease. In ms by the server's clock; 0 if unknown.
@@ -39,7 +39,7 @@ impl Stamp {
 }
 
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct Denial {
     /// When the waiter asks again, unless a notification comes first.
     pub(crate) ask_again_in: Duration,
     /// `None`: the lock is free, but others are first.
@@ -76,7 +76,7 @@ pub(crate) fn of_acquire(answer: Value) -> Result<Answer, RedisError> {
         return Err(wrong(&[]));
     };
     let seen = bytes(held)?.map(|value| LockState { pttl, value, at: positive(at) });
-    Ok(Answer::Refused(Refusal { ask_again_in: Duration::from_millis(positive(again)), seen }))
+    Ok(Answer::Refused(Denial { ask_again_in: Duration::from_millis(positive(again)), seen }))
 }
 
 /// The answer of `release.lua`.

@@ -41,7 +41,7 @@ impl Redis {
         keys: &Keys,
         request: &Request,
         waits: bool,
-    ) -> Result<Result<RedisLease, answer::Refusal>> {
+    ) -> Result<Result<RedisLease, answer::Denial>> {
         let asked = Instant::now();
         Ok(match self.inner.ask(keys, request, (asked, waits)).await? {
             Answer::Refused(refusal) => Err(refusal),
@@ -61,13 +61,13 @@ impl Redis {
         &self,
         keys: &Keys,
         request: &Request,
-        mut refusal: answer::Refusal,
+        mut refusal: answer::Denial,
     ) -> Result<Acquired<RedisLease>> {
         let mut waiter =
             self.inner.waiters.register(self.inner.config.format.owner(request.owner()));
         loop {
             waiter.ask_again_in(refusal.ask_again_in);
-            match request.while_waiting(waiter.due()).await {
+            match request.while_queued(waiter.due()).await {
                 // With `replicas`, the waiter asks again so that they acknowledge the grant.
                 Some(Some(hand_over)) if self.inner.replicas.is_none() => {
                     let lease = self.lease(hand_over.terms(request), stamp_of(hand_over));
@@ -88,7 +88,7 @@ impl Redis {
         &self,
         keys: &Keys,
         request: &Request,
-        refusal: &answer::Refusal,
+        refusal: &answer::Denial,
     ) -> Acquired<RedisLease> {
         if request.is_cancelled() {
             self.leave(keys, request).await;
@@ -107,7 +107,7 @@ impl Redis {
         }
     }
 
-    fn refused(&self, request: &Request, refusal: &answer::Refusal) -> Acquired<RedisLease> {
+    fn refused(&self, request: &Request, refusal: &answer::Denial) -> Acquired<RedisLease> {
         let seen = refusal.seen.as_ref();
         let format = self.inner.config.format;
         let holder = seen.and_then(|seen| format::holder(format, request.name(), seen));

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use super::Format;
-use crate::kit::url::{Options, Parsed, Tls, Url, address, choose, decoded};
+use crate::kit::url::{Parsed, Tls, Url, UrlOptions, address, choose, decoded};
 
 /// The port of a Redis server that names none.
 const PORT: u16 = 6379;
@@ -70,7 +70,7 @@ impl std::fmt::Debug for Login {
 
 /// How a scheme reaches its servers.
 #[derive(Clone, Copy)]
-enum Topology {
+enum SchemeKind {
     One,
     Socket,
     Sentinels,
@@ -78,14 +78,14 @@ enum Topology {
 }
 
 /// Every scheme, with whether it is encrypted.
-const SCHEMES: [(&str, (Topology, bool)); 7] = [
-    ("redis", (Topology::One, false)),
-    ("rediss", (Topology::One, true)),
-    ("redis+unix", (Topology::Socket, false)),
-    ("redis+sentinel", (Topology::Sentinels, false)),
-    ("rediss+sentinel", (Topology::Sentinels, true)),
-    ("redis+cluster", (Topology::Cluster, false)),
-    ("rediss+cluster", (Topology::Cluster, true)),
+const SCHEMES: [(&str, (SchemeKind, bool)); 7] = [
+    ("redis", (SchemeKind::One, false)),
+    ("rediss", (SchemeKind::One, true)),
+    ("redis+unix", (SchemeKind::Socket, false)),
+    ("redis+sentinel", (SchemeKind::Sentinels, false)),
+    ("rediss+sentinel", (SchemeKind::Sentinels, true)),
+    ("redis+cluster", (SchemeKind::Cluster, false)),
+    ("rediss+cluster", (SchemeKind::Cluster, true)),
 ];
 
 /// The URL itself is not repeated: it may hold a password.
@@ -94,12 +94,14 @@ pub(crate) fn parse(url: &str) -> Parsed<Config> {
     let (topology, encrypted) = choose("scheme", url.scheme, &SCHEMES)?;
     let (hosts, path, options) = (url.hosts, url.path, &mut url.options);
     let (servers, db) = match topology {
-        Topology::One => (Servers::One(one_address(hosts)?), database(path, options)?),
-        Topology::Socket => {
+        SchemeKind::One => (Servers::One(one_address(hosts)?), database(path, options)?),
+        SchemeKind::Socket => {
             (Servers::Socket(socket(hosts, path)?), options.number("db")?.unwrap_or(0))
         }
-        Topology::Sentinels => sentinels(hosts, path, options)?,
-        Topology::Cluster => (Servers::Cluster(addresses(hosts, PORT)?), database(path, options)?),
+        SchemeKind::Sentinels => sentinels(hosts, path, options)?,
+        SchemeKind::Cluster => {
+            (Servers::Cluster(addresses(hosts, PORT)?), database(path, options)?)
+        }
     };
     let config = Config {
         servers,
@@ -134,7 +136,7 @@ fn one_address(hosts: &str) -> Parsed<Address> {
     address(hosts, PORT)
 }
 
-fn database(path: &str, options: &Options) -> Parsed<i64> {
+fn database(path: &str, options: &UrlOptions) -> Parsed<i64> {
     let number = if path.is_empty() { Some(0) } else { path.parse().ok().filter(|db| *db >= 0) };
     number.ok_or_else(|| options.wrong_path(path, "is no database number"))
 }
@@ -146,7 +148,7 @@ fn socket(hosts: &str, path: &str) -> Parsed<PathBuf> {
     }
 }
 
-fn sentinels(hosts: &str, path: &str, options: &mut Options) -> Parsed<(Servers, i64)> {
+fn sentinels(hosts: &str, path: &str, options: &mut UrlOptions) -> Parsed<(Servers, i64)> {
     let (master, db) = path.split_once('/').unwrap_or((path, ""));
     if master.is_empty() {
         return Err("Sentinel needs the master's name: redis+sentinel://host:port/NAME".to_owned());
@@ -170,7 +172,7 @@ pub(super) fn checked_space(space: String) -> Parsed<String> {
     }
 }
 
-fn yes(options: &mut Options, name: &str) -> Parsed<bool> {
+fn yes(options: &mut UrlOptions, name: &str) -> Parsed<bool> {
     match options.take(name).as_deref() {
         None | Some("no") => Ok(false),
         Some("yes") => Ok(true),

@@ -33,10 +33,10 @@ use crate::kit::{certificates::Unreadable, url::Tls};
 /// One connection. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Connection {
-    shared: Arc<Shared>,
+    shared: Arc<ConnectionState>,
 }
 
-struct Shared {
+struct ConnectionState {
     to: Transport,
     ended: Arc<AtomicBool>,
 }
@@ -48,7 +48,7 @@ enum Transport {
 
 impl Connection {
     fn new(to: Transport, ended: Arc<AtomicBool>) -> Self {
-        Self { shared: Arc::new(Shared { to, ended }) }
+        Self { shared: Arc::new(ConnectionState { to, ended }) }
     }
 
     /// Whether the connection is known to be closed. A cluster's driver reconnects by itself, and ends only with its
@@ -147,8 +147,8 @@ impl Dial {
                 self.single(self.connector.connect(location, &self.settings, config()).await?)
             }
             Topology::Sentinels(sentinels) => {
-                let topology = (config, self.limit);
-                self.single(sentinels.connect(&self.connector, &self.settings, topology).await?)
+                let how = (config, self.limit);
+                self.single(sentinels.connect(&self.connector, &self.settings, how).await?)
             }
             Topology::Cluster(client, _) => {
                 // The loss of one node does not end the connection.

@@ -227,7 +227,7 @@ pub(crate) fn holder(format: Format, name: &LockName, seen: &LockState) -> Optio
 }
 
 /// Enough to tell owners apart, not enough to act as one.
-pub(super) fn shown(owner: &[u8]) -> String {
+pub(crate) fn shown(owner: &[u8]) -> String {
     if owner.iter().all(u8::is_ascii_graphic) {
         return owner.iter().take(8).map(|byte| char::from(*byte)).collect();
     }
@@ -295,12 +295,12 @@ mod tests {
         assert_eq!(keys("a/b").all()[1], "cerrojo:{a/b}:line");
         assert_eq!(keys("{x}").all()[0], "cerrojo:%{%7Bx%7D}");
         let hostile = ["{x}", "%7Bx%7D", "x}", "{", "}", "%", "%25", "x}:line", "x"];
-        for server in hostile {
-            let lock = keys(server).all()[0].to_owned();
+        for text in hostile {
+            let lock = keys(text).all()[0].to_owned();
             assert_eq!(lock.matches(['{', '}']).count(), 2, "{lock}");
-            assert_eq!(name_of(Format::Cerrojo, "cerrojo", &lock), Some(name(server)));
-            let same = hostile.iter().filter(|other| keys(other) == keys(server));
-            assert_eq!(same.count(), 1, "{server}");
+            assert_eq!(name_of(Format::Cerrojo, "cerrojo", &lock), Some(name(text)));
+            let same = hostile.iter().filter(|other| keys(other) == keys(text));
+            assert_eq!(same.count(), 1, "{text}");
         }
     }
 

@@ -7,7 +7,7 @@ use super::{
     client::{QueueAction, RedlockClient, Release},
     config::Settings,
     lease::RedlockLease,
-    round::Waiting,
+    round::{QueueEntry, next_owner},
     summary::{Status, Summary},
     version::{Version, VersionMatch},
 };
@@ -34,8 +34,9 @@ impl Redlock {
 
     /// Runs rounds until the lock is granted or the request ends.
     async fn rounds(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
-        let (inner, mut waiting) = (&self.inner, Waiting::of(request));
+        let inner = &self.inner;
         let mut owner = inner.owner_of_round(request);
+        let mut waiting = QueueEntry::of(request, owner, inner.format);
         loop {
             let failed = match inner.round(request, owner, waiting.id.as_deref()).await {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
@@ -48,7 +49,7 @@ impl Redlock {
                 let ((), by_now) = tokio::join!(leave, by_now);
                 return self.refused(request, failed.tally, by_now);
             }
-            owner = OwnerId::random();
+            owner = next_owner(owner);
         }
     }
 
@@ -56,7 +57,7 @@ impl Redlock {
     async fn is_due(
         &self,
         request: &Request,
-        waiting: &mut Waiting,
+        waiting: &mut QueueEntry,
         again_in: Option<Duration>,
     ) -> bool {
         let (Some(id), Some(again_in)) = (&waiting.id, again_in) else {
@@ -64,13 +65,13 @@ impl Redlock {
         };
         let waiter = waiting.waiter.get_or_insert_with(|| self.inner.waiters.register(id.clone()));
         waiter.ask_again_in(again_in);
-        let due = request.while_waiting(waiter.due()).await.is_some();
+        let due = request.while_queued(waiter.due()).await.is_some();
         waiter.reset();
         due
     }
 
     /// If this fails, the entries expire by themselves.
-    async fn leave(&self, request: &Request, owner: OwnerId, waiting: &Waiting, late: &Late) {
+    async fn leave(&self, request: &Request, owner: OwnerId, waiting: &QueueEntry, late: &Late) {
         let Some(id) = &waiting.id else {
             return;
         };
@@ -86,7 +87,7 @@ impl Redlock {
     async fn holder_by_now(
         &self,
         request: &Request,
-        waiting: &Waiting,
+        waiting: &QueueEntry,
     ) -> Option<Option<HolderInfo>> {
         if waiting.waiter.is_none() || request.is_cancelled() {
             return None;

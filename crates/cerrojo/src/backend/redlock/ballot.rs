@@ -32,11 +32,11 @@ impl Nodes {
 }
 
 /// Pending calls. Each answer comes with its node's number.
-pub(super) type Pending<T> = FuturesUnordered<Pin<Box<dyn Future<Output = (usize, T)> + Send>>>;
+pub(super) type NodeCalls<T> = FuturesUnordered<Pin<Box<dyn Future<Output = (usize, T)> + Send>>>;
 
 /// Reads answers until `is_decided` returns true. The other calls stay in `asked`.
 pub(super) async fn until_decided<T>(
-    asked: &mut Pending<T>,
+    asked: &mut NodeCalls<T>,
     mut is_decided: impl FnMut(usize, T) -> bool,
 ) {
     while let Some((number, answer)) = asked.next().await {
@@ -46,9 +46,9 @@ pub(super) async fn until_decided<T>(
     }
 }
 
-/// The same, then reads further answers for `patience`.
+/// The same, then reads further answers for `wait_max`.
 pub(super) async fn until_decided_and_longer<T>(
-    asked: &mut Pending<T>,
+    asked: &mut NodeCalls<T>,
     wait_max: Duration,
     mut is_decided: impl FnMut(usize, T) -> bool,
 ) {
@@ -63,7 +63,7 @@ pub(super) async fn until_decided_and_longer<T>(
 /// Finishes the remaining calls in a task, so that a dead connection is detected. The token is cancelled when all have
 /// ended. `None`: they have already.
 pub(super) fn finish_in_background<T: Send + 'static>(
-    mut asked: Pending<T>,
+    mut asked: NodeCalls<T>,
 ) -> Option<CancellationToken> {
     // Answers that are there need no task.
     while let Some(answer) = asked.next().now_or_never() {
@@ -87,7 +87,7 @@ pub(super) struct Late {
 }
 
 impl Late {
-    pub(super) fn of<T: Send + 'static>(voted: &[usize], asked: Pending<T>) -> Self {
+    pub(super) fn of<T: Send + 'static>(voted: &[usize], asked: NodeCalls<T>) -> Self {
         Self { voted: voted.into(), finished: finish_in_background(asked) }
     }
 
@@ -107,7 +107,7 @@ impl Late {
 
 /// The answers to a yes-or-no question.
 #[derive(Debug)]
-pub(super) struct Poll {
+pub(super) struct YesOrNo {
     nodes: Nodes,
     pub(super) yes: usize,
     /// The numbers of the nodes that said no.
@@ -115,7 +115,7 @@ pub(super) struct Poll {
     pub(super) failures: Vec<RedisError>,
 }
 
-impl Poll {
+impl YesOrNo {
     pub(super) fn new(nodes: Nodes) -> Self {
         Self { nodes, yes: 0, no: Vec::new(), failures: Vec::new() }
     }
@@ -297,7 +297,7 @@ mod tests {
     #[test]
     fn a_poll_is_over_when_the_majority_has_spoken() {
         let poll = |answers: &[Option<bool>]| {
-            let mut poll = Poll::new(Nodes(3));
+            let mut poll = YesOrNo::new(Nodes(3));
             let late = || RedisError::NoAnswer(Duration::ZERO);
             for (number, answer) in answers.iter().enumerate() {
                 poll.count(number, answer.ok_or_else(late));

@@ -7,7 +7,8 @@ use redis::Cmd;
 
 use super::{
     ballot::{
-        Late, Nodes, Pending, Poll, finish_in_background, until_decided, until_decided_and_longer,
+        Late, NodeCalls, Nodes, YesOrNo, finish_in_background, until_decided,
+        until_decided_and_longer,
     },
     config::Settings,
     node::{Node, NodeRelease, Renewal, VoteRequest},
@@ -159,7 +160,7 @@ impl RedlockClient {
     pub(super) fn ask_all<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         ask: impl Fn(Arc<Node>) -> F,
-    ) -> Pending<T> {
+    ) -> NodeCalls<T> {
         self.ask_some(0..self.nodes.len(), ask)
     }
 
@@ -167,7 +168,7 @@ impl RedlockClient {
         &self,
         numbers: impl IntoIterator<Item = usize>,
         ask: impl Fn(Arc<Node>) -> F,
-    ) -> Pending<T> {
+    ) -> NodeCalls<T> {
         let nodes =
             numbers.into_iter().filter_map(|number| Some((number, self.nodes.get(number)?)));
         let asked = nodes.map(|(number, node)| {
@@ -177,14 +178,14 @@ impl RedlockClient {
     }
 
     /// Collects answers until a majority agrees or all have answered.
-    async fn poll(&self, mut asked: Pending<Result<bool, RedisError>>) -> Poll {
-        let mut poll = Poll::new(self.count());
+    async fn poll(&self, mut asked: NodeCalls<Result<bool, RedisError>>) -> YesOrNo {
+        let mut poll = YesOrNo::new(self.count());
         until_decided(&mut asked, |number, answer| poll.count(number, answer)).await;
         finish_in_background(asked);
         poll
     }
 
-    fn answer(&self, what: &str, name: &LockName, poll: &Poll) -> Result<bool> {
+    fn answer(&self, what: &str, name: &LockName, poll: &YesOrNo) -> Result<bool> {
         poll.answer().ok_or_else(|| {
             let why = poll.failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             let message =
@@ -197,7 +198,7 @@ impl RedlockClient {
         &self,
         numbers: impl IntoIterator<Item = usize>,
         release: Release<'_>,
-    ) -> Pending<Result<bool, RedisError>> {
+    ) -> NodeCalls<Result<bool, RedisError>> {
         let Release { which, name, owner, ttl, then, late } = release;
         let (limit, call) =
             (self.limit(ttl), Arc::new((self.node_release(name, owner, then), which)));
@@ -254,7 +255,7 @@ impl RedlockClient {
             let call = Arc::clone(&call);
             async move { node.renew(limit, &call).await }
         });
-        let mut poll = Poll::new(self.count());
+        let mut poll = YesOrNo::new(self.count());
         // A node that has lost the lock may answer after the majority.
         let wait_max = limit.min(ttl.get() / 20);
         until_decided_and_longer(&mut asked, wait_max, |number, answer| poll.count(number, answer))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     Ttl,
     backend::redis::{config as single, config::Servers},
-    kit::url::{Options, Parsed, Parts, decoded},
+    kit::url::{Parsed, Parts, UrlOptions, decoded},
 };
 
 /// The nodes, or the error in their URLs, and the settings.
@@ -115,11 +115,11 @@ const OWN: [&str; 6] = [
 ];
 
 /// Our options, decoded, and the text of the others.
-fn split(query: &str) -> Parsed<(Options, String)> {
+fn split(query: &str) -> Parsed<(UrlOptions, String)> {
     let is_own = |pair: &&str| pair.split_once('=').is_some_and(|(name, _)| OWN.contains(&name));
     let (own, theirs): (Vec<_>, Vec<_>) =
         query.split('&').filter(|pair| !pair.is_empty()).partition(is_own);
-    let mut options = Options::default();
+    let mut options = UrlOptions::default();
     for (name, value) in own.iter().filter_map(|pair| pair.split_once('=')) {
         let value = decoded(value).map_err(|_| format!("the option `{name}` is not UTF-8"))?;
         options.insert(name, value)?;
@@ -127,7 +127,7 @@ fn split(query: &str) -> Parsed<(Options, String)> {
     Ok((options, theirs.join("&")))
 }
 
-fn settings(mut own: Options) -> Parsed<Settings> {
+fn settings(mut own: UrlOptions) -> Parsed<Settings> {
     let mut length = |name: &str| {
         let number = own.take(name).map(|text| text.parse().map(Duration::from_millis));
         number.transpose().map_err(|_| format!("`{name}` is a number of milliseconds"))

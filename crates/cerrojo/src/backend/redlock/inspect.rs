@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     Redlock,
-    ballot::{Pending, finish_in_background, until_decided, until_decided_and_longer},
+    ballot::{NodeCalls, finish_in_background, until_decided, until_decided_and_longer},
     client::RedlockClient,
 };
 use crate::{
@@ -83,7 +83,7 @@ impl RedlockClient {
     /// The answers of the nodes that have found something. Without a majority of answers, fails with this kind.
     async fn receive<T>(
         &self,
-        mut asked: Pending<Result<Option<T>, RedisError>>,
+        mut asked: NodeCalls<Result<Option<T>, RedisError>>,
         kind: ErrorKind,
     ) -> Result<Vec<T>> {
         let (mut seen, mut free, mut failures) = (Vec::new(), 0, Vec::new());
@@ -189,8 +189,11 @@ impl Inspect for Redlock {
             let call = call.clone();
             async move { node.read_queue(limit, &call).await.map(Some) }
         });
-        let queues = inner.receive(asked, ErrorKind::Unavailable).await?;
-        Ok(in_a_majority(queues, inner.count().quorum()))
+        let queues = inner.receive(asked, ErrorKind::Unavailable);
+        let (queues, holder) = tokio::try_join!(queues, self.holder(name))?;
+        let mut waiters = in_a_majority(queues, inner.count().quorum());
+        waiters.retain(|waiter| holder.as_ref().is_none_or(|holder| holder.owner != waiter.id));
+        Ok(waiters)
     }
 
     /// Reads first, so that a slow node does not break the next holder's lock.

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     WaiterInfo,
     backend::redis::{
-        answer::{self, Answer, Refusal, Released},
+        answer::{self, Answer, Denial, Released},
         batch::{BatchCall, Operation},
         breaking::{Breaking, TRIES},
         error::RedisError,
@@ -173,7 +173,7 @@ impl Node {
         }
         match answer.and_then(answer::of_acquire) {
             Ok(Answer::Granted(_)) => Vote::Acquired,
-            Ok(Answer::Refused(Refusal { seen: Some(seen), .. })) => Vote::Conflicted(seen),
+            Ok(Answer::Refused(Denial { seen: Some(seen), .. })) => Vote::Conflicted(seen),
             Ok(Answer::Refused(_)) => {
                 Vote::Failed(Reason::Error(RedisError::Answer("refused by nobody".to_owned())))
             }

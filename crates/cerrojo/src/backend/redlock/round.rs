@@ -12,6 +12,7 @@ use crate::{
     Drift, OwnerId, Result, Ttl,
     backend::redis::{
         Format,
+        format::shown,
         timing::{POLL, TICK},
     },
     clock::Instant,
@@ -29,7 +30,7 @@ const RETRY: Pauses = Pauses::millis(1, 250);
 const BACK: Duration = Duration::from_secs(1);
 
 /// One wait. All its rounds use the same entry in the nodes' queues.
-pub(super) struct Waiting {
+pub(super) struct QueueEntry {
     /// None: it does not wait.
     pub(super) id: Option<Vec<u8>>,
     pub(super) waiter: Option<Waiter>,
@@ -41,6 +42,13 @@ pub(super) struct Failed {
     pub(super) tally: Tally,
     pub(super) late: Late,
     took: Duration,
+}
+
+/// The owner of the next round: a new one, which is shown as the last one was. No format shows more than six bytes.
+pub(super) fn next_owner(last: OwnerId) -> OwnerId {
+    let mut bytes = *OwnerId::random().as_bytes();
+    bytes[..6].copy_from_slice(&last.as_bytes()[..6]);
+    OwnerId::from_bytes(bytes)
 }
 
 impl RedlockClient {
@@ -103,10 +111,12 @@ impl RedlockClient {
     }
 }
 
-impl Waiting {
-    pub(super) fn of(request: &Request) -> Self {
+impl QueueEntry {
+    pub(super) fn of(request: &Request, owner: OwnerId, format: Format) -> Self {
         let waits = request.is_waiting();
-        let id = waits.then(|| OwnerId::random().to_hex().into_bytes());
+        // The entry stays while the lock is held. Its id begins as the owner is shown, so `waiters` can leave it out.
+        let id =
+            waits.then(|| (shown(&format.owner(owner)) + &OwnerId::random().to_hex()).into_bytes());
         Self { id, waiter: None, backoff: Backoff::default() }
     }
 

@@ -10,12 +10,12 @@ use crate::kit::{mutex::Mutex, sessions::SessionRuntime};
 const BATCH_MAX: usize = 1_000;
 
 /// The pending requests, each with the channel for its answer.
-type Waiting<Q, A> = Arc<Mutex<Vec<(Q, oneshot::Sender<A>)>>>;
+type PendingRequests<Q, A> = Arc<Mutex<Vec<(Q, oneshot::Sender<A>)>>>;
 
 /// Collects the requests of a session. A cancelled caller does not affect the others.
 pub(super) struct Batcher<Q, A> {
     runtime: SessionRuntime,
-    waiting: Waiting<Q, A>,
+    waiting: PendingRequests<Q, A>,
 }
 
 impl<Q, A> fmt::Debug for Batcher<Q, A> {

@@ -35,7 +35,7 @@ pub(super) struct Connection {
 pub(super) type Content = (Vec<u8>, Stat);
 
 /// A new entry, and the queue at that time.
-pub(super) struct Entered {
+pub(super) struct NewEntry {
     pub(super) node: String,
     pub(super) stat: Stat,
     pub(super) queue: Queue,
@@ -232,7 +232,7 @@ impl Connection {
         tree: &Tree,
         (lock, prefix, note): (&str, &str, &[u8]),
         above: Option<CreateMode>,
-    ) -> Result<Entered, ZkError> {
+    ) -> Result<NewEntry, ZkError> {
         let (path, entry) = (format!("{lock}/{prefix}"), CreateMode::EphemeralSequential);
         let enter = || {
             let above = above.map(|mode| self.client.create(lock, &[], &tree.options(mode)));
@@ -242,7 +242,7 @@ impl Connection {
                 let (above, made, nodes) = tokio::join!(unless_there(above), made, nodes);
                 above?;
                 let (stat, number) = made?;
-                Ok(Entered { node: format!("{prefix}{number}"), stat, queue: queue(nodes)? })
+                Ok(NewEntry { node: format!("{prefix}{number}"), stat, queue: queue(nodes)? })
             }
         };
         self.answer_with_retries(enter).await

@@ -28,7 +28,7 @@ const SIZE_CERTAIN: usize = 900_000;
 /// Only the holder can commit a transaction (`multi`) that checks the node, whatever the clocks say.
 /// [`HeldNode::write`] is such a transaction. Use [`path`](HeldNode::path) with a client of your own.
 ///
-/// A lock that was [renewed](crate::Locker::renew) by its owner id or [taken up](crate::Locker::resume) has another node since then, which
+/// A lock that was [renewed](crate::Locker::renew) by its owner id or [resumed](crate::Locker::resume) has another node since then, which
 /// [`HeldNode::write`] finds.
 #[derive(Clone)]
 pub struct HeldNode {

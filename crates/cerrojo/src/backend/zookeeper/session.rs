@@ -14,7 +14,7 @@ use zookeeper_client::{Error as Driver, Stat, StateWatcher};
 
 use super::{
     batch::Batcher,
-    connection::{Connection, Content, Entered, next_event, until_ended},
+    connection::{Connection, Content, NewEntry, next_event, until_ended},
     entry::Entry,
     error::ZkError,
     queue,
@@ -119,7 +119,7 @@ impl ZooKeeperSession {
         let lock = self.tree.lock(request.name());
         let prefix = queue::prefix(request.owner(), self.number);
         let before = self.tree.highest();
-        let Entered { node, stat, queue } =
+        let NewEntry { node, stat, queue } =
             self.make_in(&connection, &lock, &prefix, request).await?;
         let mut entry = Entry::new(&lock, &node, created(&stat)?);
         if !self.tree.rises(before, entry.number) {
@@ -145,7 +145,7 @@ impl ZooKeeperSession {
         lock: &str,
         prefix: &str,
         request: &Request,
-    ) -> Result<Entered, ZkError> {
+    ) -> Result<NewEntry, ZkError> {
         let mut note = Note::new(request.identity());
         note.ttl_ms = Some(self.ttl_ms());
         let note = note.to_bytes();

@@ -259,9 +259,9 @@ pub(super) async fn waiters_are_listed_in_order_until_they_leave_or_enter<H: Har
     let wait =
         |other: Locker<H::Backend>| tokio::spawn(async move { enter(&other, &job()?, ttl).await });
     let first = wait(site.locker().await?);
-    let one = listed(&locker, 1).await?;
+    let one = listed(&locker, |waiters| waiters.len() == 1).await?;
     let second = wait(site.locker().await?);
-    let two = listed(&locker, 2).await?;
+    let two = listed(&locker, |waiters| waiters.len() == 2).await?;
     check!(two.starts_with(&one) && !two.ends_with(&one), "first {one:?}, then {two:?}");
     let is_ours = |waiter: &WaiterInfo| waiter.identity.pid == Some(std::process::id());
     check!(
@@ -271,21 +271,28 @@ pub(super) async fn waiters_are_listed_in_order_until_they_leave_or_enter<H: Har
     check!(two.iter().all(|waiter| waiter.id.len() <= 8), "too much of an owner id in {two:?}");
     check!(locker.holders(job()?).await?.len() == 1, "not exactly one holder");
     first.abort();
-    let left = listed(&locker, 1).await?;
-    check!(two.ends_with(&left), "of {two:?}, {left:?} is left");
+    let left = listed(&locker, |waiters| waiters.len() == 1 && two.ends_with(waiters)).await?;
     guard.release().await?;
     let (guard, _) = soon("the second waiter", second).await???;
-    listed(&locker, 0).await?;
+    let (holder, waiters) = (locker.holder(guard.name()).await?, locker.waiters(job()?).await?);
+    check!(waiters.is_empty(), "the new holder still waits: {waiters:?}");
+    check!(
+        holder.iter().map(|holder| &holder.owner).eq(left.iter().map(|waiter| &waiter.id)),
+        "{left:?} has become {holder:?}"
+    );
     Ok(guard.release().await?)
 }
 
-/// The waiters, once there are `count` of them.
-async fn listed<B: Backend>(locker: &Locker<B>, count: usize) -> Result<Vec<WaiterInfo>, Failure> {
+/// The waiters, once they are as expected.
+async fn listed<B: Backend>(
+    locker: &Locker<B>,
+    is_expected: impl Fn(&[WaiterInfo]) -> bool,
+) -> Result<Vec<WaiterInfo>, Failure> {
     let end = Deadline::after(PATIENCE);
     loop {
         match locker.waiters(job()?).await {
-            Ok(waiters) if waiters.len() == count => return Ok(waiters),
-            other => check!(!end.has_passed(), "not {count} waiters, but {other:?}"),
+            Ok(waiters) if is_expected(&waiters) => return Ok(waiters),
+            other => check!(!end.has_passed(), "unexpected waiters: {other:?}"),
         }
         clock::sleep(Duration::from_millis(10)).await;
     }

@@ -63,6 +63,16 @@ async fn an_outage_ends_at_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_second_outage_gets_the_whole_patience_again() {
+    let (script, away) = (Script::new(), Fails(ErrorKind::Unavailable));
+    script.plan(Call::Acquire, [away, Answer::FailsInQueue(secs(60)), away]);
+    let start = Instant::now();
+    let (_keeper, answer) = script.serve(Wait::Forever, None);
+    answer.await.unwrap().unwrap_err();
+    assert!((secs(90)..secs(92)).contains(&Instant::now().since(start)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outage_without_a_deadline_ends_with_patience() {
     let script = Script::new();
     script.plan(Call::Acquire, [Fails(ErrorKind::Unavailable)]);
@@ -114,8 +124,8 @@ async fn what_cannot_be_given_back_is_asked_for_until_it_is() {
 #[tokio::test(start_paused = true)]
 async fn giving_back_ends_with_the_ttl() {
     let start = Instant::now();
-    after_a_lost_grant([Fails(ErrorKind::Unavailable)]).await;
-    let took = Instant::now().since(start);
+    let script = after_a_lost_grant([Fails(ErrorKind::Unavailable)]).await;
+    let took = script.times_of(Call::GiveBack).last().unwrap().since(start);
     assert!(took >= secs(30) && took <= secs(35) + TIMER, "{took:?}");
 }
 

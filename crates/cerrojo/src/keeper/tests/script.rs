@@ -25,6 +25,8 @@ pub(super) enum Answer {
     /// With an error of this kind; `Contended` stands for a refusal.
     Fails(ErrorKind),
     Hangs,
+    /// An acquire waits that long in the store's queue, and then the store is away.
+    FailsInQueue(Duration),
     /// It works, but only after a time.
     WorksAfter(Duration),
     /// A grant whose TTL the store began that long ago.
@@ -116,6 +118,10 @@ impl Script {
         match self.next(call, owner) {
             Works => Ok(start),
             Fails(kind) => Err(Error::new(kind, "as the script says")),
+            Answer::FailsInQueue(length) => {
+                clock::sleep(length).await;
+                Err(Error::new(ErrorKind::Unavailable, IN_QUEUE))
+            }
             Hangs => std::future::pending().await,
             WorksAfter(length) => {
                 clock::sleep(length).await;
@@ -134,7 +140,7 @@ impl Script {
         let acquisition = acquisition.begin(Handle::current());
         let (reply, answer) = oneshot::channel();
         tokio::spawn(async {
-            drop(reply.send(acquisition.await.unwrap().map(ApproximateGuard::new)))
+            drop(reply.send(acquisition.await.unwrap().map(ApproximateGuard::new)));
         });
         open.close();
         (tokio::spawn(async move { open.wait().await }), answer)
@@ -167,6 +173,8 @@ pub(super) const TIMER: Duration = Duration::from_millis(3);
 /// How long a lease of 30 s is valid: less 1 % and 2 ms.
 pub(super) const VALIDITY: Duration = Duration::from_millis(30_000 - 300 - 2);
 
+const IN_QUEUE: &str = "failed in the queue";
+
 #[derive(Debug)]
 pub(super) struct Scripted(pub(super) Script);
 
@@ -196,6 +204,10 @@ impl Backend for Scripted {
                 let provisional = script.provisional;
                 let lease = ScriptedLease { script, owner, counted_from, provisional };
                 Ok(Acquired::Granted(lease))
+            }
+            Err(error) if error.to_string() == IN_QUEUE => {
+                request.while_queued(async {}).await;
+                Err(error)
             }
             Err(error) if error.kind() == ErrorKind::Contended => {
                 Ok(Acquired::Refused(Refusal::by(Some(HolderInfo::new(name(), &owner)))))

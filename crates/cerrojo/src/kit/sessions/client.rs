@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 use super::{
     Session, SessionStore,
     cleanup::Target,
-    live::{LiveSession, Slot},
+    live::{LiveSession, Reservation},
     pool::{self, Pool, Sharing},
 };
 use crate::{
@@ -52,7 +52,7 @@ impl<S: Session> Default for Uncertain<S> {
 }
 
 /// The slot of a request's entry in a session.
-pub(super) type SlotOf<S> = Slot<<S as SessionStore>::Session>;
+pub(super) type SlotOf<S> = Reservation<<S as SessionStore>::Session>;
 
 impl<S: SessionStore> Client<S> {
     pub(super) async fn session(&self, ttl: Ttl) -> Result<Arc<LiveSession<S::Session>>> {

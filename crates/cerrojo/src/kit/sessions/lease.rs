@@ -6,7 +6,7 @@ use super::{
     Position, Session, SessionStore,
     cleanup::Target,
     client::Client,
-    live::{LiveSession, Slot},
+    live::{LiveSession, Reservation},
     store::EntryOf,
 };
 use crate::{
@@ -31,7 +31,7 @@ pub struct SessionLease<S: SessionStore> {
 /// The entry of a lease, and its session.
 #[derive(Debug)]
 pub(super) struct Attached<S: Session> {
-    pub(super) live: Slot<S>,
+    pub(super) live: Reservation<S>,
     pub(super) entry: S::Entry,
     /// Until when another user of the owner id may rely on the lock.
     pub(super) promised: Instant,

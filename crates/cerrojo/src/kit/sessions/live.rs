@@ -29,7 +29,7 @@ pub(super) struct LiveSession<S: Session> {
     pub(super) session: Arc<S>,
     heartbeat: Arc<LastHeartbeat>,
     /// Held while a heartbeat is sent. Contains the last failure.
-    turn: Mutex<Option<Failure>>,
+    turn: Mutex<Option<FailedHeartbeat>>,
     commands: mpsc::UnboundedSender<Command<S::Entry>>,
     ended: CancellationToken,
     /// The sum over its entries.
@@ -40,18 +40,18 @@ pub(super) struct LiveSession<S: Session> {
 
 /// Room for one entry in a session. Its weight counts until this is dropped.
 #[derive(Debug)]
-pub(super) struct Slot<S: Session> {
+pub(super) struct Reservation<S: Session> {
     live: Arc<LiveSession<S>>,
     weight: usize,
 }
 
-impl<S: Session> Slot<S> {
+impl<S: Session> Reservation<S> {
     pub(super) fn session(&self) -> Arc<LiveSession<S>> {
         Arc::clone(&self.live)
     }
 }
 
-impl<S: Session> Deref for Slot<S> {
+impl<S: Session> Deref for Reservation<S> {
     type Target = LiveSession<S>;
 
     fn deref(&self) -> &LiveSession<S> {
@@ -59,7 +59,7 @@ impl<S: Session> Deref for Slot<S> {
     }
 }
 
-impl<S: Session> Drop for Slot<S> {
+impl<S: Session> Drop for Reservation<S> {
     fn drop(&mut self) {
         self.live.weight.fetch_sub(self.weight, Ordering::AcqRel);
     }
@@ -67,7 +67,7 @@ impl<S: Session> Drop for Slot<S> {
 
 /// A failed heartbeat. It also answers the callers that asked before it was sent.
 #[derive(Debug)]
-struct Failure {
+struct FailedHeartbeat {
     sent: Instant,
     error: Arc<Error>,
 }
@@ -137,9 +137,9 @@ impl<S: Session> LiveSession<S> {
         Arc::new(Self { session, heartbeat, turn, commands, ended, weight, closed })
     }
 
-    pub(super) fn reserve(self: &Arc<Self>, weight: usize) -> Slot<S> {
+    pub(super) fn reserve(self: &Arc<Self>, weight: usize) -> Reservation<S> {
         self.weight.fetch_add(weight, Ordering::AcqRel);
-        Slot { live: Arc::clone(self), weight }
+        Reservation { live: Arc::clone(self), weight }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -189,7 +189,7 @@ impl<S: Session> LiveSession<S> {
         let sent = Instant::now();
         let heartbeat = self.session.beat().await.map_err(Arc::new);
         if let Err(error) = &heartbeat {
-            *last = Some(Failure { sent, error: Arc::clone(error) });
+            *last = Some(FailedHeartbeat { sent, error: Arc::clone(error) });
         }
         let heartbeat = heartbeat.map_err(shared)?;
         self.heartbeat.set(heartbeat);

@@ -144,7 +144,7 @@ async fn renewals_share_heartbeats() {
             lease.renew().await.unwrap();
         }
     }
-    assert!(script.beats() <= 10, "{} signs of life", script.beats());
+    assert!(script.beats() <= 10, "{} heartbeats", script.beats());
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,7 +54,7 @@ enum Step<S: SessionStore> {
 }
 
 /// The result of moving an entry to another session.
-enum Moved<S: SessionStore> {
+enum MovedWaiter<S: SessionStore> {
     To(SlotOf<S>),
     /// The entry stays where it was, for example because the store is full.
     Not,
@@ -62,7 +62,7 @@ enum Moved<S: SessionStore> {
     Gone,
 }
 
-impl<S: SessionStore> Moved<S> {
+impl<S: SessionStore> MovedWaiter<S> {
     /// The entry's slot after the move.
     fn from(self, before: SlotOf<S>) -> Option<SlotOf<S>> {
         match self {
@@ -166,7 +166,7 @@ impl<S: SessionStore> Client<S> {
         mut entry: EntryOf<S>,
     ) -> Result<Entered<S>> {
         let news = clock::within(MOMENT, next_position(live, &mut entry));
-        match request.while_waiting(news).await {
+        match request.while_queued(news).await {
             Some(Ok(Ok(Position::First))) => {
                 self.granted(live, request, entry).await.map(Entered::Done)
             }
@@ -181,10 +181,10 @@ impl<S: SessionStore> Client<S> {
         own: &SlotOf<S>,
         request: &Request,
         entry: &mut EntryOf<S>,
-    ) -> Result<Moved<S>> {
+    ) -> Result<MovedWaiter<S>> {
         let Some(ttl) = Ttl::try_from(WAITER_TTL).ok().filter(|ttl| *ttl < own.session.ttl())
         else {
-            return Ok(Moved::Not);
+            return Ok(MovedWaiter::Not);
         };
         let short = request.while_waiting(async {
             // The permit comes first: the session gets no heartbeats until an entry is in it.
@@ -195,7 +195,7 @@ impl<S: SessionStore> Client<S> {
             Some(Ok((_permit, short))) if short.session.ttl() < own.session.ttl() => {
                 self.move_entry((own, self.slot(&short, request)), request, entry).await
             }
-            _ => Ok(Moved::Not),
+            _ => Ok(MovedWaiter::Not),
         }
     }
 
@@ -205,7 +205,7 @@ impl<S: SessionStore> Client<S> {
         (from, to): (&SlotOf<S>, SlotOf<S>),
         request: &Request,
         entry: &mut EntryOf<S>,
-    ) -> Result<Moved<S>> {
+    ) -> Result<MovedWaiter<S>> {
         let there = to.removal_guard(all_of(request), Instant::now());
         let taken = take(&to, entry).await.map(|taken| taken.is_some());
         let has_moved = match taken {
@@ -219,19 +219,19 @@ impl<S: SessionStore> Client<S> {
             && is_in(from, entry).await;
         there.disarm();
         if has_moved {
-            return Ok(Moved::To(to));
+            return Ok(MovedWaiter::To(to));
         }
         if taken.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
             to.end();
         }
         if is_here {
-            return Ok(Moved::Not);
+            return Ok(MovedWaiter::Not);
         }
         self.mark_uncertain(from.session(), request);
         self.mark_uncertain(to.session(), request);
         match taken {
             Err(error) if !to.has_ended() => Err(error),
-            _ => Ok(Moved::Gone),
+            _ => Ok(MovedWaiter::Gone),
         }
     }
 
@@ -242,7 +242,7 @@ impl<S: SessionStore> Client<S> {
         mut entry: EntryOf<S>,
     ) -> Result<Step<S>> {
         let is_short = live.session.ttl() < request.ttl();
-        match request.while_waiting(next_position(live, &mut entry)).await {
+        match request.while_queued(next_position(live, &mut entry)).await {
             Some(Ok(Position::First)) => Ok(Step::First(entry)),
             Some(Ok(Position::Behind)) => Ok(Step::Behind(entry)),
             Some(Ok(Position::Gone)) => {
@@ -264,9 +264,9 @@ impl<S: SessionStore> Client<S> {
         short: &SlotOf<S>,
         request: &Request,
         entry: &mut EntryOf<S>,
-    ) -> Result<Moved<S>> {
+    ) -> Result<MovedWaiter<S>> {
         if short.session.ttl() >= request.ttl() {
-            return Ok(Moved::Not);
+            return Ok(MovedWaiter::Not);
         }
         for _ in 0..TRIES_MAX {
             let _permit = self.moving.acquire().await;
@@ -284,11 +284,11 @@ impl<S: SessionStore> Client<S> {
             let to = self.slot(&own, request);
             match self.move_entry((short, to), request, entry).await? {
                 // The target session has expired unused.
-                Moved::Not if own.has_ended() => {}
+                MovedWaiter::Not if own.has_ended() => {}
                 moved => return Ok(moved),
             }
         }
-        Ok(Moved::Not)
+        Ok(MovedWaiter::Not)
     }
 }
 

@@ -2,18 +2,18 @@
 
 use std::{fmt, ops::Deref, sync::Arc};
 
-use tokio::runtime::{Builder, Handle};
-
-use super::thread::LockerThread;
+use super::thread::{LockerThread, block_on};
+#[cfg(doc)]
+use crate::ErrorKind;
 use crate::{
-    Claim, Error, ErrorKind, LockGuard, Result, Wait,
-    locks::guard::{check_not_lost, run_until_lost},
+    Claim, LockGuard, Result, Wait,
+    locks::guard::{check_not_lost, from_borrowed_guard, run_until_lost},
     values::presented::{PresentedGrant, PresentedToken},
 };
 
 /// A held lock. Dropping it releases the lock, and waits for the store's answer, for 5 s at most.
 ///
-/// It has the methods of the async guard `G` too, such as `token`, `state` and `remaining`.
+/// It also has the getters of the async guard `G`, such as `token`, `state` and `remaining`.
 #[must_use = "dropping the guard releases the lock"]
 #[clippy::has_significant_drop]
 pub struct Guard<G: LockGuard> {
@@ -54,27 +54,17 @@ impl<G: LockGuard> Guard<G> {
         self.check()
     }
 
-    /// Runs async `work` on this thread, as [`crate::Guard::run`] does. This is how blocking code passes a fence:
+    /// Runs async `work` and waits for it, as [`crate::Guard::run`] does. This is how blocking code passes a fence:
     /// `guard.run(log.under(&guard).append("paid"))??`.
     ///
-    /// The work gets a Tokio runtime for this one call, so it cannot delay a renewal.
+    /// The work gets a thread and a Tokio runtime for this one call, so it cannot delay a renewal.
     ///
     /// # Errors
     ///
-    /// As [`crate::Guard::run`]; [`ErrorKind::Invalid`] on a thread of a Tokio runtime.
-    pub fn run<F: Future>(&self, work: F) -> Result<F::Output> {
+    /// As [`crate::Guard::run`]; [`ErrorKind::Unavailable`] if the thread cannot be started.
+    pub fn run<F: Future<Output: Send> + Send>(&self, work: F) -> Result<F::Output> {
         self.check()?;
-        if Handle::try_current().is_ok() {
-            let message = "a blocking guard cannot run async work on a thread of a Tokio runtime: use the async guard there";
-            return Err(Error::new(ErrorKind::Invalid, message));
-        }
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| {
-            Error::new(ErrorKind::Unavailable, "cannot start a runtime for the work")
-                .with_source(error)
-        })?;
-        let output = runtime.block_on(run_until_lost(&self.lost_signal(), work));
-        runtime.shutdown_background();
-        output
+        block_on(run_until_lost(&self.lost_signal(), work))?
     }
 
     /// See [`crate::Guard::release`], also for errors.
@@ -122,20 +112,5 @@ impl<G: LockGuard + fmt::Debug> fmt::Debug for Guard<G> {
     }
 }
 
-impl From<&FencedGuard> for PresentedGrant {
-    fn from(guard: &FencedGuard) -> Self {
-        Self::from(&**guard)
-    }
-}
-
-impl From<&FencedGuard> for PresentedToken {
-    fn from(guard: &FencedGuard) -> Self {
-        Self::from(&**guard)
-    }
-}
-
-impl From<&FencedGuard> for Claim {
-    fn from(guard: &FencedGuard) -> Self {
-        Self::from(&**guard)
-    }
-}
+from_borrowed_guard!(FencedGuard: Claim, PresentedGrant, PresentedToken);
+from_borrowed_guard!(&FencedGuard: Claim, PresentedGrant, PresentedToken);

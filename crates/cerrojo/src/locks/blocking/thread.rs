@@ -97,8 +97,23 @@ fn serve(
     runtime.shutdown_background();
 }
 
+/// Runs borrowed work on a thread of its own, since the caller's thread may belong to another runtime.
+pub(super) fn block_on<F: Future<Output: Send> + Send>(work: F) -> Result<F::Output> {
+    let run = || {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let output = runtime.block_on(work);
+        runtime.shutdown_background();
+        Ok(output)
+    };
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().spawn_scoped(scope, run)?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+    .map_err(not_started)
+}
+
 fn not_started(error: io::Error) -> Error {
-    Error::new(ErrorKind::Unavailable, "cannot start the thread of a blocking locker")
+    Error::new(ErrorKind::Unavailable, "cannot start a thread for a blocking locker")
         .with_source(error)
 }
 

@@ -6,7 +6,7 @@ use rusqlite::{OptionalExtension, params};
 
 use super::{
     Tables,
-    record::{Conflict, Record, signed, unsigned},
+    record::{Conflict, LeaseRow, signed, unsigned},
     waiters::Peer,
 };
 use crate::{
@@ -20,7 +20,7 @@ use crate::{
 
 /// The parameters of an acquire.
 #[derive(Clone, Debug)]
-pub(crate) struct Acquire {
+pub(crate) struct AcquireStep {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
     pub(crate) ttl_ns: u64,
@@ -51,14 +51,14 @@ pub(crate) enum Ended<T> {
 impl Granted {
     fn read(token: i64, ends: u64) -> Outcome<Self> {
         let number = u64::try_from(token).ok().and_then(NonZeroU64::new);
-        let token = number.ok_or_else(|| LocalError::Record(format!("token {token}")))?;
+        let token = number.ok_or_else(|| LocalError::LeaseRow(format!("token {token}")))?;
         Ok(Self { token, ends })
     }
 }
 
 impl Tables {
     /// Grants to the current holder again, or to the first waiter if the lock is free.
-    pub(crate) fn acquire(&mut self, ask: &Acquire) -> Outcome<Result<Granted, Conflict>> {
+    pub(crate) fn acquire(&mut self, ask: &AcquireStep) -> Outcome<Result<Granted, Conflict>> {
         let now = self.now;
         if let Some(record) = self.live(&ask.name, now)? {
             if let Some(granted) = self.lengthen(&ask.name, ask.owner, ask.ttl_ns)? {
@@ -86,7 +86,7 @@ impl Tables {
         }
     }
 
-    fn grant(&mut self, ask: &Acquire, now: u64) -> Outcome<Granted> {
+    fn grant(&mut self, ask: &AcquireStep, now: u64) -> Outcome<Granted> {
         let token = self.take_token()?;
         let ends = now.saturating_add(ask.ttl_ns);
         let row = params![
@@ -224,7 +224,7 @@ impl Tables {
         let now = self.now;
         let limit = i64::try_from(limit).unwrap_or(i64::MAX);
         self.rows(sql!("leases"), params![after, signed(now), limit], |row| {
-            Ok(Record::read(row)?.held(now).holder)
+            Ok(LeaseRow::read(row)?.held(now).holder)
         })
     }
 
@@ -273,12 +273,12 @@ impl Tables {
         Ok(u64::try_from(ended.len() + gone.len()).unwrap_or(u64::MAX))
     }
 
-    fn records(&self) -> Outcome<Vec<Record>> {
-        self.rows(sql!("all_leases"), [], Record::read)
+    fn records(&self) -> Outcome<Vec<LeaseRow>> {
+        self.rows(sql!("all_leases"), [], LeaseRow::read)
     }
 
     /// The record of a lease that has not ended.
-    pub(super) fn live(&self, name: &LockName, now: u64) -> Outcome<Option<Record>> {
+    pub(super) fn live(&self, name: &LockName, now: u64) -> Outcome<Option<LeaseRow>> {
         let found = self.record(name)?.filter(|record| !self.has_ended(record, now));
         match found {
             Some(record) if record.counts_from > now => self.restart_ttl(record, now).map(Some),
@@ -286,13 +286,13 @@ impl Tables {
         }
     }
 
-    fn record(&self, name: &LockName) -> Outcome<Option<Record>> {
+    fn record(&self, name: &LockName) -> Outcome<Option<LeaseRow>> {
         let mut statement = self.statement(sql!("lease"))?;
         let mut rows = statement.query([name.as_str()])?;
-        rows.next()?.map(Record::read).transpose()
+        rows.next()?.map(LeaseRow::read).transpose()
     }
 
-    fn has_ended(&self, record: &Record, now: u64) -> bool {
+    fn has_ended(&self, record: &LeaseRow, now: u64) -> bool {
         let gone = |proof: &Proof| proof.all_gone(&self.machine);
         record.expires_at <= now
             || record.is_from_another_boot(now)
@@ -300,7 +300,7 @@ impl Tables {
     }
 
     /// Restarts a TTL that begins in the future, after a reboot or a restored snapshot.
-    fn restart_ttl(&self, record: Record, now: u64) -> Outcome<Record> {
+    fn restart_ttl(&self, record: LeaseRow, now: u64) -> Outcome<LeaseRow> {
         let record = record.counted_from(now);
         let row = params![record.name.as_str(), signed(record.expires_at), signed(now)];
         self.execute(sql!("restart_ttl"), row)?;
@@ -313,7 +313,7 @@ impl Tables {
         self.records()?.into_iter().try_for_each(|record| self.restart_ttl(record, now).map(drop))
     }
 
-    fn enqueue(&self, ask: &Acquire, now: u64) -> Outcome<()> {
+    fn enqueue(&self, ask: &AcquireStep, now: u64) -> Outcome<()> {
         let Some(this_peer) = &ask.queued else {
             return Ok(());
         };

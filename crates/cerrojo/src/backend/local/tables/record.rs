@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// One row of the table `lease`.
-pub(super) struct Record {
+pub(super) struct LeaseRow {
     pub(super) name: LockName,
     pub(super) owner: OwnerId,
     pub(super) token: i64,
@@ -29,13 +29,15 @@ pub(super) struct Record {
     pub(super) proof: Option<Proof>,
 }
 
-impl Record {
+impl LeaseRow {
     pub(super) fn read(row: &Row<'_>) -> Outcome<Self> {
         let (granted_at, expires_at) = (unsigned(row.get(3)?), unsigned(row.get(4)?));
         let counts_from = row.get::<_, Option<i64>>(8)?.map_or(granted_at, unsigned);
         Ok(Self {
             name: read_name(
-                row.get_ref(0)?.as_str().map_err(|error| LocalError::Record(error.to_string()))?,
+                row.get_ref(0)?
+                    .as_str()
+                    .map_err(|error| LocalError::LeaseRow(error.to_string()))?,
             )?,
             owner: OwnerId::from_bytes(row.get(1)?),
             token: row.get(2)?,
@@ -95,11 +97,11 @@ pub(super) fn read_proof(text: Option<String>) -> Outcome<Option<Proof>> {
 }
 
 pub(super) fn read_name(text: &str) -> Outcome<LockName> {
-    text.parse().map_err(|error: crate::InvalidName| LocalError::Record(error.to_string()))
+    text.parse().map_err(|error: crate::InvalidName| LocalError::LeaseRow(error.to_string()))
 }
 
 fn parse<T: for<'a> Deserialize<'a>>(text: &str) -> Outcome<T> {
-    serde_json::from_str(text).map_err(|error| LocalError::Record(error.to_string()))
+    serde_json::from_str(text).map_err(|error| LocalError::LeaseRow(error.to_string()))
 }
 
 pub(crate) fn nanos(ttl: Ttl) -> u64 {

@@ -42,7 +42,7 @@ impl Store {
 
     fn acquire(&mut self, owner: OwnerId, ttl_ns: u64) -> Result<Granted, Box<Conflict>> {
         let identity = write_identity(&Identity::default());
-        let ask = Acquire { name: job(), owner, ttl_ns, identity, proof: None, queued: None };
+        let ask = AcquireStep { name: job(), owner, ttl_ns, identity, proof: None, queued: None };
         self.step(|tables| tables.acquire(&ask)).map_err(Box::new)
     }
 
@@ -276,8 +276,14 @@ fn a_waiter_from_another_boot_delays_nobody() {
     store.acquire(holder, SHORT_NS).unwrap();
     let queued = Some(Peer { peer: PeerId::from_bytes([1; 16]), proof: None });
     let identity = write_identity(&Identity::default());
-    let ask =
-        Acquire { name: job(), owner: owner(), ttl_ns: SHORT_NS, identity, proof: None, queued };
+    let ask = AcquireStep {
+        name: job(),
+        owner: owner(),
+        ttl_ns: SHORT_NS,
+        identity,
+        proof: None,
+        queued,
+    };
     assert!(store.step(|tables| tables.acquire(&ask)).is_err());
     store.step(|tables| tables.release(&job(), holder, None));
     assert!(store.acquire(holder, SHORT_NS).is_err(), "a living waiter is next");

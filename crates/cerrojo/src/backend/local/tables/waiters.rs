@@ -38,7 +38,7 @@ pub(super) struct QueueRow {
 
 /// A waiter of this process, as the tables have it.
 #[derive(Clone, Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct WaiterState {
     pub(crate) owner: OwnerId,
     /// Whether its lock appears to be free.
     pub(crate) may_enter: bool,
@@ -56,12 +56,12 @@ impl Tables {
     }
 
     /// Records a heartbeat, and returns the state of the process's waiters.
-    pub(crate) fn tick(&self, this_peer: &Peer) -> Outcome<Vec<Waiting>> {
+    pub(crate) fn tick(&self, this_peer: &Peer) -> Outcome<Vec<WaiterState>> {
         let now = self.now;
         self.heartbeat(this_peer, now)?;
         self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), signed(now)], |row| {
             let expires_at: Option<i64> = row.get(1)?;
-            Ok(Waiting {
+            Ok(WaiterState {
                 owner: OwnerId::from_bytes(row.get(0)?),
                 may_enter: expires_at.is_none_or(|expires_at| expires_at <= signed(now)),
                 proof: read_proof(row.get(2)?)?,

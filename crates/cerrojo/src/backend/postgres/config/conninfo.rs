@@ -19,7 +19,7 @@ use crate::{
     backend::postgres::tls::{Mode, Tls},
     kit::{
         sql::Names,
-        url::{Options, Parsed, checked, decoded},
+        url::{Parsed, UrlOptions, checked, decoded},
     },
 };
 
@@ -76,7 +76,7 @@ fn apply_defaults(server: &mut tokio_postgres::Config, mode: Mode, call_limit: D
 /// A parsed connection string: the driver's part and ours.
 struct ConnInfo {
     server: tokio_postgres::Config,
-    options: Options,
+    options: UrlOptions,
 }
 
 impl ConnInfo {
@@ -86,7 +86,7 @@ impl ConnInfo {
         if has_unencoded_login(head) {
             return Err(UNENCODED.to_owned());
         }
-        let mut options = Options::default();
+        let mut options = UrlOptions::default();
         let mut left = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let wrong = || if pair.contains('@') { UNENCODED } else { "an option is name=value" };
@@ -110,7 +110,7 @@ impl ConnInfo {
     }
 
     fn by_words(pairs: Vec<(String, String)>) -> Parsed<Self> {
-        let mut options = Options::default();
+        let mut options = UrlOptions::default();
         let mut left = String::new();
         for (name, value) in pairs {
             if name.contains(char::is_whitespace) {
@@ -217,7 +217,7 @@ fn value(text: &str) -> Parsed<(String, &str)> {
 }
 
 /// Keeps an option of ours, and returns the value of one for the driver.
-fn route(options: &mut Options, name: &str, value: &str) -> Parsed<Option<String>> {
+fn route(options: &mut UrlOptions, name: &str, value: &str) -> Parsed<Option<String>> {
     match keywords::reader(name, value)? {
         Reader::Driver(value) => return Ok(Some(value)),
         Reader::Nobody => {
@@ -229,11 +229,11 @@ fn route(options: &mut Options, name: &str, value: &str) -> Parsed<Option<String
 }
 
 /// None where it is empty, as in libpq.
-fn path(options: &mut Options, name: &str) -> Option<PathBuf> {
+fn path(options: &mut UrlOptions, name: &str) -> Option<PathBuf> {
     options.take(name).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
-fn names(options: &mut Options) -> Parsed<Names> {
+fn names(options: &mut UrlOptions) -> Parsed<Names> {
     let names = match options.take("schema") {
         Some(schema) => Names::of("lock").with_schema(schema)?,
         None => Names::of("lock"),
@@ -241,7 +241,7 @@ fn names(options: &mut Options) -> Parsed<Names> {
     options.take("table").map_or(Ok(names.clone()), |table| names.with_table(table))
 }
 
-fn listen(options: &mut Options) -> Parsed<Listen> {
+fn listen(options: &mut UrlOptions) -> Parsed<Listen> {
     let wrong = || "`listen` is yes, no or host:port".to_owned();
     match options.take("listen").as_deref() {
         None | Some("yes") => Ok(Listen::Here),
@@ -256,7 +256,7 @@ fn listen(options: &mut Options) -> Parsed<Listen> {
     }
 }
 
-fn tls(options: &mut Options, is_direct: bool) -> Parsed<Tls> {
+fn tls(options: &mut UrlOptions, is_direct: bool) -> Parsed<Tls> {
     let root = path(options, "sslrootcert");
     let is_system = root.as_deref() == Some(Path::new("system"));
     let mode = options.take("sslmode").filter(|mode| !mode.is_empty());

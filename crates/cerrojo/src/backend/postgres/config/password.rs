@@ -16,8 +16,8 @@ use super::{
 };
 use crate::backend::postgres::error::PgError;
 
-type Failure = Box<dyn StdError + Send + Sync>;
-type Source = Box<dyn Fn() -> Result<String, Failure> + Send + Sync>;
+type SourceError = Box<dyn StdError + Send + Sync>;
+type Source = Box<dyn Fn() -> Result<String, SourceError> + Send + Sync>;
 
 #[derive(Clone, Default)]
 pub(crate) enum Password {

@@ -160,7 +160,7 @@ impl Kind {
 }
 
 /// Each name that is in a lane or in flight.
-type Names = HashMap<LockName, Chain>;
+type Chains = HashMap<LockName, Chain>;
 
 /// The further requests for a name. They keep their order.
 #[derive(Debug, Default)]
@@ -170,7 +170,7 @@ struct Chain {
     is_in_flight: bool,
 }
 
-fn is_free(job: &Job, names: &Names) -> bool {
+fn is_free(job: &Job, names: &Chains) -> bool {
     job.name().and_then(|name| names.get(name)).is_none_or(|chain| !chain.is_in_flight)
 }
 
@@ -190,7 +190,7 @@ impl Lane {
         Self { kind, waiting: VecDeque::new(), is_taken: false, turn: 0 }
     }
 
-    fn can_go(&self, names: &Names) -> bool {
+    fn can_go(&self, names: &Chains) -> bool {
         match self.kind {
             Kind::Blocking => !self.is_taken && self.waiting.iter().any(|job| is_free(job, names)),
             _ => !self.waiting.is_empty(),
@@ -235,7 +235,7 @@ pub(crate) struct Queue {
 #[derive(Debug)]
 struct State {
     lanes: [Lane; 6],
-    names: Names,
+    names: Chains,
     turns: u64,
 }
 
