@@ -42,7 +42,7 @@ pub(super) enum EtcdError {
     /// The connection had ended before.
     #[error("the connection has ended")]
     NotSent,
-    #[error("whoever was sending the request has gone with its runtime")]
+    #[error("the task that sent the request has ended with its runtime")]
     Abandoned,
     /// An error from a member.
     #[error("{}", .0.message())]

@@ -52,7 +52,7 @@ pub(crate) enum PgError {
         "nothing is heard within {0:?}, as behind a pooler in transaction mode; `listen=HOST:PORT` goes past it"
     )]
     NoNotifications(Duration),
-    #[error("whoever was sending the request has gone with its runtime")]
+    #[error("the task that sent the request has ended with its runtime")]
     Abandoned,
     #[error(
         "it was done, but is not known to be on the synchronous standbys: a failover may forget it"

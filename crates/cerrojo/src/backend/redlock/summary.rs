@@ -35,7 +35,7 @@ pub struct Summary {
     pub status: Status,
     /// How many nodes granted it.
     pub acquired: usize,
-    /// At how many nodes somebody else had it.
+    /// At how many nodes another client had it.
     pub conflicted: usize,
     /// The nodes that did not vote, and why.
     pub failures: Vec<Failure>,
@@ -45,7 +45,7 @@ pub struct Summary {
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// A majority voted, but not for this request: somebody else has the lock, or nobody has a majority.
+    /// A majority voted, but not for this request: another client has the lock, or nobody has a majority.
     Conflicted,
     /// No majority of the nodes voted.
     NoQuorum,

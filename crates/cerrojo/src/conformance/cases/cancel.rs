@@ -43,7 +43,7 @@ async fn poll_times<F: Future + ?Sized>(mut future: Pin<&mut F>, times: usize) -
     false
 }
 
-/// Somebody else gets in, long before any TTL ends.
+/// Another client gets in, long before any TTL ends.
 async fn is_free<B: Backend>(locker: &Locker<B>, ttl: Ttl) -> Verdict {
     let (guard, _) = soon("the lock is free", enter(locker, &job()?, ttl)).await??;
     guard.release().await?;

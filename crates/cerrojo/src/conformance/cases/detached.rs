@@ -65,7 +65,7 @@ pub(super) async fn a_detached_lease_is_taken_up_anywhere_by_its_owner<H: Harnes
     guard.detach().await?;
     let ttl = (site.short_ttl().get() * 3).try_into()?;
     let guard = second.resume(&job()?, owner, ttl).await?;
-    check!(guard.owner() == owner, "resumed by somebody else");
+    check!(guard.owner() == owner, "resumed by another client");
     eventually("it is renewed", || guard.renewals() >= 3).await?;
     check!(guard.state() != LeaseState::Lost, "not kept");
     guard.release().await?;

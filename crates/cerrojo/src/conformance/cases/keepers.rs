@@ -21,7 +21,7 @@ use crate::{
 async fn is_taken<B: Backend>(locker: &Locker<B>, token: Option<u64>) -> Verdict {
     // A store on a busy machine may need to be asked again, for which a request that waits is.
     let answer = locker.acquire(job()?).wait(Duration::from_millis(500)).await;
-    check!(answer.is_err(), "somebody else got in: {answer:?}");
+    check!(answer.is_err(), "another client got in: {answer:?}");
     let shown = locker.holder(&job()?).await?.and_then(|holder| holder.token);
     check!(shown == token || shown.is_none(), "the token was {token:?}, and is {shown:?}");
     Ok(())
@@ -63,7 +63,7 @@ pub(super) async fn a_renewal_by_the_owner_id_leaves_the_lock_to_its_keeper<H: H
     Ok(())
 }
 
-/// The first keeper stands still; somebody renews in time by the owner id; the first one wakes.
+/// The first keeper stands still; another process renews in time by the owner id; the first one wakes.
 pub(super) async fn who_has_lost_gives_back_nothing_that_was_renewed_since<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
@@ -77,7 +77,7 @@ pub(super) async fn who_has_lost_gives_back_nothing_that_was_renewed_since<H: Ha
         let owner = guard.owner();
         second.renew(&job()?, owner, site.long_ttl()).await?;
         if has_seen_it {
-            // Its own renewals have told it of an end that was promised to somebody else.
+            // Its own renewals have told it of an end that was promised to another client.
             let renewals = guard.renewals();
             eventually("renewed", || guard.renewals() >= renewals + 2).await?;
             faults.keep(Call::Renew, Fault::Hangs);

@@ -133,7 +133,7 @@ pub(super) async fn run_ends_its_work_when_the_lease_is_lost<H: Harness>(site: S
     Ok(())
 }
 
-/// The caller is away for so long that the validity ends before it looks at the answer, and somebody else enters.
+/// The caller is away for so long that the validity ends before it looks at the answer, and another client enters.
 pub(super) async fn a_grant_that_is_lost_on_its_way_is_asked_for_again<H: Harness>(
     site: Site<H>,
 ) -> Verdict {

@@ -91,7 +91,7 @@ pub(super) async fn a_retry_after_the_end_is_a_new_grant<H: Harness>(site: Site<
     let backend = site.backend().await?;
     let request = Request::new(job()?, site.short_ttl());
     let first = granted(&backend, &request).await?;
-    // Somebody else was in between, and may have worked.
+    // Another client was in between, and may have worked.
     let (next, _) = enter(&site.locker().await?, &job()?, site.long_ttl()).await?;
     next.release().await?;
     let mut second = granted(&backend, &request).await?;
@@ -163,7 +163,7 @@ pub(super) async fn what_cannot_be_given_back_at_once_is_given_back_later<H: Har
     Ok(())
 }
 
-/// A lease that has ended, unreleased, and after it one of somebody else's.
+/// A lease that has ended, unreleased, and after it one of another client's.
 async fn ended_and_next<H: Harness>(
     site: &Site<H>,
     backend: &H::Backend,

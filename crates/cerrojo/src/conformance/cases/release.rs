@@ -38,7 +38,7 @@ pub(super) async fn a_release_after_the_loss_says_so_and_frees_nobody_elses<H: H
 async fn still_held<H: Harness>(site: &Site<H>, guard: super::super::site::GuardOf<H>) -> Verdict {
     let answer = site.locker().await?.try_acquire(job()?).await;
     let contended = answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Contended);
-    check!(contended, "somebody else's release freed it: {answer:?}");
+    check!(contended, "another client's release freed it: {answer:?}");
     guard.release().await?;
     Ok(())
 }

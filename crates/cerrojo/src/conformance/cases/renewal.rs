@@ -22,7 +22,7 @@ async fn nobody_enters<B: Backend>(
     while Instant::now() < end {
         let answer = locker.try_acquire(job()?).await;
         let refused = answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Contended);
-        check!(refused, "somebody else was answered {answer:?}");
+        check!(refused, "another client was answered {answer:?}");
         check!(signal.state() != LeaseState::Lost, "lost after {} renewals", signal.renewals());
         clock::sleep(Duration::from_millis(100)).await;
     }

@@ -18,7 +18,7 @@ BEGIN
 END
 $$;
 
--- A resource without a row has admitted no token yet: who removes one forgets what was admitted.
+-- A resource without a row has admitted no token yet: removing a row resets its fence.
 CREATE TABLE IF NOT EXISTS "cerrojo"."fence" (
     resource text COLLATE "C" PRIMARY KEY CHECK (octet_length(resource) BETWEEN 1 AND 1024),
     -- Whose tokens are counted: tokens of two stores say nothing about each other.
@@ -67,7 +67,7 @@ BEGIN
 END
 $$;
 
--- From now on the fence counts tokens of this store, from the first. Nobody who holds a token of the one before may be at work any more. To adopt
+-- From now on the fence counts tokens of this store, from the first. No holder of the old store's tokens may be at work any more. To adopt
 -- the store that it knows changes nothing.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_adopt"(of_store uuid, of_resource text) RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -1,3 +1,3 @@
--- What a role needs that touches resources. To adopt another store is its owner's.
+-- The rights of a role that passes fences. Only their owner may adopt another store.
 GRANT USAGE ON SCHEMA "cerrojo" TO "a_role";
 GRANT EXECUTE ON FUNCTION "cerrojo"."fence_admit" TO "a_role";

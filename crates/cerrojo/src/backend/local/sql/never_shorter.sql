@@ -1,4 +1,4 @@
--- What later versions add to schema 1. Programs that do not know it work on beside those that do.
+-- Later additions to schema 1. Programs that do not know it work on beside those that do.
 
 -- From when on the TTL counts that set expires_at; NULL: from the grant on, or later.
 ALTER TABLE lease ADD COLUMN counted_from INTEGER;

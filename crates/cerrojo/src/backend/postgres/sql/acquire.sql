@@ -1,11 +1,11 @@
--- Acquires a batch of names, each for its owner: who holds it already is granted it again, with the same token, and as a renewal would.
+-- Acquires a batch of names, each for its owner: an owner that holds it already is granted it again, with the same token, and as a renewal would.
 --
 -- One array for each column of the batch; names in order, each once. `channels`: NULL: the request does not wait; empty: it waits and
 -- polls; else it waits, and is told there. `asked` is the asker's own time. `until_us`: when the server's clock shows more than that many
 -- microseconds since the epoch, the asker has given up, and nothing is done: every outcome is then `late`. `patience_ms`: see lock_begin.
--- `table_oid`: what lock_about has said: tables that were made anew are another store, and grant nothing to those who know the old one.
+-- `table_oid`: what lock_about has said: tables that were made anew are another store, and grant nothing to clients that know the old one.
 
--- One name that was not simply free. A row that somebody else is making is waited for for `making_ms`.
+-- One name that was not simply free. A row that another client is making is waited for for `making_ms`.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_ask"(
     of_name text, by_owner uuid, for_ms bigint, as_identity text, on_channel text, at_asked bigint, making_ms text
 ) RETURNS "cerrojo"."lock_answer"

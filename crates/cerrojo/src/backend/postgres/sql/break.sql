@@ -2,7 +2,7 @@
 -- taken any more.
 --
 -- `with_token`, `ends`: the lease that is meant, as an answer has told it. Another one, or one that has been renewed since then, stays: the answer is
--- `renewed`, and tells how it stands. So whoever knows nothing yet looks by 0 and 0. NULL: whatever is there.
+-- `renewed`, and tells how it stands. So a client that knows nothing yet looks by 0 and 0. NULL: whatever is there.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_take_away"(of_name text, at_once boolean, with_token bigint, ends bigint)
 RETURNS SETOF "cerrojo"."lock_answer"
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -44,7 +44,7 @@ BEGIN
 END
 $$;
 
--- The same for those who do not say which lease they mean.
+-- The same for clients that do not say which lease they mean.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_break"(of_name text, at_once boolean) RETURNS SETOF "cerrojo"."lock_answer"
 LANGUAGE sql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT a.* FROM "cerrojo"."lock_take_away"(of_name, at_once, NULL, NULL) a $$;

@@ -9,7 +9,7 @@ REVOKE ALL ON FUNCTION "cerrojo"."lock_about", "cerrojo"."lock_wal", "cerrojo"."
     "cerrojo"."lock_holder", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune"
     FROM PUBLIC;
 
--- Whoever may release by the function of the first release may do so by the later ones.
+-- A role that may release by the function of the first release may do so by the later ones.
 DO $$
 DECLARE
     role regrole;

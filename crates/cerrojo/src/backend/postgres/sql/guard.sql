@@ -20,7 +20,7 @@
 -- A client that is idle inside the transaction for longer than the TTL, frozen or cut off, is disconnected by the server, and its transaction has
 -- changed nothing; so is one that does not read what it has asked for over TCP. A shorter limit that the session has already stays.
 
--- Whose turn it is: a row for each name with guarded transactions, written by each of them. Only who has locked the name's row in "lock" comes here.
+-- Whose turn it is: a row for each name with guarded transactions, written by each of them. Only a session that has locked the name's row in "lock" comes here.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_turn" (
     name  text COLLATE "C" PRIMARY KEY,
     -- Of the latest grant that had one.

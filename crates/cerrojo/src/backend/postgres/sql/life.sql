@@ -1,4 +1,4 @@
--- What a server does with the store when it has come to life: started, promoted, restored. For the other functions alone.
+-- The first step after a server was started, promoted or restored. For the other functions alone.
 
 -- The timeline of the WAL that is written here, in 8 hexadecimal digits.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_wal"() RETURNS text
@@ -17,7 +17,7 @@ BEGIN
 END
 $$;
 
--- What tells this life of the server from all others, and its table from one that is made anew from a dump or a template: that is another file.
+-- A value that tells this life of the server from all others, and its table from one that is made anew from a dump or a template: that is another file.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_life"() RETURNS text
 LANGUAGE sql VOLATILE
 AS $$
@@ -31,9 +31,9 @@ $$;
 --
 -- Tokens go on above the clock, in milliseconds since 2025, which fit their 40 bits until 2059. A server that was started from older data, and does not
 -- know what was granted since, so grants greater tokens than that, also on the same timeline. And the clock may be another one than before: each lease has
--- its whole TTL again, each waiter its time to give a sign of life: from when this server was started, or from now if it was promoted.
+-- its whole TTL again, each waiter its time to send a heartbeat: from when this server was started, or from now if it was promoted.
 --
--- Whoever calls it may have sequential scans turned off: their cost then seems so high that each statement would be compiled first.
+-- The caller may have sequential scans turned off: their cost then seems so high that each statement would be compiled first.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_live"() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = on
 AS $$

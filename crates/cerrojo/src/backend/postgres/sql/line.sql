@@ -1,9 +1,9 @@
--- What several operations do, and the line of those who wait. For the other functions alone: whoever calls these has locked the name's row.
+-- Steps that operations share, and the queue of waiters. For the other functions alone: the caller has locked the name's row.
 
--- What every operation does first. Answers what the clock shows, in microseconds since the epoch.
+-- The first step of every operation. Answers what the clock shows, in microseconds since the epoch.
 --
 -- A batch never waits for a row. One request alone, which was told before that its name is busy, may wait a little for its turn: as long as
--- `patience_ms`, and then it fails. It waits for those who change the row, not for guarded transactions.
+-- `patience_ms`, and then it fails. It waits for sessions that change the row, not for guarded transactions.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_begin"(of_name text, patience_ms bigint) RETURNS bigint
 LANGUAGE plpgsql
 AS $$
@@ -28,8 +28,8 @@ BEGIN
 END
 $$;
 
--- What every operation does last. What others count on has to be on the disk when it is answered: a grant that a crash could take back would be
--- granted, with its token, to somebody else as well. What a crash may take back need not wait for the disk: a place in a line, which
+-- The last step of every operation. What others count on has to be on the disk when it is answered: a grant that a crash could take back would be
+-- granted, with its token, to another client as well. What a crash may take back need not wait for the disk: a place in a queue, which
 -- the waiter's next request takes again; and a release that nobody waited for, without which the lock is held until its TTL ends.
 -- Several operations in one transaction last if one of them does.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_end"(has_to_last boolean) RETURNS void
@@ -81,7 +81,7 @@ AS $$
     SELECT greatest(for_ms, least(ttl_ms, 1 + (1000 * pg_catalog.date_part('epoch', ends - pg_catalog.clock_timestamp()))::bigint))
 $$;
 
--- Who has it, as others may know.
+-- The holder, as other clients may see it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_held"(held "cerrojo"."lock", again_ms bigint) RETURNS "cerrojo"."lock_answer"
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -108,7 +108,7 @@ BEGIN
 END
 $$;
 
--- The first `number` waiters ask again within `ms`, also when whoever has the lock now is never heard of again.
+-- The first `number` waiters ask again within `ms`, also when the holder has died.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_warn"(of_name text, ms bigint, number integer) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -127,7 +127,7 @@ BEGIN
 END
 $$;
 
--- The first of those who are alive; the others before it leave.
+-- The first live waiter. Dead waiters before it are removed.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_first"(of_name text) RETURNS "cerrojo"."lock_waiter"
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -144,7 +144,7 @@ BEGIN
 END
 $$;
 
--- Makes the owner whom the first live waiter is; without one the lock is free. The row is locked FOR UPDATE.
+-- Makes the first live waiter the holder; without one the lock is free. The row is locked FOR UPDATE.
 --
 -- To begin with it is the waiter's for 2 s at most, until its first renewal: one that has died holds up nobody for longer. The two behind it
 -- look after it.
@@ -173,7 +173,7 @@ BEGIN
 END
 $$;
 
--- Takes a place in the line, or gives a sign of life from it, and says who has the lock.
+-- Joins the queue or records a heartbeat, and reports the holder.
 --
 -- A waiter is gone when nothing has been heard of it for 30 s. It asks again each 5 to 10 s; soon after it came; and if it is one of the
 -- first three, when the holder's TTL ends.

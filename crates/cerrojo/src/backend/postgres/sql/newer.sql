@@ -1,4 +1,4 @@
--- One at a time, and never an older version over a newer one. Whoever asked for it waits no longer than that, and others would wait behind it.
+-- One at a time, and never an older version over a newer one. The caller waits no longer than that, and others would wait behind it.
 SET LOCAL lock_timeout = '5s';
 SELECT pg_advisory_xact_lock(hashtextextended('"cerrojo"', 0));
 DO $$

@@ -1,5 +1,5 @@
 -- Looks at up to `number` names behind `after`, by name, and removes those that have been free for as long as `idle_ms`, and waiters that
--- are gone. Tokens come from a sequence, so they do not start anew. Rows that somebody's transaction holds are left for another time.
+-- are gone. Tokens come from a sequence, so they do not start anew. Rows that another transaction holds are left for another time.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_prune"(
     after text, number bigint, idle_ms bigint, OUT removed bigint, OUT seen bigint, OUT last text
 )

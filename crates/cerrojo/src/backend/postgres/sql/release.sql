@@ -1,8 +1,8 @@
--- Takes back what the owners hold or wait for. Whoever is first in a line is made the owner in the same transaction.
+-- Takes back what the owners hold or wait for. The first waiter is made the owner in the same transaction.
 --
 -- `ends`: until when the lease runs that is meant, as the owner was told. One that has been renewed since then stays. NULL: whatever the owner has.
 
--- Takes an owner that does not hold the lock out of the line. Its request may be in a transaction that is not over, the connection being lost:
+-- Takes an owner that does not hold the lock out of the queue. Its request may be in a transaction that is not over, the connection being lost:
 -- then the row is locked, or is being made, and the owner asks again.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_leave"(of_name text, by_owner uuid) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -126,7 +126,7 @@ BEGIN
 END
 $$;
 
--- The same for those who do not say which lease they mean.
+-- The same for clients that do not say which lease they mean.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_release"(
     names text[], owners uuid[], patience_ms bigint, OUT requests bigint[], OUT outcomes text[], OUT tokens bigint[], OUT held text[], OUT clock_us bigint
 )

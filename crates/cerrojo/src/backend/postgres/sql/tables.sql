@@ -31,7 +31,7 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock" (
     -- Every index on a column that changes would end HOT updates: there is none.
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
--- The lines, each in the order of place. Changed by whoever has locked the name's row, and nobody else.
+-- The queues, each in the order of place. Changed by the session that has locked the name's row, and no other.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_waiter" (
     name        text COLLATE "C" NOT NULL,
     place       bigint NOT NULL,
@@ -62,20 +62,20 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_store" (
 );
 
 -- One row: which life of the server was here last, see lock_live. A table of its own, since a new column for that of the first release would have to
--- wait for all who have ever looked there, as a dump has, with everybody else behind it.
+-- wait for all transactions that have read there, as a dump has, with everybody else behind it.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_life" (
     one  boolean PRIMARY KEY DEFAULT true CHECK (one),
     life text NOT NULL
 );
 INSERT INTO "cerrojo"."lock_life" (life) VALUES ('') ON CONFLICT DO NOTHING;
 
--- What is answered to one request. `outcome` is one of
+-- The answer to one request. `outcome` is one of
 --   granted   it is the owner's, by this token: `held` tells until when, in microseconds since the epoch
---   held      by somebody else: `held` tells by whom, and a waiter after how many ms it asks again by itself
+--   held      by another client: `held` tells by whom, and a waiter after how many ms it asks again by itself
 --   released  by this request
 --   gone      the owner does not hold it: after a release `held` tells who does, or null
 --   renewed   the lease does not stand as the request has seen it: `held` tells how it stands, and nothing was done
---   busy      somebody's transaction holds the row: ask again
+--   busy      another transaction holds the row: ask again
 --   late      it came too late, and nothing was done
 -- The functions for batches answer with an array for each column, `requests` being places in their arguments.
 DO $$

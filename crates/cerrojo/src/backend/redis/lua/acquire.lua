@@ -1,4 +1,4 @@
--- Grants the lock, or says who has it and takes a place in the line.
+-- Grants the lock, or reports the holder and joins the queue.
 --
 -- ARGV[4]  the TTL in ms
 -- ARGV[5]  what is shown of the holder, empty in a foreign format
@@ -23,7 +23,7 @@ local function is_our_turn(at)
     if reached then return false end
     want = first(at)
   end
-  -- Nobody stands in an empty line. In another one somebody is the first now, who looks after us.
+  -- If the queue is not empty, its new first waiter watches for our end.
   if want then
     leave(owner)
     warn(at, is_foreign and poll or tonumber(ttl), LOOKOUTS)
@@ -61,7 +61,7 @@ if is_of(held, owner) and not is_broken(held, owner) then
   return {1, since(held, owner), prolong(tonumber(ttl))}
 end
 local at = now()
--- Who stands in the line has room there, and for the lock as well.
+-- A queued waiter is served also when the server's memory is full.
 if line and redis.call('ZSCORE', line, owner) then need_no_room() end
 if not held then
   if is_our_turn(at) then return take(at) end

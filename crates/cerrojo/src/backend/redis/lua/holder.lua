@@ -1,4 +1,4 @@
--- Who holds the lock: false when nobody does, else {PTTL, value, the server's time}.
+-- The holder of the lock: false when it is free, else {PTTL, value, the server's time}.
 --
 -- KEYS[1]  the lock
 

@@ -1,15 +1,15 @@
--- What all scripts share: the lock, and the line of those who wait for it.
+-- The shared part of all scripts: the lock, and its queue of waiters.
 --
--- KEYS[1]  the lock, as value.lua says; alone while a slot of a cluster moves, when the line may be on another node
--- KEYS[2]  the line: owners by their order
+-- KEYS[1]  the lock, as value.lua says; alone while a slot of a cluster moves, when the queue may be on another node
+-- KEYS[2]  the queue: owners by their order
 -- KEYS[3]  what each of them wants: `UNTIL WAKE TTL ASKED CHANNEL DETAILS`
 -- ARGV[1]  the owner who asks
 -- ARGV[2]  how long a lock that was handed over is the waiter's before its first renewal, in ms
 -- ARGV[3]  flags: f a foreign format, o the asker overtakes, c publishing does not tell how many have heard it
 --
 -- UNTIL is the end of a waiter's own lease, WAKE when it asks again by itself: both in ms of the server's clock.
--- ASKED is the waiter's own time when its last request left; who is made the owner is told it, and counts from there.
--- A waiter of whom nothing has been heard until UNTIL has left. Everything here has an expiry from its first instant.
+-- ASKED is the waiter's own time when its last request left; a hand-over repeats it, and the new holder counts from there.
+-- A waiter without a heartbeat until UNTIL has left. Everything here has an expiry from its first instant.
 
 local lock, line, wants = KEYS[1], KEYS[2], KEYS[3]
 local owner, provisional = ARGV[1], tonumber(ARGV[2])
@@ -58,7 +58,7 @@ local function keep(want)
   redis.call('HSET', wants, want.owner, record)
 end
 
--- Whether it is new in the line: who stands there already keeps its place.
+-- Whether the waiter is new. A known waiter keeps its position.
 local function join(who)
   if redis.call('ZSCORE', line, who) then return false end
   local last = redis.call('ZRANGE', line, -1, -1, 'WITHSCORES')[2]
@@ -79,7 +79,7 @@ local function is_alive(want, at)
   return want.lease_end > at and not (is_foreign and want.wake + provisional <= at)
 end
 
--- The first of those who are alive; the others before it leave.
+-- The first live waiter. Dead waiters before it are removed.
 local function first(at)
   if not line then return nil end
   local head = redis.call('ZRANGE', line, 0, 0)[1]
@@ -99,7 +99,7 @@ local function tell(want, what, ms, more)
   return hears_nothing or heard > 0
 end
 
--- The first `count` ask again within `ms`, also when whoever has the lock now is never heard of again.
+-- The first `count` ask again within `ms`, also when the holder has died.
 local function warn(at, ms, count)
   for _, who in ipairs(redis.call('ZRANGE', line, 0, count - 1)) do
     local want = want_of(who)

@@ -1,4 +1,4 @@
--- What scripts for many locks share. Each lock is served as if it were alone. Of acquisitions and renewals only the common case is: whatever else may be
+-- The shared part of batch scripts. Each lock is served as if it were alone. Of acquisitions and renewals only the common case is: whatever else may be
 -- the matter with one, its own script finds out.
 --
 -- KEYS      the locks: first those to be taken, then those to be given back, then those to be renewed; behind them their lines, in the same order
@@ -20,7 +20,7 @@ local function is_without_line(i)
   return nobody_waits or try('EXISTS', KEYS[all + i]) == 0
 end
 
--- What cannot be read is none of ours.
+-- A value that cannot be read is not ours.
 local function value_of(i)
   local held = try('GET', KEYS[i])
   return type(held) == 'string' and held

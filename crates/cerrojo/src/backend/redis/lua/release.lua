@@ -3,7 +3,7 @@
 -- ARGV[4]: when the lease ends by what the owner has last seen; empty: whenever that is. Answers 1, or 0: it did not hold the
 -- lock. Or when the lease ends, if that is another time: it was renewed since, and stands.
 
--- Whoever moves up looks after the holder, as those before it did.
+-- The waiters that move up now watch for the holder's end.
 local function move_up()
   if is_foreign then
     warn(now(), 0, 1)

@@ -1,4 +1,4 @@
--- What stands in the lock's key: whose it is, and when it ends.
+-- The value of the lock's key: its owner and its end.
 --
 -- KEYS[1]  the lock: `OWNER SINCE DETAILS`, or in a foreign format `OWNER` alone; `OWNER!...` once it is broken
 --

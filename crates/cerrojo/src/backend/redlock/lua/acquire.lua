@@ -1,12 +1,12 @@
--- Who is refused a node's vote learns who has the lock, and may take a place in the line.
+-- Asks for one node's vote. A refused client learns the holder, and may join the queue.
 --
--- A lock that is free is whose who asks first: that many nodes call their first waiters, and not always the same, must not
+-- A free lock goes to the first client that asks: that many nodes call their first waiters, and not always the same, must not
 -- split the votes for ever.
 --
 -- KEYS and ARGV[1..3] as the scripts of a single server have them; flags: f, since a release here deletes the key and calls.
 -- ARGV[4]  the TTL in ms
 -- ARGV[5]  what is shown of the holder, empty in a foreign format
--- ARGV[6]  the place in the line: the same for all rounds of one wait, while each round has an owner of its own
+-- ARGV[6]  the place in the queue: the same for all rounds of one wait, while each round has an owner of its own
 -- ARGV[7]  the channel on which the asker hears, empty when it does not wait
 -- ARGV[8]  how long the place is kept, in ms
 -- ARGV[9]  as rights.lua says
@@ -14,7 +14,7 @@
 -- Answers {1}, or {0, 0, PTTL, value, the server's time}.
 
 local held, at = redis.call('GET', lock), now()
--- Who stands in the line has room there, and for the lock as well.
+-- A queued waiter is served also when the server's memory is full.
 if redis.call('ZSCORE', line, ARGV[6]) then need_no_room() end
 if not held then
   local value = owner

@@ -12,9 +12,9 @@
 -- SINCE, SEEN (the last look), MADE (the first one) and ENDS are in ms of the server's clock.
 -- Answers {for how long it has kept everything, SEEN, for how long there has been a mark, a grace, for how long it counts, ...}, in ms.
 
--- Who restarts has its latest state if it synced and its last look is not older than this: an older state has an older mark.
+-- A restarted node has its latest state if it synced and its last look is not older than this: an older state has an older mark.
 local FRESH = 60 * 1000
--- Longer than anybody who has seen it may be idle: for them a mark that has gone is a gap.
+-- Longer than a client that has seen it may be idle: for that client a mark that has gone is a gap.
 local KEPT = 400 * 24 * 3600 * 1000
 
 local function whole(number)
