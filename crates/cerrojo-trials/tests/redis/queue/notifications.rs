@@ -57,7 +57,8 @@ pub(crate) async fn waiters_that_are_cut_all_enter(site: Site) -> Outcome {
 }
 
 pub(crate) async fn waiters_of_a_server_restarted_empty_all_enter(site: Site) -> Outcome {
-    let guard = site.locks().await?.acquire(NAME).ttl(ttl(3_000)).await?;
+    // The first waiters poll when the lease would end. Two thirds of the TTL must be long enough to count as rest.
+    let guard = site.locks().await?.acquire(NAME).ttl(ttl(9_000)).await?;
     let waiters = queued(&site, &site.lockers(10).await?, 30_000).await?;
     site.until_at_rest().await?;
     site.server.restart_empty()?;
