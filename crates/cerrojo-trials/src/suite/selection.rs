@@ -48,11 +48,17 @@ const SUBJECTS: &[Subject] = &[
             "a_thousand_waiters_on_one_name",
         ],
     },
-    // A connection is cut, is left in the middle of a call, or carries many calls at once.
+    // A connection is cut, or carries many calls at once.
     Subject {
         name: "connections",
         differs_by: &[Difference::Tls, Difference::Topology],
-        words: &["severed", "_outage", "dropped_at_any_poll", "a_thousand_held_locks"],
+        words: &["severed", "_outage", "a_thousand_held_locks"],
+    },
+    // A call is dropped at each of its awaits. TLS adds none: the connection has a task of its own.
+    Subject {
+        name: "cancellation",
+        differs_by: &[Difference::Topology],
+        words: &["dropped_at_any_poll"],
     },
     // The servers order many clients, and notice those that have died.
     Subject {
