@@ -8,7 +8,7 @@ use super::site::Site;
 use crate::server::ROLE;
 
 /// Those of the functions that users call.
-const CALLED: [&str; 12] = [
+const CALLED: [&str; 13] = [
     "about",
     "acquire",
     "blockers",
@@ -21,6 +21,7 @@ const CALLED: [&str; 12] = [
     "release",
     "renew",
     "take_away",
+    "waiters",
 ];
 
 pub(crate) async fn a_role_that_init_names_can_do_all_that_locks_can(site: Site) -> Outcome {
