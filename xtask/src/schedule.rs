@@ -18,8 +18,9 @@ const FIRST: &[&str] = &[
     "cerrojo-trials/postgres",
     "cerrojo-trials/etcd",
 ];
-/// These keep all cores busy. They start last, where they disturb few others.
-const LAST: &[&str] = &["cerrojo-bench/fleets", "doctests"];
+/// The fleets keep all cores busy. They run last, beside programs that hardly depend on time. These are the beginnings of names.
+const LAST: &[&str] =
+    &["cerrojo-bench/fleets", "cerrojo-trials/versions", "cerrojo/", "doctests", "xtask/"];
 /// These have no server and hardly use a core. They run beside the others, one at a time.
 const WAITING: &[&str] =
     &["cerrojo-trials/released_backend", "cerrojo-trials/memory", "cerrojo-trials/writing_a_store"];
@@ -55,7 +56,8 @@ pub(crate) fn side_by_side<'a, T: Send>(
 }
 
 fn rank(name: &str) -> (bool, usize) {
-    (LAST.contains(&name), FIRST.iter().position(|first| *first == name).unwrap_or(FIRST.len()))
+    let is_last = LAST.iter().any(|start| name.starts_with(start));
+    (is_last, FIRST.iter().position(|first| *first == name).unwrap_or(FIRST.len()))
 }
 
 #[cfg(test)]
