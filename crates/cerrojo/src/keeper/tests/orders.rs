@@ -106,19 +106,23 @@ async fn lives(script: Script, events: &[Event], end: End) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_comes_when_a_lease_ends_once_and_leaves_nothing() {
+async fn in_any_order_of_events_a_lease_ends_once_and_leaves_nothing() {
+    in_all_orders(Script::new).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_any_order_of_events_a_handed_over_lease_ends_once_and_leaves_nothing() {
+    in_all_orders(Script::handing_over).await;
+}
+
+async fn in_all_orders(script: fn() -> Script) {
     for number in 0..EVENTS.len().pow(LENGTH) {
         let digit = |place| number / EVENTS.len().pow(place) % EVENTS.len();
         let events: Vec<_> = (0..LENGTH).map(|place| EVENTS[digit(place)]).collect();
         for end in ENDS {
-            for script in [Script::new(), Script::handing_over()] {
-                let told = format!("{events:?}, {end:?}, {:?}", script.provisional);
-                let lived = tokio::spawn({
-                    let events = events.clone();
-                    async move { lives(script, &events, end).await }
-                });
-                assert!(lived.await.is_ok(), "{told}");
-            }
+            let (script, order) = (script(), events.clone());
+            let lived = tokio::spawn(async move { lives(script, &order, end).await });
+            assert!(lived.await.is_ok(), "{events:?}, {end:?}");
         }
     }
 }
