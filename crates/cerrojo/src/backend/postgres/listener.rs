@@ -131,6 +131,8 @@ async fn listen(shared: Arc<ListenerState>, _running: OnDrop<impl FnOnce()>) {
         };
         shared.set_listening(false);
         match stopped {
+            // The store was dropped while the listener connected: a short job must not end with a warning.
+            _ if shared.ended.is_cancelled() || shared.workers.strong_count() == 0 => return,
             Stopped::Disconnected(why) => {
                 tell!(debug, %why, "the listener reconnects");
                 pause = RECONNECT.0;
