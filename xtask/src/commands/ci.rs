@@ -39,11 +39,15 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .finish()
 }
 
-/// The tests wait most of the time. The program of the first command is built meanwhile, on cores that are idle.
+/// The program of the first command is built during the tests, whenever a core is idle.
 fn test_and_build() -> Outcome {
     let build = cargo("build --release -p cerrojo-cli");
     let mut idle = Command::new("chrt");
     idle.args(["--idle", "0"]).arg(build.get_program()).args(build.get_args());
+    // With other variables than the first command has, that command would build the program again.
+    for (name, _) in build.get_envs().filter(|(_, value)| value.is_none()) {
+        idle.env_remove(name);
+    }
     let building = idle.current_dir(root()).stderr(Stdio::null()).spawn();
     let tested = run_command(&mut cargo("xtask test"));
     // The first command builds what is still missing, and tells what has failed.
