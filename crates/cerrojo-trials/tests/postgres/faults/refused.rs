@@ -1,6 +1,6 @@
 //! Servers that do not let us in, and what is no server of ours: a clear error, in time, that never shows a password.
 
-use std::{net::TcpListener, os::unix::fs::PermissionsExt};
+use std::{net::TcpListener, os::unix::fs::PermissionsExt, time::Duration};
 
 use cerrojo::{AnyLocker, ErrorKind, Options, backend::postgres::Postgres, clock};
 use cerrojo_testbed::Port;
@@ -29,6 +29,8 @@ pub(crate) fn trials(shared: &Shared) -> Vec<Trial> {
     ]
 }
 
+/// Connecting and being greeted, or the reason why not.
+const IN_TIME: Duration = Duration::from_secs(12);
 /// Connecting fails in time with such an error.
 pub(crate) async fn refused(url: &str, kind: ErrorKind, words: &[&str]) -> Outcome {
     let mut error = error_of(url).await?;
@@ -43,8 +45,8 @@ pub(crate) async fn refused(url: &str, kind: ErrorKind, words: &[&str]) -> Outco
 const TOO_SLOW: &str = "no connection within";
 
 async fn error_of(url: &str) -> Outcome<cerrojo::Error> {
-    let answer = clock::within(LONG, Postgres::connect(url)).await;
-    let answer = answer.map_err(|_| format!("{url}: still connecting after {LONG:?}"))?;
+    let answer = clock::within(IN_TIME, Postgres::connect(url)).await;
+    let answer = answer.map_err(|_| format!("{url}: still connecting after {IN_TIME:?}"))?;
     answer.err().ok_or_else(|| format!("{url} let us in").into())
 }
 
