@@ -1,0 +1,19 @@
+//! The real servers of each kind of store, and the faults that the lab can force on them.
+
+mod client;
+mod control;
+mod etcd;
+mod kind;
+mod launch;
+mod local;
+mod members;
+mod postgres;
+mod programs;
+mod redis;
+mod redlock;
+mod zookeeper;
+
+pub use control::{Ability, Servers, Way};
+pub use kind::Kind;
+pub use launch::start;
+pub use programs::{missing, missing_programs};

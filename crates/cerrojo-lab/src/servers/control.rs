@@ -1,0 +1,81 @@
+//! What the lab can do to the servers of any store.
+
+use std::{fmt::Debug, io, path::Path, time::Duration};
+
+/// Which traffic between one server and its peers is held back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// What it sends.
+    Out,
+    /// What it receives.
+    In,
+    /// Both.
+    Both,
+}
+
+/// A fault that only some stores can have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ability {
+    /// [`Servers::set_clock`].
+    Clock,
+    /// [`Servers::isolate`].
+    Isolate,
+    /// [`Servers::back_up`] and [`Servers::restore`].
+    Restore,
+}
+
+/// The running servers of one store. They are killed when this is dropped. A server is named by its place in
+/// [`names`](Servers::names).
+///
+/// Each call fails when a server does not do as told in time, or the store lacks the [`Ability`].
+pub trait Servers: Debug + Send + Sync {
+    /// A name for each server. The embedded store has none.
+    fn names(&self) -> Vec<String>;
+
+    /// Each server's port for clients on 127.0.0.1, the same over restarts and restores.
+    fn ports(&self) -> Vec<u16>;
+
+    /// The store's URL for a client that reaches the servers by these ports, such as those of proxies.
+    fn url(&self, ports: &[u16]) -> String;
+
+    /// Whether the store can have this fault.
+    fn can(&self, ability: Ability) -> bool;
+
+    /// Waits until every server serves clients.
+    fn await_ready(&self) -> io::Result<()>;
+
+    /// The server that leads; `None` for a store without a leader. It waits until one does.
+    fn leader(&self) -> io::Result<Option<usize>>;
+
+    /// Stops a server with SIGSTOP.
+    fn freeze(&self, server: usize) -> io::Result<()>;
+
+    /// Lets it run on.
+    fn thaw(&self, server: usize) -> io::Result<()>;
+
+    /// Kills a server with SIGKILL. It keeps all that it has acknowledged.
+    fn kill(&self, server: usize) -> io::Result<()>;
+
+    /// Starts a server again with its data. One that runs is ended in order first.
+    fn restart(&self, server: usize) -> io::Result<()>;
+
+    /// Sets a server's wall clock so many nanoseconds ahead of the right time; behind it, if negative.
+    fn set_clock(&self, server: usize, ahead_ns: i64) -> io::Result<()>;
+
+    /// Holds back traffic between a server and its peers. Clients still reach it.
+    fn isolate(&self, server: usize, way: Way) -> io::Result<()>;
+
+    /// Ends every isolation.
+    fn rejoin(&self) -> io::Result<()>;
+
+    /// Copies the store's data while it runs. The copy replaces the one before.
+    fn back_up(&self) -> io::Result<()>;
+
+    /// Puts the whole store back to the copy, by the steps of its page in `docs/operations`, and waits until it serves.
+    ///
+    /// The caller keeps clients away meanwhile. `ttl_max` is the longest TTL in use.
+    fn restore(&self, ttl_max: Duration) -> io::Result<()>;
+
+    /// Writes each server's log to a file in `folder`.
+    fn keep_logs(&self, folder: &Path) -> io::Result<()>;
+}

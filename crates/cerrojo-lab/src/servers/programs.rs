@@ -1,0 +1,44 @@
+//! Which programs are missing, and how to get them.
+
+use cerrojo_testbed::{Need, need};
+
+use super::kind::Kind;
+
+/// What to install before this kind of store can start; `None` if all is there.
+#[must_use]
+pub fn missing(kind: Kind) -> Option<String> {
+    missing_programs(kind.programs())
+}
+
+/// As [`missing`], for any programs, each with its Debian package.
+#[must_use]
+pub fn missing_programs(programs: &[(&str, &str)]) -> Option<String> {
+    let absent = programs.iter().filter(|(program, _)| need(program) != Need::There);
+    let (programs, mut packages): (Vec<_>, Vec<_>) = absent.copied().unzip();
+    packages.dedup();
+    let verb = match programs.len() {
+        0 => return None,
+        1 => "is",
+        _ => "are",
+    };
+    let (programs, packages) = (programs.join(" and "), packages.join(" "));
+    Some(format!("{programs} {verb} not installed: sudo apt install {packages}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_missing_programs_are_named_with_their_packages() {
+        assert_eq!(missing(Kind::Local), None);
+        assert_eq!(
+            missing_programs(&[("sh", "dash"), ("no-such", "one")]).unwrap(),
+            "no-such is not installed: sudo apt install one"
+        );
+        assert_eq!(
+            missing_programs(&[("no-such", "one"), ("no-other", "two")]).unwrap(),
+            "no-such and no-other are not installed: sudo apt install one two"
+        );
+    }
+}

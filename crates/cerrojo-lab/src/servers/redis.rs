@@ -1,0 +1,107 @@
+//! Redis servers that know nothing of each other: one, or the nodes of Redlock.
+
+use std::{io, path::Path, time::Duration};
+
+use cerrojo_testbed::RedisServer;
+
+use super::{
+    control::{Ability, Servers, Way},
+    members::{hosts, member},
+};
+
+#[derive(Debug)]
+pub(super) struct Redis {
+    names: &'static [&'static str],
+    nodes: Vec<RedisServer>,
+    scheme: &'static str,
+    /// The URL's end, from its `?` on.
+    options: String,
+}
+
+impl Redis {
+    pub(super) fn single() -> io::Result<Self> {
+        Self::start(&["redis"], "redis", String::new())
+    }
+
+    /// One server for each name.
+    pub(super) fn start(
+        names: &'static [&'static str],
+        scheme: &'static str,
+        options: String,
+    ) -> io::Result<Self> {
+        let node = RedisServer::builder().clock_skew().option("maxmemory-policy", "noeviction");
+        let node = node.option("appendonly", "yes").option("appendfsync", "no");
+        let nodes = names.iter().map(|_| node.start()).collect::<io::Result<_>>()?;
+        Ok(Self { names, nodes, scheme, options })
+    }
+
+    fn node(&self, server: usize) -> io::Result<&RedisServer> {
+        member(&self.nodes, server)
+    }
+}
+
+impl Servers for Redis {
+    fn names(&self) -> Vec<String> {
+        self.names.iter().map(|&name| name.to_owned()).collect()
+    }
+
+    fn ports(&self) -> Vec<u16> {
+        self.nodes.iter().map(RedisServer::port).collect()
+    }
+
+    fn url(&self, ports: &[u16]) -> String {
+        format!("{}://{}{}", self.scheme, hosts(ports), self.options)
+    }
+
+    fn can(&self, ability: Ability) -> bool {
+        ability == Ability::Clock
+    }
+
+    fn await_ready(&self) -> io::Result<()> {
+        self.nodes.iter().try_for_each(|node| node.command(&["PING"]).map(drop))
+    }
+
+    fn leader(&self) -> io::Result<Option<usize>> {
+        Ok(None)
+    }
+
+    fn freeze(&self, server: usize) -> io::Result<()> {
+        self.node(server)?.freeze()
+    }
+
+    fn thaw(&self, server: usize) -> io::Result<()> {
+        self.node(server)?.thaw()
+    }
+
+    fn kill(&self, server: usize) -> io::Result<()> {
+        self.node(server)?.kill()
+    }
+
+    fn restart(&self, server: usize) -> io::Result<()> {
+        self.node(server)?.restart()
+    }
+
+    fn set_clock(&self, server: usize, ahead_ns: i64) -> io::Result<()> {
+        self.node(server)?.set_clock_nanos(ahead_ns)
+    }
+
+    fn isolate(&self, _: usize, _: Way) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn rejoin(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn back_up(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn restore(&self, _: Duration) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn keep_logs(&self, _: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
