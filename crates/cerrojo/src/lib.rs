@@ -183,6 +183,7 @@
 //! | `zookeeper-tls` | the same with TLS; its driver also builds `aws-lc`, which is slow to compile |
 //! | `redis` | the Redis and Redlock stores, with TLS, Sentinel and Cluster |
 //! | `blocking` | lockers for programs without async code |
+//! | `record` | a [recorder](record) that writes a history for the judge of `cerrojo-lab`; for tests |
 //! | `conformance` | the test suite for a store of your own |
 //!
 //! The `memory` store and the fences for files need no feature. SQLite and TLS need a C compiler, but no system library.
@@ -212,6 +213,8 @@ pub mod fence;
 mod keeper;
 mod kit;
 mod locks;
+#[cfg(feature = "record")]
+pub mod record;
 pub mod spi;
 mod values;
 

@@ -103,7 +103,8 @@ pub(super) fn start_hold<B: Backend>(
     let Origin { name, turn, open, is_resumed } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
-    let published = Arc::new(published.sleeping_along(lease.suspended().is_some()));
+    let published = published.sleeping_along(lease.suspended().is_some());
+    let published = Arc::new(published.witnessed(shared.settings.witness.as_ref()));
     if is_resumed {
         published.mark_detached();
     }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio_util::task::TaskTracker;
 
-use super::{schedule::Schedule, shutdown::Rescue, watched::Meters};
+use super::{schedule::Schedule, shutdown::Rescue, status::Witness, watched::Meters};
 use crate::{
     Drift, clock,
     spi::{Backend, Lease},
@@ -12,12 +12,13 @@ use crate::{
 };
 
 /// The keeper's part of the user's [`Options`](crate::Options).
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) drift: Drift,
     pub(crate) tick: Duration,
     pub(crate) outage_patience: Duration,
     pub(crate) label_lock_name: bool,
+    pub(crate) witness: Option<Arc<dyn Witness>>,
 }
 
 #[derive(Debug)]

@@ -1,6 +1,8 @@
 //! The status of a lease: the keeper publishes it, guards and signals read it.
 
 use std::{
+    fmt::Debug,
+    panic::RefUnwindSafe,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -48,6 +50,10 @@ impl Status {
         }
     }
 
+    fn trusted_until(&self) -> Option<Instant> {
+        matches!(self.state, LeaseState::Held | LeaseState::AtRisk).then_some(self.valid_until)
+    }
+
     /// The state by the clock: past the validity nothing is held, whether or not the keeper has run.
     fn state_at(&self, now: Instant) -> LeaseState {
         match self.state {
@@ -55,6 +61,12 @@ impl Status {
             state => state,
         }
     }
+}
+
+/// Sees each status that is published, before any reader does.
+pub(crate) trait Witness: Debug + Send + Sync + RefUnwindSafe {
+    /// `valid_until` is `None` once the lease is lost or released.
+    fn sees(&self, name: &LockName, owner: OwnerId, now: Instant, valid_until: Option<Instant>);
 }
 
 /// The published status of one lease.
@@ -69,6 +81,7 @@ pub(crate) struct Published {
     changed: Notify,
     /// Whether the lease outlives its guard: it is being detached, or it was resumed and the caller has no guard yet.
     is_detached: AtomicBool,
+    witness: Option<Arc<dyn Witness>>,
 }
 
 impl Published {
@@ -76,7 +89,16 @@ impl Published {
         let status =
             Status { state: LeaseState::Held, valid_until, renewals: 0, ttl, suspended: None };
         let (status, changed) = (Mutex::new(status), Notify::new());
-        Self { name, owner, status, changed, is_detached: AtomicBool::new(false) }
+        Self { name, owner, status, changed, is_detached: AtomicBool::new(false), witness: None }
+    }
+
+    /// Shows the first status and all later ones to `witness`.
+    pub(crate) fn witnessed(mut self, witness: Option<&Arc<dyn Witness>>) -> Self {
+        if let Some(witness) = witness {
+            self.witness = Some(Arc::clone(witness));
+            self.change(|_| {});
+        }
+        self
     }
 
     /// Marks a lease whose TTL [pauses](crate::spi::Lease::suspended) while the machine is suspended.
@@ -112,6 +134,9 @@ impl Published {
             status.state = LeaseState::Lost;
         } else {
             change(&mut status);
+        }
+        if let Some(witness) = &self.witness {
+            witness.sees(&self.name, self.owner, now, status.trusted_until());
         }
         drop(status);
         self.changed.notify_waiters();
@@ -171,9 +196,7 @@ impl LostSignal {
     /// Until when the lease may be acted on unless renewed again; `None` once lost or released.
     #[must_use]
     pub fn valid_until(&self) -> Option<Instant> {
-        let status = self.0.read();
-        let held = matches!(status.state, LeaseState::Held | LeaseState::AtRisk);
-        held.then_some(status.valid_until)
+        self.0.read().trusted_until()
     }
 
     pub(crate) fn ttl(&self) -> Ttl {

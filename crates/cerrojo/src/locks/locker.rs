@@ -278,6 +278,11 @@ impl<B: Backend> Locker<B> {
         limited("prune", self.backend().prune()).await
     }
 
+    #[cfg(feature = "record")]
+    pub(crate) fn shared_backend(&self) -> Arc<B> {
+        Arc::clone(&self.inner.shared.backend)
+    }
+
     fn backend(&self) -> &B {
         &self.inner.shared.backend
     }

@@ -1,8 +1,11 @@
 //! How a locker behaves.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use crate::{Drift, Error, ErrorKind, Identity, Result, keeper::Settings};
+use crate::{
+    Drift, Error, ErrorKind, Identity, Result,
+    keeper::{Settings, status::Witness},
+};
 
 /// How a locker behaves; the defaults suit most programs.
 #[non_exhaustive]
@@ -24,6 +27,8 @@ pub struct Options {
     pub waiters_max: usize,
     /// Whether metrics carry the lock name. Default: no, since names may be many.
     pub label_lock_name: bool,
+    /// Set by a recorder.
+    pub(crate) witness: Option<Arc<dyn Witness>>,
 }
 
 impl Default for Options {
@@ -36,6 +41,7 @@ impl Default for Options {
             connect_patience: Duration::ZERO,
             waiters_max: 100_000,
             label_lock_name: false,
+            witness: None,
         }
     }
 }
@@ -43,7 +49,7 @@ impl Default for Options {
 impl Options {
     pub(crate) fn for_keeper(&self) -> Settings {
         let Self { drift, tick, outage_patience, label_lock_name, .. } = *self;
-        Settings { drift, tick, outage_patience, label_lock_name }
+        Settings { drift, tick, outage_patience, label_lock_name, witness: self.witness.clone() }
     }
 }
 

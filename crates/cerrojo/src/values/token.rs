@@ -16,6 +16,10 @@ pub trait Token: sealed::Sealed + Copy + Debug + Send + Sync + Unpin + 'static {
     /// The number in the grant, where there is one: for displays and logs.
     #[doc(hidden)]
     fn number(grant: &Self::Grant) -> Option<u64>;
+
+    /// The store id in the grant, where there is one.
+    #[doc(hidden)]
+    fn store(grant: &Self::Grant) -> Option<StoreId>;
 }
 
 /// A number, greater than every token that the same store ever granted for the same lock name.
@@ -93,12 +97,20 @@ impl Token for FencingToken {
     fn number(grant: &FencedGrant) -> Option<u64> {
         Some(grant.number.get())
     }
+
+    fn store(grant: &FencedGrant) -> Option<StoreId> {
+        Some(grant.store)
+    }
 }
 
 impl Token for NoToken {
     type Grant = ();
 
     fn number((): &()) -> Option<u64> {
+        None
+    }
+
+    fn store((): &()) -> Option<StoreId> {
         None
     }
 }

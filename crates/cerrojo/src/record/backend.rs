@@ -1,0 +1,117 @@
+//! A store whose calls are recorded.
+
+use std::sync::Arc;
+
+use super::{
+    file::{Fields, HistoryFile, OpenCall},
+    lease::{RecordedLease, nothing, promise},
+};
+use crate::{
+    Break, HolderInfo, LockName, OwnerId, Result, Ttl, WaiterInfo,
+    spi::{Acquired, Backend, Inspect, Request},
+};
+
+/// A store whose calls go into a history. [`Recorder::locker`](super::Recorder::locker) makes one.
+#[derive(Debug)]
+pub struct Recorded<B> {
+    pub(super) backend: Arc<B>,
+    pub(super) file: Arc<HistoryFile>,
+}
+
+impl<B: Backend> Recorded<B> {
+    fn ask_for(&self, op: &'static str, name: &LockName, owner: OwnerId, ttl: Ttl) -> OpenCall {
+        self.file.ask(op, Fields { ttl_ms: Some(ttl.get().as_millis()), ..Fields::of(name, owner) })
+    }
+
+    fn recorded(&self, name: &LockName, lease: B::Lease) -> RecordedLease<B::Lease> {
+        RecordedLease { lease, name: name.clone(), file: Arc::clone(&self.file) }
+    }
+}
+
+impl<B: Backend> Backend for Recorded<B> {
+    type Lease = RecordedLease<B::Lease>;
+
+    fn kind(&self) -> &'static str {
+        self.backend.kind()
+    }
+
+    async fn acquire(&self, request: &Request) -> Result<Acquired<Self::Lease>> {
+        let mut call = self.ask_for("acquire", request.name(), request.owner(), request.ttl());
+        let granted = match self.backend.acquire(request).await {
+            Ok(Acquired::Refused(refusal)) => {
+                call.answer("refused", Fields::default());
+                return Ok(Acquired::Refused(refusal));
+            }
+            Ok(Acquired::Granted(lease)) => Ok(lease),
+            Err(error) => Err(error),
+        };
+        Ok(Acquired::Granted(self.recorded(request.name(), call.end(granted, promise)?)))
+    }
+
+    async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        let call = self.file.ask("abandon", Fields::of(name, owner));
+        call.end(self.backend.give_back(name, owner).await, nothing)
+    }
+
+    async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Self::Lease> {
+        let call = self.ask_for("resume", name, owner, ttl);
+        Ok(self.recorded(name, call.end(self.backend.resume(name, owner, ttl).await, promise)?))
+    }
+
+    async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Self::Lease> {
+        let call = self.ask_for("renew", name, owner, ttl);
+        Ok(self.recorded(name, call.end(self.backend.renew(name, owner, ttl).await, promise)?))
+    }
+
+    async fn anew(&self) -> Result<Option<Self>> {
+        let backend = self.backend.anew().await?.map(Arc::new);
+        Ok(backend.map(|backend| Self { backend, file: Arc::clone(&self.file) }))
+    }
+
+    async fn close(&self) {
+        self.backend.close().await;
+    }
+
+    async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        let call = self.file.ask("release", Fields::of(name, owner));
+        call.end(self.backend.release(name, owner).await, nothing)
+    }
+}
+
+impl<B: Backend> Inspect for Recorded<B> {
+    async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
+        self.backend.list(after, limit).await
+    }
+
+    async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
+        self.backend.holder(name).await
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.backend.holders(name).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        self.backend.waiters(name).await
+    }
+
+    async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
+        let op = match when {
+            Break::Now => "break",
+            Break::AtExpiry => "break_at_expiry",
+        };
+        let mut call = self.file.ask(op, Fields::named(name));
+        let broken = self.backend.break_lock(name, when).await;
+        if matches!(broken, Ok(None)) {
+            call.answer("refused", Fields::default());
+        }
+        call.end(broken, |holder| Fields {
+            owner: holder.as_ref().map(|holder| holder.owner.clone()),
+            ..Fields::default()
+        })
+    }
+
+    async fn prune(&self) -> Result<u64> {
+        self.backend.prune().await
+    }
+}
