@@ -1,0 +1,69 @@
+//! Reads the arguments, and turns a command's result into an exit code.
+
+use std::process::ExitCode;
+
+use clap::{ColorChoice, Parser, Subcommand};
+
+use super::{
+    check::Check,
+    exit::{Exit, Failure},
+};
+use crate::{interrupt, terminal};
+
+const AFTER_HELP: &str = "\
+Start with:
+  cerrojo-lab run pause --lock local --html pause.html
+
+Exit codes:
+  0    all holds, or each scenario went as expected
+  1    a violation, or a scenario that did not go as expected
+  2    wrong arguments, or a file that is no history
+  3    not decided
+  4    a program is missing, or a server did not do as told
+  130  interrupted";
+
+/// Breaks locks on real servers, judges what happened, and draws it
+#[derive(Debug, Parser)]
+#[command(name = "cerrojo-lab", version, after_help = AFTER_HELP)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+    /// When to use colour
+    #[arg(long, global = true, value_name = "WHEN", default_value_t = ColorChoice::Auto)]
+    color: ColorChoice,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    Check(Check),
+}
+
+impl Command {
+    fn run(self) -> Result<Exit, Failure> {
+        match self {
+            Self::Check(check) => check.run(),
+        }
+    }
+}
+
+/// The whole program.
+#[must_use]
+pub fn main() -> ExitCode {
+    let Arguments { command, color } = Arguments::parse();
+    match color {
+        ColorChoice::Auto => {}
+        ColorChoice::Always => anstream::ColorChoice::Always.write_global(),
+        ColorChoice::Never => anstream::ColorChoice::Never.write_global(),
+    }
+    match command.run() {
+        _ if interrupt::has_come() => {
+            terminal::error("interrupted");
+            interrupt::EXIT_CODE.into()
+        }
+        Ok(exit) => (exit as u8).into(),
+        Err(Failure { exit, message }) => {
+            terminal::error(message);
+            (exit as u8).into()
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! The lines of a history.
+
+use std::fmt;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+
+/// Nanoseconds on a monotonic clock that all writers of a history share.
+pub type Nanos = u64;
+
+/// One line. An unknown field is an error, since a misspelt one would change the verdict.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+#[allow(missing_docs, reason = "each variant has the type of its name")]
+pub enum Event {
+    Start(Start),
+    Ask(Ask),
+    Answer(Answer),
+    Sure(Sure),
+    Done(Done),
+    Died(Died),
+    Fault(Fault),
+    Kept(Kept),
+    Step(Step),
+}
+
+/// What the history is about. It changes no verdict.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Start {
+    /// When the run began.
+    pub at_ns: Nanos,
+    /// A heading.
+    pub title: String,
+    /// Sentences on what the run shows, and on its scale of time.
+    #[serde(default)]
+    pub about: Vec<String>,
+    /// The command that repeats the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub command: Option<String>,
+    /// The names of the lock servers.
+    #[serde(default)]
+    pub servers: Vec<String>,
+}
+
+/// What a call asks for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Op {
+    /// A lease for `owner`.
+    #[default]
+    Acquire,
+    /// A longer lease for `owner`.
+    Renew,
+    /// A renewal by a client that keeps the lease from now on.
+    Resume,
+    /// The lease of `owner` is to outlive this client.
+    Detach,
+    /// The end of the lease of `owner`.
+    Release,
+    /// A clean-up: a release whose answer does not say whether there was a lease.
+    Abandon,
+    /// The end of anybody's lease, at once.
+    Break,
+    /// The end of anybody's lease, when its TTL ends.
+    BreakAtExpiry,
+    /// The value of a resource.
+    Read,
+    /// A new value for a resource.
+    Write,
+    /// Text for the end of a resource's value.
+    Append,
+}
+
+impl Op {
+    /// Whether the call goes to a resource, and not to the lock service.
+    #[must_use]
+    pub fn is_access(self) -> bool {
+        matches!(self, Self::Read | Self::Write | Self::Append)
+    }
+}
+
+impl fmt::Display for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// A call is about to be sent.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ask {
+    /// The call takes no effect before this time.
+    pub at_ns: Nanos,
+    /// Who asks.
+    pub client: String,
+    /// Tells the open calls of this client apart.
+    pub id: u64,
+    /// What is asked.
+    pub op: Op,
+    /// The lock, or for an access the resource.
+    pub name: String,
+    /// The acquisition that a call to the lock service is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// The TTL asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+    /// The token that an access presents.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "token")]
+    pub token: Option<u64>,
+    /// What is written or appended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<Value>,
+    /// The value from which the written one was computed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<Value>,
+    /// Where the resource records an access itself: when the client sent it. Only pictures use it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent_ns: Option<Nanos>,
+}
+
+/// What came back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Outcome {
+    /// Granted, renewed, released or admitted.
+    Ok,
+    /// The lock is taken, the owner does not hold it, or the fence refuses the token.
+    Refused,
+    /// A write did nothing, because the resource's value was not the one in `replaces`.
+    Conflict,
+    /// The call may have taken effect, or may do so later.
+    #[default]
+    Unknown,
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// A call has ended.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Answer {
+    /// A known outcome took effect no later than this time.
+    pub at_ns: Nanos,
+    /// Who asked.
+    pub client: String,
+    /// The id of the call.
+    pub id: u64,
+    /// What came back.
+    pub outcome: Outcome,
+    /// The owner of a grant, if it is not the one that asked. For a break, the start of the owner that lost the lock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// The token of a grant.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "token")]
+    pub token: Option<u64>,
+    /// The id of the store that gave the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<String>,
+    /// The TTL that was granted. Default: the one asked for. With neither, the lease lasts until it is released.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl_ms: Option<u64>,
+    /// From when the TTL counts. Default: from when the call took effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_ns: Option<Nanos>,
+    /// What a read returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<Value>,
+    /// Why the call failed, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
+
+/// A client is sure that it holds a lock. This replaces its earlier `sure` for this owner.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Sure {
+    /// From when.
+    pub at_ns: Nanos,
+    /// Who is sure.
+    pub client: String,
+    /// The lock.
+    pub name: String,
+    /// The acquisition.
+    pub owner: String,
+    /// The end of the validity. Default: until `done`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_ns: Option<Nanos>,
+}
+
+/// A client is no longer sure: it releases the lock, or has seen the loss.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Done {
+    /// When.
+    pub at_ns: Nanos,
+    /// Who was sure.
+    pub client: String,
+    /// The lock.
+    pub name: String,
+    /// The acquisition.
+    pub owner: String,
+}
+
+/// A client's process has ended. It believes nothing any more, and a store may free its locks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Died {
+    /// When.
+    pub at_ns: Nanos,
+    /// Whose.
+    pub client: String,
+}
+
+/// A fault that was forced.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Fault {
+    /// When it began.
+    pub at_ns: Nanos,
+    /// When it ended.
+    pub until_ns: Nanos,
+    /// A few words, such as `SIGSTOP`.
+    pub what: String,
+    /// The clients, servers and resources that it hit.
+    #[serde(default)]
+    pub on: Vec<String>,
+    /// Whether the store is known to lose leases by this fault. The judge then asks nothing of those leases, but still that
+    /// tokens rise.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub loses_leases: bool,
+}
+
+/// One lock server was seen to keep a lease. Only pictures use it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Kept {
+    /// From when.
+    pub at_ns: Nanos,
+    /// Until when.
+    pub until_ns: Nanos,
+    /// One of [`Start::servers`].
+    pub server: String,
+    /// For whom.
+    pub client: String,
+}
+
+/// A sentence on what happens now. It changes no verdict.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Step {
+    /// When.
+    pub at_ns: Nanos,
+    /// What.
+    pub text: String,
+}
+
+/// The value of a resource, as text. A number means its digits.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
+pub struct Value(pub String);
+
+impl<'de> Deserialize<'de> for Value {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        match serde_json::Value::deserialize(from)? {
+            serde_json::Value::String(text) => Ok(Self(text)),
+            other => Ok(Self(other.to_string())),
+        }
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Tokens are written as strings, since many readers of JSON round large numbers. Both forms are read.
+mod token {
+    use super::{Deserialize, Deserializer, Error, Serialize, Serializer, Value};
+
+    pub(super) fn serialize<S: Serializer>(token: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
+        token.map(|token| token.to_string()).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+        let parse = |Value(text)| {
+            text.parse()
+                .map_err(|_| Error::custom(format!("a token is a whole number, not `{text}`")))
+        };
+        Option::<Value>::deserialize(from)?.map(parse).transpose()
+    }
+}

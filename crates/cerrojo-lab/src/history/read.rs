@@ -1,0 +1,181 @@
+//! From lines to a history, with an error for each line that makes no sense.
+
+use std::{collections::HashMap, fs, path::Path};
+
+use super::{Answer, Ask, Call, Event, History, Op, Outcome};
+
+/// Why a text is not a history.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}{problem}", line.map(|line| format!("line {line}: ")).unwrap_or_default())]
+pub struct BadHistory {
+    /// The line, counted from 1, if the problem is in one.
+    pub line: Option<usize>,
+    /// What is wrong, and what to do.
+    pub problem: String,
+}
+
+impl History {
+    /// Reads a file of JSON lines, in UTF-8, or in UTF-16 with a byte-order mark.
+    ///
+    /// # Errors
+    ///
+    /// When it cannot be read, or as [`History::parse`].
+    pub fn read(file: &Path) -> Result<Self, BadHistory> {
+        let bytes = fs::read(file)
+            .map_err(|error| BadHistory { line: None, problem: error.to_string() })?;
+        Self::parse(&decode(bytes)?)
+    }
+
+    /// Reads JSON lines. Empty lines, CRLF and byte-order marks are ignored.
+    ///
+    /// # Errors
+    ///
+    /// At the first line that is no event, or as [`History::from_events`].
+    pub fn parse(text: &str) -> Result<Self, BadHistory> {
+        // Files that were joined have a mark at the start of each part.
+        let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
+        let lines = (1..).zip(lines).filter(|(_, text)| !text.is_empty());
+        let events = lines.map(|(line, text)| Ok((line, event(text).map_err(at(line))?)));
+        Self::collect(events.collect::<Result<_, _>>()?)
+    }
+
+    /// Joins each answer to its call. An answer comes after its `ask`; other events may come in any order.
+    ///
+    /// # Errors
+    ///
+    /// For an answer without a call, and for an event that lacks a field which its `op` needs.
+    pub fn from_events(events: impl IntoIterator<Item = Event>) -> Result<Self, BadHistory> {
+        Self::collect((1..).zip(events).collect())
+    }
+
+    fn collect(events: Vec<(usize, Event)>) -> Result<Self, BadHistory> {
+        let (mut history, mut calls) = (Self::default(), Calls::default());
+        for (line, event) in events {
+            check_span(&event).map_err(at(line))?;
+            match event {
+                Event::Ask(ask) => calls.ask(line, ask).map_err(at(line))?,
+                Event::Answer(answer) => calls.answer(answer).map_err(at(line))?,
+                Event::Start(start) => drop(history.start.get_or_insert(start)),
+                Event::Sure(sure) => history.sure.push(sure),
+                Event::Done(done) => history.done.push(done),
+                Event::Died(died) => history.died.push(died),
+                Event::Fault(fault) => history.faults.push(fault),
+                Event::Kept(kept) => history.kept.push(kept),
+                Event::Step(step) => history.steps.push(step),
+            }
+        }
+        history.calls = calls.all;
+        history.sort();
+        Ok(history)
+    }
+
+    fn sort(&mut self) {
+        self.calls.sort_by_key(|call| call.ask.at_ns);
+        self.sure.sort_by_key(|sure| sure.at_ns);
+        self.done.sort_by_key(|done| done.at_ns);
+        self.died.sort_by_key(|died| died.at_ns);
+        self.faults.sort_by_key(|fault| fault.at_ns);
+        self.kept.sort_by_key(|kept| kept.at_ns);
+        self.steps.sort_by_key(|step| step.at_ns);
+    }
+}
+
+fn at(line: usize) -> impl Fn(String) -> BadHistory {
+    move |problem| BadHistory { line: Some(line), problem }
+}
+
+fn decode(bytes: Vec<u8>) -> Result<String, BadHistory> {
+    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<_> = rest.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16(&units).ok()
+    };
+    let text = match bytes.as_slice() {
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
+        _ => String::from_utf8(bytes).ok(),
+    };
+    let problem = "this is not UTF-8 text; save the history as UTF-8".to_owned();
+    text.ok_or(BadHistory { line: None, problem })
+}
+
+fn event(text: &str) -> Result<Event, String> {
+    if !text.starts_with('{') {
+        return Err("a history has one JSON object on each line; see docs/lab/history.md".into());
+    }
+    serde_json::from_str(text).map_err(|error| {
+        if error.is_eof() {
+            return "the line ends inside its object. Write each object on one line; if the file \
+                    was cut short, remove its last line"
+                .to_owned();
+        }
+        error.to_string().replace(" at line 1 column ", " at column ")
+    })
+}
+
+fn check_span(event: &Event) -> Result<(), String> {
+    match event {
+        Event::Fault(fault) if fault.until_ns < fault.at_ns => Err(ENDS_FIRST.to_owned()),
+        Event::Kept(kept) if kept.until_ns < kept.at_ns => Err(ENDS_FIRST.to_owned()),
+        _ => Ok(()),
+    }
+}
+
+const ENDS_FIRST: &str = "`until_ns` is before `at_ns`";
+
+#[derive(Default)]
+struct Calls {
+    all: Vec<Call>,
+    /// The places in `all` of the calls without an answer, by client and id.
+    open: HashMap<(String, u64), usize>,
+}
+
+impl Calls {
+    fn ask(&mut self, line: usize, ask: Ask) -> Result<(), String> {
+        let missing = match ask.op {
+            Op::Write | Op::Append => ask.value.is_none().then_some("value"),
+            Op::Read | Op::Break | Op::BreakAtExpiry => None,
+            _ => ask.owner.is_none().then_some("owner"),
+        };
+        if let Some(field) = missing {
+            return Err(format!("the op `{}` needs the field `{field}`", ask.op));
+        }
+        if self.open.insert((ask.client.clone(), ask.id), self.all.len()).is_some() {
+            let Ask { client, id, .. } = ask;
+            return Err(format!(
+                "{client:?} already has an open call with the id {id}; give each process its own name"
+            ));
+        }
+        self.all.push(Call { line, ask, answer: None });
+        Ok(())
+    }
+
+    fn answer(&mut self, answer: Answer) -> Result<(), String> {
+        let place = self.open.remove(&(answer.client.clone(), answer.id));
+        let Some(call) = place.and_then(|place| self.all.get_mut(place)) else {
+            let Answer { client, id, .. } = answer;
+            return Err(format!(
+                "{client:?} has no open call with the id {id}; its `ask` must come first"
+            ));
+        };
+        check_answer(call, &answer)?;
+        call.answer = Some(answer);
+        Ok(())
+    }
+}
+
+fn check_answer(Call { line, ask, .. }: &Call, answer: &Answer) -> Result<(), String> {
+    if answer.at_ns < ask.at_ns {
+        return Err(format!(
+            "the answer is earlier than its call in line {line}; use one monotonic clock"
+        ));
+    }
+    match answer.outcome {
+        Outcome::Ok if ask.op == Op::Read && answer.value.is_none() => {
+            Err("the answer to a read needs the field `value`".to_owned())
+        }
+        Outcome::Conflict if ask.replaces.is_none() => {
+            Err(format!("a conflict needs the field `replaces` in its call, line {line}"))
+        }
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,158 @@
+//! The verdict on beliefs: no two owners are sure of one lock at one time.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::{Finding, Rule, Span, Verdict, locks::Lock};
+use crate::history::{History, Nanos, Op, Sure};
+
+/// How many beliefs that overlap are compared with the next one. It bounds the time on a history in which all do.
+const COMPARED_MAX: usize = 64;
+
+/// One `sure`, up to the next event of its client and owner.
+#[derive(Clone, Copy, Debug)]
+struct Belief<'a> {
+    sure: &'a Sure,
+    until_ns: Nanos,
+    /// Up to here the store owes the lock to this belief. Later, a release, a break or a fault may have taken it.
+    owed_ns: Nanos,
+}
+
+/// A client and an owner.
+type Holder<'a> = (&'a str, &'a str);
+
+/// The beliefs of a history, by lock and holder.
+#[derive(Debug)]
+pub(super) struct Beliefs<'a> {
+    sure: HashMap<&'a str, BTreeMap<Holder<'a>, Vec<&'a Sure>>>,
+    done: HashMap<(&'a str, Holder<'a>), Vec<Nanos>>,
+}
+
+impl<'a> Beliefs<'a> {
+    pub(super) fn of(history: &'a History) -> Self {
+        let mut beliefs = Self { sure: HashMap::new(), done: HashMap::new() };
+        for sure in &history.sure {
+            let holders = beliefs.sure.entry(&sure.name).or_default();
+            holders.entry((&sure.client, &sure.owner)).or_default().push(sure);
+        }
+        for done in &history.done {
+            let key = (done.name.as_str(), (done.client.as_str(), done.owner.as_str()));
+            beliefs.done.entry(key).or_default().push(done.at_ns);
+        }
+        beliefs
+    }
+
+    pub(super) fn judge(&self, lock: &Lock<'a>) -> Verdict {
+        let mut beliefs = self.of_lock(lock);
+        beliefs.sort_by_key(|belief| belief.sure.at_ns);
+        let judged = self.sure.get(lock.name).map_or(0, BTreeMap::len);
+        let overlaps = overlaps(&beliefs);
+        let explained = overlaps.values().filter(|finding| finding.is_none()).count();
+        let findings = overlaps.into_values().flatten().collect();
+        Verdict { judged, findings, explained, undecided: Vec::new() }
+    }
+
+    /// The beliefs of one holder that follow each other without a gap are one span.
+    pub(super) fn spans(&self, lock: &Lock<'a>) -> Vec<Span> {
+        let granted =
+            lock.calls.iter().filter_map(|call| Some((call.owner()?, call.success()?.token?)));
+        let (tokens, mut spans) = (granted.collect::<HashMap<_, _>>(), Vec::<Span>::new());
+        for Belief { sure, until_ns, .. } in self.of_lock(lock) {
+            let Sure { at_ns, client, name, owner, .. } = sure.clone();
+            match spans.last_mut() {
+                Some(last)
+                    if (&last.client, &last.owner, last.until_ns) == (&client, &owner, at_ns) =>
+                {
+                    last.until_ns = until_ns;
+                }
+                _ => {
+                    let token = tokens.get(owner.as_str()).copied();
+                    spans.push(Span { name, client, owner, token, at_ns, until_ns });
+                }
+            }
+        }
+        spans
+    }
+
+    /// By holder, and then by time.
+    fn of_lock(&self, lock: &Lock<'a>) -> Vec<Belief<'a>> {
+        let (promises, mut beliefs) = (promises(lock), Vec::new());
+        for (holder, all) in self.sure.get(lock.name).into_iter().flatten() {
+            let done = self.done.get(&(lock.name, *holder)).map(Vec::as_slice).unwrap_or_default();
+            let promises = promises.get(holder).map(Vec::as_slice).unwrap_or_default();
+            let nexts = all.iter().skip(1).map(|next| next.at_ns).chain([Nanos::MAX]);
+            for (sure, next_ns) in all.iter().zip(nexts) {
+                let done_ns = done.get(done.partition_point(|at_ns| *at_ns < sure.at_ns));
+                let ends =
+                    [sure.until_ns, done_ns.copied(), Some(lock.death(&sure.client, sure.at_ns))];
+                let until_ns = ends.into_iter().flatten().fold(next_ns, Nanos::min);
+                let since_ns = asked_before(promises, sure.at_ns);
+                let owed_ns = until_ns.min(lock.endings.first(&sure.owner, since_ns));
+                beliefs.extend((until_ns > sure.at_ns).then_some(Belief {
+                    sure,
+                    until_ns,
+                    owed_ns,
+                }));
+            }
+        }
+        beliefs
+    }
+}
+
+/// When each holder's grants and renewals were answered and asked, by the time of the answer.
+fn promises<'a>(lock: &Lock<'a>) -> HashMap<Holder<'a>, Vec<(Nanos, Nanos)>> {
+    let mut promises = HashMap::<_, Vec<_>>::new();
+    for call in lock.calls {
+        if let (Op::Acquire | Op::Renew | Op::Resume, Some(owner), Some(answer)) =
+            (call.ask.op, call.owner(), call.success())
+        {
+            let times = (answer.at_ns, call.ask.at_ns);
+            promises.entry((call.ask.client.as_str(), owner)).or_default().push(times);
+        }
+    }
+    promises.values_mut().for_each(|times| times.sort_unstable());
+    promises
+}
+
+/// When the call was asked on which a belief rests: the last one that was answered before it.
+fn asked_before(promises: &[(Nanos, Nanos)], at_ns: Nanos) -> Nanos {
+    let answered = promises.partition_point(|(answered_ns, _)| *answered_ns <= at_ns);
+    let last = answered.checked_sub(1).and_then(|last| promises.get(last));
+    last.map_or(at_ns, |(_, asked_ns)| *asked_ns)
+}
+
+/// Each pair of owners that were sure at one time, with a finding unless the history explains it. `beliefs` are by time.
+fn overlaps<'a>(beliefs: &[Belief<'a>]) -> BTreeMap<[&'a str; 2], Option<Finding>> {
+    let (mut pairs, mut open) = (BTreeMap::<_, Option<Finding>>::new(), Vec::<Belief<'a>>::new());
+    for belief in beliefs {
+        open.retain(|other| other.until_ns > belief.sure.at_ns);
+        for other in open.iter().filter(|other| other.sure.owner != belief.sure.owner) {
+            let mut owners = [other.sure.owner.as_str(), belief.sure.owner.as_str()];
+            owners.sort_unstable();
+            let (finding, until_ns) =
+                (pairs.entry(owners).or_default(), other.owed_ns.min(belief.owed_ns));
+            if until_ns > belief.sure.at_ns {
+                finding.get_or_insert_with(|| both_sure(other.sure, belief.sure)).until_ns =
+                    until_ns;
+            }
+        }
+        open.push(*belief);
+        open.sort_by_key(|belief| std::cmp::Reverse(belief.owed_ns));
+        open.truncate(COMPARED_MAX);
+    }
+    pairs
+}
+
+fn both_sure(first: &Sure, second: &Sure) -> Finding {
+    Finding {
+        rule: Rule::TwoBeliefs,
+        name: second.name.clone(),
+        at_ns: second.at_ns,
+        until_ns: second.at_ns,
+        clients: vec![first.client.clone(), second.client.clone()],
+        lines: Vec::new(),
+        text: format!(
+            "{} and {} were both sure that they held the lock",
+            first.client, second.client
+        ),
+    }
+}

@@ -1,0 +1,41 @@
+//! Applies the three verdicts to every lock and resource.
+
+use super::{
+    Judgement, Span, Verdict, belief::Beliefs, grants::grants, locks::Locks, resource, service,
+};
+use crate::history::History;
+
+/// How many steps the search for one lock or resource may take, unless the caller says otherwise.
+pub const LIMIT: u64 = 10_000_000;
+
+/// Judges a history. A search that takes more than `limit` steps leaves its verdict "not decided".
+#[must_use]
+pub fn judge(history: &History, limit: u64) -> Judgement {
+    let (locks, beliefs) = (Locks::of(history), Beliefs::of(history));
+    let (mut service, mut belief) = (Verdict::default(), Verdict::default());
+    for lock in locks.each() {
+        service.add(service::judge(&lock, limit));
+        belief.add(beliefs.judge(&lock));
+    }
+    Judgement { service, belief, resource: resource::judge(history, limit) }
+}
+
+/// The leases that the answers show, by time.
+#[must_use]
+pub fn leases(history: &History) -> Vec<Span> {
+    let locks = Locks::of(history);
+    let of_lock = |lock| grants(&lock).iter().map(|grant| grant.span()).collect::<Vec<_>>();
+    by_time(locks.each().flat_map(of_lock).collect())
+}
+
+/// The times in which clients were sure, by time.
+#[must_use]
+pub fn beliefs(history: &History) -> Vec<Span> {
+    let (locks, beliefs) = (Locks::of(history), Beliefs::of(history));
+    by_time(locks.each().flat_map(|lock| beliefs.spans(&lock)).collect())
+}
+
+fn by_time(mut spans: Vec<Span>) -> Vec<Span> {
+    spans.sort_by_key(|span| span.at_ns);
+    spans
+}

@@ -1,0 +1,85 @@
+//! Searches for an order of accesses that overlap, or whose outcomes are unknown.
+
+use std::marker::PhantomData;
+
+use super::{
+    access::{Access, Effect},
+    texts::{Prefix, Texts},
+};
+use crate::judge::search::{Model, Searched, Timed, search};
+
+/// A place in the result is one in `accesses`.
+pub(super) fn search_order(accesses: &[Access<'_>], limit: u64) -> Searched {
+    let texts = Texts::of(accesses.iter().filter_map(expected));
+    let steps = accesses.iter().map(|access| {
+        let step = Step { token: access.token, change: Change::of(access.effect, &texts) };
+        Timed { from_ns: access.asked_ns(), until_ns: access.until_ns, step }
+    });
+    search(Resource::default(), &steps.collect::<Vec<_>>(), limit)
+}
+
+fn expected<'a>(access: &Access<'a>) -> Option<&'a str> {
+    match access.effect {
+        Effect::Read(value) | Effect::Conflict(value) => Some(value),
+        Effect::Write { replaces, .. } => replaces,
+        Effect::Append(_) => None,
+    }
+}
+
+struct Step<'a> {
+    token: Option<u64>,
+    change: Change<'a>,
+}
+
+enum Change<'a> {
+    /// A read is a change from a value to the same.
+    Set {
+        from: Option<Prefix>,
+        to: Prefix,
+    },
+    Append(&'a str, &'a Texts<'a>),
+    Deny(Prefix),
+}
+
+impl<'a> Change<'a> {
+    fn of(effect: Effect<'a>, texts: &'a Texts<'a>) -> Self {
+        match effect {
+            Effect::Read(value) => {
+                let to = texts.name(value);
+                Self::Set { from: Some(to), to }
+            }
+            Effect::Write { value, replaces } => {
+                Self::Set { from: replaces.map(|old| texts.name(old)), to: texts.name(value) }
+            }
+            Effect::Append(text) => Self::Append(text, texts),
+            Effect::Conflict(value) => Self::Deny(texts.name(value)),
+        }
+    }
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+struct Resource<'a> {
+    greatest: u64,
+    /// `None` until a read or a write shows it. Until then any answer is believed.
+    value: Option<Prefix>,
+    steps: PhantomData<Step<'a>>,
+}
+
+impl<'a> Model for Resource<'a> {
+    type Step = Step<'a>;
+
+    fn after(&self, step: &Step<'a>) -> Option<Self> {
+        let greatest = step.token.unwrap_or(self.greatest);
+        if greatest < self.greatest {
+            return None;
+        }
+        let value = match (&step.change, self.value) {
+            (Change::Set { from: Some(from), .. }, Some(value)) if *from != value => return None,
+            (Change::Deny(denied), Some(value)) if *denied == value => return None,
+            (Change::Set { to, .. }, _) => Some(*to),
+            (Change::Append(text, texts), value) => value.map(|value| texts.append(value, text)),
+            (Change::Deny(_), value) => value,
+        };
+        Some(Self { greatest, value, steps: PhantomData })
+    }
+}

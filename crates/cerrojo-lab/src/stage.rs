@@ -1,0 +1,7 @@
+//! What every run of the lab has: a folder, a history, a storage, and child processes.
+
+mod child;
+mod run;
+
+pub(crate) use child::{Child, PATIENCE, hear, say};
+pub(crate) use run::{OpenFault, Stage};

@@ -1,0 +1,95 @@
+//! A client's process. The lab and the client speak in JSON lines, so no URL stands on a command line.
+
+use std::{
+    io::{self, Write},
+    process::Command,
+    time::Duration,
+};
+
+use cerrojo::Instant;
+use cerrojo_testbed::Process;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    history::{Died, Event, HistoryFile},
+    interrupt,
+};
+
+/// How long the lab waits for something that must come. It is long, since the machine may be busy.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The lab's side of a child. Dropping it kills the child.
+#[derive(Debug)]
+pub(crate) struct Child {
+    name: String,
+    process: Process,
+    history: HistoryFile,
+}
+
+impl Child {
+    pub(super) fn spawn(
+        name: &str,
+        command: &mut Command,
+        history: HistoryFile,
+    ) -> io::Result<Self> {
+        Ok(Self { name: name.to_owned(), process: Process::spawn(command)?, history })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn tell(&mut self, message: &impl Serialize) -> io::Result<()> {
+        self.process.say(&serde_json::to_string(message)?).map_err(|error| self.failed(&error))
+    }
+
+    /// Its next message.
+    pub(crate) fn hear<T: DeserializeOwned>(&self) -> io::Result<T> {
+        let next = || self.hear_within(interrupt::LOOK_EVERY);
+        interrupt::await_that(&format!("an answer of {}", self.name), PATIENCE, next)
+    }
+
+    /// Its next message, if one comes within `limit`.
+    pub(crate) fn hear_within<T: DeserializeOwned>(
+        &self,
+        limit: Duration,
+    ) -> io::Result<Option<T>> {
+        match self.process.line(limit) {
+            Ok(line) => Ok(Some(serde_json::from_str(&line)?)),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(None),
+            Err(error) => Err(self.failed(&error)),
+        }
+    }
+
+    /// SIGSTOP. It returns once the child stands still.
+    pub(crate) fn freeze(&self) -> io::Result<()> {
+        self.process.freeze().map_err(|error| self.failed(&error))
+    }
+
+    pub(crate) fn thaw(&self) -> io::Result<()> {
+        self.process.thaw().map_err(|error| self.failed(&error))
+    }
+
+    /// SIGKILL. The child is stopped first, so that it does nothing between the recorded death and the real one.
+    pub(crate) fn kill(&mut self) -> io::Result<()> {
+        self.freeze()?;
+        let died = Died { at_ns: Instant::now().as_nanos(), client: self.name.clone() };
+        self.history.add(&[Event::Died(died)])?;
+        self.process.kill().map(drop)
+    }
+
+    fn failed(&self, error: &io::Error) -> io::Error {
+        io::Error::new(error.kind(), format!("{}: {error}", self.name))
+    }
+}
+
+/// The child's side: the lab's next message. It blocks the thread. `None`: the lab has gone.
+pub(crate) fn hear<T: DeserializeOwned>() -> io::Result<Option<T>> {
+    let line = io::stdin().lines().next().transpose()?;
+    Ok(line.map(|line| serde_json::from_str(&line)).transpose()?)
+}
+
+/// The child's side: a message to the lab.
+pub(crate) fn say(message: &impl Serialize) -> io::Result<()> {
+    writeln!(io::stdout(), "{}", serde_json::to_string(message)?)
+}

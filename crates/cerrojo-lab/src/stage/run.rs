@@ -1,0 +1,123 @@
+//! One run, from its first event to its judged history.
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use cerrojo::Instant;
+use tempfile::TempDir;
+
+use super::child::Child;
+use crate::{
+    history::{Event, Fault, History, HistoryFile, Start, Step},
+    interrupt,
+    storage::Storage,
+    terminal,
+};
+
+/// A run. Its folder goes with it, unless it is kept.
+#[derive(Debug)]
+pub(crate) struct Stage {
+    storage: Storage,
+    history: HistoryFile,
+    began: Instant,
+    folder: TempDir,
+}
+
+impl Stage {
+    /// Begins a run, and prints its heading. The time of `start` is set here.
+    pub(crate) fn new(start: Start) -> io::Result<Self> {
+        let folder = tempfile::Builder::new().prefix("cerrojo-lab-").tempdir()?;
+        let history = HistoryFile::append_to(&folder.path().join("history.jsonl"))?;
+        let began = Instant::now();
+        terminal::heading(&start);
+        history.add(&[Event::Start(Start { at_ns: began.as_nanos(), ..start })])?;
+        Ok(Self { storage: Storage::start(history.clone())?, history, began, folder })
+    }
+
+    /// It has the history and the children's logs.
+    pub(crate) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    pub(crate) fn history(&self) -> &HistoryFile {
+        &self.history
+    }
+
+    pub(crate) fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    /// Records and prints what happens now.
+    pub(crate) fn step(&self, text: impl Into<String>) -> io::Result<()> {
+        interrupt::check()?;
+        let (now, text) = (Instant::now(), text.into());
+        terminal::step(now.since(self.began), &text);
+        self.history.add(&[Event::Step(Step { at_ns: now.as_nanos(), text })])
+    }
+
+    /// Begins a fault on these clients, servers and resources. Call it before the fault is forced.
+    pub(crate) fn fault(&self, what: impl Into<String>, on: &[impl ToString]) -> OpenFault {
+        let (at_ns, on) = (Instant::now().as_nanos(), on.iter().map(ToString::to_string).collect());
+        let fault = Fault { at_ns, until_ns: at_ns, what: what.into(), on, loses_leases: false };
+        OpenFault { fault: Some(fault), history: self.history.clone() }
+    }
+
+    /// Starts this program again, in one of its hidden roles.
+    pub(crate) fn again(&self, name: &str, role: &str) -> io::Result<Child> {
+        // This path still works after an upgrade has replaced the program's file.
+        self.spawn(name, Command::new(format!("/proc/{}/exe", std::process::id())).arg(role))
+    }
+
+    /// Starts a client. Its standard error goes to a log in the folder.
+    pub(crate) fn spawn(&self, name: &str, command: &mut Command) -> io::Result<Child> {
+        let log =
+            File::options().create(true).append(true).open(self.folder().join("clients.log"))?;
+        Child::spawn(name, command.stderr(log), self.history.clone())
+    }
+
+    /// The history so far. No client may be writing to it.
+    pub(crate) fn read(&self) -> io::Result<History> {
+        History::read(self.history.path()).map_err(io::Error::other)
+    }
+
+    /// Leaves the folder on the disk, and returns it.
+    pub(crate) fn keep(self) -> PathBuf {
+        self.folder.keep()
+    }
+}
+
+/// A fault that is going on. It is recorded when it ends, or when this is dropped.
+#[must_use = "dropping it ends the fault in the history"]
+#[derive(Debug)]
+pub(crate) struct OpenFault {
+    fault: Option<Fault>,
+    history: HistoryFile,
+}
+
+impl OpenFault {
+    /// Tells the judge that the store's page allows lost leases by this fault.
+    pub(crate) fn losing_leases(mut self) -> Self {
+        self.fault.iter_mut().for_each(|fault| fault.loses_leases = true);
+        self
+    }
+
+    pub(crate) fn end(mut self) -> io::Result<()> {
+        self.record()
+    }
+
+    fn record(&mut self) -> io::Result<()> {
+        let Some(fault) = self.fault.take() else { return Ok(()) };
+        self.history.add(&[Event::Fault(Fault { until_ns: Instant::now().as_nanos(), ..fault })])
+    }
+}
+
+impl Drop for OpenFault {
+    fn drop(&mut self) {
+        // Only a run that has already failed gets here with a fault.
+        drop(self.record());
+    }
+}
