@@ -14,6 +14,8 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
+use crate::sweeper::temporary_folder;
+
 pub use manual::Recipe;
 
 /// An authority of its own, and what it signed: a certificate for a server named `localhost` or 127.0.0.1, and
@@ -30,7 +32,7 @@ impl Certificates {
     ///
     /// When a file cannot be written.
     pub fn new() -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("testbed-certificates-").tempdir()?;
+        let folder = temporary_folder("testbed-certificates-")?;
         let authority = authority().map_err(io::Error::other)?;
         let made = Self { folder: Arc::new(folder) };
         fs::write(made.authority(), authority.pem())?;
@@ -50,7 +52,7 @@ impl Certificates {
     ///
     /// When `openssl` is missing or fails.
     pub fn by_manual(recipe: Recipe) -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("testbed-certificates-").tempdir()?;
+        let folder = temporary_folder("testbed-certificates-")?;
         let made = Self { folder: Arc::new(folder) };
         manual::make(made.folder.path(), recipe)?;
         Ok(made)

@@ -6,6 +6,7 @@ mod ctl;
 mod grpc_proxy;
 mod http;
 mod server;
+mod snapshot;
 
 pub use builder::EtcdBuilder;
 pub use cluster::EtcdCluster;

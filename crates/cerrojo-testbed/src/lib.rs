@@ -8,29 +8,32 @@
 //! | [`Fork`] | a process that is forked in its midst |
 //! | [`OldKernel`] | a kernel from before 5.10 |
 //! | [`Disk`] | a small filesystem of its own: full, read-only |
-//! | [`RedisServer`] | a private `redis-server`: frozen, killed, restarted with and without its data, replicated |
+//! | [`RedisServer`] | a private `redis-server`: frozen, killed, restarted with and without its data, replicated, restored |
 //! | [`Sentinels`] | a master and a replica of that kind, and three sentinels |
 //! | [`RedisCluster`] | three masters of that kind that share the slots |
 //! | [`PostgresServer`] | a private PostgreSQL: frozen, killed, restarted, replicated, promoted and restored, with TLS or a wrong clock |
 //! | [`PgBouncer`] | a pool of connections in front of it |
-//! | [`ZooKeeperServer`] | a private ZooKeeper: frozen, killed, restarted with and without its data, with TLS |
-//! | [`ZooKeeperEnsemble`] | three servers of that kind that elect a leader |
+//! | [`ZooKeeperServer`] | a private ZooKeeper: frozen, killed, restarted with and without its data, with TLS or a wrong clock |
+//! | [`ZooKeeperEnsemble`] | three servers of that kind that elect a leader: cut off from each other, restored |
 //! | [`EtcdServer`] | a private `etcd`: frozen, killed, restarted, with TLS and users |
-//! | [`EtcdCluster`] | three of that kind that agree on a leader |
+//! | [`EtcdCluster`] | three of that kind that agree on a leader: cut off from each other, restored |
 //! | [`EtcdGrpcProxy`] | etcd's own proxy in front of a server |
 //! | [`Certificates`] | a throw-away authority, a server's and a client's certificate |
 //! | [`Proxy`] | a TCP proxy in front of a server: delays, holds, drops, cuts, resets, refuses, while it runs |
 //! | [`Port`] | a free port that stays one's own while nobody listens on it |
 //! | [`Shared`] | a server that several tests use: started by the first, stopped with the last |
+//! | [`sweep_at_exit`] | no server, child or folder outlives a process that is killed |
 //! | [`need`] | whether a test whose program is missing is ignored or fails |
 //!
 //! Linux only. The shims need a C compiler (`cc`).
 #![cfg(target_os = "linux")]
 
+mod backup;
 mod certificates;
 mod daemon;
 mod disk;
 mod etcd;
+mod links;
 mod need;
 mod port;
 mod postgres;
@@ -39,12 +42,15 @@ mod proxy;
 mod redis;
 mod shared;
 mod shim;
+mod sweeper;
 mod time;
 mod zookeeper;
 
+pub use backup::Backup;
 pub use certificates::{Certificates, Recipe};
 pub use disk::Disk;
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdGrpcProxy, EtcdServer};
+pub use links::Traffic;
 pub use need::{Need, need};
 pub use port::Port;
 pub use postgres::{PgBouncer, PgBouncerBuilder, PostgresBackup, PostgresBuilder, PostgresServer};
@@ -56,4 +62,5 @@ pub use redis::{
 };
 pub use shared::Shared;
 pub use shim::{ClockSkew, Fork, OldKernel, PowerLoss};
+pub use sweeper::{sweep_at_exit, temporary_folder};
 pub use zookeeper::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer};

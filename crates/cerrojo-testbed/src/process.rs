@@ -14,6 +14,8 @@ use rustix::{
     process::{Pid, PidfdFlags, Signal, WaitId, WaitIdOptions},
 };
 
+use crate::sweeper;
+
 /// How long a killed process may take to be gone before that is an error.
 const KILL_LIMIT: Duration = Duration::from_secs(10);
 
@@ -36,6 +38,7 @@ impl Process {
     /// When it cannot be started.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        sweeper::note_process(child.id());
         let pidfd = rustix::process::pidfd_open(Pid::from_child(&child), PidfdFlags::empty())?;
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (heard, lines) = channel();

@@ -2,12 +2,14 @@
 
 mod connection;
 mod counts;
+mod lobby;
 mod pipe;
 mod pump;
 
 use std::{
     io,
     os::fd::OwnedFd,
+    path::PathBuf,
     sync::{
         Arc,
         mpsc::{Sender, channel},
@@ -22,6 +24,7 @@ use self::pump::{Order, Pump};
 use crate::port::Port;
 
 pub use self::counts::{Bytes, Counts, Direction};
+pub(crate) use self::lobby::Reception;
 
 /// A TCP proxy in front of a port of 127.0.0.1, on a port of its own.
 ///
@@ -53,6 +56,18 @@ impl Proxy {
             .name(format!("proxy-{own}"))
             .spawn(move || pump.run(&received, &pump_bell))?;
         Ok(Self { port: own, orders, bell, thread: Some(thread) })
+    }
+
+    /// One between two members of a cluster: while it holds anything back, new connections do not reach the server.
+    pub(crate) fn between_members(port: u16, reception: Reception) -> io::Result<Self> {
+        let proxy = Self::start(port)?;
+        proxy.tell(|pump| pump.receive(reception))?;
+        Ok(proxy)
+    }
+
+    /// Listens at a unix socket instead of its port.
+    pub(crate) fn listen_at(&self, socket: PathBuf) -> io::Result<()> {
+        self.tell(move |pump| pump.listen_at(&socket))?
     }
 
     /// Its own port on 127.0.0.1, the same until it is dropped.

@@ -12,6 +12,8 @@ use std::{
 
 use tempfile::TempDir;
 
+use crate::sweeper::temporary_folder;
+
 /// A compiled shim in a temporary folder of its own.
 #[derive(Debug)]
 struct Shim {
@@ -20,7 +22,7 @@ struct Shim {
 
 impl Shim {
     fn compile(source: &str) -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("testbed-shim-").tempdir()?;
+        let folder = temporary_folder("testbed-shim-")?;
         let shim = Self { folder };
         let written = shim.path("shim.c");
         fs::write(&written, source)?;

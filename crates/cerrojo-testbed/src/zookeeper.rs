@@ -2,7 +2,9 @@
 
 mod builder;
 mod ensemble;
+mod files;
 mod java;
+mod peers;
 mod server;
 mod session;
 

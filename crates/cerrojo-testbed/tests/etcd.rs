@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo_testbed::{Certificates, EtcdBuilder, EtcdCluster, EtcdServer, Process, need};
+use cerrojo_testbed::{Certificates, EtcdBuilder, EtcdCluster, EtcdServer, Process, Traffic, need};
 use libtest_mimic::{Arguments, Failed, Trial};
 
 type Proof = fn() -> Result<(), Failed>;
@@ -37,6 +37,8 @@ fn main() -> ExitCode {
         trial("another_node_leads_when_the_leader_is_frozen_until_it_follows", frozen_leader),
         trial("a_node_alone_does_not_answer_until_another_is_back", alone),
         trial("a_cluster_that_is_restarted_keeps_its_data", cluster_restart),
+        trial("an_isolated_leader_is_replaced_and_follows_when_it_is_back", isolated_leader),
+        trial("a_cluster_is_restored_to_a_snapshot_on_its_ports", restored),
         trial("a_dropped_cluster_leaves_no_process_and_no_folder", dropped_cluster),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
@@ -295,6 +297,32 @@ fn cluster_restart() -> Result<(), Failed> {
     cluster.nodes().iter().try_for_each(EtcdServer::kill)?;
     cluster.restart()?;
     assert_eq!(cluster.etcdctl(&["get", "--print-value-only", "a"])?, "b");
+    Ok(())
+}
+
+fn isolated_leader() -> Result<(), Failed> {
+    let cluster = EtcdCluster::with_proxies(&fast())?;
+    cluster.isolate(3, Traffic::Both).unwrap_err();
+    let former = cluster.leader()?;
+    cluster.isolate(former, Traffic::Both)?;
+    let leader = cluster.await_leader_other_than(former)?;
+    node(&cluster, leader).etcdctl(&["put", "a", "b"])?;
+    assert_eq!(node(&cluster, former).etcdctl(&["get", "--consistency=s", "a"])?, "");
+    cluster.rejoin()?;
+    cluster.await_complete()?;
+    assert_eq!(value(node(&cluster, former), "a")?, "b");
+    Ok(())
+}
+
+fn restored() -> Result<(), Failed> {
+    let cluster = cluster_of_three()?;
+    node(&cluster, cluster.leader()?).etcdctl(&["put", "a", "1"])?;
+    let backup = cluster.back_up()?;
+    cluster.etcdctl(&["put", "a", "2"])?;
+    cluster.restore(&backup)?;
+    for node in cluster.nodes() {
+        assert_eq!(value(node, "a")?, "1");
+    }
     Ok(())
 }
 

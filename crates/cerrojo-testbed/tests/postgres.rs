@@ -39,6 +39,7 @@ fn main() -> ExitCode {
         trial("backends_are_terminated_by_a_condition", terminated),
         trial("a_standby_follows_until_it_is_promoted_to_a_later_timeline", standby),
         trial("a_backup_is_restored_to_a_point_in_time_on_a_later_timeline", restored),
+        trial("each_restore_in_place_starts_a_later_timeline", restored_in_place),
         trial("tls_is_demanded_and_trusts_by_the_authority", tls),
         trial("mutual_tls_demands_a_certificate_in_the_name_of_the_role", mutual_tls),
         trial("the_servers_time_jumps_both_ways_while_it_runs", clock),
@@ -280,6 +281,20 @@ fn restored() -> Result<(), Failed> {
     assert_eq!(restored.superuser_sql("SELECT max(a) FROM steps")?, "1");
     restored.superuser_sql("INSERT INTO steps VALUES (3); CHECKPOINT")?;
     assert!(timeline(&restored)? > before);
+    Ok(())
+}
+
+fn restored_in_place() -> Result<(), Failed> {
+    let server = PostgresServer::builder().fast().start()?;
+    server.superuser_sql("CREATE TABLE steps (a int); INSERT INTO steps VALUES (1)")?;
+    let backup = server.back_up()?;
+    for _ in 0..2 {
+        server.superuser_sql("INSERT INTO steps VALUES (2)")?;
+        let before = timeline(&server)?;
+        server.restore(&backup)?;
+        assert_eq!(server.superuser_sql("CHECKPOINT; SELECT max(a) FROM steps")?, "1");
+        assert!(timeline(&server)? > before);
+    }
     Ok(())
 }
 

@@ -27,6 +27,7 @@ fn main() -> ExitCode {
         trial("a_restart_keeps_port_and_data_and_an_empty_one_only_the_port", restarts),
         trial("a_kill_loses_what_no_option_keeps", killed),
         trial("an_append_only_file_outlives_a_kill", append_only),
+        trial("a_copy_is_restored_with_and_without_an_append_only_file", restored),
         trial("a_frozen_server_is_silent_until_it_is_thawed", frozen),
         trial("a_replica_follows_until_it_is_promoted", replication),
         trial("a_failing_start_shows_the_log", failing_start),
@@ -88,6 +89,21 @@ fn append_only() -> Result<(), Failed> {
     server.kill()?;
     server.restart()?;
     assert_eq!(server.command(&["GET", "a"])?, "b");
+    Ok(())
+}
+
+fn restored() -> Result<(), Failed> {
+    for append_only in ["yes", "no"] {
+        let server = RedisServer::builder().option("appendonly", append_only).start()?;
+        server.command(&["SET", "a", "1"])?;
+        let backup = server.back_up()?;
+        for _ in 0..2 {
+            server.command(&["MSET", "a", "2", "b", "2"])?;
+            server.restore(&backup)?;
+            assert_eq!(server.command(&["MGET", "a", "b"])?, "1 nil");
+        }
+        assert!(server.log()?.contains("Ready to accept"));
+    }
     Ok(())
 }
 

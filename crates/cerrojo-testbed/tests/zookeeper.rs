@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo_testbed::{Certificates, ZooKeeperEnsemble, ZooKeeperServer, need};
+use cerrojo_testbed::{Certificates, Traffic, ZooKeeperEnsemble, ZooKeeperServer, need};
 use libtest_mimic::{Arguments, Failed, Trial};
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, StreamOwned,
@@ -44,6 +44,9 @@ fn main() -> ExitCode {
         trial("a_frozen_leader_is_replaced_and_follows_when_it_is_thawed", leader_frozen),
         trial("without_a_majority_nothing_is_served_until_there_is_one_again", no_majority),
         trial("an_ensemble_outlives_a_rolling_restart_and_an_emptied_member", rolling),
+        trial("an_isolated_leader_is_replaced_and_follows_when_it_is_back", leader_isolated),
+        trial("an_ensemble_is_restored_to_a_copy_with_a_later_epoch", restored),
+        trial("the_servers_time_jumps_while_it_runs", clock),
         trial("an_ensemble_with_tls_serves_its_clients_by_it", ensemble_tls),
     ];
     libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
@@ -394,6 +397,58 @@ fn rolling() -> Result<(), Failed> {
     first.restart_empty()?;
     first.await_serving()?;
     assert_eq!(read(&first.address())?, Ok("kept".to_owned()));
+    Ok(())
+}
+
+/// Without these options, elections of 3.8.0 can fail for ten seconds each (ZOOKEEPER-4685).
+fn with_proxies() -> io::Result<ZooKeeperEnsemble> {
+    let member = ZooKeeperServer::builder().fast().option("forceSnapshotSync", "true");
+    ZooKeeperEnsemble::with_proxies(&member.option("initLimit", "15"))
+}
+
+fn leader_isolated() -> Result<(), Failed> {
+    let ensemble = with_proxies()?;
+    let first = ensemble.leader()?;
+    ensemble.isolate(first, Traffic::Both)?;
+    let second = ensemble.await_leader_other_than(first)?;
+    write(&member(&ensemble, second).address(), "kept")?;
+    let former = member(&ensemble, first);
+    assert_eq!(former.command("ruok")?, "imok");
+    former.confirm_write(Duration::from_millis(200)).unwrap_err();
+    ensemble.rejoin()?;
+    ensemble.await_complete()?;
+    former.confirm_write(Duration::from_secs(30))?;
+    assert_eq!(read(&former.address())?, Ok("kept".to_owned()));
+    Ok(())
+}
+
+fn restored() -> Result<(), Failed> {
+    let ensemble = with_proxies()?;
+    let [first, ..] = ensemble.nodes();
+    write(&first.address(), "kept")?;
+    let backup = ensemble.back_up()?;
+    assert_eq!(Client::connect(&first.address())?.create("/b", "lost", ANYONE)?, 0);
+    ensemble.restore(&backup, |accepted| accepted + 0x1000)?;
+    assert_eq!(read(&first.address())?, Ok("kept".to_owned()));
+    assert_eq!(Client::connect(&first.address())?.get("/b")?, Err(NO_NODE));
+    let said = first.command("srvr")?;
+    assert!(said.contains("Zxid: 0x100"), "{said}");
+    Ok(())
+}
+
+fn clock() -> Result<(), Failed> {
+    const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+    let server = ZooKeeperServer::builder().fast().clock_skew().start()?;
+    // Of a node's times the first is that of its creation; it follows its empty data and two transaction ids.
+    let created_ms = |path: &str| -> Result<i64, Failed> {
+        let mut client = Client::connect(&server.address())?;
+        client.create(path, "", ANYONE)?;
+        let (_, answer) = client.ask(1, 4, &[text(path), vec![0]].concat())?;
+        Ok(i64::from_be_bytes(answer.get(20..28).unwrap().try_into()?))
+    };
+    let before = created_ms("/a")?;
+    server.set_clock_nanos(2 * YEAR_MS * 1_000_000)?;
+    assert!(created_ms("/b")? > before + YEAR_MS);
     Ok(())
 }
 

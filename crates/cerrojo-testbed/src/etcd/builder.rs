@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use super::{
     ctl::Access,
-    server::{EtcdServer, Ports, spelled},
+    server::{EtcdServer, Ports, Route, spelled},
 };
 use crate::certificates::Certificates;
 
@@ -107,7 +107,7 @@ impl EtcdBuilder {
     ///
     /// When `etcd` or `etcdctl` is missing, it ends, or does not answer in time; the error shows its log.
     pub fn start(&self) -> io::Result<EtcdServer> {
-        let ports = Ports::reserve()?;
+        let ports = Ports::reserve(Route::Direct)?;
         let members = ports.member(0);
         let server = self.member(0, ports, &members)?;
         server.spawn()?;

@@ -5,9 +5,15 @@ use std::{io, process::Command, time::Duration};
 use super::{
     builder::EtcdBuilder,
     ctl,
-    server::{EtcdServer, Ports, Status},
+    server::{EtcdServer, Ports, Route, Status, socket_name, spelled},
+    snapshot,
 };
-use crate::time::await_that;
+use crate::{
+    backup::Backup,
+    links::{Links, Traffic, pairs},
+    proxy::{Proxy, Reception},
+    time::await_that,
+};
 
 /// How long agreement on a leader may take.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -18,6 +24,7 @@ const MAJORITY: usize = 2;
 #[derive(Debug)]
 pub struct EtcdCluster {
     nodes: [EtcdServer; 3],
+    links: Links,
 }
 
 impl EtcdCluster {
@@ -36,15 +43,31 @@ impl EtcdCluster {
     ///
     /// As [`start`](Self::start).
     pub fn of(node: &EtcdBuilder) -> io::Result<Self> {
-        let ports = [Ports::reserve()?, Ports::reserve()?, Ports::reserve()?];
+        Self::routed(node, Route::Direct)
+    }
+
+    /// As [`of`](Self::of), with proxies between the nodes, so that one can be [isolated](Self::isolate).
+    ///
+    /// The nodes ask before they call an election (`pre-vote`), as they do from 3.5 on: one that is cut off keeps its term.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn with_proxies(node: &EtcdBuilder) -> io::Result<Self> {
+        Self::routed(&node.clone().option("pre-vote", "true"), Route::Proxied)
+    }
+
+    fn routed(node: &EtcdBuilder, route: Route) -> io::Result<Self> {
+        let ports = [Ports::reserve(route)?, Ports::reserve(route)?, Ports::reserve(route)?];
         let members: Vec<_> = ports.iter().enumerate().map(|(at, it)| it.member(at)).collect();
         let members = members.join(",");
         let [first, second, third] = ports;
         let first = node.member(0, first, &members)?;
         let nodes = [first, node.member(1, second, &members)?, node.member(2, third, &members)?];
-        nodes.iter().try_for_each(enter)?;
-        nodes.iter().try_for_each(EtcdServer::await_health)?;
-        let cluster = Self { nodes };
+        let links = if route == Route::Proxied { link(&nodes)? } else { Links::default() };
+        let cluster = Self { nodes, links };
+        cluster.nodes.iter().try_for_each(enter)?;
+        cluster.await_complete()?;
         node.close(|words| cluster.etcdctl(words))?;
         Ok(cluster)
     }
@@ -108,7 +131,60 @@ impl EtcdCluster {
     pub fn restart(&self) -> io::Result<()> {
         self.nodes.iter().try_for_each(EtcdServer::stop)?;
         self.nodes.iter().try_for_each(EtcdServer::spawn)?;
+        self.await_complete()
+    }
+
+    /// Waits until all nodes serve clients.
+    ///
+    /// # Errors
+    ///
+    /// When one does not run, or does not serve within a minute.
+    pub fn await_complete(&self) -> io::Result<()> {
         self.nodes.iter().try_for_each(EtcdServer::await_health)
+    }
+
+    /// Holds back traffic between a node and the others. Clients still reach it.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such node, or the cluster was not started [with proxies](Self::with_proxies).
+    pub fn isolate(&self, node: usize, traffic: Traffic) -> io::Result<()> {
+        self.links.isolate(node, traffic)
+    }
+
+    /// Ends every isolation; what was held back arrives.
+    ///
+    /// # Errors
+    ///
+    /// When a proxy has failed.
+    pub fn rejoin(&self) -> io::Result<()> {
+        self.links.rejoin()
+    }
+
+    /// Saves a snapshot of the leader.
+    ///
+    /// # Errors
+    ///
+    /// As [`leader`](Self::leader) and [`etcdctl`](Self::etcdctl).
+    pub fn back_up(&self) -> io::Result<Backup> {
+        let (backup, leader) = (Backup::new()?, self.nodes.get(self.leader()?));
+        let leader = leader.ok_or(io::ErrorKind::NotFound)?;
+        leader.etcdctl(&["snapshot", "save", &spelled(&backup.data())])?;
+        Ok(backup)
+    }
+
+    /// Kills all nodes, ends every isolation, and starts them on the same ports from the snapshot. Returns once all serve
+    /// clients.
+    ///
+    /// # Errors
+    ///
+    /// When the snapshot cannot be restored, or as [`start`](Self::start).
+    pub fn restore(&self, backup: &Backup) -> io::Result<()> {
+        self.nodes.iter().try_for_each(EtcdServer::kill)?;
+        self.links.clear()?;
+        self.nodes.iter().try_for_each(|node| snapshot::restore(node, backup))?;
+        self.nodes.iter().try_for_each(enter)?;
+        self.await_complete()
     }
 
     /// The leader of the newest term, if it and a majority of all nodes know it. A former leader that has heard of
@@ -122,6 +198,17 @@ impl EtcdCluster {
             said.iter().flatten().filter(|it| names(it, node.member)).count() >= MAJORITY
         })
     }
+}
+
+/// A proxy in each node's folder for each of the others.
+fn link(nodes: &[EtcdServer]) -> io::Result<Links> {
+    let mut links = Links::default();
+    for ((from, client), (to, server)) in pairs(nodes) {
+        let proxy = Proxy::between_members(server.peer_port(), Reception::default())?;
+        proxy.listen_at(client.folder().join(socket_name(to)))?;
+        links.add(from, to, proxy);
+    }
+    Ok(links)
 }
 
 /// One after the other: one that finds its peers listening but not yet answering waits for a second for each.

@@ -10,7 +10,7 @@ use std::{
 use tempfile::TempDir;
 
 use super::{http, server::EtcdServer};
-use crate::{daemon::Daemon, need::find, port::Port};
+use crate::{daemon::Daemon, need::find, port::Port, sweeper::temporary_folder};
 
 /// A private `etcd grpc-proxy`, killed when dropped.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl EtcdGrpcProxy {
     ///
     /// When `etcd` is missing, it ends, or does not answer in time; the error shows its log.
     pub fn start(server: &EtcdServer) -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("testbed-etcd-proxy-").tempdir()?;
+        let folder = temporary_folder("testbed-etcd-proxy-")?;
         let proxy = Self { daemon: Daemon::default(), folder, port: Port::reserve()? };
         let answers = || Ok(http::get(&proxy.address(), "/health")?.contains("true"));
         let started = proxy.daemon.start(&mut proxy.command(server)?, answers);

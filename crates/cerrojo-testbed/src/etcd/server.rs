@@ -14,7 +14,9 @@ use super::{
     ctl::{self, Access},
     http,
 };
-use crate::{certificates::Certificates, daemon::Daemon, need::find, port::Port};
+use crate::{
+    certificates::Certificates, daemon::Daemon, need::find, port::Port, sweeper::temporary_folder,
+};
 
 /// A private `etcd` with a folder of its own, on ports of its own, killed when dropped.
 ///
@@ -42,7 +44,7 @@ impl EtcdServer {
         certificates: Option<Certificates>,
         access: Access,
     ) -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("testbed-etcd-").tempdir()?;
+        let folder = temporary_folder("testbed-etcd-")?;
         let daemon = Daemon::default();
         Ok(Self { daemon, folder, ports, arguments, access, _certificates: certificates })
     }
@@ -158,6 +160,25 @@ impl EtcdServer {
         self.await_health()
     }
 
+    /// As [`restart`](Self::restart), but it needs no majority: it returns once it answers the other members.
+    ///
+    /// # Errors
+    ///
+    /// As [`restart`](Self::restart).
+    pub fn restart_alone(&self) -> io::Result<()> {
+        self.stop()?;
+        self.spawn()?;
+        self.await_peer()
+    }
+
+    pub(super) fn arguments(&self) -> &[String] {
+        &self.arguments
+    }
+
+    pub(super) fn peer_port(&self) -> u16 {
+        self.ports.peer.number()
+    }
+
     pub(super) fn spawn(&self) -> io::Result<()> {
         self.daemon.spawn(&mut self.invocation()?)
     }
@@ -215,17 +236,34 @@ pub(super) struct Ports {
     client: Port,
     peer: Port,
     testbed: Port,
+    route: Route,
+}
+
+/// How the other members reach one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    Direct,
+    /// All members dial the one URL that a member advertises. But the name of a unix socket is relative to the folder of
+    /// whoever dials, so each finds a proxy of its own there.
+    Proxied,
 }
 
 impl Ports {
-    pub(super) fn reserve() -> io::Result<Self> {
+    pub(super) fn reserve(route: Route) -> io::Result<Self> {
         let (client, peer) = (Port::reserve()?, Port::reserve()?);
-        Ok(Self { client, peer, testbed: Port::reserve()? })
+        Ok(Self { client, peer, testbed: Port::reserve()?, route })
     }
 
     /// Its entry in the list of all members.
     pub(super) fn member(&self, index: usize) -> String {
-        format!("{}=http://{}", name(index), self.peer.address())
+        format!("{}={}", name(index), self.advertised(index))
+    }
+
+    fn advertised(&self, index: usize) -> String {
+        match self.route {
+            Route::Direct => format!("http://{}", self.peer.address()),
+            Route::Proxied => format!("unix://{}", socket_name(index)),
+        }
     }
 
     pub(super) fn flags(&self, index: usize, has_tls: bool) -> Vec<(String, String)> {
@@ -238,9 +276,14 @@ impl Ports {
             flag("listen-client-urls", &format!("{client},http://{}", self.testbed.address())),
             flag("advertise-client-urls", &client),
             flag("listen-peer-urls", &peer),
-            flag("initial-advertise-peer-urls", &peer),
+            flag("initial-advertise-peer-urls", &self.advertised(index)),
         ]
     }
+}
+
+/// The unix socket that leads to a member. etcd demands the form of a host and a port.
+pub(super) fn socket_name(index: usize) -> String {
+    format!("127.0.0.1:{}", index + 1)
 }
 
 fn name(index: usize) -> String {

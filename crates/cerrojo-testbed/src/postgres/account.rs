@@ -9,7 +9,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use crate::need::find;
+use crate::{need::find, sweeper::temporary_folder_in};
 
 /// Ids of the user and its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub(super) fn write(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
 
 /// A temporary folder of theirs.
 pub(super) fn folder(place: &Path, prefix: &str) -> io::Result<TempDir> {
-    let folder = tempfile::Builder::new().prefix(prefix).tempdir_in(place)?;
+    let folder = temporary_folder_in(place, prefix)?;
     own(folder.path())?;
     Ok(folder)
 }

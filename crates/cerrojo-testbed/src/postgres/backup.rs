@@ -17,6 +17,14 @@ use super::{
     template::run,
 };
 
+/// A backup has all the WAL that it needs, so nothing comes from an archive.
+const TO_THE_END_OF_THE_BACKUP: [&str; 4] = [
+    "--restore_command=false",
+    "--recovery_target=immediate",
+    "--recovery_target_timeline=current",
+    "--recovery_target_action=promote",
+];
+
 /// The files of a server as they were, and where the WAL stands that it has written since: what a restore to a point in time needs.
 /// Made by [`PostgresServer::back_up`].
 #[derive(Debug)]
@@ -53,6 +61,24 @@ impl PostgresServer {
     /// When it does not run, or has no room.
     pub fn back_up(&self) -> io::Result<PostgresBackup> {
         PostgresBackup::of(self, self.data().join("pg_wal"))
+    }
+
+    /// Kills it, and restores it on the same port to the point in time at which its own `backup` ended. Returns once it
+    /// takes writes.
+    ///
+    /// It knows all timelines that it ever had, as with a shared WAL archive. So each restore starts a later one.
+    ///
+    /// # Errors
+    ///
+    /// When the files cannot be put back, or as [`PostgresBuilder::start`](crate::PostgresBuilder::start).
+    pub fn restore(&self, backup: &PostgresBackup) -> io::Result<()> {
+        self.kill()?;
+        let copy = backup.folder.path().join("data");
+        copy_timelines(&self.data().join("pg_wal"), &copy.join("pg_wal"))?;
+        fs::remove_dir_all(self.data())?;
+        prepare_recovery(&copy, self.data())?;
+        self.start_with(&TO_THE_END_OF_THE_BACKUP)?;
+        self.await_writes()
     }
 }
 
@@ -120,8 +146,7 @@ impl Primary {
 impl Restore {
     /// Copies the backup to `data`, with a note that it is to be restored; its server's password.
     pub(super) fn copy(&self, data: &Path) -> io::Result<&str> {
-        run(Command::new("cp").arg("-a").arg(&self.data).arg(data))?;
-        account::write(&data.join("recovery.signal"), "")?;
+        prepare_recovery(&self.data, data)?;
         Ok(&self.password)
     }
 
@@ -135,4 +160,20 @@ impl Restore {
         ]
         .map(|(name, value)| (name.to_owned(), value))
     }
+}
+
+fn prepare_recovery(backup: &Path, data: &Path) -> io::Result<()> {
+    run(Command::new("cp").arg("-a").arg(backup).arg(data))?;
+    account::write(&data.join("recovery.signal"), "")
+}
+
+/// A server takes the first timeline for which it finds no history file.
+fn copy_timelines(from: &Path, to: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        if entry.path().extension().is_some_and(|it| it == "history") {
+            account::write(&to.join(entry.file_name()), fs::read(entry.path())?)?;
+        }
+    }
+    Ok(())
 }

@@ -263,7 +263,13 @@ impl PostgresServer {
     }
 
     fn start_process(&self) -> io::Result<()> {
-        let postmaster = Postmaster::spawn(&mut self.invocation()?, &self.location.data)?;
+        self.start_with(&[])
+    }
+
+    /// With arguments that hold for this start only.
+    pub(super) fn start_with(&self, arguments: &[&str]) -> io::Result<()> {
+        let postmaster =
+            Postmaster::spawn(self.invocation()?.args(arguments), &self.location.data)?;
         self.await_answer(&postmaster).map_err(|error| self.with_log(&error))?;
         *self.postmaster() = Some(postmaster);
         Ok(())

@@ -13,13 +13,20 @@ use rustix::{
     net::{AddressFamily, SocketFlags, SocketType, connect, socket_with},
 };
 
-use super::pipe::{Pipe, Rule, Verdict};
+use super::pipe::{Flow, Pipe, Rule, Verdict};
 
 /// The rules of both directions.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
     pub(super) to_server: Rule,
     pub(super) to_client: Rule,
+}
+
+impl Rules {
+    /// Whether bytes pass both ways.
+    pub(super) fn are_open(&self) -> bool {
+        self.to_server.flow == Flow::Open && self.to_client.flow == Flow::Open
+    }
 }
 
 #[derive(Debug)]
@@ -33,11 +40,23 @@ pub(super) struct Connection {
 impl Connection {
     /// Takes a client and begins to connect to the server.
     pub(super) fn open(client: TcpStream, port: u16) -> io::Result<Self> {
+        Self::between(client, start_connecting(port)?)
+    }
+
+    pub(super) fn between(client: TcpStream, server: TcpStream) -> io::Result<Self> {
         client.set_nonblocking(true)?;
-        client.set_nodelay(true)?;
-        let server = start_connecting(port)?;
+        // A client at a unix socket has no such option, and needs none.
+        drop(client.set_nodelay(true));
+        server.set_nonblocking(true)?;
         server.set_nodelay(true)?;
         Ok(Self { client, server, to_server: Pipe::default(), to_client: Pipe::default() })
+    }
+
+    /// Sends the server these bytes before those of the client.
+    pub(super) fn greet(&mut self, greeting: &[u8], now: Instant) {
+        if !greeting.is_empty() {
+            self.to_server.keep(greeting, now);
+        }
     }
 
     /// The events to poll for. An end of which nothing is wanted is left out: it would report its hang-up again and

@@ -111,7 +111,7 @@ impl Pipe {
         }
     }
 
-    fn keep(&mut self, bytes: &[u8], due: Instant) {
+    pub(super) fn keep(&mut self, bytes: &[u8], due: Instant) {
         self.kept_bytes += bytes.len();
         self.chunks.push_back(Chunk { due, bytes: bytes.to_vec(), sent: 0 });
     }

@@ -2,17 +2,25 @@
 
 use std::{
     fmt, io,
-    net::{Ipv4Addr, TcpListener},
-    os::fd::{AsFd, OwnedFd},
+    net::{Ipv4Addr, TcpListener, TcpStream},
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::net::UnixListener,
+    },
+    path::Path,
     sync::mpsc::{Receiver, Sender},
     time::Instant,
 };
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    net::{SocketFlags, accept_with},
+};
 
 use super::{
     connection::{Connection, Rules},
     counts::{Counts, Direction},
+    lobby::{Lobby, Reception},
     pipe::Rule,
 };
 use crate::{port::Port, time::now};
@@ -28,7 +36,9 @@ struct Watch {
 pub(super) struct Pump {
     port: Port,
     target: u16,
-    listener: Option<TcpListener>,
+    listener: Option<OwnedFd>,
+    /// Only a proxy between two members has one.
+    lobby: Option<Lobby>,
     connections: Vec<Connection>,
     rules: Rules,
     seen: u64,
@@ -43,6 +53,7 @@ impl Pump {
             port,
             target,
             listener,
+            lobby: None,
             connections: Vec::new(),
             rules: Rules::default(),
             seen: 0,
@@ -59,6 +70,7 @@ impl Pump {
             silence(bell);
             orders.try_iter().for_each(|order| order(self));
             self.welcome();
+            self.admit();
             self.move_all();
             self.tell_watches();
         }
@@ -71,8 +83,10 @@ impl Pump {
         wanted.extend(self.listener.as_ref().map(|it| PollFd::new(it, PollFlags::IN)));
         wanted.extend(self.connections.iter().flat_map(|it| it.interests(&self.rules, now)));
         let due = self.connections.iter().filter_map(|it| it.due(&self.rules));
+        let retry =
+            self.lobby.as_ref().filter(|_| self.rules.are_open()).and_then(|it| it.due(now));
         // Data that is due already waits for its socket.
-        let next = due.filter(|due| *due > now).min();
+        let next = due.chain(retry).filter(|due| *due > now).min();
         match poll(&mut wanted, timeout(next, now)?.as_ref()) {
             Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
             Err(error) => Err(error.into()),
@@ -80,11 +94,32 @@ impl Pump {
     }
 
     fn welcome(&mut self) {
-        while let Some(Ok((client, _))) = self.listener.as_ref().map(TcpListener::accept) {
+        while let Some(Ok(client)) = self.listener.as_ref().map(next_client) {
             self.seen += 1;
-            // A client for which there is no connection to the server is hung up on.
-            self.connections.extend(Connection::open(client, self.target));
+            match &mut self.lobby {
+                Some(lobby) => lobby.enter(client, now()),
+                // A client for which there is no connection to the server is hung up on.
+                None => self.connections.extend(Connection::open(client, self.target)),
+            }
         }
+    }
+
+    /// A handshake needs both directions.
+    fn admit(&mut self) {
+        if let Some(lobby) = self.lobby.as_mut().filter(|_| self.rules.are_open()) {
+            self.connections.extend(lobby.admit(self.target, now()));
+        }
+    }
+
+    pub(super) fn receive(&mut self, reception: Reception) {
+        self.lobby = Some(Lobby::new(reception));
+    }
+
+    pub(super) fn listen_at(&mut self, socket: &Path) -> io::Result<()> {
+        let listener = UnixListener::bind(socket)?;
+        listener.set_nonblocking(true)?;
+        self.listener = Some(listener.into());
+        Ok(())
     }
 
     fn move_all(&mut self) {
@@ -136,6 +171,7 @@ impl Pump {
     }
 
     pub(super) fn reset(&mut self) {
+        self.lobby.iter_mut().for_each(Lobby::clear);
         self.connections.drain(..).for_each(|connection| connection.reset());
     }
 
@@ -177,10 +213,15 @@ impl fmt::Debug for Pump {
     }
 }
 
-fn listen(port: &Port) -> io::Result<TcpListener> {
+fn listen(port: &Port) -> io::Result<OwnedFd> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port.number()))?;
     listener.set_nonblocking(true)?;
-    Ok(listener)
+    Ok(listener.into())
+}
+
+/// One at a unix socket is read and written like the others.
+fn next_client(listener: &OwnedFd) -> io::Result<TcpStream> {
+    Ok(accept_with(listener, SocketFlags::CLOEXEC)?.into())
 }
 
 fn timeout(next: Option<Instant>, now: Instant) -> io::Result<Option<Timespec>> {

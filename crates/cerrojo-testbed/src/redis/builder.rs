@@ -10,6 +10,7 @@ use crate::{
     certificates::Certificates,
     port::Port,
     shim::{ClockSkew, PowerLoss},
+    sweeper::temporary_folder,
 };
 
 /// The options of a server that is not started yet. A copy starts another one like it.
@@ -113,7 +114,7 @@ impl RedisBuilder {
     /// When `redis-server` is missing, ends, or does not answer in time; the error shows its log. Also when a shim
     /// is asked for and `cc` is missing.
     pub fn start(&self) -> io::Result<RedisServer> {
-        let folder = tempfile::Builder::new().prefix("testbed-redis-").tempdir()?;
+        let folder = temporary_folder("testbed-redis-")?;
         let data = folder.path().join("data");
         fs::create_dir(&data)?;
         let (port, bus) = match self.is_clustered {

@@ -15,6 +15,7 @@ use super::{
     login::TESTBED,
 };
 use crate::{
+    backup::Backup,
     certificates::Certificates,
     daemon::Daemon,
     port::Port,
@@ -103,6 +104,15 @@ impl RedisServer {
         self.daemon.id()
     }
 
+    /// All that it has logged so far.
+    ///
+    /// # Errors
+    ///
+    /// When the log cannot be read.
+    pub fn log(&self) -> io::Result<String> {
+        Ok(String::from_utf8_lossy(&fs::read(self.path("log"))?).into_owned())
+    }
+
     /// Runs one command on a new connection.
     ///
     /// # Errors
@@ -167,10 +177,33 @@ impl RedisServer {
     ///
     /// When it does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
     pub fn restart_empty(&self) -> io::Result<()> {
-        self.kill()?;
-        fs::remove_dir_all(self.data())?;
-        fs::create_dir(self.data())?;
-        self.power.as_ref().map_or(Ok(()), PowerLoss::forget)?;
+        self.kill_and_empty()?;
+        self.start_process()
+    }
+
+    /// Has it save all its data, and copies that file.
+    ///
+    /// # Errors
+    ///
+    /// When it does not run, or the file cannot be copied.
+    pub fn back_up(&self) -> io::Result<Backup> {
+        let backup = Backup::new()?;
+        self.command(&["SAVE"])?;
+        fs::copy(self.data().join("dump.rdb"), backup.data())?;
+        Ok(backup)
+    }
+
+    /// Starts it again on the same port with the data of the copy; one that runs is killed first.
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be put back, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
+    pub fn restore(&self, backup: &Backup) -> io::Result<()> {
+        self.kill_and_empty()?;
+        // With `appendonly` it reads only the second, which may begin with a snapshot.
+        for name in ["dump.rdb", "appendonly.aof"] {
+            fs::copy(backup.data(), self.data().join(name))?;
+        }
         self.start_process()
     }
 
@@ -242,6 +275,13 @@ impl RedisServer {
         Ok(found.ok_or_else(missing)?.1.to_owned())
     }
 
+    fn kill_and_empty(&self) -> io::Result<()> {
+        self.kill()?;
+        fs::remove_dir_all(self.data())?;
+        fs::create_dir(self.data())?;
+        self.power.as_ref().map_or(Ok(()), PowerLoss::forget)
+    }
+
     fn shut_down(&self) -> io::Result<()> {
         self.daemon.end(|_| {
             // It ends instead of answering.
@@ -258,7 +298,7 @@ impl RedisServer {
 
     fn invocation(&self) -> io::Result<Command> {
         let mut command = Command::new("redis-server");
-        command.arg(self.path("redis.conf")).stderr(self.log()?);
+        command.arg(self.path("redis.conf")).stderr(self.log_file()?);
         if self.role == Role::Sentinel {
             command.arg("--sentinel");
         }
@@ -271,13 +311,12 @@ impl RedisServer {
         Ok(command)
     }
 
-    fn log(&self) -> io::Result<File> {
+    fn log_file(&self) -> io::Result<File> {
         OpenOptions::new().create(true).append(true).open(self.path("log"))
     }
 
     fn with_log(&self, error: &io::Error) -> io::Error {
-        let log = fs::read_to_string(self.path("log")).unwrap_or_default();
-        io::Error::new(error.kind(), format!("{error}\n{log}"))
+        io::Error::new(error.kind(), format!("{error}\n{}", self.log().unwrap_or_default()))
     }
 
     fn data(&self) -> PathBuf {

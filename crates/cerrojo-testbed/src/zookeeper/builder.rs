@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path};
 
 use super::server::{Ports, Role, ZooKeeperServer};
-use crate::{certificates::Certificates, port::Port};
+use crate::{certificates::Certificates, port::Port, shim::ClockSkew, sweeper::temporary_folder};
 
 /// Of an option that stands twice the later one counts, so the options of the builder come after these.
 const DEFAULTS: [(&str, &str); 9] = [
@@ -24,6 +24,7 @@ const DEFAULTS: [(&str, &str); 9] = [
 pub struct ZooKeeperBuilder {
     options: Vec<(String, String)>,
     certificates: Option<Certificates>,
+    has_clock_skew: bool,
 }
 
 impl ZooKeeperServer {
@@ -72,6 +73,13 @@ impl ZooKeeperBuilder {
         self.tls(certificates).option("ssl.clientAuth", "need")
     }
 
+    /// Has its wall clock under control: [`ZooKeeperServer::set_clock_nanos`].
+    #[must_use]
+    pub fn clock_skew(mut self) -> Self {
+        self.has_clock_skew = true;
+        self
+    }
+
     /// Starts it, and waits until it answers.
     ///
     /// # Errors
@@ -86,7 +94,7 @@ impl ZooKeeperBuilder {
 
     /// One that is not started yet.
     pub(super) fn prepare(&self, role: Role) -> io::Result<ZooKeeperServer> {
-        let folder = tempfile::Builder::new().prefix("testbed-zookeeper-").tempdir()?;
+        let folder = temporary_folder("testbed-zookeeper-")?;
         let secure = self.certificates.as_ref().map(|_| Port::reserve()).transpose()?;
         let ports = Ports { plain: Port::reserve()?, secure };
         let data = folder.path().join("data");
@@ -100,7 +108,8 @@ impl ZooKeeperBuilder {
             lines.extend(secure_options(folder.path(), port));
         }
         fs::write(folder.path().join("zoo.cfg"), lines.join("\n") + "\n")?;
-        Ok(ZooKeeperServer::new(folder, ports, role))
+        let clock = self.has_clock_skew.then(ClockSkew::new).transpose()?;
+        Ok(ZooKeeperServer::new(folder, ports, role, clock))
     }
 
     fn configuration(&self, data: &Path, ports: &Ports) -> Vec<String> {

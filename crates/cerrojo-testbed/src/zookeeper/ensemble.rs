@@ -1,25 +1,26 @@
 //! Servers that agree by majority.
 
-use std::{io, iter::zip};
+use std::{io, iter::zip, path::PathBuf};
 
 use super::{
     builder::ZooKeeperBuilder,
+    files,
+    peers::{self, Peer},
     server::{Role, ZooKeeperServer},
 };
-use crate::{daemon::LIMIT, port::Port, time::await_that};
-
-/// The ports at which a member speaks to the others.
-#[derive(Debug)]
-struct Peer {
-    quorum: Port,
-    election: Port,
-}
+use crate::{
+    backup::Backup,
+    daemon::LIMIT,
+    links::{Links, Traffic},
+    time::await_that,
+};
 
 /// Three ZooKeeper servers, of which two are a majority. A member is left by the others when it has said nothing for two
 /// seconds, unless options say otherwise (`tickTime` times `syncLimit`).
 #[derive(Debug)]
 pub struct ZooKeeperEnsemble {
     nodes: [ZooKeeperServer; 3],
+    links: Links,
     _peers: [Peer; 3],
 }
 
@@ -40,14 +41,39 @@ impl ZooKeeperEnsemble {
     /// As [`start`](Self::start).
     pub fn of(member: &ZooKeeperBuilder) -> io::Result<Self> {
         let peers = [Peer::reserve()?, Peer::reserve()?, Peer::reserve()?];
-        let member = zip(1.., &peers).fold(member.clone(), introduced);
-        let prepare = |id| member.prepare(Role::Member(id));
-        let nodes = [prepare(1)?, prepare(2)?, prepare(3)?];
-        nodes.iter().try_for_each(ZooKeeperServer::spawn)?;
-        nodes.iter().try_for_each(ZooKeeperServer::await_up)?;
-        let ensemble = Self { nodes, _peers: peers };
-        ensemble.await_complete()?;
+        let members = peers.each_ref().map(|_| peers::introduce(member, &peers));
+        Self::started(&members, peers, Links::default())
+    }
+
+    /// As [`of`](Self::of), with proxies between the members, so that one can be [isolated](Self::isolate).
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub fn with_proxies(member: &ZooKeeperBuilder) -> io::Result<Self> {
+        let peers = [Peer::reserve()?, Peer::reserve()?, Peer::reserve()?];
+        let mut members = peers.each_ref().map(|_| peers::introduce(member, &peers));
+        let links = peers::link(&mut members, &peers)?;
+        Self::started(&members, peers, links)
+    }
+
+    fn started(
+        members: &[ZooKeeperBuilder; 3],
+        peers: [Peer; 3],
+        links: Links,
+    ) -> io::Result<Self> {
+        let prepare = |member: &ZooKeeperBuilder, at| member.prepare(Role::Member(peers::id(at)));
+        let [first, second, third] = members;
+        let nodes = [prepare(first, 0)?, prepare(second, 1)?, prepare(third, 2)?];
+        let ensemble = Self { nodes, links, _peers: peers };
+        ensemble.start_all()?;
         Ok(ensemble)
+    }
+
+    fn start_all(&self) -> io::Result<()> {
+        self.nodes.iter().try_for_each(ZooKeeperServer::spawn)?;
+        self.nodes.iter().try_for_each(ZooKeeperServer::await_up)?;
+        self.await_complete()
     }
 
     /// Its members.
@@ -93,6 +119,60 @@ impl ZooKeeperEnsemble {
         })
     }
 
+    /// Holds back traffic between a member and the others. Clients still reach it.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such member, or the ensemble was not started [with proxies](Self::with_proxies).
+    pub fn isolate(&self, member: usize, traffic: Traffic) -> io::Result<()> {
+        self.links.isolate(member, traffic)
+    }
+
+    /// Ends every isolation; what was held back arrives.
+    ///
+    /// # Errors
+    ///
+    /// When a proxy has failed.
+    pub fn rejoin(&self) -> io::Result<()> {
+        self.links.rejoin()
+    }
+
+    /// Copies the leader's files. It stands still for that moment, so the copy is like a snapshot of its disk.
+    ///
+    /// # Errors
+    ///
+    /// As [`leader`](Self::leader), and when the files cannot be copied.
+    pub fn back_up(&self) -> io::Result<Backup> {
+        let (backup, leader) = (Backup::new()?, self.nodes.get(self.leader()?));
+        let leader = leader.ok_or(io::ErrorKind::NotFound)?;
+        leader.freeze()?;
+        let copied = files::replace(&backup.data(), &leader.data());
+        leader.thaw()?;
+        copied.map(|()| backup)
+    }
+
+    /// Kills all members, ends every isolation, and starts them on the same ports from the copy. Returns once all serve.
+    ///
+    /// `epoch` gets the greatest number that a member had in its file `acceptedEpoch`, and says what to write there. The
+    /// next leader's epoch is above that. It must not be below the copy's.
+    ///
+    /// # Errors
+    ///
+    /// When the files cannot be put back, or as [`start`](Self::start).
+    pub fn restore(&self, backup: &Backup, epoch: impl FnOnce(u64) -> u64) -> io::Result<()> {
+        self.nodes.iter().try_for_each(ZooKeeperServer::kill)?;
+        self.links.clear()?;
+        let folders = self.nodes.each_ref().map(ZooKeeperServer::data);
+        let greater =
+            |most: u64, data: &PathBuf| files::accepted_epoch(data).map(|it| most.max(it));
+        let epoch = epoch(folders.iter().try_fold(0, greater)?);
+        for data in &folders {
+            files::replace(data, &backup.data())?;
+            files::set_accepted_epoch(data, epoch)?;
+        }
+        self.start_all()
+    }
+
     /// Of several that say that they lead, the one of the latest epoch is right: the others have not noticed yet.
     fn look(&self) -> Option<usize> {
         let modes = self.modes();
@@ -110,15 +190,4 @@ impl ZooKeeperEnsemble {
     fn epoch(&self, at: usize) -> Option<u64> {
         self.nodes.get(at)?.epoch().ok()
     }
-}
-
-impl Peer {
-    fn reserve() -> io::Result<Self> {
-        Ok(Self { quorum: Port::reserve()?, election: Port::reserve()? })
-    }
-}
-
-fn introduced(member: ZooKeeperBuilder, (id, peer): (usize, &Peer)) -> ZooKeeperBuilder {
-    let (quorum, election) = (peer.quorum.address(), peer.election.number());
-    member.option(&format!("server.{id}"), &format!("{quorum}:{election}"))
 }

@@ -15,6 +15,7 @@ use super::{java, session};
 use crate::{
     daemon::{Daemon, LIMIT},
     port::Port,
+    shim::ClockSkew,
     time::await_that,
 };
 
@@ -51,11 +52,12 @@ pub struct ZooKeeperServer {
     folder: TempDir,
     ports: Ports,
     role: Role,
+    clock: Option<ClockSkew>,
 }
 
 impl ZooKeeperServer {
-    pub(super) fn new(folder: TempDir, ports: Ports, role: Role) -> Self {
-        Self { daemon: Daemon::default(), folder, ports, role }
+    pub(super) fn new(folder: TempDir, ports: Ports, role: Role, clock: Option<ClockSkew>) -> Self {
+        Self { daemon: Daemon::default(), folder, ports, role, clock }
     }
 
     /// Its port on 127.0.0.1, the same over restarts.
@@ -196,15 +198,43 @@ impl ZooKeeperServer {
     /// As [`restart`](Self::restart).
     pub fn restart_empty(&self) -> io::Result<()> {
         self.kill()?;
-        fs::remove_dir_all(self.folder().join("data/version-2"))?;
+        fs::remove_dir_all(self.data())?;
         self.restart()
+    }
+
+    /// Sets its wall clock that many nanoseconds ahead of the right time (behind, if negative), while it runs.
+    ///
+    /// # Errors
+    ///
+    /// When it was not started with [`ZooKeeperBuilder::clock_skew`](crate::ZooKeeperBuilder::clock_skew).
+    pub fn set_clock_nanos(&self, ahead: i64) -> io::Result<()> {
+        let no_shim = || io::Error::other("the server was started without clock_skew");
+        self.clock.as_ref().ok_or_else(no_shim)?.set_nanos(ahead)
+    }
+
+    /// Opens a session and closes it. Both are writes, which a majority must confirm.
+    ///
+    /// # Errors
+    ///
+    /// When it does not serve, or confirms nothing within `limit`.
+    pub fn confirm_write(&self, limit: Duration) -> io::Result<()> {
+        session::open_and_close(&mut self.dial(limit)?)
+    }
+
+    /// The folder of its snapshots, logs and epochs.
+    pub(super) fn data(&self) -> PathBuf {
+        self.folder().join("data/version-2")
     }
 
     /// Starts its process and waits for nothing.
     pub(super) fn spawn(&self) -> io::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let configuration = self.folder().join("zoo.cfg");
-        self.daemon.spawn(&mut java::command(self.folder(), &configuration, log))
+        let mut command = java::command(self.folder(), &configuration, log);
+        if let Some(clock) = &self.clock {
+            clock.apply(&mut command);
+        }
+        self.daemon.spawn(&mut command)
     }
 
     /// Waits until it answers, and serves if it is alone.

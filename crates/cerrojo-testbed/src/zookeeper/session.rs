@@ -28,6 +28,13 @@ pub(super) fn close(stream: &mut TcpStream, id: u64) -> io::Result<bool> {
     Ok(!answer.ends_with(&[0; 4]))
 }
 
+/// Opens a session at the server of this stream, and ends it.
+pub(super) fn open_and_close(stream: &mut TcpStream) -> io::Result<()> {
+    // No session yet, so the password does not count.
+    let was_opened = close(stream, 0)?;
+    was_opened.then_some(()).ok_or_else(|| io::Error::other("the server opened no session"))
+}
+
 /// Preceded by its length.
 fn message(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
