@@ -31,6 +31,11 @@ async fn probe(url: &str) -> cerrojo::Result<()> {
     Ok(())
 }
 
+/// Blocks for so long.
+pub(super) fn pause(length: Duration) -> io::Result<()> {
+    block_on(clock::sleep(length))
+}
+
 /// On a thread of its own, since the caller's thread may belong to a runtime.
 fn block_on<T: Send>(work: impl Future<Output = T> + Send) -> io::Result<T> {
     let run =

@@ -56,7 +56,8 @@ pub trait Servers: Debug + Send + Sync {
     /// Kills a server with SIGKILL. It keeps all that it has acknowledged.
     fn kill(&self, server: usize) -> io::Result<()>;
 
-    /// Starts a server again with its data. One that runs is ended in order first.
+    /// Starts a server again with its data. One that runs is ended in order first. A member of a cluster may not
+    /// [serve](Servers::await_ready) yet.
     fn restart(&self, server: usize) -> io::Result<()>;
 
     /// Sets a server's wall clock so many nanoseconds ahead of the right time; behind it, if negative.
@@ -65,10 +66,11 @@ pub trait Servers: Debug + Send + Sync {
     /// Holds back traffic between a server and its peers. Clients still reach it.
     fn isolate(&self, server: usize, way: Way) -> io::Result<()>;
 
-    /// Ends every isolation.
+    /// Ends every isolation. It also succeeds for a store that can have none.
     fn rejoin(&self) -> io::Result<()>;
 
-    /// Copies the store's data while it runs. The copy replaces the one before.
+    /// Copies the store's data while it runs, with no fault in force. The copy replaces the one before, and serves any
+    /// number of restores.
     fn back_up(&self) -> io::Result<()>;
 
     /// Puts the whole store back to the copy, by the steps of its page in `docs/operations`, and waits until it serves.

@@ -2,21 +2,29 @@
 
 use std::{io, path::Path, time::Duration};
 
-use cerrojo_testbed::{EtcdCluster, EtcdServer};
+use cerrojo_testbed::{Backup, EtcdCluster, EtcdServer};
 
 use super::{
     control::{Ability, Servers, Way},
-    members::{hosts, member, numbered},
+    latest::Latest,
+    logs,
+    members::{hosts, member, numbered, traffic, unable},
 };
+
+/// A restore sets tokens back. Without this key, the next client makes a new store id.
+const STORE_ID: &str = "cerrojo/!store";
 
 #[derive(Debug)]
 pub(super) struct Etcd {
     cluster: EtcdCluster,
+    copy: Latest<Backup>,
 }
 
 impl Etcd {
     pub(super) fn start() -> io::Result<Self> {
-        Ok(Self { cluster: EtcdCluster::of(&EtcdServer::builder().fast())? })
+        // The testbed's pace permits a TTL of 1 s.
+        let cluster = EtcdCluster::with_proxies(&EtcdServer::builder().fast())?;
+        Ok(Self { cluster, copy: Latest::none() })
     }
 
     fn node(&self, server: usize) -> io::Result<&EtcdServer> {
@@ -37,12 +45,13 @@ impl Servers for Etcd {
         format!("etcd://{}", hosts(ports))
     }
 
-    fn can(&self, _: Ability) -> bool {
-        false
+    fn can(&self, ability: Ability) -> bool {
+        // Go reads the clock without the C library, so the shim does not reach it.
+        ability != Ability::Clock
     }
 
     fn await_ready(&self) -> io::Result<()> {
-        self.cluster.leader().map(drop)
+        self.cluster.await_complete()
     }
 
     fn leader(&self) -> io::Result<Option<usize>> {
@@ -62,30 +71,33 @@ impl Servers for Etcd {
     }
 
     fn restart(&self, server: usize) -> io::Result<()> {
-        self.node(server)?.restart()
+        self.node(server)?.restart_alone()
     }
 
     fn set_clock(&self, _: usize, _: i64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Err(unable(Ability::Clock))
     }
 
-    fn isolate(&self, _: usize, _: Way) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn isolate(&self, server: usize, way: Way) -> io::Result<()> {
+        self.cluster.isolate(server, traffic(way))
     }
 
     fn rejoin(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.cluster.rejoin()
     }
 
     fn back_up(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.copy.renew(|| self.cluster.back_up())
     }
 
     fn restore(&self, _: Duration) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.copy.restore(|copy| self.cluster.restore(copy))?;
+        // A request can be lost in an election.
+        let delete = || self.cluster.etcdctl(&["del", STORE_ID]);
+        delete().or_else(|_| self.cluster.await_complete().and_then(|()| delete())).map(drop)
     }
 
-    fn keep_logs(&self, _: &Path) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn keep_logs(&self, folder: &Path) -> io::Result<()> {
+        logs::keep(folder, self.names(), self.cluster.nodes().iter().map(EtcdServer::log))
     }
 }

@@ -12,6 +12,8 @@ use super::{
 /// The store grants each TTL from 1 s to `ttl_max` as it is. etcd rounds up to whole seconds. Redlock refuses a longer TTL,
 /// and its start takes that long: new nodes wait for a grace period.
 ///
+/// From here on no server, child or folder of the testbed outlives this process, however it ends.
+///
 /// # Errors
 ///
 /// [`io::ErrorKind::NotFound`] with the text of [`missing`]; any other when a server does not start.
@@ -19,6 +21,7 @@ pub fn start(kind: Kind, ttl_max: Duration) -> io::Result<Box<dyn Servers>> {
     if let Some(advice) = missing(kind) {
         return Err(io::Error::new(io::ErrorKind::NotFound, advice));
     }
+    cerrojo_testbed::sweep_at_exit()?;
     Ok(match kind {
         Kind::Local => Box::new(Local::start()?),
         Kind::Postgres => Box::new(Postgres::start()?),

@@ -1,22 +1,46 @@
 //! The embedded store: a folder, and no server.
 
-use std::{io, path::Path, time::Duration};
+use std::{
+    fs::{self, DirBuilder, File, TryLockError},
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
+use cerrojo::Deadline;
+use cerrojo_testbed::temporary_folder;
 use tempfile::TempDir;
 
 use super::{
+    client,
     control::{Ability, Servers, Way},
-    members::no_member,
+    latest::Latest,
+    members::{no_member, unable},
 };
+
+const DATABASE: &str = "locks.db";
+const LOG: &str = "locks.db-wal";
+
+/// How long a backup waits for the clients.
+const TURN_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Local {
     folder: TempDir,
+    copy: Latest<TempDir>,
 }
 
 impl Local {
     pub(super) fn start() -> io::Result<Self> {
-        Ok(Self { folder: tempfile::Builder::new().prefix("lab-local-").tempdir()? })
+        let store = Self { folder: temporary_folder("lab-local-")?, copy: Latest::none() };
+        // So that each copy has the store id.
+        client::init(&store.url(&[]))?;
+        Ok(store)
+    }
+
+    fn store(&self) -> PathBuf {
+        self.folder.path().join("store")
     }
 }
 
@@ -30,11 +54,11 @@ impl Servers for Local {
     }
 
     fn url(&self, _: &[u16]) -> String {
-        format!("local:{}", self.folder.path().join("store").display())
+        format!("local:{}", self.store().display())
     }
 
-    fn can(&self, _: Ability) -> bool {
-        false
+    fn can(&self, ability: Ability) -> bool {
+        ability == Ability::Restore
     }
 
     fn await_ready(&self) -> io::Result<()> {
@@ -62,26 +86,57 @@ impl Servers for Local {
     }
 
     fn set_clock(&self, _: usize, _: i64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Err(unable(Ability::Clock))
     }
 
     fn isolate(&self, _: usize, _: Way) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Err(unable(Ability::Isolate))
     }
 
     fn rejoin(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Ok(())
     }
 
     fn back_up(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.copy.renew(|| {
+            let copy = temporary_folder("lab-local-copy-")?;
+            let _turn = take_turn(&self.store())?;
+            copy_database(&self.store(), copy.path()).map(|()| copy)
+        })
     }
 
     fn restore(&self, _: Duration) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        // The page also waits for a minute, since tokens can be that far ahead of the clock. They are so only after a reboot.
+        self.copy.restore(|copy| {
+            fs::remove_dir_all(self.store())?;
+            DirBuilder::new().mode(0o700).create(self.store())?;
+            copy_database(copy.path(), &self.store())
+        })
     }
 
     fn keep_logs(&self, _: &Path) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Ok(())
+    }
+}
+
+/// No client writes until the file is dropped. One that is frozen in its own turn keeps us out.
+fn take_turn(store: &Path) -> io::Result<File> {
+    let (turn, deadline) = (File::open(store.join("turn"))?, Deadline::after(TURN_LIMIT));
+    while !deadline.has_passed() {
+        match turn.try_lock() {
+            Ok(()) => return Ok(turn),
+            Err(TryLockError::WouldBlock) => client::pause(Duration::from_millis(1))?,
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
+    }
+    Err(io::Error::new(io::ErrorKind::TimedOut, "a client does not end its turn at the store"))
+}
+
+/// Closing these files drops a process's locks on them, so this process must not have the store open.
+fn copy_database(from: &Path, to: &Path) -> io::Result<()> {
+    // The log goes first: the last client that closes the store moves it into the database, and removes it.
+    match fs::copy(from.join(LOG), to.join(LOG)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => fs::copy(from.join(DATABASE), to.join(DATABASE)).map(drop),
     }
 }

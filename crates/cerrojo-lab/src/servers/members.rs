@@ -1,6 +1,10 @@
-//! What the stores share in naming their servers.
+//! What the stores share in addressing their servers.
 
 use std::io;
+
+use cerrojo_testbed::Traffic;
+
+use super::control::{Ability, Way};
 
 /// The server at this place.
 pub(super) fn member<T>(all: &[T], server: usize) -> io::Result<&T> {
@@ -9,6 +13,19 @@ pub(super) fn member<T>(all: &[T], server: usize) -> io::Result<&T> {
 
 pub(super) fn no_member(server: usize) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, format!("the store has no server {server}"))
+}
+
+pub(super) fn unable(ability: Ability) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, format!("the store lacks the ability {ability:?}"))
+}
+
+/// The testbed's word for it.
+pub(super) fn traffic(way: Way) -> Traffic {
+    match way {
+        Way::Out => Traffic::Sent,
+        Way::In => Traffic::Received,
+        Way::Both => Traffic::Both,
+    }
 }
 
 /// Names of the form `etcd-1`.

@@ -2,22 +2,28 @@
 
 use std::{io, path::Path, slice, time::Duration};
 
-use cerrojo_testbed::PostgresServer;
+use cerrojo_testbed::{PostgresBackup, PostgresServer};
 
 use super::{
     client,
     control::{Ability, Servers, Way},
-    members::{hosts, member},
+    latest::Latest,
+    logs,
+    members::{hosts, member, unable},
 };
 
 #[derive(Debug)]
 pub(super) struct Postgres {
     server: PostgresServer,
+    copy: Latest<PostgresBackup>,
 }
 
 impl Postgres {
     pub(super) fn start() -> io::Result<Self> {
-        let store = Self { server: PostgresServer::builder().fast().clock_skew().start()? };
+        let server = PostgresServer::builder().fast().clock_skew();
+        // Each backup copies the WAL. This keeps it small.
+        let server = server.option("wal_recycle", "off").option("wal_init_zero", "off");
+        let store = Self { server: server.start()?, copy: Latest::none() };
         client::init(&store.url(&store.ports()))?;
         Ok(store)
     }
@@ -45,7 +51,7 @@ impl Servers for Postgres {
     }
 
     fn can(&self, ability: Ability) -> bool {
-        ability == Ability::Clock
+        ability != Ability::Isolate
     }
 
     fn await_ready(&self) -> io::Result<()> {
@@ -77,22 +83,23 @@ impl Servers for Postgres {
     }
 
     fn isolate(&self, _: usize, _: Way) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Err(unable(Ability::Isolate))
     }
 
     fn rejoin(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Ok(())
     }
 
     fn back_up(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.copy.renew(|| self.server.back_up())
     }
 
     fn restore(&self, _: Duration) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        // A point-in-time restore needs no further step: it starts a new timeline.
+        self.copy.restore(|copy| self.server.restore(copy))
     }
 
-    fn keep_logs(&self, _: &Path) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn keep_logs(&self, folder: &Path) -> io::Result<()> {
+        logs::keep(folder, self.names(), [self.server.log()])
     }
 }

@@ -1,18 +1,21 @@
 //! Redis servers that know nothing of each other: one, or the nodes of Redlock.
 
-use std::{io, path::Path, time::Duration};
+use std::{io, iter::zip, path::Path, time::Duration};
 
-use cerrojo_testbed::RedisServer;
+use cerrojo_testbed::{Backup, RedisServer};
 
 use super::{
     control::{Ability, Servers, Way},
-    members::{hosts, member},
+    latest::Latest,
+    logs,
+    members::{hosts, member, unable},
 };
 
 #[derive(Debug)]
 pub(super) struct Redis {
     names: &'static [&'static str],
     nodes: Vec<RedisServer>,
+    copies: Latest<Vec<Backup>>,
     scheme: &'static str,
     /// The URL's end, from its `?` on.
     options: String,
@@ -30,9 +33,12 @@ impl Redis {
         options: String,
     ) -> io::Result<Self> {
         let node = RedisServer::builder().clock_skew().option("maxmemory-policy", "noeviction");
+        // Each change is written before its reply, so a kill loses nothing. With `always`, Redlock would trust a restored node at once.
         let node = node.option("appendonly", "yes").option("appendfsync", "no");
+        // A start reads the whole file.
+        let node = node.option("auto-aof-rewrite-min-size", "4mb");
         let nodes = names.iter().map(|_| node.start()).collect::<io::Result<_>>()?;
-        Ok(Self { names, nodes, scheme, options })
+        Ok(Self { names, nodes, copies: Latest::none(), scheme, options })
     }
 
     fn node(&self, server: usize) -> io::Result<&RedisServer> {
@@ -54,7 +60,7 @@ impl Servers for Redis {
     }
 
     fn can(&self, ability: Ability) -> bool {
-        ability == Ability::Clock
+        ability != Ability::Isolate
     }
 
     fn await_ready(&self) -> io::Result<()> {
@@ -86,22 +92,24 @@ impl Servers for Redis {
     }
 
     fn isolate(&self, _: usize, _: Way) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Err(unable(Ability::Isolate))
     }
 
     fn rejoin(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        Ok(())
     }
 
     fn back_up(&self) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.copies.renew(|| self.nodes.iter().map(RedisServer::back_up).collect())
     }
 
     fn restore(&self, _: Duration) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+        self.copies.restore(|copies| {
+            zip(&self.nodes, copies).try_for_each(|(node, copy)| node.restore(copy))
+        })
     }
 
-    fn keep_logs(&self, _: &Path) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
+    fn keep_logs(&self, folder: &Path) -> io::Result<()> {
+        logs::keep(folder, self.names(), self.nodes.iter().map(RedisServer::log))
     }
 }
