@@ -55,6 +55,11 @@ const NEEDS: &[Need] = &[
         trials: "Curator beside ours",
     },
     Need { packages: &["default-jdk-headless"], program: "javac", trials: "Curator beside ours" },
+    Need {
+        packages: &["chromium", "fonts-dejavu-core"],
+        program: "chromium",
+        trials: "the lab's pages and pictures",
+    },
 ];
 
 /// Where Debian has a folder for each version of PostgreSQL, with programs that are on nobody's `PATH`.

@@ -1,0 +1,116 @@
+//! A picture that stands alone.
+
+use super::{
+    drawing::Drawing,
+    excerpt::Excerpt,
+    legend::{self, SAMPLE_HEIGHT, SAMPLE_WIDTH},
+    run::Run,
+    svg::{self, LINE},
+    text::{clip, escape, width, wrap},
+    verdicts,
+};
+
+const MARGIN: i32 = 14;
+const SENTENCE_CHARS_MAX: usize = 300;
+
+/// An SVG file with the timeline of a run, its legend, its steps and its verdicts.
+///
+/// It has its own background, light or dark as the reader prefers. Of a long history it shows a
+/// part, and says so.
+#[must_use]
+pub fn picture(run: &Run) -> String {
+    let excerpt = Excerpt::of(run);
+    let drawing = Drawing::of(&excerpt);
+    let mut sheet = Sheet { markup: String::new(), width: drawing.width(), y: 0 };
+    sheet.title(&run.title());
+    sheet.timeline(&drawing);
+    sheet.legend(&excerpt);
+    sheet.paragraph("soft", 4, &drawing.notes.join(" "));
+    sheet.steps(&excerpt);
+    sheet.bold(&verdicts::summary(run));
+    let (width, height) = (sheet.width + 2 * MARGIN, sheet.y + 2 * MARGIN);
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lab\" role=\"img\" width=\"{width}\" \
+         height=\"{height}\" viewBox=\"0 0 {width} {height}\">\n<title>{}</title>\n<desc>{}</desc>\n\
+         <style>\n{}</style>\n<rect class=\"paper\" width=\"{width}\" height=\"{height}\" rx=\"6\"/>\n\
+         <g transform=\"translate({MARGIN} {MARGIN})\">\n{}</g>\n</svg>\n",
+        escape(&run.title()),
+        escape(&description(run)),
+        svg::STYLE,
+        sheet.markup,
+    )
+}
+
+fn description(run: &Run) -> String {
+    let about = run.history.start.iter().flat_map(|start| start.about.first());
+    let about: String = about.map(|about| clip(about, SENTENCE_CHARS_MAX) + " ").collect();
+    format!("A timeline of lock servers, clients and storage. {about}{}", verdicts::summary(run))
+}
+
+/// Is filled from top to bottom.
+struct Sheet {
+    markup: String,
+    width: i32,
+    y: i32,
+}
+
+impl Sheet {
+    fn timeline(&mut self, drawing: &Drawing) {
+        let Drawing { names, names_width, timeline, timeline_width, height, .. } = drawing;
+        self.markup += &format!(
+            "<g transform=\"translate(0 {})\">\n{names}<svg x=\"{names_width}\" \
+             width=\"{timeline_width}\" height=\"{height}\">\n{timeline}</svg>\n</g>\n",
+            self.y
+        );
+        self.y += height + 8;
+    }
+
+    fn legend(&mut self, excerpt: &Excerpt) {
+        let mut x = 4;
+        for (sample, meaning) in legend::entries(excerpt) {
+            let needed = SAMPLE_WIDTH + 5 + width(meaning);
+            if x + needed > self.width {
+                (x, self.y) = (4, self.y + SAMPLE_HEIGHT + 4);
+            }
+            let meaning = svg::label("soft", (SAMPLE_WIDTH + 5, SAMPLE_HEIGHT / 2), meaning);
+            let y = self.y;
+            self.markup +=
+                &format!("<g transform=\"translate({x} {y})\">\n{sample}{meaning}</g>\n");
+            x += needed + 12;
+        }
+        self.y += SAMPLE_HEIGHT + 4;
+    }
+
+    fn steps(&mut self, excerpt: &Excerpt) {
+        let indent = excerpt.steps.last().map_or(0, |(number, _)| svg::numbered_width(*number));
+        self.y += 8;
+        for (number, step) in &excerpt.steps {
+            self.markup += &svg::numbered((4 + indent / 2, self.y + 8), *number);
+            self.paragraph("", indent + 12, &clip(&step.text, SENTENCE_CHARS_MAX));
+        }
+        self.y += 6;
+    }
+
+    fn title(&mut self, text: &str) {
+        for line in wrap(text, self.width * 2 / 3) {
+            self.lines("bold title", 4, &[line]);
+        }
+    }
+
+    fn bold(&mut self, text: &str) {
+        self.lines("bold", 4, &wrap(&clip(text, SENTENCE_CHARS_MAX), self.width * 5 / 6));
+    }
+
+    fn paragraph(&mut self, class: &str, x: i32, text: &str) {
+        self.lines(class, x, &wrap(text, self.width - x));
+    }
+
+    fn lines(&mut self, class: &str, x: i32, lines: &[String]) {
+        let top = self.y;
+        for line in lines {
+            self.markup += &svg::label(class, (x, self.y + 8), line);
+            self.y += LINE + 1;
+        }
+        self.y = self.y.max(top + LINE) + 5;
+    }
+}
