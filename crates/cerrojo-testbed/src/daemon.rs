@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{process::Process, time::await_that};
+use crate::{process::Process, sweeper::shield, time::await_that};
 
 /// How long it may take to start or to end.
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);
@@ -33,7 +33,7 @@ impl Daemon {
 
     /// Starts it, and waits for nothing.
     pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<()> {
-        *self.process() = Some(Process::spawn(command)?);
+        *self.process() = Some(Process::spawn(shield(command))?);
         Ok(())
     }
 

@@ -17,7 +17,7 @@ static SWEEPER: Mutex<Option<Child>> = Mutex::new(None);
 /// From now on, no server, [`Process`](crate::Process) or [`temporary_folder`] outlives this process, even if it is killed.
 ///
 /// A small process of its own waits for our end. Then it kills them, frozen or not, with their children, and removes the
-/// folders. A second call changes nothing.
+/// folders. Servers no longer get the signals for our process group, such as Ctrl-C. A second call changes nothing.
 ///
 /// # Errors
 ///
@@ -51,6 +51,12 @@ pub(crate) fn temporary_folder_in(place: &Path, prefix: &str) -> io::Result<Temp
         tell(|| Some([b"folder ", path, b"\n"].concat()));
     }
     Ok(folder)
+}
+
+/// Where there is a sweeper, a server gets a process group of its own. A signal to our group would end PostgreSQL's first
+/// process, and hide its frozen children from the sweeper.
+pub(crate) fn shield(server: &mut Command) -> &mut Command {
+    if sweeper().is_some() { server.process_group(0) } else { server }
 }
 
 /// Notes a child that has not been reaped.

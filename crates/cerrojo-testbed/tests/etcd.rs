@@ -311,6 +311,10 @@ fn isolated_leader() -> Result<(), Failed> {
     cluster.rejoin()?;
     cluster.await_complete()?;
     assert_eq!(value(node(&cluster, former), "a")?, "b");
+    // A follower passes this on to the leader by a connection of another kind.
+    let granted = cluster.etcdctl(&["lease", "grant", "600"])?;
+    let lease = granted.split(' ').nth(1).unwrap();
+    node(&cluster, former).etcdctl(&["lease", "keep-alive", "--once", lease])?;
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use rustix::{
 
 use crate::{
     process::{Process, ends_within},
+    sweeper::shield,
     time::await_that,
 };
 
@@ -31,7 +32,7 @@ pub(super) struct Postmaster {
 impl Postmaster {
     /// `command` must become the server itself, not start it; `data` is its folder.
     pub(super) fn spawn(command: &mut Command, data: &Path) -> io::Result<Self> {
-        Ok(Self { process: Process::spawn(command)?, data: data.to_owned() })
+        Ok(Self { process: Process::spawn(shield(command))?, data: data.to_owned() })
     }
 
     pub(super) fn id(&self) -> u32 {
