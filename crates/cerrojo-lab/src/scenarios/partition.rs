@@ -1,0 +1,164 @@
+//! `partition`: clients take turns at the counter while the network is cut.
+
+use std::io;
+
+use cerrojo_testbed::Direction::{self, ToClient, ToServer};
+
+use super::{
+    kit::{
+        Actor, Attempt, Case, Expected, Network, Play, SHORT_TTL, Scenario, Scene, listed, missed,
+    },
+    split_brain,
+};
+use crate::{
+    client::Order,
+    servers::{Kind, Servers, Way},
+};
+
+pub(super) const SCENARIO: Scenario = Scenario {
+    name: "partition",
+    sentence: "Under load, the network parts a client from the servers, or the servers from each other.",
+    cases,
+    ttl: |case| if case.is(SPLIT_BRAIN) { split_brain::TTL } else { SHORT_TTL },
+    programs: &[],
+    play,
+};
+
+/// The variants that cut the holder off, each with what is held back.
+const CLIENT_CUTS: [(&str, &[Direction], &str); 3] = [
+    ("client-out", &[ToServer], "its requests"),
+    ("client-in", &[ToClient], "the replies to it"),
+    ("client-both", &[ToServer, ToClient], "its requests and their replies"),
+];
+
+/// The variants that cut the leader off.
+const LEADER_CUTS: [(&str, Way, &str); 3] = [
+    ("leader-out", Way::Out, "what it sends to its peers"),
+    ("leader-in", Way::In, "what its peers send to it"),
+    ("leader-both", Way::Both, "all traffic with its peers"),
+];
+
+const SPLIT_BRAIN: &str = "split-brain";
+
+const CLIENTS: usize = 3;
+
+/// How many more turns of each client count as progress.
+const TURNS: u64 = 2;
+
+fn cases() -> Vec<Case> {
+    let safe = |kind, name| Case::new(kind, Expected::SAFE).variant(name).fenced();
+    let with_servers = Kind::ALL.into_iter().filter(|kind| *kind != Kind::Local);
+    let clients = with_servers.flat_map(|kind| CLIENT_CUTS.map(|(name, ..)| safe(kind, name)));
+    let leaders = |kind| LEADER_CUTS.map(|(name, ..)| safe(kind, name));
+    let leaders = [Kind::Etcd, Kind::ZooKeeper].into_iter().flat_map(leaders);
+    let split_brain = Case::new(Kind::Redis, Expected::TWO_HOLDERS).variant(SPLIT_BRAIN);
+    clients.chain(leaders).chain([split_brain]).collect()
+}
+
+fn play(attempt: &Attempt<'_>) -> Play {
+    let is_it = |name| attempt.case.is(name);
+    if let Some((_, directions, held)) = CLIENT_CUTS.into_iter().find(|cut| is_it(cut.0)) {
+        return cut_client(attempt, directions, held);
+    }
+    match LEADER_CUTS.into_iter().find(|cut| is_it(cut.0)) {
+        Some((_, way, held)) => cut_leader(attempt, way, held),
+        None => split_brain::play(attempt),
+    }
+}
+
+fn cut_client(attempt: &Attempt<'_>, directions: &[Direction], held: &str) -> Play {
+    let (servers, mut choices) = (attempt.servers()?, attempt.choices());
+    let about = "The holder is cut off. It must see its loss before the others go on without it.";
+    let scene = &attempt.begin(&servers.names(), &[SCENARIO.sentence, about])?;
+    let (network, place) = (Network::to(&servers.ports())?, choices.below(CLIENTS));
+    let ports = |at| if at == place { network.ports() } else { servers.ports() };
+    let mut others = start_load(scene, |at| servers.url(&ports(at)))?;
+    let mut holder = others.remove(place);
+    holder.ask(Order::Rest)?;
+    holder.acquire()?;
+    holder.read()?;
+
+    let (cut, order) =
+        (scene.stage.fault("cut off", &[holder.name()]), choices.order(ports(0).len()));
+    network.at(&order, |path| directions.iter().try_for_each(|way| path.hold(*way)))?;
+    holder.require_lock()?;
+    holder.step(&format!("is cut off: the network holds back {held}"))?;
+    let has_seen_loss = || Ok(!holder.status()?.is_sure);
+    if scene.expect_soon("the holder that was cut off saw its loss", has_seen_loss)? {
+        holder.step("sees its loss, and does not write")?;
+    }
+    holder.ask(Order::TakeTurns)?;
+    expect_progress(scene, &mut others, "during the cut")?;
+
+    network.heal()?;
+    cut.end()?;
+    others.insert(place, holder);
+    finish(scene, &mut others)
+}
+
+fn cut_leader(attempt: &Attempt<'_>, way: Way, held: &str) -> Play {
+    let servers = attempt.servers()?;
+    let about = "The leader is cut off, but clients still reach it. The other two elect a new one.";
+    let scene = &attempt.begin(&servers.names(), &[SCENARIO.sentence, about])?;
+    let mut clients = start_load(scene, |_| url_in_order(&*servers, attempt))?;
+
+    let leader = servers.leader()?.unwrap_or_default();
+    let name = servers.names().into_iter().nth(leader).unwrap_or_default();
+    let cut = scene.stage.fault("cut off from its peers", &[&name]);
+    servers.isolate(leader, way)?;
+    scene.step(format!("The leader {name} is cut off: the network holds back {held}."))?;
+    let is_replaced = || Ok(servers.leader().is_ok_and(|now| now != Some(leader)));
+    if scene.expect_soon("another server became the leader", is_replaced)? {
+        scene.step("Another server leads.")?;
+    }
+    expect_progress(scene, &mut clients, "during the cut")?;
+
+    servers.rejoin()?;
+    cut.end()?;
+    finish(scene, &mut clients)
+}
+
+/// The seed chooses the order in which the clients list the servers.
+fn url_in_order(servers: &dyn Servers, attempt: &Attempt<'_>) -> String {
+    let ports = servers.ports();
+    let order = attempt.choices().order(ports.len());
+    servers.url(&order.iter().filter_map(|at| ports.get(*at).copied()).collect::<Vec<_>>())
+}
+
+fn start_load<'a>(scene: &'a Scene<'a>, url: impl Fn(usize) -> String) -> Play<Vec<Actor<'a>>> {
+    let enter = |at| Actor::enter(scene, at + 1, &url(at));
+    let mut clients = (0..CLIENTS).map(enter).collect::<Play<Vec<_>>>()?;
+    scene.step("Three clients take turns: each acquires, reads, writes and releases.")?;
+    clients.iter_mut().try_for_each(|client| client.ask(Order::TakeTurns).map(drop))?;
+    scene
+        .await_that("the first turns", || Ok(turns(&mut clients)?.iter().all(|done| *done > 0)))?;
+    Ok(clients)
+}
+
+fn turns(clients: &mut [Actor<'_>]) -> io::Result<Vec<u64>> {
+    clients.iter_mut().map(|client| Ok(client.status()?.turns)).collect()
+}
+
+fn expect_progress(scene: &Scene<'_>, clients: &mut [Actor<'_>], when: &str) -> io::Result<()> {
+    let (names, before) = (listed(clients.iter().map(Actor::name), "and"), turns(clients)?);
+    let is_ahead = |(now, before): (&u64, &u64)| *now >= before + TURNS;
+    let look = || Ok(turns(clients)?.iter().zip(&before).all(is_ahead));
+    let text = format!("{names} had turns {when}");
+    if scene.expect_soon(&text, look)? {
+        scene.step(format!("{names} have had turns {when}."))?;
+    }
+    Ok(())
+}
+
+fn finish(scene: &Scene<'_>, clients: &mut [Actor<'_>]) -> Play {
+    scene.step("The network heals.")?;
+    expect_progress(scene, clients, "after the healing")?;
+    for client in clients {
+        client.ask(Order::Rest)?;
+        // That is the scenario `pause`, and only a fence would make it safe.
+        if client.status()?.late_writes > 0 && !scene.case.has_fence {
+            return missed(format!("{} stood still between a check and a write", client.name()));
+        }
+    }
+    Ok(())
+}
