@@ -21,6 +21,7 @@ mod svg;
 mod table;
 mod text;
 mod verdicts;
+mod window;
 mod words;
 
 pub use page::page;

@@ -1,7 +1,7 @@
 //! Calls as arrows, with their labels on them.
 
 use super::{
-    calls::{CALL_WIDTH, Label, Labelled},
+    calls::{Label, Labelled},
     lanes::{Kind, Lane, Lanes},
     rows::Extent,
     scale::Scale,
@@ -11,15 +11,18 @@ use crate::history::{Call, Outcome};
 
 /// Half the distance between question and answer, where they touch the called lane.
 const SPREAD: i32 = 4;
+/// An arrow that slants by no more than this passes through its label without a bend.
+const STRAIGHT_MAX: i32 = 40;
 
 /// A call that has its place.
 pub(super) struct Arrows<'a> {
-    call: &'a Call,
-    is_cited: bool,
+    of: &'a Labelled<'a>,
     client: usize,
     target: usize,
-    question: Leg,
+    question: Option<Leg>,
     answer: Option<Leg>,
+    /// From the question to the answer, on the client's lane.
+    whole: Extent,
     labels: Vec<(&'a Label, Extent, i32)>,
 }
 
@@ -31,23 +34,18 @@ struct Leg {
 }
 
 impl<'a> Arrows<'a> {
-    pub(super) fn place(it: &'a Labelled, scale: &Scale, lanes: &mut Lanes) -> Option<Self> {
-        let (call, (client, target)) = (it.call, lanes.ends(it.call)?);
-        let x = |label: &Label| scale.x(label.at_ns) + label.shift;
-        let lane = lanes.all.get_mut(target)?;
-        let labels = it.labels().map(|label| {
-            let extent = Extent::around(x(label), label.width()).inside(scale.right - 1);
-            lane.label_height = lane.label_height.max(label.height());
-            (label, extent, lane.labels.take(extent.grown(1)))
-        });
-        let labels = labels.collect();
-        let sent = scale.x(call.ask.sent_ns.unwrap_or(call.ask.at_ns));
-        let question = Leg { near: sent, far: x(&it.question) - SPREAD };
-        let far = x(it.answer.as_ref().unwrap_or(&it.question)) + SPREAD;
-        let answered = call.answer.as_ref().filter(|answer| answer.outcome != Outcome::Unknown);
-        let answer = answered.map(|answer| scale.x(answer.at_ns)).filter(|x| *x < scale.right);
-        let answer = answer.map(|near| Leg { near: near.max(far), far });
-        let arrows = Self { call, is_cited: it.is_cited, client, target, question, answer, labels };
+    pub(super) fn place(of: &'a Labelled, scale: &Scale, lanes: &mut Lanes) -> Option<Self> {
+        let (Call { ask, answer, .. }, (client, target)) = (of.call, lanes.ends(of.call)?);
+        let labels = place_labels(of, scale, lanes.all.get_mut(target)?);
+        let left = scale.x(ask.sent_ns.unwrap_or(ask.at_ns));
+        let right = answer.as_ref().map_or(left, |answer| scale.x(answer.at_ns));
+        let question = of.question.as_ref().map(|it| Leg { near: left, far: it.x(scale) - SPREAD });
+        let has_arrow = of.call.outcome() != Outcome::Unknown || of.answer.is_some();
+        let is_answered = has_arrow && right < scale.right;
+        let far = of.labels().last().filter(|_| is_answered).map(|it| it.x(scale) + SPREAD);
+        let answer = far.map(|far| Leg { near: right.max(far), far });
+        let whole = Extent { left, right };
+        let arrows = Self { of, client, target, question, answer, whole, labels };
         arrows.mark_crossings(lanes);
         Some(arrows)
     }
@@ -55,10 +53,14 @@ impl<'a> Arrows<'a> {
     /// Tells the lanes where their labels would hide an arrow.
     fn mark_crossings(&self, lanes: &mut Lanes) {
         let (upper, lower) = (self.client.min(self.target), self.client.max(self.target));
-        let legs = [self.question].into_iter().chain(self.answer);
-        for leg in legs {
-            // Where a long slant passes a lane is not known before the lanes have their places.
-            let extent = Extent::around(leg.near + (leg.far - leg.near).clamp(-6, 6) / 2, 14);
+        // A long slant begins at the height of the first client's tags.
+        if let Some(leg) = self.answer.filter(|leg| leg.is_long() && self.target < self.client)
+            && let Some(lane) = lanes.all.get_mut(self.target + 1)
+        {
+            lane.tags_crossed.push(Extent { left: leg.far, right: leg.far.midpoint(leg.near) });
+        }
+        for leg in self.question.iter().chain(&self.answer).filter(|leg| !leg.is_long()) {
+            let extent = Extent::around(leg.near + (leg.far - leg.near) / 4, 14);
             let passed = lanes.all.iter_mut().enumerate().take(lower + 1).skip(upper);
             for (place, lane) in passed.filter(|(_, lane)| lane.kind == Kind::Client) {
                 lane.crossed.extend((place != self.client).then_some(extent));
@@ -73,26 +75,33 @@ impl<'a> Arrows<'a> {
             return;
         };
         let colour = lanes.colour(client.name);
-        let is_unknown = self.call.outcome() == Outcome::Unknown;
-        let class = if is_unknown { format!("{colour} unknown") } else { colour.to_owned() };
-        canvas.lines += &svg::arrow(&class, &self.question.points(client, target));
-        if let Some(answer) = self.answer {
-            let points: Vec<_> = answer.points(client, target).into_iter().rev().collect();
-            canvas.lines += &svg::arrow(colour, &points);
+        if self.of.is_slow {
+            let ends = [self.whole.left, self.whole.right].map(|x| (x, client.middle()));
+            canvas.back += &svg::line(&format!("wait {colour}"), &ends);
         }
+        self.draw_legs(colour, (client, target), canvas);
         self.draw_labels(colour, target, canvas);
-        if target.kind == Kind::Resource && self.labels.iter().any(|(label, ..)| label.is_refusal) {
-            canvas.front += &svg::cross((self.question.far + SPREAD, target.middle() + 5));
+        let is_refused = self.labels.iter().any(|(label, ..)| label.is_refusal);
+        if let Some(leg) = self.answer.filter(|_| is_refused && target.kind == Kind::Resource) {
+            canvas.front += &svg::cross((leg.far - SPREAD, target.middle() + 5));
+        }
+    }
+
+    fn draw_legs(&self, colour: &str, (client, target): (&Lane, &Lane), canvas: &mut Canvas) {
+        let is_unknown = self.of.call.outcome() == Outcome::Unknown;
+        let class = if is_unknown { format!("{colour} unknown") } else { colour.to_owned() };
+        if let Some(leg) = self.question {
+            *leg.layer(canvas) += &svg::arrow(&class, &leg.points(client, target));
+        }
+        if let Some(leg) = self.answer {
+            let points: Vec<_> = leg.points(client, target).into_iter().rev().collect();
+            *leg.layer(canvas) += &svg::arrow(&class, &points);
         }
     }
 
     fn draw_labels(&self, colour: &str, target: &Lane, canvas: &mut Canvas) {
         let middle = |row| target.label_edges(row).0 + target.label_height / 2;
-        if let [(_, asked, row), (_, answered, later_row)] = self.labels.as_slice() {
-            let ends = [(asked.right, middle(*row)), (answered.left, middle(*later_row))];
-            canvas.lines += &svg::line(&format!("wait {colour}"), &ends);
-        }
-        let class = if self.is_cited { "finding" } else { colour };
+        let class = if self.of.is_cited { "finding" } else { colour };
         for (label, extent, row) in &self.labels {
             let top = middle(*row) - label.height() / 2;
             canvas.front += &boxed(label, class, (*extent, top), target.kind);
@@ -100,25 +109,42 @@ impl<'a> Arrows<'a> {
     }
 }
 
+/// Each label with its extent and its row.
+fn place_labels<'a>(
+    of: &'a Labelled,
+    scale: &Scale,
+    lane: &mut Lane,
+) -> Vec<(&'a Label, Extent, i32)> {
+    let place = |label: &'a Label| {
+        let extent = Extent::around(label.x(scale), label.width()).inside(scale.right);
+        lane.label_height = lane.label_height.max(label.height());
+        (label, extent, lane.labels.take(extent.grown(1)))
+    };
+    of.labels().map(place).collect()
+}
+
 impl Leg {
+    fn is_long(self) -> bool {
+        (self.near - self.far).abs() > STRAIGHT_MAX
+    }
+
+    /// A long slant passes behind the bars, or it would strike out their labels.
+    fn layer(self, canvas: &mut Canvas) -> &mut String {
+        if self.is_long() { &mut canvas.back } else { &mut canvas.lines }
+    }
+
     /// From the client to the called lane. A long slant ends before the labels, so that it passes
     /// through its own and no other.
     fn points(self, client: &Lane, target: &Lane) -> Vec<Point> {
-        let (near_y, far_y) = edges(client, self.near, target);
+        let (near_y, far_y) = match target.kind {
+            Kind::Resource => (client.edges(self.near).1, target.middle() - 1),
+            _ => (client.edges(self.near).0, target.edges(self.far).1),
+        };
         let (top, bottom) = target.label_edges(target.labels.count() - 1);
         let bend_y = if target.kind == Kind::Resource { top - 4 } else { bottom + 4 };
-        let bend = ((self.near - self.far).abs() > CALL_WIDTH).then_some((self.far, bend_y));
+        let bend = self.is_long().then_some((self.far, bend_y));
         [Some((self.near, near_y)), bend, Some((self.far, far_y))].into_iter().flatten().collect()
     }
-}
-
-/// The y at which an arrow touches the two lanes. It ends at a client's bar, if one is at `x`.
-fn edges(client: &Lane, x: i32, target: &Lane) -> (i32, i32) {
-    let (bar_y, far_y) = match target.kind {
-        Kind::Resource => (client.bottom(), target.middle() - 1),
-        _ => (client.top, target.bottom()),
-    };
-    (if client.bars.is_free(0, Extent::around(x, 0)) { client.middle() } else { bar_y }, far_y)
 }
 
 /// A refusal by the storage is what a fence is for, so it stands out more than one by the service.

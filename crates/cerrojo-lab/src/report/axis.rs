@@ -30,7 +30,7 @@ pub(super) fn draw(excerpt: &Excerpt, scale: &Scale, top: i32, canvas: &mut Canv
     for (number, step) in &excerpt.steps {
         let x = scale.x(step.at_ns);
         let row = rows.take(Extent::around(x, svg::numbered_width(*number)));
-        canvas.back += &svg::line("guide", &[(x, 4), (x, top)]);
+        canvas.back.insert_str(0, &svg::line("guide", &[(x, 4), (x, top)]));
         canvas.front += &svg::numbered((x, top + 9 + row * STEP_PITCH), *number);
     }
     let y = top + rows.count() * STEP_PITCH + 4;

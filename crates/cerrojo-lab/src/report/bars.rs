@@ -1,10 +1,12 @@
 //! Leases and beliefs as bars.
 
+use std::ops::RangeInclusive;
+
 use super::{
     excerpt::Excerpt,
     lanes::{BAR_HEIGHT, BAR_PITCH, Kind, Lanes},
     rows::Extent,
-    scale::{Room, Scale},
+    scale::{OVERHANG, Room, Scale},
     svg::{self, Canvas},
     text::{bold_width, clip, width},
 };
@@ -69,8 +71,16 @@ impl<'a> Bar<'a> {
     }
 
     /// A lease must have room for its client's name: colour alone does not say whose it is.
-    pub(super) fn room(&self) -> Room {
-        let width = self.labels.last().map_or(0, |label| width(label) + 2 * PADDING);
+    fn width(&self) -> i32 {
+        let end = if self.expires { bold_width(EXPIRES) } else { 0 };
+        self.labels.last().map_or(0, |label| width(label)) + end + 2 * PADDING
+    }
+
+    pub(super) fn room(&self, window: &RangeInclusive<Nanos>) -> Room {
+        let width = self.width();
+        if self.until_ns > *window.end() {
+            return Room { at_ns: self.at_ns, until_ns: *window.end(), width: width - OVERHANG };
+        }
         Room { at_ns: self.at_ns, until_ns: self.until_ns, width }
     }
 
@@ -110,15 +120,17 @@ impl PlacedBar<'_> {
         let Some(lane) = lanes.all.get(self.lane) else { return };
         let top = lane.top + self.row * BAR_PITCH;
         let (shape, radius) = if lane.kind == Kind::Client { ("belief", 10) } else { ("lease", 0) };
-        let class = format!("{shape} {}", lanes.colour(self.bar.client));
+        let (colour, y) = (lanes.colour(self.bar.client), top + BAR_HEIGHT / 2);
+        let class = format!("{shape} {colour}");
         canvas.back += &svg::rect(&class, self.open_ended(right), (top, BAR_HEIGHT), radius);
-        let Some((label, place)) = self.label(&lane.crossed) else { return };
-        let y = top + BAR_HEIGHT / 2;
-        canvas.front += &svg::label("", (place.left, y), label);
-        let end = self.extent.right - PADDING;
-        if self.bar.expires && self.extent.right < right && end - bold_width(EXPIRES) > place.right
+        let mut inner = self.extent.grown(-PADDING);
+        if self.bar.expires && self.extent.right < right && self.extent.width() >= self.bar.width()
         {
-            canvas.front += &svg::label("end bold", (end + 3, y), EXPIRES);
+            canvas.front += &svg::label("end bold", (inner.right, y), EXPIRES);
+            inner.right -= bold_width(EXPIRES);
+        }
+        if let Some((label, place)) = self.label(inner, &lane.crossed) {
+            canvas.front += &svg::label(&format!("halo {colour}"), (place.left, y), label);
         }
     }
 
@@ -130,11 +142,10 @@ impl PlacedBar<'_> {
     }
 
     /// The longest label that no arrow crosses, or else the shortest.
-    fn label(&self, arrows: &[Extent]) -> Option<(&str, Extent)> {
-        let inner = self.extent.grown(-PADDING);
+    fn label(&self, inner: Extent, arrows: &[Extent]) -> Option<(&str, Extent)> {
         let place = |label: &str, arrows| inner.free_place(width(label), arrows);
         let mut labels = self.bar.labels.iter().map(String::as_str);
-        let shortest = labels.clone().next_back().filter(|_| self.bar.kind != Kind::Client);
+        let shortest = labels.clone().next_back();
         let free = labels.find_map(|label| Some((label, place(label, arrows)?)));
         free.or_else(|| Some((shortest?, place(shortest?, &[])?)))
     }

@@ -68,7 +68,8 @@ impl<'a> Parts<'a> {
     fn scale(&self, excerpt: &Excerpt, names_width: i32) -> Scale {
         let with_rows = |rows| {
             let mut rooms = [calls::rooms(&self.calls, rows), axis::rooms(excerpt)].concat();
-            rooms.extend(self.bars.iter().map(Bar::room).chain(self.bands.iter().map(Band::room)));
+            rooms.extend(self.bars.iter().map(|bar| bar.room(&excerpt.window.times)));
+            rooms.extend(self.bands.iter().map(Band::room));
             Scale::new(&excerpt.window.times, &rooms, WIDTH - names_width)
         };
         let scale = with_rows(1);
@@ -84,8 +85,8 @@ impl<'a> Parts<'a> {
         let (bottom, mut canvas) = (lanes.place(), Canvas::default());
         lanes.draw(scale.right, &mut canvas);
         bands.iter().for_each(|band| band.draw(lanes, &mut canvas));
-        bars.iter().for_each(|bar| bar.draw(scale.right, lanes, &mut canvas));
         calls.iter().for_each(|call| call.draw(lanes, &mut canvas));
+        bars.iter().for_each(|bar| bar.draw(scale.right, lanes, &mut canvas));
         (canvas, bottom)
     }
 }

@@ -1,24 +1,18 @@
 //! The bounded part of a run that is shown.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    ops::RangeInclusive,
-};
+use std::collections::{BTreeSet, HashMap};
 
 use super::{
     run::Run,
     text::clip,
+    window::{self, Window},
     words::{Times, Tokens, count},
 };
 use crate::{
-    history::{Call, Died, Fault, History, Kept, Nanos, Op, Outcome, Step},
+    history::{Call, Died, Fault, History, Kept, Op, Outcome, Step},
     judge::{self, Finding, Span},
 };
 
-/// A history with no more calls than this, routine aside, is shown whole.
-const WHOLE_CALLS_MAX: usize = 28;
-/// Of a longer one, so many are shown.
-const WINDOW_CALLS: usize = 16;
 const ROUTINE_MAX: usize = 120;
 const BARS_MAX: usize = 60;
 const MARKS_MAX: usize = 24;
@@ -44,34 +38,11 @@ pub(super) struct Excerpt<'a> {
     pub(super) left_out: usize,
 }
 
-/// The times and names that are shown.
-pub(super) struct Window<'a> {
-    pub(super) times: RangeInclusive<Nanos>,
-    /// None: all.
-    names: Option<BTreeSet<&'a str>>,
-    /// Where the window lies, if it is not the whole history.
-    place: Option<&'static str>,
-}
-
-impl Window<'_> {
-    fn meets(&self, at_ns: Nanos, until_ns: Nanos) -> bool {
-        at_ns <= *self.times.end() && until_ns >= *self.times.start()
-    }
-
-    fn has_name(&self, name: &str) -> bool {
-        self.names.as_ref().is_none_or(|names| names.contains(name))
-    }
-
-    fn has_span(&self, span: &Span) -> bool {
-        self.has_name(&span.name) && self.meets(span.at_ns, span.until_ns)
-    }
-}
-
 impl<'a> Excerpt<'a> {
     pub(super) fn of(run: &'a Run) -> Self {
         let (history, findings) = (&run.history, run.findings());
         let (calls, routine) = split_routine(history, &findings);
-        let (window, calls) = choose(history, calls, findings.first().copied());
+        let (window, calls) = window::choose(history, calls, findings.first().copied());
         let mut bound = Bound::default();
         let has = |at_ns| window.times.contains(&at_ns);
         Self {
@@ -167,71 +138,4 @@ fn split_routine<'a>(
         };
         !is_routine || cited.contains(&call.line)
     })
-}
-
-fn choose<'a>(
-    history: &'a History,
-    mut calls: Vec<&'a Call>,
-    finding: Option<&'a Finding>,
-) -> (Window<'a>, Vec<&'a Call>) {
-    let origin_ns = history.origin_ns();
-    if calls.len() <= WHOLE_CALLS_MAX {
-        return (Window { times: origin_ns..=end_ns(history), names: None, place: None }, calls);
-    }
-    let Some(finding) = finding else {
-        let until_ns = cut(&mut calls).unwrap_or(origin_ns);
-        let place = Some("its beginning");
-        return (Window { times: origin_ns..=until_ns, names: None, place }, calls);
-    };
-    let names = names_of(finding, history);
-    calls.retain(|call| names.contains(call.ask.name.as_str()));
-    let mut calls = calls.split_off(first_shown(&calls, finding));
-    let from_ns = calls.first().map_or(finding.at_ns, |call| call.ask.at_ns).min(finding.at_ns);
-    let until_ns = cut(&mut calls).unwrap_or_default().max(finding.at_ns);
-    let place = Some("the time around the first finding");
-    (Window { times: from_ns..=until_ns, names: Some(names), place }, calls)
-}
-
-/// Keeps the calls of one window, and says when it ends: before any call that is not shown.
-fn cut(calls: &mut Vec<&Call>) -> Option<Nanos> {
-    let next_ns = calls.get(WINDOW_CALLS).map_or(Nanos::MAX, |next| next.ask.at_ns);
-    calls.truncate(WINDOW_CALLS);
-    let times = calls.iter().flat_map(|call| [call.ask.at_ns, ended_ns(call)]);
-    times.filter(|at_ns| *at_ns <= next_ns).max()
-}
-
-/// Most of the window lies before the finding, where its cause is.
-fn first_shown(calls: &[&Call], finding: &Finding) -> usize {
-    let after = calls.partition_point(|call| call.ask.at_ns <= finding.at_ns);
-    (after + WINDOW_CALLS / 4).min(calls.len()).saturating_sub(WINDOW_CALLS)
-}
-
-/// The finding's name. A resource comes with the lock that the finding's client took last.
-fn names_of<'a>(finding: &'a Finding, history: &'a History) -> BTreeSet<&'a str> {
-    let before = history.calls.iter().rev().filter(|call| call.ask.at_ns <= finding.at_ns);
-    let mut grants = before.filter(|call| call.ask.op == Op::Acquire && call.success().is_some());
-    let is_resource = |call: &Call| call.ask.op.is_access() && call.ask.name == finding.name;
-    let lock = grants
-        .find(|call| finding.clients.contains(&call.ask.client))
-        .filter(|_| history.calls.iter().any(is_resource));
-    lock.map(|call| call.ask.name.as_str()).into_iter().chain([finding.name.as_str()]).collect()
-}
-
-fn ended_ns(call: &Call) -> Nanos {
-    call.answer.as_ref().map_or(call.ask.at_ns, |answer| answer.at_ns)
-}
-
-/// The time of the last event. What lasts longer runs off the picture's edge.
-fn end_ns(history: &History) -> Nanos {
-    let faults = history.faults.iter().flat_map(|fault| [fault.at_ns, fault.until_ns]);
-    let lasts = [
-        history.calls.iter().map(ended_ns).max(),
-        faults.filter(|at_ns| *at_ns != Nanos::MAX).max(),
-        history.sure.last().map(|sure| sure.at_ns),
-        history.done.last().map(|done| done.at_ns),
-        history.died.last().map(|died| died.at_ns),
-        history.kept.last().map(|kept| kept.at_ns),
-        history.steps.last().map(|step| step.at_ns),
-    ];
-    lasts.into_iter().flatten().fold(history.origin_ns(), Nanos::max)
 }

@@ -72,6 +72,15 @@ impl<'a> Lane<'a> {
         self.top.midpoint(self.bottom())
     }
 
+    /// The upper and the lower edge at `x`: those of the bars there, or else the lane's line.
+    pub(super) fn edges(&self, x: i32) -> (i32, i32) {
+        let taken =
+            (0..self.bars.count()).filter(|row| !self.bars.is_free(*row, Extent::around(x, 4)));
+        let tops = taken.map(|row| self.top + row * BAR_PITCH);
+        let widen = |(upper, lower): (i32, i32), top| (upper.min(top), lower.max(top + BAR_HEIGHT));
+        tops.fold((self.middle(), self.middle()), widen)
+    }
+
     pub(super) fn tag_top(&self, row: i32) -> i32 {
         match self.kind {
             Kind::Resource => self.bottom() + 4 + row * TAG_PITCH,
@@ -94,7 +103,7 @@ impl<'a> Lane<'a> {
         let tags = self.tags.count() * TAG_PITCH;
         let labels = self.labels.count() * (self.label_height + 4) + CLEARANCE;
         let (above, below) = match self.kind {
-            Kind::Server => (tags + 6, 6),
+            Kind::Server => (tags + tags.min(4) + 6, 6),
             Kind::Service => (tags + 10, labels),
             Kind::Client => (tags.max(10) + 8, 16),
             Kind::Resource => (labels, tags + 10),
@@ -131,7 +140,7 @@ impl<'a> Lanes<'a> {
             let mut names: Vec<_> = names.map(|(_, name)| *name).collect();
             lanes.left_out += names.len().saturating_sub(LANES_MAX);
             names.truncate(LANES_MAX);
-            if kind == Kind::Client {
+            if kind != Kind::Resource {
                 // By length first, so that "client 10" comes after "client 9".
                 names.sort_by_key(|name| (name.len(), *name));
             }

@@ -4,11 +4,13 @@ use super::{
     drawing::Drawing,
     excerpt::Excerpt,
     legend::{self, SAMPLE_HEIGHT, SAMPLE_WIDTH},
+    rows::Extent,
     run::Run,
     svg::{self, LINE},
     text::{clip, escape, width, wrap},
     verdicts,
 };
+use crate::history::Step;
 
 const MARGIN: i32 = 14;
 const SENTENCE_CHARS_MAX: usize = 300;
@@ -25,8 +27,8 @@ pub fn picture(run: &Run) -> String {
     sheet.title(&run.title());
     sheet.timeline(&drawing);
     sheet.legend(&excerpt);
-    sheet.paragraph("soft", 4, &drawing.notes.join(" "));
-    sheet.steps(&excerpt);
+    sheet.lines("soft", 4, &wrap(&drawing.notes.join(" "), sheet.width - 4));
+    sheet.steps(&excerpt.steps);
     sheet.bold(&verdicts::summary(run));
     let (width, height) = (sheet.width + 2 * MARGIN, sheet.y + 2 * MARGIN);
     format!(
@@ -81,14 +83,25 @@ impl Sheet {
         self.y += SAMPLE_HEIGHT + 4;
     }
 
-    fn steps(&mut self, excerpt: &Excerpt) {
-        let indent = excerpt.steps.last().map_or(0, |(number, _)| svg::numbered_width(*number));
-        self.y += 8;
-        for (number, step) in &excerpt.steps {
-            self.markup += &svg::numbered((4 + indent / 2, self.y + 8), *number);
-            self.paragraph("", indent + 12, &clip(&step.text, SENTENCE_CHARS_MAX));
+    /// In two columns, unless they are few.
+    fn steps(&mut self, steps: &[(usize, &Step)]) {
+        let (left, right) = steps.split_at(steps.len().div_ceil(2).max(4).min(steps.len()));
+        let (top, width) = (self.y + 8, if right.is_empty() { self.width } else { self.width / 2 });
+        for (steps, x) in [(left, 0), (right, width)] {
+            let bottom = std::mem::replace(&mut self.y, top);
+            self.column(steps, Extent::at(x + 4, width - 12));
+            self.y = self.y.max(bottom);
         }
         self.y += 6;
+    }
+
+    fn column(&mut self, steps: &[(usize, &Step)], extent: Extent) {
+        let indent = steps.last().map_or(0, |(number, _)| svg::numbered_width(*number));
+        for (number, step) in steps {
+            self.markup += &svg::numbered((extent.left + indent / 2, self.y + 8), *number);
+            let lines = wrap(&clip(&step.text, SENTENCE_CHARS_MAX), extent.width() - indent - 8);
+            self.lines("", extent.left + indent + 8, &lines);
+        }
     }
 
     fn title(&mut self, text: &str) {
@@ -99,10 +112,6 @@ impl Sheet {
 
     fn bold(&mut self, text: &str) {
         self.lines("bold", 4, &wrap(&clip(text, SENTENCE_CHARS_MAX), self.width * 5 / 6));
-    }
-
-    fn paragraph(&mut self, class: &str, x: i32, text: &str) {
-        self.lines(class, x, &wrap(text, self.width - x));
     }
 
     fn lines(&mut self, class: &str, x: i32, lines: &[String]) {

@@ -32,9 +32,9 @@ impl Extent {
         self.left < other.right && other.left < self.right
     }
 
-    /// Moved as little as possible to lie between 0 and `right`.
+    /// Moved as little as possible to lie between 0 and `right`, with its outline.
     pub(super) fn inside(self, right: i32) -> Self {
-        Self::at(self.left.min(right - self.width()).max(0), self.width())
+        Self::at(self.left.min(right - 1 - self.width()).max(1), self.width())
     }
 
     /// The first place of this width inside that meets no obstacle.

@@ -43,13 +43,15 @@ pub(super) struct Tokens {
 }
 
 impl Tokens {
-    /// Keeps enough digits that the ends have the order of the tokens: that order is their point.
+    /// Drops only digits that all tokens share, so that their order and their jumps stay visible.
     pub(super) fn new(tokens: &BTreeSet<u64>) -> Self {
-        let length = tokens.last().and_then(|token| token.checked_ilog10()).unwrap_or(0) + 1;
-        let keeps_order = |digits: &u32| {
-            tokens.iter().map(|token| token % 10_u64.pow(*digits)).is_sorted_by(|a, b| a < b)
+        let (Some(least), Some(greatest)) = (tokens.first(), tokens.last()) else {
+            return Self { digits: None };
         };
-        Self { digits: (4..length.saturating_sub(2)).find(keeps_order) }
+        let length = greatest.checked_ilog10().unwrap_or(0) + 1;
+        let differ_only_in =
+            |digits: &u32| least / 10_u64.pow(*digits) == greatest / 10_u64.pow(*digits);
+        Self { digits: (4..length.saturating_sub(2)).find(differ_only_in) }
     }
 
     pub(super) fn are_shortened(self) -> bool {
@@ -122,11 +124,11 @@ mod tests {
     }
 
     #[test]
-    fn shortened_tokens_keep_their_order() {
+    fn shortened_tokens_keep_all_digits_that_differ() {
         assert_eq!(labels(&[33, 123_456]), ["33", "123456"]);
         assert_eq!(labels(&[7_000_000_033, 7_000_000_034]), ["…0033", "…0034"]);
         assert_eq!(labels(&[7_000_009_999, 7_000_010_000]), ["…09999", "…10000"]);
-        assert_eq!(labels(&[7_000_000_033, 8_000_000_001]), ["7000000033", "8000000001"]);
+        assert_eq!(labels(&[7_000_000_033, 8_000_000_034]), ["7000000033", "8000000034"]);
         assert_eq!(labels(&[u64::MAX]), ["…1615"]);
     }
 

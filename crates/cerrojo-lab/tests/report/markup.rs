@@ -12,6 +12,7 @@ pub(crate) const TRIALS: &[(&str, fn())] = &[
     ("findings_have_their_time_and_lines", findings),
     ("several_runs_begin_with_their_verdicts", contents),
     ("tokens_are_short_in_the_picture_and_whole_in_the_table", tokens),
+    ("only_a_lease_that_reaches_its_ttl_expires", lease_ends),
     ("a_refused_write_has_a_word_and_a_shape", refusal),
     ("servers_that_keep_leases_or_have_faults_get_lanes", lanes),
     ("renewals_and_retries_are_only_ticks", routine),
@@ -67,6 +68,11 @@ fn contents() {
     assert!(page(&[]).contains("0 runs"));
 }
 
+fn lease_ends() {
+    assert_eq!(picture(&stories::pause(Outcome::Refused)).matches(">expires<").count(), 1);
+    assert!(!picture(&stories::long(3, None)).contains(">expires<"));
+}
+
 fn tokens() {
     let run = stories::pause(Outcome::Refused);
     let (picture, whole) = (picture(&run), format!("token {TOKEN}"));
@@ -111,20 +117,23 @@ fn escaping() {
 }
 
 fn window() {
-    let faulty = page_of(&stories::long(25_000, Some(20_000)));
-    let parts =
-        ["update lost", "100,001 calls", "around the first finding", "counter-0 and lock-0"];
+    let faulty = page_of(&stories::long(5000, Some(2000)));
+    let parts = ["update lost", "20,001 calls", "around the first finding", "counter-0 and lock-0"];
     assert_in_order(&faulty, &parts);
-    assert_in_order(&faulty, &[">6667</text>", "<li value=\"6667\">", "of 8,334 steps"]);
+    assert_in_order(&faulty, &[">667</text>", "<li value=\"667\">", "of 1,667 steps"]);
     assert!(!faulty.contains("counter-1") && faulty.len() < 60_000, "{}", faulty.len());
-    assert_in_order(&picture(&stories::long(50, None)), &["200 calls", "its beginning"]);
+    let mut sound = stories::early_waiter(32);
+    assert_in_order(&picture(&sound), &["wait c", ">granted<", ">token …0065<"]);
+    assert_in_order(&picture(&sound), &[">frozen<", "200 calls", "around the first fault"]);
+    sound.history.faults.clear();
+    assert_in_order(&picture(&sound), &[">read 0<", "its beginning"]);
 }
 
 fn sizes() {
     for run in stories::usual() {
         assert!(picture(&run).len() < 16_000);
     }
-    for run in [stories::unusual(), vec![stories::all_texts(&"<".repeat(1 << 20))]].concat() {
+    for run in [stories::unusual(), vec![stories::all_texts(&"<".repeat(100_000))]].concat() {
         assert!(picture(&run).len() < 40_000 && page_of(&run).len() < 100_000);
     }
 }

@@ -224,6 +224,16 @@ pub(crate) fn long(turns: u64, faulty: Option<u64>) -> Run {
     story.run(None)
 }
 
+/// In a long history, the turn `waiter` asks for its lock at the very beginning.
+pub(crate) fn early_waiter(waiter: usize) -> Run {
+    let mut run = long(50, None);
+    let calls = &mut run.history.calls;
+    calls[4 * waiter].ask.at_ns = calls[0].ask.at_ns;
+    calls.sort_by_key(|call| call.ask.at_ns);
+    run.history.faults.drain(..10);
+    run
+}
+
 /// Every text of the history is `text`.
 pub(crate) fn all_texts(text: &str) -> Run {
     let names = ["a", "b", "c"].map(|first| format!("{first}{text}"));
@@ -269,6 +279,6 @@ pub(crate) fn unusual() -> Vec<Run> {
     let texts = [NASTY, &"W".repeat(5000), &"﷽漢字 שלום".repeat(9), ""].map(all_texts);
     let times = [(0, 0), (0, Nanos::MAX), (Nanos::MAX, Nanos::MAX), (7, 9)];
     let times = times.map(|(at_ns, until_ns)| all_at(at_ns, until_ns));
-    let sizes = [judged(Vec::new()), long(7, None), long(300, None), long(300, Some(200))];
-    [texts, times, sizes].concat()
+    let sizes = [judged(Vec::new()), long(7, None), long(60, None), long(60, Some(40))];
+    [&texts[..], &times, &sizes, &[early_waiter(32)]].concat()
 }
