@@ -118,6 +118,11 @@ fn stores_side<H: Harness>() -> Vec<Case<H>> {
         case!(keepers::a_renewal_by_the_owner_id_leaves_the_lock_to_its_keeper),
         case!(keepers::who_has_lost_gives_back_nothing_that_was_renewed_since, PromisesStand),
         case!(keepers::a_take_up_that_fails_changes_nothing),
+        case!(
+            keepers::the_death_of_a_second_keeper_takes_nothing_from_the_first,
+            Processes,
+            PromisesStand
+        ),
         case!(owners::acquire_is_idempotent_for_one_owner),
         case!(owners::a_lost_reply_of_acquire_finds_the_same_grant),
         case!(owners::a_retry_near_the_end_does_not_outlive_the_store),

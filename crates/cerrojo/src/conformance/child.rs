@@ -14,7 +14,7 @@ use super::{
     patience::{PATIENCE, soon},
     verdict::{Failure, Verdict, check},
 };
-use crate::{Instant, Ttl};
+use crate::{Instant, OwnerId, Ttl};
 
 /// The first argument of a process that the suite starts; no test runner knows it.
 const CHILD: &str = "--conformance-child";
@@ -147,6 +147,12 @@ impl Child {
     pub(crate) async fn acquired(&mut self) -> Result<Told, Failure> {
         self.hear("acquired").await?;
         self.told().await
+    }
+
+    /// Resumes the lease of this owner, and keeps it.
+    pub(crate) async fn resume(&mut self, owner: OwnerId, ttl: Ttl) -> Verdict {
+        self.say(&format!("resume {} {}", ttl.get().as_millis(), owner.to_hex()))?;
+        self.hear("resumed").await.map(drop)
     }
 
     /// The state of its lease now.

@@ -71,6 +71,7 @@ impl<H: Harness> Puppet<H> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         match word {
             "acquire" => self.acquire(rest).await,
+            "resume" => self.resume(rest).await,
             "tell" => Ok(self.tell()),
             "work" => self.work(),
             "release" => self.release().await,
@@ -86,6 +87,13 @@ impl<H: Harness> Puppet<H> {
         let acquire = self.locker.acquire(job()?).ttl(ttl).wait(PATIENCE).bound_to(bound);
         self.guard = Some(Arc::new(acquire.await?));
         Ok("acquired".to_owned())
+    }
+
+    async fn resume(&mut self, rest: &str) -> Result<String, Failure> {
+        let (ttl, owner) = two(rest)?;
+        let (ttl, owner) = (Ttl::millis(ttl.parse()?)?, owner.parse()?);
+        self.guard = Some(Arc::new(self.locker.resume(&job()?, owner, ttl).await?));
+        Ok("resumed".to_owned())
     }
 
     fn tell(&self) -> String {

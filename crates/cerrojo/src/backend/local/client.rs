@@ -92,7 +92,8 @@ impl LocalClient {
             owner: request.owner(),
             ttl_ns: nanos(request.ttl()),
             identity: write_identity(request.identity()),
-            proof: self.proof(request.bound_to()),
+            // A lease without a proof has no keeper, and a resume would bind it to the resuming process alone.
+            proof: self.proof(request.bound_to()).or_else(|| Some(write_proof(&Proof::unseen()))),
             queued: None,
         }
     }

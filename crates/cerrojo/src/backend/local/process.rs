@@ -12,7 +12,15 @@ use serde::{Deserialize, Serialize};
 use super::machine::Machine;
 use crate::spi::BoundTo;
 
+/// No pid namespace has this number, so nobody can prove that the processes of such a proof are gone.
+const UNSEEN: u64 = 0;
+
+/// How many keepers of one lease are listed. With more, only its TTL or a release ends the lease.
+const KEEPERS_MAX: usize = 64;
+
 /// The processes and groups that must all be gone before a lease is passed on early.
+///
+/// A process stands here once for each of its guards of the lease. A lease without a keeper has no proof.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Proof {
     /// The namespace of the ids below.
@@ -58,6 +66,35 @@ impl Proof {
         (!empty).then_some(Self { pid_namespace: machine.pid_namespace, processes, groups })
     }
 
+    /// For this process, as a keeper whose end frees nothing.
+    pub(super) fn unseen() -> Self {
+        let own = Process::find(std::process::id()).unwrap_or(Process::UNKNOWN);
+        Self { pid_namespace: UNSEEN, processes: vec![own], groups: Vec::new() }
+    }
+
+    /// With one more keeper, and without those that are gone.
+    pub(super) fn with(mut self, keeper: Self, machine: &Machine) -> Self {
+        if self.can_be_seen_from(machine) && keeper.can_be_seen_from(machine) {
+            self.processes.retain(|process| !process.is_gone());
+        } else {
+            self.pid_namespace = UNSEEN;
+        }
+        if self.processes.len() >= KEEPERS_MAX {
+            (self.pid_namespace, self.processes) = (UNSEEN, vec![Process::MANY]);
+        }
+        self.processes.extend(keeper.processes);
+        self
+    }
+
+    /// Without one guard of this keeper. `None`: no keeper that lives is left, so the lease is detached.
+    pub(super) fn without(mut self, keeper: &Self, machine: &Machine) -> Option<Self> {
+        let own = self.processes.iter().position(|process| keeper.processes.contains(process));
+        let Some(own) = own else { return Some(self) };
+        self.processes.remove(own);
+        let is_empty = self.processes.is_empty() && self.groups.is_empty();
+        (!is_empty && !self.all_gone(machine)).then_some(self)
+    }
+
     /// Whether it is certain that nothing of it runs any more.
     pub(super) fn all_gone(&self, machine: &Machine) -> bool {
         self.can_be_seen_from(machine)
@@ -72,6 +109,11 @@ impl Proof {
 }
 
 impl Process {
+    /// Stands for a process that cannot find itself in `/proc`.
+    const UNKNOWN: Self = Self { pid: 0, start: 0 };
+    /// Stands for keepers that are no longer listed. No process is equal to it.
+    const MANY: Self = Self { pid: 0, start: 1 };
+
     fn find(pid: u32) -> Option<Self> {
         let pid = i32::try_from(pid).ok()?;
         Some(Self { pid, start: start_of(pid)? })
@@ -134,6 +176,40 @@ mod tests {
         let machine = Machine::this().unwrap();
         assert!(!Proof::of(&BoundTo::ThisProcess, &machine).unwrap().all_gone(&machine));
         assert!(Proof::of(&BoundTo::Nothing, &machine).is_none());
+    }
+
+    #[test]
+    fn keepers_come_and_go_and_the_last_one_leaves_no_proof() {
+        let (machine, mut child) = (Machine::this().unwrap(), child());
+        let (own, other) =
+            (proof(vec![std::process::id()], vec![]), proof(vec![child.id()], vec![]));
+        let both = own.clone().with(other.clone(), &machine);
+        assert_eq!(both.clone().without(&own, &machine), Some(other.clone()));
+        assert_eq!(
+            own.clone().with(own.clone(), &machine).without(&own, &machine),
+            Some(own.clone())
+        );
+        assert_eq!(Proof::unseen().without(&own, &machine), None);
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert!(!both.all_gone(&machine));
+        assert_eq!(both.without(&own, &machine), None, "a dead keeper ends no detached lease");
+        assert!(
+            !Proof::unseen()
+                .with(other, &machine)
+                .without(&own, &machine)
+                .unwrap()
+                .all_gone(&machine)
+        );
+    }
+
+    #[test]
+    fn too_many_keepers_leave_a_short_proof_that_never_ends() {
+        let (machine, own) = (Machine::this().unwrap(), proof(vec![std::process::id()], vec![]));
+        let many = (0..200).fold(own.clone(), |all, _| all.with(own.clone(), &machine));
+        assert!(many.processes.len() <= KEEPERS_MAX);
+        let left = (0..201).try_fold(many, |all, _| all.without(&own, &machine));
+        assert!(!left.unwrap().all_gone(&machine));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{
     owners::{renewed, token_of},
 };
 use crate::{
-    Deadline, ErrorKind, LeaseState, Locker, clock,
+    BoundTo, Deadline, ErrorKind, LeaseState, Locker, clock,
     spi::{Backend, Lease, Request},
 };
 
@@ -110,5 +110,22 @@ pub(super) async fn a_take_up_that_fails_changes_nothing<H: Harness>(site: Site<
     check!(answer.is_err(), "a closed locker took it up");
     is_taken(&holder, token).await?;
     guard.release().await?;
+    Ok(())
+}
+
+// Proves: loss-on-time, detached-lease
+pub(super) async fn the_death_of_a_second_keeper_takes_nothing_from_the_first<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
+    let (first, another) = (site.locker().await?, site.locker().await?);
+    for bound_to in [BoundTo::ThisProcess, BoundTo::Nothing] {
+        let mut second = site.child().await?;
+        let guard = first.acquire(job()?).ttl(site.long_ttl()).bound_to(bound_to).await?;
+        let token = first.holder(&job()?).await?.and_then(|holder| holder.token);
+        second.resume(guard.owner(), site.long_ttl()).await?;
+        second.kill()?;
+        is_taken(&another, token).await?;
+        another.release(&job()?, guard.owner()).await?;
+    }
     Ok(())
 }

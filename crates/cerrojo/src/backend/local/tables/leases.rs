@@ -6,7 +6,7 @@ use rusqlite::{OptionalExtension, params};
 
 use super::{
     Tables,
-    record::{Conflict, LeaseRow, signed, unsigned},
+    record::{Conflict, LeaseRow, read_proof, signed, unsigned, write_proof},
     waiters::Peer,
 };
 use crate::{
@@ -54,6 +54,11 @@ impl Granted {
         let token = number.ok_or_else(|| LocalError::LeaseRow(format!("token {token}")))?;
         Ok(Self { token, ends })
     }
+}
+
+/// This process as a keeper, from its own proof if it has one.
+fn keeper(own_proof: Option<&str>) -> Outcome<Proof> {
+    Ok(read_proof(own_proof.map(str::to_owned))?.unwrap_or_else(Proof::unseen))
 }
 
 impl Tables {
@@ -151,7 +156,7 @@ impl Tables {
         prolonged.map(|(token, ends)| Granted::read(token, unsigned(ends))).transpose()
     }
 
-    /// As [`Tables::prolong`], and binds the lease to the resuming process.
+    /// As [`Tables::prolong`], and binds the lease to the resuming process too. Other processes may still keep it.
     pub(crate) fn resume(
         &self,
         name: &LockName,
@@ -159,11 +164,11 @@ impl Tables {
         ttl_ns: u64,
         proof: Option<&str>,
     ) -> Outcome<Option<Granted>> {
-        let granted = self.prolong(name, owner, ttl_ns)?;
-        if granted.is_some() {
-            self.execute(sql!("bind"), params![name.as_str(), owner.as_bytes(), proof])?;
-        }
-        Ok(granted)
+        let own = keeper(proof)?;
+        self.rebind((name, owner), ttl_ns, |keepers| match keepers {
+            Some(keepers) => Some(keepers.with(own, &self.machine)),
+            None => Some(own),
+        })
     }
 
     /// As [`Tables::prolong`], and the end of the process with this proof does not end the lease any more.
@@ -174,9 +179,21 @@ impl Tables {
         ttl_ns: u64,
         proof: Option<&str>,
     ) -> Outcome<Option<Granted>> {
-        let granted = self.prolong(name, owner, ttl_ns)?;
+        let own = keeper(proof)?;
+        self.rebind((name, owner), ttl_ns, |keepers| keepers?.without(&own, &self.machine))
+    }
+
+    fn rebind(
+        &self,
+        (name, owner): (&LockName, OwnerId),
+        ttl_ns: u64,
+        change: impl FnOnce(Option<Proof>) -> Option<Proof>,
+    ) -> Outcome<Option<Granted>> {
+        let Some(record) = self.live(name, self.now)? else { return Ok(None) };
+        let granted = self.lengthen(name, owner, ttl_ns)?;
         if granted.is_some() {
-            self.execute(sql!("unbind"), params![name.as_str(), owner.as_bytes(), proof])?;
+            let proof = change(record.proof).as_ref().map(write_proof);
+            self.execute(sql!("bind"), params![name.as_str(), owner.as_bytes(), proof])?;
         }
         Ok(granted)
     }
