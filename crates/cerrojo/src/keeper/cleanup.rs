@@ -5,7 +5,10 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 
 use super::{record::LeaseRecord, shared::Shared, shutdown::Leftover};
-use crate::spi::{Backend, Request};
+use crate::{
+    LeaseState,
+    spi::{Backend, Request},
+};
 
 /// Releases a lease on the shutdown thread when it is dropped, unless it was disarmed.
 pub(super) struct Cleanup<B: Backend>(Option<Subject<B>>);
@@ -51,7 +54,9 @@ impl<B: Backend> Drop for Cleanup<B> {
             // A lease stays if its guard still lives, or if it is lost or detached.
             Some(Subject::Granted(record)) => {
                 let is_ours = record.on_keeper_exit();
-                if is_ours && !record.is_lost() && !record.published.is_detached() {
+                // Signals outlive the guard, and must not say "held" while another owner gets the lock.
+                let ends = || record.published.change(|status| status.state = LeaseState::Released);
+                if is_ours && !record.published.is_detached() && ends() {
                     let (name, owner) = (record.name().clone(), record.published.owner);
                     let leftover = Leftover { name, owner, is_granted: true };
                     record.shared.rescue.give_back(

@@ -197,10 +197,6 @@ impl<B: Backend> LeaseRecord<B> {
         is_left
     }
 
-    pub(super) fn is_lost(&self) -> bool {
-        self.published.read().state == LeaseState::Lost
-    }
-
     pub(super) fn token_of(&self, lease: &B::Lease) -> Option<u64> {
         <TokenOf<B> as crate::Token>::number(&lease.grant())
     }

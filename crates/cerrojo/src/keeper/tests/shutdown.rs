@@ -9,7 +9,7 @@ use super::{
     script::name,
 };
 use crate::{
-    Deadline, Locker, Options, Ttl,
+    Deadline, LeaseState, Locker, Options, Ttl,
     backend::memory::Memory,
     clock::{self, Instant},
     spi::{Inspect, Request},
@@ -68,6 +68,22 @@ fn guards_of_two_runtimes_hold_up_the_end_once_for_each() {
     drop(guards);
     // Far from 40 times the limit.
     assert!(Instant::now().since(start) < LIMIT * 20);
+}
+
+// Proves: loss-on-time
+#[test]
+fn a_signal_does_not_say_held_of_a_lease_that_the_end_has_released() {
+    for is_guard_first in [true, false] {
+        let (store, runtime) = (Memory::new(), new_runtime());
+        let guard = runtime.block_on(Locker::new(store.clone()).acquire("job").into_future());
+        let signal = guard.as_ref().unwrap().signal();
+        if is_guard_first {
+            drop((guard, runtime))
+        } else {
+            drop((runtime, guard))
+        }
+        assert_eq!((held(&store), signal.state()), (0, LeaseState::Released));
+    }
 }
 
 #[test]
