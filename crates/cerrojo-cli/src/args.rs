@@ -57,8 +57,18 @@ pub(crate) enum Command {
     Store(StoreCommand),
     /// Remove records that the store no longer needs
     Prune,
+    Lab(LabArgs),
     Completions(CompletionsArgs),
     Man(ManArgs),
+}
+
+/// See locks break and fences hold on real servers; starts the program `cerrojo-lab`
+#[derive(Debug, clap::Args)]
+#[command(disable_help_flag = true)]
+pub(crate) struct LabArgs {
+    /// The lab's command and options; `cerrojo lab --help` lists them
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "WORDS")]
+    _words: Vec<OsString>,
 }
 
 /// List the held locks, sorted by name, one per line

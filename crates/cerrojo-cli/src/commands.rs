@@ -4,6 +4,7 @@ pub(crate) mod acquire;
 pub(crate) mod break_lock;
 pub(crate) mod completions;
 pub(crate) mod fence;
+pub(crate) mod lab;
 pub(crate) mod ls;
 pub(crate) mod man;
 pub(crate) mod prune;

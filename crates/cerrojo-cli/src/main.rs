@@ -103,6 +103,7 @@ async fn dispatch(args: Args, output: Output) -> Result<Exit, Failure> {
     match args.command {
         Command::Completions(completions) => commands::completions::run(&completions),
         Command::Man(man) => commands::man::run(&man),
+        Command::Lab(_) => Err(commands::lab::run()),
         Command::Fence(fence) => commands::fence::run(fence, output).await,
         Command::Run(run) => commands::run::run(run, &store.await?, output).await,
         Command::Acquire(acquire) => commands::acquire::run(acquire, &store.await?, output).await,

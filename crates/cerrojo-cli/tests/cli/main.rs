@@ -17,6 +17,7 @@ mod exit_codes;
 mod fence;
 mod inspect;
 mod kept;
+mod lab;
 mod loss;
 mod machines;
 mod run;
