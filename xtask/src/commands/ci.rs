@@ -30,6 +30,7 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .step("clippy, feature zookeeper", || clippy_with("zookeeper"))
         .step("clippy, feature zookeeper-tls", || clippy_with("zookeeper-tls"))
         .step("clippy, feature blocking", || clippy_with("blocking"))
+        .step("clippy, feature record", || clippy_with("record"))
         .step("clippy, feature conformance", || clippy_with("conformance"))
         .step("the oldest SQLite", beside::compiles)
         .step("documentation", documentation)

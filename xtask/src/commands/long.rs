@@ -11,6 +11,8 @@ const LONG: &str = "CERROJO_TEST_LONG";
 
 /// The tests that have a long form: package and target.
 const TARGETS: &[(&str, &str)] = &[
+    ("cerrojo-lab", "scenarios"),
+    ("cerrojo-lab", "torture"),
     ("cerrojo-trials", "etcd"),
     ("cerrojo-trials", "fenced_file"),
     ("cerrojo-trials", "local"),

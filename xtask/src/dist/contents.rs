@@ -44,7 +44,7 @@ impl Contents<'_> {
 
 /// Error messages name pages of the manual, so it is installed too.
 fn manual(folder: &Path) -> Outcome {
-    let pages = tree::texts(&process::root(), &["md"]).map_err(|error| error.to_string())?;
+    let pages = tree::texts(&process::root(), &["md", "svg"]).map_err(|error| error.to_string())?;
     let mut manual =
         pages.iter().filter(|(file, _)| file.starts_with("docs/") || !file.contains('/'));
     manual.try_for_each(|(file, text)| files::write(&folder.join(file), text))

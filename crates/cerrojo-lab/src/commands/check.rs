@@ -9,6 +9,7 @@ use super::{
 use crate::{
     history::History,
     judge::{LIMIT, judge},
+    report::{self, Run},
     terminal,
 };
 
@@ -47,7 +48,7 @@ impl Check {
         }
         let exit = judgement.ruling().into();
         if let Some(page) = page {
-            let html = String::new();
+            let html = report::page(&[Run { history, judgement, conclusion: None }]);
             if self.json {
                 page.save(html.as_bytes())
             } else {

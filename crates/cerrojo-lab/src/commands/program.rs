@@ -5,8 +5,12 @@ use std::process::ExitCode;
 use clap::{ColorChoice, Parser, Subcommand};
 
 use super::{
+    all::All,
     check::Check,
     exit::{Exit, Failure},
+    list::List,
+    run::Run,
+    torture::Torture,
 };
 use crate::{interrupt, terminal};
 
@@ -23,7 +27,7 @@ Exit codes:
   130  interrupted";
 
 /// Breaks locks on real servers, judges what happened, and draws it
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(name = "cerrojo-lab", version, after_help = AFTER_HELP)]
 struct Arguments {
     #[command(subcommand)]
@@ -33,15 +37,32 @@ struct Arguments {
     color: ColorChoice,
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 enum Command {
+    List(List),
+    Run(Run),
+    All(All),
+    Torture(Torture),
     Check(Check),
+    /// Explore every state of two small models: Redlock, and a lease with a fence
+    Models,
+    #[command(hide = true)]
+    Worker,
+    #[command(hide = true, name = crate::client::ROLE)]
+    Client,
 }
 
 impl Command {
     fn run(self) -> Result<Exit, Failure> {
         match self {
+            Self::List(list) => Ok(list.run()),
+            Self::Run(run) => run.run(),
+            Self::All(all) => all.run(),
+            Self::Torture(torture) => torture.run(),
             Self::Check(check) => check.run(),
+            Self::Models => Ok(super::models::run()),
+            Self::Client => Ok(crate::client::obey().map(|()| Exit::Good)?),
+            Self::Worker => Ok(crate::torture::work().map(|()| Exit::Good)?),
         }
     }
 }

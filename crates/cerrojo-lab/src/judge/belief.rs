@@ -82,11 +82,16 @@ impl<'a> Beliefs<'a> {
             let nexts = all.iter().skip(1).map(|next| next.at_ns).chain([Nanos::MAX]);
             for (sure, next_ns) in all.iter().zip(nexts) {
                 let done_ns = done.get(done.partition_point(|at_ns| *at_ns < sure.at_ns));
-                let ends =
-                    [sure.until_ns, done_ns.copied(), Some(lock.death(&sure.client, sure.at_ns))];
+                let ends = [
+                    sure.until_ns,
+                    done_ns.copied(),
+                    Some(lock.deaths.of(&sure.client, sure.at_ns)),
+                ];
                 let until_ns = ends.into_iter().flatten().fold(next_ns, Nanos::min);
                 let since_ns = asked_before(promises, sure.at_ns);
-                let owed_ns = until_ns.min(lock.endings.first(&sure.owner, since_ns));
+                // A client knows of its own release, so that one is no excuse.
+                let ended_ns = lock.endings.first(&sure.owner, since_ns, Some(&sure.client));
+                let owed_ns = until_ns.min(ended_ns);
                 beliefs.extend((until_ns > sure.at_ns).then_some(Belief {
                     sure,
                     until_ns,

@@ -108,7 +108,7 @@ impl<'a> Grant<'a> {
     }
 
     fn promised(&self, by: &Success<'_>, at_ns: Nanos, trust: fn(Nanos) -> Nanos) -> Nanos {
-        let ended_ns = self.lock.endings.first(self.owner, at_ns).min(self.unbound_ns);
+        let ended_ns = self.lock.endings.first(self.owner, at_ns, None).min(self.unbound_ns);
         by.expiry(at_ns, trust).min(ended_ns).max(at_ns)
     }
 
@@ -126,7 +126,7 @@ impl<'a> Grant<'a> {
 
     fn add_keeper(&mut self, call: &'a Call) {
         let client = call.ask.client.as_str();
-        self.keepers.insert(client, self.lock.death(client, call.ask.at_ns));
+        self.keepers.insert(client, self.lock.deaths.of(client, call.ask.at_ns));
     }
 
     fn settle(&mut self) {

@@ -41,7 +41,7 @@ fn judge_store(name: &str, mut grants: Vec<&Grant<'_>>, limit: u64) -> Verdict {
         (Searched::Found, false) => {}
         (Searched::NotDecided, false) => verdict.undecided.push(name.to_owned()),
         (Searched::Found | Searched::NotDecided, true) => {
-            verdict.findings.push(out_of_turn(misfit))
+            verdict.findings.push(out_of_turn(misfit));
         }
         (Searched::Stuck(place), _) => {
             verdict.findings.push(no_room(grants.get(place).unwrap_or(&misfit)));

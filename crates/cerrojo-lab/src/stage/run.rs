@@ -68,8 +68,14 @@ impl Stage {
 
     /// Starts this program again, in one of its hidden roles.
     pub(crate) fn again(&self, name: &str, role: &str) -> io::Result<Child> {
+        self.spawn(name, &mut Self::this_program(role))
+    }
+
+    pub(crate) fn this_program(role: &str) -> Command {
         // This path still works after an upgrade has replaced the program's file.
-        self.spawn(name, Command::new(format!("/proc/{}/exe", std::process::id())).arg(role))
+        let mut command = Command::new(format!("/proc/{}/exe", std::process::id()));
+        command.arg(role);
+        command
     }
 
     /// Starts a client. Its standard error goes to a log in the folder.

@@ -59,6 +59,11 @@ impl OpenAccess {
         self.0.answer("ok", Fields::default());
     }
 
+    /// The write was conditional, and did nothing: the value was not the one of [`Access::replaces`].
+    pub fn conflicted(mut self) {
+        self.0.answer("conflict", Fields::default());
+    }
+
     /// The resource refused it, and nothing changed.
     pub fn refused(mut self) {
         self.0.answer("refused", Fields::default());

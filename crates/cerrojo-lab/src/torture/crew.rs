@@ -1,0 +1,148 @@
+//! The torture's side of its workers.
+
+use std::{
+    io,
+    path::Path,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use cerrojo::Instant;
+use cerrojo_testbed::{ClockSkew, Proxy};
+
+use super::{
+    messages::{Cue, Order, Setup, Turn},
+    site::Site,
+};
+use crate::{
+    interrupt,
+    stage::{Child, Stage},
+};
+
+/// The embedded store's tokens follow its clients' wall clock. After a restore, the right time must first pass the greatest token.
+pub(super) const EMBEDDED_AHEAD_NS_MAX: i64 = 1_000_000_000;
+
+/// All workers. A fault locks the workers that it hits.
+pub(super) struct Crew {
+    pub(super) workers: Vec<Mutex<Worker>>,
+    pub(super) locks: usize,
+}
+
+/// A place in the crew. After a kill, a new process takes it.
+pub(super) struct Worker {
+    pub(super) child: Child,
+    setup: Setup,
+    number: usize,
+    lives: u64,
+    cues: u64,
+    /// One for each server.
+    pub(super) to_servers: Vec<Proxy>,
+    pub(super) to_storage: Proxy,
+    clock: ClockSkew,
+    /// How far its wall clock may be ahead.
+    ahead_ns_max: i64,
+}
+
+/// What all workers of a run share.
+pub(super) struct Terms<'a> {
+    pub(super) site: &'a Site,
+    pub(super) offers: &'a Path,
+    pub(super) locks: &'a [String],
+    pub(super) seed: u64,
+}
+
+impl Crew {
+    pub(super) fn start(stage: &Stage, terms: &Terms<'_>, size: usize) -> io::Result<Self> {
+        let workers = (1..=size).map(|number| Worker::start(stage, terms, number).map(Mutex::new));
+        Ok(Self { workers: workers.collect::<io::Result<_>>()?, locks: terms.locks.len() })
+    }
+
+    /// Waits until no other fault has any of them.
+    pub(super) fn all(&self) -> Vec<MutexGuard<'_, Worker>> {
+        self.workers.iter().map(take).collect()
+    }
+}
+
+pub(super) fn take(worker: &Mutex<Worker>) -> MutexGuard<'_, Worker> {
+    worker.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Worker {
+    fn start(stage: &Stage, terms: &Terms<'_>, number: usize) -> io::Result<Self> {
+        let to_servers = terms.site.ports().into_iter().map(Proxy::start);
+        let to_servers = to_servers.collect::<io::Result<Vec<_>>>()?;
+        let to_storage = Proxy::start(stage.storage().port())?;
+        let ports: Vec<_> = to_servers.iter().map(Proxy::port).collect();
+        let setup = Setup {
+            client: name(number, 1),
+            url: terms.site.url(&ports, number.is_multiple_of(2)),
+            history: stage.history().path().to_owned(),
+            offers: terms.offers.to_owned(),
+            storage_port: to_storage.port(),
+            locks: terms.locks.to_vec(),
+            seed: terms.seed.wrapping_mul(1000).wrapping_add(number as u64),
+        };
+        let clock = ClockSkew::new()?;
+        let ahead_ns_max = if terms.site.is_embedded() { EMBEDDED_AHEAD_NS_MAX } else { i64::MAX };
+        let child = spawn(stage, &setup, &clock)?;
+        Ok(Self {
+            child,
+            setup,
+            number,
+            lives: 1,
+            cues: 0,
+            to_servers,
+            to_storage,
+            clock,
+            ahead_ns_max,
+        })
+    }
+
+    /// Starts a new process in place of one that was killed.
+    pub(super) fn replace(&mut self, stage: &Stage) -> io::Result<()> {
+        self.lives += 1;
+        self.setup.client = name(self.number, self.lives);
+        self.setup.seed = self.setup.seed.wrapping_add(1 << 32);
+        self.child = spawn(stage, &self.setup, &self.clock)?;
+        Ok(())
+    }
+
+    /// Sends the worker to the step of `turn`. False: it is not there within `limit`. Either way, [`go`](Self::go) must follow.
+    pub(super) fn lead_to(&mut self, turn: Turn, lock: usize, limit: Duration) -> io::Result<bool> {
+        self.cues += 1;
+        self.child.tell(&Order::Cue(Cue { number: self.cues, turn, lock }))?;
+        let end = Instant::now() + limit;
+        while Instant::now() < end {
+            interrupt::check()?;
+            if self.child.hear_within(interrupt::LOOK_EVERY)? == Some(self.cues) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    pub(super) fn go(&mut self) -> io::Result<()> {
+        self.child.tell(&Order::Go)
+    }
+
+    /// It stays so, also for the processes that follow.
+    pub(super) fn move_clock(&self, ahead_ns: i64) -> io::Result<()> {
+        self.clock.set_nanos(ahead_ns.min(self.ahead_ns_max))
+    }
+
+    /// Does something to each proxy, that of the storage too.
+    pub(super) fn each_proxy(&self, act: impl Fn(&Proxy) -> io::Result<()>) -> io::Result<()> {
+        self.to_servers.iter().chain([&self.to_storage]).try_for_each(act)
+    }
+}
+
+fn name(number: usize, life: u64) -> String {
+    format!("worker-{number}.{life}")
+}
+
+fn spawn(stage: &Stage, setup: &Setup, clock: &ClockSkew) -> io::Result<Child> {
+    let mut command = Stage::this_program("worker");
+    let mut child = stage.spawn(&setup.client, clock.apply(&mut command))?;
+    child.tell(setup)?;
+    Ok(child)
+}

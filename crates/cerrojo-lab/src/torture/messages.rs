@@ -1,0 +1,104 @@
+//! What the torture and its workers say to each other.
+
+use std::{fmt, path::PathBuf, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+/// The workers use unlike TTLs, since one owner may be renewed with both.
+pub(super) const TTLS: [Duration; 2] = [Duration::from_secs(1), TTL_MAX];
+pub(super) const TTL_MAX: Duration = Duration::from_secs(2);
+
+/// The start of the names of the counters that no fence guards.
+pub(super) const UNGUARDED: &str = "unguarded ";
+
+/// The first message to a worker.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Setup {
+    pub(super) client: String,
+    pub(super) url: String,
+    pub(super) history: PathBuf,
+    /// The folder by which workers pass owner ids to each other.
+    pub(super) offers: PathBuf,
+    pub(super) storage_port: u16,
+    pub(super) locks: Vec<String>,
+    pub(super) seed: u64,
+}
+
+/// All later messages to a worker. It answers a cue with its number, when it stands at that step.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// Take such turns until one reaches its step, and wait there.
+    Cue(Cue),
+    /// Go on, whether or not the step was reached.
+    Go,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Cue {
+    pub(super) number: u64,
+    pub(super) turn: Turn,
+    /// The place in [`Setup::locks`].
+    pub(super) lock: usize,
+}
+
+/// The ways to take a turn. Each is named after the step at which a fault may be aimed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Turn {
+    Acquire,
+    Cancel,
+    Write,
+    Hold,
+    Release,
+    Drop,
+    HandOver,
+    SharedHold,
+    SharedRelease,
+    Resume,
+    RenewById,
+    ReleaseById,
+    Break,
+    BreakAtExpiry,
+    Stale,
+}
+
+impl Turn {
+    pub(super) const ALL: [Self; 15] = [
+        Self::Acquire,
+        Self::Cancel,
+        Self::Write,
+        Self::Hold,
+        Self::Release,
+        Self::Drop,
+        Self::HandOver,
+        Self::SharedHold,
+        Self::SharedRelease,
+        Self::Resume,
+        Self::RenewById,
+        Self::ReleaseById,
+        Self::Break,
+        Self::BreakAtExpiry,
+        Self::Stale,
+    ];
+}
+
+impl fmt::Display for Turn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Acquire => "as it acquires",
+            Self::Cancel => "as it cancels an acquire",
+            Self::Write => "between its check and its write",
+            Self::Hold => "while it holds and renews",
+            Self::Release => "as it releases",
+            Self::Drop => "as it drops its guard",
+            Self::HandOver => "as it hands its lease over",
+            Self::SharedHold => "while it keeps a lease together with another worker",
+            Self::SharedRelease => "as it releases a lease that another worker keeps too",
+            Self::Resume => "as it resumes a lease that another worker keeps",
+            Self::RenewById => "as it renews another worker's lease by owner id",
+            Self::ReleaseById => "as it releases another worker's lease by owner id",
+            Self::Break => "as it breaks a lock",
+            Self::BreakAtExpiry => "as it breaks a lock at expiry",
+            Self::Stale => "as it uses an owner id that has ended",
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! Forces one fault on the lab's own servers. Each ends with all of them serving.
+
+use std::{io, time::Duration};
+
+use cerrojo_testbed::Proxy;
+
+use super::{
+    crew::{Crew, EMBEDDED_AHEAD_NS_MAX},
+    messages::TTL_MAX,
+    schedule::{Drawn, FaultKind, ServerFault},
+};
+use crate::{
+    interrupt::sleep,
+    servers::{Servers, Way},
+    stage::Stage,
+};
+
+type Fault = Drawn<ServerFault>;
+
+pub(super) fn force(
+    stage: &Stage,
+    servers: &dyn Servers,
+    crew: &Crew,
+    fault: &Fault,
+) -> io::Result<()> {
+    if fault.kind == ServerFault::Restore {
+        return restore(stage, servers, crew, fault);
+    }
+    let (kind, names) = (FaultKind::Server(fault.kind), servers.names());
+    let leader = if fault.form(2) == 0 { servers.leader()? } else { None };
+    let server = leader.unwrap_or(fault.target(names.len()));
+    let name = names.get(server).cloned().unwrap_or_default();
+    stage.step(format!("{kind}: {name}{}", leader.map_or("", |_| ", the leader")))?;
+    if fault.kind == ServerFault::Clock {
+        return move_clock(stage, servers, server, fault);
+    }
+    let open = stage.fault(kind.to_string(), &[name]);
+    match fault.kind {
+        ServerFault::Stop => during(fault, servers.freeze(server), || servers.thaw(server)),
+        ServerFault::Kill => during(fault, servers.kill(server), || servers.restart(server)),
+        ServerFault::Isolate => {
+            during(fault, servers.isolate(server, way(fault)), || servers.rejoin())
+        }
+        _ => servers.restart(server),
+    }?;
+    servers.await_ready()?;
+    open.end()
+}
+
+fn during(
+    fault: &Fault,
+    begun: io::Result<()>,
+    end: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    begun?;
+    sleep(fault.length)?;
+    end()
+}
+
+fn way(fault: &Fault) -> Way {
+    match fault.form(3) {
+        0 => Way::Out,
+        1 => Way::In,
+        _ => Way::Both,
+    }
+}
+
+/// The clock jumps away and back. Only the jump ahead may end leases early, and only where they count on the wall clock.
+fn move_clock(
+    stage: &Stage,
+    servers: &dyn Servers,
+    server: usize,
+    fault: &Fault,
+) -> io::Result<()> {
+    let on: Vec<_> = servers.names().into_iter().skip(server).take(1).collect();
+    let has_wall_clock_leases = servers.leader()?.is_none();
+    for (ahead_ns, is_ahead, rest) in [
+        (fault.ahead_ns, fault.ahead_ns > 0, fault.length / 2),
+        (0, fault.ahead_ns < 0, Duration::ZERO),
+    ] {
+        let open =
+            stage.fault(if is_ahead { "clock jumps ahead" } else { "clock jumps back" }, &on);
+        let open = if is_ahead && has_wall_clock_leases { open.losing_leases() } else { open };
+        servers.set_clock(server, ahead_ns)?;
+        open.end()?;
+        sleep(rest)?;
+    }
+    Ok(())
+}
+
+/// Grants go on after the copy. Then all follow the steps on the store's page.
+fn restore(stage: &Stage, servers: &dyn Servers, crew: &Crew, fault: &Fault) -> io::Result<()> {
+    servers.back_up()?;
+    sleep(fault.length / 2)?;
+    let (kind, mut workers) = (FaultKind::Server(fault.kind), crew.all());
+    stage.step(format!("{kind}: from a copy that lacks the latest grants"))?;
+    let open = stage.fault(kind.to_string(), &servers.names()).losing_leases();
+    if servers.ports().is_empty() {
+        workers.iter_mut().try_for_each(|worker| worker.child.kill().and(worker.move_clock(0)))?;
+        sleep(Duration::from_nanos(EMBEDDED_AHEAD_NS_MAX.unsigned_abs()))?;
+        servers.restore(TTL_MAX)?;
+        open.end()?;
+        return workers.iter_mut().try_for_each(|worker| worker.replace(stage));
+    }
+    // The clients of servers live on, so that they meet a store that has forgotten them.
+    let proxies = || workers.iter().flat_map(|worker| &worker.to_servers);
+    proxies().try_for_each(|proxy| proxy.refuse().and_then(|()| proxy.cut()))?;
+    servers.restore(TTL_MAX)?;
+    open.end()?;
+    proxies().try_for_each(Proxy::heal)
+}

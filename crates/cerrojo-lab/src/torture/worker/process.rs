@@ -1,0 +1,123 @@
+//! A worker's threads. They block on the storage and on cues, while the runtime's own thread renews their leases.
+
+use std::{
+    io,
+    sync::{Arc, mpsc},
+    thread,
+};
+
+use cerrojo::{LockName, clock};
+use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus, seq::IndexedRandom};
+
+use super::{
+    counters::Counters,
+    cues::Cues,
+    locker::Locker,
+    offers::{self, Offers},
+    turns::{Play, Player, Stopped},
+};
+use crate::{
+    stage,
+    torture::messages::{Setup, Turn},
+};
+
+/// The longest pause between two turns. It keeps the history of a fast store small.
+const PAUSE_MS_MAX: u64 = 40;
+
+struct Worker {
+    setup: Setup,
+    locker: Locker,
+    cues: Cues,
+    offers: Offers,
+    runtime: tokio::runtime::Runtime,
+}
+
+/// Works until the torture goes, or a thread fails.
+pub(crate) fn work() -> io::Result<()> {
+    let Some(setup) = stage::hear::<Setup>()? else { return Ok(()) };
+    // A panic in a task of the library must not go unnoticed.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
+    let worker = Arc::new(Worker::new(setup)?);
+    let (ended, first_end) = mpsc::channel();
+    let jobs: [fn(&Worker) -> io::Result<()>; 3] = [
+        Worker::obey,
+        |worker| worker.runtime.block_on(worker.take_turns()),
+        |worker| worker.runtime.block_on(worker.take_offers()),
+    ];
+    for job in jobs {
+        let (worker, ended) = (Arc::clone(&worker), ended.clone());
+        thread::Builder::new().spawn(move || ended.send(job(&worker)))?;
+    }
+    first_end.recv().map_err(io::Error::other)?
+}
+
+impl Worker {
+    fn new(setup: Setup) -> io::Result<Self> {
+        Ok(Self {
+            locker: Locker::new(&setup)?,
+            cues: Cues::default(),
+            offers: Offers::new(&setup.offers, &setup.client)?,
+            runtime: tokio::runtime::Builder::new_multi_thread()
+                .worker_threads(1)
+                .enable_all()
+                .build()?,
+            setup,
+        })
+    }
+
+    fn obey(&self) -> io::Result<()> {
+        while let Some(order) = stage::hear()? {
+            self.cues.obey(order);
+        }
+        Ok(())
+    }
+
+    async fn take_turns(&self) -> io::Result<()> {
+        let mut player = self.player(self.setup.seed);
+        loop {
+            let (locks, cue) = (self.locker.get().await?, self.cues.current());
+            let place =
+                cue.map_or(player.rng.random_range(0..self.setup.locks.len()), |cue| cue.lock);
+            let lock = self.setup.locks.get(place).and_then(|lock| lock.parse::<LockName>().ok());
+            let lock = lock.ok_or_else(|| io::Error::other("a cue for an unknown lock"))?;
+            let turn = cue.map_or(any_turn(&mut player.rng), |cue| cue.turn);
+            self.go_on(player.play(&Play { locks: &locks, lock: &lock, turn, cue }).await).await?;
+            clock::sleep(player.up_to(PAUSE_MS_MAX)).await;
+        }
+    }
+
+    async fn take_offers(&self) -> io::Result<()> {
+        let mut player = self.player(!self.setup.seed);
+        loop {
+            let locks = self.locker.get().await?;
+            match self.offers.take()? {
+                Some(offer) => self.go_on(player.take_up(&locks, offer).await).await?,
+                None => clock::sleep(offers::LOOK_EVERY).await,
+            }
+        }
+    }
+
+    async fn go_on(&self, ended: Result<(), Stopped>) -> io::Result<()> {
+        match ended {
+            Err(Stopped::Worker(error)) => return Err(error),
+            Err(Stopped::Store(error)) => self.locker.failed(&error).await,
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    fn player(&self, seed: u64) -> Player<'_> {
+        let (counters, rng) = (Counters::new(&self.setup), Xoshiro256PlusPlus::seed_from_u64(seed));
+        Player { cues: &self.cues, offers: &self.offers, counters, rng }
+    }
+}
+
+/// Two turns in three are plain ones.
+fn any_turn(rng: &mut Xoshiro256PlusPlus) -> Turn {
+    let special = Turn::ALL.choose(rng).copied().filter(|_| rng.random_ratio(1, 3));
+    special.unwrap_or(Turn::Release)
+}

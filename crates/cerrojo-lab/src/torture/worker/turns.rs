@@ -1,0 +1,180 @@
+//! One turn at a lock, in each of the ways that the schedule knows.
+
+use std::{io, time::Duration};
+
+use cerrojo::{AnyGuard, AnyLocker, Break, LockName, OwnerId, Ttl, clock};
+use rand::{RngExt, rngs::Xoshiro256PlusPlus};
+
+use super::{
+    counters::Counters,
+    cues::Cues,
+    offers::{Offer, Offers},
+};
+use crate::torture::messages::{Cue, TTL_MAX, TTLS, Turn};
+
+/// How long a lease is kept while a fault is aimed at it: longer than most faults, so that late requests meet it.
+const LONG: Duration = Duration::from_secs(3);
+
+/// Why a turn ended early.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Stopped {
+    /// Faults do that.
+    #[error(transparent)]
+    Store(#[from] cerrojo::Error),
+    /// The worker cannot go on.
+    #[error(transparent)]
+    Worker(#[from] io::Error),
+}
+
+/// What one thread of a worker takes its turns with.
+pub(super) struct Player<'a> {
+    pub(super) cues: &'a Cues,
+    pub(super) offers: &'a Offers,
+    pub(super) counters: Counters,
+    pub(super) rng: Xoshiro256PlusPlus,
+}
+
+/// One turn.
+pub(super) struct Play<'a> {
+    pub(super) locks: &'a AnyLocker,
+    pub(super) lock: &'a LockName,
+    pub(super) turn: Turn,
+    /// Set if a fault waits for this turn.
+    pub(super) cue: Option<Cue>,
+}
+
+impl Player<'_> {
+    pub(super) async fn play(&mut self, play: &Play<'_>) -> Result<(), Stopped> {
+        let Some(guard) = self.acquire(play).await? else { return Ok(()) };
+        let Some(values) = self.counters.read(&guard) else { return Ok(guard.release().await?) };
+        self.step(play, &[Turn::Write])?;
+        if !self.counters.write(&values) {
+            return Ok(guard.release().await?);
+        }
+        match play.turn {
+            Turn::Acquire | Turn::Cancel | Turn::Write => Ok(guard.release().await?),
+            Turn::Hold | Turn::Release | Turn::Drop | Turn::Stale => {
+                self.end_alone(play, guard).await
+            }
+            Turn::HandOver => self.hand_over(play, guard).await,
+            Turn::SharedHold | Turn::SharedRelease => self.share(play, guard).await,
+            Turn::Resume
+            | Turn::RenewById
+            | Turn::ReleaseById
+            | Turn::Break
+            | Turn::BreakAtExpiry => self.interfere(play, guard).await,
+        }
+    }
+
+    pub(super) async fn take_up(&mut self, locks: &AnyLocker, offer: Offer) -> Result<(), Stopped> {
+        let owner = offer.owner.parse::<OwnerId>().map_err(io::Error::other)?;
+        let resumed = locks.resume(offer.lock.as_str(), owner, self.ttl()).await;
+        self.offers.close(&offer)?;
+        let guard = resumed?;
+        if let Some(values) = offer.has_counters.then(|| self.counters.read(&guard)).flatten() {
+            self.counters.write(&values);
+        }
+        guard.run(clock::sleep(offer.keep)).await?;
+        Ok(guard.release().await?)
+    }
+
+    pub(super) fn up_to(&mut self, millis: u64) -> Duration {
+        Duration::from_micros(self.rng.random_range(0..millis * 1000))
+    }
+
+    /// `None`: it was cancelled.
+    async fn acquire(&mut self, play: &Play<'_>) -> Result<Option<AnyGuard>, Stopped> {
+        let wait = match self.rng.random_range(0..10) {
+            0 => Duration::ZERO,
+            1 => self.up_to(2500),
+            _ => self.up_to(150),
+        };
+        let limit = if play.turn == Turn::Cancel { self.up_to(3) } else { Duration::MAX };
+        let request = play.locks.acquire(play.lock).ttl(self.ttl()).wait(wait);
+        self.step(play, &[Turn::Acquire, Turn::Cancel])?;
+        Ok(clock::within(limit, request.into_future()).await.ok().transpose()?)
+    }
+
+    async fn end_alone(&mut self, play: &Play<'_>, guard: AnyGuard) -> Result<(), Stopped> {
+        self.step(play, &[Turn::Hold, Turn::Release, Turn::Drop])?;
+        match play.turn {
+            Turn::Drop => return Ok(()),
+            Turn::Hold => guard.run(clock::sleep(self.length(play))).await?,
+            _ => {}
+        }
+        let owner = guard.owner();
+        guard.release().await?;
+        if play.turn == Turn::Stale {
+            // The next holder may come first.
+            clock::sleep(self.up_to(20)).await;
+            self.step(play, &[Turn::Stale])?;
+            match self.rng.random_range(0..3) {
+                0 => drop(play.locks.renew(play.lock, owner, self.ttl()).await?),
+                1 => drop(play.locks.resume(play.lock, owner, self.ttl()).await?),
+                _ => play.locks.release(play.lock, owner).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn hand_over(&mut self, play: &Play<'_>, guard: AnyGuard) -> Result<(), Stopped> {
+        let mut offer = self.offers.offer(&guard, self.length(play));
+        offer.has_counters = true;
+        self.step(play, &[Turn::HandOver])?;
+        guard.detach().await?;
+        Ok(self.offers.post(&offer).await?)
+    }
+
+    /// Two workers keep one lease, each with its own TTL.
+    async fn share(&mut self, play: &Play<'_>, guard: AnyGuard) -> Result<(), Stopped> {
+        self.offers.post(&self.offers.offer(&guard, self.length(play))).await?;
+        clock::sleep(self.up_to(20)).await;
+        self.step(play, &[Turn::SharedHold, Turn::SharedRelease])?;
+        if play.turn == Turn::SharedHold {
+            guard.run(clock::sleep(self.length(play))).await?;
+        }
+        Ok(guard.release().await?)
+    }
+
+    /// Another worker keeps the lease, and this one acts on it from outside.
+    async fn interfere(&mut self, play: &Play<'_>, guard: AnyGuard) -> Result<(), Stopped> {
+        let (offer, owner) = (self.offers.offer(&guard, self.length(play)), guard.owner());
+        guard.detach().await?;
+        self.offers.post(&offer).await?;
+        clock::sleep(self.up_to(20)).await;
+        let Play { locks, lock, turn, .. } = *play;
+        self.step(play, &[turn])?;
+        match turn {
+            Turn::RenewById => drop(locks.renew(lock, owner, self.ttl()).await?),
+            Turn::ReleaseById => locks.release(lock, owner).await?,
+            Turn::Break => drop(locks.break_lock(lock, Break::Now).await?),
+            Turn::BreakAtExpiry => drop(locks.break_lock(lock, Break::AtExpiry).await?),
+            _ => {
+                let guard = locks.resume(lock, owner, self.ttl()).await?;
+                guard.run(clock::sleep(self.length(play))).await?;
+                guard.release().await?;
+            }
+        }
+        locks.prune().await?;
+        Ok(())
+    }
+
+    /// Waits for the fault, if this is the step of the turn.
+    fn step(&self, play: &Play<'_>, of: &[Turn]) -> io::Result<()> {
+        play.cue.filter(|cue| of.contains(&cue.turn)).map_or(Ok(()), |cue| self.cues.reach(cue))
+    }
+
+    /// How long a lease is kept.
+    fn length(&mut self, play: &Play<'_>) -> Duration {
+        match play.cue {
+            Some(_) => LONG,
+            None if self.rng.random_ratio(1, 50) => self.up_to(1000),
+            None => self.up_to(40),
+        }
+    }
+
+    fn ttl(&mut self) -> Ttl {
+        let ttl = TTLS.get(self.rng.random_range(0..TTLS.len())).copied().unwrap_or(TTL_MAX);
+        Ttl::try_from(ttl).unwrap_or_default()
+    }
+}

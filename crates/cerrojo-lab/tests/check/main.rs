@@ -1,0 +1,7 @@
+//! The judge's rules on small histories, the recorder, and the command `check`.
+#![cfg(test)]
+
+mod command;
+mod recorder;
+mod rules;
+mod script;

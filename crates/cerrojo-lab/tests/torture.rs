@@ -1,0 +1,153 @@
+//! The torture on every store, with the real program: each kind of fault once, or with `CERROJO_TEST_LONG` for a minute.
+#![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
+
+use std::{
+    env, fs,
+    path::Path,
+    process::{Command, ExitCode, Output},
+    time::Duration,
+};
+
+use cerrojo_lab::{history::History, servers::Kind};
+use cerrojo_testbed::{Process, RedisServer, need};
+use libtest_mimic::{Arguments, Trial};
+
+const NOT_DECIDED: i32 = 3;
+const PATIENCE: Duration = Duration::from_secs(120);
+
+fn main() -> ExitCode {
+    let mut arguments = Arguments::from_args();
+    // A torture mostly waits for TTLs and servers.
+    arguments.test_threads.get_or_insert(3);
+    // The slowest first.
+    let kinds =
+        [Kind::ZooKeeper, Kind::Etcd, Kind::Postgres, Kind::Redlock, Kind::Redis, Kind::Local];
+    assert_eq!(kinds.len(), Kind::ALL.len());
+    let mut trials = Vec::from(kinds.map(|kind| {
+        // Proves: one-holder, loss-on-time, owner-only, detached-lease, rising-tokens, unknown-outcome, progress
+        trial(&format!("random_faults_break_no_promise::{kind}"), kind, move || finds_nothing(kind))
+    }));
+    trials.extend([
+        trial("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
+        trial("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
+        trial("a_wrong_store_is_a_clear_error", Kind::Local, a_wrong_store),
+    ]);
+    libtest_mimic::run(&arguments, trials).exit_code()
+}
+
+fn trial(name: &str, kind: Kind, test: impl FnOnce() + Send + 'static) -> Trial {
+    let programs = kind.programs().iter().map(|(program, _)| *program).chain(["cc"]);
+    let is_ignored = programs.map(need).any(|need| need.is_ignored());
+    let run = || {
+        test();
+        Ok(())
+    };
+    Trial::test(name, run).with_ignored_flag(is_ignored)
+}
+
+fn torture(store: &str, minutes: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cerrojo-lab"));
+    command.args(["torture", "--store", store, "--minutes", minutes]);
+    command
+}
+
+fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
+}
+
+/// The short form has a fixed seed. The long one draws a new one, and prints it.
+fn finds_nothing(kind: Kind) {
+    let is_long = env::var_os("CERROJO_TEST_LONG").is_some();
+    let mut command = torture(&kind.to_string(), if is_long { "1" } else { "0" });
+    let output = command.args(if is_long { &[][..] } else { &["--seed", "1"] }).output().unwrap();
+    let text = text(&output);
+    // Neither form has 20 faults of each kind.
+    assert_eq!(output.status.code(), Some(NOT_DECIDED), "{text}");
+    let resource = if kind.is_fenced() { "resource holds" } else { "resource nothing to judge" };
+    for verdict in ["service  holds", "belief   holds", resource] {
+        assert!(text.contains(verdict), "no `{verdict}` in:\n{text}");
+    }
+    for fault in ["client killed: ", "client stopped: ", "packet held back: ", "store restored: "] {
+        assert!(text.contains(fault), "no `{fault}` in:\n{text}");
+    }
+    text.lines().rev().take(2).filter(|_| is_long).for_each(|line| println!("{kind}: {line}"));
+}
+
+/// The test deletes the keys behind the torture's back, so the history does not excuse it.
+fn a_store_that_forgets() {
+    let (server, folder) =
+        (RedisServer::builder().password("hush-hush").start().unwrap(), folder());
+    let page = folder.path().join("page.html");
+    let mut command = torture(&format!("redis://:hush-hush@{}", server.address()), "0");
+    command.arg("--html").arg(&page).args(["--seed", "1"]).env("TMPDIR", folder.path());
+    let (mut lab, mut lines) = (Process::spawn(&mut command).unwrap(), Vec::new());
+    // Only once it runs: it tries the store first.
+    lines.push(lab.line(PATIENCE).unwrap());
+    loop {
+        server.command(&["FLUSHALL"]).unwrap();
+        match lab.line(Duration::from_millis(100)) {
+            Ok(line) => lines.push(line),
+            Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {}
+            Err(_) => break,
+        }
+    }
+    let text = lines.join("\n");
+    assert_eq!(lab.wait(PATIENCE).unwrap().code(), Some(1), "{text}");
+    assert!(text.contains("service  violated") && text.contains("belief   violated"), "{text}");
+    assert!(text.contains("connections cut: ") && !text.contains("server killed: "), "{text}");
+
+    let kept = lines.iter().find_map(|line| line.strip_prefix("The history and the logs are in "));
+    let history = Path::new(kept.unwrap()).join("history.jsonl");
+    assert!(!History::read(&history).unwrap().faults.is_empty());
+    for file in [history.with_file_name("clients.log"), history, page] {
+        assert!(!(fs::read_to_string(file).unwrap() + &text).contains("hush-hush"));
+    }
+}
+
+fn a_signal_leaves_nothing() {
+    let folder = folder();
+    let mut lab = Process::spawn(torture("redis", "10").env("TMPDIR", folder.path())).unwrap();
+    while !lab.line(PATIENCE).unwrap().contains("worker-") {}
+    let children = children(lab.id());
+    assert!(children.len() >= 5, "{children:?}");
+    lab.terminate().unwrap();
+    assert_eq!(lab.wait(PATIENCE).unwrap().code(), Some(130));
+    let is_lab_or_redis = |id: &&String| {
+        let command = fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
+        command.ends_with("\0worker\0") || command.contains("redis-server")
+    };
+    assert_eq!(children.iter().find(is_lab_or_redis), None);
+    assert_eq!(
+        fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path()).next(),
+        None
+    );
+}
+
+fn children(parent: u32) -> Vec<String> {
+    let parent_of = |id: &String| {
+        let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
+        stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()
+    };
+    let ids =
+        fs::read_dir("/proc").unwrap().flat_map(|entry| entry.unwrap().file_name().into_string());
+    ids.filter(|id| parent_of(id) == Some(parent)).collect()
+}
+
+fn a_wrong_store() {
+    for (store, minutes, message) in [
+        ("mysql", "1", "give a URL, or one of local, postgres"),
+        ("memory:", "1", "processes cannot share"),
+        ("mysql://user:hush-hush@host", "1", "--store: "),
+        ("local", "-1", "-1"),
+        ("local", "ten", "give a number from 0 to 120"),
+    ] {
+        let output = torture(store, minutes).output().unwrap();
+        let text = text(&output);
+        assert_eq!(output.status.code(), Some(2), "{text}");
+        assert!(text.contains(message) && !text.contains("hush-hush"), "{text}");
+    }
+}
+
+fn folder() -> tempfile::TempDir {
+    tempfile::tempdir().unwrap()
+}
