@@ -39,7 +39,7 @@ fn scenarios() -> Vec<Trial> {
         // Proves: rising-tokens
         plays("a_late_write_is_refused_only_by_a_fence", POSTGRES, "late-write --lock postgres"),
         plays("a_clock_gives_two_holders_only_by_a_jump_ahead", REDIS, "clock-jump --lock redlock"),
-        // Proves: unknown-outcome
+        // Proves: loss-on-time
         plays("a_stale_grant_is_refused_by_us_and_not_by_node_redlock", NODE, "reply-after-pause"),
         plays(
             "a_grant_that_was_not_synced_is_given_twice",
@@ -114,7 +114,7 @@ fn command_line() -> Vec<Trial> {
 }
 
 fn plays(name: &str, programs: &[&str], arguments: &'static str) -> Trial {
-    let run = move || lab(&format!("run {arguments}")).ends(0, &["As expected:"]).map(drop);
+    let run = move || lab(&format!("run {arguments}")).ends(0, &["As expected"]).map(drop);
     Trial::test(name, run).with_ignored_flag(is_ignored(programs))
 }
 
@@ -216,7 +216,7 @@ fn writes_files() -> Outcome {
     let files = "--html a.html --svg a.svg --history a.jsonl";
     let words = [&format!("To repeat it: cerrojo-lab {case}\n"), "TTL of 1.2 s stands for 30 s"];
     lab(&format!("{case} {files}")).within(folder.path()).ends(0, &words)?;
-    for (file, part) in [("a.html", "As expected:"), ("a.svg", "</svg>")] {
+    for (file, part) in [("a.html", "As expected"), ("a.svg", "</svg>")] {
         assert!(fs::read_to_string(folder.path().join(file))?.contains(part), "{file}");
     }
     lab("check a.jsonl").within(folder.path()).ends(1, &["violated"]).map(drop)

@@ -12,6 +12,11 @@ use super::{
 };
 use crate::{
     client::Order,
+    judge::{
+        LIMIT,
+        Ruling::{Holds, Violated},
+        judge,
+    },
     servers::{Kind, Servers, Way},
 };
 
@@ -93,7 +98,7 @@ fn cut_client(attempt: &Attempt<'_>, directions: &[Direction], held: &str) -> Pl
     network.heal()?;
     cut.end()?;
     others.insert(place, holder);
-    finish(scene, &mut others)
+    finish(scene, others)
 }
 
 fn cut_leader(attempt: &Attempt<'_>, way: Way, held: &str) -> Play {
@@ -115,7 +120,7 @@ fn cut_leader(attempt: &Attempt<'_>, way: Way, held: &str) -> Play {
 
     servers.rejoin()?;
     cut.end()?;
-    finish(scene, &mut clients)
+    finish(scene, clients)
 }
 
 /// The seed chooses the order in which the clients list the servers.
@@ -150,15 +155,23 @@ fn expect_progress(scene: &Scene<'_>, clients: &mut [Actor<'_>], when: &str) -> 
     Ok(())
 }
 
-fn finish(scene: &Scene<'_>, clients: &mut [Actor<'_>]) -> Play {
+fn finish(scene: &Scene<'_>, mut clients: Vec<Actor<'_>>) -> Play {
     scene.step("The network heals.")?;
-    expect_progress(scene, clients, "after the healing")?;
-    for client in clients {
+    expect_progress(scene, &mut clients, "after the healing")?;
+    let mut late_writes = 0;
+    for client in &mut clients {
         client.ask(Order::Rest)?;
-        // That is the scenario `pause`, and only a fence would make it safe.
-        if client.status()?.late_writes > 0 && !scene.case.has_fence {
-            return missed(format!("{} stood still between a check and a write", client.name()));
-        }
+        late_writes += client.status()?.late_writes;
+    }
+    drop(clients);
+    // That is the scenario `pause`, and only a fence would make it safe.
+    if late_writes > 0 && !scene.case.has_fence && has_only_lost_updates(scene)? {
+        return missed("a client stood still between its last check and its write");
     }
     Ok(())
+}
+
+fn has_only_lost_updates(scene: &Scene<'_>) -> io::Result<bool> {
+    let judgement = judge(&scene.stage.read()?, LIMIT);
+    Ok(judgement.verdicts().map(|(_, verdict)| verdict.ruling()) == [Holds, Holds, Violated])
 }

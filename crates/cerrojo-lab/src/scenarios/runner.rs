@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use cerrojo::Instant;
 
-use super::kit::{Attempt, Case, Fact, Halt, Plan, Play, Pool, Scenario, millis};
+use super::kit::{Attempt, Case, Halt, Plan, Play, Pool, Scenario, millis};
 use crate::{
     interrupt,
     judge::{LIMIT, judge},
@@ -140,16 +140,15 @@ fn conclude(attempt: &Attempt<'_>, played: &mut Played) -> Play<Ending> {
     let facts: Vec<_> = expected.fence_fact(&history).into_iter().chain(attempt.facts()).collect();
     let differences = expected.differences(&judgement, &facts);
     let (ending, style, words, reasons) = if differences.is_empty() {
-        let texts = facts.into_iter().map(|Fact { text, .. }| text);
-        let reasons = [expected.to_string()].into_iter().chain(texts).collect();
-        (Ending::AsExpected, GOOD, "As expected:", reasons)
+        (Ending::AsExpected, GOOD, "As expected", facts.into_iter().map(|fact| fact.text).collect())
     } else {
-        (Ending::NotAsExpected, BAD, "Not as expected:", differences)
+        (Ending::NotAsExpected, BAD, "Not as expected", differences)
     };
-    let reasons = reasons.join("; ");
-    terminal::line(format_args!("{style}{words}{style:#} {reasons}."));
+    let reasons =
+        if reasons.is_empty() { String::new() } else { format!(": {}", reasons.join("; ")) };
+    terminal::line(format_args!("{style}{words}{style:#}{reasons}."));
     played.history = std::fs::read(stage.history().path())?;
-    played.run = Some(Run { history, judgement, conclusion: Some(format!("{words} {reasons}.")) });
+    played.run = Some(Run { history, judgement, conclusion: Some(format!("{words}{reasons}.")) });
     Ok(ending)
 }
 
@@ -165,7 +164,7 @@ mod tests {
 
     const fn scenario(play: fn(&Attempt<'_>) -> Play) -> Scenario {
         Scenario {
-            name: "test",
+            name: "example",
             sentence: "",
             cases: Vec::new,
             ttl: |_| SHORT_TTL,

@@ -46,6 +46,7 @@ struct Watcher<'a> {
     seen: Vec<Sighting>,
 }
 
+/// From the first look that found a lease to the first that did not.
 struct Sighting {
     owner: String,
     at_ns: Nanos,
@@ -57,11 +58,10 @@ impl Watcher<'_> {
         // A node that is down keeps nothing for now.
         let owner = self.owner(key).ok().flatten();
         let now_ns = Instant::now().as_nanos();
+        self.open.iter_mut().for_each(|open| open.until_ns = now_ns);
         self.seen.extend(self.open.take_if(|open| Some(&open.owner) != owner.as_ref()));
-        if let Some(owner) = owner {
-            let new = Sighting { owner, at_ns: now_ns, until_ns: now_ns };
-            self.open.get_or_insert(new).until_ns = now_ns;
-        }
+        let new = owner.map(|owner| Sighting { owner, at_ns: now_ns, until_ns: now_ns });
+        self.open = self.open.take().or(new);
     }
 
     fn owner(&mut self, key: &str) -> io::Result<Option<String>> {
