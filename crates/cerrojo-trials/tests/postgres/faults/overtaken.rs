@@ -3,7 +3,7 @@
 use cerrojo::{
     Break, ErrorKind, LockName, OwnerId,
     backend::postgres::Postgres,
-    spi::{Backend, Lease},
+    spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_trials::{LONG, Outcome, eventually, goes_on, is_lost, kind, ttl, until, works};
 use libtest_mimic::Trial;
@@ -17,6 +17,8 @@ pub(crate) fn trials(shared: &Shared) -> Vec<Trial> {
         shared.trial("a_renewal_that_comes_late_shortens_nothing", renewal),
         // Proves: unknown-outcome
         shared.trial("a_release_that_comes_late_leaves_what_was_renewed_since", release),
+        // Proves: unknown-outcome
+        shared.trial("a_late_release_of_a_hand_over_leaves_what_was_renewed_since", handed_over),
         shared.trial("a_release_that_comes_late_leaves_the_next_holder_alone", release_repeated),
         shared.trial("a_release_by_an_owner_id_that_comes_late_leaves_the_lease", release_by_id),
         // Proves: breaking
@@ -81,6 +83,35 @@ async fn release(site: Site) -> Outcome {
     arrive(&site).await?;
     assert!(is_held_for_long(&site).await?);
     // Asked again, it is still what its keeper wants.
+    lease.release().await?;
+    works(&others, "a").await
+}
+
+/// The notification of a hand-over does not tell the end of the lease.
+async fn handed_over(site: Site) -> Outcome {
+    let others = site.direct().await?;
+    let store = Postgres::connect(&site.url("call_limit_ms=1000")).await?;
+    let mut lease = loop {
+        let (name, owner) = standing(&others, 60_000).await?;
+        let request = Request::new(name.clone(), ttl(60_000)).with_wait(LONG.into());
+        let hand_over = async {
+            site.until_waiting("a", 1).await?;
+            Outcome::Ok(others.release(&name, owner).await?)
+        };
+        let (acquired, handed_over) = tokio::join!(store.acquire(&request), hand_over);
+        handed_over?;
+        let Acquired::Granted(mut lease) = acquired? else { panic!("refused") };
+        // A waiter that does not listen yet finds its grant by asking, and so learns the end.
+        if lease.is_provisional() && others.renew(&name, lease.owner(), ttl(HOUR_MS)).await.is_ok()
+        {
+            break lease;
+        }
+        drop(lease.release().await);
+    };
+    site.proxy.strand()?;
+    assert_eq!(kind(lease.release().await), Some(ErrorKind::Indeterminate));
+    arrive(&site).await?;
+    assert!(is_held_for_long(&site).await?);
     lease.release().await?;
     works(&others, "a").await
 }

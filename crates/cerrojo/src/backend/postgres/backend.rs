@@ -132,7 +132,9 @@ impl Postgres {
         let Some(number) = hand_over.number.and_then(NonZeroU64::new) else {
             return Ok(None);
         };
-        self.lease(hand_over.terms(request), Granted { number, ends_us: None }).map(Some)
+        let length_us = i64::try_from(hand_over.ttl.as_micros()).unwrap_or(i64::MAX);
+        let ends_us = self.inner.workers.reports_ends().then_some(-length_us);
+        self.lease(hand_over.terms(request), Granted { number, ends_us }).map(Some)
     }
 
     /// Waiting is over, and another transaction still holds the row.

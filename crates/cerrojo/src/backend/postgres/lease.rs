@@ -15,7 +15,7 @@ pub struct PostgresLease {
     pub(super) store: Arc<PgClient>,
     pub(super) terms: Terms,
     pub(super) grant: FencedGrant,
-    /// The end that the store last reported. A handed-over lease learns it at its first renewal.
+    /// The end that the store last reported. Until its first renewal, a handed-over lease has minus its length here.
     pub(super) ends_us: Option<i64>,
 }
 

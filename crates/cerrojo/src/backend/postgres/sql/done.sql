@@ -4,7 +4,7 @@
 REVOKE ALL ON FUNCTION "cerrojo"."lock_about", "cerrojo"."lock_wal", "cerrojo"."lock_timeline", "cerrojo"."lock_life", "cerrojo"."lock_live", "cerrojo"."lock_begin", "cerrojo"."lock_end",
     "cerrojo"."lock_next_token", "cerrojo"."lock_micros", "cerrojo"."lock_later", "cerrojo"."lock_longer", "cerrojo"."lock_held",
     "cerrojo"."lock_tell", "cerrojo"."lock_warn", "cerrojo"."lock_first", "cerrojo"."lock_hand_over", "cerrojo"."lock_join",
-    "cerrojo"."lock_ask", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_leave", "cerrojo"."lock_give_back",
+    "cerrojo"."lock_ask", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_ends_as", "cerrojo"."lock_leave", "cerrojo"."lock_give_back",
     "cerrojo"."lock_release", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_guard", "cerrojo"."lock_holders",
     "cerrojo"."lock_holder", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune"
     FROM PUBLIC;

@@ -154,6 +154,7 @@ AS $$
 DECLARE
     waiter "cerrojo"."lock_waiter" := "cerrojo"."lock_first"(of_name);
     ms bigint := least(waiter.ttl_ms, 2000);
+    now timestamptz := clock_timestamp();
     token bigint;
 BEGIN
     IF waiter.owner IS NULL THEN
@@ -162,8 +163,8 @@ BEGIN
     END IF;
     DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND w.place = waiter.place;
     UPDATE "cerrojo"."lock" l
-    SET owner = waiter.owner, token = "cerrojo"."lock_next_token"(), granted_at = clock_timestamp(),
-        expires_at = clock_timestamp() + ms * interval '1 ms', ttl_ms = waiter.ttl_ms, broken = false,
+    SET owner = waiter.owner, token = "cerrojo"."lock_next_token"(), granted_at = now,
+        expires_at = now + ms * interval '1 ms', ttl_ms = waiter.ttl_ms, broken = false,
         identity = waiter.identity,
         waiting = EXISTS (SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name)
     WHERE l.name = of_name

@@ -2,6 +2,14 @@
 --
 -- `ends`: until when the lease runs that is meant, as the owner was told. One that has been renewed since then stays. NULL: whatever the owner has.
 
+-- Whether a lease is as its owner has seen it. A hand-over does not tell the end, so its length is named instead, as a negative number.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_ends_as"(granted_at timestamptz, expires_at timestamptz, ends bigint) RETURNS boolean
+LANGUAGE sql STABLE
+AS $$
+    SELECT CASE WHEN ends IS NULL THEN true WHEN ends < 0 THEN expires_at = granted_at - ends * interval '1 us'
+        ELSE "cerrojo"."lock_micros"(expires_at) = ends END
+$$;
+
 -- Takes an owner that does not hold the lock out of the queue. Its request may be in a transaction that is not over, the connection being lost:
 -- then the row is locked, or is being made, and the owner asks again.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_leave"(of_name text, by_owner uuid) RETURNS text
@@ -58,7 +66,7 @@ BEGIN
         UPDATE "cerrojo"."lock" l SET owner = NULL
         WHERE l.name = (
             SELECT o.name FROM "cerrojo"."lock" o
-            WHERE o.name = names[1] AND o.owner = owners[1] AND coalesce("cerrojo"."lock_micros"(o.expires_at) = ends[1], true) AND NOT o.waiting
+            WHERE o.name = names[1] AND o.owner = owners[1] AND "cerrojo"."lock_ends_as"(o.granted_at, o.expires_at, ends[1]) AND NOT o.waiting
                 AND EXISTS (SELECT FROM "cerrojo"."lock_life" s WHERE s.one AND s.life = "cerrojo"."lock_life"())
             FOR UPDATE SKIP LOCKED)
         RETURNING '{1}'::bigint[], ARRAY[CASE WHEN l.expires_at > clock_timestamp() THEN 'released' ELSE 'gone' END],
@@ -75,7 +83,7 @@ BEGIN
         WITH own AS (
             SELECT r.name, r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
             JOIN "cerrojo"."lock" l ON l.name = r.name
-            WHERE l.owner = r.owner AND coalesce("cerrojo"."lock_micros"(l.expires_at) = r.ends, true) AND NOT l.waiting
+            WHERE l.owner = r.owner AND "cerrojo"."lock_ends_as"(l.granted_at, l.expires_at, r.ends) AND NOT l.waiting
             FOR UPDATE OF l SKIP LOCKED),
         released AS (
             UPDATE "cerrojo"."lock" l SET owner = NULL FROM own o WHERE l.name = o.name
@@ -93,11 +101,11 @@ BEGIN
         SELECT r.request FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
         JOIN "cerrojo"."lock" l ON l.name = r.name
         WHERE (requests IS NULL OR r.request <> ALL (requests))
-            AND l.owner = r.owner AND coalesce("cerrojo"."lock_micros"(l.expires_at) = r.ends, true)
+            AND l.owner = r.owner AND "cerrojo"."lock_ends_as"(l.granted_at, l.expires_at, r.ends)
         ORDER BY l.name FOR UPDATE OF l SKIP LOCKED);
     FOR ask IN
         SELECT r.*, r.request = ANY (own) AS is_own, l.expires_at > clock_timestamp() AS is_live, l AS held,
-            l.owner = r.owner AND "cerrojo"."lock_micros"(l.expires_at) <> r.ends AS is_renewed
+            l.owner = r.owner AND NOT "cerrojo"."lock_ends_as"(l.granted_at, l.expires_at, r.ends) AS is_renewed
         FROM unnest(names, owners, ends) WITH ORDINALITY AS r (name, owner, ends, request)
         LEFT JOIN "cerrojo"."lock" l ON l.name = r.name
         WHERE requests IS NULL OR r.request <> ALL (requests) ORDER BY r.name
