@@ -195,6 +195,32 @@ pub async fn a_release_by_the_owner_id_that_is_overtaken_by_a_renewal_frees_noth
     Ok(guard.release().await?)
 }
 
+/// The keeper's own renewals are heartbeats, which leave no trace in its entry. It may lose its lock, but not early.
+// Proves: unknown-outcome
+pub async fn a_release_or_break_that_is_overtaken_by_heartbeats_ends_no_lease_early<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let locks = site.locks().await?;
+    let overtaken = async |name: &str, is_break: bool| -> Outcome {
+        let (detour, name) = (Detour::start(&site)?, name.parse::<LockName>()?);
+        let outsider = detour.locks(&site).await?;
+        let guard = locks.acquire(&name).ttl(ttl(15_000)).wait(LONG).await?;
+        let (owner, asked) = (guard.owner(), name.clone());
+        let late = async move {
+            match is_break {
+                true => outsider.break_lock(&asked, Break::Now).await.map(drop),
+                false => outsider.release(&asked, owner).await,
+            }
+        };
+        assert!(kind(detour.delay_after_a_look(late).await?).is_some(), "it was not late");
+        detour.arrived().await?;
+        assert!(locks.try_acquire(&name).await.is_err(), "freed within the keeper's validity");
+        Ok(())
+    };
+    overtaken("released", false).await?;
+    overtaken("broken", true).await
+}
+
 pub async fn a_renewal_that_is_overtaken_by_a_longer_one_shortens_nothing<S: Store>(
     site: Site<S>,
 ) -> Outcome {

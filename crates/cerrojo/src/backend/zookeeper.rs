@@ -25,6 +25,7 @@ mod guarded;
 mod inspect;
 mod node;
 mod queue;
+mod removal;
 mod session;
 mod shared_connection;
 #[cfg(feature = "zookeeper-tls")]

@@ -8,12 +8,13 @@ use super::{
     error::EtcdError,
     keys::{DETACHED, owner_of},
     session::EtcdSession,
-    wire::{KeyValue, LeaseGrantRequest, RangeRequest, TxnRequest},
+    wire::{Compare, KeyValue, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest},
 };
 use crate::{
     LockName, OwnerId, Result, StoreId, Ttl,
     kit::{
         error::{At, StoreError},
+        note::Note,
         sessions::{SessionEnd, SessionRuntime, SessionStore, Sessions},
     },
 };
@@ -54,14 +55,38 @@ impl EtcdStore {
             let entries = self.inner.link.ask(read.clone()).await?.kvs;
             let is_owners = |entry: &KeyValue| owner_of(&entry.key) == Some(owner);
             let Some(entry) = entries.into_iter().find(is_owners) else { return Ok(false) };
-            if self.delete(&entry).await? {
+            if self.take_away(&entry).await? {
                 return Ok(true);
             }
         }
     }
 
+    /// Deletes an entry that another process may keep, if it has not changed since it was read.
+    ///
+    /// A keeper's heartbeats do not change the key, so a late deletion would undo them. So the entry is marked as broken first. A
+    /// late mark ends no lease early, and after the mark no renewal succeeds.
+    pub(super) async fn take_away(&self, entry: &KeyValue) -> Result<bool, EtcdError> {
+        let Some(note) = Note::read(&entry.value).filter(|note| !note.broken) else {
+            return self.delete(entry).await;
+        };
+        let marked = match self.inner.batches.ask(marking(entry, note)).await {
+            Err(error) if error.is_database_full() => return self.delete(entry).await,
+            marked => marked?,
+        };
+        let mut seen =
+            marked.succeeded.then(|| KeyValue { mod_revision: marked.revision(), ..entry.clone() });
+        // Its keeper may rewrite it, or see the mark and remove it first.
+        while let Some(marked) = &seen
+            && !self.delete(marked).await?
+        {
+            let found = self.inner.link.ask(RangeRequest::one(&entry.key)).await?.one();
+            seen = found.filter(|found| found.create_revision == entry.create_revision);
+        }
+        Ok(marked.succeeded)
+    }
+
     /// Deletes this key, if it has not changed since it was read.
-    pub(super) async fn delete(&self, entry: &KeyValue) -> Result<bool, EtcdError> {
+    async fn delete(&self, entry: &KeyValue) -> Result<bool, EtcdError> {
         let delete = TxnRequest::remove(&entry.key, entry.mod_revision);
         let is_done = self.inner.batches.ask(delete).await?.succeeded;
         if is_done {
@@ -69,6 +94,13 @@ impl EtcdStore {
         }
         Ok(is_done)
     }
+}
+
+/// Marks an entry as broken, if it has not changed since it was read.
+pub(super) fn marking(entry: &KeyValue, mut note: Note) -> TxnRequest {
+    note.broken = true;
+    TxnRequest::when([Compare::changed(&entry.key, entry.mod_revision)])
+        .then([RequestOp::change(&entry.key, note.to_bytes())])
 }
 
 impl SessionStore for EtcdStore {

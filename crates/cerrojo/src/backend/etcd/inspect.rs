@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 use prost::Message;
 
 use super::{
-    backend::EtcdStore,
+    backend::{EtcdStore, marking},
     connection::ANSWER_MAX,
     error::EtcdError,
     keys::owner_of,
-    wire::{Compare, KeyValue, LeaseTimeToLiveRequest, RangeRequest, RequestOp, TxnRequest},
+    wire::{KeyValue, LeaseTimeToLiveRequest, RangeRequest},
 };
 use crate::{
     HolderInfo, Identity, LockName, Result, WaiterInfo,
@@ -105,7 +105,7 @@ impl EtcdStore {
                 break;
             }
             let is_done = match when {
-                Break::Now => self.delete(&first).await?,
+                Break::Now => self.take_away(&first).await?,
                 Break::AtExpiry => self.mark_broken(name, &first).await?,
             };
             if is_done {
@@ -118,11 +118,8 @@ impl EtcdStore {
     /// Its holder finds the mark at the next renewal.
     async fn mark_broken(&self, name: &LockName, first: &KeyValue) -> Result<bool, EtcdError> {
         let note = Note::read(&first.value);
-        let mut note = note.ok_or_else(|| EtcdError::NotOurs(name.clone()))?;
-        note.broken = true;
-        let mark = TxnRequest::when([Compare::changed(&first.key, first.mod_revision)]);
-        let mark = mark.then([RequestOp::change(&first.key, note.to_bytes())]);
-        Ok(self.inner.link.ask(mark).await?.succeeded)
+        let note = note.ok_or_else(|| EtcdError::NotOurs(name.clone()))?;
+        Ok(self.inner.link.ask(marking(first, note)).await?.succeeded)
     }
 }
 

@@ -9,6 +9,7 @@ use super::{
     connection::{Connection, until_ended},
     dial::Dial,
     error::ZkError,
+    removal,
     session::ZooKeeperSession,
     shared_connection::SharedConnection,
     tree::Tree,
@@ -185,14 +186,22 @@ impl ZooKeeperStore {
         name: &LockName,
         owner: OwnerId,
     ) -> Result<bool, ZkError> {
-        let lock = self.tree.lock(name);
+        let (lock, mut was_there) = (self.tree.lock(name), false);
         for _ in 0..TRIES_MAX {
             let queue = connection.settled_queue(&self.tree, &lock).await?;
             let entries = queue.of_owner(owner);
             if entries.is_empty() {
-                return Ok(false);
+                return Ok(was_there);
             }
-            if connection.remove_all(&lock, &entries).await? {
+            let mut has_changed = false;
+            for path in entries.iter().map(|entry| format!("{lock}/{entry}")) {
+                let removed = match connection.read(&path).await? {
+                    Some(seen) => removal::take_away(connection, &path, &seen).await?,
+                    None => false,
+                };
+                (was_there, has_changed) = (was_there || removed, has_changed || !removed);
+            }
+            if !has_changed {
                 return Ok(true);
             }
         }

@@ -7,6 +7,7 @@ use super::{
     connection::{Connection, Content},
     error::ZkError,
     queue::{Queue, owner_of},
+    removal,
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result, WaiterInfo,
@@ -156,14 +157,9 @@ impl ZooKeeperStore {
         first: &First,
         when: Break,
     ) -> Result<bool, ZkError> {
-        let (content, stat) = &first.content;
         match when {
-            Break::Now => connection.remove_if(&first.path, stat).await,
-            Break::AtExpiry => {
-                let mut note = Note::read(content).unwrap_or_default();
-                note.broken = true;
-                connection.replace(&first.path, &note.to_bytes(), stat).await
-            }
+            Break::Now => removal::take_away(connection, &first.path, &first.content).await,
+            Break::AtExpiry => removal::mark_broken(connection, &first.path, &first.content).await,
         }
     }
 
