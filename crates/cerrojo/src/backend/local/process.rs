@@ -86,13 +86,15 @@ impl Proof {
         self
     }
 
-    /// Without one guard of this keeper. `None`: no keeper that lives is left, so the lease is detached.
+    /// Without one guard of this keeper. `None`: no keeper that lives is left.
+    ///
+    /// A detached lease lasts for its TTL, so the end of the keepers that are left frees nothing.
     pub(super) fn without(mut self, keeper: &Self, machine: &Machine) -> Option<Self> {
         let own = self.processes.iter().position(|process| keeper.processes.contains(process));
         let Some(own) = own else { return Some(self) };
         self.processes.remove(own);
         let is_empty = self.processes.is_empty() && self.groups.is_empty();
-        (!is_empty && !self.all_gone(machine)).then_some(self)
+        (!is_empty && !self.all_gone(machine)).then_some(Self { pid_namespace: UNSEEN, ..self })
     }
 
     /// Whether it is certain that nothing of it runs any more.
@@ -184,15 +186,12 @@ mod tests {
         let (own, other) =
             (proof(vec![std::process::id()], vec![]), proof(vec![child.id()], vec![]));
         let both = own.clone().with(other.clone(), &machine);
-        assert_eq!(both.clone().without(&own, &machine), Some(other.clone()));
-        assert_eq!(
-            own.clone().with(own.clone(), &machine).without(&own, &machine),
-            Some(own.clone())
-        );
+        let detached = both.clone().without(&own, &machine).unwrap();
+        assert!(own.clone().with(own.clone(), &machine).without(&own, &machine).is_some());
         assert_eq!(Proof::unseen().without(&own, &machine), None);
         child.kill().unwrap();
         child.wait().unwrap();
-        assert!(!both.all_gone(&machine));
+        assert!(!both.all_gone(&machine) && !detached.all_gone(&machine));
         assert_eq!(both.without(&own, &machine), None, "a dead keeper ends no detached lease");
         assert!(
             !Proof::unseen()

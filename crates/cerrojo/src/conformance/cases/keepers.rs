@@ -118,14 +118,21 @@ pub(super) async fn the_death_of_a_second_keeper_takes_nothing_from_the_first<H:
     site: Site<H>,
 ) -> Verdict {
     let (first, another) = (site.locker().await?, site.locker().await?);
-    for bound_to in [BoundTo::ThisProcess, BoundTo::Nothing] {
+    for (bound_to, detaches) in
+        [(BoundTo::ThisProcess, false), (BoundTo::Nothing, false), (BoundTo::ThisProcess, true)]
+    {
         let mut second = site.child().await?;
         let guard = first.acquire(job()?).ttl(site.long_ttl()).bound_to(bound_to).await?;
         let token = first.holder(&job()?).await?.and_then(|holder| holder.token);
-        second.resume(guard.owner(), site.long_ttl()).await?;
+        let owner = guard.owner();
+        second.resume(owner, site.long_ttl()).await?;
+        let mut guard = Some(guard);
+        if let Some(guard) = guard.take_if(|_| detaches) {
+            guard.detach().await?;
+        }
         second.kill()?;
         is_taken(&another, token).await?;
-        another.release(&job()?, guard.owner()).await?;
+        another.release(&job()?, owner).await?;
     }
     Ok(())
 }
