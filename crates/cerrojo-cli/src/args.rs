@@ -69,6 +69,12 @@ pub(crate) struct LabArgs {
     /// The lab's command and options; `cerrojo lab --help` lists them
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "WORDS")]
     _words: Vec<OsString>,
+
+    // These two hide the global options, which do not apply to the lab.
+    #[arg(id = "store", long = "store", hide = true)]
+    _store: Option<String>,
+    #[arg(id = "json", long = "json", hide = true)]
+    _json: bool,
 }
 
 /// List the held locks, sorted by name, one per line

@@ -6,7 +6,7 @@ const DASHES: &str = "tip: put `--` before the command, as in `cerrojo run NAME 
 
 /// It always begins with `error: `, so it is printed with its line breaks.
 pub(crate) fn text(error: &clap::Error) -> String {
-    let text = error.render().to_string();
+    let text = without_url(error);
     match error.kind() {
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             format!("error: a command is missing\n\n{text}")
@@ -16,6 +16,17 @@ pub(crate) fn text(error: &clap::Error) -> String {
         }
         _ => text,
     }
+}
+
+/// A URL in the wrong place may have a password, so only its scheme is shown.
+fn without_url(error: &clap::Error) -> String {
+    let wrong =
+        [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand];
+    let words = wrong.into_iter().filter_map(|kind| error.get(kind)).map(ToString::to_string);
+    words.fold(error.render().to_string(), |text, word| match word.split_once("://") {
+        Some((scheme, _)) => text.replace(&word, &format!("{scheme}://...")),
+        None => text,
+    })
 }
 
 /// `flock` and `etcdctl lock` take their command without `--`.

@@ -32,7 +32,7 @@ fn pages(world: &World, command: &[&str]) -> String {
     text
 }
 
-/// The commands that a help page lists, without clap's own `help`.
+/// The commands that a help page lists, without clap's own `help`, and `lab`, whose help is another program's.
 fn commands(help: &str) -> impl Iterator<Item = &str> {
     let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let lines = lines.take_while(|line| !line.is_empty());
@@ -40,7 +40,7 @@ fn commands(help: &str) -> impl Iterator<Item = &str> {
     let names = lines
         .filter(|line| !line.starts_with("   "))
         .filter_map(|line| line.split_whitespace().next());
-    names.filter(|name| *name != "help")
+    names.filter(|name| !["help", "lab"].contains(name))
 }
 
 fn files(world: &World, ending: &str) -> Vec<String> {

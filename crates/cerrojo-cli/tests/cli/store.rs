@@ -30,6 +30,17 @@ fn without_a_command_the_help_has_its_lines() {
     }
 }
 
+// Proves: safe-setup
+#[test]
+fn a_url_in_the_wrong_place_is_not_repeated() {
+    let url = "redis://:hush@host";
+    for arguments in [&[url, "ls"][..], &["show", "x", url], &["acquire", "x", "--ttl", url]] {
+        let run = unnamed(&World::new(), None, arguments);
+        run.assert_code(64);
+        assert!(run.stderr.contains("redis://...") && !run.stderr.contains("hush"), "{run:?}");
+    }
+}
+
 #[test]
 fn init_warns_when_no_store_is_named() {
     let run = unnamed(&World::new(), None, &["store", "init"]);
