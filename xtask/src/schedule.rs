@@ -17,10 +17,14 @@ const FIRST: &[&str] = &[
     "cerrojo-trials/redlock",
     "cerrojo-trials/postgres",
     "cerrojo-trials/etcd",
+    "cerrojo-lab/torture",
+    "cerrojo-lab/scenarios",
 ];
 /// The fleets keep all cores busy. They run last, beside programs that hardly depend on time. These are the beginnings of names.
 const LAST: &[&str] =
     &["cerrojo-bench/fleets", "cerrojo-trials/versions", "cerrojo/", "doctests", "xtask/"];
+/// The lab starts many servers at once, and takes no harm from load. Its programs run after all others, beside each other.
+const LAB: &str = "cerrojo-lab/";
 /// These have no server and hardly use a core. They run beside the others, one at a time.
 const WAITING: &[&str] =
     &["cerrojo-trials/released_backend", "cerrojo-trials/memory", "cerrojo-trials/writing_a_store"];
@@ -55,9 +59,10 @@ pub(crate) fn side_by_side<'a, T: Send>(
     })
 }
 
-fn rank(name: &str) -> (bool, usize) {
+fn rank(name: &str) -> (bool, bool, usize) {
     let is_last = LAST.iter().any(|start| name.starts_with(start));
-    (is_last, FIRST.iter().position(|first| *first == name).unwrap_or(FIRST.len()))
+    let place = FIRST.iter().position(|first| *first == name).unwrap_or(FIRST.len());
+    (name.starts_with(LAB), is_last, place)
 }
 
 #[cfg(test)]
@@ -66,7 +71,8 @@ mod tests {
 
     #[test]
     fn each_program_runs_once_and_the_long_ones_first() {
-        let mut names = [LAST[0], "other", FIRST[1], FIRST[0], WAITING[0]];
+        let mut names =
+            ["cerrojo-lab/check", FIRST[5], LAST[0], "other", FIRST[1], FIRST[0], WAITING[0]];
         let programs = names.map(|name| Program { name: name.to_owned(), ..Program::default() });
         let run = |jobs| side_by_side(&programs, jobs, |program| program.name.as_str());
         names.reverse();

@@ -1,11 +1,12 @@
 //! Ends a run in order at SIGINT, SIGTERM or SIGHUP, so that its servers and folders go too.
 
 use std::{
-    io,
+    io, process,
     sync::{
         Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
+    thread,
     time::Duration,
 };
 
@@ -20,12 +21,24 @@ pub(crate) const EXIT_CODE: u8 = 130;
 
 static HAS_COME: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// From now on the first signal fails every [`check`].
+/// How long a run may take to end by itself after a signal. A server that is starting does not look at signals.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// From now on a signal fails every [`check`]. However the lab ends, its servers, children and folders go too.
 pub(crate) fn listen() -> io::Result<()> {
+    cerrojo_testbed::sweep_at_exit()?;
     for signal in [SIGINT, SIGTERM, SIGHUP] {
         signal_hook::flag::register(signal, Arc::clone(&HAS_COME))?;
     }
-    Ok(())
+    let end_after_grace = || {
+        while sleep(GRACE).is_ok() {}
+        let end = Instant::now() + GRACE;
+        while Instant::now() < end {
+            thread::park_timeout(end.remaining());
+        }
+        process::exit(EXIT_CODE.into());
+    };
+    thread::Builder::new().spawn(end_after_grace).map(drop)
 }
 
 pub(crate) fn has_come() -> bool {

@@ -4,6 +4,7 @@
 
 mod belief;
 mod endings;
+mod grant;
 mod grants;
 mod judging;
 mod locks;

@@ -1,4 +1,17 @@
 //! Breaks locks on real servers, judges what happened, and draws it.
+//!
+//! The program `cerrojo-lab` is described in `docs/lab.md`. A test can also call the judge itself:
+//!
+//! ```
+//! use cerrojo_lab::{history::History, judge::{LIMIT, Ruling, judge}};
+//!
+//! let history = History::parse(r#"
+//!     {"event":"sure","at_ns":0,"client":"ann","name":"job","owner":"a1","until_ns":10}
+//!     {"event":"sure","at_ns":9,"client":"bob","name":"job","owner":"b1","until_ns":20}
+//! "#)?;
+//! assert_eq!(judge(&history, LIMIT).belief.ruling(), Ruling::Violated);
+//! # Ok::<(), cerrojo_lab::history::BadHistory>(())
+//! ```
 #![cfg(target_os = "linux")]
 
 mod client;

@@ -105,6 +105,7 @@ fn all_cases() -> impl Iterator<Item = Trial> {
 fn command_line() -> Vec<Trial> {
     vec![
         Trial::test("the_list_has_each_scenario_with_its_locks", lists),
+        Trial::test("the_manual_has_each_scenario_with_a_command_and_its_picture", manual),
         Trial::test("a_selection_that_does_not_apply_says_what_does", wrong_selections),
         Trial::test("a_wrong_file_is_refused_before_the_run", wrong_files),
         Trial::test("a_missing_program_is_named_and_never_passes", missing_programs),
@@ -164,6 +165,30 @@ fn lists() -> Outcome {
     let all = "--lock local, postgres, etcd, zookeeper, redis, redlock\n";
     lab("list").ends(0, &["pause\n", all, "--variant ahead, back", "pooled-advisory-lock\n"])?;
     lab("list --cases").ends(0, &["\nfailover --lock postgres --fence\n"]).map(drop)
+}
+
+/// With `CERROJO_UPDATE_SNAPSHOTS` it also draws each picture anew, by the command above it.
+fn manual() -> Outcome {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
+    let (page, cases) =
+        (fs::read_to_string(docs.join("lab.md"))?, lab("list --cases").ends(0, &[])?);
+    for (scenario, _) in cases.lines().filter_map(|case| case.split_once(' ')) {
+        let (_, section) = page.split_once(&format!("\n### {scenario}\n")).ok_or(scenario)?;
+        assert!(section.contains(&format!("(lab/{scenario}.svg)")), "no picture of {scenario}");
+    }
+    let (_, scenarios) = page.split_once("\n## Scenarios\n").ok_or("no scenarios")?;
+    for part in scenarios.split("\ncerrojo-lab run ").skip(1) {
+        let command = part.lines().next().unwrap_or_default().trim_end_matches(" --seed 0");
+        let is_it =
+            |case: &&str| command.split(' ').all(|word| case.split(' ').any(|has| has == word));
+        assert_eq!(cases.lines().filter(is_it).count(), 1, "{command}");
+        let picture = part.split(['(', ')']).find(|link| link.ends_with(".svg")).ok_or(command)?;
+        if env::var_os("CERROJO_UPDATE_SNAPSHOTS").is_some() {
+            lab(&format!("run {command} --seed 0 --svg {picture}")).within(&docs).ends(0, &[])?;
+        }
+        assert!(fs::read_to_string(docs.join(picture))?.contains("As expected"), "{picture}");
+    }
+    Ok(())
 }
 
 fn wrong_selections() -> Outcome {

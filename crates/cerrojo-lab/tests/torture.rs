@@ -23,10 +23,10 @@ fn main() -> ExitCode {
     let kinds =
         [Kind::ZooKeeper, Kind::Etcd, Kind::Postgres, Kind::Redlock, Kind::Redis, Kind::Local];
     assert_eq!(kinds.len(), Kind::ALL.len());
-    let mut trials = Vec::from(kinds.map(|kind| {
-        // Proves: one-holder, loss-on-time, owner-only, detached-lease, rising-tokens, unknown-outcome, progress
-        trial(&format!("random_faults_break_no_promise::{kind}"), kind, move || finds_nothing(kind))
-    }));
+    // Proves: one-holder, loss-on-time, owner-only, detached-lease, rising-tokens, unknown-outcome, progress
+    let name = "random_faults_break_no_promise";
+    let on = |kind| trial(&format!("{name}::{kind}"), kind, move || finds_nothing(kind));
+    let mut trials = Vec::from(kinds.map(on));
     trials.extend([
         trial("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
         trial("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
@@ -116,6 +116,11 @@ fn a_signal_leaves_nothing() {
         let command = fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
         command.ends_with("\0worker\0") || command.contains("redis-server")
     };
+    // If the run did not end in time, a process of the testbed cleans up after it.
+    let end = cerrojo::Instant::now() + PATIENCE;
+    while fs::read_dir(folder.path()).unwrap().count() > 0 && cerrojo::Instant::now() < end {
+        std::thread::park_timeout(Duration::from_millis(20));
+    }
     assert_eq!(children.iter().find(is_lab_or_redis), None);
     assert_eq!(
         fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path()).next(),

@@ -47,7 +47,11 @@ pub(super) struct Output {
 impl Output {
     pub(super) fn open(path: Option<&Path>) -> Result<Option<Self>, Failure> {
         let cannot = |path: &Path, error: io::Error| {
-            Failure::bad_input(format!("cannot write {}: {}", path.display(), error.kind()))
+            let why = match error.kind() {
+                io::ErrorKind::NotFound => "its folder does not exist".to_owned(),
+                kind => kind.to_string(),
+            };
+            Failure::bad_input(format!("cannot write {}: {why}", path.display()))
         };
         path.map(|path| Self::at(path).map_err(|error| cannot(path, error))).transpose()
     }

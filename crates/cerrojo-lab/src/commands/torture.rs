@@ -39,10 +39,18 @@ pub(super) struct Torture {
     /// Keep the history and the logs, also when nothing is found
     #[arg(long)]
     keep: bool,
+    /// Taken here, since the usual error would repeat a URL with its password.
+    #[arg(hide = true)]
+    stray: Vec<String>,
 }
 
 impl Torture {
     pub(super) fn run(self) -> Result<Exit, Failure> {
+        if !self.stray.is_empty() {
+            return Err(Failure::bad_input(
+                "`torture` takes only options; write --store before the store",
+            ));
+        }
         let (store, seed) = (store(&self.store)?, arguments::seed(self.seed));
         let page = Output::open(self.html.as_deref())?;
         let shown = if let Store::Kind(kind) = store { kind.to_string() } else { "URL".to_owned() };

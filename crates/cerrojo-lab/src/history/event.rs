@@ -212,6 +212,9 @@ pub struct Done {
 pub struct Died {
     /// When.
     pub at_ns: Nanos,
+    /// If it was stopped at `at_ns` and killed later: when it had gone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_ns: Option<Nanos>,
     /// Whose.
     pub client: String,
 }
@@ -288,8 +291,9 @@ mod token {
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
         let parse = |Value(text)| {
-            text.parse()
-                .map_err(|_| Error::custom(format!("a token is a whole number, not `{text}`")))
+            text.parse().map_err(|_| {
+                Error::custom(format!("a token is a whole number below 2^64, not `{text}`"))
+            })
         };
         Option::<Value>::deserialize(from)?.map(parse).transpose()
     }

@@ -116,6 +116,9 @@ fn check_span(event: &Event) -> Result<(), String> {
     match event {
         Event::Fault(fault) if fault.until_ns < fault.at_ns => Err(ENDS_FIRST.to_owned()),
         Event::Kept(kept) if kept.until_ns < kept.at_ns => Err(ENDS_FIRST.to_owned()),
+        Event::Died(died) if died.until_ns.is_some_and(|until_ns| until_ns < died.at_ns) => {
+            Err(ENDS_FIRST.to_owned())
+        }
         _ => Ok(()),
     }
 }
@@ -171,7 +174,7 @@ fn check_answer(Call { line, ask, .. }: &Call, answer: &Answer) -> Result<(), St
     }
     match answer.outcome {
         Outcome::Ok if ask.op == Op::Read && answer.value.is_none() => {
-            Err("the answer to a read needs the field `value`".to_owned())
+            Err("the answer to a read needs the field `value`, and not null".to_owned())
         }
         Outcome::Conflict if ask.replaces.is_none() => {
             Err(format!("a conflict needs the field `replaces` in its call, line {line}"))

@@ -89,9 +89,15 @@ impl<'a> Beliefs<'a> {
                 ];
                 let until_ns = ends.into_iter().flatten().fold(next_ns, Nanos::min);
                 let since_ns = asked_before(promises, sure.at_ns);
-                // A client knows of its own release, so that one is no excuse.
-                let ended_ns = lock.endings.first(&sure.owner, since_ns, Some(&sure.client));
-                let owed_ns = until_ns.min(ended_ns);
+                let mut owed_ns = until_ns;
+                if lock.endings.first(&sure.owner, since_ns) < until_ns {
+                    // A client knows of its own release, so that one is no excuse.
+                    owed_ns = owed_ns.min(lock.endings.first_by_others(
+                        &sure.owner,
+                        since_ns,
+                        &sure.client,
+                    ));
+                }
                 beliefs.extend((until_ns > sure.at_ns).then_some(Belief {
                     sure,
                     until_ns,

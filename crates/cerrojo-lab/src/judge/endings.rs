@@ -1,6 +1,6 @@
 //! What may end a lease before its TTL does.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{Call, Died, Fault, Nanos, Op};
 
@@ -22,10 +22,8 @@ impl Windows {
         Self(windows)
     }
 
-    /// The faults by which the store may lose leases.
-    pub(super) fn of_losses(faults: &[Fault]) -> Self {
-        let losses = faults.iter().filter(|fault| fault.loses_leases);
-        Self::new(losses.map(|fault| (fault.at_ns, fault.until_ns)).collect())
+    pub(super) fn of_faults<'a>(faults: impl Iterator<Item = &'a Fault>) -> Self {
+        Self::new(faults.map(|fault| (fault.at_ns, fault.until_ns)).collect())
     }
 
     /// The earliest start of those that were not over at `since`; [`Nanos::MAX`] if there is none.
@@ -37,19 +35,19 @@ impl Windows {
 
 /// When each client died.
 #[derive(Debug, Default)]
-pub(super) struct Deaths<'a>(HashMap<&'a str, Vec<Nanos>>);
+pub(super) struct Deaths<'a>(BTreeMap<&'a str, Windows>);
 
 impl<'a> Deaths<'a> {
     pub(super) fn new(died: &'a [Died]) -> Self {
-        let mut deaths = Self::default();
-        died.iter().for_each(|died| deaths.0.entry(&died.client).or_default().push(died.at_ns));
-        deaths
+        let window = |died: &'a Died| {
+            (died.client.as_str(), (died.at_ns, died.until_ns.unwrap_or(died.at_ns)))
+        };
+        Self(grouped(died.iter().map(window)))
     }
 
-    /// The first death of `client` from `since` on; [`Nanos::MAX`] if there is none.
+    /// The first death of `client` that was not over at `since`; [`Nanos::MAX`] if there is none.
     pub(super) fn of(&self, client: &str, since: Nanos) -> Nanos {
-        let deaths = self.0.get(client).map(Vec::as_slice).unwrap_or_default();
-        deaths.get(deaths.partition_point(|at| *at < since)).copied().unwrap_or(Nanos::MAX)
+        self.0.get(client).map_or(Nanos::MAX, |deaths| deaths.first_start(since))
     }
 
     /// A call without an answer ends with its client.
@@ -66,8 +64,10 @@ impl<'a> Deaths<'a> {
 #[derive(Debug)]
 pub(super) struct Endings<'a> {
     pub(super) losses: &'a Windows,
-    /// By owner and client.
-    releases: BTreeMap<(&'a str, &'a str), Windows>,
+    /// By owner.
+    releases: BTreeMap<&'a str, Windows>,
+    /// The same by owner and client.
+    releases_by: BTreeMap<(&'a str, &'a str), Windows>,
     /// By the start of the owner that was broken. A break that names nobody has the empty start.
     breaks: BTreeMap<&'a str, Windows>,
     start_lengths: BTreeSet<usize>,
@@ -77,25 +77,43 @@ impl<'a> Endings<'a> {
     pub(super) fn new(calls: &[&'a Call], deaths: &Deaths<'_>, losses: &'a Windows) -> Self {
         let of =
             |ops: &'static [Op]| calls.iter().copied().filter(|call| ops.contains(&call.ask.op));
-        let releases = grouped(of(&[Op::Release, Op::Abandon]).map(|call| {
-            ((call.owner().unwrap_or_default(), call.ask.client.as_str()), deaths.window(call))
-        }));
+        let releases =
+            || of(&[Op::Release, Op::Abandon]).map(|call| (call.owner().unwrap_or_default(), call));
+        let releases_by = grouped(
+            releases()
+                .map(|(owner, call)| ((owner, call.ask.client.as_str()), deaths.window(call))),
+        );
+        let releases = grouped(releases().map(|(owner, call)| (owner, deaths.window(call))));
         let breaks = grouped(of(&[Op::Break]).map(|call| {
             let broken = call.success().and_then(|answer| answer.owner.as_deref());
             (broken.unwrap_or_default(), deaths.window(call))
         }));
         let start_lengths = breaks.keys().map(|start| start.len()).collect();
-        Self { losses, releases, breaks, start_lengths }
+        Self { losses, releases, releases_by, breaks, start_lengths }
     }
 
-    /// The earliest time at which something may have ended what `owner` was promised at `since`. The releases of the client
-    /// `except` do not count.
-    pub(super) fn first(&self, owner: &str, since: Nanos, except: Option<&str>) -> Nanos {
+    /// The earliest time at which something may have ended what `owner` was promised at `since`.
+    pub(super) fn first(&self, owner: &str, since: Nanos) -> Nanos {
+        self.first_with(owner, since, self.releases.get(owner).into_iter())
+    }
+
+    /// The same without the releases of one client. It takes longer where many clients share the owner.
+    pub(super) fn first_by_others(&self, owner: &str, since: Nanos, client: &str) -> Nanos {
+        let releases =
+            self.releases_by.range((owner, "")..).take_while(|((of, _), _)| *of == owner);
+        let others = releases.filter(|((_, by), _)| *by != client);
+        self.first_with(owner, since, others.map(|(_, windows)| windows))
+    }
+
+    fn first_with<'b>(
+        &'b self,
+        owner: &str,
+        since: Nanos,
+        releases: impl Iterator<Item = &'b Windows>,
+    ) -> Nanos {
         let starts = self.start_lengths.iter().filter_map(|length| owner.get(..*length));
-        let breaks = starts.filter_map(|start| self.breaks.get(start));
-        let releases = self.releases.range((owner, "")..).take_while(|((of, _), _)| *of == owner);
-        let releases = releases.filter(|((_, by), _)| Some(*by) != except);
-        let all = breaks.chain(releases.map(|(_, windows)| windows)).chain([self.losses]);
+        let all =
+            starts.filter_map(|start| self.breaks.get(start)).chain(releases).chain([self.losses]);
         all.map(|windows| windows.first_start(since)).min().unwrap_or(Nanos::MAX)
     }
 }

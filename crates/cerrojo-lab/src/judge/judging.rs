@@ -1,8 +1,6 @@
 //! Applies the three verdicts to every lock and resource.
 
-use super::{
-    Judgement, Span, Verdict, belief::Beliefs, grants::grants, locks::Locks, resource, service,
-};
+use super::{Judgement, Span, Verdict, belief::Beliefs, grants, locks::Locks, resource, service};
 use crate::history::History;
 
 /// How many steps the search for one lock or resource may take, unless the caller says otherwise.
@@ -24,8 +22,7 @@ pub fn judge(history: &History, limit: u64) -> Judgement {
 #[must_use]
 pub fn leases(history: &History) -> Vec<Span> {
     let locks = Locks::of(history);
-    let of_lock = |lock| grants(&lock).iter().map(|grant| grant.span()).collect::<Vec<_>>();
-    by_time(locks.each().flat_map(of_lock).collect())
+    by_time(locks.each().flat_map(|lock| grants::spans(&lock)).collect())
 }
 
 /// The times in which clients were sure, by time.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::endings::{Deaths, Endings, Windows};
-use crate::history::{Call, History};
+use crate::history::{Call, Fault, History};
 
 /// What a history says of all its locks.
 #[derive(Debug)]
@@ -11,6 +11,7 @@ pub(super) struct Locks<'a> {
     calls: BTreeMap<&'a str, Vec<&'a Call>>,
     deaths: Deaths<'a>,
     losses: Windows,
+    server_faults: Windows,
 }
 
 /// What it says of one.
@@ -21,6 +22,7 @@ pub(super) struct Lock<'a> {
     pub(super) calls: &'a [&'a Call],
     pub(super) endings: Endings<'a>,
     pub(super) deaths: &'a Deaths<'a>,
+    pub(super) server_faults: &'a Windows,
 }
 
 impl<'a> Locks<'a> {
@@ -32,10 +34,15 @@ impl<'a> Locks<'a> {
         for sure in &history.sure {
             calls.entry(sure.name.as_str()).or_default();
         }
+        let servers =
+            history.start.as_ref().map(|start| start.servers.as_slice()).unwrap_or_default();
+        let faults = || history.faults.iter();
+        let hits_a_server = |fault: &&Fault| fault.on.iter().any(|on| servers.contains(on));
         Self {
             calls,
             deaths: Deaths::new(&history.died),
-            losses: Windows::of_losses(&history.faults),
+            losses: Windows::of_faults(faults().filter(|fault| fault.loses_leases)),
+            server_faults: Windows::of_faults(faults().filter(hits_a_server)),
         }
     }
 
@@ -45,6 +52,7 @@ impl<'a> Locks<'a> {
             calls,
             endings: Endings::new(calls, &self.deaths, &self.losses),
             deaths: &self.deaths,
+            server_faults: &self.server_faults,
         })
     }
 }

@@ -7,18 +7,19 @@ use std::collections::BTreeMap;
 
 use super::{
     Finding, Rule, Verdict,
-    grants::{Grant, grants},
+    grant::{Grant, Success},
+    grants::grants,
     locks::Lock,
     search::{Model, Searched, Timed, search},
 };
-use crate::history::Nanos;
+use crate::history::{Nanos, Op};
 
 pub(super) fn judge(lock: &Lock<'_>, limit: u64) -> Verdict {
     let all = grants(lock);
     // A store with a new id starts anew: neither its tokens nor its leases continue the old ones.
     let mut by_store = BTreeMap::<_, Vec<_>>::new();
     for grant in &all {
-        by_store.entry(&grant.first.answer.store).or_default().push(grant);
+        by_store.entry(grant.store).or_default().push(grant);
     }
     let mut verdict = Verdict::default();
     by_store.into_values().for_each(|grants| verdict.add(judge_store(lock.name, grants, limit)));
@@ -27,25 +28,27 @@ pub(super) fn judge(lock: &Lock<'_>, limit: u64) -> Verdict {
 }
 
 fn judge_store(name: &str, mut grants: Vec<&Grant<'_>>, limit: u64) -> Verdict {
-    let mut verdict = Verdict { judged: grants.len(), ..Verdict::default() };
     grants.sort_by_key(|grant| grant.answered_ns());
-    verdict.findings = overlaps(&grants);
-    let has_tokens = grants.iter().all(|grant| grant.token().is_some());
-    grants.sort_by_key(|grant| grant.token());
-    verdict.findings.extend(falling_tokens(&grants));
+    let mut by_token: Vec<_> = grants.iter().copied().filter(|it| it.token().is_some()).collect();
+    by_token.sort_by_key(|grant| grant.token());
+    let mut findings = overlaps(&grants);
+    findings.extend(falling_tokens(&by_token));
+    findings.extend(grants.iter().filter_map(|grant| renewed_after_release(grant)));
+    let judged = grants.iter().filter(|grant| !grant.is_sequel).count();
+    let mut verdict = Verdict { judged, findings, ..Verdict::default() };
     if !verdict.findings.is_empty() {
         return verdict;
     }
-    let Some(misfit) = first_misfit(&grants) else { return verdict };
-    match (search_order(&grants, limit), has_tokens) {
-        (Searched::Found, false) => {}
-        (Searched::NotDecided, false) => verdict.undecided.push(name.to_owned()),
-        (Searched::Found | Searched::NotDecided, true) => {
-            verdict.findings.push(out_of_turn(misfit));
-        }
+    let early_token = first_misfit(&by_token);
+    let fits = (by_token.len() == grants.len() && early_token.is_none())
+        || first_misfit(&grants).is_none();
+    match (if fits { Searched::Found } else { search_order(&grants, limit) }, early_token) {
         (Searched::Stuck(place), _) => {
-            verdict.findings.push(no_room(grants.get(place).unwrap_or(&misfit)));
+            verdict.findings.extend(grants.get(place).copied().map(no_room))
         }
+        (_, Some(grant)) => verdict.findings.push(out_of_turn(grant)),
+        (Searched::NotDecided, None) => verdict.undecided.push(name.to_owned()),
+        (Searched::Found, None) => {}
     }
     verdict
 }
@@ -98,27 +101,38 @@ fn overlaps(grants: &[&Grant<'_>]) -> Vec<Finding> {
 }
 
 fn overlap(earlier: &Grant<'_>, later: &Grant<'_>, until_ns: Nanos) -> Finding {
-    let (first, second) = (earlier.client(), later.client());
-    let Some(stale) = earlier.stale_success(later.answered_ns()) else {
-        let text =
-            format!("{second} was granted the lock while the lease of {first} had not ended");
-        let finding = finding(Rule::TwoGrants, &[earlier, later], text);
-        return Finding { until_ns: until_ns.max(finding.at_ns), ..finding };
-    };
-    let (ask, line) = (&stale.call.ask, stale.call.line);
-    let text = format!(
-        "the {} by {} succeeded, but that lease had ended and {second} had been granted the lock",
-        ask.op, ask.client
-    );
-    let mut finding = finding(Rule::StaleSuccess, &[earlier, later], text);
-    finding.lines.push(line);
-    Finding { at_ns: ask.at_ns, until_ns: stale.answer.at_ns, ..finding }
+    let (first, second, both) = (earlier.client(), later.client(), [earlier, later]);
+    if let Some(success) = earlier.stale_success(later.answered_ns()) {
+        return stale(
+            &both,
+            success,
+            &format!("that lease had ended and {second} had been granted the lock"),
+        );
+    }
+    if later.first.call.ask.op != Op::Acquire {
+        return stale(&both, &later.first, &format!("{first} held the lock"));
+    }
+    let text = format!("{second} was granted the lock while the lease of {first} had not ended");
+    let finding = finding(Rule::TwoGrants, &both, text);
+    Finding { until_ns: until_ns.max(finding.at_ns), ..finding }
+}
+
+fn renewed_after_release(grant: &Grant<'_>) -> Option<Finding> {
+    Some(stale(&[grant], grant.renewal_after_release()?, "that lease had been released"))
+}
+
+fn stale(grants: &[&Grant<'_>], Success { call, answer }: &Success<'_>, but: &str) -> Finding {
+    let text = format!("the {} by {} succeeded, but {but}", call.ask.op, call.ask.client);
+    let mut finding = finding(Rule::StaleSuccess, grants, text);
+    finding.lines.push(call.line);
+    finding.lines.dedup();
+    Finding { at_ns: call.ask.at_ns, until_ns: answer.at_ns, ..finding }
 }
 
 /// `grants` are in the order of their tokens.
 fn falling_tokens(grants: &[&Grant<'_>]) -> Vec<Finding> {
     let (mut findings, mut last_asked, mut before) = (Vec::new(), None::<&Grant<'_>>, None);
-    for grant in grants.iter().copied().filter(|grant| grant.token().is_some()) {
+    for grant in grants.iter().copied() {
         let twin = before.replace(grant).filter(|before| before.token() == grant.token());
         let smaller = last_asked.filter(|smaller| grant.answered_ns() < smaller.asked_ns);
         findings.extend(match (twin, smaller) {

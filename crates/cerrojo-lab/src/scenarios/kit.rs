@@ -26,7 +26,7 @@ pub(super) use attempt::{Attempt, Plan};
 pub(super) use blocking::block_on;
 pub(crate) use case::Case;
 pub(super) use contest::{challenge, contest, hand_over};
-pub(super) use expectation::{Expected, Fact};
+pub(super) use expectation::Expected;
 pub(super) use halt::{Halt, Play, missed};
 pub(crate) use lock::Lock;
 pub(super) use network::Network;

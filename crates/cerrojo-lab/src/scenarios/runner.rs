@@ -186,7 +186,8 @@ mod tests {
         });
         let (played, attempts) = play(&EMPTY);
         assert_eq!((played.ending, attempts), (Ending::NotAsExpected, 1));
-        fs::remove_dir_all(&played.run.unwrap().history.steps[0].text).unwrap();
+        let folder = &played.run.unwrap().history.steps[0].text;
+        fs::remove_dir_all(folder.replace("lab-run-", "cerrojo-lab-")).unwrap();
     }
 
     #[test]

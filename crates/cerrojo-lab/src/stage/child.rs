@@ -73,9 +73,10 @@ impl Child {
     /// SIGKILL. The child is stopped first, so that it does nothing between the recorded death and the real one.
     pub(crate) fn kill(&mut self) -> io::Result<()> {
         self.freeze()?;
-        let died = Died { at_ns: Instant::now().as_nanos(), client: self.name.clone() };
-        self.history.add(&[Event::Died(died)])?;
-        self.process.kill().map(drop)
+        let at_ns = Instant::now().as_nanos();
+        self.process.kill()?;
+        let until_ns = Some(Instant::now().as_nanos());
+        self.history.add(&[Event::Died(Died { at_ns, until_ns, client: self.name.clone() })])
     }
 
     fn failed(&self, error: &io::Error) -> io::Error {

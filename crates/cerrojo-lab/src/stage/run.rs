@@ -1,13 +1,14 @@
 //! One run, from its first event to its judged history.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io,
     path::{Path, PathBuf},
     process::Command,
 };
 
 use cerrojo::Instant;
+use cerrojo_testbed::temporary_folder;
 use tempfile::TempDir;
 
 use super::child::Child;
@@ -17,6 +18,10 @@ use crate::{
     storage::Storage,
     terminal,
 };
+
+/// The starts of the names of a run's folder, and of one that is kept.
+const RUNNING: &str = "lab-run-";
+const KEPT: &str = "cerrojo-lab-";
 
 /// A run. Its folder goes with it, unless it is kept.
 #[derive(Debug)]
@@ -30,7 +35,7 @@ pub(crate) struct Stage {
 impl Stage {
     /// Begins a run, and prints its heading. The time of `start` is set here.
     pub(crate) fn new(start: Start) -> io::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("cerrojo-lab-").tempdir()?;
+        let folder = temporary_folder(RUNNING)?;
         let history = HistoryFile::append_to(&folder.path().join("history.jsonl"))?;
         let began = Instant::now();
         terminal::heading(&start);
@@ -90,9 +95,11 @@ impl Stage {
         History::read(self.history.path()).map_err(io::Error::other)
     }
 
-    /// Leaves the folder on the disk, and returns it.
-    pub(crate) fn keep(self) -> PathBuf {
-        self.folder.keep()
+    /// Leaves the folder on the disk, and returns it. It gets another name, since the old one is removed when the lab ends.
+    pub(crate) fn keep(self) -> io::Result<PathBuf> {
+        let name = self.folder().file_name().unwrap_or_default().to_string_lossy();
+        let kept = self.folder().with_file_name(name.replacen(RUNNING, KEPT, 1));
+        fs::rename(self.folder(), &kept).map(|()| kept)
     }
 }
 

@@ -6,6 +6,7 @@ use cerrojo_testbed::{Direction, Proxy};
 
 use super::{
     crew::Worker,
+    messages::Turn,
     schedule::{ClientFault, Drawn, FaultKind},
 };
 use crate::{interrupt::sleep, stage::Stage};
@@ -16,6 +17,9 @@ const AIM_LIMIT: Duration = Duration::from_secs(5);
 /// Time for a request to reach the proxy before its sender is killed.
 const SENT_WITHIN: Duration = Duration::from_millis(50);
 
+/// A packet is held for long enough that its sender can give up, and another keeper can renew.
+const HELD_MIN: Duration = Duration::from_millis(1300);
+
 type Fault = Drawn<ClientFault>;
 
 pub(super) fn force(
@@ -24,10 +28,10 @@ pub(super) fn force(
     fault: &Fault,
     locks: usize,
 ) -> io::Result<()> {
-    let is_there = worker.lead_to(fault.turn, fault.lock(locks), AIM_LIMIT)?;
+    let is_there = worker.lead_to(fault.turn(), fault.lock(locks), AIM_LIMIT)?;
     let (kind, name) = (FaultKind::Client(fault.kind), worker.child.name());
     let missed = if is_there { "" } else { " (it did not get there)" };
-    stage.step(format!("{kind}: {name}, {}{missed}", fault.turn))?;
+    stage.step(format!("{kind}: {name}, {}{missed}", fault.turn()))?;
     let open = stage.fault(kind.to_string(), &[name]);
     match fault.kind {
         ClientFault::Kill => kill(stage, worker, fault),
@@ -76,27 +80,33 @@ fn cut(worker: &mut Worker, fault: &Fault) -> io::Result<()> {
 }
 
 /// What the step sends stays in the network. The worker gives up and goes on by new connections, or it dies.
-///
-/// In one form of three, the step's first request passes: a step may read before it changes.
 fn hold_packet(stage: &Stage, worker: &mut Worker, fault: &Fault) -> io::Result<()> {
-    if fault.form(3) == 0 {
-        let delay = |length| move |proxy: &Proxy| proxy.delay(Direction::ToClient, length);
-        worker.each_proxy(delay(SENT_WITHIN))?;
-        worker.go()?;
-        sleep(SENT_WITHIN / 2)?;
+    // These steps read a lease before they change it, and the change is what should be late.
+    let reads_first = matches!(fault.turn(), Turn::ReleaseById | Turn::Break | Turn::Resume);
+    let passing = usize::from(reads_first) + usize::from(fault.form(3) == 0);
+    if passing == 0 || worker.to_servers.is_empty() {
         worker.each_proxy(Proxy::strand)?;
-        worker.each_proxy(delay(Duration::ZERO))?;
+        worker.go()?;
     } else {
-        worker.each_proxy(Proxy::strand)?;
-        worker.go()?;
+        strand_after(worker, passing)?;
     }
     if fault.form(2) == 0 {
-        sleep(SENT_WITHIN * 2)?;
+        sleep(SENT_WITHIN)?;
         worker.child.kill()?;
         worker.replace(stage)?;
     }
-    sleep(fault.length)?;
+    sleep(fault.length.max(HELD_MIN))?;
     worker.each_proxy(Proxy::heal)
+}
+
+/// Lets so many round trips pass first. Each reply waits in the proxy, so that the next request cannot slip through.
+fn strand_after(worker: &mut Worker, round_trips: usize) -> io::Result<()> {
+    let delay = |length| move |proxy: &Proxy| proxy.delay(Direction::ToClient, length);
+    worker.each_proxy(delay(SENT_WITHIN))?;
+    worker.go()?;
+    sleep(SENT_WITHIN.mul_f64(round_trips as f64 - 0.3))?;
+    worker.each_proxy(Proxy::strand)?;
+    worker.each_proxy(delay(Duration::ZERO))
 }
 
 /// The step's request is done. Its connection ends in place of the reply, or stays silent for a while first.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use cerrojo::{Deadline, OwnerId};
-use cerrojo_testbed::{sweep_at_exit, temporary_folder};
+use cerrojo_testbed::temporary_folder;
 
 use super::{
     client_faults,
@@ -35,7 +35,7 @@ const WORKERS_PER_LANE: usize = 2;
 
 pub(crate) struct Plan {
     pub(crate) store: Store,
-    /// The run goes on after this time until every kind of fault has come once.
+    /// The run goes on after this time until each lane has had one round of faults.
     pub(crate) length: Duration,
     pub(crate) seed: u64,
     pub(crate) command: String,
@@ -47,7 +47,6 @@ pub(crate) fn run(plan: &Plan) -> io::Result<Tortured> {
     if let Some(advice) = missing_programs(&[("cc", "gcc")]) {
         return Err(io::Error::other(advice));
     }
-    sweep_at_exit()?;
     let locks = lock_names(&plan.store);
     let site = Site::open(&plan.store, &locks[0])?;
     let stage = Stage::new(start(plan, &site))?;
@@ -64,7 +63,7 @@ pub(crate) fn run(plan: &Plan) -> io::Result<Tortured> {
     let has_failed = tortured.failure.is_some() || tortured.judgement.ruling() > Ruling::Holds;
     if plan.keeps || has_failed {
         site.servers().map_or(Ok(()), |servers| servers.keep_logs(stage.folder()))?;
-        tortured.kept = Some(stage.keep());
+        tortured.kept = Some(stage.keep()?);
     }
     Ok(tortured)
 }
@@ -127,7 +126,12 @@ impl<'a> Lanes<'a> {
                 .for_each(|lane| lane.join().unwrap_or_else(|panic| resume_unwind(panic)));
         });
         if self.failure.get().is_none() {
-            self.note(self.all_recover(), Failure::Worker);
+            let recovered = self.all_recover();
+            if recovered.is_err() {
+                // No worker is to blame if somebody's own server has gone.
+                self.note(self.site.answers(), Failure::Lab);
+            }
+            self.note(recovered, Failure::Worker);
         }
         (
             self.counts.into_inner().unwrap_or_else(PoisonError::into_inner),
@@ -136,7 +140,7 @@ impl<'a> Lanes<'a> {
     }
 
     fn of_clients(&self, lane: u64, workers: &[Mutex<Worker>]) {
-        let forced = self.force_all(&ClientFault::ALL, FaultKind::Client, lane, |fault| {
+        let forced = self.force_all(&ClientFault::round(), FaultKind::Client, lane, |fault| {
             let worker = workers.get(fault.target(workers.len())).ok_or(io::ErrorKind::NotFound)?;
             client_faults::force(self.stage, &mut crew::take(worker), fault, self.crew.locks)
         });

@@ -36,6 +36,11 @@ pub(crate) enum ServerFault {
 impl ClientFault {
     pub(super) const ALL: [Self; 6] =
         [Self::Kill, Self::Stop, Self::Cut, Self::HoldPacket, Self::LoseReply, Self::Clock];
+
+    /// A late packet does harm only if several other things happen in time, so a round has it more often.
+    pub(super) fn round() -> Vec<Self> {
+        Self::ALL.into_iter().chain([Self::HoldPacket; 2]).collect()
+    }
 }
 
 impl ServerFault {
@@ -68,15 +73,13 @@ pub(super) struct Drawn<K> {
     pub(super) kind: K,
     /// The calm before it.
     pub(super) rest: Duration,
-    /// The step at which a client's fault is aimed.
-    pub(super) turn: Turn,
     /// From shorter than a renewal's period to longer than both TTLs and a call's time limit.
     pub(super) length: Duration,
     /// How far into the step a signal comes.
     pub(super) delay: Duration,
     /// How far a clock is moved.
     pub(super) ahead_ns: i64,
-    picks: [u32; 3],
+    picks: [u32; 4],
 }
 
 impl<K> Drawn<K> {
@@ -96,17 +99,34 @@ impl<K> Drawn<K> {
     }
 }
 
+impl Drawn<ClientFault> {
+    /// The step at which it is aimed: any step, or more often one at which this fault has broken locks before.
+    pub(super) fn turn(&self) -> Turn {
+        let favourites: &[_] = match self.kind {
+            ClientFault::Kill => &[Turn::SharedHold, Turn::Resume, Turn::HandOver],
+            ClientFault::Stop => &[Turn::Write, Turn::Write, Turn::SharedHold],
+            ClientFault::HoldPacket => {
+                &[Turn::ReleaseById, Turn::SharedRelease, Turn::Break, Turn::Write]
+            }
+            ClientFault::LoseReply => &[Turn::Acquire, Turn::Resume, Turn::RenewById],
+            ClientFault::Cut | ClientFault::Clock => &[Turn::Hold],
+        };
+        let turns = favourites.iter().cycle().take(Turn::ALL.len()).chain(&Turn::ALL);
+        turns.copied().nth(pick(self.picks[3], 2 * Turn::ALL.len())).unwrap_or(Turn::Write)
+    }
+}
+
 fn pick(number: u32, count: usize) -> usize {
     (number as usize).checked_rem(count).unwrap_or_default()
 }
 
-/// Faults without end, for one lane. Lanes run side by side. Each round has every kind once.
+/// Faults without end, for one lane. Lanes run side by side. Each round has all of `kinds`.
 pub(super) fn lane<K: Copy>(kinds: Vec<K>, seed: u64, lane: u64) -> impl Iterator<Item = Drawn<K>> {
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed ^ lane.rotate_right(8));
     let mut round = Vec::new();
     // A round takes about as long, whatever number of kinds the store can have.
-    let stretch =
-        u32::try_from(ServerFault::ALL.len().checked_div(kinds.len()).unwrap_or(1)).unwrap_or(1);
+    let stretch = ServerFault::ALL.len().checked_div(kinds.len()).unwrap_or_default();
+    let stretch = u32::try_from(stretch).unwrap_or_default().max(1);
     std::iter::from_fn(move || {
         if round.is_empty() {
             round.clone_from(&kinds);
@@ -118,13 +138,10 @@ pub(super) fn lane<K: Copy>(kinds: Vec<K>, seed: u64, lane: u64) -> impl Iterato
 }
 
 fn draw<K>(kind: K, rng: &mut Xoshiro256PlusPlus) -> Drawn<K> {
-    // The pause before a write is the fault that the fence is for, so it comes more often.
-    let turn = Turn::ALL.get(rng.random_range(0..Turn::ALL.len() + 4)).copied();
     let ahead_ms = 10_i64.pow(rng.random_range(2..=6)) * rng.random_range(1..10);
     Drawn {
         kind,
         rest: Duration::from_millis(rng.random_range(300..1800)),
-        turn: turn.unwrap_or(Turn::Write),
         length: Duration::from_millis(rng.random_range(100..2900)),
         delay: Duration::from_micros(rng.random_range(0..3000)),
         ahead_ns: ahead_ms * if rng.random() { 1_000_000 } else { -1_000_000 },
@@ -155,7 +172,7 @@ mod tests {
                 ClientFault::ALL.iter().all(|kind| round.iter().any(|fault| fault.kind == *kind))
             );
         }
-        assert!(Turn::ALL.iter().all(|turn| faults.iter().any(|fault| fault.turn == *turn)));
+        assert!(Turn::ALL.iter().all(|turn| faults.iter().any(|fault| fault.turn() == *turn)));
     }
 
     #[test]

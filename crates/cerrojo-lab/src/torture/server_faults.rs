@@ -15,6 +15,9 @@ use crate::{
     stage::Stage,
 };
 
+/// Longer than any TTL. On Redis, a jump back makes a dead holder's lease last that much longer.
+const JUMP_NS_MAX: i64 = 4_000_000_000;
+
 type Fault = Drawn<ServerFault>;
 
 pub(super) fn force(
@@ -74,10 +77,10 @@ fn move_clock(
 ) -> io::Result<()> {
     let on: Vec<_> = servers.names().into_iter().skip(server).take(1).collect();
     let has_wall_clock_leases = servers.leader()?.is_none();
-    for (ahead_ns, is_ahead, rest) in [
-        (fault.ahead_ns, fault.ahead_ns > 0, fault.length / 2),
-        (0, fault.ahead_ns < 0, Duration::ZERO),
-    ] {
+    let away_ns = fault.ahead_ns.clamp(-JUMP_NS_MAX, JUMP_NS_MAX);
+    for (ahead_ns, is_ahead, rest) in
+        [(away_ns, away_ns > 0, fault.length / 2), (0, away_ns < 0, Duration::ZERO)]
+    {
         let open =
             stage.fault(if is_ahead { "clock jumps ahead" } else { "clock jumps back" }, &on);
         let open = if is_ahead && has_wall_clock_leases { open.losing_leases() } else { open };

@@ -2,7 +2,7 @@
 
 use std::{fmt, io, ops::Range, time::Duration};
 
-use cerrojo::{AnyLocker, Deadline, ErrorKind};
+use cerrojo::{AnyLocker, Deadline, ErrorKind, OwnerId};
 
 use super::{
     messages::{TTL_MAX, TTLS},
@@ -40,6 +40,16 @@ impl Site {
         match store {
             Store::Kind(kind) => servers::start(*kind, TTL_MAX).map(Self::Own),
             Store::Url(url) => try_out(url, lock).map(|()| Self::Theirs(url.clone())),
+        }
+    }
+
+    /// Fails if somebody's own store grants no lock now.
+    pub(super) fn answers(&self) -> io::Result<()> {
+        match self {
+            Self::Own(_) => Ok(()),
+            Self::Theirs(url) => {
+                try_out(url, &format!("cerrojo-lab-{}", OwnerId::random().short()))
+            }
         }
     }
 

@@ -139,6 +139,53 @@ fn a_renewal_shows_a_grant_whose_answer_was_lost() {
     );
 }
 
+#[test]
+fn a_lease_that_is_renewed_after_a_loss_or_a_death_counts_again() {
+    let renewed =
+        |script: Script| script.ok("c/a", Op::Resume, [500, 501]).grant("b", [600, 601]).broken();
+    assert_eq!(renewed(held().loss([100, 200])), [Rule::TwoGrants]);
+    assert_eq!(renewed(held().died("a", 100)), [Rule::TwoGrants]);
+    let refused = held().call("x/a", Op::Resume, [2, 3], Outcome::Refused).died("x", 10);
+    assert_eq!(refused.grant("b", [20, 21]).broken(), [Rule::TwoGrants]);
+}
+
+#[test]
+fn a_restore_may_bring_a_lease_back_but_not_beside_a_newer_one() {
+    let restored =
+        held().token(1).ok("a", Op::Release, [5, 6]).grant("b", [7, 8]).token(2).loss([100, 200]);
+    assert_eq!(restored.clone().ok("a", Op::Renew, [400, 401]).token(1).broken(), []);
+    let newer = restored.grant("c", [300, 301]).token(3);
+    assert_eq!(newer.ok("a", Op::Renew, [400, 401]).token(1).broken(), [Rule::StaleSuccess]);
+}
+
+#[test]
+fn nothing_succeeds_for_an_owner_without_a_lease() {
+    assert_eq!(held().ok("b", Op::Release, [10, 11]).broken(), [Rule::StaleSuccess]);
+    assert_eq!(held().ok("b", Op::Abandon, [10, 11]).broken(), []);
+    let revived = |script: Script| {
+        script.ok("a", Op::Release, [10, 11]).ok("a", Op::Renew, [20, 21]).broken()
+    };
+    assert_eq!(revived(held()), [Rule::StaleSuccess]);
+    // Its first acquire may have arrived late.
+    assert_eq!(
+        revived(
+            Script::default().call("a", Op::Acquire, [0, 0], Outcome::Unknown).grant("a", [1, 2])
+        ),
+        []
+    );
+}
+
+#[test]
+fn an_owner_that_is_used_again_hides_nothing() {
+    assert_eq!(
+        held().token(7).ok("a", Op::Release, [10, 11]).grant("a", [20, 21]).token(7).broken(),
+        [Rule::TokenOrder]
+    );
+    assert_eq!(held().token(1).grant("b/a", [20, 21]).token(2).broken(), [Rule::TwoGrants]);
+    let retried = held().token(1).call("a", Op::Acquire, [10, 11], Outcome::Unknown);
+    assert_eq!(retried.ok("a", Op::Renew, [20, 21]).token(1).broken(), []);
+}
+
 /// So many waiters get the lock within 2.5 TTLs, and nobody releases. Any two of them fit.
 fn waiters(count: u64) -> Script {
     (0..count).fold(Script::default(), |script, n| script.grant(&format!("w{n}"), [0, 2500]))

@@ -64,7 +64,7 @@ impl Script {
     }
 
     pub(crate) fn died(self, client: &str, ms: u64) -> Self {
-        self.with(Event::Died(Died { at_ns: ms * MS, client: client.into() }))
+        self.with(Event::Died(Died { at_ns: ms * MS, until_ns: None, client: client.into() }))
     }
 
     pub(crate) fn loss(self, ms: [u64; 2]) -> Self {

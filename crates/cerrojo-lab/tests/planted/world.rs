@@ -99,6 +99,8 @@ impl Client {
     }
 
     pub(crate) async fn read(&self, guard: &FencedGuard) -> Option<u64> {
+        // The paused clock would give it the time at which the access before ended.
+        clock::sleep(HOP).await;
         let access = self.recorder.begin(Access::read("counter").token(guard.token()));
         clock::sleep(HOP).await;
         let value = self.counter.lock().unwrap().read(guard.token());
@@ -111,6 +113,8 @@ impl Client {
 
     pub(crate) async fn write_after(&self, guard: &FencedGuard, seen: u64) {
         let write = Access::write("counter", seen + 1).replaces(seen).token(guard.token());
+        // The paused clock would give it the time at which the access before ended.
+        clock::sleep(HOP).await;
         let access = self.recorder.begin(write);
         clock::sleep(HOP).await;
         match self.counter.lock().unwrap().write(guard.token(), seen + 1) {

@@ -61,7 +61,11 @@ impl Story {
     }
 
     fn dies(&mut self, client: &str) {
-        self.events.push(Event::Died(Died { at_ns: self.now_ns, client: client.to_owned() }));
+        self.events.push(Event::Died(Died {
+            at_ns: self.now_ns,
+            until_ns: None,
+            client: client.to_owned(),
+        }));
     }
 
     fn call(&mut self, client: &str, ask: Ask, answer: Answer) {

@@ -131,7 +131,9 @@ impl RedisBuilder {
 
     fn configuration(&self, folder: &Path, port: u16) -> String {
         let (user, password) = TESTBED;
-        let at = |name: &str| folder.join(name).display().to_string();
+        let at = |name: &str| {
+            format!("'{}'", folder.join(name).display().to_string().replace('\'', "\\'"))
+        };
         let mut lines = vec![
             "bind 127.0.0.1".to_owned(),
             format!("unixsocket {}", at("redis.sock")),

@@ -61,7 +61,7 @@ impl Fields {
         Self { owner: Some(half(owner)), ..Self::named(name) }
     }
 
-    pub(super) fn named(name: impl ToString) -> Self {
+    pub(super) fn named(name: &(impl ToString + ?Sized)) -> Self {
         Self { name: Some(name.to_string()), ..Self::default() }
     }
 }

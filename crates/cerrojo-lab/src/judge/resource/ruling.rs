@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{access::Access, fence, overlap, sequence};
 use crate::{
-    history::{Call, History},
+    history::{Call, History, Outcome},
     judge::{
         search::Searched,
         verdict::{Finding, Rule, Verdict},
@@ -25,7 +25,8 @@ pub(in crate::judge) fn judge(history: &History, limit: u64) -> Verdict {
         } else {
             by_search(name, accesses, limit)
         };
-        verdict.add(Verdict { judged: calls.len(), ..one });
+        let judged = calls.iter().filter(|call| call.outcome() != Outcome::Unknown).count();
+        verdict.add(Verdict { judged, ..one });
     }
     verdict
 }

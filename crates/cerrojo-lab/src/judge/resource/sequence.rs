@@ -3,10 +3,13 @@
 use super::access::{Access, Effect, shown};
 use crate::judge::verdict::{Finding, Rule};
 
-/// Whether all outcomes are known and no two accesses overlap. At equal times the order of the file counts.
+/// Whether all outcomes are known and no two accesses overlap. Of two that take no time, the order of the file counts.
 pub(super) fn is_sequence(accesses: &[Access<'_>]) -> bool {
-    accesses.iter().all(|access| access.until_ns.is_some())
-        && accesses.is_sorted_by(|first, next| first.until_ns <= Some(next.asked_ns()))
+    let is_instant = |access: &Access<'_>| access.until_ns == Some(access.asked_ns());
+    let follows = |first: &Access<'_>, next: &Access<'_>| {
+        first.until_ns < Some(next.asked_ns()) || (is_instant(first) && is_instant(next))
+    };
+    accesses.iter().all(|access| access.until_ns.is_some()) && accesses.is_sorted_by(follows)
 }
 
 pub(super) fn lost_updates(accesses: &[Access<'_>]) -> Vec<Finding> {

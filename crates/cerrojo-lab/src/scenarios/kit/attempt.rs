@@ -134,7 +134,7 @@ impl<'a> Attempt<'a> {
 
     /// Leaves the folder on the disk, with the servers' logs.
     pub(crate) fn keep(mut self) -> Option<PathBuf> {
-        let folder = self.stage.take().map(Stage::keep);
+        let folder = self.stage.take().and_then(|stage| stage.keep().ok());
         // A log that cannot be saved must not hide why the case went wrong.
         if let Some(folder) = &folder {
             drop(self.logs.save(folder));

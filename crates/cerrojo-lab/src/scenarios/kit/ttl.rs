@@ -13,7 +13,7 @@ pub(crate) const LONG_TTL: Duration = Duration::from_secs(30);
 pub(super) fn scale(ttl: Duration) -> String {
     let (short, long) = (seconds(ttl), seconds(LONG_TTL));
     if ttl == LONG_TTL {
-        return format!("Times are not scaled: the TTL is {long}, and nothing waits for its end.");
+        return format!("Times are not scaled: the TTL is {long}.");
     }
     format!(
         "Times are scaled down: the TTL of {short} stands for {long}. A lease that need not end may be longer."

@@ -109,7 +109,7 @@ impl Player<'_> {
             clock::sleep(self.up_to(20)).await;
             self.step(play, &[Turn::Stale])?;
             match self.rng.random_range(0..3) {
-                0 => drop(play.locks.renew(play.lock, owner, self.ttl()).await?),
+                0 => play.locks.renew(play.lock, owner, self.ttl()).await.map(drop)?,
                 1 => drop(play.locks.resume(play.lock, owner, self.ttl()).await?),
                 _ => play.locks.release(play.lock, owner).await?,
             }
@@ -145,7 +145,7 @@ impl Player<'_> {
         let Play { locks, lock, turn, .. } = *play;
         self.step(play, &[turn])?;
         match turn {
-            Turn::RenewById => drop(locks.renew(lock, owner, self.ttl()).await?),
+            Turn::RenewById => locks.renew(lock, owner, self.ttl()).await.map(drop)?,
             Turn::ReleaseById => locks.release(lock, owner).await?,
             Turn::Break => drop(locks.break_lock(lock, Break::Now).await?),
             Turn::BreakAtExpiry => drop(locks.break_lock(lock, Break::AtExpiry).await?),

@@ -1,0 +1,181 @@
+//! One grant: between which times it began, and how long it certainly lasted.
+
+use std::collections::HashMap;
+
+use super::{locks::Lock, spans::Span};
+use crate::history::{Answer, Call, Nanos, Op};
+
+const NANOS_PER_MS: Nanos = 1_000_000;
+
+/// One grant, with the calls that succeeded under it.
+#[derive(Debug)]
+pub(super) struct Grant<'a> {
+    lock: &'a Lock<'a>,
+    pub(super) owner: &'a str,
+    /// The first call that shows it: the acquire, or another one if no acquire has answered so.
+    pub(super) first: Success<'a>,
+    /// It began no earlier than this, and no later than the answer to `first`.
+    pub(super) asked_ns: Nanos,
+    /// It may be the owner's former grant going on, or that one come back. So it has no token of its own.
+    pub(super) is_sequel: bool,
+    pub(super) known_token: Option<u64>,
+    pub(super) store: Option<&'a str>,
+    /// The TTL of a renewal that names none.
+    ttl_ms: Option<u64>,
+    /// The renewals and releases, by the time of asking.
+    later: Vec<Success<'a>>,
+    /// The clients that keep it, and since when. A store may free a dead keeper's lock.
+    pub(super) keepers: HashMap<&'a str, Nanos>,
+    /// From when the owner's next grant may have taken its place.
+    pub(super) replaced_ns: Nanos,
+    /// Until when the renewals and releases show it to last. [`Grant::settle`] sets it.
+    lasts_ns: Nanos,
+}
+
+/// A call that succeeded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Success<'a> {
+    pub(super) call: &'a Call,
+    pub(super) answer: &'a Answer,
+}
+
+impl Success<'_> {
+    fn ttl_ms(&self) -> Option<u64> {
+        self.answer.ttl_ms.or(self.call.ask.ttl_ms)
+    }
+
+    fn renews(&self) -> bool {
+        self.call.ask.op != Op::Release
+    }
+}
+
+/// The part of a TTL that counts.
+type Trust = fn(Nanos) -> Nanos;
+
+/// The store's clock may run 1 % faster than the history's, and may round to milliseconds.
+fn less_drift(ttl_ns: Nanos) -> Nanos {
+    (ttl_ns - ttl_ns / 100).saturating_sub(2 * NANOS_PER_MS)
+}
+
+impl<'a> Grant<'a> {
+    pub(super) fn new(
+        lock: &'a Lock<'a>,
+        owner: &'a str,
+        first: Success<'a>,
+        asked_ns: Nanos,
+    ) -> Self {
+        Self {
+            lock,
+            owner,
+            first,
+            asked_ns,
+            is_sequel: false,
+            known_token: first.answer.token,
+            store: first.answer.store.as_deref(),
+            ttl_ms: first.ttl_ms(),
+            later: Vec::from_iter((first.call.ask.op != Op::Acquire).then_some(first)),
+            keepers: HashMap::new(),
+            replaced_ns: Nanos::MAX,
+            lasts_ns: 0,
+        }
+    }
+
+    /// The sequel that `first` shows, which began at `since_ns` at the earliest.
+    pub(super) fn sequel(&mut self, first: Success<'a>, since_ns: Nanos) -> Self {
+        self.replaced_ns = first.call.ask.at_ns;
+        let next = Self::new(self.lock, self.owner, first, since_ns);
+        Self {
+            is_sequel: true,
+            known_token: self.known_token,
+            store: next.store.or(self.store),
+            ttl_ms: self.ttl_ms,
+            keepers: self.keepers.clone(),
+            ..next
+        }
+    }
+
+    pub(super) fn add(&mut self, success: Success<'a>) {
+        self.later.push(success);
+    }
+
+    /// All calls are known.
+    pub(super) fn settle(&mut self) {
+        self.lasts_ns = self.lasts(&self.later, less_drift);
+    }
+
+    pub(super) fn token(&self) -> Option<u64> {
+        self.known_token.filter(|_| !self.is_sequel)
+    }
+
+    pub(super) fn client(&self) -> &'a str {
+        &self.first.call.ask.client
+    }
+
+    pub(super) fn answered_ns(&self) -> Nanos {
+        self.first.answer.at_ns
+    }
+
+    /// The earliest time at which it can have ended, if it began at `began_ns`. A later beginning gives no earlier end.
+    pub(super) fn end(&self, began_ns: Nanos) -> Nanos {
+        self.promised(&self.first, began_ns, less_drift).max(self.lasts_ns)
+    }
+
+    pub(super) fn release(&self) -> Option<&Success<'a>> {
+        self.later.iter().find(|later| !later.renews())
+    }
+
+    /// A renewal that succeeded after the release had. A server that crashes in between may forget the release.
+    pub(super) fn renewal_after_release(&self) -> Option<&Success<'a>> {
+        let release = self.release()?;
+        let forgotten_ns = self.lock.server_faults.first_start(release.call.ask.at_ns);
+        let is_after = |it: &&Success<'_>| it.renews() && it.call.ask.at_ns > release.answer.at_ns;
+        self.later.iter().find(is_after).filter(|renewal| renewal.answer.at_ns < forgotten_ns)
+    }
+
+    /// The first renewal or release that was asked after `at_ns`, unless the earlier calls had promised the lease beyond `at_ns`.
+    pub(super) fn stale_success(&self, at_ns: Nanos) -> Option<&Success<'a>> {
+        let (before, after) =
+            self.later.split_at(self.later.partition_point(|later| later.call.ask.at_ns <= at_ns));
+        let first = self.promised(&self.first, self.asked_ns, less_drift);
+        after.first().filter(|_| first.max(self.lasts(before, less_drift)) <= at_ns)
+    }
+
+    /// The lease as the client's answers show it.
+    pub(super) fn span(&self) -> Span {
+        let whole = |ttl_ns| ttl_ns;
+        let first_ns = self.promised(&self.first, self.asked_ns, whole);
+        // A grant whose answer came after its end lay near the start of its TTL.
+        let at_ns = match self.answered_ns() {
+            at_ns if at_ns <= first_ns => at_ns,
+            _ => self.first.answer.from_ns.unwrap_or(self.asked_ns).min(first_ns),
+        };
+        Span {
+            name: self.lock.name.to_owned(),
+            client: self.client().to_owned(),
+            owner: self.owner.to_owned(),
+            token: self.token(),
+            at_ns,
+            until_ns: first_ns.max(self.lasts(&self.later, whole)),
+        }
+    }
+
+    fn lasts(&self, calls: &[Success<'_>], trust: Trust) -> Nanos {
+        let ends = calls.iter().map(|later| self.promised(later, later.call.ask.at_ns, trust));
+        ends.max().unwrap_or_default()
+    }
+
+    /// Until when a call that took effect at `at_ns` promises the lease.
+    fn promised(&self, by: &Success<'_>, at_ns: Nanos, trust: Trust) -> Nanos {
+        if !by.renews() {
+            return at_ns;
+        }
+        let ttl_ns = by.ttl_ms().or(self.ttl_ms).map(|ms| trust(ms.saturating_mul(NANOS_PER_MS)));
+        let expiry_ns =
+            ttl_ns.map(|ttl_ns| by.answer.from_ns.unwrap_or(at_ns).saturating_add(ttl_ns));
+        let death =
+            |(client, since_ns): (&&str, &Nanos)| self.lock.deaths.of(client, at_ns.max(*since_ns));
+        let ends = self.keepers.iter().map(death).chain(expiry_ns);
+        ends.fold(self.lock.endings.first(self.owner, at_ns).min(self.replaced_ns), Nanos::min)
+            .max(at_ns)
+    }
+}
