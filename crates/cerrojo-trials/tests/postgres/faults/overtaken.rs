@@ -93,7 +93,7 @@ async fn handed_over(site: Site) -> Outcome {
     let store = Postgres::connect(&site.url("call_limit_ms=1000")).await?;
     let mut lease = loop {
         let (name, owner) = standing(&others, 60_000).await?;
-        let request = Request::new(name.clone(), ttl(60_000)).with_wait(LONG.into());
+        let request = Request::new(name.clone(), ttl(60_000)).with_wait(LONG);
         let hand_over = async {
             site.until_waiting("a", 1).await?;
             Outcome::Ok(others.release(&name, owner).await?)
