@@ -25,7 +25,7 @@ static SWEEPER: Mutex<Option<Child>> = Mutex::new(None);
 pub fn sweep_at_exit() -> io::Result<()> {
     let mut sweeper = sweeper();
     if sweeper.is_none() {
-        let mut shell = Command::new("sh");
+        let mut shell = Command::new("/bin/sh");
         shell.args(["-c", include_str!("../shims/sweeper.sh"), "testbed-sweeper"]).current_dir("/");
         shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         // Not ended by a signal to our group.

@@ -44,7 +44,7 @@ fn judge_store(name: &str, mut grants: Vec<&Grant<'_>>, limit: u64) -> Verdict {
         || first_misfit(&grants).is_none();
     match (if fits { Searched::Found } else { search_order(&grants, limit) }, early_token) {
         (Searched::Stuck(place), _) => {
-            verdict.findings.extend(grants.get(place).copied().map(no_room))
+            verdict.findings.extend(grants.get(place).copied().map(no_room));
         }
         (_, Some(grant)) => verdict.findings.push(out_of_turn(grant)),
         (Searched::NotDecided, None) => verdict.undecided.push(name.to_owned()),

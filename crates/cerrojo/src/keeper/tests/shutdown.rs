@@ -78,9 +78,9 @@ fn a_signal_does_not_say_held_of_a_lease_that_the_end_has_released() {
         let guard = runtime.block_on(Locker::new(store.clone()).acquire("job").into_future());
         let signal = guard.as_ref().unwrap().signal();
         if is_guard_first {
-            drop((guard, runtime))
+            drop((guard, runtime));
         } else {
-            drop((runtime, guard))
+            drop((runtime, guard));
         }
         assert_eq!((held(&store), signal.state()), (0, LeaseState::Released));
     }
