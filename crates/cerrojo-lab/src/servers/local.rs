@@ -111,7 +111,9 @@ impl Servers for Local {
             fs::remove_dir_all(self.store())?;
             DirBuilder::new().mode(0o700).create(self.store())?;
             copy_database(copy.path(), &self.store())
-        })
+        })?;
+        // The first grant raises the tokens to its client's clock, so that clock must be right.
+        client::await_grant(&self.url(&[]), Duration::ZERO)
     }
 
     fn keep_logs(&self, _: &Path) -> io::Result<()> {
