@@ -14,6 +14,7 @@
 //! ```
 #![cfg(target_os = "linux")]
 
+mod blocking;
 mod client;
 #[doc(hidden)]
 pub mod commands;

@@ -5,6 +5,7 @@ use std::{
     net::TcpStream,
 };
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 
 /// Calls a method such as `lease/grant`, and waits for as long as that takes. A failure has the server's message.
@@ -25,24 +26,5 @@ pub(super) fn call(address: &str, method: &str, request: &Value) -> io::Result<V
 
 /// Bytes as the gateway takes them: base64.
 pub(super) fn encode(bytes: &[u8]) -> String {
-    const DIGITS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let group = |chunk: &[u8]| {
-        let length = chunk.len();
-        let bits = chunk.iter().fold(0, |bits, byte| bits << 8 | usize::from(*byte));
-        let bits = bits << (8 * (3 - length));
-        let digit = move |place: usize| DIGITS.chars().nth(bits >> (18 - 6 * place) & 63);
-        (0..4).map(move |place| digit(place).filter(|_| place <= length).unwrap_or('='))
-    };
-    bytes.chunks(3).flat_map(group).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_are_encoded_with_padding() {
-        let encoded = ["", "j", "jo", "job", "job-1"].map(|text| encode(text.as_bytes()));
-        assert_eq!(encoded, ["", "ag==", "am8=", "am9i", "am9iLTE="]);
-    }
+    STANDARD.encode(bytes)
 }

@@ -2,7 +2,6 @@
 
 mod actor;
 mod attempt;
-mod blocking;
 mod case;
 mod choices;
 mod contest;
@@ -23,7 +22,6 @@ mod words;
 
 pub(super) use actor::{Actor, Part};
 pub(super) use attempt::{Attempt, Plan};
-pub(super) use blocking::block_on;
 pub(crate) use case::Case;
 pub(super) use contest::{challenge, contest, hand_over};
 pub(super) use expectation::Expected;

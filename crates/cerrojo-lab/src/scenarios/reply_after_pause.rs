@@ -7,8 +7,9 @@ use cerrojo_testbed::{Direction, RedisServer};
 
 use super::kit::{
     Actor, Attempt, Case, Expected, LONG_TTL, Lock, NO_GRACE, Network, Nodes, Part, Play,
-    SHORT_TTL, Scenario, Scene, block_on, comes_about, hand_over, missed, watching,
+    SHORT_TTL, Scenario, Scene, comes_about, hand_over, missed, watching,
 };
+use crate::blocking::block_on;
 use crate::{
     client::{Order, Refusal, node_redlock},
     servers::Kind,

@@ -1,8 +1,10 @@
 //! The few things that are done to a store as its client, from code that blocks.
 
-use std::{io, thread, time::Duration};
+use std::{io, time::Duration};
 
 use cerrojo::{AnyLocker, Deadline, clock};
+
+use crate::blocking::block_on;
 
 /// How long a step may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -12,14 +14,15 @@ const PROBE: &str = "cerrojo-lab-probe";
 
 /// Creates the store.
 pub(super) fn init(url: &str) -> io::Result<()> {
-    block_on(cerrojo::init_store(url, &[]))?.map(drop).map_err(io::Error::other)
+    block_on(cerrojo::init_store(url, &[])).map(drop)
 }
 
 /// Waits until the store grants a lock. It may refuse for as long as `grace`.
 pub(super) fn await_grant(url: &str, grace: Duration) -> io::Result<()> {
     let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the store grants no lock");
-    let probed = block_on(async { clock::within(grace + LIMIT, probe(url)).await })?;
-    probed.map_err(late)?.map_err(io::Error::other)
+    block_on(async { Ok(clock::within(grace + LIMIT, probe(url)).await) })?
+        .map_err(late)?
+        .map_err(io::Error::other)
 }
 
 async fn probe(url: &str) -> cerrojo::Result<()> {
@@ -29,17 +32,4 @@ async fn probe(url: &str) -> cerrojo::Result<()> {
     drop(guard.release().await);
     drop(locks.close(Deadline::after(Duration::from_secs(1))).await);
     Ok(())
-}
-
-/// Blocks for so long.
-pub(super) fn pause(length: Duration) -> io::Result<()> {
-    block_on(clock::sleep(length))
-}
-
-/// On a thread of its own, since the caller's thread may belong to a runtime.
-fn block_on<T: Send>(work: impl Future<Output = T> + Send) -> io::Result<T> {
-    let run =
-        || Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work));
-    let ended = thread::scope(|scope| scope.spawn(run).join());
-    ended.map_err(|_| io::Error::other("a client of the store panicked"))?
 }

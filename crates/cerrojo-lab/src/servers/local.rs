@@ -18,6 +18,7 @@ use super::{
     latest::Latest,
     members::{no_member, unable},
 };
+use crate::interrupt;
 
 const DATABASE: &str = "locks.db";
 const LOG: &str = "locks.db-wal";
@@ -127,7 +128,7 @@ fn take_turn(store: &Path) -> io::Result<File> {
     while !deadline.has_passed() {
         match turn.try_lock() {
             Ok(()) => return Ok(turn),
-            Err(TryLockError::WouldBlock) => client::pause(Duration::from_millis(1))?,
+            Err(TryLockError::WouldBlock) => interrupt::sleep(Duration::from_millis(1))?,
             Err(TryLockError::Error(error)) => return Err(error),
         }
     }

@@ -9,12 +9,12 @@ use std::{
 use cerrojo_testbed::{Backup, ZooKeeperEnsemble, ZooKeeperServer};
 
 use super::{
-    client,
     control::{Ability, Servers, Way},
     latest::Latest,
     logs,
     members::{hosts, member, numbered, traffic},
 };
+use crate::interrupt;
 
 /// Beside the testbed's, whose ticks of 200 ms permit a TTL of 1 s.
 const OPTIONS: [(&str, &str); 5] = [
@@ -129,7 +129,7 @@ impl Servers for ZooKeeper {
         self.copy.restore(|copy| self.ensemble.restore(copy, raised_epoch))?;
         self.await_ready()?;
         // The copy's sessions end meanwhile. They age only while there is a leader.
-        client::pause(ttl_max.saturating_add(ttl_max / 2))
+        interrupt::sleep(ttl_max.saturating_add(ttl_max / 2))
     }
 
     fn keep_logs(&self, folder: &Path) -> io::Result<()> {

@@ -2,13 +2,16 @@
 
 use std::{fmt, io, ops::Range, time::Duration};
 
-use cerrojo::{AnyLocker, Deadline, ErrorKind, OwnerId};
+use cerrojo::{AnyLocker, Deadline, OwnerId};
 
 use super::{
     messages::{TTL_MAX, TTLS},
     schedule::{ClientFault, FaultKind, ServerFault},
 };
-use crate::servers::{self, Ability, Kind, Servers};
+use crate::{
+    blocking::block_on,
+    servers::{self, Ability, Kind, Servers},
+};
 
 /// What `--store` names.
 #[derive(Clone)]
@@ -105,19 +108,14 @@ impl Site {
 
 /// Takes one lock, so that a wrong URL gives one clear error and not minutes of failed turns.
 fn try_out(url: &str, lock: &str) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let tried = runtime.block_on(async {
+    let tried = block_on(async {
         let locks = AnyLocker::connect(url).await?;
         for ttl in TTLS {
             locks.acquire(lock).ttl(ttl).wait(Duration::from_secs(5)).await?.release().await?;
         }
         locks.close(Deadline::after(Duration::from_secs(5))).await
     });
-    tried.map_err(|error| {
-        let is_wrong = error.kind() == ErrorKind::Invalid;
-        let kind = if is_wrong { io::ErrorKind::InvalidInput } else { io::ErrorKind::Other };
-        io::Error::new(kind, format!("--store: {error}"))
-    })
+    tried.map_err(|error| io::Error::new(error.kind(), format!("--store: {error}")))
 }
 
 /// The ports that the URL gives for this machine, each with the place of its digits.

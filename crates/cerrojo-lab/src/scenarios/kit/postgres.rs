@@ -4,7 +4,7 @@ use std::io;
 
 use cerrojo_testbed::PostgresServer;
 
-use super::blocking::block_on;
+use crate::blocking::block_on;
 
 /// The URL of `server`'s database at these ports.
 pub(crate) fn postgres_url(server: &PostgresServer, ports: &[u16]) -> String {
