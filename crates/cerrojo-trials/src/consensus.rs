@@ -93,6 +93,7 @@ pub fn owners<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
         overtaken::a_release_that_is_overtaken_by_its_repetition_frees_nobody_elses_lock,
         overtaken::a_release_by_the_owner_id_that_is_overtaken_by_a_renewal_frees_nothing,
         overtaken::a_release_or_break_that_is_overtaken_by_heartbeats_ends_no_lease_early,
+        overtaken::a_release_goes_on_when_the_reply_to_its_mark_is_lost,
         overtaken::a_renewal_that_is_overtaken_by_a_longer_one_shortens_nothing,
         overtaken::a_take_up_that_is_overtaken_by_a_renewal_takes_nothing_away,
     ]

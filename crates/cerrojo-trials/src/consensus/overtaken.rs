@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cerrojo::{Break, FencedGuard, Instant, LeaseState, LockName, Locker, clock};
+use cerrojo::{Break, ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, clock};
 use cerrojo_testbed::{Direction, Proxy};
 
 use super::{
@@ -219,6 +219,28 @@ pub async fn a_release_or_break_that_is_overtaken_by_heartbeats_ends_no_lease_ea
     };
     overtaken("released", false).await?;
     overtaken("broken", true).await
+}
+
+/// A release by owner id marks the entry, and then deletes it.
+// Proves: unknown-outcome
+pub async fn a_release_goes_on_when_the_reply_to_its_mark_is_lost<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (locks, proxy) = (site.locks().await?, Proxy::start(site.ports()[0])?);
+    let releaser = S::open(&site.url_at(&[proxy.port()], "call_limit_ms=4000")).await?;
+    let guard = held(&locks, SELDOM_MS).await?;
+    let owner = guard.owner();
+    guard.detach().await?;
+    proxy.delay(Direction::ToClient, Duration::from_millis(300))?;
+    let releasing = tokio::spawn(async move { releaser.release(&name(), owner).await });
+    let is_marked = async || Ok(locks.holder(&name()).await?.is_none_or(|holder| holder.broken));
+    until("the mark", is_marked).await?;
+    proxy.delay(Direction::ToClient, Duration::ZERO)?;
+    proxy.cut()?;
+    // On a busy machine the cut may hit the deletion, whose outcome is then unknown.
+    let answer = kind(releasing.await?);
+    assert!(matches!(answer, None | Some(ErrorKind::Indeterminate)), "{answer:?}");
+    Ok(locks.acquire(NAME).wait(Duration::from_millis(SELDOM_MS / 4)).await?.release().await?)
 }
 
 pub async fn a_renewal_that_is_overtaken_by_a_longer_one_shortens_nothing<S: Store>(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{
     client::EtcdClient,
     config::Config,
+    entry::is_broken,
     error::EtcdError,
     keys::{DETACHED, owner_of},
     session::EtcdSession,
@@ -70,19 +71,33 @@ impl EtcdStore {
             return self.delete(entry).await;
         };
         let marked = match self.inner.batches.ask(marking(entry, note)).await {
+            Ok(answer) if !answer.succeeded => return Ok(false),
+            Ok(answer) => KeyValue { mod_revision: answer.revision(), ..entry.clone() },
             Err(error) if error.is_database_full() => return self.delete(entry).await,
-            marked => marked?,
+            // Only the reply may be lost. A mark alone would block the lock for its TTL.
+            Err(error) if error.may_come_late() => {
+                let now = self.read_again(entry).await.unwrap_or_default();
+                now.filter(|now| is_broken(&now.value)).ok_or(error)?
+            }
+            Err(error) => return Err(error),
         };
-        let mut seen =
-            marked.succeeded.then(|| KeyValue { mod_revision: marked.revision(), ..entry.clone() });
-        // Its keeper may rewrite it, or see the mark and remove it first.
-        while let Some(marked) = &seen
-            && !self.delete(marked).await?
-        {
-            let found = self.inner.link.ask(RangeRequest::one(&entry.key)).await?.one();
-            seen = found.filter(|found| found.create_revision == entry.create_revision);
+        self.delete_marked(marked).await.map_err(|error| EtcdError::OnlyBroken(Box::new(error)))?;
+        Ok(true)
+    }
+
+    /// Its keeper may rewrite the entry, or see the mark and remove it first.
+    async fn delete_marked(&self, mut entry: KeyValue) -> Result<(), EtcdError> {
+        while !self.delete(&entry).await? {
+            let Some(now) = self.read_again(&entry).await? else { break };
+            entry = now;
         }
-        Ok(marked.succeeded)
+        Ok(())
+    }
+
+    /// `None`: this entry has gone.
+    async fn read_again(&self, entry: &KeyValue) -> Result<Option<KeyValue>, EtcdError> {
+        let found = self.inner.link.ask(RangeRequest::one(&entry.key)).await?.one();
+        Ok(found.filter(|found| found.create_revision == entry.create_revision))
     }
 
     /// Deletes this key, if it has not changed since it was read.

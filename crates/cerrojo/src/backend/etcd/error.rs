@@ -72,6 +72,10 @@ pub(super) enum EtcdError {
         "`{0}` is held by another program, which would not notice a break: only --now (Break::Now) can free this lock"
     )]
     NotOurs(LockName),
+    #[error(
+        "the lock is broken, and may stay held until its TTL ends or this call is repeated: {0}"
+    )]
+    OnlyBroken(#[source] Box<Self>),
 }
 
 /// The message with all its causes.
@@ -184,9 +188,11 @@ impl StoreError for EtcdError {
             Self::Shared(error) => error.kind(),
             Self::SessionRuntime(error) => error.kind(),
             Self::Refused(status) => kind_of(status),
-            Self::Broken(_) | Self::NoAnswer(_) | Self::Abandoned | Self::Answer(_) => {
-                ErrorKind::Indeterminate
-            }
+            Self::Broken(_)
+            | Self::NoAnswer(_)
+            | Self::Abandoned
+            | Self::Answer(_)
+            | Self::OnlyBroken(_) => ErrorKind::Indeterminate,
             Self::SessionEnded | Self::Stale(_) | Self::NotHeld(_) => ErrorKind::Lost,
             Self::AnotherStore => ErrorKind::Corrupt,
         }
@@ -195,7 +201,7 @@ impl StoreError for EtcdError {
     fn advice(&self) -> Cow<'static, str> {
         Cow::from(match self {
             Self::Shared(error) => return error.advice(),
-            Self::Handshake { error, .. } => return error.advice(),
+            Self::Handshake { error, .. } | Self::OnlyBroken(error) => return error.advice(),
             Self::Dial { error, .. } => match tls_error(&**error) {
                 Some(rustls::Error::InvalidMessage(_)) => {
                     "; the server does not use TLS on this port: the URL has to begin with `etcd://`"

@@ -66,6 +66,10 @@ pub(super) enum ZkError {
          (Break::Now) can free this lock"
     )]
     Foreign(String),
+    #[error(
+        "the lock is broken, and may stay held until its TTL ends or this call is repeated: {0}"
+    )]
+    OnlyBroken(#[source] Box<Self>),
     /// One failure of several requests.
     #[error("{0}")]
     Shared(Arc<Self>),
@@ -119,7 +123,7 @@ impl StoreError for ZkError {
             Self::Dial(error) => kind_of_dial(error),
             Self::DialTooSlow(_) | Self::TooMany | Self::KeptChanging(_) => ErrorKind::Unavailable,
             Self::Call(error) => kind_of_call(error),
-            Self::NoAnswer(_) | Self::Answer(_) => ErrorKind::Indeterminate,
+            Self::NoAnswer(_) | Self::Answer(_) | Self::OnlyBroken(_) => ErrorKind::Indeterminate,
             Self::Ended | Self::Stale(_) | Self::NotHeld(_) => ErrorKind::Lost,
             Self::AnotherStore(_) => ErrorKind::Corrupt,
             Self::Shared(error) => error.kind(),
@@ -150,6 +154,7 @@ impl StoreError for ZkError {
                 "; `acl` needs a login that is missing, or uses a scheme that the servers do not know"
             }
             Self::Shared(error) => return error.advice(),
+            Self::OnlyBroken(error) => return error.advice(),
             _ => "",
         })
     }

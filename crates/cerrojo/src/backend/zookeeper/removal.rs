@@ -29,14 +29,28 @@ pub(super) async fn take_away(
     seen: &Content,
 ) -> Result<bool, ZkError> {
     let (content, stat) = seen;
-    if Note::read(content).is_none_or(|note| note.broken) {
+    if !is_renewable(content) {
         return connection.remove_if(path, stat).await;
     }
     match mark_broken(connection, path, seen).await {
-        // Its keeper may see the mark, and remove it first.
-        Ok(true) => connection.remove(path).await.map(|_| true),
+        Ok(true) => {}
         // A user who may delete the node need not have the right to write it.
-        Err(ZkError::Call(Driver::NoAuth)) => connection.remove_if(path, stat).await,
-        not_marked => not_marked,
+        Err(ZkError::Call(Driver::NoAuth)) => return connection.remove_if(path, stat).await,
+        // Only the reply may be lost. A mark alone would block the lock for its TTL.
+        Err(error) if error.is_connection_loss() => {
+            let now = connection.read(path).await.unwrap_or_default();
+            now.filter(|(content, _)| !is_renewable(content)).ok_or(error)?;
+        }
+        not_marked => return not_marked,
     }
+    match connection.remove(path).await {
+        Err(error) if error.is_certain() => Err(ZkError::OnlyBroken(Box::new(error))),
+        // Its keeper may see the mark, and remove it first.
+        removed => removed.map(|_| true),
+    }
+}
+
+/// Whether it is an entry of ours without the mark.
+fn is_renewable(content: &[u8]) -> bool {
+    Note::read(content).is_some_and(|note| !note.broken)
 }
