@@ -36,6 +36,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         guarded::the_holder_writes_on_though_others_renew_its_lock,
         late::a_break_that_was_given_up_leaves_the_next_holder_alone,
         late::a_release_that_was_given_up_does_nothing_after_a_renewal,
+        late::a_release_or_break_that_was_given_up_ends_no_kept_lease_early,
         late::a_renewal_that_was_given_up_shortens_nothing,
         late::a_release_on_a_connection_that_was_left_leaves_the_next_holder_alone,
         renewals::each_of_many_renewals_has_its_own_answer,

@@ -11,6 +11,9 @@ use super::site::{Locks, NAME, Site, opened};
 /// So much later each request arrives, so that there is time to hold back the next one.
 const LATE: Duration = Duration::from_millis(400);
 
+/// A release reads the queue, and then the entry. That second answer has more bytes than this, and a ping's has fewer.
+const ENTRY: u64 = 60;
+
 /// A client on a way on which requests can be kept back.
 struct Slow {
     proxy: Proxy,
@@ -78,6 +81,31 @@ pub(crate) async fn a_break_that_was_given_up_leaves_the_next_holder_alone(site:
     Ok(())
 }
 
+/// The keeper's own renewals are heartbeats, which leave no trace in its entry. It may lose its lock, but not early.
+// Proves: unknown-outcome
+pub(crate) async fn a_release_or_break_that_was_given_up_ends_no_kept_lease_early(
+    site: Site,
+) -> Outcome {
+    let (_, locks) = site.locks().await?;
+    for is_break in [false, true] {
+        let (guard, slow) = (locks.acquire(NAME).await?, Slow::start(&site).await?);
+        let (name, owner, outsider) = (guard.name().clone(), guard.owner(), slow.locks.clone());
+        let of = name.clone();
+        if is_break {
+            let look = slow.answer_to(slow.locks.holder(&name)).await?;
+            slow.give_up_after(look, async move { outsider.break_lock(&of, Break::Now).await })
+                .await?;
+        } else {
+            let look = slow.answer_to(slow.locks.release(&name, OwnerId::random())).await? + ENTRY;
+            slow.give_up_after(look, async move { outsider.release(&of, owner).await }).await?;
+        }
+        slow.arrive().await?;
+        assert!(locks.holder(&name).await?.is_some(), "free within the keeper's validity");
+        drop(guard);
+    }
+    Ok(())
+}
+
 /// Both look first, and name what they have seen.
 pub(crate) async fn a_release_that_was_given_up_does_nothing_after_a_renewal(
     site: Site,
@@ -87,7 +115,7 @@ pub(crate) async fn a_release_that_was_given_up_does_nothing_after_a_renewal(
     let owner = left_standing(&locks).await?;
     let look = slow.answer_to(slow.locks.release(&name, OwnerId::random())).await?;
     let (releasing, of) = (slow.locks.clone(), name.clone());
-    slow.give_up_after(look, async move { releasing.release(&of, owner).await }).await?;
+    slow.give_up_after(look + ENTRY, async move { releasing.release(&of, owner).await }).await?;
     locks.renew(&name, owner, ttl(50_000)).await?;
     slow.arrive().await?;
     assert!(locks.holder(&name).await?.is_some(), "free, though it was renewed");
