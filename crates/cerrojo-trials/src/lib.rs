@@ -10,6 +10,7 @@ pub mod consensus;
 pub mod faults;
 #[cfg(feature = "guides")]
 pub mod guides;
+pub mod lock_server;
 mod named;
 pub mod queue;
 pub mod stores;
