@@ -1,4 +1,4 @@
-//! The lock libraries that tests and comparisons run beside ours as programs of their own, in the versions that files pin.
+//! The Python and Node.js packages of tests and comparisons, in the versions that files pin: other lock libraries, and tools.
 
 use std::{fs, path::Path, process::Command};
 
