@@ -1,5 +1,7 @@
 //! What the tests need beside a Rust toolchain, and how to get it.
 
+mod promtool;
+
 use std::{
     env,
     ffi::OsStr,
@@ -35,8 +37,8 @@ const NEEDS: &[Need] = &[
     Need { packages: &["etcd-server"], program: "etcd", trials: "the etcd store" },
     Need { packages: &["etcd-client"], program: "etcdctl", trials: "etcdctl beside ours" },
     Need { packages: &["zookeeper"], program: "zkServer.sh", trials: "the ZooKeeper store" },
-    Need { packages: &["systemd"], program: "systemd-analyze", trials: "the units of the guides" },
-    Need { packages: &["curl"], program: "curl", trials: "the web service of the guides" },
+    Need { packages: &["systemd"], program: "systemd-analyze", trials: "the systemd units" },
+    Need { packages: &["curl"], program: "curl", trials: "the server, and the guides" },
     Need { packages: &["git"], program: "git", trials: "installing from Git" },
     Need { packages: &["dpkg-dev"], program: "dpkg-shlibdeps", trials: "the Debian package" },
     Need { packages: &["man-db"], program: "mandb", trials: "the installed man pages" },
@@ -70,6 +72,11 @@ const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/share/zookeeper/bin", "/usr/share
 
 /// Installs what is missing where that is possible: as root on Debian. Elsewhere says how.
 pub(crate) fn install() -> Outcome {
+    install_packages()?;
+    promtool::provide()
+}
+
+fn install_packages() -> Outcome {
     let missing = missing(NEEDS, &env::var_os("PATH").unwrap_or_default());
     if missing.is_empty() {
         return Ok(());
