@@ -1,0 +1,235 @@
+//! Who may do what.
+
+use cerrojo_trials::lock_server::LockServer;
+use libtest_mimic::Trial;
+use serde_json::{Value, json};
+
+use crate::rig::{
+    ALL, Answer, Client, Files, OWNER, STRANGER, await_log, beside, entry, launch, serve, text,
+    trial,
+};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial(every_request_needs_a_known_bearer_token),
+        trial(the_page_and_the_probes_need_no_credentials),
+        trial(every_request_needs_its_right),
+        trial(every_request_keeps_to_the_prefixes),
+        trial(lists_show_only_the_clients_prefixes),
+        trial(events_show_only_the_clients_prefixes),
+        trial(only_who_may_look_is_told_the_holder),
+        trial(secrets_are_shown_to_nobody_else),
+        trial(other_web_sites_are_refused_on_loopback),
+    ]
+}
+
+/// Each request that names a lock, and its right.
+const ON_A_NAME: [(&str, &str); 9] = [
+    ("acquire", "acquire"),
+    ("hold", "acquire"),
+    ("renew", "acquire"),
+    ("release", "acquire"),
+    ("cancel", "acquire"),
+    ("lock", "look"),
+    ("waiters", "look"),
+    ("events", "look"),
+    ("break", "break"),
+];
+
+fn clients() -> String {
+    [
+        entry("admin-k3y", &[""], ALL),
+        entry("billing-k3y", &["billing/", "shared/"], ALL),
+        entry("acquire-k3y", &[""], &["acquire"]),
+        entry("look-k3y", &[""], &["look"]),
+        entry("break-k3y", &[""], &["break"]),
+    ]
+    .concat()
+}
+
+/// The client has no credentials yet.
+fn guarded() -> (LockServer, Client, Files) {
+    let files = Files::new();
+    let (server, client) = serve(&["--tokens", &files.put("clients.toml", clients())]);
+    (server, client, files)
+}
+
+/// The lock must be held by another owner, so that no request stays open but that for events.
+fn ask(client: &Client, request: &str, name: &str) -> Answer {
+    match request {
+        "acquire" | "hold" => client.post(request, &json!({"name": name, "wait": 0})),
+        "break" => client.post(request, &json!({"name": name})),
+        "lock" | "waiters" | "events" => client.get(&format!("/v1/{request}?name={name}")),
+        _ => client.post(request, &json!({"name": name, "owner": STRANGER})),
+    }
+}
+
+#[track_caller]
+fn assert_allowed(client: &Client, request: &str, name: &str) {
+    if request == "events" {
+        client.events(&format!("?name={name}"));
+    } else {
+        let answer = ask(client, request, name);
+        assert!([200, 409, 410].contains(&answer.status), "{request}: {answer:?}");
+    }
+}
+
+fn every_request_needs_a_known_bearer_token() {
+    let (_server, nobody, _files) = guarded();
+    let file = clients();
+    let hash = file.split('"').find(|word| word.len() == 64).unwrap();
+    let wrong =
+        ["admin-k3", "admin-k3yy", "ADMIN-K3Y", "", hash].map(|bearer| nobody.bearing(bearer));
+    let bare = nobody.with("Authorization", "admin-k3y");
+    for client in wrong.iter().chain([&nobody, &bare]) {
+        let named = ON_A_NAME.map(|(request, _)| ask(client, request, "x"));
+        let others = ["/v1/locks", "/v1/info", "/metrics"].map(|target| client.get(target));
+        for answer in named.iter().chain(&others).chain([&client.post("prune", &json!({}))]) {
+            answer.problem(401, "unauthenticated");
+            assert!(answer.header("www-authenticate").unwrap().starts_with("Bearer"));
+        }
+    }
+    let info = nobody.with("Authorization", "bearer billing-k3y").get("/v1/info").ok();
+    assert_eq!(
+        (text(&info["client"]), &info["prefixes"]),
+        ("billing", &json!(["billing/", "shared/"]))
+    );
+}
+
+fn the_page_and_the_probes_need_no_credentials() {
+    let (_server, nobody, _files) = guarded();
+    for target in ["/", "/openapi.json", "/healthz", "/readyz"] {
+        assert_eq!(nobody.get(target).status, 200, "{target}");
+    }
+}
+
+fn every_request_needs_its_right() {
+    let (_server, nobody, _files) = guarded();
+    nobody.bearing("admin-k3y").take("x");
+    for &has in ALL {
+        let client = nobody.bearing(&format!("{has}-k3y"));
+        for (request, needs) in ON_A_NAME {
+            if has == needs {
+                assert_allowed(&client, request, "x");
+            } else {
+                ask(&client, request, "x").problem(403, "forbidden");
+            }
+        }
+        let status = |needs| if has == needs { 200 } else { 403 };
+        assert_eq!(client.get("/v1/locks").status, status("look"));
+        assert_eq!(client.get("/metrics").status, status("look"));
+        assert_eq!(client.post("prune", &json!({})).status, status("break"));
+        assert_eq!(client.get("/v1/info").ok()["rights"], json!([has]));
+    }
+}
+
+fn every_request_keeps_to_the_prefixes() {
+    let (_server, nobody, _files) = guarded();
+    let (admin, billing) = (nobody.bearing("admin-k3y"), nobody.bearing("billing-k3y"));
+    for name in ["billing/x", "shared/x"] {
+        admin.take(name);
+        for (request, _) in ON_A_NAME {
+            assert_allowed(&billing, request, name);
+        }
+    }
+    for name in ["billing", "Billing/x", "shop/billing/x"] {
+        let grant = admin.take(name);
+        for (request, _) in ON_A_NAME {
+            ask(&billing, request, name).problem(403, "forbidden");
+        }
+        billing.release(&grant).problem(403, "forbidden");
+        admin.renew(&grant).ok();
+    }
+    billing.post("prune", &json!({})).problem(403, "forbidden");
+}
+
+fn lists_show_only_the_clients_prefixes() {
+    let (_server, nobody, _files) = guarded();
+    let (admin, billing) = (nobody.bearing("admin-k3y"), nobody.bearing("billing-k3y"));
+    for name in ["a-secret", "billing/1", "billing/2", "c-secret", "shared/1", "z-secret"] {
+        admin.take(name);
+    }
+    let (mut names, mut after) = (Vec::new(), Some(String::new()));
+    while let Some(parameter) = after {
+        let page = billing.get(&format!("/v1/locks?limit=1{parameter}")).ok();
+        assert!(!page.to_string().contains("secret"), "{page}");
+        names.extend(page["locks"].as_array().unwrap().iter().map(|lock| lock["name"].clone()));
+        after = page["next"].as_str().map(|next| format!("&after={next}"));
+    }
+    assert_eq!(Value::from(names), json!(["billing/1", "billing/2", "shared/1"]));
+    for query in ["prefix=c", "prefix=", "after=billing/2", "after=shared/1"] {
+        assert!(!billing.get(&format!("/v1/locks?{query}")).body.contains("secret"));
+    }
+}
+
+fn events_show_only_the_clients_prefixes() {
+    let (server, nobody, _files) = guarded();
+    let (_other, second) = beside(&server);
+    let mut events = nobody.bearing("billing-k3y").events("");
+    for (client, suffix) in [(&nobody.bearing("admin-k3y"), "exact"), (&second, "listed")] {
+        client.take(&format!("a-secret/{suffix}"));
+        let grant = client.take(&format!("billing/{suffix}"));
+        assert_eq!(events.event().1["name"], grant["name"]);
+    }
+}
+
+fn only_who_may_look_is_told_the_holder() {
+    let (_server, nobody, _files) = guarded();
+    let admin = nobody.bearing("admin-k3y");
+    let fields =
+        json!({"name": "x", "ttl": "10m", "owner": OWNER, "host": "app-1", "label": "plans"});
+    admin.post("acquire", &fields).ok();
+    assert_eq!(admin.attempt("x").problem(409, "contended")["holder"]["label"], "plans");
+    let problem = nobody.bearing("acquire-k3y").attempt("x").problem(409, "contended");
+    for secret in ["app-1", "plans", &OWNER[..8]] {
+        assert!(!problem.to_string().contains(secret), "{problem}");
+    }
+}
+
+fn secrets_are_shown_to_nobody_else() {
+    let files = Files::new();
+    let launch = launch(&["--tokens", &files.put("clients.toml", clients())]);
+    let server = launch.env("CERROJO_LOG", "trace").start().unwrap();
+    let admin = Client::of(&server).bearing("admin-k3y");
+    let mut events = admin.events("");
+    let (_hold, grant) = admin.hold(&json!({"name": "x", "ttl": "10m", "owner": OWNER}));
+    let _waiter = admin.queue("acquire", &json!({"name": "x", "owner": STRANGER}));
+    admin.renew(&grant).ok();
+    admin.bearing("wrong-k3y").renew(&grant).problem(401, "unauthenticated");
+    admin.post("renew", &json!({"name": "x", "owner": OWNER, "ttl": 0})).problem(422, "invalid");
+
+    let targets = ["/v1/lock?name=x", "/v1/locks", "/v1/waiters?name=x", "/v1/info", "/metrics"];
+    let mut shown = targets.map(|target| admin.get(target).body).concat();
+    shown += &admin.attempt("x").body;
+    shown += &admin.post("break", &json!({"name": "x", "now": true})).body;
+    while events.event().0 != "lost" {}
+    await_log(&server, "break", "ok");
+    shown += &(events.seen + &server.log());
+    assert!(shown.contains(&OWNER[..8]));
+    for secret in [&OWNER[8..], &STRANGER[8..], "k3y"] {
+        assert!(!shown.contains(secret), "{secret} is in {shown}");
+    }
+}
+
+fn other_web_sites_are_refused_on_loopback() {
+    let (server, client) = serve(&[]);
+    let port = server.address().rsplit_once(':').unwrap().1;
+    for origin in ["https://site.example", "null", "http://127.0.0.1:1", "http://localhost.example"]
+    {
+        client.with("Origin", origin).attempt("x").problem(403, "forbidden");
+    }
+    // A site whose name has come to mean 127.0.0.1.
+    for host in ["site.example", "localhost.example", "127.0.0.1.example"] {
+        let rebound = client.with("Host", &format!("{host}:{port}"));
+        rebound.get("/v1/locks").problem(403, "forbidden");
+        rebound
+            .with("Origin", &format!("http://{host}:{port}"))
+            .attempt("x")
+            .problem(403, "forbidden");
+    }
+    assert_eq!(client.look("x")["held"], false);
+    for host in ["127.0.0.1", "localhost", "[::1]"] {
+        let page = client.with("Host", &format!("{host}:{port}"));
+        page.with("Origin", &format!("http://{host}:{port}")).take(host);
+    }
+}

@@ -1,0 +1,271 @@
+//! Each limit refuses clearly, and gives its room back. All servers here have a cap on their memory.
+
+use cerrojo_testbed::Certificates;
+use cerrojo_trials::{LONG, lock_server::LockServer};
+use libtest_mimic::Trial;
+use serde_json::json;
+
+use crate::rig::{
+    ALL, Answer, Client, Connection, Files, OWNER, curl, entry, launch, long, needing, trial, until,
+};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    let mut trials = long([trial(an_idle_connection_is_closed)]);
+    trials.extend([
+        trial(a_lock_that_expires_gives_its_room_back),
+        trial(a_wait_and_a_hold_outlast_the_request_time),
+        trial(a_slow_body_is_408),
+        trial(a_connection_without_a_valid_request_is_closed),
+        trial(a_large_body_is_413),
+        trial(a_large_head_is_431),
+        trial(waits_and_event_streams_are_limited_for_each_client),
+        trial(locks_are_limited_for_each_client),
+        needing(&["curl"], without_tokens_each_address_is_a_client),
+        trial(locks_are_limited_for_all_clients),
+        trial(the_rate_is_limited_and_renewals_have_their_own),
+        trial(open_requests_are_limited_and_renewals_have_a_reserve),
+        trial(a_connection_too_many_is_503),
+        trial(few_open_files_mean_few_connections),
+        needing(&["curl"], with_tls_a_connection_too_many_is_closed),
+    ]);
+    trials
+}
+
+fn capped(arguments: &[&str]) -> (LockServer, Client) {
+    let server =
+        launch(arguments).memory_cap(256).env("TOKIO_WORKER_THREADS", "2").start().unwrap();
+    let client = Client::of(&server);
+    (server, client)
+}
+
+/// Two entries of the client `app`, and the client `ops`.
+fn with_clients(arguments: &[&str]) -> (LockServer, [Client; 3], Files) {
+    let (files, bearers) = (Files::new(), ["app-1", "app-2", "ops-1"]);
+    let tokens =
+        files.put("clients.toml", bearers.map(|bearer| entry(bearer, &[""], ALL)).concat());
+    let (server, nobody) = capped(&[arguments, &["--tokens", &tokens]].concat());
+    (server, bearers.map(|bearer| nobody.bearing(bearer)), files)
+}
+
+#[track_caller]
+fn assert_limited(answer: &Answer) {
+    answer.problem(429, "limit");
+    answer.header("retry-after").unwrap().parse::<u32>().unwrap();
+}
+
+#[track_caller]
+fn assert_counted(client: &Client, limit: &str) {
+    assert!(client.metric("cerrojo_server_refused_total", &[("limit", limit)]) > 0);
+}
+
+fn a_large_body_is_413() {
+    let (_server, client) = capped(&[]);
+    let padded = |length: usize| format!("{:length$}", r#"{"name": "x"}"#);
+    client.send("POST /v1/acquire", padded(16 * 1024)).answer().ok();
+    client.send("POST /v1/acquire", padded(16 * 1024 + 1)).answer().problem(413, "invalid");
+
+    let start = "POST /v1/acquire HTTP/1.1\r\nHost: localhost\r\n";
+    let announced = format!("{start}Content-Length: 1000000000000\r\n\r\n");
+    client.connect().send(announced).answer().problem(413, "invalid");
+    let chunk = format!("2000\r\n{}\r\n", " ".repeat(0x2000));
+    let chunked = format!("{start}Transfer-Encoding: chunked\r\n\r\n{}", chunk.repeat(3));
+    client.connect().send(chunked).answer().problem(413, "invalid");
+}
+
+fn a_large_head_is_431() {
+    let (_server, client) = capped(&[]);
+    client.with("Cookie", &"c".repeat(31 * 1024)).get("/v1/info").ok();
+    assert_eq!(client.with("Cookie", &"c".repeat(33 * 1024)).get("/v1/info").status, 431);
+}
+
+/// After a stall the server may close a connection before it has read the request.
+fn admitted(client: &Client) -> Connection {
+    let mut admitted = None;
+    until("a request is in time", || {
+        let mut connection = client.send("GET /v1/info", "");
+        admitted = connection.try_answer().is_ok().then_some(connection);
+        admitted.is_some()
+    });
+    admitted.unwrap()
+}
+
+fn a_slow_body_is_408() {
+    let (_server, client) = capped(&["--request-time", "1s"]);
+    let request = client.request("POST /v1/acquire", r#"{"name": "x"}"#);
+    admitted(&client).send(&request[..request.len() - 1]).answer().problem(408, "invalid");
+}
+
+fn a_connection_without_a_valid_request_is_closed() {
+    let (_server, [app, ..], _files) = with_clients(&["--request-time", "1s"]);
+    let (mut known, mut silent, mut slow) = (admitted(&app), app.connect(), app.connect());
+    slow.send("GET /v1/info HTTP/1.1\r\nHost: local");
+    let (stranger, mut knocking) = (app.bearing("wrong"), app.connect());
+    until("wrong credentials do not keep a connection", || {
+        knocking.send(stranger.request("GET /v1/info", "")).try_answer().is_err()
+    });
+    assert!(silent.is_closed_soon() && slow.is_closed_soon());
+    known.send(app.request("GET /v1/info", "")).answer().ok();
+}
+
+fn a_wait_and_a_hold_outlast_the_request_time() {
+    let (_server, client) = capped(&["--request-time", "1s"]);
+    let mut hold = admitted(&client);
+    hold.send(client.request("POST /v1/hold", r#"{"name": "x", "ttl": "10m"}"#));
+    let mut hold = hold.stream("application/x-ndjson");
+    hold.expect("granted");
+    let wait = client.request("POST /v1/acquire", r#"{"name": "x", "wait": "2s"}"#);
+    admitted(&client).send(wait).answer().problem(409, "contended");
+    hold.expect("held");
+}
+
+fn an_idle_connection_is_closed() {
+    let (_server, client) = capped(&[]);
+    let grant = client.take("x");
+    let mut waiter = client.queue("acquire", &json!({"name": "x"}));
+    let mut idle = admitted(&client);
+    assert!((0..150 / LONG.as_secs()).any(|_| idle.is_closed_soon()));
+    client.release(&grant).ok();
+    waiter.answer().ok();
+}
+
+fn waits_and_event_streams_are_limited_for_each_client() {
+    let (_server, [app, twin, ops], _files) = with_clients(&["--client-waits-max", "2"]);
+    let (grant, fields) = (app.take("x"), json!({"name": "x"}));
+    let (waiter, _events) = (app.queue("acquire", &fields), twin.events(""));
+    assert_limited(&app.post("acquire", &fields));
+    assert_limited(&twin.post("hold", &fields));
+    assert_limited(&app.get("/v1/events"));
+    assert_counted(&ops, "waits");
+    app.renew(&grant).ok();
+    app.take("one attempt is no wait");
+    let _other = ops.queue("acquire", &fields);
+    drop(waiter);
+    until("there is room", || app.post("acquire", &json!({"name": "y"})).status == 200);
+}
+
+fn locks_are_limited_for_each_client() {
+    let (_server, [app, twin, ops], _files) = with_clients(&["--client-locks-max", "3"]);
+    ops.take("theirs");
+    app.attempt("theirs").problem(409, "contended");
+    let named = json!({"name": "a", "ttl": "10m", "owner": OWNER});
+    let grant = app.post("acquire", &named).ok();
+    let (hold, _) = twin.hold(&json!({"name": "b", "ttl": "10m"}));
+    let waiter = app.queue("acquire", &json!({"name": "theirs"}));
+    assert_limited(&app.attempt("c"));
+    assert_counted(&ops, "client_locks");
+    assert_eq!(ops.look("c")["held"], false);
+    // A retry and a renewal need no more room.
+    app.post("acquire", &named).ok();
+    app.renew(&grant).ok();
+
+    app.release(&grant).ok();
+    app.take("c");
+    drop((hold, waiter));
+    for name in ["d", "e"] {
+        until("there is room", || app.attempt(name).status == 200);
+    }
+    assert_limited(&app.attempt("f"));
+    ops.post("break", &json!({"name": "c", "now": true})).ok();
+    app.take("f");
+}
+
+fn a_lock_that_expires_gives_its_room_back() {
+    let (_server, client) = capped(&["--client-locks-max", "1", "--locks-max", "1"]);
+    // A stall can outlast this TTL, so the answer may be any.
+    client.post("acquire", &json!({"name": "x", "ttl": "1s"}));
+    until("there is room", || client.attempt("y").status == 200);
+}
+
+fn without_tokens_each_address_is_a_client() {
+    let (server, client) = capped(&["--client-locks-max", "1"]);
+    client.take("x");
+    assert_limited(&client.attempt("y"));
+    let acquire = format!("{}/v1/acquire", server.url());
+    curl(&acquire, &["--interface", "127.0.0.2", "-d", r#"{"name": "y"}"#]).unwrap().ok();
+    assert_eq!(client.look("y")["host"], "127.0.0.2");
+}
+
+fn locks_are_limited_for_all_clients() {
+    let (_server, [app, _, ops], _files) = with_clients(&["--locks-max", "2"]);
+    let grant = app.take("a");
+    app.take("b");
+    assert_limited(&ops.attempt("c"));
+    assert_counted(&ops, "locks");
+    app.release(&grant).ok();
+    ops.take("c");
+}
+
+fn the_rate_is_limited_and_renewals_have_their_own() {
+    let (_server, [app, _, ops], _files) = with_clients(&["--client-rate-max", "3"]);
+    let grant = app.take("x");
+    let mut connection = app.send("GET /v1/lock?name=x", "");
+    connection.send(app.request("GET /v1/lock?name=x", "").repeat(99));
+    let answers: Vec<_> = (0..100).map(|_| connection.answer()).collect();
+    assert_limited(answers.iter().find(|answer| answer.status != 200).unwrap());
+    app.renew(&grant).ok();
+    app.release(&grant).ok();
+    assert_counted(&ops, "rate");
+    until("the client is served again", || app.get("/v1/info").status == 200);
+}
+
+fn open_requests_are_limited_and_renewals_have_a_reserve() {
+    let (_server, [app, _, ops], _files) = with_clients(&["--requests-max", "3"]);
+    let (grant, fields) = (app.take("x"), json!({"name": "x", "owner": OWNER}));
+    let mut waiter = app.queue("acquire", &fields);
+    let _open = (ops.events(""), ops.hold(&json!({"name": "y", "ttl": "10m"})));
+    assert_limited(&ops.attempt("z"));
+    assert_eq!(ops.get("/healthz").status, 200);
+    app.renew(&grant).ok();
+    assert_eq!(app.post("cancel", &fields).ok()["cancelled"], true);
+    waiter.answer().problem(409, "contended");
+    until("there is room", || ops.attempt("z").status == 200);
+    until("there is room", || ops.get("/metrics").status == 200);
+    assert_counted(&ops, "requests");
+}
+
+/// Opens connections until one is refused, and returns the others.
+fn fill(client: &Client, most: usize) -> Vec<Connection> {
+    let mut open = Vec::new();
+    loop {
+        let mut connection = client.send("GET /v1/info", "");
+        let answer = connection.answer();
+        if answer.status != 200 {
+            answer.problem(503, "unavailable");
+            return open;
+        }
+        open.push(connection);
+        assert!(open.len() <= most);
+    }
+}
+
+fn a_connection_too_many_is_503() {
+    let (_server, client) = capped(&["--connections-max", "5"]);
+    let mut open = fill(&client, 5);
+    assert_eq!(open.len(), 5);
+    let metrics = open[0].send(client.request("GET /metrics", "")).answer().body;
+    assert!(metrics.contains("cerrojo_server_refused_total{limit=\"connections\"} 1"), "{metrics}");
+    drop(open);
+    until("there is room", || client.get("/v1/info").status == 200);
+}
+
+fn few_open_files_mean_few_connections() {
+    let server = launch(&[]).open_files(400).start().unwrap();
+    let client = Client::of(&server);
+    let mut open = fill(&client, 400);
+    // The store still has the files that it needs.
+    open[0].send(client.request("POST /v1/acquire", r#"{"name": "x"}"#)).answer().ok();
+}
+
+fn with_tls_a_connection_too_many_is_closed() {
+    let certificates = Certificates::new().unwrap();
+    let paths = [certificates.server(), certificates.server_key(), certificates.authority()];
+    let [cert, key, ca] = paths.each_ref().map(|path| path.to_str().unwrap());
+    let limits = ["--connections-max", "2", "--request-time", "5m"];
+    let (server, client) = capped(&[&limits[..], &["--tls-cert", cert, "--tls-key", key]].concat());
+    let open = [client.connect(), client.connect()];
+    assert!(client.connect().is_closed_soon());
+    drop(open);
+    until("there is room", || {
+        curl(&format!("{}/healthz", server.url()), &["--cacert", ca]).is_ok()
+    });
+}

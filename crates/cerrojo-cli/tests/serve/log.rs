@@ -1,0 +1,101 @@
+//! The lines on stderr.
+
+use std::process::Stdio;
+
+use cerrojo_testbed::{Port, Process};
+use cerrojo_trials::LONG;
+use libtest_mimic::Trial;
+use serde_json::json;
+
+use crate::rig::{
+    ALL, Client, Files, OWNER, await_log, cerrojo, entry, launch, logged, serve, text, trial, until,
+};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial(each_request_that_may_change_something_is_one_line),
+        trial(a_line_says_who_did_what),
+        trial(a_name_cannot_forge_a_line),
+        trial(the_level_warn_turns_the_lines_off),
+        trial(a_log_that_nobody_reads_does_not_stop_the_server),
+    ]
+}
+
+fn each_request_that_may_change_something_is_one_line() {
+    let (mut server, client) = serve(&[]);
+    let grant = client.take("x");
+    client.attempt("x");
+    client.attempt("");
+    for target in ["/v1/lock?name=x", "/v1/locks", "/v1/info", "/metrics", "/healthz", "/"] {
+        client.get(target);
+    }
+    client.renew(&grant);
+    client.post("cancel", &json!({"name": "x", "owner": OWNER}));
+    client.release(&grant);
+    client.release(&grant);
+    client.post("break", &json!({"name": "x"}));
+    client.post("prune", &json!({}));
+    drop(client.hold(&json!({"name": "x"})));
+    client.await_free("x");
+    server.terminate().unwrap();
+
+    let lines = logged(&server).into_iter().filter(|line| line["request"].is_string());
+    let (ends, lines): (Vec<_>, Vec<_>) = lines.partition(|line| line["request"] == "hold_end");
+    let told =
+        lines.iter().map(|line| format!("{} {}", text(&line["request"]), text(&line["outcome"])));
+    let expected = "acquire ok, acquire contended, acquire invalid, renew ok, cancel ok, release ok, \
+        release lost, break ok, prune ok, hold ok";
+    assert_eq!((told.collect::<Vec<_>>().join(", ").as_str(), ends.len()), (expected, 1));
+}
+
+fn a_line_says_who_did_what() {
+    let files = Files::new();
+    let (server, nobody) =
+        serve(&["--tokens", &files.put("clients.toml", entry("app-1", &["x"], ALL))]);
+    let app = nobody.bearing("app-1");
+    let grant = app.post("acquire", &json!({"name": "x", "owner": OWNER})).ok();
+    let line = await_log(&server, "acquire", "ok");
+    assert!(line["client"] == "app" && text(&line["peer"]).starts_with("127.0.0.1"), "{line}");
+    assert!(line["lock"] == "x" && line["owner"] == OWNER[..8], "{line}");
+    assert!(line["token"] == grant["token"] && line["elapsed_ms"].is_number(), "{line}");
+    app.attempt("y");
+    assert_eq!(await_log(&server, "acquire", "forbidden")["client"], "app");
+    nobody.attempt("x");
+    assert!(await_log(&server, "acquire", "unauthenticated")["peer"].is_string());
+}
+
+fn a_name_cannot_forge_a_line() {
+    let server = launch(&[]).plain().start().unwrap();
+    let client = Client::of(&server);
+    client.attempt("x\nforged\u{1b}[31m");
+    client.post("acquire", &json!({"name": "x", "y\nforged": 1}));
+    client.post("acquire", &json!({"name": "x", "label": "y\nforged\u{1b}[31m"}));
+    client.take("last");
+    until("the last request is logged", || server.log().contains("last"));
+    let log = server.log();
+    assert!(!log.contains("\nforged") && !log.contains('\u{1b}'), "{log}");
+}
+
+fn the_level_warn_turns_the_lines_off() {
+    let mut server = launch(&[]).env("CERROJO_LOG", "warn").start().unwrap();
+    let client = Client::of(&server);
+    client.release(&client.take("x")).ok();
+    server.terminate().unwrap();
+    assert_eq!(server.log(), "");
+}
+
+fn a_log_that_nobody_reads_does_not_stop_the_server() {
+    let port = Port::reserve().unwrap();
+    let mut command = cerrojo("memory:", &["serve", "--listen", &port.address()]);
+    let mut server = Process::spawn(command.stderr(Stdio::piped())).unwrap();
+    server.line(LONG).unwrap();
+    let client = Client::at(&port.address());
+    let renew = json!({"name": "x".repeat(512), "owner": OWNER}).to_string();
+    let (mut connection, renew) = (client.connect(), client.request("POST /v1/renew", renew));
+    // Many times what a pipe holds.
+    for _ in 0..1000 {
+        assert_eq!(connection.send(&renew).answer().status, 410);
+    }
+    server.terminate().unwrap();
+    assert!(server.wait(LONG).unwrap().success());
+}

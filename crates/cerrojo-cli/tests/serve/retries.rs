@@ -1,0 +1,80 @@
+//! A client that names its owner can repeat a request.
+
+use libtest_mimic::Trial;
+use serde_json::{Value, json};
+
+use crate::rig::{OWNER, STRANGER, beside, serve, trial, until};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial(a_retry_gets_the_same_grant_on_any_server),
+        trial(a_retry_passes_the_waiters_of_its_own_lock),
+        trial(a_wait_that_is_sent_twice_gets_one_grant),
+        trial(a_grant_that_nobody_read_is_found_again),
+        trial(a_killed_server_loses_no_lock),
+    ]
+}
+
+fn ours() -> Value {
+    json!({"name": "x", "owner": OWNER, "ttl": "10m"})
+}
+
+fn a_retry_gets_the_same_grant_on_any_server() {
+    let (server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let grant = client.post("acquire", &ours()).ok();
+    for client in [&client, &second] {
+        let again = client.post("acquire", &ours()).ok();
+        assert!(again["owner"] == OWNER && again["token"] == grant["token"], "{again}");
+    }
+    second.release(&grant).ok();
+    client.renew(&grant).problem(410, "lost");
+}
+
+fn a_retry_passes_the_waiters_of_its_own_lock() {
+    let (server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let grant = client.post("acquire", &ours()).ok();
+    for client in [&client, &second] {
+        let _waiter = client.queue("acquire", &json!({"name": "x", "owner": STRANGER}));
+        assert_eq!(client.post("acquire", &ours()).ok()["token"], grant["token"]);
+    }
+}
+
+/// The client has given up on its first request, but that is still open, as behind a slow proxy.
+fn a_wait_that_is_sent_twice_gets_one_grant() {
+    let (server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let first = client.take("x");
+    let mut requests = [&client, &second].map(|client| client.queue("acquire", &ours()));
+    client.release(&first).ok();
+    let [one, other] = requests.each_mut().map(|request| request.answer().ok());
+    assert_eq!(one["token"], other["token"]);
+    assert_eq!(client.renew(&one).ok()["token"], one["token"]);
+}
+
+fn a_grant_that_nobody_read_is_found_again() {
+    let (server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let unread = client.begin("acquire", &ours());
+    until("the lock is granted", || second.look("x")["held"] == true);
+    let token = second.look("x")["token"].clone();
+    drop(unread);
+    // The one that is left asks for the metrics.
+    client.await_metric("cerrojo_server_connections", &[], 1);
+    assert_eq!(second.post("acquire", &ours()).ok()["token"], token);
+}
+
+fn a_killed_server_loses_no_lock() {
+    let (mut server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let grant = client.take("x");
+    let (_hold, held) = client.hold(&json!({"name": "y", "ttl": "10m"}));
+    server.kill().unwrap();
+    for name in ["x", "y"] {
+        second.attempt(name).problem(409, "contended");
+    }
+    assert_eq!(second.renew(&held).ok()["token"], held["token"]);
+    server.restart().unwrap();
+    assert_eq!(client.renew(&grant).ok()["token"], grant["token"]);
+}

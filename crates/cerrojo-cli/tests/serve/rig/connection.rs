@@ -1,0 +1,160 @@
+//! HTTP/1.1 on a plain socket: a trial decides which bytes go out, and when the connection ends.
+
+use std::{
+    io::{self, BufRead, BufReader, ErrorKind, Read, Write},
+    net::TcpStream,
+    time::Instant,
+};
+
+use cerrojo_trials::LONG;
+use serde_json::Value;
+
+use super::Answer;
+
+pub(crate) struct Connection(BufReader<TcpStream>);
+
+impl Connection {
+    pub(crate) fn open(address: &str) -> io::Result<Self> {
+        let socket = TcpStream::connect(address)?;
+        socket.set_nodelay(true)?;
+        socket.set_read_timeout(Some(LONG))?;
+        socket.set_write_timeout(Some(LONG))?;
+        Ok(Self(BufReader::with_capacity(1024, socket)))
+    }
+
+    /// The server may refuse before it has read all. Then the answer tells.
+    pub(crate) fn send(&mut self, bytes: impl AsRef<[u8]>) -> &mut Self {
+        drop(self.0.get_mut().write_all(bytes.as_ref()));
+        self
+    }
+
+    #[track_caller]
+    pub(crate) fn answer(&mut self) -> Answer {
+        self.try_answer().unwrap()
+    }
+
+    pub(crate) fn try_answer(&mut self) -> io::Result<Answer> {
+        let head = self.head()?;
+        self.complete(head)
+    }
+
+    /// The answer must be a success that stays open.
+    #[track_caller]
+    pub(crate) fn stream(mut self, content_type: &str) -> Stream {
+        let head = self.head().unwrap();
+        assert!(head.status == 200, "{:?}", self.complete(head));
+        assert_eq!(head.header("content-type"), Some(content_type));
+        Stream { connection: self, unread: Vec::new(), seen: String::new() }
+    }
+
+    /// Reads until the server closes the connection. False if it stays open and silent for [`LONG`].
+    pub(crate) fn is_closed_soon(&mut self) -> bool {
+        let end = io::copy(&mut self.0, &mut io::sink());
+        !end.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    }
+
+    fn head(&mut self) -> io::Result<Answer> {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head += &self.line()?;
+        }
+        Ok(Answer::new(&head, ""))
+    }
+
+    fn complete(&mut self, head: Answer) -> io::Result<Answer> {
+        let mut body = Vec::new();
+        if let Some(length) = head.header("content-length") {
+            body = self.bytes(length.parse().unwrap())?;
+        } else if head.header("transfer-encoding").is_some() {
+            while let Some(chunk) = self.chunk()? {
+                body.extend(chunk);
+            }
+        }
+        Ok(Answer { body: String::from_utf8(body).unwrap(), ..head })
+    }
+
+    fn chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let length = usize::from_str_radix(self.line()?.trim(), 16).unwrap();
+        let chunk = self.bytes(length)?;
+        self.line()?;
+        Ok((length > 0).then_some(chunk))
+    }
+
+    fn bytes(&mut self, length: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; length];
+        self.0.read_exact(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn line(&mut self) -> io::Result<String> {
+        let mut line = String::new();
+        match self.0.read_line(&mut line)? {
+            0 => Err(ErrorKind::UnexpectedEof.into()),
+            _ => Ok(line),
+        }
+    }
+}
+
+/// An open answer: a hold, or events.
+pub(crate) struct Stream {
+    connection: Connection,
+    unread: Vec<u8>,
+    /// All lines so far.
+    pub(crate) seen: String,
+}
+
+impl Stream {
+    /// `None` at the orderly end of the answer.
+    #[track_caller]
+    pub(crate) fn line(&mut self) -> Option<String> {
+        self.try_line().unwrap()
+    }
+
+    pub(crate) fn try_line(&mut self) -> io::Result<Option<String>> {
+        loop {
+            if let Some(end) = self.unread.iter().position(|&byte| byte == b'\n') {
+                let line = String::from_utf8(self.unread.drain(..=end).collect()).unwrap();
+                self.seen += &line;
+                return Ok(Some(line.trim_end().to_owned()));
+            }
+            let Some(chunk) = self.connection.chunk()? else { return Ok(None) };
+            self.unread.extend(chunk);
+        }
+    }
+
+    /// The next line of a hold, which must be this event. Lines `held` before it are skipped.
+    #[track_caller]
+    pub(crate) fn expect(&mut self, event: &str) -> Value {
+        let start = Instant::now();
+        loop {
+            let line: Value = serde_json::from_str(&self.line().unwrap()).unwrap();
+            if line["event"] == event {
+                return line;
+            }
+            assert!(line["event"] == "held" && start.elapsed() < LONG, "no {event}: {line}");
+        }
+    }
+
+    /// The name and data of the next server-sent event.
+    #[track_caller]
+    pub(crate) fn event(&mut self) -> (String, Value) {
+        let (start, mut name) = (Instant::now(), String::new());
+        loop {
+            match self.line().unwrap().split_once(": ") {
+                Some(("event", event)) => event.clone_into(&mut name),
+                Some(("data", data)) => return (name, serde_json::from_str(data).unwrap()),
+                _ => assert!(start.elapsed() < LONG, "no event after {}", self.seen),
+            }
+        }
+    }
+
+    /// Reads until the answer ends in any way.
+    #[track_caller]
+    pub(crate) fn await_end(&mut self) {
+        let start = Instant::now();
+        while let Ok(Some(_)) = self.try_line() {
+            assert!(start.elapsed() < LONG, "the answer goes on");
+        }
+        assert!(start.elapsed() < LONG, "the answer stays open");
+    }
+}

@@ -1,0 +1,105 @@
+//! One round of the protocol on each store that has servers of its own.
+
+use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
+use libtest_mimic::Trial;
+use serde_json::json;
+
+use crate::rig::{Client, OWNER, STRANGER, cerrojo, needing, serve_on, text};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        needing(&["zkServer.sh"], zookeeper_serves_a_round),
+        needing(&["postgres"], postgres_serves_a_round),
+        needing(&["etcd"], etcd_serves_a_round),
+        needing(&["redis-server"], redis_serves_a_round),
+        needing(&["redis-server"], redlock_serves_a_round),
+    ]
+}
+
+/// With time for a busy machine.
+const PATIENT: &str = "call_limit_ms=20000";
+
+fn zookeeper_serves_a_round() {
+    let builder = ZooKeeperServer::builder().fast().option("maxSessionTimeout", "3600000");
+    let zookeeper = builder.start().unwrap();
+    round(&format!("zookeeper://{}/locks?{PATIENT}", zookeeper.address()));
+}
+
+fn postgres_serves_a_round() {
+    let postgres = PostgresServer::builder().fast().start().unwrap();
+    postgres.create_role("locker", "SUPERUSER").unwrap();
+    let store = format!("{}?{PATIENT}", postgres.url("locker", "app"));
+    let init = cerrojo(&store, &["store", "init"]).output().unwrap();
+    assert!(init.status.success(), "{init:?}");
+    round(&store);
+}
+
+fn etcd_serves_a_round() {
+    let etcd = EtcdServer::builder().fast().start().unwrap();
+    round(&format!("etcd://{}/locks/?{PATIENT}", etcd.address()));
+}
+
+fn redis_serves_a_round() {
+    let redis = RedisServer::start().unwrap();
+    round(&format!("redis://{}?{PATIENT}", redis.address()));
+}
+
+fn redlock_serves_a_round() {
+    let nodes = [(); 3].map(|()| RedisServer::start().unwrap());
+    let hosts = nodes.each_ref().map(RedisServer::address).join(",");
+    round(&format!("redlock://{hosts}?restart_grace_ms=0&ttl_max_ms=600000&{PATIENT}"));
+}
+
+fn round(store: &str) {
+    let ((mut server, first), (mut other, second)) = (serve_on(store), serve_on(store));
+    retry_and_hand_over(&first, &second);
+    hold_and_go(&first, &second);
+
+    let grant = first.take("killed");
+    let fields = json!({"name": "held", "ttl": "10m", "owner": STRANGER});
+    let (_hold, held) = first.hold(&fields);
+    server.kill().unwrap();
+    second.attempt("killed").problem(409, "contended");
+    assert_eq!(second.renew(&grant).ok()["token"], grant["token"]);
+    let (mut hold, again) = second.hold(&fields);
+    assert_eq!(again["token"], held["token"]);
+
+    let last = second.take("stopped");
+    assert!(other.terminate().unwrap().success());
+    hold.expect("reconnect");
+    server.restart().unwrap();
+    for grant in [&grant, &held, &last] {
+        assert_eq!(first.renew(grant).ok()["token"], grant["token"]);
+        first.release(grant).ok();
+    }
+    assert_eq!(first.get("/v1/locks").ok()["locks"], json!([]));
+}
+
+fn retry_and_hand_over(first: &Client, second: &Client) {
+    let fields = json!({"name": "x", "ttl": "10m", "owner": OWNER, "label": "ours"});
+    let grant = first.post("acquire", &fields).ok();
+    let again = second.post("acquire", &fields).ok();
+    assert!(again["owner"] == OWNER && again["token"] == grant["token"], "{again}");
+    let holder = &second.attempt("x").problem(409, "contended")["holder"];
+    assert!(holder["label"] == "ours" && holder["owner"] == OWNER[..8], "{holder}");
+
+    let mut waiter = second.queue("acquire", &json!({"name": "x", "ttl": "10m"}));
+    assert_eq!(second.renew(&grant).ok()["token"], grant["token"]);
+    first.release(&grant).ok();
+    let next = waiter.answer().ok();
+    if let Some(token) = grant["token"].as_str() {
+        assert!(text(&next["token"]).parse::<u64>().unwrap() > token.parse().unwrap());
+    }
+    first.renew(&grant).problem(410, "lost");
+    first.post("break", &json!({"name": "x", "now": true})).ok();
+    second.renew(&next).problem(410, "lost");
+}
+
+fn hold_and_go(first: &Client, second: &Client) {
+    let mut events = second.events("?name=y");
+    let (hold, _) = first.hold(&json!({"name": "y", "ttl": "10m"}));
+    assert_eq!(events.event().0, "granted");
+    let mut waiter = second.queue("acquire", &json!({"name": "y", "ttl": "10m"}));
+    drop(hold);
+    first.release(&waiter.answer().ok()).ok();
+}

@@ -1,0 +1,113 @@
+//! Waiting is one open request.
+
+use libtest_mimic::Trial;
+use serde_json::{Value, json};
+
+use crate::rig::{Client, OWNER, STRANGER, assert_fields, await_log, beside, serve, trial, until};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial(waiters_get_the_lock_in_their_order),
+        trial(waiters_are_shown_with_their_identity),
+        trial(a_waiter_that_goes_leaves_the_queue),
+        trial(cancel_ends_the_wait_of_its_owner_only),
+        trial(cancel_leaves_a_grant_alone),
+        trial(the_validity_counts_from_the_request),
+    ]
+}
+
+fn labels(client: &Client) -> Value {
+    let shown = client.get("/v1/waiters?name=x").ok();
+    shown["waiters"].as_array().unwrap().iter().map(|waiter| waiter["label"].clone()).collect()
+}
+
+fn waiter(label: &str) -> Value {
+    json!({"name": "x", "ttl": "10m", "label": label})
+}
+
+fn waiters_get_the_lock_in_their_order() {
+    let (_server, client) = serve(&[]);
+    let mut grant = client.take("x");
+    let labels = ["a", "b", "c", "d", "e"];
+    for (label, mut request) in labels.map(|label| (label, client.queue("acquire", &waiter(label))))
+    {
+        client.release(&grant).ok();
+        grant = request.answer().ok();
+        assert_eq!(client.look("x")["label"], label);
+    }
+}
+
+fn waiters_are_shown_with_their_identity() {
+    let (server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    assert_eq!(client.get("/v1/waiters?name=x").ok(), json!({"name": "x", "waiters": []}));
+    client.take("x");
+    let _first =
+        second.queue("acquire", &json!({"name": "x", "host": "h", "pid": 7, "label": "a"}));
+    until("the other server's waiter is shown", || labels(&client) == json!(["a"]));
+    let shown = &client.get("/v1/waiters?name=x").ok()["waiters"][0];
+    assert_fields(shown, "id host pid label");
+    assert!(shown["host"] == "h" && shown["pid"] == 7, "{shown}");
+
+    let _more = ["b", "c"].map(|label| client.queue("acquire", &waiter(label)));
+    until("all waiters are shown", || labels(&client) == json!(["a", "b", "c"]));
+}
+
+fn a_waiter_that_goes_leaves_the_queue() {
+    let (server, client) = serve(&[]);
+    let grant = client.take("x");
+    let gone = ["acquire", "hold"].map(|request| client.queue(request, &waiter("gone")));
+    let mut stays = client.queue("acquire", &waiter("stays"));
+    drop(gone);
+    client.await_waiting(1);
+    await_log(&server, "acquire", "gone");
+    until("only one waiter is shown", || labels(&client) == json!(["stays"]));
+    client.release(&grant).ok();
+    stays.answer().ok();
+}
+
+fn cancel_ends_the_wait_of_its_owner_only() {
+    let (server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let grant = client.take("x");
+    let (ours, theirs) =
+        (json!({"name": "x", "owner": OWNER}), json!({"name": "x", "owner": STRANGER}));
+    let mut stays = client.queue("acquire", &theirs);
+    for request in ["acquire", "hold"] {
+        let mut waiter = client.queue(request, &ours);
+        assert_eq!(second.post("cancel", &ours).ok()["cancelled"], false);
+        let elsewhere = json!({"name": "y", "owner": OWNER});
+        assert_eq!(client.post("cancel", &elsewhere).ok()["cancelled"], false);
+        assert_eq!(client.post("cancel", &ours).ok(), json!({"name": "x", "cancelled": true}));
+        waiter.answer().problem(409, "contended");
+        client.await_waiting(1);
+    }
+    client.release(&grant).ok();
+    assert_eq!(stays.answer().ok()["owner"], STRANGER);
+}
+
+fn cancel_leaves_a_grant_alone() {
+    let (_server, client) = serve(&[]);
+    let grant = client.post("acquire", &json!({"name": "x", "owner": OWNER, "ttl": "10m"})).ok();
+    let cancelled = client.post("cancel", &json!({"name": "x", "owner": OWNER})).ok();
+    assert_eq!(cancelled["cancelled"], false);
+    client.renew(&grant).ok();
+}
+
+/// The end that the client computes lies before the end in the store, however slow the machine is.
+fn the_validity_counts_from_the_request() {
+    let (_server, client) = serve(&[]);
+    let first = client.take("x");
+    let sent = std::time::Instant::now();
+    let mut request = client.queue("acquire", &waiter("late"));
+    client.post("acquire", &json!({"name": "x", "wait": "300ms"})).problem(409, "contended");
+    client.release(&first).ok();
+    let grant = request.answer().ok();
+    let ends_in_ms = client.look("x")["ends_in_ms"].as_u64().unwrap();
+    let [waited_ms, valid_for_ms] =
+        ["waited_ms", "valid_for_ms"].map(|key| grant[key].as_u64().unwrap());
+    assert!(waited_ms > 0 && u128::from(waited_ms) <= sent.elapsed().as_millis());
+    assert!(
+        u128::from(waited_ms + valid_for_ms) <= sent.elapsed().as_millis() + u128::from(ends_in_ms)
+    );
+}
