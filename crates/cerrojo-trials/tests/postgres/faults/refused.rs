@@ -26,6 +26,7 @@ pub(crate) fn trials(shared: &Shared) -> Vec<Trial> {
         shared.trial("with_no_connection_left_it_is_told_and_works_once_there_is", no_connection),
         trial("what_is_not_postgresql_is_told", not_postgres),
         trial("what_says_nothing_is_given_up", silence),
+        trial("connection_attempts_that_always_overlap_are_given_up", overlapping),
         trial("nobody_there_is_told", nobody),
     ]
 }
@@ -226,6 +227,15 @@ async fn silence() -> Outcome {
         refused(&url, ErrorKind::Unavailable, &words).await?;
     }
     Ok(())
+}
+
+async fn overlapping() -> Outcome {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?.to_string();
+    // Each connection is closed when the next one has come. So one attempt fails only while another one runs.
+    std::thread::spawn(move || listener.incoming().reduce(|_closed, next| next));
+    let url = format!("postgres://u:{SECRET}@{address}/app?sslmode=disable");
+    refused(&url, ErrorKind::Unavailable, &[&address]).await
 }
 
 async fn nobody() -> Outcome {

@@ -68,8 +68,12 @@ struct WorkerState {
     newest_timeline: AtomicI64,
     /// Which tasks are running. A task ends with its runtime.
     tasks: [Arc<AtomicBool>; WORKERS],
-    /// How many workers are connected or connecting.
-    connections: AtomicUsize,
+    /// How many workers are connecting.
+    connecting: Arc<AtomicUsize>,
+    /// How many workers are connected. A worker counts here before it leaves `connecting`.
+    connected: Arc<AtomicUsize>,
+    /// How many connection attempts have failed.
+    failures: AtomicUsize,
     /// Makes all workers reconnect when one of them learns that the store may have changed.
     store_changed: watch::Sender<()>,
     /// Requests that the server may be working on.
@@ -122,7 +126,9 @@ impl Workers {
             names_blockers: AtomicBool::new(false),
             newest_timeline: AtomicI64::new(0),
             tasks: Default::default(),
-            connections: AtomicUsize::new(0),
+            connecting: Arc::default(),
+            connected: Arc::default(),
+            failures: AtomicUsize::new(0),
             store_changed: watch::Sender::default(),
             in_flight: TaskTracker::new(),
             ended: ended.clone(),
@@ -201,18 +207,18 @@ impl Workers {
 }
 
 /// Counts a worker as connected or connecting, until dropped.
-struct ConnectionCount(Arc<WorkerState>);
+struct ConnectionCount(Arc<AtomicUsize>);
 
 impl ConnectionCount {
-    fn new(shared: &Arc<WorkerState>) -> Self {
-        shared.connections.fetch_add(1, Ordering::Relaxed);
-        Self(Arc::clone(shared))
+    fn new(count: &Arc<AtomicUsize>) -> Self {
+        count.fetch_add(1, Ordering::SeqCst);
+        Self(Arc::clone(count))
     }
 }
 
 impl Drop for ConnectionCount {
     fn drop(&mut self) {
-        self.0.connections.fetch_sub(1, Ordering::Relaxed);
+        self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -278,19 +284,21 @@ impl Worker {
 
     async fn connect(&mut self) {
         self.store_changed.mark_unchanged();
-        let counted = ConnectionCount::new(&self.shared);
+        let failures = self.shared.failures.load(Ordering::SeqCst);
+        let connecting = ConnectionCount::new(&self.shared.connecting);
         match self.shared.dial().await {
             Ok((connection, info)) => {
                 let shared = Arc::clone(&self.shared);
+                let counted = ConnectionCount::new(&shared.connected);
                 let statements = HashMap::new();
                 self.connected =
                     Some(Connected { shared, _counted: counted, connection, info, statements });
                 self.backoff = Backoff::default();
             }
             Err(error) => {
-                drop(counted);
+                drop(connecting);
                 tell!(debug, %error, "no connection");
-                self.fail_all(error);
+                self.fail_all(error, failures);
                 // New requests wait for the next attempt, or for the other worker.
                 clock::sleep(self.backoff.next_exact(RECONNECT)).await;
             }
@@ -298,9 +306,15 @@ impl Worker {
     }
 
     /// Fails the queued requests, unless another worker is connected or connecting.
-    fn fail_all(&self, error: PgError) {
+    ///
+    /// A worker that has failed during our attempt is not waited for. Slow attempts can overlap without end, and then
+    /// no caller would learn the error.
+    fn fail_all(&self, error: PgError, failures_at_start: usize) {
+        let WorkerState { connecting, connected, failures, .. } = &*self.shared;
+        let other_has_failed = failures.fetch_add(1, Ordering::SeqCst) != failures_at_start;
         let error = Arc::new(error);
-        while self.shared.connections.load(Ordering::Relaxed) == 0
+        while (other_has_failed || connecting.load(Ordering::SeqCst) == 0)
+            && connected.load(Ordering::SeqCst) == 0
             && let Some(mut load) = self.shared.queue.take_now()
         {
             for job in std::mem::take(&mut load.jobs) {
