@@ -12,6 +12,7 @@ mod redlock;
 mod run;
 mod run50;
 mod scale;
+mod serve;
 mod sessions;
 mod zookeeper;
 
@@ -19,7 +20,7 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 45] = [
+const ALL: [(&str, SetUp); 50] = [
     ("choice", choice::question),
     ("cycles", cycles::question),
     ("etcd-cycles-1", etcd::of_1_task),
@@ -60,6 +61,11 @@ const ALL: [(&str, SetUp); 45] = [
     ("scale-calls", scale::calls),
     ("scale-names", scale::names),
     ("scale-waiters", scale::waiters),
+    ("serve-cycles-1", serve::of_1_client),
+    ("serve-cycles-16", serve::of_16_clients),
+    ("serve-cycles-64", serve::of_64_clients),
+    ("serve-handoff-2", serve::between_2),
+    ("serve-handoff-16", serve::among_16),
     ("zookeeper-cycles-1", zookeeper::of_1_task),
     ("zookeeper-cycles-16", zookeeper::of_16_tasks),
     ("zookeeper-cycles-64", zookeeper::of_64_tasks),
