@@ -17,12 +17,23 @@ const FIRST: &[&str] = &[
     "cerrojo-trials/redlock",
     "cerrojo-trials/postgres",
     "cerrojo-trials/etcd",
+    "cerrojo-cli/serve_store",
+    "cerrojo-cli/cli",
+    "cerrojo-cli/serve",
     "cerrojo-lab/torture",
     "cerrojo-lab/scenarios",
 ];
-/// The fleets keep all cores busy. They run last, beside programs that hardly depend on time. These are the beginnings of names.
-const LAST: &[&str] =
-    &["cerrojo-bench/fleets", "cerrojo-trials/versions", "cerrojo/", "doctests", "xtask/"];
+/// The fleets, the compilers of the examples and the browser keep all cores busy. They run last, beside programs that
+/// hardly depend on time. These are the beginnings of names.
+const LAST: &[&str] = &[
+    "cerrojo-bench/fleets",
+    "cerrojo-cli/serve_files",
+    "cerrojo-cli/serve_page",
+    "cerrojo-trials/versions",
+    "cerrojo/",
+    "doctests",
+    "xtask/",
+];
 /// The lab starts many servers at once, and takes no harm from load. Its programs run after all others, beside each other.
 const LAB: &str = "cerrojo-lab/";
 /// These have no server and hardly use a core. They run beside the others, one at a time.
@@ -71,8 +82,15 @@ mod tests {
 
     #[test]
     fn each_program_runs_once_and_the_long_ones_first() {
-        let mut names =
-            ["cerrojo-lab/check", FIRST[5], LAST[0], "other", FIRST[1], FIRST[0], WAITING[0]];
+        let mut names = [
+            "cerrojo-lab/check",
+            "cerrojo-lab/torture",
+            LAST[0],
+            "other",
+            FIRST[1],
+            FIRST[0],
+            WAITING[0],
+        ];
         let programs = names.map(|name| Program { name: name.to_owned(), ..Program::default() });
         let run = |jobs| side_by_side(&programs, jobs, |program| program.name.as_str());
         names.reverse();

@@ -1,8 +1,11 @@
 //! Programs that have this crate beside others. The linker takes one SQLite, so all who bring one must agree on its version.
 
-use std::{fs, path::Path};
+use std::path::{Path, PathBuf};
 
-use crate::process::{Outcome, cargo, root, run as run_command};
+use crate::{
+    files,
+    process::{Outcome, cargo, root, run as run_command},
+};
 
 /// Crates that users have beside it, with the embedded store, which is a default feature.
 const OTHERS: &[(&str, &str)] = &[
@@ -18,29 +21,30 @@ const OLDEST: (&str, &str) = ("rusqlite-0.32", r#"rusqlite = "0.32""#);
 
 /// Cargo finds versions for each of them.
 pub(crate) fn resolves() -> Outcome {
-    OTHERS.iter().try_for_each(|other| cargo_at(other, "generate-lockfile --quiet"))
+    let resolve = |other| cargo_at(&program(other)?, "generate-lockfile --quiet");
+    OTHERS.iter().try_for_each(resolve)
 }
 
-/// Our code compiles with the oldest SQLite, too.
+/// Our code compiles with the oldest SQLite, too. The other crates have the workspace's versions, and most are reused.
 pub(crate) fn compiles() -> Outcome {
-    cargo_at(&OLDEST, "check --quiet")
+    let folder = program(&OLDEST)?;
+    files::copy(&root().join("Cargo.lock"), &folder.join("Cargo.lock"))?;
+    cargo_at(&folder, "check --quiet")
 }
 
-fn cargo_at((name, dependency): &(&str, &str), words: &str) -> Outcome {
-    let folder = root().join("target/beside").join(name);
-    make(&folder, dependency).map_err(|error| format!("{}: {error}", folder.display()))?;
-    let mut command = cargo(words);
-    let target = root().join("target/beside/target");
-    run_command(command.current_dir(&folder).env("CARGO_TARGET_DIR", target))
+fn cargo_at(folder: &Path, words: &str) -> Outcome {
+    run_command(cargo(words).current_dir(folder).env("CARGO_TARGET_DIR", root().join("target")))
 }
 
-/// A program of nobody's workspace.
-fn make(folder: &Path, dependency: &str) -> std::io::Result<()> {
-    let ours = root().join("crates/cerrojo");
+/// Writes a program of nobody's workspace, and returns its folder. Its dependencies have the workspace's profile.
+fn program((name, dependency): &(&str, &str)) -> Result<PathBuf, String> {
+    let (folder, ours) = (root().join("target/beside").join(name), root().join("crates/cerrojo"));
     let manifest = format!(
-        "[package]\nname = \"beside\"\nedition = \"2024\"\n\n[workspace]\n\n[dependencies]\ncerrojo = {{ path = {ours:?} }}\n{dependency}\n"
+        "[package]\nname = \"beside\"\nedition = \"2024\"\n\n[workspace]\n\n\
+         [profile.dev.package.\"*\"]\ndebug = false\n\n\
+         [dependencies]\ncerrojo = {{ path = {ours:?} }}\n{dependency}\n"
     );
-    fs::create_dir_all(folder.join("src"))?;
-    fs::write(folder.join("src/lib.rs"), "")?;
-    fs::write(folder.join("Cargo.toml"), manifest)
+    files::write(&folder.join("src/lib.rs"), "")?;
+    files::write(&folder.join("Cargo.toml"), &manifest)?;
+    Ok(folder)
 }

@@ -1,15 +1,20 @@
 //! `cargo xtask ci`
 
+mod features;
+
+use std::process::Command;
+
 use super::{beside, installs, licenses, wire};
 use crate::{
     dist::idle::IdleBuild,
     installs::readme,
     needs,
-    process::{Outcome, cargo, run as run_command},
+    process::{Outcome, cargo, output, run as run_command},
     steps::Steps,
 };
 
-const DENY_WARNINGS: &str = "-- -D warnings";
+const EVERYTHING: &str = "--workspace --all-features";
+const LIBRARY: &str = "-p cerrojo --no-default-features";
 
 /// Every gate, the quick ones first.
 pub(crate) fn run(_: &[String]) -> Outcome {
@@ -18,37 +23,49 @@ pub(crate) fn run(_: &[String]) -> Outcome {
     Steps::default()
         .step("formatting", || run_command(&mut cargo("fmt --all --check")))
         .step("README names the test command", || readme::names("cargo xtask test"))
-        .step("generated code", wire::is_up_to_date)
+        .step("generated code", wire::is_unchanged_or_up_to_date)
         .step("licenses of dependencies", licenses::are_allowed)
         .step("versions beside other crates", beside::resolves)
-        .step("clippy, all features", || clippy("--workspace --all-features"))
-        .step("clippy, no feature", || clippy("-p cerrojo --no-default-features"))
-        .step("clippy, feature local", || clippy_with("local"))
-        .step("clippy, feature etcd", || clippy_with("etcd"))
-        .step("clippy, feature postgres", || clippy_with("postgres"))
-        .step("clippy, feature redis", || clippy_with("redis"))
-        .step("clippy, feature zookeeper", || clippy_with("zookeeper"))
-        .step("clippy, feature zookeeper-tls", || clippy_with("zookeeper-tls"))
-        .step("clippy, feature blocking", || clippy_with("blocking"))
-        .step("clippy, feature record", || clippy_with("record"))
-        .step("clippy, feature conformance", || clippy_with("conformance"))
+        .step("clippy, all features", || clippy(EVERYTHING))
+        .step("clippy, each feature alone", each_feature_on_shared_dependencies)
+        .step("clippy, no feature", || clippy(LIBRARY))
         .step("the oldest SQLite", beside::compiles)
         .step("documentation", documentation)
-        .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")))
+        .step("README: cargo xtask test", tests)
         .step("the rest of the release build", || release.finish())
         .step("the ways to install", || installs::run(&["--short".to_owned()]))
         .finish()
 }
 
-fn clippy_with(feature: &str) -> Outcome {
-    clippy(&format!("-p cerrojo --no-default-features --features {feature}"))
+/// The gates of which [`run`] has only a short form.
+pub(crate) fn long_forms() -> Outcome {
+    wire::is_up_to_date()?;
+    let alone = |feature: &String| clippy(&format!("{LIBRARY} --features {feature}"));
+    features::names()?.iter().try_for_each(alone)
+}
+
+/// Cargo finds everything linted already, and only says where its files are.
+fn each_feature_on_shared_dependencies() -> Outcome {
+    let mut listing = clippy_command(&format!("{EVERYTHING} --message-format json"));
+    features::lint_each(&output(&mut listing)?)
 }
 
 fn clippy(what: &str) -> Outcome {
-    run_command(&mut cargo(&format!("clippy --all-targets {what} {DENY_WARNINGS}")))
+    run_command(&mut clippy_command(what))
 }
 
+fn clippy_command(what: &str) -> Command {
+    cargo(&format!("clippy --all-targets {what} -- -D warnings"))
+}
+
+/// With an example, cargo gives the dependencies the features that clippy has checked them with, and reuses them.
 fn documentation() -> Outcome {
-    let mut doc = cargo("doc --workspace --no-deps --all-features");
+    let targets = "--lib --bin xtask --example fenced_write";
+    let mut doc = cargo(&format!("doc {EVERYTHING} --no-deps {targets}"));
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))
+}
+
+/// The tests build faster without line tables. A panic still names its line.
+fn tests() -> Outcome {
+    run_command(cargo("xtask test").env("CARGO_PROFILE_TEST_DEBUG", "false"))
 }

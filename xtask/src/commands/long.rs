@@ -1,7 +1,7 @@
 //! `cargo xtask long`
 
 use crate::{
-    needs,
+    needs, peers,
     process::{self, Outcome},
     released,
 };
@@ -11,6 +11,7 @@ const LONG: &str = "CERROJO_TEST_LONG";
 
 /// The tests that have a long form: package and target.
 const TARGETS: &[(&str, &str)] = &[
+    ("cerrojo-cli", "serve"),
     ("cerrojo-lab", "scenarios"),
     ("cerrojo-lab", "torture"),
     ("cerrojo-trials", "etcd"),
@@ -25,11 +26,13 @@ const TARGETS: &[(&str, &str)] = &[
 /// Runs the long forms, minutes each, one after the other, then each way to install, and then what compares with the first release, up to the first that fails.
 pub(crate) fn run(args: &[String]) -> Outcome {
     needs::install()?;
+    peers::install()?;
     TARGETS.iter().try_for_each(|(package, target)| {
         let words = format!("test --profile bench --all-features -p {package} --test {target} --");
         let mut command = process::cargo(&words);
         process::run(command.args(args).env(LONG, "1").env("CERROJO_TEST_REQUIRE", "1"))
     })?;
+    super::ci::long_forms()?;
     super::installs::run(&[])?;
     released::takes_turns_with_todays()?;
     released::api_is_kept()

@@ -10,9 +10,22 @@ use crate::{
 /// The folder of what is said to etcd.
 const FOLDER: &str = "crates/cerrojo/src/backend/etcd/wire";
 
+/// The checksums of the code and of all that it was made from, as they were when it was last written.
+const RECORD: &str = "xtask/wire/SHA256SUMS";
+
 /// Writes the code that is made of .proto files.
 pub(crate) fn run(_: &[String]) -> Outcome {
-    files::copy(&made()?, &committed())
+    files::copy(&made()?, &committed())?;
+    files::write(&root().join(RECORD), &checksums()?)
+}
+
+/// As [`is_up_to_date`], but it builds the generator only if a checksum has changed.
+pub(crate) fn is_unchanged_or_up_to_date() -> Outcome {
+    if checksums()? == files::read(&root().join(RECORD))? {
+        return Ok(());
+    }
+    println!("{RECORD} is out of date: `cargo xtask wire` makes this step quick again");
+    is_up_to_date()
 }
 
 /// Fails when the code in the repository is not what would be made now.
@@ -21,6 +34,13 @@ pub(crate) fn is_up_to_date() -> Outcome {
         true => Ok(()),
         false => Err(format!("{FOLDER}/etcd.rs is out of date: run `cargo xtask wire`")),
     }
+}
+
+fn checksums() -> Result<String, String> {
+    let mut sums = Command::new("sha256sum");
+    sums.args(["etcd.proto", "etcd.rs"].map(|file| format!("{FOLDER}/{file}")));
+    sums.args(["Cargo.lock", "Cargo.toml", "src/main.rs"].map(|file| format!("xtask/wire/{file}")));
+    output(sums.current_dir(root()))
 }
 
 fn committed() -> PathBuf {
