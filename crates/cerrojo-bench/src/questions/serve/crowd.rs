@@ -94,10 +94,14 @@ impl Crowd {
     /// The first tenth is the warm-up.
     fn figures(self, mut cycles: Vec<Cycle>) -> Measurement {
         cycles.sort_by_key(|cycle| cycle.turn.acquired);
-        let turns: Vec<_> = cycles.iter().map(|cycle| cycle.turn).collect();
         if self.names == Names::Shared {
+            let turns = cycles.iter().map(|cycle| cycle.turn).collect();
             return figures::of_contest(turns, self.clients).violations(falling_tokens(&cycles));
         }
+        // A cycle counts at its end. Otherwise each client would lose one, which costs a slow service more.
+        let at_end =
+            |&Cycle { turn, ended, .. }: &Cycle| Turn { asked: ended, released: ended, ..turn };
+        let turns: Vec<_> = cycles.iter().map(at_end).collect();
         let warm = cycles.iter().skip(cycles.len() / 10);
         let took = warm.map(|cycle| (cycle.ended - cycle.turn.asked) as f64 / 1e6).collect();
         Measurement::default().figure("cycles", "1/s", vec![figures::rate(&turns)]).figure(
