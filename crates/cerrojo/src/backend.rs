@@ -2,6 +2,8 @@
 
 #[cfg(feature = "etcd")]
 pub mod etcd;
+#[cfg(feature = "http")]
+pub mod http;
 #[cfg(all(feature = "local", target_os = "linux"))]
 pub mod local;
 pub mod memory;

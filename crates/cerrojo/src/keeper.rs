@@ -11,6 +11,7 @@
 mod acquisition;
 mod calls;
 mod cleanup;
+pub(crate) mod delegation;
 mod hold;
 mod inline_task;
 pub(crate) mod queue;

@@ -10,8 +10,16 @@
     allow(dead_code, unused_imports, unused_macros, reason = "each store uses only a part")
 )]
 
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper-tls"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "http",
+    feature = "postgres",
+    feature = "redis",
+    feature = "zookeeper-tls"
+))]
 pub(crate) mod certificates;
+#[cfg(any(feature = "etcd", feature = "http"))]
+pub(crate) mod connector;
 #[cfg(any(feature = "redis", feature = "zookeeper-tls"))]
 pub(crate) mod cryptography;
 pub(crate) mod error;
@@ -32,7 +40,13 @@ pub mod sessions;
 pub(crate) mod sql;
 pub(crate) mod typed;
 pub(crate) mod unread;
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "http",
+    feature = "postgres",
+    feature = "redis",
+    feature = "zookeeper"
+))]
 pub(crate) mod url;
 pub(crate) mod versions;
 pub(crate) mod waiters;

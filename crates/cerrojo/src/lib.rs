@@ -43,6 +43,7 @@
 //! | `zookeeper://a:2181,b:2181,c:2181` | all clients of a ZooKeeper ensemble |
 //! | `redis://cache.example` | all clients of one Redis; approximate |
 //! | `redlock://a,b,c` | all clients of these Redis servers; approximate |
+//! | `https://locks.example:7420` | all clients of the store behind a `cerrojo serve`; fenced if that store is |
 //!
 //! [`FencedLocker`] refuses an approximate store. [`AnyLocker`] takes both kinds:
 //!
@@ -182,6 +183,7 @@
 //! | `zookeeper` | the ZooKeeper store, without TLS |
 //! | `zookeeper-tls` | the same with TLS; its driver also builds `aws-lc`, which is slow to compile |
 //! | `redis` | the Redis and Redlock stores, with TLS, Sentinel and Cluster |
+//! | `http` | the locks of a `cerrojo serve`, with TLS |
 //! | `blocking` | lockers for programs without async code |
 //! | `record` | a [recorder](record) that writes a history for the judge of `cerrojo-lab`; for tests |
 //! | `conformance` | the test suite for a store of your own |
@@ -219,6 +221,7 @@ pub mod spi;
 mod values;
 
 pub use keeper::{
+    delegation::OwnerOrigin,
     status::{LeaseState, LostSignal},
     watched,
 };
@@ -231,6 +234,7 @@ pub use locks::{
     any_locker::AnyLocker,
     arguments::{IntoLockName, IntoTtl},
     connect::{Initialized, connect, init_store, init_store_sql, store_exists},
+    delegated::Delegated,
     fenced_locker::{ApproximateStore, FencedLocker, FencedStore},
     guard::{ApproximateGuard, FencedGuard, Guard},
     locker::Locker,
@@ -245,6 +249,7 @@ pub use spi::{
 };
 pub use values::{
     claim::Claim,
+    duration::parse_duration,
     error::{Error, ErrorKind, Result},
     holder::{HolderInfo, Identity, WaiterInfo},
     name::{InvalidName, LockName},

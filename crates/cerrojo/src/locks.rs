@@ -7,6 +7,7 @@ pub(crate) mod arguments;
 #[cfg(feature = "blocking")]
 pub mod blocking;
 pub(crate) mod connect;
+pub(crate) mod delegated;
 pub(crate) mod fenced_locker;
 mod forward;
 pub(crate) mod guard;

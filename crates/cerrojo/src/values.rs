@@ -1,6 +1,7 @@
 //! The values that all other rooms speak of. No async code and no I/O.
 
 pub(crate) mod claim;
+pub(crate) mod duration;
 pub(crate) mod error;
 pub(crate) mod holder;
 pub(crate) mod name;

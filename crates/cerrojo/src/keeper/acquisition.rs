@@ -66,7 +66,7 @@ impl<B: Backend> Acquisition<B> {
     }
 }
 
-async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
+pub(super) async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
     let (name, owner) = (request.name(), request.owner());
     let resumed = clock::within(CALL_LIMIT, shared.backend.resume(name, owner, request.ttl()));
     resumed.await.unwrap_or_else(|elapsed| {
@@ -76,7 +76,7 @@ async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::
     })
 }
 
-fn contended(name: &LockName, refusal: Refusal) -> Error {
+pub(super) fn contended(name: &LockName, refusal: Refusal) -> Error {
     let error = Error::new(ErrorKind::Contended, format!("`{name}` is taken"));
     let error = error.with_holder(refusal.holder);
     match refusal.why {
@@ -86,7 +86,7 @@ fn contended(name: &LockName, refusal: Refusal) -> Error {
 }
 
 /// Asks until there is a grant with at least half of its TTL left, a refusal, or an error.
-async fn obtain<B: Backend>(
+pub(super) async fn obtain<B: Backend>(
     shared: &Arc<Shared<B>>,
     request: &mut Request,
     open: &TaskTrackerToken,
@@ -100,7 +100,7 @@ async fn obtain<B: Backend>(
                 return Err(contended(request.name(), refusal));
             }
             Err(FailedAcquire { error, may_be_granted }) => {
-                if may_be_granted {
+                if !Box::pin(give_back(shared, request)).await && may_be_granted {
                     let (shared, request) = (Arc::clone(shared), request.clone());
                     drop(tokio::spawn(give_back_later(shared, request, cleanup, open.clone())));
                     let_others_take_it();
@@ -131,14 +131,14 @@ async fn obtain<B: Backend>(
 }
 
 /// Why there is no lease.
-struct FailedAcquire {
-    error: Error,
+pub(super) struct FailedAcquire {
+    pub(super) error: Error,
     /// Whether the store may have granted one all the same.
-    may_be_granted: bool,
+    pub(super) may_be_granted: bool,
 }
 
 /// Asks the store. After a transient error the same owner retries, while the request waits.
-async fn acquire<B: Backend>(
+pub(super) async fn acquire<B: Backend>(
     shared: &Shared<B>,
     request: &Request,
 ) -> Result<Acquired<B::Lease>, FailedAcquire> {
@@ -156,8 +156,7 @@ async fn acquire<B: Backend>(
         }
         outage.may_be_granted |= error.kind() == ErrorKind::Indeterminate;
         if !error.kind().may_pass() || outage.is_over(request, patience) {
-            let is_settled = Box::pin(give_back(shared, request)).await || !outage.may_be_granted;
-            return Err(FailedAcquire { error, may_be_granted: !is_settled });
+            return Err(FailedAcquire { error, may_be_granted: outage.may_be_granted });
         }
         tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");
         Box::pin(outage.pause(request)).await;
@@ -219,7 +218,7 @@ async fn give_back_later<B: Backend>(
     cleanup.disarm();
 }
 
-fn is_fresh<B: Backend>(shared: &Shared<B>, lease: &B::Lease) -> bool {
+pub(super) fn is_fresh<B: Backend>(shared: &Shared<B>, lease: &B::Lease) -> bool {
     shared.validity(lease).is_fresh(Instant::now())
 }
 
@@ -238,7 +237,7 @@ async fn freshen<B: Backend>(shared: &Shared<B>, lease: &mut B::Lease) -> bool {
 }
 
 /// One attempt to release a lease that cannot be used.
-async fn give_up<L: Lease>(mut lease: L, name: &LockName) {
+pub(super) async fn give_up<L: Lease>(mut lease: L, name: &LockName) {
     if let Ok(Err(error)) = clock::within(CALL_LIMIT, lease.release()).await {
         tell!(debug, lock = %name, %error, "an unusable grant was not given back");
     }

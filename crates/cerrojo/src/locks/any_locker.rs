@@ -4,9 +4,9 @@ use futures_util::{TryFutureExt, future::BoxFuture};
 
 use super::{any_guard::not_fenced, arguments::Arguments, forward::forward, request::Grants};
 use crate::{
-    AnyGuard, AnyRenewed, Break, Deadline, Erased, FencedLocker, FencingToken, HolderInfo,
-    IntoLockName, IntoTtl, LockName, LockRequest, Locker, NoToken, OwnerId, Result, Wait,
-    WaiterInfo,
+    AnyGuard, AnyRenewed, Break, Deadline, Delegated, Erased, FencedLocker, FencingToken,
+    HolderInfo, IntoLockName, IntoTtl, LockName, LockRequest, Locker, NoToken, OwnerId,
+    OwnerOrigin, Result, Wait, WaiterInfo, spi::Request,
 };
 
 /// A locker whose backend was chosen at run time. Each [guard](AnyGuard) says which promise the store makes.
@@ -92,6 +92,7 @@ impl AnyLocker {
     }
 
     forward! { Locker:
+        async fn acquire_for(request: Request, origin: OwnerOrigin) -> Result<Delegated>;
         async fn release(name: &LockName, owner: OwnerId) -> Result<()>;
         async fn list(after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>>;
         async fn holder(name: &LockName) -> Result<Option<HolderInfo>>;

@@ -47,6 +47,11 @@ const SCHEMES: &[Scheme] = &[
         feature: Some(("etcd", cfg!(feature = "etcd"))),
     },
     Scheme {
+        names: &["http", "https"],
+        example: "https://host:port",
+        feature: Some(("http", cfg!(feature = "http"))),
+    },
+    Scheme {
         names: &["postgres", "postgresql"],
         example: "postgres://user@host/database",
         feature: Some(("postgres", cfg!(feature = "postgres"))),
@@ -68,6 +73,7 @@ const SCHEMES: &[Scheme] = &[
 /// * `memory:` one store of this process alone, however often it is opened, for tests;
 /// * `local:PATH` the embedded store in the folder PATH, which is a whole path;
 /// * `etcd:` and `etcds:`, as [`Etcd::connect`](crate::backend::etcd::Etcd::connect) reads them;
+/// * `http:` and `https:`, as [`Http::connect`](crate::backend::http::Http::connect) reads them: fenced if the server's store is;
 /// * `postgres:` and `postgresql:`, as [`Postgres::connect`](crate::backend::postgres::Postgres::connect) reads them: a URL, or keywords and
 ///   values behind the colon, as `postgres:host=db dbname=app`. [`init_store`] makes the tables;
 /// * `redis:` and its kin, as [`Redis::connect`](crate::backend::redis::Redis::connect) reads them: approximate;
@@ -119,6 +125,13 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
         #[cfg(feature = "etcd")]
         _ if knows("etcd", scheme) => {
             Ok(fenced(crate::backend::etcd::Etcd::connect(url).await?, options))
+        }
+        #[cfg(feature = "http")]
+        _ if knows("http", scheme) => {
+            Ok(match crate::backend::http::Http::connect_any(url).await? {
+                Ok(with_tokens) => fenced(with_tokens, options),
+                Err(without_tokens) => approximate(without_tokens, options),
+            })
         }
         #[cfg(feature = "postgres")]
         _ if knows("postgres", scheme) => {
@@ -226,7 +239,13 @@ fn scheme_of(url: &str) -> &str {
 }
 
 /// Whether the row of `first` has this scheme.
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "http",
+    feature = "postgres",
+    feature = "redis",
+    feature = "zookeeper"
+))]
 fn knows(first: &str, scheme: &str) -> bool {
     let row = SCHEMES.iter().find(|row| row.names.first() == Some(&first));
     row.is_some_and(|row| row.names.contains(&scheme))
@@ -236,7 +255,7 @@ fn fenced(backend: impl FencedStore, options: Options) -> AnyLocker {
     AnyLocker::Fenced(Locker::with_options(Erased::new(backend), options))
 }
 
-#[cfg(feature = "redis")]
+#[cfg(any(feature = "http", feature = "redis"))]
 fn approximate(backend: impl crate::ApproximateStore, options: Options) -> AnyLocker {
     AnyLocker::Approximate(Locker::with_options(Erased::new(backend), options))
 }

@@ -16,11 +16,11 @@ use super::{
     options::check_label,
 };
 use crate::{
-    Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId, Renewed,
-    Result, Ttl, WaiterInfo,
+    BoundTo, Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName,
+    Options, OwnerId, OwnerOrigin, Renewed, Result, Ttl, WaiterInfo,
     clock::{self, Deadline},
     keeper::{
-        Acquisition, Granted, Shared, Start,
+        Acquisition, Granted, Shared, Start, delegation,
         queue::{Queue, Turn},
     },
     runtime::flag::Flag,
@@ -149,6 +149,32 @@ impl<B: Backend> Locker<B> {
     /// When dropped, it may or may not take effect.
     pub async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         limited("release", self.backend().release(name, owner)).await
+    }
+
+    /// Acquires a lease for another process, as a lock server does. That process renews and releases it by its owner id.
+    ///
+    /// The request has its own identity, and is a waiter of its own in the store's queue. Its lease is bound to no process.
+    ///
+    /// # Errors
+    ///
+    /// As [`Locker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], or with a lease.
+    ///
+    /// # Cancel safety
+    ///
+    /// Do not drop it: [cancel the request](Request::cancel_handle), and await the end. If it is dropped, a grant may stay until
+    /// its TTL ends.
+    pub async fn acquire_for(&self, request: Request, origin: OwnerOrigin) -> Result<Delegated> {
+        check_label(request.identity())?;
+        if self.inner.closed.is_set() {
+            return Err(closed());
+        }
+        let (shared, name) = (&self.inner.shared, request.name().clone());
+        let (_pending, timer) = (self.count_pending()?, shared.meters.acquisition(&name));
+        let mut request = request.with_bound_to(BoundTo::Nothing);
+        match delegation::obtain_for(shared, &mut request, origin).await {
+            Err(error) if request.is_cancelled() => Err(error),
+            lease => timer.answered(lease).map(|lease| Delegated::new(shared, &name, lease)),
+        }
     }
 
     /// Takes no more acquisitions, ends the waiting ones, and waits until everything that was held is released.
@@ -428,7 +454,7 @@ impl<B: Backend> Locker<B> {
     }
 }
 
-async fn limited<T>(what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
+pub(super) async fn limited<T>(what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
     clock::within(CALL_LIMIT, call).await.unwrap_or_else(|elapsed| {
         let message = format!("{what}: the store did not answer within {CALL_LIMIT:?}");
         Err(Error::new(ErrorKind::Indeterminate, message).with_source(elapsed))

@@ -63,6 +63,10 @@ impl<B: Backend> Backend for Recorded<B> {
         Ok(self.recorded(name, call.end(self.backend.renew(name, owner, ttl).await, promise)?))
     }
 
+    async fn withdraw(&self, name: &LockName, owner: OwnerId) {
+        self.backend.withdraw(name, owner).await;
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
         let backend = self.backend.anew().await?.map(Arc::new);
         Ok(backend.map(|backend| Self { backend, file: Arc::clone(&self.file) }))

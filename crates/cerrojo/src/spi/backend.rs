@@ -153,4 +153,14 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
     fn release(&self, name: &LockName, owner: OwnerId) -> impl Future<Output = Result<()>> + Send {
         self.give_back(name, owner)
     }
+
+    /// Removes what a failed acquire has left in this backend's own sessions. Unlike [`Backend::give_back`] it never ends a lease
+    /// that `owner` has got through another backend value. Default: nothing, which is right if all ends by its TTL.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn withdraw(&self, _name: &LockName, _owner: OwnerId) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
 }

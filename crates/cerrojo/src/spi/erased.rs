@@ -30,6 +30,7 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
         ttl: Ttl,
     ) -> BoxFuture<'a, Result<ErasedLease<T>>>;
     fn release<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>>;
+    fn withdraw<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, ()>;
     fn anew(&self) -> BoxFuture<'_, Result<Option<Erased<T>>>>;
     fn close(&self) -> BoxFuture<'_, ()>;
     fn list<'a>(
@@ -127,6 +128,10 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
 
     fn release<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>> {
         Box::pin(Backend::release(self, name, owner))
+    }
+
+    fn withdraw<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, ()> {
+        Box::pin(Backend::withdraw(self, name, owner))
     }
 
     fn anew(&self) -> BoxFuture<'_, Result<Option<Erased<T>>>> {
@@ -253,6 +258,10 @@ impl<T: Token> Backend for Erased<T> {
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.0.release(name, owner).await
+    }
+
+    async fn withdraw(&self, name: &LockName, owner: OwnerId) {
+        self.0.withdraw(name, owner).await;
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

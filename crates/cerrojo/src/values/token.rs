@@ -20,6 +20,10 @@ pub trait Token: sealed::Sealed + Copy + Debug + Send + Sync + Unpin + 'static {
     /// The store id in the grant, where there is one.
     #[doc(hidden)]
     fn store(grant: &Self::Grant) -> Option<StoreId>;
+
+    /// The grant of this kind, from what a store has answered. `None`: this kind needs a number, and there is none.
+    #[doc(hidden)]
+    fn grant(fenced: Option<FencedGrant>) -> Option<Self::Grant>;
 }
 
 /// A number, greater than every token that the same store ever granted for the same lock name.
@@ -101,6 +105,10 @@ impl Token for FencingToken {
     fn store(grant: &FencedGrant) -> Option<StoreId> {
         Some(grant.store)
     }
+
+    fn grant(fenced: Option<FencedGrant>) -> Option<FencedGrant> {
+        fenced
+    }
 }
 
 impl Token for NoToken {
@@ -112,5 +120,9 @@ impl Token for NoToken {
 
     fn store((): &()) -> Option<StoreId> {
         None
+    }
+
+    fn grant(_: Option<FencedGrant>) -> Option<()> {
+        Some(())
     }
 }

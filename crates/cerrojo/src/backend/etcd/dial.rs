@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     clock,
-    kit::{certificates, url::Tls},
+    kit::{certificates, connector::connector, url::Tls},
 };
 
 /// How many cancelled calls are remembered, so that their late answers are no protocol error.
@@ -121,21 +121,6 @@ async fn probe_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error +
         wrong,
         Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_))
     ))
-}
-
-/// Lets the kernel detect a dead host or a broken network.
-fn connector(limit: Duration) -> HttpConnector {
-    let mut connector = HttpConnector::new();
-    let idle = limit.max(Duration::from_secs(1));
-    connector.enforce_http(false);
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(limit));
-    connector.set_keepalive(Some(idle));
-    connector.set_keepalive_interval(Some(idle));
-    connector.set_keepalive_retries(Some(2));
-    #[cfg(target_os = "linux")]
-    connector.set_tcp_user_timeout(Some(idle));
-    connector
 }
 
 fn connector_of(tls: &Tls) -> Result<TlsConnector, EtcdError> {

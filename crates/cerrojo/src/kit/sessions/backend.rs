@@ -120,6 +120,14 @@ impl<S: SessionStore> Backend for Sessions<S> {
         lost_unless(was_there, name)
     }
 
+    async fn withdraw(&self, name: &LockName, owner: OwnerId) {
+        let uncertain = self.client.uncertain.lock().remove(&owner).unwrap_or_default();
+        for live in uncertain.sessions.iter().filter(|live| !live.has_ended()) {
+            // After a failure the session's clean-up task goes on trying.
+            drop(remove_all(live, name, owner).await);
+        }
+    }
+
     /// A store with a runtime of its own outlives the caller's runtime.
     async fn anew(&self) -> Result<Option<Self>> {
         Ok(self.client.store.home().map(|_| self.clone()))

@@ -1,0 +1,158 @@
+//! The connections to one server, with the credentials as they were when it was made.
+
+use std::{
+    error::Error as StdError,
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{
+    Method, Request, StatusCode, Uri,
+    body::Bytes,
+    header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
+};
+use hyper_util::{
+    client::legacy::{
+        Client,
+        connect::{Connected, Connection, HttpConnector},
+    },
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+};
+use rustls::{crypto::ring, pki_types::ServerName};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tower_service::Service;
+
+use super::{
+    config::{Bearer, Config},
+    error::HttpError,
+};
+use crate::kit::{certificates, connector::connector, url::Tls};
+
+/// A page of 1,000 locks with the longest texts fits.
+const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// While requests are open, a silent connection is checked this often.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// Less than the server waits, so that no request is sent on a connection that it is closing.
+const IDLE_MAX: Duration = Duration::from_secs(50);
+/// How many unused HTTP/1.1 connections are kept.
+const IDLE_CONNECTIONS_MAX: usize = 16;
+/// How many cancelled requests are remembered, so that their late answers are no protocol error.
+const CANCELLED_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Version {
+    Http2,
+    /// For proxies without HTTP/2. Each open request needs a connection.
+    Http1,
+}
+
+/// A request. It is a `POST` if it has a body.
+#[derive(Debug)]
+pub(super) struct Call {
+    /// After `/v1/`, with the query.
+    pub(super) path: String,
+    pub(super) body: Option<Bytes>,
+}
+
+pub(super) struct Channel {
+    pub(super) server: String,
+    client: Client<Dial, Full<Bytes>>,
+    authorization: Option<HeaderValue>,
+}
+
+impl Channel {
+    /// Reads the files of `config`, and connects to nothing yet.
+    pub(super) fn new(config: &Config, server: &str, version: Version) -> Result<Self, HttpError> {
+        let tls = config.tls.as_ref().map(|tls| tls_connector(tls, version)).transpose()?;
+        let client = Client::builder(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_MAX)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .http2_only(version == Version::Http2)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .http2_keep_alive_timeout(config.call_limit)
+            .http2_max_concurrent_reset_streams(CANCELLED_MAX)
+            .build(Dial { tcp: connector(config.call_limit), tls });
+        let authorization = config.bearer.as_ref().map(Bearer::header).transpose()?;
+        Ok(Self { server: server.to_owned(), client, authorization })
+    }
+
+    /// The caller sets the time limit.
+    pub(super) async fn send(&self, call: &Call) -> Result<(StatusCode, Bytes), HttpError> {
+        let answer = self.client.request(self.request(call)?).await;
+        let (head, body) = answer.map_err(HttpError::of_request)?.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+        Ok((head.status, body.map_err(HttpError::Broken)?.to_bytes()))
+    }
+
+    fn request(&self, call: &Call) -> Result<Request<Full<Bytes>>, HttpError> {
+        let mut request = Request::builder().uri(format!("{}/v1/{}", self.server, call.path));
+        if call.body.is_some() {
+            request = request.method(Method::POST).header(CONTENT_TYPE, "application/json");
+        }
+        if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let body = Full::new(call.body.clone().unwrap_or_default());
+        request.body(body).map_err(|error| HttpError::Config(error.to_string()))
+    }
+}
+
+fn tls_connector(tls: &Tls, version: Version) -> Result<TlsConnector, HttpError> {
+    let provider = Arc::new(ring::default_provider());
+    let mut config = certificates::client_config(tls, provider, HttpError::Tls)?;
+    config.alpn_protocols.push(match version {
+        Version::Http2 => b"h2".to_vec(),
+        Version::Http1 => b"http/1.1".to_vec(),
+    });
+    Ok(Arc::new(config).into())
+}
+
+/// Makes a connection, with or without TLS.
+#[derive(Clone)]
+struct Dial {
+    tcp: HttpConnector,
+    tls: Option<TlsConnector>,
+}
+
+impl Service<Uri> for Dial {
+    type Response = TokioIo<Pin<Box<dyn Stream>>>;
+    type Error = Box<dyn StdError + Send + Sync>;
+    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let (tcp, tls) = (self.tcp.call(uri), self.tls.clone());
+        Box::pin(async move {
+            let tcp = tcp.await?.into_inner();
+            let stream: Pin<Box<dyn Stream>> = match tls {
+                Some(tls) => {
+                    let name = ServerName::try_from(host).map_err(io::Error::other)?;
+                    Box::pin(tls.connect(name, tcp).await?)
+                }
+                None => Box::pin(tcp),
+            };
+            Ok(TokioIo::new(stream))
+        })
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Send> Stream for S {}
+
+impl Connection for Pin<Box<dyn Stream>> {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}

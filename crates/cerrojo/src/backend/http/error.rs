@@ -1,0 +1,111 @@
+//! What can go wrong between this process and a server.
+
+use std::{borrow::Cow, error::Error as StdError, time::Duration};
+
+use hyper::StatusCode;
+
+use super::wire::Problem;
+use crate::{
+    ErrorKind,
+    kit::{certificates::Unreadable, error::StoreError},
+};
+
+type Cause = Box<dyn StdError + Send + Sync>;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HttpError {
+    #[error("{0}")]
+    Config(String),
+    #[error(transparent)]
+    File(#[from] Unreadable),
+    #[error("TLS failed: {0}")]
+    Tls(rustls::Error),
+    /// Nothing was sent.
+    #[error("cannot connect: {}", root(&**.0))]
+    Dial(Cause),
+    #[error("the connection failed: {}", root(&**.0))]
+    Broken(Cause),
+    #[error("no answer within {0:.1?}")]
+    Silent(Duration),
+    /// From a proxy, or another program at this address.
+    #[error("the answer, with status {0}, is not from `cerrojo serve`")]
+    Foreign(StatusCode),
+    #[error("{}", .0.detail)]
+    Refused(Box<Problem>),
+}
+
+impl HttpError {
+    /// For a request that failed before its answer began.
+    pub(super) fn of_request(error: hyper_util::client::legacy::Error) -> Self {
+        match tls_error(&error) {
+            Some(error) => Self::Tls(error.clone()),
+            None if error.is_connect() => Self::Dial(error.into()),
+            None => Self::Broken(error.into()),
+        }
+    }
+
+    /// Whether the next request should use a new connection, to the next server.
+    pub(super) fn blames_server(&self) -> bool {
+        match self {
+            Self::Refused(problem) => problem.stopping || problem.kind == "unauthenticated",
+            _ => true,
+        }
+    }
+
+    /// Whether the request certainly did nothing, and may succeed at another server or with new credentials.
+    pub(super) fn may_ask_elsewhere(&self) -> bool {
+        matches!(self, Self::Dial(_) | Self::Tls(_) | Self::Refused(_)) && self.blames_server()
+    }
+}
+
+impl StoreError for HttpError {
+    const STORE: &str = "the lock server";
+
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Config(_) | Self::File(_) | Self::Tls(_) => ErrorKind::Invalid,
+            Self::Dial(_) => ErrorKind::Unavailable,
+            Self::Broken(_) | Self::Silent(_) | Self::Foreign(_) => ErrorKind::Indeterminate,
+            Self::Refused(problem) => problem.error_kind(),
+        }
+    }
+
+    /// The first request changes nothing.
+    fn kind_at_first(&self) -> ErrorKind {
+        match (self, self.kind()) {
+            (Self::Foreign(status), _) if !status.is_server_error() => ErrorKind::Invalid,
+            (_, ErrorKind::Indeterminate) => ErrorKind::Unavailable,
+            (_, kind) => kind,
+        }
+    }
+
+    fn advice(&self) -> Cow<'static, str> {
+        Cow::Borrowed(match self {
+            Self::Dial(_) => "; is `cerrojo serve` running there?",
+            Self::Tls(_) => "; check http:// or https://, and the options ca, cert and key",
+            Self::Foreign(_) => "; check the port, the path, and http:// or https://",
+            Self::Refused(problem) if problem.kind == "unauthenticated" => {
+                "; the URL takes it as ://:BEARER@host or as ?token_file=FILE"
+            }
+            _ => "",
+        })
+    }
+}
+
+fn causes<'a>(
+    error: &'a (dyn StdError + 'static),
+) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    // The source of an I/O error skips the error that it wraps.
+    std::iter::successors(Some(error), |error| match error.downcast_ref::<std::io::Error>() {
+        Some(io) => io.get_ref().map(|inner| inner as &(dyn StdError + 'static)),
+        None => (*error).source(),
+    })
+}
+
+fn root<'a>(error: &'a (dyn StdError + 'static)) -> &'a (dyn StdError + 'static) {
+    causes(error).last().unwrap_or(error)
+}
+
+fn tls_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
+    causes(error).find_map(|cause| cause.downcast_ref())
+}

@@ -1,0 +1,146 @@
+//! A lease from a server.
+
+use std::{sync::Arc, time::Duration};
+
+use serde_json::{Value, json};
+
+use super::{
+    channel::Call,
+    link::{Failed, Link},
+    wire::{self, Grant, Released},
+};
+use crate::{
+    Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Token, Ttl,
+    clock::Instant,
+    kit::lease::lost_unless,
+    spi::{Lease, not_held},
+};
+
+/// The shortest time limit of a renewal.
+const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(90);
+
+/// A lease of an [`Http`](super::Http) store.
+#[derive(Debug)]
+pub struct HttpLease<T: Token> {
+    link: Arc<Link>,
+    name: LockName,
+    owner: OwnerId,
+    grant: T::Grant,
+    /// The TTL that each renewal asks for.
+    asked: Ttl,
+    ttl: Ttl,
+    counted_from: Instant,
+    certain_for: Duration,
+}
+
+impl<T: Token> HttpLease<T> {
+    /// The lease in the answer to a request that was sent at `sent`.
+    pub(super) fn of(
+        link: &Arc<Link>,
+        (name, asked): (&LockName, Ttl),
+        answer: &Grant,
+        sent: Instant,
+    ) -> Result<Self> {
+        let fenced = answer.token.zip(answer.store_id);
+        let fenced = fenced.map(|(number, store)| FencedGrant { number: number.0, store: store.0 });
+        let ttl = Ttl::millis(answer.ttl_ms)?;
+        Ok(Self {
+            link: Arc::clone(link),
+            name: name.clone(),
+            owner: answer.owner.0,
+            grant: T::grant(fenced).ok_or_else(|| another_store(name))?,
+            asked,
+            ttl,
+            counted_from: (sent + Duration::from_millis(answer.waited_ms)).min(Instant::now()),
+            certain_for: Duration::from_millis(answer.valid_for_ms).min(ttl.get()),
+        })
+    }
+
+    pub(super) async fn renewed(
+        link: &Arc<Link>,
+        (name, owner): (&LockName, OwnerId),
+        ttl: Ttl,
+        limit: Duration,
+    ) -> Result<Self> {
+        let body = json!({
+            "name": name.as_str(), "owner": owner.to_hex(), "ttl": wire::duration(ttl.get()),
+        });
+        let sent = Instant::now();
+        let answer = link.ask(|| Call::post("renew", &body), Some(limit)).await;
+        Self::of(link, (name, ttl), &answer.map_err(|failed| lost_or(failed, name))?, sent)
+    }
+}
+
+impl<T: Token> Lease for HttpLease<T> {
+    type Token = T;
+
+    fn owner(&self) -> OwnerId {
+        self.owner
+    }
+
+    fn grant(&self) -> T::Grant {
+        self.grant
+    }
+
+    fn counted_from(&self) -> Instant {
+        self.counted_from
+    }
+
+    fn ttl(&self) -> Ttl {
+        self.ttl
+    }
+
+    fn certain_for(&self) -> Duration {
+        self.certain_for
+    }
+
+    fn ends_by_itself(&self) -> bool {
+        true
+    }
+
+    async fn renew(&mut self) -> Result<()> {
+        // Just under the keeper's limit, so that its next attempt goes to the next server.
+        let limit = (self.ttl.get() * 3 / 10).max(RENEWAL_LIMIT_MIN);
+        let limit = limit.min(self.link.config.call_limit);
+        let renewed =
+            Self::renewed(&self.link, (&self.name, self.owner), self.asked, limit).await?;
+        if T::store(&renewed.grant) != T::store(&self.grant) {
+            return Err(another_store(&self.name));
+        }
+        // A late request of ours may have got a new grant, with another token. This grant has ended then.
+        if T::number(&renewed.grant) != T::number(&self.grant) {
+            return Err(not_held(&self.name));
+        }
+        *self = renewed;
+        Ok(())
+    }
+
+    async fn release(&mut self) -> Result<()> {
+        release(&self.link, &self.name, self.owner).await
+    }
+}
+
+/// The body of a request that names a lease.
+pub(super) fn owned(name: &LockName, owner: OwnerId) -> Value {
+    json!({"name": name.as_str(), "owner": owner.to_hex()})
+}
+
+pub(super) async fn release(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
+    let answer = link.post::<Released>("release", &owned(name, owner)).await;
+    lost_unless(answer.map_err(|failed| lost_or(failed, name))?.released, name)
+}
+
+/// A loss reads the same as on every store.
+fn lost_or(failed: Failed, name: &LockName) -> Error {
+    match Error::from(failed) {
+        error if error.kind() == ErrorKind::Lost => not_held(name),
+        error => error,
+    }
+}
+
+fn another_store(name: &LockName) -> Error {
+    let message = format!(
+        "the lock server answered for `{name}` from another store than before: all servers at this address need the same store"
+    );
+    Error::new(ErrorKind::Corrupt, message)
+}

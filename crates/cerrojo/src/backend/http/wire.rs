@@ -1,0 +1,133 @@
+//! The server's answers. Unknown fields are ignored, so that a newer server may add some.
+
+use std::{fmt::Display, num::NonZeroU64, str::FromStr, time::Duration};
+
+use serde::{Deserialize, Deserializer, de::Error as _};
+
+use crate::{ErrorKind, HolderInfo, Identity, LockName, OwnerId, StoreId, WaiterInfo};
+
+/// A value that JSON has as a string.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Text<T>(pub(super) T);
+
+impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for Text<T> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        String::deserialize(from)?.parse().map(Self).map_err(D::Error::custom)
+    }
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Info {
+    pub(super) fenced: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Grant {
+    pub(super) owner: Text<OwnerId>,
+    pub(super) token: Option<Text<NonZeroU64>>,
+    pub(super) store_id: Option<Text<StoreId>>,
+    pub(super) ttl_ms: u64,
+    pub(super) valid_for_ms: u64,
+    pub(super) waited_ms: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Released {
+    pub(super) released: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Holder {
+    name: Text<LockName>,
+    owner: String,
+    token: Option<Text<u64>>,
+    host: Option<String>,
+    pid: Option<u32>,
+    label: Option<String>,
+    held_for_ms: Option<u64>,
+    ends_in_ms: Option<u64>,
+    broken: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Lock {
+    Held(Holder),
+    Free { held: bool },
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Locks {
+    pub(super) locks: Vec<Holder>,
+    pub(super) next: Option<Text<LockName>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Waiter {
+    id: String,
+    host: Option<String>,
+    pid: Option<u32>,
+    label: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Waiters {
+    pub(super) waiters: Vec<Waiter>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Broken {
+    pub(super) holder: Option<Holder>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Pruned {
+    pub(super) pruned: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Problem {
+    pub(super) kind: String,
+    pub(super) detail: String,
+    pub(super) holder: Option<Holder>,
+    #[serde(default)]
+    pub(super) stopping: bool,
+}
+
+impl Problem {
+    pub(super) fn error_kind(&self) -> ErrorKind {
+        match self.kind.as_str() {
+            "contended" => ErrorKind::Contended,
+            "lost" => ErrorKind::Lost,
+            "unavailable" | "limit" => ErrorKind::Unavailable,
+            "invalid" | "unauthenticated" | "forbidden" => ErrorKind::Invalid,
+            "corrupt" => ErrorKind::Corrupt,
+            _ => ErrorKind::Indeterminate,
+        }
+    }
+}
+
+impl From<Holder> for HolderInfo {
+    fn from(holder: Holder) -> Self {
+        Self {
+            name: holder.name.0,
+            owner: holder.owner,
+            token: holder.token.map(|token| token.0),
+            identity: Identity { host: holder.host, pid: holder.pid, label: holder.label },
+            held_for: holder.held_for_ms.map(Duration::from_millis),
+            ends_in: holder.ends_in_ms.map(Duration::from_millis),
+            broken: holder.broken,
+        }
+    }
+}
+
+impl From<Waiter> for WaiterInfo {
+    fn from(Waiter { id, host, pid, label }: Waiter) -> Self {
+        Self { id, identity: Identity { host, pid, label } }
+    }
+}
+
+/// A duration as a request has it, rounded up.
+pub(super) fn duration(length: Duration) -> String {
+    format!("{}ms", length.as_nanos().div_ceil(1_000_000))
+}

@@ -1,0 +1,108 @@
+//! Leases that are acquired for another process, which renews and releases them by the owner id.
+
+use std::sync::Arc;
+
+use super::{
+    acquisition::{FailedAcquire, acquire, contended, give_up, is_fresh, obtain, resume},
+    calls::renew_once,
+    hold::{Hold, Origin, start_hold},
+    shared::Shared,
+};
+use crate::{
+    Error, ErrorKind, HolderInfo, LockName, Result, clock,
+    spi::{Acquired, Backend, CALL_LIMIT, Lease, Request},
+};
+
+/// Who has chosen the owner id of a [request for another process](crate::Locker::acquire_for).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnerOrigin {
+    /// It is new, and no other process knows it. After a failure, a possible grant is released.
+    New,
+    /// The other process, which may have asked before and may ask again, also elsewhere. A lease that it holds is found
+    /// again. Nothing is ever released, because that process may rely on it.
+    Named,
+}
+
+/// A lease with its whole TTL.
+pub(crate) async fn obtain_for<B: Backend>(
+    shared: &Arc<Shared<B>>,
+    request: &mut Request,
+    origin: OwnerOrigin,
+) -> Result<B::Lease> {
+    let open = shared.open.token();
+    let mut lease = match origin {
+        OwnerOrigin::New => obtain(shared, request, &open).await?,
+        OwnerOrigin::Named => obtain_named(shared, request).await?,
+    };
+    if !lease.is_provisional() && is_fresh(shared, &lease) {
+        return Ok(lease);
+    }
+    let Err(error) = Box::pin(renew_once(&mut lease, request.name())).await else {
+        return Ok(lease);
+    };
+    let is_gone = error.kind() == ErrorKind::Lost;
+    if origin == OwnerOrigin::New {
+        Box::pin(give_up(lease, request.name())).await;
+    }
+    let kind = if is_gone { ErrorKind::Unavailable } else { ErrorKind::Indeterminate };
+    let message = format!("`{}` was granted, but did not get its whole TTL", request.name());
+    Err(Error::new(kind, message).with_source(error))
+}
+
+/// A store with sessions finds an owner's grant only in the session that made it. In another one, the owner would wait behind
+/// itself.
+async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
+    if request.is_waiting() {
+        let holder = clock::within(CALL_LIMIT, shared.backend.holder(request.name()));
+        let holder = request.while_waiting(holder).await.and_then(|read| read.ok()?.ok()?);
+        if let Some(lease) = own_lease(shared, request, holder.as_ref()).await? {
+            return Ok(lease);
+        }
+    }
+    match acquire(shared, request).await {
+        Ok(Acquired::Granted(lease)) => Ok(lease),
+        Ok(Acquired::Refused(refusal)) => own_lease(shared, request, refusal.holder())
+            .await?
+            .ok_or_else(|| contended(request.name(), refusal)),
+        Err(failed) => Err(Box::pin(withdraw(shared, request, failed)).await),
+    }
+}
+
+/// `None`: `holder` is another owner, or its lease has ended since.
+async fn own_lease<B: Backend>(
+    shared: &Shared<B>,
+    request: &Request,
+    holder: Option<&HolderInfo>,
+) -> Result<Option<B::Lease>> {
+    if holder.is_none_or(|holder| holder.owner != request.owner().short()) {
+        return Ok(None);
+    }
+    match Box::pin(resume(shared, request)).await {
+        Err(error) if error.kind() == ErrorKind::Lost => Ok(None),
+        resumed => resumed.map(Some),
+    }
+}
+
+/// Returns the error for the caller, who must learn that an earlier attempt may have been granted.
+async fn withdraw<B: Backend>(
+    shared: &Shared<B>,
+    request: &Request,
+    FailedAcquire { error, may_be_granted }: FailedAcquire,
+) -> Error {
+    let withdrawn = shared.backend.withdraw(request.name(), request.owner());
+    // What is left ends with its TTL.
+    let _ = clock::within(CALL_LIMIT, withdrawn).await;
+    if !may_be_granted || error.kind() != ErrorKind::Unavailable {
+        return error;
+    }
+    let message = format!("it is unknown whether `{}` was granted", request.name());
+    Error::new(ErrorKind::Indeterminate, message).with_source(error)
+}
+
+/// Starts to renew the lease here. It counts as resumed: no failure of this process releases it.
+///
+/// Must be called inside a runtime.
+pub(crate) fn keep<B: Backend>(shared: &Arc<Shared<B>>, name: LockName, lease: B::Lease) -> Hold {
+    let origin = Origin { name, turn: None, open: shared.open.token(), is_resumed: true };
+    start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin).1
+}

@@ -1,0 +1,152 @@
+//! A lease that was acquired for another process.
+
+use std::{fmt, sync::Arc};
+
+use futures_util::future::BoxFuture;
+
+use super::locker::limited;
+#[cfg(doc)]
+use crate::ErrorKind;
+use crate::{
+    ApproximateGuard, Guard, Instant, LockName, OwnerId, Result, StoreId, Token, Ttl,
+    keeper::{Shared, delegation},
+    spi::{Backend, Lease, TokenOf},
+};
+
+/// A lease from [`Locker::acquire_for`](crate::Locker::acquire_for). Nothing renews it, and dropping it does not release it.
+pub struct Delegated {
+    owner: OwnerId,
+    token: Option<u64>,
+    store_id: Option<StoreId>,
+    ttl: Ttl,
+    valid_until: Instant,
+    is_in_session: bool,
+    lease: Box<dyn AnyLease>,
+}
+
+impl Delegated {
+    pub(super) fn new<B: Backend>(
+        shared: &Arc<Shared<B>>,
+        name: &LockName,
+        lease: B::Lease,
+    ) -> Self {
+        Self {
+            owner: lease.owner(),
+            token: TokenOf::<B>::number(&lease.grant()),
+            store_id: TokenOf::<B>::store(&lease.grant()),
+            ttl: lease.ttl(),
+            valid_until: shared.validity(&lease).until,
+            is_in_session: !lease.ends_by_itself(),
+            lease: Box::new(StoreLease { shared: Arc::clone(shared), name: name.clone(), lease }),
+        }
+    }
+
+    /// The owner id, a secret. It differs from the request's if the store needed several attempts.
+    #[must_use]
+    pub fn owner(&self) -> OwnerId {
+        self.owner
+    }
+
+    /// The number of the fencing token; `None` from an approximate store.
+    #[must_use]
+    pub fn token(&self) -> Option<u64> {
+        self.token
+    }
+
+    /// The id of the store that granted the token; `None` from an approximate store.
+    #[must_use]
+    pub fn store_id(&self) -> Option<StoreId> {
+        self.store_id
+    }
+
+    /// The TTL that the store granted.
+    #[must_use]
+    pub fn ttl(&self) -> Ttl {
+        self.ttl
+    }
+
+    /// Until when the lease may be acted on, even if this process dies.
+    #[must_use]
+    pub fn valid_until(&self) -> Instant {
+        self.valid_until
+    }
+
+    /// Whether the lease is in a session of this process, and may outlast its TTL there. If so, [detach](Self::detach) it soon.
+    #[must_use]
+    pub fn is_in_session(&self) -> bool {
+        self.is_in_session
+    }
+
+    /// Releases the lease. This needs fewer calls to the store than a release by the owner id.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when it was not held any more; otherwise it is unknown.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn release(mut self) -> Result<()> {
+        limited("release", self.lease.release()).await
+    }
+
+    /// Takes the lease out of this process's session. It then lasts for one TTL, or longer if it was renewed.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when it was not held any more. After any other error it still lasts as long as was promised.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn detach(mut self) -> Result<()> {
+        limited("detach", self.lease.detach()).await
+    }
+
+    /// Renews the lease in this process from now on. [`Guard::detach`] ends that, and a dropped guard releases.
+    ///
+    /// # Panics
+    ///
+    /// Outside of a Tokio runtime.
+    pub fn keep(self) -> ApproximateGuard {
+        self.lease.keep()
+    }
+}
+
+impl fmt::Debug for Delegated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Delegated")
+            .field("owner", &self.owner)
+            .field("token", &self.token)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A [`StoreLease`] without the type of its backend.
+trait AnyLease: Send {
+    fn release(&mut self) -> BoxFuture<'_, Result<()>>;
+    fn detach(&mut self) -> BoxFuture<'_, Result<()>>;
+    fn keep(self: Box<Self>) -> ApproximateGuard;
+}
+
+struct StoreLease<B: Backend> {
+    shared: Arc<Shared<B>>,
+    name: LockName,
+    lease: B::Lease,
+}
+
+impl<B: Backend> AnyLease for StoreLease<B> {
+    fn release(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.lease.release())
+    }
+
+    fn detach(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.lease.detach())
+    }
+
+    fn keep(self: Box<Self>) -> ApproximateGuard {
+        let guard = Guard::new(((), delegation::keep(&self.shared, self.name, self.lease)));
+        guard.accept();
+        guard
+    }
+}
