@@ -6,6 +6,8 @@ mod fence;
 mod lock;
 mod run;
 mod scripts;
+#[cfg(feature = "serve")]
+mod serve;
 mod store;
 pub(crate) mod usage;
 
@@ -18,6 +20,8 @@ pub(crate) use self::fence::{AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, 
 pub(crate) use self::lock::LockArgs;
 pub(crate) use self::run::{OnLost, RunArgs};
 pub(crate) use self::scripts::{AcquireArgs, CompletionsArgs, ManArgs, ReleaseArgs, RenewArgs};
+#[cfg(feature = "serve")]
+pub(crate) use self::serve::ServeArgs;
 pub(crate) use self::store::{InitArgs, StoreCommand};
 
 /// Distributed locks that say what they promise
@@ -28,8 +32,8 @@ pub(crate) use self::store::{InitArgs, StoreCommand};
 pub(crate) struct Args {
     /// The store that keeps the locks. Fenced: `local:` (this machine, default folder), `local:FOLDER`,
     /// `postgres://USER@HOST/DATABASE`, `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`. Approximate:
-    /// `redis://HOST:PORT`, `redlock://HOST:PORT,HOST:PORT,HOST:PORT`. If the URL has a password, use CERROJO_STORE
-    /// instead
+    /// `redis://HOST:PORT`, `redlock://HOST:PORT,HOST:PORT,HOST:PORT`. The store of a `cerrojo serve`:
+    /// `https://HOST:PORT`. If the URL has a password, use CERROJO_STORE instead
     #[arg(long, global = true, env = "CERROJO_STORE", hide_env_values = true)]
     #[arg(value_name = "URL", default_value = "local:")]
     pub(crate) store: Option<String>,
@@ -57,6 +61,8 @@ pub(crate) enum Command {
     Store(StoreCommand),
     /// Remove records that the store no longer needs
     Prune,
+    #[cfg(feature = "serve")]
+    Serve(ServeArgs),
     Lab(LabArgs),
     Completions(CompletionsArgs),
     Man(ManArgs),
@@ -142,12 +148,21 @@ impl Command {
         }
     }
 
+    /// Whether it is `serve`, which uses all cores and logs each change.
+    pub(crate) fn is_server(&self) -> bool {
+        match self {
+            #[cfg(feature = "serve")]
+            Self::Serve(_) => true,
+            _ => false,
+        }
+    }
+
     /// Whether the command creates a missing store.
     pub(crate) fn creates_a_store(&self) -> bool {
         match self {
             Self::Run(_) | Self::Acquire(_) => true,
             Self::Store(StoreCommand::Init(init)) => !init.print,
-            _ => false,
+            _ => self.is_server(),
         }
     }
 }

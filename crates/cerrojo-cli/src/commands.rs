@@ -11,5 +11,7 @@ pub(crate) mod prune;
 pub(crate) mod release;
 pub(crate) mod renew;
 pub(crate) mod run;
+#[cfg(feature = "serve")]
+pub(crate) mod serve;
 pub(crate) mod show;
 pub(crate) mod store;

@@ -3,9 +3,13 @@
 use tracing_subscriber::{
     EnvFilter,
     filter::{Directive, LevelFilter},
+    fmt::{
+        SubscriberBuilder,
+        format::{DefaultFields, Format},
+    },
 };
 
-use crate::{exit::Failure, stderr};
+use crate::{escape, exit::Failure, stderr};
 
 const VARIABLE: &str = "CERROJO_LOG";
 /// The only driver that logs by itself. It warns about each server that it skips, even when all is well, and its
@@ -14,22 +18,42 @@ const DRIVER: &str = "zookeeper_client";
 
 /// Logs go to stderr, so that stdout is the child's or the answer's alone.
 pub(crate) fn start() -> Result<(), Failure> {
+    subscriber("")?.without_time().init();
+    Ok(())
+}
+
+/// A server's lines have the time, and there is one for each request that may change something.
+#[cfg(feature = "serve")]
+pub(crate) fn start_for_server(is_json: bool) -> Result<(), Failure> {
+    let subscriber = subscriber("warn,cerrojo_server=info")?;
+    if is_json {
+        let subscriber = subscriber.json().flatten_event(true).with_current_span(false);
+        subscriber.with_span_list(false).with_writer(|| stderr::Log(escape::json)).init();
+    } else {
+        subscriber.init();
+    }
+    Ok(())
+}
+
+type Subscriber = SubscriberBuilder<DefaultFields, Format, EnvFilter, fn() -> stderr::Log>;
+
+/// `default` applies if the variable is not set, or empty.
+fn subscriber(default: &str) -> Result<Subscriber, Failure> {
     let wanted = std::env::var_os(VARIABLE).unwrap_or_default();
-    let filter = filter(&wanted.to_string_lossy()).map_err(|why| {
+    let wanted = wanted.to_string_lossy();
+    let filter = filter(if wanted.trim().is_empty() { default } else { &wanted }).map_err(|why| {
         Failure::usage(format!(
             "{VARIABLE}: {why}: use error, warn, info, debug, trace or off, or a filter such as cerrojo=debug"
         ))
     })?;
-    tracing_subscriber::fmt()
+    let writer: fn() -> stderr::Log = || stderr::Log(escape::line);
+    Ok(tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| stderr::Log)
+        .with_writer(writer)
         .with_ansi(false)
         // Failed log writes are ignored: a panic here would end the task that renews.
         .log_internal_errors(false)
-        .with_target(false)
-        .without_time()
-        .init();
-    Ok(())
+        .with_target(false))
 }
 
 /// An empty variable counts as unset.

@@ -52,9 +52,7 @@ fn main() -> ExitCode {
 
 fn execute(args: Args) -> Exit {
     let output = Output::new(args.json);
-    let runtime = log::start()
-        .and_then(|()| runtime::start().map_err(|error| Failure::system("cannot start", error)));
-    let runtime = match runtime {
+    let runtime = match start(&args) {
         Ok(runtime) => runtime,
         Err(failure) => return without_runtime(output, Err(failure)),
     };
@@ -73,6 +71,15 @@ fn execute(args: Args) -> Exit {
     // A hanging store thread must not block the exit. Its leases expire.
     runtime.shutdown_background();
     exit
+}
+
+fn start(args: &Args) -> Result<tokio::runtime::Runtime, Failure> {
+    let runtime = match args.command {
+        #[cfg(feature = "serve")]
+        Command::Serve(_) => log::start_for_server(args.json).map(|()| runtime::start_for_server()),
+        _ => log::start().map(|()| runtime::start()),
+    };
+    runtime?.map_err(|error| Failure::system("cannot start", error))
 }
 
 fn without_runtime(output: Output, outcome: Result<Exit, Failure>) -> Exit {
@@ -114,6 +121,8 @@ async fn dispatch(args: Args, output: Output) -> Result<Exit, Failure> {
         Command::Break(break_lock) => {
             commands::break_lock::run(&break_lock, &store.await?, output).await
         }
+        #[cfg(feature = "serve")]
+        Command::Serve(serve) => commands::serve::run(serve, is_named, store, output).await,
         Command::Prune => commands::prune::run(&store.await?, output).await,
         Command::Store(command) => {
             let url = store.await?;

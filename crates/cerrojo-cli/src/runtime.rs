@@ -8,11 +8,21 @@ use tokio::runtime::{Builder, Runtime};
 const RUNTIME_FILES: usize = 8;
 
 /// One thread is enough, because the guardian, a separate process, terminates the command on time.
-///
-/// Tokio panics when it runs out of descriptors, so this checks for free ones first.
 pub(crate) fn start() -> io::Result<Runtime> {
+    check_free_files()?;
+    Builder::new_current_thread().enable_all().build()
+}
+
+/// A thread for each core.
+#[cfg(feature = "serve")]
+pub(crate) fn start_for_server() -> io::Result<Runtime> {
+    check_free_files()?;
+    Builder::new_multi_thread().enable_all().build()
+}
+
+/// Tokio panics when it runs out of descriptors.
+fn check_free_files() -> io::Result<()> {
     let files: io::Result<Vec<_>> =
         (0..RUNTIME_FILES).map(|_| io::stderr().as_fd().try_clone_to_owned()).collect();
-    drop(files?);
-    Builder::new_current_thread().enable_all().build()
+    files.map(drop)
 }

@@ -73,12 +73,12 @@ pub(crate) fn flush_blocking(limit: Duration) {
     let _ = flushed.recv_timeout(limit);
 }
 
-/// Events of `tracing`, each of which comes in one piece.
-pub(crate) struct Log;
+/// Events of `tracing`, each of which comes in one piece and is escaped by this function.
+pub(crate) struct Log(pub(crate) fn(&str) -> String);
 
 impl Write for Log {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        put(&(escape::line(String::from_utf8_lossy(event).trim_end()) + "\n"));
+        put(&(self.0(String::from_utf8_lossy(event).trim_end()) + "\n"));
         Ok(event.len())
     }
 

@@ -83,11 +83,15 @@ pub(crate) fn without_secret(url: &str) -> Option<&str> {
     (scheme == "local" || !has_secret).then_some(url)
 }
 
-/// Whether new connections need files below the folder that the program was started in. Only PostgreSQL's certificates and passwords are read each time.
+/// Whether new connections need files below the folder that the program was started in. Only the stores `postgres:` and
+/// `http:` read their certificates and passwords each time.
 pub(crate) fn has_relative_paths(url: &str) -> bool {
     let is_whole = |path: &str| path.starts_with('/') || path.to_lowercase().starts_with("%2f");
     let is_here = |rest: &str| !is_whole(rest.trim_start_matches([' ', '=', '\'']));
-    let options = ["sslrootcert", "sslcert", "sslkey", "passfile"];
+    let options = match url.starts_with("http") {
+        true => ["ca=", "cert=", "key=", "token_file="],
+        false => ["sslrootcert", "sslcert", "sslkey", "passfile"],
+    };
     options.iter().any(|option| url.split(option).skip(1).any(is_here))
 }
 
@@ -207,6 +211,8 @@ mod tests {
             ("postgres:host=h sslrootcert = ca.pem", true),
             ("postgres://ann@h/app?passfile=/etc/pass", false),
             ("postgres://ann@h/app?passfile=pass", true),
+            ("https://ca.example?ca=/etc/ca.pem&token_file=/etc/bearer", false),
+            ("https://h?token_file=bearer", true),
         ] {
             assert_eq!(has_relative_paths(url), is_here, "{url}");
         }
@@ -230,6 +236,7 @@ mod tests {
             "postgres://h/app?user=ann&Password=s3cret",
             "postgres:host=db password = s3cret",
             "redis://:s3cret@h",
+            "https://:s3cret@h",
             "redis+sentinel://h/m?sentinel_password=s3cret",
             "redlock://a?nodes=redis%3A%2F%2F%3As3cret%40b",
             "zookeeper://h?acl=digest:bob:s3cret:r",

@@ -8,20 +8,8 @@ pub(super) fn ttl(text: &str) -> Result<Ttl, String> {
     duration(text)?.try_into().map_err(|invalid: cerrojo::InvalidTtl| invalid.to_string())
 }
 
-/// Units from the longest suffix: `ms` before `s`.
-const UNITS_MS: [(&str, u64); 5] =
-    [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("", 1_000)];
-
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let read = |(suffix, unit_ms): &(&str, u64)| {
-        let digits = text.strip_suffix(suffix)?;
-        let plain = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-        plain.then(|| digits.parse::<u64>().ok()?.checked_mul(*unit_ms)).flatten()
-    };
-    let millis = UNITS_MS.iter().find_map(read);
-    millis.map(Duration::from_millis).ok_or_else(|| {
-        "a duration is a whole number with ms, s, m or h, or plain seconds: 500ms, 10s, 5m, 2h, 30".to_owned()
-    })
+    cerrojo::parse_duration(text).map_err(|invalid| invalid.to_string())
 }
 
 #[cfg(test)]

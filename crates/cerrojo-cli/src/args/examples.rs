@@ -16,11 +16,22 @@ pub(super) const RUN: Examples = &[
     ("Wait at most 30 seconds for the lock", "cerrojo run deploy --wait 30s -- ./deploy.sh"),
 ];
 
+#[cfg(feature = "serve")]
+pub(super) const SERVE: Examples = &[
+    ("Serve the locks of this machine on 127.0.0.1:7420", "cerrojo serve"),
+    (
+        "Serve other machines",
+        "cerrojo serve --listen 0.0.0.0:7420 --tls-cert server.pem --tokens clients.toml",
+    ),
+];
+
 /// The examples for the command with this name. Most commands have none.
 pub(crate) fn of(command: &str) -> Examples {
     match command {
         "cerrojo" => PROGRAM,
         "run" => RUN,
+        #[cfg(feature = "serve")]
+        "serve" => SERVE,
         _ => &[],
     }
 }
@@ -41,7 +52,7 @@ mod tests {
 
     #[test]
     fn every_example_is_a_valid_command_line() {
-        for (_, line) in PROGRAM.iter().chain(RUN) {
+        for (_, line) in PROGRAM.iter().chain(RUN).chain(of("serve")) {
             assert!(Args::try_parse_from(line.split(' ')).is_ok(), "{line}");
         }
     }

@@ -1,0 +1,51 @@
+//! `cerrojo serve`: the store's locks over HTTP.
+
+use cerrojo_server::{Server, StoreSource};
+use serde_json::json;
+use tokio::sync::oneshot;
+
+use crate::{
+    args::ServeArgs,
+    exit::{Exit, Failure},
+    output::Output,
+    signals::Signals,
+    waiting::{Waited, interrupt, unless_interrupted},
+};
+
+/// `url` is awaited only without `--store-file`, since it may create the default store.
+pub(crate) async fn run(
+    args: ServeArgs,
+    is_store_named: bool,
+    url: impl Future<Output = Result<String, Failure>>,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let store = match args.store_file.clone() {
+        Some(_) if is_store_named => {
+            return Err(Failure::usage("give --store-file, or --store or CERROJO_STORE, not both"));
+        }
+        Some(path) => StoreSource::File(path),
+        None => StoreSource::Url(url.await?),
+    };
+    let mut signals = Signals::catch()?;
+    let server = match unless_interrupted(&mut signals, Server::start(args.settings(store))).await {
+        Waited::Ready(server) => server?,
+        Waited::Interrupted(signal) => return Ok(signal.into()),
+    };
+    let url = server.url();
+    output.answer(|| format!("listening on {url}"), || json!({"url": url}))?;
+    Ok(serve(server, &mut signals).await)
+}
+
+/// The first signal stops the server in order, and the second at once.
+async fn serve(server: Server, signals: &mut Signals) -> Exit {
+    let (stop, stopped) = oneshot::channel::<()>();
+    let second_signal = async {
+        interrupt(signals).await;
+        drop(stop);
+        interrupt(signals).await
+    };
+    tokio::select! {
+        () = server.run(async { drop(stopped.await) }) => Exit::Success,
+        signal = second_signal => signal.into(),
+    }
+}

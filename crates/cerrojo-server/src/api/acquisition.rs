@@ -1,0 +1,166 @@
+//! From the fields of `acquire` or `hold` to a lease.
+
+use std::pin::pin;
+
+use cerrojo::{
+    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerOrigin, Wait,
+    spi::Request,
+};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::caller::Caller;
+use crate::{
+    access::Right,
+    events::Change,
+    limits::{Counted, LockRoom},
+    owners::Turn,
+    protocol::{Kind, Problem, answers::Terms, requests::AcquireRequest, values},
+};
+
+/// A request that is checked, and has room under the limits.
+pub(super) struct Acquisition {
+    caller: Caller,
+    request: Request,
+    origin: OwnerOrigin,
+    /// `None` for a retry, whose lock is counted already.
+    room: Option<LockRoom>,
+    _waiting: Option<Counted>,
+}
+
+pub(super) struct Acquired {
+    pub(super) name: LockName,
+    pub(super) origin: OwnerOrigin,
+    pub(super) terms: Terms,
+    pub(super) lease: Delegated,
+    pub(super) turn: Turn,
+    /// Reports each locker that is newer than the lease's.
+    pub(super) lockers: watch::Receiver<AnyLocker>,
+}
+
+/// Why a wait was ended early.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Interruption {
+    ByClient,
+    Replaced,
+    Stopping,
+}
+
+impl Acquisition {
+    pub(super) async fn new(caller: Caller, fields: AcquireRequest) -> Result<Self, Problem> {
+        let (request, origin) = request_of(&caller, fields)?;
+        let limiter = &caller.state.limiter;
+        let waiting = request.is_waiting().then(|| limiter.wait(&caller.usage)).transpose()?;
+        let room = match caller.state.grants.has(request.name(), request.owner()) {
+            true => None,
+            false => Some(room(&caller).await?),
+        };
+        Ok(Self { caller, request, origin, room, _waiting: waiting })
+    }
+
+    /// Must run to its end. `gone` is cancelled when the client has gone.
+    pub(super) async fn obtain(mut self, gone: &CancellationToken) -> Result<Acquired, Problem> {
+        let (caller, name) = (self.caller.clone(), self.request.name().clone());
+        let (state, owner) = (&caller.state, self.request.owner());
+        let turn = state.owners.turn(&name, owner).await;
+        if let Some(earlier) = state.grants.take_lease(&name, owner) {
+            Box::pin(settle(earlier)).await;
+        }
+        let expectation = state.events.expect(&name, owner.short(), Change::Granted);
+        let mut lockers = state.store.lockers();
+        let locker = lockers.borrow_and_update().clone();
+        let lease = self.ask(&locker, &turn, gone).await?;
+        let terms = Terms {
+            owner: lease.owner(),
+            token: lease.token(),
+            store_id: lease.store_id(),
+            ttl: lease.ttl(),
+            valid_until: lease.valid_until(),
+        };
+        caller.report.set_holder(terms.owner.short(), terms.token);
+        caller.note((&name, terms.owner), terms.valid_until, self.room.take());
+        expectation.done(|| self.holder(&terms));
+        Ok(Acquired { name, origin: self.origin, terms, lease, turn, lockers })
+    }
+
+    async fn ask(
+        &self,
+        locker: &AnyLocker,
+        turn: &Turn,
+        gone: &CancellationToken,
+    ) -> Result<Delegated, Problem> {
+        let mut answer = pin!(locker.acquire_for(self.request.clone(), self.origin));
+        let interruption = tokio::select! {
+            biased;
+            answer = &mut answer => return answer.map_err(|error| self.refusal(error)),
+            () = gone.cancelled() => Interruption::ByClient,
+            () = turn.cancelled() => Interruption::ByClient,
+            () = turn.replaced() => Interruption::Replaced,
+            () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
+        };
+        self.request.cancel_handle().cancel();
+        answer.await.map_err(|error| match (error.kind(), interruption) {
+            (ErrorKind::Contended, Interruption::Stopping) => Problem::stopping(),
+            (ErrorKind::Contended, Interruption::Replaced) => {
+                Problem::new(Kind::Unavailable, "a newer request of this owner waits instead")
+            }
+            _ => self.refusal(error),
+        })
+    }
+
+    /// Only a client that may look learns who the holder is.
+    fn refusal(&self, error: Error) -> Problem {
+        let name = self.request.name();
+        if error.kind() == ErrorKind::Contended
+            && !self.caller.client.may(Right::Look, name.as_str())
+        {
+            return Problem::new(Kind::Contended, format!("`{name}` is taken"));
+        }
+        error.into()
+    }
+
+    fn holder(&self, terms: &Terms) -> HolderInfo {
+        let mut holder = HolderInfo::new(self.request.name().clone(), &terms.owner);
+        (holder.token, holder.ends_in) = (terms.token, Some(terms.valid_until.remaining()));
+        holder.identity = Identity::clone(self.request.identity());
+        holder
+    }
+}
+
+fn request_of(caller: &Caller, fields: AcquireRequest) -> Result<(Request, OwnerOrigin), Problem> {
+    let name = caller.lock(Right::Acquire, &fields.name)?;
+    let wait = match fields.wait.map(|wait| values::duration("wait", &wait)).transpose()? {
+        None => Wait::Forever,
+        Some(wait) if wait.is_zero() => Wait::No,
+        Some(wait) => wait.into(),
+    };
+    let identity = Identity {
+        host: values::shown("host", fields.host)?.or_else(|| Some(caller.address.to_string())),
+        pid: fields.pid,
+        label: values::shown("label", fields.label)?,
+    };
+    let request = Request::new(name, values::ttl(fields.ttl.as_ref())?);
+    let request = request.with_wait(wait).with_identity(identity);
+    let Some(owner) = fields.owner else { return Ok((request, OwnerOrigin::New)) };
+    let owner = values::owner(&owner)?;
+    caller.report.set_holder(owner.short(), None);
+    Ok((request.with_owner(owner), OwnerOrigin::Named))
+}
+
+async fn room(caller: &Caller) -> Result<LockRoom, Problem> {
+    let (state, limiter) = (&caller.state, &caller.state.limiter);
+    if let Ok(room) = limiter.lock(&caller.usage) {
+        return Ok(room);
+    }
+    Box::pin(state.grants.audit(&state.store)).await;
+    Ok(limiter.lock(&caller.usage)?)
+}
+
+/// Leaves a lease to the store alone.
+pub(super) async fn settle(lease: Delegated) {
+    if lease.is_in_session()
+        && let Err(error) = lease.detach().await
+    {
+        tracing::debug!(%error, "a lease was not detached, and ends with its TTL");
+    }
+}

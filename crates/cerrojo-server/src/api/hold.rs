@@ -1,0 +1,199 @@
+//! `POST /v1/hold`: a lock that is held while its answer is open.
+
+use std::{convert::Infallible, time::Duration};
+
+use axum::{body::Body, response::Response};
+use cerrojo::{AnyLocker, ApproximateGuard, ErrorKind, Instant, LockName, OwnerOrigin, clock};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    acquisition::{Acquired, Acquisition},
+    caller::{Caller, failed},
+    json::{self, Json},
+    lease,
+};
+use crate::{
+    owners::Turn,
+    protocol::{
+        Problem,
+        answers::{Grant, HoldLine, Terms, millis},
+        requests::AcquireRequest,
+    },
+};
+
+const LINE_INTERVAL: Duration = Duration::from_secs(3);
+/// No line promises more: the lock of a silent machine is released soon after.
+const PROMISE_MAX: Duration = Duration::from_secs(20);
+/// For a client that does not read. The last one is kept free for the last line.
+const LINES_MAX: usize = 4;
+
+/// Hold a lock by a connection
+///
+/// It waits like `acquire`. Then the answer stays open, with one JSON object on each line, and the server renews the lease.
+/// When the client goes, the lock is released, unless the client has named the owner.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/hold", request_body = AcquireRequest,
+    responses((status = 200, description = "The lock is granted. The schema is that of one line.",
+        body = HoldLine, content_type = "application/x-ndjson"))))]
+pub(super) async fn hold(
+    caller: Caller,
+    Json(fields): Json<AcquireRequest>,
+) -> Result<Response, Problem> {
+    let acquisition = Acquisition::new(caller.clone(), fields).await?;
+    let ((answer, answered), gone) = (oneshot::channel(), CancellationToken::new());
+    let _gone_on_drop = gone.clone().drop_guard();
+    let (lines, mut unsent) = mpsc::channel(LINES_MAX);
+    caller.state.tasks.clone().spawn(async move {
+        match acquisition.obtain(&gone).await {
+            Ok(acquired) => {
+                // If the client has gone, the hold finds its lines closed.
+                drop(answer.send(Ok(())));
+                Box::pin(async { Hold::new(caller, acquired, lines).await.run().await }).await;
+            }
+            Err(problem) => drop(answer.send(Err(problem))),
+        }
+    });
+    answered.await.map_err(|_| failed())??;
+    let lines = futures_util::stream::poll_fn(move |context| {
+        unsent.poll_recv(context).map(|line| line.map(Ok::<String, Infallible>))
+    });
+    Ok(json::stream("application/x-ndjson", Body::from_stream(lines)))
+}
+
+struct Hold {
+    caller: Caller,
+    name: LockName,
+    origin: OwnerOrigin,
+    terms: Terms,
+    guard: ApproximateGuard,
+    turn: Turn,
+    lockers: watch::Receiver<AnyLocker>,
+    lines: mpsc::Sender<String>,
+    /// Until when the client may rely on the last line.
+    promised: Instant,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    ClientGone,
+    Lost,
+    Replaced,
+    Stopping,
+}
+
+impl Hold {
+    async fn new(caller: Caller, acquired: Acquired, lines: mpsc::Sender<String>) -> Self {
+        let Acquired { name, origin, terms, lease, mut turn, lockers } = acquired;
+        if turn.owner() != terms.owner {
+            turn = caller.state.owners.turn(&name, terms.owner).await;
+        }
+        turn.mark_answered();
+        let (guard, promised) = (lease.keep(), Instant::now() + PROMISE_MAX);
+        let promised = promised.min(terms.valid_until);
+        Self { caller, name, origin, terms, guard, turn, lockers, lines, promised }
+    }
+
+    async fn run(mut self) {
+        let mut grant = Grant::new(&self.name, &self.terms, self.caller.report.received);
+        grant.valid_for_ms = grant.valid_for_ms.min(millis(PROMISE_MAX));
+        self.send(&HoldLine::Granted(grant));
+        let end = self.keep().await;
+        let caller = self.caller.clone();
+        let outcome = match end {
+            End::ClientGone if self.origin == OwnerOrigin::New => self.release().await,
+            End::Lost => self.lose(),
+            _ => self.leave(end).await,
+        };
+        caller.report.log("hold_end", outcome);
+    }
+
+    async fn keep(&mut self) -> End {
+        let mut needs_move = false;
+        loop {
+            let until = self.guard.valid_until().unwrap_or(self.promised);
+            let taken = self.caller.note((&self.name, self.terms.owner), until, None);
+            self.caller.state.events.renewed(&self.name, &self.terms.owner.short(), until);
+            tokio::select! {
+                biased;
+                () = self.turn.replaced() => return End::Replaced,
+                () = self.lines.closed() => return End::ClientGone,
+                () = self.guard.lost() => return End::Lost,
+                () = taken.cancelled() => return End::Lost,
+                () = self.caller.state.stopping.cancelled() => return End::Stopping,
+                Ok(()) = self.lockers.changed() => needs_move = true,
+                () = clock::sleep(LINE_INTERVAL.min(self.terms.ttl.get() / 3)) => {}
+            }
+            self.say_held();
+            needs_move = needs_move && !Box::pin(self.move_to_new_locker()).await;
+        }
+    }
+
+    fn say_held(&mut self) {
+        let valid_for = self.guard.remaining().min(PROMISE_MAX);
+        if self.lines.capacity() > 1 && !valid_for.is_zero() {
+            self.promised = Instant::now() + valid_for;
+            let (name, valid_for_ms) = (self.name.to_string(), millis(valid_for));
+            self.send(&HoldLine::Held { name, valid_for_ms });
+        }
+    }
+
+    /// The old connection to the store may have a password that no longer works. False: try again.
+    async fn move_to_new_locker(&mut self) -> bool {
+        let locker = self.lockers.borrow_and_update().clone();
+        let resumed = locker.resume(&self.name, self.terms.owner, self.terms.ttl).await;
+        let Ok(guard) = resumed else { return false };
+        let old = std::mem::replace(&mut self.guard, guard.into_approximate());
+        self.caller.state.tasks.spawn(old.detach());
+        true
+    }
+
+    fn send(&self, line: &HoldLine) {
+        send(&self.lines, line);
+    }
+
+    async fn release(self) -> &'static str {
+        let lease = (&self.name, self.terms.owner);
+        outcome(&lease::recorded(&self.caller.state, lease, self.guard.release()).await)
+    }
+
+    /// A broken lock stays held for as long as the client may rely on it, so that it can stop its work.
+    fn lose(self) -> &'static str {
+        self.send(&HoldLine::Lost { name: self.name.to_string() });
+        let Self { guard, promised, .. } = self;
+        tokio::spawn(async move {
+            clock::sleep_until(promised).await;
+            guard.detach().await
+        });
+        ErrorKind::Lost.as_str()
+    }
+
+    /// Leaves the lease in the store. A client that is still there gets a whole TTL to come back.
+    async fn leave(self, end: End) -> &'static str {
+        let Self { caller, name, terms, guard, lines, turn: _turn, .. } = self;
+        let (locker, mut until) = (caller.state.store.locker(), guard.valid_until());
+        let mut left = guard.detach().await;
+        if end == End::Stopping {
+            let renewed = locker.renew(&name, terms.owner, terms.ttl).await;
+            left = renewed.map(|renewed| until = Some(renewed.valid_until()));
+            let is_lost = left.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost);
+            let name = name.to_string();
+            let line = match until.filter(|_| !is_lost) {
+                Some(until) => {
+                    HoldLine::Reconnect { name, valid_for_ms: millis(until.remaining()) }
+                }
+                None => HoldLine::Lost { name },
+            };
+            send(&lines, &line);
+        }
+        outcome(&left)
+    }
+}
+
+fn send(lines: &mpsc::Sender<String>, line: &HoldLine) {
+    // It fails only if the client has gone.
+    drop(lines.try_send(json::line(line)));
+}
+
+fn outcome(ended: &cerrojo::Result<()>) -> &'static str {
+    ended.as_ref().map_or_else(|error| error.kind().as_str(), |()| "ok")
+}

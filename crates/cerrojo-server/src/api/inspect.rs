@@ -1,0 +1,77 @@
+//! The requests that look: `lock`, `locks` and `waiters`.
+
+use cerrojo::{Error, ErrorKind};
+
+use super::{
+    caller::Caller,
+    json::{Json, Query},
+};
+use crate::{
+    access::Right,
+    protocol::{
+        Kind, Problem,
+        answers::{Lock, Locks, Waiters},
+        requests::{ListQuery, NameQuery},
+        values,
+    },
+};
+
+/// A look changes nothing, so its outcome is never unknown.
+pub(super) fn unread(error: Error) -> Problem {
+    match error.kind() {
+        ErrorKind::Indeterminate => Problem::new(Kind::Unavailable, error.to_string()),
+        _ => error.into(),
+    }
+}
+
+/// Show who holds a lock
+#[cfg_attr(test, utoipa::path(get, path = "/v1/lock", params(NameQuery),
+    responses((status = 200, description = "The lock, held or free.", body = Lock))))]
+pub(super) async fn lock(
+    caller: Caller,
+    Query(query): Query<NameQuery>,
+) -> Result<Json<Lock>, Problem> {
+    let name = caller.lock(Right::Look, &query.name)?;
+    Ok(Json(match caller.state.store.locker().holder(&name).await.map_err(unread)? {
+        Some(holder) => Lock::Held((&holder).into()),
+        None => Lock::Free { name: query.name, held: false },
+    }))
+}
+
+/// List the held locks, by name
+///
+/// It has only the names that the client may use.
+#[cfg_attr(test, utoipa::path(get, path = "/v1/locks", params(ListQuery),
+    responses((status = 200, description = "One page.", body = Locks))))]
+pub(super) async fn locks(
+    caller: Caller,
+    Query(query): Query<ListQuery>,
+) -> Result<Json<Locks>, Problem> {
+    caller.client.check_right(Right::Look)?;
+    let (wanted, limit) = (values::prefix(query.prefix)?, values::limit(query.limit)?);
+    let after = query.after.filter(|after| !after.is_empty());
+    let after = after.map(|after| values::name("after", &after)).transpose()?;
+    // One more than the limit tells whether there is a next page.
+    let mut holders = Vec::new();
+    for prefix in caller.client.prefixes_within(&wanted) {
+        let room @ 1.. = limit + 1 - holders.len() else { break };
+        holders
+            .extend(caller.state.store.list(prefix, after.as_ref(), room).await.map_err(unread)?);
+    }
+    let has_more = holders.len() > limit;
+    holders.truncate(limit);
+    let next = holders.last().filter(|_| has_more).map(|last| last.name.to_string());
+    Ok(Json(Locks { locks: holders.iter().map(Into::into).collect(), next }))
+}
+
+/// List who waits for a lock
+#[cfg_attr(test, utoipa::path(get, path = "/v1/waiters", params(NameQuery),
+    responses((status = 200, description = "The store's queue.", body = Waiters))))]
+pub(super) async fn waiters(
+    caller: Caller,
+    Query(query): Query<NameQuery>,
+) -> Result<Json<Waiters>, Problem> {
+    let name = caller.lock(Right::Look, &query.name)?;
+    let waiters = caller.state.store.locker().waiters(&name).await.map_err(unread)?;
+    Ok(Json(Waiters { name: query.name, waiters: waiters.into_iter().map(Into::into).collect() }))
+}

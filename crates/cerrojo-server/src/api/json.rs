@@ -1,0 +1,106 @@
+//! Reads the fields of a request, and writes an answer.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::{FromRequest, FromRequestParts, Request},
+    http::{
+        HeaderValue, StatusCode,
+        header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+        request::Parts,
+    },
+    response::{IntoResponse, Response},
+};
+use cerrojo::clock;
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{protocol::Problem, state::State};
+
+const BODY_BYTES_MAX: usize = 16 * 1024;
+
+/// A JSON object, whatever the `Content-Type` is. An empty body has no fields.
+pub(super) struct Json<T>(pub(super) T);
+
+pub(super) struct Query<T>(pub(super) T);
+
+fn malformed(detail: String) -> Problem {
+    Problem::malformed(StatusCode::BAD_REQUEST, detail)
+}
+
+impl<T: DeserializeOwned> FromRequest<Arc<State>> for Json<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &Arc<State>) -> Result<Self, Problem> {
+        let body = read_body(request, state).await?;
+        let body = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body).trim_ascii() {
+            [] => b"{}",
+            body @ [b'{', ..] => body,
+            _ => {
+                let example = r#"{"name": "report"}"#;
+                return Err(malformed(format!("the body must be a JSON object, like {example}")));
+            }
+        };
+        let mut reader = serde_json::Deserializer::from_slice(body);
+        let fields = serde_path_to_error::deserialize(&mut reader);
+        let fields = fields.map_err(|error| malformed(format!("the body is wrong: {error}")))?;
+        reader.end().map_err(|error| malformed(format!("the body is wrong: {error}")))?;
+        Ok(Self(fields))
+    }
+}
+
+async fn read_body(request: Request, state: &State) -> Result<axum::body::Bytes, Problem> {
+    if request.uri().query().is_some_and(|query| !query.is_empty()) {
+        return Err(malformed("a POST has its fields in a JSON body, not in a query".to_owned()));
+    }
+    let limit = state.limiter.limits.request_time;
+    let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
+    match state.stopping.run_until_cancelled(clock::within(limit, body)).await {
+        Some(Ok(Ok(body))) => Ok(body.to_bytes()),
+        Some(Ok(Err(error))) if error.is::<LengthLimitError>() => Err(Problem::malformed(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("a body has at most {BODY_BYTES_MAX} bytes"),
+        )),
+        Some(Ok(Err(error))) => Err(malformed(format!("cannot read the body: {error}"))),
+        Some(Err(_)) => Err(Problem::malformed(
+            StatusCode::REQUEST_TIMEOUT,
+            format!("the body did not come within {limit:?}"),
+        )),
+        None => Err(Problem::stopping()),
+    }
+}
+
+impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let query = head.uri.query().unwrap_or_default();
+        let pairs = form_urlencoded::parse(query.as_bytes());
+        let fields = serde_path_to_error::deserialize(serde_urlencoded::Deserializer::new(pairs));
+        fields.map(Self).map_err(|error| malformed(format!("the query is wrong: {error}")))
+    }
+}
+
+/// One line of JSON.
+pub(super) fn line(fields: &impl Serialize) -> String {
+    serde_json::to_string(fields).unwrap_or_default() + "\n"
+}
+
+impl<T: Serialize> IntoResponse for Json<T> {
+    fn into_response(self) -> Response {
+        ([(CONTENT_TYPE, "application/json")], line(&self.0)).into_response()
+    }
+}
+
+/// No cache may keep an owner id, and no browser may take a user's text for HTML.
+pub(super) async fn mark_private(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+/// An answer that stays open. The second header tells nginx not to buffer it.
+pub(super) fn stream(content_type: &'static str, body: axum::body::Body) -> Response {
+    ([(CONTENT_TYPE.as_str(), content_type), ("x-accel-buffering", "no")], body).into_response()
+}

@@ -1,0 +1,104 @@
+//! The requests that name a lease by its owner id: `renew`, `release` and `cancel`.
+
+use cerrojo::{ErrorKind, FencingToken, HolderInfo, LockName, OwnerId};
+
+use super::{caller::Caller, json::Json};
+use crate::{
+    access::Right,
+    events::Change,
+    protocol::{
+        Problem,
+        answers::{Cancelled, Grant, Released, Terms},
+        requests::{OwnerRequest, RenewRequest},
+        values,
+    },
+    state::State,
+};
+
+fn named(caller: &Caller, name: &str, owner: &str) -> Result<(LockName, OwnerId), Problem> {
+    let (name, owner) = (caller.lock(Right::Acquire, name)?, values::owner(owner)?);
+    caller.report.set_holder(owner.short(), None);
+    Ok((name, owner))
+}
+
+/// Renew a lease
+#[cfg_attr(test, utoipa::path(post, path = "/v1/renew", request_body = RenewRequest,
+    responses((status = 200, description = "The lease is renewed.", body = Grant))))]
+pub(super) async fn renew(
+    caller: Caller,
+    Json(fields): Json<RenewRequest>,
+) -> Result<Json<Grant>, Problem> {
+    let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
+    let ttl = values::ttl(fields.ttl.as_ref())?;
+    let work = async move |caller: Caller| {
+        let renewed = caller.state.store.locker().renew(&name, owner, ttl).await?;
+        let (token, store_id) = (renewed.token().map(FencingToken::get), renewed.store_id());
+        let (ttl, valid_until) = (renewed.ttl(), renewed.valid_until());
+        caller.report.set_holder(owner.short(), token);
+        caller.note((&name, owner), valid_until, None);
+        caller.state.events.renewed(&name, &owner.short(), valid_until);
+        let terms = Terms { owner, token, store_id, ttl, valid_until };
+        Ok(Json(Grant::new(&name, &terms, caller.report.received)))
+    };
+    caller.finish(work).await
+}
+
+/// Release a lock
+///
+/// It also ends the owner's wait at this server.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/release", request_body = OwnerRequest,
+    responses((status = 200, description = "The lock is released.", body = Released))))]
+pub(super) async fn release(
+    caller: Caller,
+    Json(fields): Json<OwnerRequest>,
+) -> Result<Json<Released>, Problem> {
+    let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
+    let work = async move |caller: Caller| {
+        caller.state.owners.cancel(&name, owner).await;
+        end(&caller.state, &name, owner).await?;
+        Ok(Json(Released { name: fields.name, released: true }))
+    };
+    caller.finish(work).await
+}
+
+/// End a wait
+///
+/// The owner's waiting request at this server answers `contended`, or a grant if that came first.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/cancel", request_body = OwnerRequest,
+    responses((status = 200, description = "The owner does not wait here.", body = Cancelled))))]
+pub(super) async fn cancel(
+    caller: Caller,
+    Json(fields): Json<OwnerRequest>,
+) -> Result<Json<Cancelled>, Problem> {
+    let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
+    let cancelled = caller.state.owners.cancel(&name, owner).await;
+    Ok(Json(Cancelled { name: fields.name, cancelled }))
+}
+
+/// Releases with the lease if this server has it, and otherwise by the owner id.
+pub(super) async fn end(state: &State, name: &LockName, owner: OwnerId) -> cerrojo::Result<()> {
+    let release = async {
+        match state.grants.take_lease(name, owner) {
+            Some(lease) => lease.release().await,
+            None => state.store.locker().release(name, owner).await,
+        }
+    };
+    recorded(state, (name, owner), release).await
+}
+
+/// Runs a release, and tells the table and the listeners.
+pub(super) async fn recorded(
+    state: &State,
+    (name, owner): (&LockName, OwnerId),
+    release: impl Future<Output = cerrojo::Result<()>>,
+) -> cerrojo::Result<()> {
+    let expectation = state.events.expect(name, owner.short(), Change::Released);
+    let released = release.await;
+    match &released {
+        Ok(()) => expectation.done(|| HolderInfo::new(name.clone(), &owner)),
+        Err(error) if error.kind() == ErrorKind::Lost => {}
+        Err(_) => return released,
+    }
+    state.grants.remove(name, |known| known == owner);
+    released
+}

@@ -1,0 +1,122 @@
+//! Makes `openapi.json` from the handlers and their types. The program contains only the file.
+
+use serde_json::{Value, json};
+use utoipa::OpenApi;
+
+use super::{acquire, breaking, events, hold, inspect, lease, status};
+use crate::protocol::Details;
+
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
+
+#[derive(OpenApi)]
+#[openapi(
+    info(title = "Cerrojo", description = "Distributed locks that say what they promise."),
+    paths(
+        acquire::acquire,
+        hold::hold,
+        lease::renew,
+        lease::release,
+        lease::cancel,
+        inspect::lock,
+        inspect::locks,
+        inspect::waiters,
+        events::events,
+        breaking::break_lock,
+        breaking::prune,
+        status::info,
+    ),
+    components(schemas(Details))
+)]
+struct Api;
+
+/// Each status, what it means, and the last words of the only paths that have it.
+const PROBLEMS: [(u16, &str, &[&str]); 12] = [
+    (400, "`invalid`: the request is malformed.", &[]),
+    (401, "`unauthenticated`: the credentials are missing or unknown.", &[]),
+    (403, "`forbidden`: the client lacks the right.", &[]),
+    (408, "`invalid`: the body came too slowly.", &POSTS),
+    (409, "`contended`: someone else has the lock.", &["acquire", "hold", "break"]),
+    (410, "`lost`: this owner does not hold the lock.", &["renew", "release"]),
+    (413, "`invalid`: the body is too large.", &POSTS),
+    (422, "`invalid`: a value is wrong.", &[]),
+    (429, "`limit`: retry later.", &[]),
+    (500, "`corrupt`: an operator must check the store.", &[]),
+    (503, "`unavailable`: nothing was done. Retry.", &[]),
+    (504, "`indeterminate`: the request may have taken effect.", &POSTS),
+];
+const POSTS: [&str; 7] = ["acquire", "hold", "renew", "release", "cancel", "break", "prune"];
+
+fn document() -> Value {
+    let mut document = serde_json::to_value(Api::openapi()).unwrap();
+    document["components"]["securitySchemes"] = json!({
+        "bearer": {"type": "http", "scheme": "bearer", "description": "Needed if the server has --tokens."},
+        "certificate": {"type": "mutualTLS"},
+    });
+    document["security"] = json!([{"bearer": []}, {"certificate": []}]);
+    for (path, item) in document["paths"].as_object_mut().unwrap() {
+        let word = path.trim_start_matches("/v1/");
+        item.as_object_mut().unwrap().values_mut().for_each(|it| complete_operation(word, it));
+    }
+    complete_schemas(&mut document["components"]["schemas"]);
+    document
+}
+
+fn complete_operation(word: &str, operation: &mut Value) {
+    operation["tags"] = json!(["locks"]);
+    let content =
+        json!({"application/problem+json": {"schema": {"$ref": "#/components/schemas/Problem"}}});
+    for (status, description, only) in PROBLEMS {
+        if only.is_empty() || only.contains(&word) {
+            let problem = json!({"description": description, "content": content});
+            operation["responses"][status.to_string()] = problem;
+        }
+    }
+    let parameters = operation.get_mut("parameters").and_then(Value::as_array_mut);
+    for parameter in parameters.into_iter().flatten() {
+        let field = parameter["name"].as_str().unwrap().to_owned();
+        add_bounds(&field, &mut parameter["schema"]);
+    }
+}
+
+fn complete_schemas(schemas: &mut Value) {
+    schemas["Duration"]["oneOf"] = json!([
+        {"type": "string", "pattern": "^[0-9]+(ms|s|m|h)?$", "examples": ["30s"]},
+        {"type": "integer", "minimum": 0, "maximum": u32::MAX},
+    ]);
+    // A holder has the fields of a free lock too.
+    schemas["Lock"]["oneOf"][1]["properties"]["held"]["const"] = false.into();
+    for (name, schema) in schemas.as_object_mut().unwrap() {
+        if name.ends_with("Request") {
+            let fields = schema["properties"].as_object_mut().unwrap();
+            fields.iter_mut().for_each(|(field, schema)| add_bounds(field, schema));
+        }
+    }
+}
+
+/// The bounds that `values.rs` checks, the same in all requests.
+fn add_bounds(field: &str, schema: &mut Value) {
+    let (longest, label) = (cerrojo::LockName::MAX_BYTES, cerrojo::Identity::LABEL_MAX_BYTES);
+    let pattern = r"^[^\u0000-\u001f\u007f-\u009f]*$";
+    let bounds = match field {
+        "name" => json!({
+            "description": "The lock name: 1 to 512 bytes without control characters.",
+            "minLength": 1, "maxLength": longest, "pattern": pattern, "examples": ["report"],
+        }),
+        "prefix" | "after" => json!({"maxLength": longest, "pattern": pattern}),
+        "owner" => json!({"pattern": "^[0-9a-fA-F]{32}$"}),
+        "host" | "label" => json!({"maxLength": label}),
+        _ => return,
+    };
+    schema.as_object_mut().unwrap().extend(bounds.as_object().unwrap().clone());
+}
+
+#[test]
+fn the_file_is_up_to_date() {
+    let text = serde_json::to_string_pretty(&document()).unwrap() + "\n";
+    if std::env::var_os("CERROJO_UPDATE_SNAPSHOTS").is_some() {
+        std::fs::write(FILE, &text).unwrap();
+    }
+    let is_same = std::fs::read_to_string(FILE).unwrap() == text;
+    assert!(is_same, "run this test with CERROJO_UPDATE_SNAPSHOTS=1 to write {FILE}");
+    assert_eq!(document()["openapi"], "3.1.0");
+}

@@ -1,0 +1,153 @@
+//! Counts what clients use, and refuses what is past a limit.
+
+use std::{
+    collections::HashMap,
+    num::NonZeroU32,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+};
+
+use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
+
+use crate::{meters, mutex::Mutex, protocol::Problem, settings::Limits};
+
+/// How many more requests may be open if they keep or end a lease.
+pub(crate) const RESERVE: u32 = 4_096;
+
+/// What a request is for. Asking for new locks must not crowd out the renewals of held ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Keeping,
+    Other,
+}
+
+/// How many of something are in use.
+#[derive(Debug, Default)]
+pub(crate) struct Count(Arc<AtomicU32>);
+
+/// One of a [`Count`], until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Counted(Arc<AtomicU32>);
+
+impl Count {
+    pub(crate) fn get(&self) -> u32 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// `None`: `max` are in use.
+    pub(crate) fn take(&self, max: u32) -> Option<Counted> {
+        let one_more = |count| (count < max).then(|| count + 1);
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        Some(Counted(Arc::clone(&self.0)))
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// What one client uses.
+#[derive(Debug)]
+pub(crate) struct Usage {
+    rate: DefaultDirectRateLimiter,
+    keeping_rate: DefaultDirectRateLimiter,
+    waits: Count,
+    locks: Count,
+}
+
+/// Room for one lock of a client.
+#[derive(Debug)]
+pub(crate) struct LockRoom {
+    _of_client: Counted,
+    _of_all: Counted,
+}
+
+/// A limit that is reached.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reached {
+    label: &'static str,
+    what: &'static str,
+    option: &'static str,
+    max: NonZeroU32,
+}
+
+impl From<Reached> for Problem {
+    fn from(Reached { label, what, option, max }: Reached) -> Self {
+        meters::refused(label);
+        Self::limit(format!("too many {what}: the limit is {max} (the server's {option})"))
+    }
+}
+
+/// What all clients use.
+#[derive(Debug)]
+pub(crate) struct Limiter {
+    pub(crate) limits: Limits,
+    pub(crate) connections: Count,
+    pub(crate) requests: Count,
+    locks: Count,
+    /// With whether it was used since the last sweep.
+    clients: Mutex<HashMap<Arc<str>, (Arc<Usage>, bool)>>,
+}
+
+impl Limiter {
+    pub(crate) fn new(limits: Limits) -> Self {
+        let (connections, requests, locks) = Default::default();
+        Self { limits, connections, requests, locks, clients: Mutex::default() }
+    }
+
+    pub(crate) fn usage(&self, client: &Arc<str>) -> Arc<Usage> {
+        let rate = || RateLimiter::direct(Quota::per_second(self.limits.client_rate_max));
+        let new = || {
+            let (waits, locks) = Default::default();
+            (Arc::new(Usage { rate: rate(), keeping_rate: rate(), waits, locks }), true)
+        };
+        let mut clients = self.clients.lock();
+        let (usage, was_used) = clients.entry(Arc::clone(client)).or_insert_with(new);
+        *was_used = true;
+        Arc::clone(usage)
+    }
+
+    /// Forgets the clients that use nothing. With a second between sweeps, their rate is whole again.
+    pub(crate) fn sweep(&self) {
+        self.clients.lock().retain(|_, (usage, was_used)| {
+            std::mem::take(was_used) || Arc::strong_count(usage) > 1 || usage.locks.get() > 0
+        });
+    }
+
+    pub(crate) fn request(&self, usage: &Usage, purpose: Purpose) -> Result<Counted, Reached> {
+        let (rate, reserve) = match purpose {
+            Purpose::Keeping => (&usage.keeping_rate, RESERVE),
+            Purpose::Other => (&usage.rate, 0),
+        };
+        rate.check().map_err(|_| Reached {
+            label: "rate",
+            what: "requests of this client in a second",
+            option: "--client-rate-max",
+            max: self.limits.client_rate_max,
+        })?;
+        let max = self.limits.requests_max;
+        let reached =
+            Reached { label: "requests", what: "open requests", option: "--requests-max", max };
+        self.requests.take(max.get().saturating_add(reserve)).ok_or(reached)
+    }
+
+    pub(crate) fn wait(&self, usage: &Usage) -> Result<Counted, Reached> {
+        let (what, max) = ("waiting requests of this client", self.limits.client_waits_max);
+        let reached = Reached { label: "waits", what, option: "--client-waits-max", max };
+        usage.waits.take(max.get()).ok_or(reached)
+    }
+
+    pub(crate) fn lock(&self, usage: &Usage) -> Result<LockRoom, Reached> {
+        let (what, max) = ("locks of this client", self.limits.client_locks_max);
+        let reached = Reached { label: "client_locks", what, option: "--client-locks-max", max };
+        let of_client = usage.locks.take(max.get()).ok_or(reached)?;
+        let max = self.limits.locks_max;
+        let reached = Reached { label: "locks", what: "locks", option: "--locks-max", max };
+        let of_all = self.locks.take(max.get()).ok_or(reached)?;
+        Ok(LockRoom { _of_client: of_client, _of_all: of_all })
+    }
+}

@@ -1,0 +1,103 @@
+//! One connection, from the TLS handshake to its end.
+
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+
+use axum::Router;
+use cerrojo::{Instant, clock};
+use hyper::{Request, body::Incoming, service::service_fn};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto::Builder,
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
+use tokio_rustls::TlsAcceptor;
+use tower_service::Service;
+
+use super::peer::Peer;
+use crate::{
+    access::certificate,
+    limits::{Counted, RESERVE},
+    state::State,
+};
+
+const HEAD_BYTES_MAX: u16 = 32 * 1024;
+/// How much an HTTP/2 client may send before the server has read it.
+const WINDOW_BYTES: u32 = 256 * 1024;
+/// How long an unused connection gets to close in order.
+const CLOSE_LIMIT: Duration = Duration::from_secs(1);
+
+pub(super) struct Connection {
+    pub(super) state: Arc<State>,
+    pub(super) router: Router,
+    pub(super) peer: SocketAddr,
+    pub(super) _counted: Counted,
+}
+
+impl Connection {
+    pub(super) async fn serve(self, stream: TcpStream, tls: Option<TlsAcceptor>) {
+        let closes_at = Instant::now() + self.state.limiter.limits.request_time;
+        // Boxed: a connection without TLS needs no memory for it.
+        match tls {
+            Some(tls) => Box::pin(self.serve_tls(stream, tls, closes_at)).await,
+            None => self.serve_http(stream, Peer::new(self.peer, Vec::new(), closes_at)).await,
+        }
+    }
+
+    async fn serve_tls(&self, stream: TcpStream, tls: TlsAcceptor, closes_at: Instant) {
+        let handshake = clock::until(closes_at, tls.accept(stream));
+        let stream = match self.state.stopping.run_until_cancelled(handshake).await {
+            Some(Ok(Ok(stream))) => stream,
+            Some(Ok(Err(error))) => {
+                return tracing::debug!(peer = %self.peer, %error, "a TLS handshake failed");
+            }
+            _ => return,
+        };
+        let own = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let names = own.map(|own| certificate::names(own)).unwrap_or_default();
+        self.serve_http(stream, Peer::new(self.peer, names, closes_at)).await;
+    }
+
+    /// The stream is boxed so that the program has the code of HTTP once.
+    fn serve_http(&self, stream: impl Stream + 'static, peer: Peer) -> impl Future<Output = ()> {
+        self.serve_stream(Box::new(stream), Arc::new(peer))
+    }
+
+    async fn serve_stream(&self, stream: Box<dyn Stream>, peer: Arc<Peer>) {
+        let service = service_fn(|mut request: Request<Incoming>| {
+            request.extensions_mut().insert(Arc::clone(&peer));
+            self.router.clone().call(request)
+        });
+        let builder = self.builder();
+        let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+        tokio::select! {
+            _ = connection.as_mut() => return,
+            () = peer.unused() => {}
+            () = self.state.stopping.cancelled() => {}
+        }
+        connection.as_mut().graceful_shutdown();
+        // Open requests get their answers. A client that sends or reads nothing delays no stop.
+        while clock::within(CLOSE_LIMIT, connection.as_mut()).await.is_err() && peer.is_in_use() {}
+    }
+
+    fn builder(&self) -> Builder<TokioExecutor> {
+        // More than may be open: a renewal must not queue behind waiters, and a refusal is an answer.
+        let streams = self.state.limiter.limits.requests_max.get().saturating_add(2 * RESERVE);
+        let mut builder = Builder::new(TokioExecutor::new());
+        builder.http1().max_buf_size(HEAD_BYTES_MAX.into()).header_read_timeout(None);
+        builder
+            .http2()
+            .max_concurrent_streams(streams)
+            .max_pending_accept_reset_streams(usize::try_from(streams).ok())
+            .max_header_list_size(HEAD_BYTES_MAX.into())
+            .initial_connection_window_size(WINDOW_BYTES)
+            .initial_stream_window_size(WINDOW_BYTES / 4);
+        builder
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}

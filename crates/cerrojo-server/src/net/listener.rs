@@ -1,0 +1,137 @@
+//! Accepts connections, up to their limit.
+
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+
+use axum::Router;
+use cerrojo::{Result, clock};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use socket2::{SockRef, TcpKeepalive};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpListener, TcpSocket, TcpStream},
+};
+
+use super::{connection::Connection, tls::Tls};
+use crate::{
+    limits::{Count, Counted},
+    meters,
+    protocol::Problem,
+    settings::{Settings, invalid},
+    state::State,
+};
+
+const BACKLOG: u32 = 4_096;
+/// Open files that connections leave to the store, to changed files, and to refusals.
+const FILES_KEPT: u32 = 128;
+/// How many refused connections get an answer at a time.
+const REFUSALS_MAX: u32 = 32;
+const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
+/// A connection ends when the other machine has not answered for so long. A hold promises less than this.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+    tls: Option<Tls>,
+    connections_max: u32,
+    refusals: Count,
+}
+
+impl Listener {
+    pub(crate) fn bind(settings: &Settings) -> Result<Self> {
+        let tls = settings.tls.clone().map(Tls::load).transpose()?;
+        let (socket, address) = listen(settings.listen).map_err(|error| {
+            let listen = settings.listen;
+            invalid(format!("cannot listen on {listen}: {error}; choose another with --listen"))
+        })?;
+        let files = raise_open_files();
+        let connections_max = files.saturating_sub(FILES_KEPT).max(files / 2);
+        let connections_max = settings.limits.connections_max.get().min(connections_max);
+        Ok(Self { socket, address, tls, connections_max, refusals: Count::default() })
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("{}://{}", if self.tls.is_some() { "https" } else { "http" }, self.address)
+    }
+
+    /// Never ends.
+    pub(crate) async fn serve(&self, state: &Arc<State>, router: Router) {
+        match &self.tls {
+            Some(tls) => drop(tokio::join!(self.accept_forever(state, router), tls.watch_files())),
+            None => self.accept_forever(state, router).await,
+        }
+    }
+
+    async fn accept_forever(&self, state: &Arc<State>, router: Router) {
+        loop {
+            let (stream, peer) = match self.socket.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept a connection");
+                    clock::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            match state.limiter.connections.take(self.connections_max) {
+                Some(counted) if configure(&stream).is_ok() => {
+                    let (state, router) = (Arc::clone(state), router.clone());
+                    let tasks = state.tasks.clone();
+                    let connection = Connection { state, router, peer, _counted: counted };
+                    tasks.spawn(connection.serve(stream, self.tls.as_ref().map(Tls::acceptor)));
+                }
+                Some(_) => {}
+                None => self.refuse(stream),
+            }
+        }
+    }
+
+    /// A TLS handshake would cost what the limit is there to save.
+    fn refuse(&self, stream: TcpStream) {
+        meters::refused("connections");
+        if let Some(counted) = self.refusals.take(REFUSALS_MAX).filter(|_| self.tls.is_none()) {
+            let answer = answer_refusal(stream, self.connections_max, counted);
+            tokio::spawn(clock::within(REFUSAL_LIMIT, answer));
+        }
+    }
+}
+
+async fn answer_refusal(mut stream: TcpStream, max: u32, _counted: Counted) -> io::Result<()> {
+    let body = Problem::too_many_connections(max).body();
+    let answer = format!(
+        "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/problem+json\r\nretry-after: 1\r\n\
+         connection: close\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    stream.write_all(answer.as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing with unread data would reset the connection, and the answer could be lost.
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
+}
+
+fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    let address = socket.local_addr()?;
+    Ok((socket.listen(BACKLOG)?, address))
+}
+
+/// Lets the kernel detect a dead machine, and a client that does not read.
+fn configure(stream: &TcpStream) -> io::Result<()> {
+    let (socket, third) = (SockRef::from(stream), SILENCE_MAX / 3);
+    socket.set_tcp_nodelay(true)?;
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(SILENCE_MAX))?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(third).with_interval(third))
+}
+
+/// Returns the limit that applies.
+fn raise_open_files() -> u32 {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let is_raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
+    let files = if is_raised { maximum } else { current };
+    files.and_then(|files| u32::try_from(files).ok()).unwrap_or(u32::MAX)
+}

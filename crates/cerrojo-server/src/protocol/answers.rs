@@ -1,0 +1,192 @@
+//! The fields of answers. Tokens are strings: a JSON number is exact only up to 2^53.
+
+use std::time::Duration;
+
+use cerrojo::{HolderInfo, Instant, LockName, OwnerId, StoreId, Ttl, WaiterInfo};
+use serde::Serialize;
+
+/// A lease. You may act until `waited_ms + valid_for_ms` after you sent the request.
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Grant {
+    name: String,
+    /// A secret: it renews and releases the lease.
+    owner: String,
+    /// The fencing token; null on an approximate store.
+    token: Option<String>,
+    /// The id of the store that granted the token.
+    store_id: Option<String>,
+    /// The TTL that the store granted.
+    ttl_ms: u64,
+    pub(crate) valid_for_ms: u64,
+    waited_ms: u64,
+}
+
+/// What the store has granted.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Terms {
+    pub(crate) owner: OwnerId,
+    pub(crate) token: Option<u64>,
+    pub(crate) store_id: Option<StoreId>,
+    pub(crate) ttl: Ttl,
+    pub(crate) valid_until: Instant,
+}
+
+impl Grant {
+    /// The client sent its request before it was `received`, so its own count ends before the lease does.
+    pub(crate) fn new(name: &LockName, terms: &Terms, received: Instant) -> Self {
+        let whole = terms.valid_until.since(received);
+        let waited = whole.saturating_sub(terms.ttl.get());
+        Self {
+            name: name.to_string(),
+            owner: terms.owner.to_hex(),
+            token: terms.token.map(|token| token.to_string()),
+            store_id: terms.store_id.map(|id| id.to_string()),
+            ttl_ms: millis(terms.ttl.get()),
+            valid_for_ms: millis(whole - waited),
+            // The client's clock may be slower than ours.
+            waited_ms: millis(waited - waited / 100),
+        }
+    }
+}
+
+/// A line of a hold.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(tag = "event", rename_all = "lowercase")]
+pub(crate) enum HoldLine {
+    Granted(Grant),
+    Held { name: String, valid_for_ms: u64 },
+    Lost { name: String },
+    Reconnect { name: String, valid_for_ms: u64 },
+}
+
+/// The holder of a lock. Fields that the store does not know are null.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Holder {
+    name: String,
+    held: bool,
+    /// The first eight digits of the owner id.
+    owner: String,
+    token: Option<String>,
+    host: Option<String>,
+    #[cfg_attr(test, schema(format = Int64))]
+    pid: Option<u32>,
+    label: Option<String>,
+    held_for_ms: Option<u64>,
+    ends_in_ms: Option<u64>,
+    /// Renewals are refused.
+    broken: bool,
+}
+
+impl From<&HolderInfo> for Holder {
+    fn from(holder: &HolderInfo) -> Self {
+        Self {
+            name: holder.name.to_string(),
+            held: true,
+            owner: holder.owner.clone(),
+            token: holder.token.map(|token| token.to_string()),
+            host: holder.identity.host.clone(),
+            pid: holder.identity.pid,
+            label: holder.identity.label.clone(),
+            held_for_ms: holder.held_for.map(millis),
+            ends_in_ms: holder.ends_in.map(millis),
+            broken: holder.broken,
+        }
+    }
+}
+
+/// A holder, or a name with `held: false`.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(untagged)]
+pub(crate) enum Lock {
+    Held(Holder),
+    Free { name: String, held: bool },
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Locks {
+    pub(crate) locks: Vec<Holder>,
+    /// The `after` of the next page; null after the last one.
+    pub(crate) next: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Waiter {
+    id: String,
+    host: Option<String>,
+    #[cfg_attr(test, schema(format = Int64))]
+    pid: Option<u32>,
+    label: Option<String>,
+}
+
+impl From<WaiterInfo> for Waiter {
+    fn from(WaiterInfo { id, identity, .. }: WaiterInfo) -> Self {
+        Self { id, host: identity.host, pid: identity.pid, label: identity.label }
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Waiters {
+    pub(crate) name: String,
+    /// The next one first, and 1,000 at most.
+    pub(crate) waiters: Vec<Waiter>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Released {
+    pub(crate) name: String,
+    pub(crate) released: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Cancelled {
+    pub(crate) name: String,
+    /// Whether the owner was waiting at this server.
+    pub(crate) cancelled: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Broken {
+    pub(crate) name: String,
+    /// When the lock is free: `now` or `at_expiry`.
+    pub(crate) free: &'static str,
+    /// Null if nobody held the lock.
+    pub(crate) holder: Option<Holder>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Pruned {
+    pub(crate) pruned: u64,
+}
+
+pub(crate) fn millis(length: Duration) -> u64 {
+    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_clients_count_never_passes_the_validity() {
+        let (name, received) = ("a".parse().unwrap(), Instant::from_nanos(1 << 40));
+        for (until_ms, wanted) in [(0, (0, 0)), (29_700, (0, 29_700)), (130_000, (99_000, 30_000))]
+        {
+            let valid_until = received + Duration::from_millis(until_ms);
+            let (owner, ttl) = (OwnerId::random(), Ttl::default());
+            let terms = Terms { owner, token: None, store_id: None, ttl, valid_until };
+            let grant = Grant::new(&name, &terms, received);
+            assert_eq!((grant.waited_ms, grant.valid_for_ms), wanted);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The fields of requests.
+
+use serde::Deserialize;
+
+use super::values::Length;
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AcquireRequest {
+    pub(crate) name: String,
+    /// The length of the lease, from 10 ms to 24 h. Default: 30 s.
+    pub(crate) ttl: Option<Length>,
+    /// How long to wait for a held lock. 0 makes one attempt. Default: no limit.
+    pub(crate) wait: Option<Length>,
+    /// A new random id of yours, which makes a retry find the same grant. The server then never releases the lease by itself.
+    pub(crate) owner: Option<String>,
+    /// Shown to other clients. Default: the client's address.
+    pub(crate) host: Option<String>,
+    /// Shown to other clients.
+    #[cfg_attr(test, schema(format = Int64, maximum = 4_294_967_295_u32))]
+    pub(crate) pid: Option<u32>,
+    /// Shown to other clients.
+    pub(crate) label: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RenewRequest {
+    pub(crate) name: String,
+    /// The owner id of the grant.
+    pub(crate) owner: String,
+    /// The lease ends this long from now, or later if it was promised so before. Default: 30 s.
+    pub(crate) ttl: Option<Length>,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OwnerRequest {
+    pub(crate) name: String,
+    /// The owner id of the grant or of the waiting request.
+    pub(crate) owner: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BreakRequest {
+    pub(crate) name: String,
+    /// Free the lock at once, though the holder may still be working. Default: false.
+    pub(crate) now: Option<bool>,
+    /// Break only the holder with this `owner`.
+    pub(crate) holder: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NoFields {}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NameQuery {
+    pub(crate) name: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ListQuery {
+    /// Only the names that start with this.
+    pub(crate) prefix: Option<String>,
+    /// Only the names after this one: the `next` of the last answer.
+    pub(crate) after: Option<String>,
+    /// At most so many locks. Default: 100.
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000))]
+    pub(crate) limit: Option<u16>,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EventsQuery {
+    /// Only this lock. Not together with `prefix`.
+    pub(crate) name: Option<String>,
+    /// Only the names that start with this.
+    pub(crate) prefix: Option<String>,
+}

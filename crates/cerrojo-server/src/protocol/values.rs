@@ -1,0 +1,63 @@
+//! Turns the fields of a request into the library's values. An error names its field.
+
+use std::{fmt::Display, time::Duration};
+
+use cerrojo::{Identity, LockName, OwnerId, Ttl};
+use serde::Deserialize;
+
+use super::{Kind, Problem};
+
+/// `"500ms"`, `"30s"`, `"5m"`, `"2h"`, or a whole number of seconds.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Duration))]
+#[serde(untagged, expecting = "expected a duration such as \"30s\", or a whole number of seconds")]
+pub(crate) enum Length {
+    Text(String),
+    Seconds(u32),
+}
+
+fn wrong(field: &str, why: impl Display) -> Problem {
+    Problem::new(Kind::Invalid, format!("`{field}`: {why}"))
+}
+
+pub(crate) fn name(field: &str, text: &str) -> Result<LockName, Problem> {
+    text.parse().map_err(|why| wrong(field, why))
+}
+
+/// Empty, or the beginning of a name.
+pub(crate) fn prefix(text: Option<String>) -> Result<String, Problem> {
+    let text = text.unwrap_or_default();
+    if text.is_empty() { Ok(text) } else { name("prefix", &text).map(|_| text) }
+}
+
+pub(crate) fn owner(text: &str) -> Result<OwnerId, Problem> {
+    text.parse().map_err(|why| wrong("owner", why))
+}
+
+pub(crate) fn duration(field: &str, length: &Length) -> Result<Duration, Problem> {
+    match length {
+        Length::Seconds(seconds) => Ok(Duration::from_secs((*seconds).into())),
+        Length::Text(text) => cerrojo::parse_duration(text).map_err(|why| wrong(field, why)),
+    }
+}
+
+pub(crate) fn ttl(length: Option<&Length>) -> Result<Ttl, Problem> {
+    let Some(length) = length else { return Ok(Ttl::default()) };
+    duration("ttl", length)?.try_into().map_err(|why| wrong("ttl", why))
+}
+
+/// A host or a label, which the store keeps.
+pub(crate) fn shown(field: &str, text: Option<String>) -> Result<Option<String>, Problem> {
+    let (max, bytes) = (Identity::LABEL_MAX_BYTES, text.as_ref().map_or(0, String::len));
+    match bytes <= max {
+        true => Ok(text),
+        false => Err(wrong(field, format!("it has at most {max} bytes, this one has {bytes}"))),
+    }
+}
+
+pub(crate) fn limit(limit: Option<u16>) -> Result<usize, Problem> {
+    match limit.unwrap_or(100) {
+        limit @ 1..=1_000 => Ok(limit.into()),
+        _ => Err(wrong("limit", "it must be from 1 to 1000")),
+    }
+}

@@ -1,0 +1,140 @@
+//! The connection to the store: checked, and made anew when its URL or certificates change.
+
+use std::{
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use cerrojo::{AnyLocker, HolderInfo, LockName, Options, Result, clock};
+use tokio::sync::watch;
+
+use crate::{
+    files::{self, Contents},
+    meters,
+    settings::{StoreSource, invalid},
+};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// The name that the check reads.
+const CHECKED_NAME: &str = "cerrojo/readyz";
+/// Options whose files a store reads only once. PostgreSQL reads its own for each connection.
+const FILE_OPTIONS: [&str; 3] = ["ca", "cert", "key"];
+/// A look at the whole store covers only so many locks, the first by name.
+pub(crate) const LISTED_MAX: usize = 100_000;
+/// Holders in each call to the store.
+const PAGE: usize = 1_000;
+
+#[derive(Debug)]
+pub(crate) struct Store {
+    source: StoreSource,
+    /// The files as they were before the first connection.
+    first: Contents,
+    locker: watch::Sender<AnyLocker>,
+    is_up: AtomicBool,
+}
+
+impl Store {
+    pub(crate) async fn connect(source: StoreSource) -> Result<Self> {
+        let first = contents(&source);
+        let locker = watch::Sender::new(open(&source).await?);
+        meters::store_checked(&Ok(()));
+        Ok(Self { source, first, locker, is_up: AtomicBool::new(true) })
+    }
+
+    pub(crate) fn locker(&self) -> AnyLocker {
+        self.locker.borrow().clone()
+    }
+
+    /// The locker, and each one that replaces it.
+    pub(crate) fn lockers(&self) -> watch::Receiver<AnyLocker> {
+        self.locker.subscribe()
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.is_up.load(Ordering::Relaxed)
+    }
+
+    /// Up to `limit` holders whose names start with `prefix`, from the first name after `after`.
+    pub(crate) async fn list(
+        &self,
+        prefix: &str,
+        after: Option<&LockName>,
+        limit: usize,
+    ) -> Result<Vec<HolderInfo>> {
+        let (locker, mut holders) = (self.locker(), Vec::new());
+        let mut after = after.filter(|after| after.as_str() >= prefix).cloned();
+        // A listing starts after a name, and all names with a prefix come right after the prefix itself.
+        if after.is_none() && !prefix.is_empty() {
+            holders.extend(locker.holder(after.insert(prefix.parse()?)).await?);
+        }
+        let has_prefix = |name: &LockName| name.as_str().starts_with(prefix);
+        while holders.len() < limit && after.as_ref().is_none_or(has_prefix) {
+            let page = locker.list(after.as_ref(), PAGE.min(limit - holders.len())).await?;
+            let Some(last) = page.last() else { break };
+            after = Some(last.name.clone());
+            holders.extend(page.into_iter().filter(|holder| has_prefix(&holder.name)));
+        }
+        Ok(holders)
+    }
+
+    pub(crate) async fn check_forever(&self) {
+        loop {
+            clock::sleep(CHECK_INTERVAL).await;
+            let outcome = self.locker().holder_of(CHECKED_NAME).await.map(drop);
+            meters::store_checked(&outcome);
+            match (self.is_up.swap(outcome.is_ok(), Ordering::Relaxed), outcome) {
+                (true, Err(error)) => tracing::warn!(%error, "the store does not answer"),
+                (false, Ok(())) => tracing::info!("the store answers again"),
+                _ => {}
+            }
+        }
+    }
+
+    pub(crate) async fn watch_files(&self) {
+        let source = self.source.clone();
+        files::watch("store", self.first.clone(), move || contents(&source), || self.reopen())
+            .await;
+    }
+
+    /// The old locker lives until its last request has ended.
+    async fn reopen(&self) -> Result<()> {
+        let locker = open(&self.source).await?;
+        if locker.is_fenced() != self.locker().is_fenced() {
+            return Err(invalid("the new URL names another kind of store: that needs a restart"));
+        }
+        self.locker.send_replace(locker);
+        Ok(())
+    }
+}
+
+async fn open(source: &StoreSource) -> Result<AnyLocker> {
+    let mut options = Options::default();
+    // The server has limits of its own.
+    options.waiters_max = usize::MAX;
+    cerrojo::connect(&url(source)?, options).await
+}
+
+fn url(source: &StoreSource) -> Result<String> {
+    let path = match source {
+        StoreSource::Url(url) => return Ok(url.clone()),
+        StoreSource::File(path) => path,
+    };
+    match files::read_text(path)?.trim() {
+        "" => Err(invalid(format!("{} is empty: write the store's URL in it", path.display()))),
+        url => Ok(url.to_owned()),
+    }
+}
+
+/// All files that a connection depends on.
+fn contents(source: &StoreSource) -> Contents {
+    let url = url(source).unwrap_or_default();
+    let query = url.split_once('?').map_or("", |(_, query)| query).replace('+', "%2B");
+    let options: Vec<(String, PathBuf)> = serde_urlencoded::from_str(&query).unwrap_or_default();
+    let named = options.into_iter().filter(|(option, _)| FILE_OPTIONS.contains(&option.as_str()));
+    let mut paths: Vec<_> = named.map(|(_, path)| path).collect();
+    if let StoreSource::File(path) = source {
+        paths.push(path.clone());
+    }
+    Contents::of(&paths)
+}
