@@ -96,7 +96,7 @@ fn a_wrong_value_is_422_and_names_its_field() {
     let (_server, client) = serve(&[]);
     let wrong = json!({
         "name": ["", "a\nb", "a\u{0}b", "\u{1b}[31m", "x".repeat(513), "ñ".repeat(257)],
-        "ttl": [0, "9ms", "25h", "", "soon", "-5s", "99999999999999999999h", u64::MAX],
+        "ttl": [0, "9ms", "25h", "", "soon", "-5s", "99999999999999999999h", u32::MAX],
         "wait": ["forever", "-1s"],
         "owner": ["", &OWNER[..8], "z".repeat(32), format!("{OWNER}0")],
         "host": ["h".repeat(257)],

@@ -45,7 +45,7 @@ fn measure(count: u64, locks: u64) {
     let ask = |number| client.begin("acquire", &json!({"name": name(number), "ttl": "10m"}));
     // The first waiters also bring the code into memory.
     let first = ask(0);
-    client.await_waiting(1);
+    client.await_places(&name(0), 1);
     let mut waiters: Vec<Connection> = vec![first];
     waiters.extend((1..100).map(ask));
     client.await_waiting(100);

@@ -1,15 +1,16 @@
 //! Server-sent events of grants, releases and losses.
 
-use cerrojo_testbed::Process;
+use cerrojo_testbed::{Process, RedisServer};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{OWNER, Stream, beside, cerrojo, serve, text, trial};
+use crate::rig::{OWNER, Stream, beside, cerrojo, needing, serve, serve_on, text, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(a_quiet_stream_gets_a_comment),
         trial(what_this_server_does_is_exact_and_told_once),
+        needing(&["redis-server"], the_store_is_listed_only_for_a_listener),
         trial(a_break_is_a_loss),
         trial(an_expiry_is_a_loss),
         trial(a_command_beside_the_server_is_found_by_listing),
@@ -122,4 +123,15 @@ fn each_listener_gets_all_events() {
             expect(&mut events, "released", "x");
         }
     }
+}
+
+fn the_store_is_listed_only_for_a_listener() {
+    let redis = RedisServer::start().unwrap();
+    let (_server, client) = serve_on(&format!("redis://{}?call_limit_ms=20000", redis.address()));
+    let was_listed =
+        || redis.command(&["INFO", "commandstats"]).unwrap().to_string().contains("cmdstat_scan");
+    client.hold(&json!({"name": "x", "ttl": "10m"})).0.expect("held");
+    assert!(!was_listed());
+    client.events("");
+    assert!(was_listed());
 }

@@ -83,7 +83,7 @@ fn a_thousand_waiters_do_not_block_a_release() {
     let (http2, grant) = (Http2::to(&server), client.take("x"));
     let fields = json!({"name": "x", "ttl": "10m"});
     let first = http2.begin("acquire", &fields);
-    client.await_waiting(1);
+    client.await_places("x", 1);
     let _others: Vec<_> = (1..1000).map(|_| http2.begin("acquire", &fields)).collect();
     client.await_waiting(1000);
     http2.post("release", &json!({"name": "x", "owner": grant["owner"]})).ok();

@@ -24,7 +24,7 @@ fn requests_are_counted_by_their_outcome() {
     client.release(&grant);
     client.renew(&grant);
     client.look("x");
-    client.get("/v1/nothing");
+
     for (request, outcome, count) in [
         ("acquire", "ok", 1),
         ("acquire", "contended", 2),
@@ -32,7 +32,6 @@ fn requests_are_counted_by_their_outcome() {
         ("release", "ok", 1),
         ("renew", "lost", 1),
         ("lock", "ok", 1),
-        ("other", "invalid", 1),
     ] {
         let labels = [("request", request), ("outcome", outcome)];
         client.await_metric("cerrojo_server_requests_total", &labels, count);

@@ -75,6 +75,8 @@ fn a_ttl_is_a_text_with_a_unit_or_whole_seconds() {
         (json!("24h"), 86_400_000),
         (json!(90), 90_000),
         (json!("70"), 70_000),
+        // As Python writes `total_seconds()`.
+        (json!(80.0), 80_000),
     ] {
         let grant = client.post("acquire", &json!({"name": ttl.to_string(), "ttl": ttl})).ok();
         assert_eq!(grant["ttl_ms"], millis);
@@ -111,9 +113,7 @@ fn only_the_owner_renews_and_releases() {
 
 fn a_lease_that_is_not_renewed_ends() {
     let (_server, client) = serve(&[]);
-    let grant = client.take("x");
-    // A stall can outlast this TTL, so the answer may be any.
-    client.post("renew", &json!({"name": "x", "owner": grant["owner"], "ttl": "500ms"}));
+    let grant = client.post("acquire", &json!({"name": "x", "ttl": "6s"})).ok();
     let next = client.post("acquire", &json!({"name": "x"})).ok();
     assert!(token(&next) > token(&grant));
     client.renew(&grant).problem(410, "lost");

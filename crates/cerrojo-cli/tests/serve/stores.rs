@@ -57,7 +57,9 @@ fn round(store: &str) {
 
     let grant = first.take("killed");
     let fields = json!({"name": "held", "ttl": "10m", "owner": STRANGER});
-    let (_hold, held) = first.hold(&fields);
+    let (cut, held) = first.hold(&fields);
+    drop(cut);
+    let _hold = first.hold(&fields);
     server.kill().unwrap();
     second.attempt("killed").problem(409, "contended");
     assert_eq!(second.renew(&grant).ok()["token"], grant["token"]);

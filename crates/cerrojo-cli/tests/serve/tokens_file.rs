@@ -124,7 +124,7 @@ fn a_wrong_file_stops_the_start_and_says_why() {
         (plain.replace(hash, &hash[1..]).into(), "sha256"),
         (plain.replace(&format!("sha256 = \"{hash}\""), "").into(), "sha256"),
         (plain.replace("\"app\"", "“app”").into(), "line 2"),
-        ((plain.clone() + &plain.replace("app", "twin")).into(), "twin"),
+        ((plain.clone() + &plain.replace("app", "twin")).into(), "line 6"),
         (utf16, "UTF-8"),
     ];
     for (content, word) in wrong {

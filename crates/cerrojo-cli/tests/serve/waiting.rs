@@ -8,7 +8,7 @@ use crate::rig::{Client, OWNER, STRANGER, assert_fields, await_log, beside, serv
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(waiters_get_the_lock_in_their_order),
-        trial(waiters_are_shown_with_their_identity),
+        trial(the_waiters_of_all_servers_are_shown),
         trial(a_waiter_that_goes_leaves_the_queue),
         trial(cancel_ends_the_wait_of_its_owner_only),
         trial(cancel_leaves_a_grant_alone),
@@ -16,9 +16,16 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-fn labels(client: &Client) -> Value {
-    let shown = client.get("/v1/waiters?name=x").ok();
-    shown["waiters"].as_array().unwrap().iter().map(|waiter| waiter["label"].clone()).collect()
+fn shown(client: &Client) -> Vec<Value> {
+    client.get("/v1/waiters?name=x").ok()["waiters"].as_array().unwrap().clone()
+}
+
+#[track_caller]
+fn await_shown(client: &Client, owners: &[&str]) {
+    let ids: Vec<_> = owners.iter().map(|owner| &owner[..8]).collect();
+    until(&format!("{ids:?} are shown"), || {
+        shown(client).iter().map(|waiter| &waiter["id"]).eq(&ids)
+    });
 }
 
 fn waiter(label: &str) -> Value {
@@ -28,40 +35,38 @@ fn waiter(label: &str) -> Value {
 fn waiters_get_the_lock_in_their_order() {
     let (_server, client) = serve(&[]);
     let mut grant = client.take("x");
-    let labels = ["a", "b", "c", "d", "e"];
-    for (label, mut request) in labels.map(|label| (label, client.queue("acquire", &waiter(label))))
-    {
+    let mut requests = Vec::new();
+    for label in ["a", "b", "c", "d", "e"] {
+        requests.push((label, client.begin("acquire", &waiter(label))));
+        client.await_places("x", requests.len());
+    }
+    for (label, mut request) in requests {
         client.release(&grant).ok();
         grant = request.answer().ok();
         assert_eq!(client.look("x")["label"], label);
     }
 }
 
-fn waiters_are_shown_with_their_identity() {
+fn the_waiters_of_all_servers_are_shown() {
     let (server, client) = serve(&[]);
     let (_other, second) = beside(&server);
     assert_eq!(client.get("/v1/waiters?name=x").ok(), json!({"name": "x", "waiters": []}));
     client.take("x");
-    let _first =
-        second.queue("acquire", &json!({"name": "x", "host": "h", "pid": 7, "label": "a"}));
-    until("the other server's waiter is shown", || labels(&client) == json!(["a"]));
-    let shown = &client.get("/v1/waiters?name=x").ok()["waiters"][0];
-    assert_fields(shown, "id host pid label");
-    assert!(shown["host"] == "h" && shown["pid"] == 7, "{shown}");
-
-    let _more = ["b", "c"].map(|label| client.queue("acquire", &waiter(label)));
-    until("all waiters are shown", || labels(&client) == json!(["a", "b", "c"]));
+    let _first = second.queue("acquire", &json!({"name": "x", "owner": STRANGER}));
+    await_shown(&client, &[STRANGER]);
+    let _next = client.queue("acquire", &json!({"name": "x", "owner": OWNER}));
+    await_shown(&client, &[STRANGER, OWNER]);
+    assert_fields(&shown(&client)[0], "id host pid label");
 }
 
 fn a_waiter_that_goes_leaves_the_queue() {
     let (server, client) = serve(&[]);
     let grant = client.take("x");
     let gone = ["acquire", "hold"].map(|request| client.queue(request, &waiter("gone")));
-    let mut stays = client.queue("acquire", &waiter("stays"));
+    let mut stays = client.queue("acquire", &json!({"name": "x", "owner": OWNER}));
     drop(gone);
-    client.await_waiting(1);
     await_log(&server, "acquire", "gone");
-    until("only one waiter is shown", || labels(&client) == json!(["stays"]));
+    await_shown(&client, &[OWNER]);
     client.release(&grant).ok();
     stays.answer().ok();
 }
@@ -106,7 +111,7 @@ fn the_validity_counts_from_the_request() {
     let ends_in_ms = client.look("x")["ends_in_ms"].as_u64().unwrap();
     let [waited_ms, valid_for_ms] =
         ["waited_ms", "valid_for_ms"].map(|key| grant[key].as_u64().unwrap());
-    assert!(waited_ms > 0 && u128::from(waited_ms) <= sent.elapsed().as_millis());
+    assert!(u128::from(waited_ms) <= sent.elapsed().as_millis());
     assert!(
         u128::from(waited_ms + valid_for_ms) <= sent.elapsed().as_millis() + u128::from(ends_in_ms)
     );

@@ -1,5 +1,6 @@
 """Runs schemathesis, with hooks for the requests that would not end."""
 
+import json
 from typing import Any
 
 import requests
@@ -31,6 +32,11 @@ def keep_the_first_line(response: requests.Response, **_: Any) -> None:
     if response.status_code == 200:
         response._content = next(response.iter_lines()) + b"\n"
         response.close()
+
+
+@schemathesis.deserializer("application/x-ndjson")
+def read_the_line(context: schemathesis.DeserializationContext, response: schemathesis.Response) -> Any:
+    return json.loads(response.content)
 
 
 if __name__ == "__main__":

@@ -126,6 +126,15 @@ impl Client {
         until(&format!("{count} requests wait"), || self.waiting() == count);
     }
 
+    /// A request that waits has its place only once the store shows it.
+    #[track_caller]
+    pub(crate) fn await_places(&self, name: &str, count: usize) {
+        let shown = || self.get(&format!("/v1/waiters?name={name}")).ok();
+        until("the store shows the waiters", || {
+            shown()["waiters"].as_array().unwrap().len() == count
+        });
+    }
+
     #[track_caller]
     pub(crate) fn await_free(&self, name: &str) {
         until("the lock is free", || self.look(name)["held"] == false);
