@@ -45,6 +45,7 @@ tests:
       - { series: 'cerrojo_server_store_up{job="cerrojo", instance="a"}', values: 1 0x20 }
       - { series: 'cerrojo_server_requests_total{job="cerrojo", instance="a", outcome="ok"}', values: 0+9x20 }
       - { series: 'cerrojo_server_requests_total{job="cerrojo", instance="a", outcome="unavailable"}', values: 0+1x20 }
+      - { series: 'cerrojo_server_requests_total{job="cerrojo", instance="a", request="other"}', values: 0+40x20 }
     alert_rule_test:
       - alertname: CerrojoStoreDown
         eval_time: 2m

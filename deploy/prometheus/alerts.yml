@@ -37,12 +37,13 @@ groups:
         annotations:
           summary: The store has damaged data, or was replaced. Read the server's log.
 
+      # Probes and scrapes are `other`.
       - alert: CerrojoRequestsFail
         expr: |
-          sum by (job, instance) (
-            rate(cerrojo_server_requests_total{job="cerrojo", outcome=~"unavailable|indeterminate"}[5m])
-          )
-          / sum by (job, instance) (rate(cerrojo_server_requests_total{job="cerrojo"}[5m])) > 0.05
+          sum by (job, instance) (rate(
+            cerrojo_server_requests_total{job="cerrojo", request!="other", outcome=~"unavailable|indeterminate"}[5m]
+          ))
+          / sum by (job, instance) (rate(cerrojo_server_requests_total{job="cerrojo", request!="other"}[5m])) > 0.05
         for: 10m
         labels: { severity: warning }
         annotations:
