@@ -1,0 +1,69 @@
+//! Finds and runs other programs, and ignores the trials of those that are missing.
+
+use std::{
+    any::type_name_of_val,
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use cerrojo_testbed::{Need, need};
+use libtest_mimic::Trial;
+
+/// What a trial needs.
+#[derive(Clone, Copy)]
+pub(crate) enum Needed {
+    /// A program that `cargo xtask test` installs.
+    Program(&'static str),
+    /// A file that `cargo xtask test` puts below the repository.
+    File(&'static str),
+    /// A program that takes too long to install. Without it the trial is always ignored.
+    AtHand(&'static str),
+}
+
+impl Needed {
+    /// The name, if its trials are to be ignored.
+    fn missing(self) -> Option<&'static str> {
+        let is_required = env::var_os("CERROJO_TEST_REQUIRE").is_some();
+        match self {
+            Self::Program(name) => need(name).is_ignored().then_some(name),
+            Self::File(path) => (!is_required && !repository(path).exists()).then_some(path),
+            Self::AtHand(name) => (need(name) != Need::There).then_some(name),
+        }
+    }
+}
+
+pub(crate) fn trial(needs: &[Needed], proof: impl FnOnce() + Send + 'static) -> Trial {
+    named(type_name_of_val(&proof).trim_start_matches("serve_files::"), needs, proof)
+}
+
+pub(crate) fn named(name: &str, needs: &[Needed], proof: impl FnOnce() + Send + 'static) -> Trial {
+    let trial = Trial::test(name, || {
+        proof();
+        Ok(())
+    });
+    match needs.iter().chain([&Needed::Program("curl")]).find_map(|needed| needed.missing()) {
+        Some(name) => trial.with_kind(format!("no {name}")).with_ignored_flag(true),
+        None => trial,
+    }
+}
+
+pub(crate) fn cerrojo() -> &'static Path {
+    Path::new(env!("CARGO_BIN_EXE_cerrojo"))
+}
+
+pub(crate) fn repository(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().join(path)
+}
+
+pub(crate) fn read(path: &str) -> String {
+    fs::read_to_string(repository(path)).unwrap()
+}
+
+/// Its stdout and then its stderr. It must succeed.
+pub(crate) fn run(command: &mut Command) -> String {
+    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "{command:?}: {}\n{text}", output.status);
+    text
+}
