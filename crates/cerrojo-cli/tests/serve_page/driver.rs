@@ -1,0 +1,66 @@
+//! The Node.js process that has the browser. It gets the name of a trial, and asks for servers until it has a verdict.
+
+use std::{io, process::Command, time::Duration};
+
+use cerrojo_testbed::{Process, sweep_at_exit, temporary_folder};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{node_folder, servers::Servers, sources};
+
+/// For each message. The waits of a trial end before this.
+const LIMIT: Duration = Duration::from_secs(180);
+
+/// Starts with the first trial, and anew after a failed one.
+#[derive(Default)]
+pub(crate) struct Driver(Option<Node>);
+
+impl Driver {
+    pub(crate) fn run(&mut self, trial: &str) -> io::Result<()> {
+        let mut node = self.0.take().map_or_else(Node::start, Ok)?;
+        node.run(trial)?;
+        self.0 = Some(node);
+        Ok(())
+    }
+}
+
+struct Node {
+    process: Process,
+    _home: TempDir,
+}
+
+impl Node {
+    fn start() -> io::Result<Self> {
+        sweep_at_exit()?;
+        let home = temporary_folder("page-")?;
+        let mut command = Command::new("node");
+        command.current_dir(sources()).args(["--import", "./loader.mjs", "driver.ts"]);
+        command.env("NODE_FOLDER", node_folder());
+        command
+            .envs(["TMPDIR", "XDG_CONFIG_HOME", "XDG_CACHE_HOME"].map(|name| (name, home.path())));
+        Ok(Self { process: Process::spawn(&mut command)?, _home: home })
+    }
+
+    fn run(&mut self, trial: &str) -> io::Result<()> {
+        let (mut servers, mut line) = (Servers::default(), trial.to_owned());
+        loop {
+            let message: Value = serde_json::from_str(&self.process.ask(&line, LIMIT)?)?;
+            let words = message.as_array().into_iter().flatten().filter_map(Value::as_str);
+            line = match words.collect::<Vec<_>>().as_slice() {
+                ["passed"] => return Ok(()),
+                ["failed", why] => {
+                    return Err(io::Error::other(format!("{why}\n{}", servers.log())));
+                }
+                order => servers.obey(order)?,
+            };
+        }
+    }
+}
+
+impl Drop for Node {
+    /// It closes the browser at the end of its input.
+    fn drop(&mut self) {
+        self.process.hang_up();
+        drop(self.process.kill_after(Duration::from_secs(30)));
+    }
+}

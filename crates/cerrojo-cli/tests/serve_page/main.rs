@@ -1,0 +1,72 @@
+//! The page of `cerrojo serve` in headless Chromium, against the real server.
+//!
+//! Each exported function of `trials/*.ts` is a trial. They run one at a time, in one browser.
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+#![cfg(target_os = "linux")]
+
+mod driver;
+mod servers;
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    sync::{Arc, Mutex},
+};
+
+use cerrojo_testbed::need;
+use libtest_mimic::{Arguments, Trial};
+
+use crate::driver::Driver;
+
+const PROGRAMS: [&str; 3] = ["node", "chromium", "redis-server"];
+const PACKAGES: [&str; 3] = ["amaro", "axe-core", "playwright-core"];
+
+fn main() -> ExitCode {
+    let mut arguments = Arguments::from_args();
+    arguments.test_threads = Some(1);
+    let (driver, missing) = (Arc::new(Mutex::new(Driver::default())), missing());
+    if !missing.is_empty() {
+        eprintln!("missing: {}; `cargo xtask test` installs that", missing.join(", "));
+    }
+    let trials = names().into_iter().map(|name| {
+        let driver = Arc::clone(&driver);
+        let trial = Trial::test(name.clone(), move || Ok(driver.lock().unwrap().run(&name)?));
+        trial.with_ignored_flag(!missing.is_empty())
+    });
+    libtest_mimic::run(&arguments, trials.collect()).exit_code()
+}
+
+fn missing() -> Vec<&'static str> {
+    let programs = PROGRAMS.into_iter().filter(|program| need(program).is_ignored());
+    let manifest =
+        |package: &str| node_folder().join(format!("node_modules/{package}/package.json"));
+    let is_missing = |package: &&str| need(manifest(package).to_str().unwrap()).is_ignored();
+    programs.chain(PACKAGES.into_iter().filter(is_missing)).collect()
+}
+
+/// Such as `search::a_search_finds_names_by_their_start`.
+fn names() -> Vec<String> {
+    let files = fs::read_dir(sources().join("trials")).unwrap();
+    let mut names: Vec<_> = files.flat_map(|file| names_in(&file.unwrap().path())).collect();
+    names.sort();
+    names
+}
+
+fn names_in(file: &Path) -> Vec<String> {
+    let (theme, text) =
+        (file.file_stem().unwrap().to_str().unwrap(), fs::read_to_string(file).unwrap());
+    let heads = text.lines().filter_map(|line| line.strip_prefix("export async function "));
+    let names: Vec<_> =
+        heads.map(|head| format!("{theme}::{}", head.split('(').next().unwrap())).collect();
+    assert!(!names.is_empty(), "no trial in {}", file.display());
+    names
+}
+
+fn sources() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/serve_page")
+}
+
+fn node_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/peers/node")
+}

@@ -1,0 +1,17 @@
+// The lines from and to driver.rs.
+
+import { createInterface } from "node:readline";
+
+export const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+
+export function say(...words: string[]): void {
+  console.log(JSON.stringify(words));
+}
+
+/** servers.rs has the orders. Returns where the server is. */
+export async function order(...words: string[]): Promise<string> {
+  say(...words);
+  const { value, done } = await lines.next();
+  if (done) throw new Error(`no answer to ${words}`);
+  return value;
+}

@@ -1,0 +1,62 @@
+// The dialog that breaks a lock.
+
+import assert from "node:assert/strict";
+import { Server } from "../server.ts";
+import type { Site } from "../site.ts";
+
+export async function the_keyboard_alone_cancels_breaks_at_expiry_and_breaks_now(site: Site) {
+  const server = await Server.start();
+  await Promise.all([server.acquire("a"), server.acquire("b")]);
+  const tab = await site.open(server.url);
+  await tab.lists(["a", "b"]);
+  await tab.press("Tab", "Tab", "Tab");
+  for (const cancel of ["Enter", "Escape"]) {
+    await tab.focuses("Break a");
+    await tab.press("Enter");
+    await tab.focuses("Cancel");
+    await tab.press(cancel);
+  }
+  await tab.focuses("Break a");
+  assert.equal(tab.count("break"), 0);
+
+  await tab.press("Enter", "Tab");
+  await tab.focuses("Break at expiry");
+  await tab.press("Enter");
+  await tab.lists(["a broken", "b"]);
+  await tab.focuses("Break a");
+  assert.equal(await server.state("a"), "broken");
+
+  await tab.press("Tab", "Space", "Shift+Tab", "ArrowDown", "Tab", "Tab");
+  await tab.focuses("Break now");
+  await tab.press("Enter");
+  await tab.shows("#outcome", ["b: Broken and free."]);
+  await tab.focuses("a broken");
+  assert.equal(await server.state("b"), "free");
+
+  await tab.press("Tab", "Enter", "Tab");
+  await tab.focuses("Break now");
+  await tab.press("Enter");
+  await tab.lists([]);
+  await tab.focuses("Held locks");
+}
+
+export async function a_holder_that_came_after_the_question_is_not_broken(site: Site) {
+  const server = await Server.start();
+  const first = await server.acquire("report", { host: "first" });
+  const tab = await site.open(server.url);
+  await tab.button("Break report").click();
+  await server.release(first);
+  const second = await server.acquire("report", { host: "second" });
+  await tab.shows("tbody .holder, #break-holder", ["second", "first"]);
+  await tab.page.getByText("Now", { exact: true }).click();
+  await tab.button("Break now").click();
+  await tab.shows("#outcome", ["report: Not broken. It has another holder now."]);
+  assert.equal(await server.state("report"), "held");
+
+  await tab.button("Break report").click();
+  await server.release(second);
+  await tab.lists([]);
+  await tab.button("Break at expiry").click();
+  await tab.shows("#outcome", ["report: It was free already."]);
+  await tab.focuses("Held locks");
+}
