@@ -1,11 +1,14 @@
 //! The lines on stderr.
 
-use std::process::Stdio;
+use std::{
+    io::{self, BufRead, BufReader, PipeReader},
+    thread,
+};
 
 use cerrojo_testbed::{Port, Process};
 use cerrojo_trials::LONG;
 use libtest_mimic::Trial;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::rig::{
     ALL, Client, Files, OWNER, await_log, cerrojo, entry, launch, logged, serve, text, trial, until,
@@ -18,6 +21,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_name_cannot_forge_a_line),
         trial(the_level_warn_turns_the_lines_off),
         trial(a_log_that_nobody_reads_does_not_stop_the_server),
+        trial(dropped_lines_are_counted),
     ]
 }
 
@@ -84,18 +88,35 @@ fn the_level_warn_turns_the_lines_off() {
     assert_eq!(server.log(), "");
 }
 
-fn a_log_that_nobody_reads_does_not_stop_the_server() {
-    let port = Port::reserve().unwrap();
-    let mut command = cerrojo("memory:", &["serve", "--listen", &port.address()]);
-    let mut server = Process::spawn(command.stderr(Stdio::piped())).unwrap();
+/// A server that has logged more than its pipe and its queue hold.
+fn flooded() -> (Process, Client, PipeReader) {
+    let (port, (log, stderr)) = (Port::reserve().unwrap(), io::pipe().unwrap());
+    let mut command = cerrojo("memory:", &["--json", "serve", "--listen", &port.address()]);
+    let server = Process::spawn(command.stderr(stderr)).unwrap();
     server.line(LONG).unwrap();
     let client = Client::at(&port.address());
     let renew = json!({"name": "x".repeat(512), "owner": OWNER}).to_string();
     let (mut connection, renew) = (client.connect(), client.request("POST /v1/renew", renew));
-    // Many times what a pipe holds.
-    for _ in 0..1000 {
+    for _ in 0..1500 {
         assert_eq!(connection.send(&renew).answer().status, 410);
     }
+    (server, client, log)
+}
+
+fn a_log_that_nobody_reads_does_not_stop_the_server() {
+    let (mut server, _, _log) = flooded();
     server.terminate().unwrap();
     assert!(server.wait(LONG).unwrap().success());
+}
+
+fn dropped_lines_are_counted() {
+    let (_server, client, log) = flooded();
+    let mut lines = BufReader::new(log).lines().map(Result::unwrap);
+    let reader = thread::spawn(move || lines.find(|line| line.contains("lines are missing")));
+    until("the log tells of the gap", || {
+        client.post("prune", &json!({})).ok();
+        reader.is_finished()
+    });
+    let notice = reader.join().unwrap().unwrap();
+    assert!(serde_json::from_str::<Value>(&notice).is_ok(), "{notice}");
 }

@@ -11,6 +11,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_retry_passes_the_waiters_of_its_own_lock),
         trial(a_wait_that_is_sent_twice_gets_one_grant),
         trial(a_grant_that_nobody_read_is_found_again),
+        trial(an_owner_has_open_requests_for_one_lock_only),
         trial(a_killed_server_loses_no_lock),
     ]
 }
@@ -63,6 +64,12 @@ fn a_grant_that_nobody_read_is_found_again() {
     // The one that is left asks for the metrics.
     client.await_metric("cerrojo_server_connections", &[], 1);
     assert_eq!(second.post("acquire", &ours()).ok()["token"], token);
+}
+
+fn an_owner_has_open_requests_for_one_lock_only() {
+    let (_server, client) = serve(&[]);
+    let _hold = client.hold(&ours());
+    client.post("acquire", &json!({"name": "y", "owner": OWNER})).invalid(422, "owner");
 }
 
 fn a_killed_server_loses_no_lock() {

@@ -34,7 +34,7 @@ fn term_sends_waiters_and_holds_elsewhere_and_releases_nothing() {
     assert_fields(&hold.expect("reconnect"), "event name valid_for_ms");
     assert_eq!(hold.line(), None);
     events.await_end();
-    assert_eq!(second.get("/v1/waiters?name=x").ok()["waiters"], json!([]));
+    second.await_places("x", 0);
     assert_eq!(second.renew(&grant).ok()["token"], grant["token"]);
     let (_hold, again) = second.hold(&json!({"name": "y", "owner": held["owner"]}));
     assert_eq!(again["token"], held["token"]);
