@@ -16,7 +16,7 @@ use crate::process;
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(crate) const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 
-pub(crate) const PUBLIC_CRATES: [&str; 2] = ["cerrojo", "cerrojo-cli"];
+pub(crate) const PUBLIC_CRATES: [&str; 3] = ["cerrojo", "cerrojo-server", "cerrojo-cli"];
 
 /// The folder of the finished files.
 pub(crate) fn output() -> PathBuf {

@@ -27,6 +27,7 @@ pub(crate) fn start() -> Result<(), Failure> {
 pub(crate) fn start_for_server(is_json: bool) -> Result<(), Failure> {
     let subscriber = subscriber("warn,cerrojo_server=info")?;
     if is_json {
+        stderr::IS_JSON.store(true, std::sync::atomic::Ordering::Relaxed);
         let subscriber = subscriber.json().flatten_event(true).with_current_span(false);
         subscriber.with_span_list(false).with_writer(|| stderr::Log(escape::json)).init();
     } else {

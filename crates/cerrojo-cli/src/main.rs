@@ -30,6 +30,7 @@ use crate::{
 
 /// How long a background process waits for stderr to be flushed.
 const FLUSH_LIMIT: Duration = Duration::from_secs(5);
+const SERVER_FLUSH_LIMIT: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     if let Some(code) = guardian::hidden().or_else(keeper::hidden) {
@@ -59,13 +60,15 @@ fn execute(args: Args) -> Exit {
     let exit = runtime.block_on(async {
         let hides_conflict =
             args.command.lock_args().is_some_and(|lock_args| lock_args.hides_conflict(output));
+        // Nobody may be there to end a server a second time.
+        let flush_limit = if args.command.is_server() { SERVER_FLUSH_LIMIT } else { Duration::MAX };
         let exit = dispatch(args, output).await.unwrap_or_else(|failure| {
             if !(hides_conflict && failure.is_conflict()) {
                 output.failure(&failure);
             }
             failure.exit()
         });
-        flush_stderr().await;
+        let _ = cerrojo::clock::within(flush_limit, flush_stderr()).await;
         exit
     });
     // A hanging store thread must not block the exit. Its leases expire.

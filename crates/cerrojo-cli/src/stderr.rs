@@ -6,7 +6,7 @@ use std::{
     io::{self, Write},
     sync::{
         OnceLock,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
         mpsc::{self, Receiver, Sender},
     },
     thread,
@@ -18,6 +18,7 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::Errno,
 };
+use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::escape;
@@ -31,6 +32,8 @@ static WRITER: OnceLock<Option<Sender<Message>>> = OnceLock::new();
 static UNWRITTEN: AtomicUsize = AtomicUsize::new(0);
 /// Lines dropped since the last line that was queued.
 static DROPPED: AtomicUsize = AtomicUsize::new(0);
+/// Whether every line is a JSON object, as in a server's log with `--json`.
+pub(crate) static IS_JSON: AtomicBool = AtomicBool::new(false);
 
 enum Message {
     Write(String),
@@ -110,7 +113,11 @@ fn gap() -> String {
     match DROPPED.swap(0, Ordering::Relaxed) {
         0 => String::new(),
         dropped => {
-            format!("cerrojo: {dropped} lines are missing here: stderr was not read in time\n")
+            let notice = format!("{dropped} lines are missing here: stderr was not read in time");
+            match IS_JSON.load(Ordering::Relaxed) {
+                true => format!("{}\n", json!({"level": "WARN", "message": notice})),
+                false => format!("cerrojo: {notice}\n"),
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ mod events;
 mod hold;
 mod inspect;
 mod json;
+mod later;
 mod lease;
 #[cfg(test)]
 mod openapi;
@@ -19,14 +20,17 @@ use std::sync::Arc;
 
 use axum::{
     Router,
+    body::Body,
     http::{Method, StatusCode, Uri},
-    middleware::{from_fn_with_state, map_response},
+    response::Response,
     routing::{get, post},
 };
 
+pub(crate) use self::door::Door;
 use crate::{page, protocol::Problem, state::State};
 
-pub(crate) fn router(state: Arc<State>) -> Router {
+/// A handler that takes a `Caller` runs only for a path that [`report`] knows, and that the door has checked.
+fn router(state: Arc<State>) -> Router {
     Router::new()
         .route("/v1/acquire", post(acquire::acquire))
         .route("/v1/hold", post(hold::hold))
@@ -41,22 +45,21 @@ pub(crate) fn router(state: Arc<State>) -> Router {
         .route("/v1/prune", post(breaking::prune))
         .route("/v1/info", get(status::info))
         .route("/metrics", get(status::metrics))
-        .route_layer(from_fn_with_state(Arc::clone(&state), door::admit))
         .route("/", get(page::page))
         .route("/openapi.json", get(status::openapi))
         .route("/healthz", get(status::healthz))
         .route("/readyz", get(status::readyz))
         .method_not_allowed_fallback(wrong_method)
         .fallback(unknown_path)
-        .layer(map_response(json::mark_private))
         .with_state(state)
 }
 
-async fn wrong_method(method: Method, uri: Uri) -> Problem {
+async fn wrong_method(method: Method, uri: Uri, body: Body) -> Response {
     let detail = format!("{} does not take {method}: see the header `Allow`", uri.path());
-    Problem::malformed(StatusCode::METHOD_NOT_ALLOWED, detail)
+    json::refuse(body, Problem::malformed(StatusCode::METHOD_NOT_ALLOWED, detail)).await
 }
 
-async fn unknown_path() -> Problem {
-    Problem::malformed(StatusCode::NOT_FOUND, "there is no such path: /openapi.json lists them")
+async fn unknown_path(body: Body) -> Response {
+    let detail = "there is no such path: /openapi.json lists them";
+    json::refuse(body, Problem::malformed(StatusCode::NOT_FOUND, detail)).await
 }

@@ -3,7 +3,8 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use cerrojo::{Delegated, Instant, LockName, OwnerId};
+use cerrojo::{AnyLocker, Delegated, Instant, LockName, OwnerId};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -26,9 +27,16 @@ struct Entry {
     owner: OwnerId,
     noted_at: Instant,
     ends_at: Instant,
-    lease: Option<Delegated>,
+    lease: Option<KeptLease>,
     taken: CancellationToken,
     _room: LockRoom,
+}
+
+#[derive(Debug)]
+pub(crate) struct KeptLease {
+    pub(crate) lease: Delegated,
+    /// Has changed if the lease is from a connection to the store that was replaced.
+    pub(crate) lockers: watch::Receiver<AnyLocker>,
 }
 
 impl Grants {
@@ -67,14 +75,14 @@ impl Grants {
     }
 
     /// Keeps the lease of a noted lock. Returns it if the lock is not in the table.
-    pub(crate) fn put_lease(&self, name: &LockName, lease: Delegated) -> Option<Delegated> {
-        match self.by_name.lock().get_mut(name).filter(|entry| entry.owner == lease.owner()) {
-            Some(entry) => entry.lease.replace(lease),
-            None => Some(lease),
+    pub(crate) fn put_lease(&self, name: &LockName, kept: KeptLease) -> Option<KeptLease> {
+        match self.by_name.lock().get_mut(name).filter(|entry| entry.owner == kept.lease.owner()) {
+            Some(entry) => entry.lease.replace(kept),
+            None => Some(kept),
         }
     }
 
-    pub(crate) fn take_lease(&self, name: &LockName, owner: OwnerId) -> Option<Delegated> {
+    pub(crate) fn take_lease(&self, name: &LockName, owner: OwnerId) -> Option<KeptLease> {
         self.by_name.lock().get_mut(name).filter(|entry| entry.owner == owner)?.lease.take()
     }
 

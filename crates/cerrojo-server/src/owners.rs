@@ -1,20 +1,23 @@
-//! The open requests of each owner id. A store takes one at a time, so a retry replaces the request before it.
+//! The open request of each owner id. A store takes one at a time, so a retry replaces the request before it.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
-use cerrojo::{LockName, OwnerId};
+use cerrojo::{Identity, LockName, OwnerId};
 use tokio_util::sync::CancellationToken;
 
-use crate::mutex::Mutex;
+use crate::{
+    mutex::Mutex,
+    protocol::{Kind, Problem},
+};
 
-type Key = (LockName, OwnerId);
-
+/// Sorted, so that the first digits of an id find its request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Owners(Arc<Mutex<HashMap<Key, Arc<Signals>>>>);
+pub(crate) struct Owners(Arc<Mutex<BTreeMap<u128, Arc<Open>>>>);
 
-/// Each is cancelled once.
-#[derive(Debug, Default)]
-struct Signals {
+#[derive(Debug)]
+struct Open {
+    name: LockName,
+    identity: Arc<Identity>,
     /// To the request: stop waiting.
     cancelled: CancellationToken,
     /// To the request: end, and leave the lease to a newer one.
@@ -29,59 +32,91 @@ struct Signals {
 #[derive(Debug)]
 pub(crate) struct Turn {
     owners: Owners,
-    key: Key,
-    signals: Arc<Signals>,
+    owner: OwnerId,
+    open: Arc<Open>,
+}
+
+fn key(owner: OwnerId) -> u128 {
+    u128::from_be_bytes(*owner.as_bytes())
 }
 
 impl Owners {
     /// Ends the owner's earlier request, and waits for that.
-    pub(crate) async fn turn(&self, name: &LockName, owner: OwnerId) -> Turn {
-        let (key, signals) = ((name.clone(), owner), Arc::<Signals>::default());
-        let earlier = self.0.lock().insert(key.clone(), Arc::clone(&signals));
-        let turn = Turn { owners: self.clone(), key, signals };
+    pub(crate) async fn turn(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        identity: Arc<Identity>,
+    ) -> Result<Turn, Problem> {
+        let (cancelled, replaced, answered, ended) = Default::default();
+        let open = Open { name: name.clone(), identity, cancelled, replaced, answered, ended };
+        let open = Arc::new(open);
+        let earlier = self.replace(owner, &open)?;
+        let turn = Turn { owners: self.clone(), owner, open };
         if let Some(earlier) = earlier {
             earlier.replaced.cancel();
             earlier.ended.cancelled().await;
         }
-        turn
+        Ok(turn)
+    }
+
+    /// Stores tell their waiters apart by the owner id alone.
+    fn replace(&self, owner: OwnerId, open: &Arc<Open>) -> Result<Option<Arc<Open>>, Problem> {
+        let mut all = self.0.lock();
+        if all.get(&key(owner)).is_some_and(|earlier| earlier.name != open.name) {
+            let detail =
+                "`owner`: it is in use for another lock; make a new id for each acquisition";
+            return Err(Problem::new(Kind::Invalid, detail));
+        }
+        Ok(all.insert(key(owner), Arc::clone(open)))
     }
 
     /// Ends the owner's wait, and waits for its answer. False: it was not waiting here.
     pub(crate) async fn cancel(&self, name: &LockName, owner: OwnerId) -> bool {
-        let open = self.0.lock().get(&(name.clone(), owner)).cloned();
-        let Some(open) = open.filter(|open| !open.answered.is_cancelled()) else { return false };
+        let open = self.0.lock().get(&key(owner)).cloned();
+        let is_waiting = |open: &Arc<Open>| open.name == *name && !open.answered.is_cancelled();
+        let Some(open) = open.filter(is_waiting) else { return false };
         open.cancelled.cancel();
         open.answered.cancelled().await;
         true
+    }
+
+    /// The identity of the request whose owner id begins with these eight digits. Not every store keeps it for a waiter.
+    pub(crate) fn identity(&self, name: &LockName, short: &str) -> Option<Identity> {
+        let first = u128::from(u32::from_str_radix(short, 16).ok()?) << 96;
+        let all = self.0.lock();
+        let (_, open) =
+            all.range(first..=first | u128::MAX >> 32).find(|(_, it)| it.name == *name)?;
+        Some(Identity::clone(&open.identity))
     }
 }
 
 impl Turn {
     pub(crate) fn owner(&self) -> OwnerId {
-        self.key.1
+        self.owner
     }
 
     pub(crate) async fn cancelled(&self) {
-        self.signals.cancelled.cancelled().await;
+        self.open.cancelled.cancelled().await;
     }
 
     pub(crate) async fn replaced(&self) {
-        self.signals.replaced.cancelled().await;
+        self.open.replaced.cancelled().await;
     }
 
     pub(crate) fn mark_answered(&self) {
-        self.signals.answered.cancel();
+        self.open.answered.cancel();
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut open = self.owners.0.lock();
-        if open.get(&self.key).is_some_and(|signals| Arc::ptr_eq(signals, &self.signals)) {
-            open.remove(&self.key);
+        let mut all = self.owners.0.lock();
+        if all.get(&key(self.owner)).is_some_and(|open| Arc::ptr_eq(open, &self.open)) {
+            all.remove(&key(self.owner));
         }
-        drop(open);
+        drop(all);
         self.mark_answered();
-        self.signals.ended.cancel();
+        self.open.ended.cancel();
     }
 }

@@ -7,4 +7,4 @@ pub(crate) mod values;
 
 #[cfg(test)]
 pub(crate) use self::problem::Details;
-pub(crate) use self::problem::{Kind, Problem};
+pub(crate) use self::problem::{Kind, Problem, RefusedByStore};

@@ -5,12 +5,13 @@ use std::{sync::Arc, time::Duration};
 use cerrojo::{Result, clock};
 
 use crate::{
-    access::Access, api, events::Events, grants::Grants, limits::Limiter, meters, net::Listener,
-    settings::Settings, state::State, store::Store,
+    access::Access, api::Door, events::Events, grants::Grants, limits::Limiter, meters,
+    net::Listener, settings::Settings, state::State, store::Store,
 };
 
 /// A waiter needs up to two calls to the store to leave its queue.
 const STOP_LIMIT: Duration = Duration::from_secs(12);
+const LAST_CALL_LIMIT: Duration = Duration::from_secs(1);
 
 /// A server that has its store and its address. A process can have only one, because it installs the recorder of metrics.
 #[derive(Debug)]
@@ -63,14 +64,19 @@ impl Server {
         let Self { listener, state } = self;
         let background = tokio::spawn(work_in_background(Arc::clone(&state)));
         tokio::select! {
-            () = listener.serve(&state, api::router(Arc::clone(&state))) => {}
+            () = listener.serve(Door::new(Arc::clone(&state))) => {}
             () = stop => {}
         }
         drop(listener);
         tracing::info!("stopping");
         state.stopping.cancel();
         state.tasks.close();
-        if clock::within(STOP_LIMIT, state.tasks.wait()).await.is_err() {
+        let ended = async {
+            state.tasks.wait().await;
+            // The embedded store removes its waiters in the background, but before it answers a later call.
+            let _ = clock::within(LAST_CALL_LIMIT, state.store.check()).await;
+        };
+        if clock::within(STOP_LIMIT, ended).await.is_err() {
             tracing::warn!(left = state.tasks.len(), "some requests did not end in time");
         }
         background.abort();

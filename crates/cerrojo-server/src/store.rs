@@ -6,7 +6,9 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyLocker, HolderInfo, LockName, Options, Result, clock};
+use cerrojo::{
+    AnyLocker, HolderInfo, LockName, Options, OwnerId, Result, StoreId, clock, spi::CALL_LIMIT,
+};
 use tokio::sync::watch;
 
 use crate::{
@@ -30,6 +32,7 @@ pub(crate) struct Store {
     source: StoreSource,
     /// The files as they were before the first connection.
     first: Contents,
+    store_id: Option<StoreId>,
     locker: watch::Sender<AnyLocker>,
     is_up: AtomicBool,
 }
@@ -37,9 +40,10 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) async fn connect(source: StoreSource) -> Result<Self> {
         let first = contents(&source);
-        let locker = watch::Sender::new(open(&source).await?);
+        let locker = open(&source).await?;
+        let (store_id, locker) = (store_id(&source, &locker).await?, watch::Sender::new(locker));
         meters::store_checked(&Ok(()));
-        Ok(Self { source, first, locker, is_up: AtomicBool::new(true) })
+        Ok(Self { source, first, store_id, locker, is_up: AtomicBool::new(true) })
     }
 
     pub(crate) fn locker(&self) -> AnyLocker {
@@ -81,14 +85,20 @@ impl Store {
     pub(crate) async fn check_forever(&self) {
         loop {
             clock::sleep(CHECK_INTERVAL).await;
-            let outcome = self.locker().holder_of(CHECKED_NAME).await.map(drop);
-            meters::store_checked(&outcome);
-            match (self.is_up.swap(outcome.is_ok(), Ordering::Relaxed), outcome) {
-                (true, Err(error)) => tracing::warn!(%error, "the store does not answer"),
-                (false, Ok(())) => tracing::info!("the store answers again"),
-                _ => {}
-            }
+            self.check().await;
         }
+    }
+
+    /// Whether the store answers now.
+    pub(crate) async fn check(&self) -> bool {
+        let outcome = self.locker().holder_of(CHECKED_NAME).await.map(drop);
+        meters::store_checked(&outcome);
+        match (self.is_up.swap(outcome.is_ok(), Ordering::Relaxed), &outcome) {
+            (true, Err(error)) => tracing::warn!(%error, "the store does not answer"),
+            (false, Ok(())) => tracing::info!("the store answers again"),
+            _ => {}
+        }
+        outcome.is_ok()
     }
 
     pub(crate) async fn watch_files(&self) {
@@ -100,8 +110,8 @@ impl Store {
     /// The old locker lives until its last request has ended.
     async fn reopen(&self) -> Result<()> {
         let locker = open(&self.source).await?;
-        if locker.is_fenced() != self.locker().is_fenced() {
-            return Err(invalid("the new URL names another kind of store: that needs a restart"));
+        if store_id(&self.source, &locker).await? != self.store_id {
+            return Err(invalid("the new URL names another store: that needs a restart"));
         }
         self.locker.send_replace(locker);
         Ok(())
@@ -113,6 +123,15 @@ async fn open(source: &StoreSource) -> Result<AnyLocker> {
     // The server has limits of its own.
     options.waiters_max = usize::MAX;
     cerrojo::connect(&url(source)?, options).await
+}
+
+/// The id of a fenced store whose URL may change. Only a grant tells it.
+async fn store_id(source: &StoreSource, locker: &AnyLocker) -> Result<Option<StoreId>> {
+    if matches!(source, StoreSource::Url(_)) || !locker.is_fenced() {
+        return Ok(None);
+    }
+    let name = format!("{CHECKED_NAME}/{}", OwnerId::random().short());
+    locker.acquire(name).wait(CALL_LIMIT).with(async |guard| guard.store_id()).await
 }
 
 fn url(source: &StoreSource) -> Result<String> {

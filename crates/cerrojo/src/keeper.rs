@@ -26,7 +26,7 @@ pub mod watched;
 
 pub(crate) use self::{
     acquisition::{Acquisition, Start},
-    calls::lost_error,
+    calls::{limited, lost_error},
     hold::{Granted, Hold},
     record::EndMode,
     shared::{Settings, Shared},

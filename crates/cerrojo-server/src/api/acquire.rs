@@ -3,16 +3,16 @@
 use std::{sync::Arc, time::Duration};
 
 use cerrojo::{LockName, OwnerId, OwnerOrigin, clock};
-use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
 
 use super::{
-    acquisition::{Acquired, Acquisition, settle},
-    caller::{Caller, failed},
+    acquisition::{Acquired, Acquisition, Answer, settle},
+    caller::Caller,
     json::Json,
+    later::Later,
     lease,
 };
 use crate::{
+    grants::KeptLease,
     protocol::{Problem, answers::Grant, requests::AcquireRequest},
     state::State,
 };
@@ -28,26 +28,19 @@ const IN_SESSION_MAX: Duration = Duration::from_millis(100);
 pub(super) async fn acquire(
     caller: Caller,
     Json(fields): Json<AcquireRequest>,
-) -> Result<Json<Grant>, Problem> {
+) -> Result<Later, Problem> {
     let acquisition = Acquisition::new(caller.clone(), fields).await?;
-    let ((answer, answered), gone) = (oneshot::channel(), CancellationToken::new());
-    let _gone_on_drop = gone.clone().drop_guard();
-    caller.state.tasks.clone().spawn(async move {
-        match acquisition.obtain(&gone).await {
-            Ok(acquired) => Box::pin(hand_out(caller, acquired, answer)).await,
-            Err(problem) => drop(answer.send(Err(problem))),
-        }
-    });
-    answered.await.map_err(|_| failed())?.map(Json)
+    let answered = acquisition.start(|acquired, answer| hand_out(caller, acquired, answer));
+    Ok(Later::new(async { answered.await.map(Json) }))
 }
 
 async fn hand_out(
     caller: Caller,
-    Acquired { name, origin, terms, lease, turn, .. }: Acquired,
-    answer: oneshot::Sender<Result<Grant, Problem>>,
+    Acquired { name, origin, terms, lease, turn, lockers }: Acquired,
+    answer: Answer<Grant>,
 ) {
     let (state, is_in_session) = (Arc::clone(&caller.state), lease.is_in_session());
-    let unkept = state.grants.put_lease(&name, lease);
+    let unkept = state.grants.put_lease(&name, KeptLease { lease, lockers });
     drop(turn);
     let is_gone = answer.send(Ok(Grant::new(&name, &terms, caller.report.received))).is_err();
     // The rest is no work of an open request.
@@ -55,8 +48,8 @@ async fn hand_out(
     if is_gone && origin == OwnerOrigin::New {
         // Nobody knows the owner id. If this fails, the TTL frees the lock.
         drop(lease::end(&state, &name, terms.owner).await);
-    } else if let Some(lease) = unkept {
-        settle(lease).await;
+    } else if let Some(kept) = unkept {
+        settle(kept.lease).await;
     } else if is_in_session {
         settle_later(&state, &name, terms.owner).await;
     }
@@ -64,7 +57,7 @@ async fn hand_out(
 
 async fn settle_later(state: &State, name: &LockName, owner: OwnerId) {
     state.stopping.run_until_cancelled(clock::sleep(IN_SESSION_MAX)).await;
-    if let Some(lease) = state.grants.take_lease(name, owner) {
-        settle(lease).await;
+    if let Some(kept) = state.grants.take_lease(name, owner) {
+        settle(kept.lease).await;
     }
 }

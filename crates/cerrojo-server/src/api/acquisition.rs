@@ -6,10 +6,9 @@ use cerrojo::{
     AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerOrigin, Wait,
     spi::Request,
 };
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{oneshot, watch};
 
-use super::caller::Caller;
+use super::caller::{Caller, failed};
 use crate::{
     access::Right,
     events::Change,
@@ -17,6 +16,8 @@ use crate::{
     owners::Turn,
     protocol::{Kind, Problem, answers::Terms, requests::AcquireRequest, values},
 };
+
+pub(super) type Answer<T> = oneshot::Sender<Result<T, Problem>>;
 
 /// A request that is checked, and has room under the limits.
 pub(super) struct Acquisition {
@@ -58,18 +59,36 @@ impl Acquisition {
         Ok(Self { caller, request, origin, room, _waiting: waiting })
     }
 
-    /// Must run to its end. `gone` is cancelled when the client has gone.
-    pub(super) async fn obtain(mut self, gone: &CancellationToken) -> Result<Acquired, Problem> {
+    /// Acquires in a task, which runs to its end. `granted` gets the lease, and sends the answer. Dropping the returned future
+    /// ends the wait.
+    pub(super) fn start<T: Send + 'static, F: Future<Output = ()> + Send>(
+        self,
+        granted: impl FnOnce(Acquired, Answer<T>) -> F + Send + 'static,
+    ) -> impl Future<Output = Result<T, Problem>> {
+        let (mut answer, answered) = oneshot::channel();
+        let (tasks, mut this) = (self.caller.state.tasks.clone(), Box::new(self));
+        tasks.spawn(async move {
+            let acquired = this.obtain(&mut answer).await;
+            drop(this);
+            match acquired {
+                Ok(acquired) => Box::pin(granted(*acquired, answer)).await,
+                Err(problem) => drop(answer.send(Err(problem))),
+            }
+        });
+        async { answered.await.unwrap_or_else(|_| Err(failed())) }
+    }
+
+    async fn obtain<T>(&mut self, answer: &mut Answer<T>) -> Result<Box<Acquired>, Problem> {
         let (caller, name) = (self.caller.clone(), self.request.name().clone());
         let (state, owner) = (&caller.state, self.request.owner());
-        let turn = state.owners.turn(&name, owner).await;
+        let turn = state.owners.turn(&name, owner, self.request.identity().clone()).await?;
         if let Some(earlier) = state.grants.take_lease(&name, owner) {
-            Box::pin(settle(earlier)).await;
+            Box::pin(settle(earlier.lease)).await;
         }
         let expectation = state.events.expect(&name, owner.short(), Change::Granted);
         let mut lockers = state.store.lockers();
         let locker = lockers.borrow_and_update().clone();
-        let lease = self.ask(&locker, &turn, gone).await?;
+        let lease = self.ask(&locker, &turn, answer.closed()).await?;
         let terms = Terms {
             owner: lease.owner(),
             token: lease.token(),
@@ -80,20 +99,20 @@ impl Acquisition {
         caller.report.set_holder(terms.owner.short(), terms.token);
         caller.note((&name, terms.owner), terms.valid_until, self.room.take());
         expectation.done(|| self.holder(&terms));
-        Ok(Acquired { name, origin: self.origin, terms, lease, turn, lockers })
+        Ok(Box::new(Acquired { name, origin: self.origin, terms, lease, turn, lockers }))
     }
 
     async fn ask(
         &self,
         locker: &AnyLocker,
         turn: &Turn,
-        gone: &CancellationToken,
+        gone: impl Future<Output = ()>,
     ) -> Result<Delegated, Problem> {
         let mut answer = pin!(locker.acquire_for(self.request.clone(), self.origin));
         let interruption = tokio::select! {
             biased;
             answer = &mut answer => return answer.map_err(|error| self.refusal(error)),
-            () = gone.cancelled() => Interruption::ByClient,
+            () = gone => Interruption::ByClient,
             () = turn.cancelled() => Interruption::ByClient,
             () = turn.replaced() => Interruption::Replaced,
             () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
@@ -136,7 +155,7 @@ fn request_of(caller: &Caller, fields: AcquireRequest) -> Result<(Request, Owner
     };
     let identity = Identity {
         host: values::shown("host", fields.host)?.or_else(|| Some(caller.address.to_string())),
-        pid: fields.pid,
+        pid: fields.pid.as_ref().map(values::pid).transpose()?,
         label: values::shown("label", fields.label)?,
     };
     let request = Request::new(name, values::ttl(fields.ttl.as_ref())?);

@@ -62,7 +62,7 @@ async fn take(
 }
 
 /// Remove the records that the store no longer needs
-#[cfg_attr(test, utoipa::path(post, path = "/v1/prune", request_body = Option<NoFields>,
+#[cfg_attr(test, utoipa::path(post, path = "/v1/prune", request_body = NoFields,
     responses((status = 200, description = "How many were removed.", body = Pruned))))]
 pub(super) async fn prune(caller: Caller, _: Json<NoFields>) -> Result<Json<Pruned>, Problem> {
     caller.client.check_all_names(Right::Break)?;

@@ -82,6 +82,6 @@ impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
-        head.extensions.remove().ok_or_else(failed)
+        head.extensions.remove::<Option<Self>>().flatten().ok_or_else(failed)
     }
 }

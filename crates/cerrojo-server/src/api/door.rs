@@ -3,25 +3,38 @@
 use std::sync::Arc;
 
 use axum::{
-    Extension,
+    Router,
     body::Body,
-    extract::{self, Request},
-    http::request::Parts,
-    middleware::Next,
+    extract::Request,
+    http::{
+        HeaderValue,
+        header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS},
+        request::Parts,
+    },
     response::{IntoResponse, Response},
 };
+use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
+use tower_service::Service;
 
 use super::{
     caller::{Admitted, Caller},
+    json, later,
     report::Report,
 };
 use crate::{
     access::Credentials,
     net::Peer,
-    protocol::{Kind, Problem},
+    protocol::{Kind, Problem, RefusedByStore},
     state::State,
 };
+
+/// Answers the requests of all connections.
+#[derive(Debug)]
+pub(crate) struct Door {
+    pub(crate) state: Arc<State>,
+    router: Router,
+}
 
 /// Reports the request when it is dropped, which happens early if the client goes.
 struct Reporting {
@@ -35,45 +48,82 @@ impl Drop for Reporting {
     }
 }
 
-pub(super) async fn admit(
-    extract::State(state): extract::State<Arc<State>>,
-    Extension(peer): Extension<Arc<Peer>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let (mut head, body) = request.into_parts();
-    let report = Arc::new(Report::new(head.uri.path(), peer.socket));
-    let mut reporting = Reporting { report: Arc::clone(&report), outcome: "gone" };
-    let response = match caller(state, &peer, &head, report) {
-        Ok(caller) => {
-            head.extensions.insert(caller.clone());
-            let response = next.run(Request::from_parts(head, body)).await;
-            response.map(|body| counted_until_sent(body, caller))
+impl Door {
+    pub(crate) fn new(state: Arc<State>) -> Self {
+        Self { router: super::router(Arc::clone(&state)), state }
+    }
+
+    /// Not async: the future of a request that waits must not keep the request.
+    pub(crate) fn answer(
+        &self,
+        peer: &Arc<Peer>,
+        request: Request,
+    ) -> impl Future<Output = Response> + Send + use<> {
+        let (mut head, body) = request.into_parts();
+        let report = Report::new(head.uri.path(), peer.socket).map(Arc::new);
+        let reporting = report.clone().map(|report| Reporting { report, outcome: "gone" });
+        let (caller, response): (_, BoxFuture<'static, _>) =
+            match report.map(|report| self.admit(peer, &head, report)).transpose() {
+                Ok(caller) => {
+                    head.extensions.insert(caller.clone());
+                    let routed = self.router.clone().call(Request::from_parts(head, body));
+                    (caller, Box::pin(async { routed.await.into_response() }))
+                }
+                Err(problem) => (None, Box::pin(json::refuse(body, problem))),
+            };
+        async move {
+            let later = later::of(response.await);
+            let response = later.await;
+            Box::pin(finish(response, caller, reporting)).await
         }
-        Err(problem) => problem.into_response(),
-    };
-    reporting.outcome = response.extensions().get::<Kind>().map_or("ok", |kind| kind.describe().0);
-    response
+    }
+
+    fn admit(
+        &self,
+        peer: &Arc<Peer>,
+        head: &Parts,
+        report: Arc<Report>,
+    ) -> Result<Caller, Problem> {
+        let state = Arc::clone(&self.state);
+        state.access.check_origin(head)?;
+        let (certificate, address) = (Arc::clone(&peer.certificate), Arc::clone(&peer.address));
+        let credentials = Credentials::of(&head.headers, certificate, Arc::clone(&address));
+        let client = state.access.client(&credentials)?;
+        report.set_client(&client.name);
+        let open = peer.open_request();
+        if state.stopping.is_cancelled() {
+            return Err(Problem::stopping());
+        }
+        let usage = state.limiter.usage(&client.name);
+        let counted = (open, state.limiter.request(&usage, report.purpose())?);
+        Ok(Admitted { state, client, credentials, address, usage, report, _counted: counted }
+            .into())
+    }
 }
 
-fn caller(
-    state: Arc<State>,
-    peer: &Arc<Peer>,
-    head: &Parts,
-    report: Arc<Report>,
-) -> Result<Caller, Problem> {
-    state.access.check_origin(head)?;
-    let (certificate, address) = (Arc::clone(&peer.certificate), Arc::clone(&peer.address));
-    let credentials = Credentials::of(&head.headers, certificate, Arc::clone(&address));
-    let client = state.access.client(&credentials)?;
-    report.set_client(&client.name);
-    let open = peer.open_request();
-    if state.stopping.is_cancelled() {
-        return Err(Problem::stopping());
+async fn finish(
+    mut response: Response,
+    caller: Option<Caller>,
+    reporting: Option<Reporting>,
+) -> Response {
+    if let Some(caller) = caller {
+        if response.extensions().get::<RefusedByStore>().is_some()
+            && !Box::pin(caller.state.store.check()).await
+        {
+            let detail = "the store refuses this server: see the server's log";
+            response = Problem::new(Kind::Unavailable, detail).into_response();
+        }
+        response = response.map(|body| counted_until_sent(body, caller));
     }
-    let usage = state.limiter.usage(&client.name);
-    let counted = (open, state.limiter.request(&usage, report.purpose())?);
-    Ok(Admitted { state, client, credentials, address, usage, report, _counted: counted }.into())
+    if let Some(mut reporting) = reporting {
+        let kind = response.extensions().get::<Kind>();
+        reporting.outcome = kind.map_or("ok", |kind| kind.describe().0);
+    }
+    // No cache may keep an owner id, and no browser may take a user's text for HTML.
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
 }
 
 /// A request is open until its whole answer is sent.

@@ -4,13 +4,13 @@ use std::{convert::Infallible, time::Duration};
 
 use axum::{body::Body, response::Response};
 use cerrojo::{AnyLocker, ApproximateGuard, ErrorKind, Instant, LockName, OwnerOrigin, clock};
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{mpsc, watch};
 
 use super::{
     acquisition::{Acquired, Acquisition},
-    caller::{Caller, failed},
+    caller::Caller,
     json::{self, Json},
+    later::Later,
     lease,
 };
 use crate::{
@@ -38,26 +38,22 @@ const LINES_MAX: usize = 4;
 pub(super) async fn hold(
     caller: Caller,
     Json(fields): Json<AcquireRequest>,
-) -> Result<Response, Problem> {
+) -> Result<Later, Problem> {
     let acquisition = Acquisition::new(caller.clone(), fields).await?;
-    let ((answer, answered), gone) = (oneshot::channel(), CancellationToken::new());
-    let _gone_on_drop = gone.clone().drop_guard();
-    let (lines, mut unsent) = mpsc::channel(LINES_MAX);
-    caller.state.tasks.clone().spawn(async move {
-        match acquisition.obtain(&gone).await {
-            Ok(acquired) => {
-                // If the client has gone, the hold finds its lines closed.
-                drop(answer.send(Ok(())));
-                Box::pin(async { Hold::new(caller, acquired, lines).await.run().await }).await;
-            }
-            Err(problem) => drop(answer.send(Err(problem))),
-        }
+    let answered = acquisition.start(async |acquired, answer| {
+        let (lines, unsent) = mpsc::channel(LINES_MAX);
+        // If the client has gone, the hold finds its lines closed.
+        drop(answer.send(Ok(unsent)));
+        Hold::new(caller, acquired, lines).await.run().await;
     });
-    answered.await.map_err(|_| failed())??;
+    Ok(Later::new(async { answered.await.map(response) }))
+}
+
+fn response(mut lines: mpsc::Receiver<String>) -> Response {
     let lines = futures_util::stream::poll_fn(move |context| {
-        unsent.poll_recv(context).map(|line| line.map(Ok::<String, Infallible>))
+        lines.poll_recv(context).map(|line| line.map(Ok::<_, Infallible>))
     });
-    Ok(json::stream("application/x-ndjson", Body::from_stream(lines)))
+    json::stream("application/x-ndjson", Body::from_stream(lines))
 }
 
 struct Hold {
@@ -85,7 +81,12 @@ impl Hold {
     async fn new(caller: Caller, acquired: Acquired, lines: mpsc::Sender<String>) -> Self {
         let Acquired { name, origin, terms, lease, mut turn, lockers } = acquired;
         if turn.owner() != terms.owner {
-            turn = caller.state.owners.turn(&name, terms.owner).await;
+            turn = caller
+                .state
+                .owners
+                .turn(&name, terms.owner, Default::default())
+                .await
+                .unwrap_or(turn);
         }
         turn.mark_answered();
         let (guard, promised) = (lease.keep(), Instant::now() + PROMISE_MAX);
@@ -140,9 +141,9 @@ impl Hold {
     /// The old connection to the store may have a password that no longer works. False: try again.
     async fn move_to_new_locker(&mut self) -> bool {
         let locker = self.lockers.borrow_and_update().clone();
-        let resumed = locker.resume(&self.name, self.terms.owner, self.terms.ttl).await;
-        let Ok(guard) = resumed else { return false };
-        let old = std::mem::replace(&mut self.guard, guard.into_approximate());
+        let resumed = locker.resume_for(&self.name, self.terms.owner, self.terms.ttl).await;
+        let Ok(lease) = resumed else { return false };
+        let old = std::mem::replace(&mut self.guard, lease.keep());
         self.caller.state.tasks.spawn(old.detach());
         true
     }

@@ -72,6 +72,11 @@ pub(super) async fn waiters(
     Query(query): Query<NameQuery>,
 ) -> Result<Json<Waiters>, Problem> {
     let name = caller.lock(Right::Look, &query.name)?;
-    let waiters = caller.state.store.locker().waiters(&name).await.map_err(unread)?;
+    let mut waiters = caller.state.store.locker().waiters(&name).await.map_err(unread)?;
+    for waiter in &mut waiters {
+        if let Some(identity) = caller.state.owners.identity(&name, &waiter.id) {
+            waiter.identity = identity;
+        }
+    }
     Ok(Json(Waiters { name: query.name, waiters: waiters.into_iter().map(Into::into).collect() }))
 }

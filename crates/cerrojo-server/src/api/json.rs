@@ -1,14 +1,11 @@
 //! Reads the fields of a request, and writes an answer.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
+    body::{Body, Bytes, HttpBody},
     extract::{FromRequest, FromRequestParts, Request},
-    http::{
-        HeaderValue, StatusCode,
-        header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
-        request::Parts,
-    },
+    http::{StatusCode, header::CONTENT_TYPE, request::Parts},
     response::{IntoResponse, Response},
 };
 use cerrojo::clock;
@@ -18,6 +15,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{protocol::Problem, state::State};
 
 const BODY_BYTES_MAX: usize = 16 * 1024;
+/// How long a refusal waits for the rest of its request.
+const DISCARD_LIMIT: Duration = Duration::from_secs(1);
 
 /// A JSON object, whatever the `Content-Type` is. An empty body has no fields.
 pub(super) struct Json<T>(pub(super) T);
@@ -49,18 +48,22 @@ impl<T: DeserializeOwned> FromRequest<Arc<State>> for Json<T> {
     }
 }
 
-async fn read_body(request: Request, state: &State) -> Result<axum::body::Bytes, Problem> {
+async fn read_body(request: Request, state: &State) -> Result<Bytes, Problem> {
     if request.uri().query().is_some_and(|query| !query.is_empty()) {
         return Err(malformed("a POST has its fields in a JSON body, not in a query".to_owned()));
+    }
+    let too_large = || {
+        let detail = format!("a body has at most {BODY_BYTES_MAX} bytes");
+        Problem::malformed(StatusCode::PAYLOAD_TOO_LARGE, detail)
+    };
+    if usize::try_from(request.body().size_hint().lower()).unwrap_or(usize::MAX) > BODY_BYTES_MAX {
+        return Err(too_large());
     }
     let limit = state.limiter.limits.request_time;
     let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect();
     match state.stopping.run_until_cancelled(clock::within(limit, body)).await {
         Some(Ok(Ok(body))) => Ok(body.to_bytes()),
-        Some(Ok(Err(error))) if error.is::<LengthLimitError>() => Err(Problem::malformed(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("a body has at most {BODY_BYTES_MAX} bytes"),
-        )),
+        Some(Ok(Err(error))) if error.is::<LengthLimitError>() => Err(too_large()),
         Some(Ok(Err(error))) => Err(malformed(format!("cannot read the body: {error}"))),
         Some(Err(_)) => Err(Problem::malformed(
             StatusCode::REQUEST_TIMEOUT,
@@ -75,10 +78,23 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
 
     async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Problem> {
         let query = head.uri.query().unwrap_or_default();
+        if percent_encoding::percent_decode_str(query).decode_utf8().is_err() {
+            return Err(malformed(
+                "the query is wrong: it must be percent-encoded UTF-8".to_owned(),
+            ));
+        }
         let pairs = form_urlencoded::parse(query.as_bytes());
         let fields = serde_path_to_error::deserialize(serde_urlencoded::Deserializer::new(pairs));
         fields.map(Self).map_err(|error| malformed(format!("the query is wrong: {error}")))
     }
+}
+
+/// Discards the body first. Over HTTP/2 an unread body resets the stream, and some clients then lose the answer.
+pub(super) async fn refuse(body: Body, problem: Problem) -> Response {
+    let mut body = Limited::new(body, BODY_BYTES_MAX);
+    let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _ = clock::within(DISCARD_LIMIT, discard).await;
+    problem.into_response()
 }
 
 /// One line of JSON.
@@ -92,15 +108,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
     }
 }
 
-/// No cache may keep an owner id, and no browser may take a user's text for HTML.
-pub(super) async fn mark_private(mut response: Response) -> Response {
-    let headers = response.headers_mut();
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    response
-}
-
 /// An answer that stays open. The second header tells nginx not to buffer it.
-pub(super) fn stream(content_type: &'static str, body: axum::body::Body) -> Response {
+pub(super) fn stream(content_type: &'static str, body: Body) -> Response {
     ([(CONTENT_TYPE.as_str(), content_type), ("x-accel-buffering", "no")], body).into_response()
 }

@@ -79,8 +79,8 @@ pub(super) async fn cancel(
 pub(super) async fn end(state: &State, name: &LockName, owner: OwnerId) -> cerrojo::Result<()> {
     let release = async {
         match state.grants.take_lease(name, owner) {
-            Some(lease) => lease.release().await,
-            None => state.store.locker().release(name, owner).await,
+            Some(kept) if !kept.lockers.has_changed().unwrap_or(true) => kept.lease.release().await,
+            _ => state.store.locker().release(name, owner).await,
         }
     };
     recorded(state, (name, owner), release).await

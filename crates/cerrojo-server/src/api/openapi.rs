@@ -57,6 +57,7 @@ fn document() -> Value {
         let word = path.trim_start_matches("/v1/");
         item.as_object_mut().unwrap().values_mut().for_each(|it| complete_operation(word, it));
     }
+    document["paths"]["/v1/prune"]["post"]["requestBody"]["required"] = false.into();
     complete_schemas(&mut document["components"]["schemas"]);
     document
 }

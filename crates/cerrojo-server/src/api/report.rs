@@ -27,11 +27,12 @@ struct Facts {
 }
 
 impl Report {
-    pub(super) fn new(path: &str, peer: SocketAddr) -> Self {
+    /// `None` for a path that needs no credentials.
+    pub(super) fn new(path: &str, peer: SocketAddr) -> Option<Self> {
         let word = path.strip_prefix("/v1/");
         let request = CHANGING.into_iter().chain(READING).find(|request| Some(*request) == word);
-        let request = request.unwrap_or("other");
-        Self { request, peer, received: Instant::now(), facts: Mutex::default() }
+        let request = request.or((path == "/metrics").then_some("other"))?;
+        Some(Self { request, peer, received: Instant::now(), facts: Mutex::default() })
     }
 
     pub(super) fn purpose(&self) -> Purpose {

@@ -1,9 +1,10 @@
 //! One connection, from the TLS handshake to its end.
 
-use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
-use axum::Router;
+use axum::body::Body;
 use cerrojo::{Instant, clock};
+use futures_util::FutureExt;
 use hyper::{Request, body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
@@ -14,11 +15,11 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::TlsAcceptor;
-use tower_service::Service;
 
 use super::peer::Peer;
 use crate::{
     access::certificate,
+    api::Door,
     limits::{Counted, RESERVE},
     state::State,
 };
@@ -29,16 +30,42 @@ const WINDOW_BYTES: u32 = 256 * 1024;
 /// How long an unused connection gets to close in order.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 
+/// What all connections share.
+pub(super) struct Http {
+    door: Door,
+    builder: Builder<TokioExecutor>,
+}
+
+impl Http {
+    pub(super) fn new(door: Door) -> Self {
+        // More than may be open: a renewal must not queue behind waiters, and a refusal is an answer.
+        let streams = door.state.limiter.limits.requests_max.get().saturating_add(2 * RESERVE);
+        let mut builder = Builder::new(TokioExecutor::new());
+        builder.http1().max_buf_size(HEAD_BYTES_MAX.into()).header_read_timeout(None);
+        builder
+            .http2()
+            .max_concurrent_streams(streams)
+            .max_pending_accept_reset_streams(usize::try_from(streams).ok())
+            .max_header_list_size(HEAD_BYTES_MAX.into())
+            .initial_connection_window_size(WINDOW_BYTES)
+            .initial_stream_window_size(WINDOW_BYTES / 4);
+        Self { door, builder }
+    }
+
+    pub(super) fn state(&self) -> &State {
+        &self.door.state
+    }
+}
+
 pub(super) struct Connection {
-    pub(super) state: Arc<State>,
-    pub(super) router: Router,
+    pub(super) http: Arc<Http>,
     pub(super) peer: SocketAddr,
     pub(super) _counted: Counted,
 }
 
 impl Connection {
     pub(super) async fn serve(self, stream: TcpStream, tls: Option<TlsAcceptor>) {
-        let closes_at = Instant::now() + self.state.limiter.limits.request_time;
+        let closes_at = Instant::now() + self.http.state().limiter.limits.request_time;
         // Boxed: a connection without TLS needs no memory for it.
         match tls {
             Some(tls) => Box::pin(self.serve_tls(stream, tls, closes_at)).await,
@@ -48,7 +75,7 @@ impl Connection {
 
     async fn serve_tls(&self, stream: TcpStream, tls: TlsAcceptor, closes_at: Instant) {
         let handshake = clock::until(closes_at, tls.accept(stream));
-        let stream = match self.state.stopping.run_until_cancelled(handshake).await {
+        let stream = match self.http.state().stopping.run_until_cancelled(handshake).await {
             Some(Ok(Ok(stream))) => stream,
             Some(Ok(Err(error))) => {
                 return tracing::debug!(peer = %self.peer, %error, "a TLS handshake failed");
@@ -66,35 +93,19 @@ impl Connection {
     }
 
     async fn serve_stream(&self, stream: Box<dyn Stream>, peer: Arc<Peer>) {
-        let service = service_fn(|mut request: Request<Incoming>| {
-            request.extensions_mut().insert(Arc::clone(&peer));
-            self.router.clone().call(request)
+        let Http { door, builder } = &*self.http;
+        let service = service_fn(|request: Request<Incoming>| {
+            door.answer(&peer, request.map(Body::new)).map(Ok::<_, Infallible>)
         });
-        let builder = self.builder();
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
             _ = connection.as_mut() => return,
             () = peer.unused() => {}
-            () = self.state.stopping.cancelled() => {}
+            () = self.http.state().stopping.cancelled() => {}
         }
         connection.as_mut().graceful_shutdown();
         // Open requests get their answers. A client that sends or reads nothing delays no stop.
         while clock::within(CLOSE_LIMIT, connection.as_mut()).await.is_err() && peer.is_in_use() {}
-    }
-
-    fn builder(&self) -> Builder<TokioExecutor> {
-        // More than may be open: a renewal must not queue behind waiters, and a refusal is an answer.
-        let streams = self.state.limiter.limits.requests_max.get().saturating_add(2 * RESERVE);
-        let mut builder = Builder::new(TokioExecutor::new());
-        builder.http1().max_buf_size(HEAD_BYTES_MAX.into()).header_read_timeout(None);
-        builder
-            .http2()
-            .max_concurrent_streams(streams)
-            .max_pending_accept_reset_streams(usize::try_from(streams).ok())
-            .max_header_list_size(HEAD_BYTES_MAX.into())
-            .initial_connection_window_size(WINDOW_BYTES)
-            .initial_stream_window_size(WINDOW_BYTES / 4);
-        builder
     }
 }
 

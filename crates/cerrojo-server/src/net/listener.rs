@@ -2,7 +2,6 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
-use axum::Router;
 use cerrojo::{Result, clock};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{SockRef, TcpKeepalive};
@@ -11,13 +10,16 @@ use tokio::{
     net::{TcpListener, TcpSocket, TcpStream},
 };
 
-use super::{connection::Connection, tls::Tls};
+use super::{
+    connection::{Connection, Http},
+    tls::Tls,
+};
 use crate::{
+    api::Door,
     limits::{Count, Counted},
     meters,
     protocol::Problem,
     settings::{Settings, invalid},
-    state::State,
 };
 
 const BACKLOG: u32 = 4_096;
@@ -57,14 +59,16 @@ impl Listener {
     }
 
     /// Never ends.
-    pub(crate) async fn serve(&self, state: &Arc<State>, router: Router) {
+    pub(crate) async fn serve(&self, door: Door) {
+        let http = Arc::new(Http::new(door));
         match &self.tls {
-            Some(tls) => drop(tokio::join!(self.accept_forever(state, router), tls.watch_files())),
-            None => self.accept_forever(state, router).await,
+            Some(tls) => drop(tokio::join!(self.accept_forever(&http), tls.watch_files())),
+            None => self.accept_forever(&http).await,
         }
     }
 
-    async fn accept_forever(&self, state: &Arc<State>, router: Router) {
+    async fn accept_forever(&self, http: &Arc<Http>) {
+        let state = http.state();
         loop {
             let (stream, peer) = match self.socket.accept().await {
                 Ok(accepted) => accepted,
@@ -77,10 +81,9 @@ impl Listener {
             };
             match state.limiter.connections.take(self.connections_max) {
                 Some(counted) if configure(&stream).is_ok() => {
-                    let (state, router) = (Arc::clone(state), router.clone());
-                    let tasks = state.tasks.clone();
-                    let connection = Connection { state, router, peer, _counted: counted };
-                    tasks.spawn(connection.serve(stream, self.tls.as_ref().map(Tls::acceptor)));
+                    let connection = Connection { http: Arc::clone(http), peer, _counted: counted };
+                    let tls = self.tls.as_ref().map(Tls::acceptor);
+                    state.tasks.spawn(connection.serve(stream, tls));
                 }
                 Some(_) => {}
                 None => self.refuse(stream),

@@ -48,7 +48,11 @@ impl Kind {
 }
 
 #[derive(Debug)]
-pub(crate) struct Problem(Box<Details>);
+pub(crate) struct Problem(Box<Details>, Option<RefusedByStore>);
+
+/// Marks an answer `invalid` that came from the store. The fault may be the server's, such as an old password.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RefusedByStore;
 
 /// An error. Programs should read `kind`.
 #[derive(Debug, Serialize)]
@@ -74,7 +78,7 @@ impl Problem {
 
     fn with_status(kind: Kind, status: StatusCode, detail: String) -> Self {
         let (title, status) = (status.canonical_reason().unwrap_or_default(), status.as_u16());
-        Self(Box::new(Details { title, status, detail, kind, holder: None, stopping: None }))
+        Self(Box::new(Details { title, status, detail, kind, holder: None, stopping: None }), None)
     }
 
     /// A request that cannot be read.
@@ -134,7 +138,9 @@ impl From<Error> for Problem {
         let detail = causes.map(ToString::to_string).fold(error.to_string(), |detail, cause| {
             if detail.contains(&cause) { detail } else { format!("{detail}: {cause}") }
         });
-        Self::new(kind, detail).with_holder(error.holder().map(Holder::from))
+        let Self(details, _) =
+            Self::new(kind, detail).with_holder(error.holder().map(Holder::from));
+        Self(details, (kind == Kind::Invalid).then_some(RefusedByStore))
     }
 }
 
@@ -144,6 +150,9 @@ impl IntoResponse for Problem {
         let head = [(CONTENT_TYPE, "application/problem+json")];
         let mut response = (status, head, self.body() + "\n").into_response();
         response.extensions_mut().insert(self.kind());
+        if let Some(mark) = self.1 {
+            response.extensions_mut().insert(mark);
+        }
         let (name, value) = match self.kind() {
             Kind::Limit | Kind::Unavailable => (RETRY_AFTER, "1"),
             Kind::Unauthenticated => (WWW_AUTHENTICATE, "Bearer"),

@@ -18,8 +18,8 @@ pub(crate) struct AcquireRequest {
     /// Shown to other clients. Default: the client's address.
     pub(crate) host: Option<String>,
     /// Shown to other clients.
-    #[cfg_attr(test, schema(format = Int64, maximum = 4_294_967_295_u32))]
-    pub(crate) pid: Option<u32>,
+    #[cfg_attr(test, schema(value_type = Option<u64>, maximum = 4_294_967_295_u32))]
+    pub(crate) pid: Option<serde_json::Number>,
     /// Shown to other clients.
     pub(crate) label: Option<String>,
 }

@@ -4,6 +4,7 @@ use std::{fmt::Display, time::Duration};
 
 use cerrojo::{Identity, LockName, OwnerId, Ttl};
 use serde::Deserialize;
+use serde_json::Number;
 
 use super::{Kind, Problem};
 
@@ -13,7 +14,8 @@ use super::{Kind, Problem};
 #[serde(untagged, expecting = "expected a duration such as \"30s\", or a whole number of seconds")]
 pub(crate) enum Length {
     Text(String),
-    Seconds(u32),
+    #[cfg_attr(test, schema(value_type = u32))]
+    Seconds(Number),
 }
 
 fn wrong(field: &str, why: impl Display) -> Problem {
@@ -34,9 +36,22 @@ pub(crate) fn owner(text: &str) -> Result<OwnerId, Problem> {
     text.parse().map_err(|why| wrong("owner", why))
 }
 
+/// JSON does not tell 30 from 30.0.
+fn whole(number: &Number) -> Option<u32> {
+    // Adding zero turns -0 into 0.
+    (number.as_f64()? + 0.0).to_string().parse().ok()
+}
+
+pub(crate) fn pid(number: &Number) -> Result<u32, Problem> {
+    whole(number).ok_or_else(|| wrong("pid", "it must be a whole number from 0 to 4294967295"))
+}
+
 pub(crate) fn duration(field: &str, length: &Length) -> Result<Duration, Problem> {
     match length {
-        Length::Seconds(seconds) => Ok(Duration::from_secs((*seconds).into())),
+        Length::Seconds(seconds) => {
+            let why = "a number is whole seconds, from 0 to 4294967295; for a part of a second write \"1500ms\"";
+            Ok(Duration::from_secs(whole(seconds).ok_or_else(|| wrong(field, why))?.into()))
+        }
         Length::Text(text) => cerrojo::parse_duration(text).map_err(|why| wrong(field, why)),
     }
 }

@@ -65,6 +65,14 @@ pub(super) async fn renew<L: Lease>(lease: &mut L) -> Renewal {
     }
 }
 
+/// A call whose outcome is unknown if the store does not answer in time.
+pub(crate) async fn limited<T>(what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
+    clock::within(CALL_LIMIT, call).await.unwrap_or_else(|elapsed| {
+        let message = format!("{what}: the store did not answer within {CALL_LIMIT:?}");
+        Err(Error::new(ErrorKind::Indeterminate, message).with_source(elapsed))
+    })
+}
+
 /// A renewal that takes longer is given up, so that there is time for another.
 pub(super) fn attempt_limit<L: Lease>(lease: &L) -> Duration {
     (lease.ttl().get() / 3).max(Duration::from_millis(100)).min(CALL_LIMIT)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     acquisition::{FailedAcquire, acquire, contended, give_up, is_fresh, obtain, resume},
-    calls::renew_once,
+    calls::{limited, renew_once},
     hold::{Hold, Origin, start_hold},
     shared::Shared,
 };
@@ -77,10 +77,20 @@ async fn own_lease<B: Backend>(
     if holder.is_none_or(|holder| holder.owner != request.owner().short()) {
         return Ok(None);
     }
-    match Box::pin(resume(shared, request)).await {
+    match Box::pin(resume_for(shared, request)).await {
         Err(error) if error.kind() == ErrorKind::Lost => Ok(None),
         resumed => resumed.map(Some),
     }
+}
+
+/// The owner's lease, ready to be kept here but not bound to this process, as a resumed one may be.
+pub(crate) async fn resume_for<B: Backend>(
+    shared: &Shared<B>,
+    request: &Request,
+) -> Result<B::Lease> {
+    let renewed = shared.backend.renew(request.name(), request.owner(), request.ttl());
+    let lease = limited("renew", renewed).await?;
+    if lease.ends_by_itself() { Ok(lease) } else { resume(shared, request).await }
 }
 
 /// Returns the error for the caller, who must learn that an earlier attempt may have been granted.

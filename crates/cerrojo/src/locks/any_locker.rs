@@ -6,7 +6,7 @@ use super::{any_guard::not_fenced, arguments::Arguments, forward::forward, reque
 use crate::{
     AnyGuard, AnyRenewed, Break, Deadline, Delegated, Erased, FencedLocker, FencingToken,
     HolderInfo, IntoLockName, IntoTtl, LockName, LockRequest, Locker, NoToken, OwnerId,
-    OwnerOrigin, Result, Wait, WaiterInfo, spi::Request,
+    OwnerOrigin, Result, Ttl, Wait, WaiterInfo, spi::Request,
 };
 
 /// A locker whose backend was chosen at run time. Each [guard](AnyGuard) says which promise the store makes.
@@ -93,6 +93,7 @@ impl AnyLocker {
 
     forward! { Locker:
         async fn acquire_for(request: Request, origin: OwnerOrigin) -> Result<Delegated>;
+        async fn resume_for(name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Delegated>;
         async fn release(name: &LockName, owner: OwnerId) -> Result<()>;
         async fn list(after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>>;
         async fn holder(name: &LockName) -> Result<Option<HolderInfo>>;

@@ -4,12 +4,11 @@ use std::{fmt, sync::Arc};
 
 use futures_util::future::BoxFuture;
 
-use super::locker::limited;
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
     ApproximateGuard, Guard, Instant, LockName, OwnerId, Result, StoreId, Token, Ttl,
-    keeper::{Shared, delegation},
+    keeper::{Shared, delegation, limited},
     spi::{Backend, Lease, TokenOf},
 };
 

@@ -20,11 +20,11 @@ use crate::{
     Options, OwnerId, OwnerOrigin, Renewed, Result, Ttl, WaiterInfo,
     clock::{self, Deadline},
     keeper::{
-        Acquisition, Granted, Shared, Start, delegation,
+        Acquisition, Granted, Shared, Start, delegation, limited,
         queue::{Queue, Turn},
     },
     runtime::flag::Flag,
-    spi::{Backend, Break, CALL_LIMIT, CancelHandle, Lease, Request, TokenOf, Wait},
+    spi::{Backend, Break, CancelHandle, Lease, Request, TokenOf, Wait},
 };
 
 /// Acquires locks from one store. Cheap to clone; clones share everything.
@@ -175,6 +175,22 @@ impl<B: Backend> Locker<B> {
             Err(error) if request.is_cancelled() => Err(error),
             lease => timer.answered(lease).map(|lease| Delegated::new(shared, &name, lease)),
         }
+    }
+
+    /// Finds the lease that another process holds, and renews it with this TTL. Unlike [`Locker::resume`] it never binds the
+    /// lease to this process.
+    ///
+    /// # Errors
+    ///
+    /// As [`Locker::renew`].
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn resume_for(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Delegated> {
+        let (shared, request) =
+            (&self.inner.shared, Request::new(name.clone(), ttl).with_owner(owner));
+        Ok(Delegated::new(shared, name, delegation::resume_for(shared, &request).await?))
     }
 
     /// Takes no more acquisitions, ends the waiting ones, and waits until everything that was held is released.
@@ -452,13 +468,6 @@ impl<B: Backend> Locker<B> {
         let holder = self.holder(name).await.ok().flatten();
         Error::new(ErrorKind::Contended, format!("`{name}` is taken")).with_holder(holder)
     }
-}
-
-pub(super) async fn limited<T>(what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
-    clock::within(CALL_LIMIT, call).await.unwrap_or_else(|elapsed| {
-        let message = format!("{what}: the store did not answer within {CALL_LIMIT:?}");
-        Err(Error::new(ErrorKind::Indeterminate, message).with_source(elapsed))
-    })
 }
 
 fn late(name: &LockName) -> Error {

@@ -137,6 +137,10 @@ impl EtcdSession {
                 }
                 Versioned::Not(answer) => {
                     let Some(own) = answer.found().next_one()? else { return Ok(None) };
+                    // A renewal by the owner id has moved the lock, and promised it to its caller.
+                    if own.lease != self.lease && self.is_first(&queue, &key).await? {
+                        return Ok(None);
+                    }
                     let mut entry = Entry::new(own)?;
                     let position = self.find(&mut entry).await?;
                     return Ok(Some((entry, position)));
@@ -144,6 +148,11 @@ impl EtcdSession {
                 Versioned::Outdated => {}
             }
         }
+    }
+
+    async fn is_first(&self, queue: &Keys, key: &[u8]) -> Result<bool, EtcdError> {
+        let read = TxnRequest::read(RangeRequest::oldest(queue));
+        Ok(self.ask(read).await?.found().next_one()?.is_some_and(|first| *first.key == *key))
     }
 
     /// Proves that the entry exists in this session, and finds its predecessor, in one step. A holder reads only its

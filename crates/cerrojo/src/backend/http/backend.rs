@@ -20,8 +20,10 @@ use crate::{
     spi::{Acquired, Backend, Refusal, Request},
 };
 
-/// The pause before a cancellation is sent again. It may have overtaken its request, or reached another server.
-const CANCEL_PAUSE: Duration = Duration::from_millis(50);
+/// A store may round a short TTL up to this: it is the default minimum of ZooKeeper.
+const ROUNDED_UP_SECS_MAX: u64 = 4;
+/// The pause before a request is sent again. A cancellation may have overtaken its request, or reached another server.
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// The locks of a `cerrojo serve`. `T` says whether they must be fenced. Clones share the connection.
 #[derive(Clone, Debug)]
@@ -93,7 +95,7 @@ impl<T: Token> Http<T> {
         loop {
             // The waiting request gets the answer that counts.
             drop(self.link.post::<IgnoredAny>("cancel", &body).await);
-            clock::sleep(CANCEL_PAUSE).await;
+            clock::sleep(PAUSE).await;
         }
     }
 
@@ -152,7 +154,9 @@ impl<T: Token> Backend for Http<T> {
             match failed.error {
                 HttpError::Refused(problem) if problem.error_kind() == ErrorKind::Contended => {
                     // The server's clock may be a little faster than ours.
-                    if !request.is_waiting() {
+                    if !request.is_waiting()
+                        || request.while_queued(clock::sleep(PAUSE)).await.is_none()
+                    {
                         return Ok(Acquired::Refused(Refusal::by(problem.holder.map(Into::into))));
                     }
                 }
@@ -171,7 +175,9 @@ impl<T: Token> Backend for Http<T> {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<HttpLease<T>> {
-        HttpLease::renewed(&self.link, (name, owner), ttl, self.link.config.call_limit).await
+        let limit = self.link.config.call_limit;
+        let renewed = HttpLease::renewed(&self.link, (name, owner), ttl, limit).await?;
+        Ok(renewed.at_most(Ttl::secs(ROUNDED_UP_SECS_MAX)?))
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

@@ -83,6 +83,11 @@ impl StoreError for HttpError {
         Cow::Borrowed(match self {
             Self::Dial(_) => "; is `cerrojo serve` running there?",
             Self::Tls(_) => "; check http:// or https://, and the options ca, cert and key",
+            Self::Broken(cause)
+                if root(&**cause).downcast_ref().is_some_and(hyper::Error::is_parse) =>
+            {
+                "; check the port, and http:// or https://"
+            }
             Self::Foreign(_) => "; check the port, the path, and http:// or https://",
             Self::Refused(problem) if problem.kind == "unauthenticated" => {
                 "; the URL takes it as ://:BEARER@host or as ?token_file=FILE"

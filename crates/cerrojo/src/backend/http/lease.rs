@@ -56,6 +56,13 @@ impl<T: Token> HttpLease<T> {
         })
     }
 
+    /// On etcd and ZooKeeper, a renewal answers the longest TTL that anyone has asked for. The keeper goes on at its own pace.
+    pub(super) fn at_most(mut self, ttl: Ttl) -> Self {
+        self.ttl = self.ttl.min(ttl.max(self.asked));
+        self.certain_for = self.certain_for.min(self.ttl.get());
+        self
+    }
+
     pub(super) async fn renewed(
         link: &Arc<Link>,
         (name, owner): (&LockName, OwnerId),
@@ -111,7 +118,7 @@ impl<T: Token> Lease for HttpLease<T> {
         if T::number(&renewed.grant) != T::number(&self.grant) {
             return Err(not_held(&self.name));
         }
-        *self = renewed;
+        *self = renewed.at_most(self.ttl);
         Ok(())
     }
 

@@ -72,7 +72,8 @@ impl Tables {
             self.enqueue(ask, now)?;
             return Ok(Err(record.held(now)));
         }
-        let queue = self.queue(&ask.name)?;
+        let queue = self.head_of_queue(&ask.name, now)?;
+        // Only a waiter in the head can be granted the lock.
         let is_queued = queue.iter().any(|waiter| waiter.owner == ask.owner);
         match self.first_of(queue, now)? {
             Some(first) if first.owner != ask.owner => {

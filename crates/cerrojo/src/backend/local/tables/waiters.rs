@@ -76,7 +76,7 @@ impl Tables {
 
     /// Wakes the first waiter of a free lock.
     pub(super) fn wake_first(&mut self, name: &LockName, now: u64) -> Outcome<()> {
-        let queue = self.queue(name)?;
+        let queue = self.head_of_queue(name, now)?;
         if let Some(first) = self.first_of(queue, now)? {
             self.wake(name, &first);
         }
@@ -108,7 +108,8 @@ impl Tables {
 
     /// The waiters whose process has a recent heartbeat. Of a waiter's identity the tables have only the pid.
     pub(crate) fn waiters(&self, name: &LockName) -> Outcome<Vec<WaiterInfo>> {
-        let alive = self.queue(name)?.into_iter().filter(|row| is_alive(row.alive_until, self.now));
+        let queue = self.queue_until(name, self.now, WaiterInfo::LISTED_MAX)?;
+        let alive = queue.into_iter().filter(|row| is_alive(row.alive_until, self.now));
         let info = |row: QueueRow| {
             let pid = row.proof.as_ref().and_then(Proof::first_pid);
             WaiterInfo::new(&row.owner, Identity { pid, ..Identity::default() })
@@ -116,15 +117,28 @@ impl Tables {
         Ok(alive.map(info).collect())
     }
 
-    pub(super) fn queue(&self, name: &LockName) -> Outcome<Vec<QueueRow>> {
-        self.rows(sql!("queue"), [name.as_str()], |row| {
-            Ok(QueueRow {
+    /// The queue up to its first waiter with a recent heartbeat. A lock server may have thousands behind that one.
+    pub(super) fn head_of_queue(&self, name: &LockName, now: u64) -> Outcome<Vec<QueueRow>> {
+        self.queue_until(name, now, 1)
+    }
+
+    /// The queue, until it has `alive_max` waiters with a recent heartbeat.
+    fn queue_until(&self, name: &LockName, now: u64, alive_max: usize) -> Outcome<Vec<QueueRow>> {
+        let mut statement = self.statement(sql!("queue"))?;
+        let (mut rows, mut queue, mut alive) = (statement.query([name.as_str()])?, Vec::new(), 0);
+        while alive < alive_max
+            && let Some(row) = rows.next()?
+        {
+            let alive_until = unsigned(row.get::<_, Option<i64>>(2)?.unwrap_or(0));
+            alive += usize::from(is_alive(alive_until, now));
+            queue.push(QueueRow {
                 owner: OwnerId::from_bytes(row.get(0)?),
                 peer: PeerId::from_bytes(row.get(1)?),
-                alive_until: unsigned(row.get::<_, Option<i64>>(2)?.unwrap_or(0)),
+                alive_until,
                 proof: read_proof(row.get(3)?)?,
-            })
-        })
+            });
+        }
+        Ok(queue)
     }
 
     /// Removes a dead process from all queues, and wakes the waiters behind it.

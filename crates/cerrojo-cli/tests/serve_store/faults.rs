@@ -1,0 +1,179 @@
+//! The server is killed, frozen or restarted, and the way to it is cut or slow.
+
+use cerrojo::{ErrorKind, FencedGuard, FencedLocker, Instant, LeaseState, Result, clock};
+use cerrojo_testbed::Direction;
+use cerrojo_trials::{
+    LONG, Outcome, Theme, eventually, kind, lock_server::LockServer, millis, named, soon, trial,
+    ttl, until,
+};
+use tokio::task::JoinHandle;
+
+use crate::site::{beside, locker, port, proxy, server};
+
+pub(crate) fn theme() -> Theme {
+    let trials = named! { |name, proof| trial(name, proof);
+        self::a_killed_server_loses_no_lock_and_no_waiter,
+        self::a_stopped_server_loses_no_lock_and_no_waiter,
+        self::a_frozen_server_is_left_for_the_next_one,
+        self::the_only_server_is_frozen_and_the_holder_reads_lost_before_anyone_enters,
+        self::a_lost_answer_finds_the_same_grant_through_another_server,
+        self::a_late_answer_counts_from_its_request,
+        self::a_late_acquire_that_is_given_up_frees_nothing,
+        self::a_late_break_leaves_the_next_holder_alone,
+        self::a_server_on_another_store_is_a_loss,
+    };
+    Theme::new("faults", trials, 9)
+}
+
+fn both(first: &LockServer, second: &LockServer) -> String {
+    format!("{},{}", first.url(), second.address())
+}
+
+/// Returns once the store has the waiter.
+async fn waiter(locks: FencedLocker) -> Outcome<JoinHandle<Result<FencedGuard>>> {
+    let asking = locks.clone();
+    let waiter = tokio::spawn(async move { asking.acquire("job").wait(LONG * 3).await });
+    until("it waits", async || Ok(!locks.waiters("job").await?.is_empty())).await?;
+    Ok(waiter)
+}
+
+/// The guard is renewed again, and the waiter enters only after its release.
+async fn goes_on(guard: FencedGuard, waiter: JoinHandle<Result<FencedGuard>>) -> Outcome {
+    let (renewals, token) = (guard.renewals(), guard.token());
+    eventually("renewed", || Ok(guard.renewals() > renewals)).await?;
+    assert!(guard.state() != LeaseState::Lost && !waiter.is_finished());
+    // An unknown outcome is retried in the background.
+    assert_ne!(kind(guard.release().await), Some(ErrorKind::Lost));
+    assert!(soon("the waiter enters", waiter).await???.token() > token);
+    Ok(())
+}
+
+// Proves: unknown-outcome
+async fn a_killed_server_loses_no_lock_and_no_waiter() -> Outcome {
+    let mut server = server(&[])?;
+    let guard = locker(server.url()).await?.acquire("job").ttl(ttl(24_000)).await?;
+    let waiter = waiter(locker(server.url()).await?).await?;
+    server.restart()?;
+    goes_on(guard, waiter).await
+}
+
+async fn a_stopped_server_loses_no_lock_and_no_waiter() -> Outcome {
+    let mut first = server(&[])?;
+    let second = beside(&first)?;
+    let guard = locker(&both(&first, &second)).await?.acquire("job").ttl(ttl(24_000)).await?;
+    let waiter = waiter(locker(&both(&first, &second)).await?).await?;
+    assert!(first.terminate()?.success());
+    goes_on(guard, waiter).await
+}
+
+/// A frozen process may hold the turn to write `local:`, and so stop the other server too. A silent proxy cannot.
+async fn a_frozen_server_is_left_for_the_next_one() -> Outcome {
+    let first = server(&[])?;
+    let (second, proxy) = (beside(&first)?, proxy(&first)?);
+    let url = format!("http://{},{}", proxy.address(), second.address());
+    let guard = locker(&url).await?.acquire("job").ttl(ttl(24_000)).await?;
+    let waiter = waiter(locker(second.url()).await?).await?;
+    proxy.hold(Direction::ToServer)?;
+    proxy.hold(Direction::ToClient)?;
+    goes_on(guard, waiter).await
+}
+
+// Proves: loss-on-time
+async fn the_only_server_is_frozen_and_the_holder_reads_lost_before_anyone_enters() -> Outcome {
+    let server = server(&[])?;
+    let guard = locker(server.url()).await?.acquire("job").ttl(ttl(3_000)).await?;
+    server.stop()?;
+    soon("lost", guard.lost()).await?;
+    server.cont()?;
+    let next = locker(server.url()).await?.acquire("job").wait(LONG).await?;
+    assert!(next.token() > guard.token());
+    assert_eq!(kind(guard.release().await), Some(ErrorKind::Lost));
+    let holder = locker(server.url()).await?.holder("job").await?;
+    assert_eq!(holder.and_then(|holder| holder.token), Some(next.token().get()));
+    Ok(())
+}
+
+// Proves: unknown-outcome
+async fn a_lost_answer_finds_the_same_grant_through_another_server() -> Outcome {
+    let first = server(&[])?;
+    let (second, proxy) = (beside(&first)?, proxy(&first)?);
+    let locks = locker(&format!("http://{}", proxy.address())).await?;
+    let direct = locker(second.url()).await?;
+    proxy.swallow(Direction::ToClient)?;
+    let asked = tokio::spawn(async move { locks.acquire("job").ttl(ttl(600_000)).await });
+    until("granted", async || Ok(direct.holder("job").await?.is_some())).await?;
+    let granted = direct.holder("job").await?.and_then(|holder| holder.token);
+    proxy.lead_to(port(&second)?)?;
+    proxy.reset()?;
+    proxy.heal()?;
+    assert_eq!(Some(soon("the retry", asked).await???.token().get()), granted);
+    Ok(())
+}
+
+// Proves: loss-on-time
+async fn a_late_answer_counts_from_its_request() -> Outcome {
+    let server = server(&[])?;
+    let (proxy, direct) = (proxy(&server)?, locker(server.url()).await?);
+    let locks = locker(&format!("http://{}?call_limit_ms=60000", proxy.address())).await?;
+    let first = direct.acquire("job").ttl(ttl(600_000)).await?;
+    let asking = locks.clone();
+    let asked = tokio::spawn(async move { asking.acquire("job").ttl(ttl(60_000)).await });
+    until("it waits", async || Ok(!direct.waiters("job").await?.is_empty())).await?;
+    proxy.hold(Direction::ToClient)?;
+    first.release().await?;
+    eventually("answered", || Ok(server.log().matches(r#""request":"acquire""#).count() == 2))
+        .await?;
+    let granted_by = Instant::now();
+    clock::sleep(millis(2_000)).await;
+    proxy.heal()?;
+    let guard = soon("the answer", asked).await???;
+    let valid_until = guard.valid_until().ok_or("lost")?;
+    assert!(valid_until <= granted_by + millis(60_000) || guard.renewals() > 0);
+    Ok(())
+}
+
+/// The first request reaches the server after its retry was granted, and its connection is closed by then.
+// Proves: unknown-outcome
+async fn a_late_acquire_that_is_given_up_frees_nothing() -> Outcome {
+    let server = server(&[])?;
+    let (proxy, direct) = (proxy(&server)?, locker(server.url()).await?);
+    let url = format!("http://{},{}?call_limit_ms=2000", proxy.address(), server.address());
+    let locks = locker(&url).await?;
+    proxy.hold(Direction::ToServer)?;
+    let guard = locks.acquire("job").ttl(ttl(600_000)).await?;
+    proxy.heal()?;
+    until("the late request has ended", async || Ok(proxy.counts()?.connections_open == 0)).await?;
+    assert_eq!(kind(direct.acquire("job").wait(millis(500)).await), Some(ErrorKind::Contended));
+    assert_eq!(direct.holder("job").await?.and_then(|it| it.token), Some(guard.token().get()));
+    Ok(())
+}
+
+/// What the store sends after it has seen a holder, when that holder has gone.
+async fn a_late_break_leaves_the_next_holder_alone() -> Outcome {
+    let server = server(&[])?;
+    let locks = locker(server.url()).await?;
+    let first = locks.acquire("job").await?;
+    let body = format!(r#"{{"name": "job", "now": true, "holder": "{}"}}"#, first.owner().short());
+    first.release().await?;
+    let next = locks.acquire("job").ttl(ttl(600_000)).await?;
+    let mut curl = tokio::process::Command::new("curl");
+    let answer =
+        curl.args(["-s", "-d", &body, &format!("{}/v1/break", server.url())]).output().await?;
+    assert!(String::from_utf8(answer.stdout)?.contains(r#""kind":"contended""#));
+    Ok(next.release().await?)
+}
+
+async fn a_server_on_another_store_is_a_loss() -> Outcome {
+    let (first, other) = (server(&[])?, server(&[])?);
+    let proxy = proxy(&first)?;
+    let locks = locker(&format!("http://{}", proxy.address())).await?;
+    let guard = locks.acquire("job").ttl(ttl(6_000)).await?;
+    proxy.lead_to(port(&other)?)?;
+    proxy.reset()?;
+    soon("lost", guard.lost()).await?;
+    assert_ne!(
+        locks.acquire("job").wait(LONG).await.map(|it| it.store_id()).ok(),
+        Some(guard.store_id())
+    );
+    Ok(())
+}

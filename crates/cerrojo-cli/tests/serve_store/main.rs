@@ -1,0 +1,12 @@
+//! The store `http://` on a real `cerrojo serve`: the conformance suite, and the faults of the server and of the way to it.
+
+mod connecting;
+mod faults;
+mod site;
+mod suite;
+
+use std::process::ExitCode;
+
+fn main() -> ExitCode {
+    suite::set_ups().run_with(|| vec![faults::theme(), connecting::theme()])
+}
