@@ -27,6 +27,11 @@ class LockError(Exception):
     """The lock was not granted, or is lost."""
 
 
+def log(line: str) -> None:
+    # One write: print() would let the lines of two threads mix.
+    sys.stderr.write(f"{line}\n")
+
+
 def post(path: str, body: Json, limit: float) -> tuple[int, str, bytes]:
     """Returns the status, Retry-After and the body."""
     request = Request(f"{URL}/v1/{path}", json.dumps(body).encode(), {"Content-Type": "application/json"})
@@ -51,9 +56,9 @@ def call(path: str, body: Json, deadline: float, limit: float, stop: threading.E
             if status not in RETRY:
                 raise LockError(f"{path}: {status} {text.decode(errors='replace')}")
             pause += int(retry_after) if retry_after.isdecimal() else 0
-            print(f"retrying {path}: {status}", file=sys.stderr)
+            log(f"retrying {path}: {status}")
         except (OSError, HTTPException) as error:
-            print(f"retrying {path}: {error}", file=sys.stderr)
+            log(f"retrying {path}: {error}")
         stop.wait(min(pause, deadline - time.monotonic()))
     raise LockError(f"{path}: no answer in time")
 
@@ -78,7 +83,7 @@ class Lease:
     def _lose(self, reason: str) -> None:
         if not self.lost.is_set() and not self._stop.is_set():
             self.lost.set()
-            print(f"lost the lock: {reason}", file=sys.stderr)
+            log(f"lost the lock: {reason}")
 
     def _accept(self, grant: Json, sent: float) -> None:
         start, validity = sent + grant["waited_ms"] / 1000, grant["valid_for_ms"] / 1000
