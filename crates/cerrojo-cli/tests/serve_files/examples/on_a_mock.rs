@@ -43,9 +43,9 @@ pub(crate) fn sees_another_token_as_a_loss(example: &Example) {
     let renewal = mock.expect("renew");
     assert!(renewal.body["ttl"].as_str().unwrap().starts_with("600"), "{}", renewal.body);
     renewal.answer(200, &grant(TOKEN - 1, 600_000));
-    assert_eq!(holder.await_line(&[LOST]), "lost the lock: its token changed");
-    holder.process.say("late").unwrap();
-    mock.expect("release").answer(410, &json!({"kind": "lost"}));
+    // After a slow start it renews before the work, and then fails without a signal.
+    let loss = holder.await_line(&[LOST, "failed"]);
+    assert!(loss.ends_with("its token changed"), "{loss}");
     holder.fails();
 }
 
@@ -67,7 +67,6 @@ pub(crate) fn sees_another_token_after_connecting_again_as_a_loss(example: &Exam
     assert_eq!(holder.holds(), TOKEN);
     mock.expect("hold").answer(200, &grant(TOKEN - 1, 600_000));
     assert_eq!(holder.await_line(&[LOST]), "lost the lock: its token changed");
-    drop(mock);
     holder.await_end();
     holder.fails();
 }

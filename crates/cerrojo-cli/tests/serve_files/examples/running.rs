@@ -27,6 +27,8 @@ impl Running {
                 panic!("no {beginnings:?} after {:#?}", self.heard);
             };
             self.heard.push(line.clone());
+            // A loss comes at any time, also in the middle of a message from curl.
+            let line = line[line.find(LOST).unwrap_or(0)..].to_owned();
             if beginnings.iter().any(|beginning| line.starts_with(beginning)) {
                 return line;
             }
