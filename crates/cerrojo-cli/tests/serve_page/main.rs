@@ -2,6 +2,7 @@
 //!
 //! Each exported function of `trials/*.ts` is a trial. They run one at a time, in one browser.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+#![allow(clippy::print_stderr, reason = "it says why trials are ignored")]
 #![cfg(target_os = "linux")]
 
 mod driver;

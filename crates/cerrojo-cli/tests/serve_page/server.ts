@@ -34,7 +34,7 @@ export class Server {
     return Object.assign(new Server(), { url: await order("serve", ...options) });
   }
 
-  /** An approximate store, which keeps the identity of waiters. */
+  /** An approximate store. */
   static async onRedis(): Promise<Server> {
     return Server.start("--store", `redis://${await order("redis")}`);
   }

@@ -18,7 +18,7 @@ impl Servers {
         match (order, &mut self.locks) {
             (["redis"], _) => return Ok(self.redis.insert(RedisServer::start()?).address()),
             (["serve", arguments @ ..], locks) => {
-                *locks = Some(LockServer::start(program, arguments)?)
+                *locks = Some(LockServer::start(program, arguments)?);
             }
             (["kill"], Some(locks)) => drop(locks.kill()?),
             (["restart"], Some(locks)) => locks.restart()?,

@@ -72,7 +72,7 @@ export async function what_a_store_does_not_know_is_not_made_up(site: Site) {
 }
 
 export async function a_users_text_stays_text_and_fits_any_window(site: Site) {
-  const server = await Server.onRedis();
+  const server = await Server.start();
   const markup = `<img src=x onerror="alert('1')"></script>&amp;`;
   const names = [" padded ", markup, "W".repeat(512), "__proto__", "pay\u202egnp.exe", "zero\u200bwidth", "קובץ", "👩\u200d💻"];
   await Promise.all(names.map((name) => server.acquire(name, { host: `<b>${"h".repeat(250)}`, label: `${markup}\u2067` })));
