@@ -60,7 +60,9 @@ fn measure(count: u64, locks: u64) {
     println!(
         "{count} waiting requests for {locks} locks: {megabytes} MB resident, {each} bytes each"
     );
-    assert!(before + each * 9_900 < 200_000_000);
+    assert!(each < 20_000);
+    // The whole process too, but not in a debug build, whose code alone is about 30 MB.
+    assert!(cfg!(debug_assertions) || after < 200_000_000);
 
     client.renew(&grants[0]).ok();
     client.release(&grants[0]).ok();

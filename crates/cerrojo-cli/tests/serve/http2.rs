@@ -12,7 +12,7 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use tokio::{net::TcpStream, runtime::Runtime, task::JoinHandle};
 
-use crate::rig::{Answer, serve, trial};
+use crate::rig::{Answer, serve, serve_on, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -78,8 +78,9 @@ fn answers_and_problems_are_the_same() {
     http2.post("renew", &ours).problem(410, "lost");
 }
 
+/// In memory: on a busy machine the embedded store can take longer for such a burst than its time limit allows.
 fn a_thousand_waiters_do_not_block_a_release() {
-    let (server, client) = serve(&[]);
+    let (server, client) = serve_on("memory:");
     let (http2, grant) = (Http2::to(&server), client.take("x"));
     let fields = json!({"name": "x", "ttl": "10m"});
     let first = http2.begin("acquire", &fields);

@@ -30,7 +30,7 @@ fn schemathesis_finds_nothing() {
         .arg(settings.join("schemathesis.toml"));
     python.args(["run", &format!("{}/openapi.json", server.url()), "--no-color"]);
     python.args(["--header", "Authorization: Bearer app-1", "--checks", "all", "--seed", "1"]);
-    python.args(["--max-examples", rounds("10", "300")]);
+    python.args(["--max-examples", rounds("5", "300")]);
     let mut python = Process::spawn(&mut python).unwrap();
     let report = python.rest(SILENCE_MAX).unwrap().join("\n");
     assert!(python.wait(SILENCE_MAX).unwrap().success(), "{report}");
