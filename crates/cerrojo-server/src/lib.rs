@@ -25,6 +25,7 @@ mod mutex;
 mod net;
 mod owners;
 mod page;
+mod peer;
 mod protocol;
 mod server;
 mod settings;

@@ -89,8 +89,14 @@ pub(crate) struct Limiter {
     pub(crate) connections: Count,
     pub(crate) requests: Count,
     locks: Count,
-    /// With whether it was used since the last sweep.
-    clients: Mutex<HashMap<Arc<str>, (Arc<Usage>, bool)>>,
+    clients: Mutex<HashMap<Arc<str>, Known>>,
+}
+
+#[derive(Debug)]
+struct Known {
+    usage: Arc<Usage>,
+    /// Since the last sweep.
+    was_used: bool,
 }
 
 impl Limiter {
@@ -103,17 +109,18 @@ impl Limiter {
         let rate = || RateLimiter::direct(Quota::per_second(self.limits.client_rate_max));
         let new = || {
             let (waits, locks) = Default::default();
-            (Arc::new(Usage { rate: rate(), keeping_rate: rate(), waits, locks }), true)
+            let usage = Usage { rate: rate(), keeping_rate: rate(), waits, locks };
+            Known { usage: Arc::new(usage), was_used: true }
         };
         let mut clients = self.clients.lock();
-        let (usage, was_used) = clients.entry(Arc::clone(client)).or_insert_with(new);
+        let Known { usage, was_used } = clients.entry(Arc::clone(client)).or_insert_with(new);
         *was_used = true;
         Arc::clone(usage)
     }
 
     /// Forgets the clients that use nothing. With a second between sweeps, their rate is whole again.
     pub(crate) fn sweep(&self) {
-        self.clients.lock().retain(|_, (usage, was_used)| {
+        self.clients.lock().retain(|_, Known { usage, was_used }| {
             std::mem::take(was_used) || Arc::strong_count(usage) > 1 || usage.locks.get() > 0
         });
     }

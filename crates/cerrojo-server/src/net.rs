@@ -2,10 +2,6 @@
 
 mod connection;
 mod listener;
-mod peer;
 mod tls;
 
-pub(crate) use self::{
-    listener::Listener,
-    peer::{OpenRequest, Peer},
-};
+pub(crate) use self::listener::Listener;

@@ -13,10 +13,16 @@ fn every_backend_in_the_source_is_tested_with_its_twin() {
     let backends: Vec<_> = names.filter(|name| !name.ends_with("_elsewhere")).collect();
     assert!(backends.iter().any(|name| name == "memory"), "{backends:?}");
     for name in backends {
-        let target = format!("name = \"{name}\"\nharness = false");
+        // The suite of `http` needs the program `cerrojo`, and is beside it.
+        let (package, program) = match name.as_str() {
+            "http" => ("../cerrojo-cli", "serve_store"),
+            name => (".", name),
+        };
+        let read = |file: &str| read(&format!("{package}/{file}"));
+        let target = format!("name = \"{program}\"\nharness = false");
         assert!(read("Cargo.toml").contains(&target), "{name} has no test program");
         let files = [".rs", "/main.rs", "/suite.rs"];
-        let source = files.map(|file| read(&format!("tests/{name}{file}"))).concat();
+        let source = files.map(|file| read(&format!("tests/{program}{file}"))).concat();
         // A `Suite` always has the twin of its main set-up.
         for part in [&format!("backend::{name}::"), "impl Harness for", "Suite::", ".run_with("] {
             assert!(source.contains(part), "the program of {name} lacks `{part}`");

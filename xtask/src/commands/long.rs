@@ -12,6 +12,7 @@ const LONG: &str = "CERROJO_TEST_LONG";
 /// The tests that have a long form: package and target.
 const TARGETS: &[(&str, &str)] = &[
     ("cerrojo-cli", "serve"),
+    ("cerrojo-cli", "serve_store"),
     ("cerrojo-lab", "scenarios"),
     ("cerrojo-lab", "torture"),
     ("cerrojo-trials", "etcd"),

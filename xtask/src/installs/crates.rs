@@ -13,8 +13,9 @@ use crate::{
 };
 
 /// The modules that need a feature.
-const MODULES: [&str; 8] = [
+const MODULES: [&str; 9] = [
     "backend/etcd",
+    "backend/http",
     "backend/local",
     "backend/postgres",
     "backend/redis",
@@ -35,12 +36,13 @@ pub(crate) fn library_from_git(sites: &Sites) -> Outcome {
     if sites.form == Form::Long { site.run("cd app && cargo check") } else { Ok(()) }
 }
 
-/// Builds the program from both packages, without the workspace. A patch stands in for the registry.
+/// Builds the program from the packages, without the workspace. A patch stands in for the registry.
 pub(crate) fn from_packages(sites: &Sites) -> Outcome {
     let site = sites.with_dist()?;
     PUBLIC_CRATES.iter().try_for_each(|name| unpack(&site, &format!("{name}-{VERSION}")))?;
     site.run(&format!("grep -Fx '[profile.release]' cerrojo-cli-{VERSION}/Cargo.toml"))?;
-    let patch = format!("--config 'patch.crates-io.cerrojo.path=\"cerrojo-{VERSION}\"'");
+    let patch = |name| format!("--config 'patch.crates-io.{name}.path=\"{name}-{VERSION}\"'");
+    let patch = ["cerrojo", "cerrojo-server"].map(patch).join(" ");
     program::install(sites, &site, &format!("cargo install --path cerrojo-cli-{VERSION} {patch}"))?;
     if sites.form == Form::Long { documents_every_feature(&site) } else { Ok(()) }
 }

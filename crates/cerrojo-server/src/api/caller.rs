@@ -10,7 +10,7 @@ use super::report::Report;
 use crate::{
     access::{Client, Credentials, Right},
     limits::{Counted, LockRoom, Usage},
-    net::OpenRequest,
+    peer::OpenRequest,
     protocol::{Kind, Problem, values},
     state::State,
 };

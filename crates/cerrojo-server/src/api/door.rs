@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     access::Credentials,
-    net::Peer,
+    peer::Peer,
     protocol::{Kind, Problem, RefusedByStore},
     state::State,
 };

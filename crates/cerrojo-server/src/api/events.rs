@@ -44,7 +44,8 @@ pub(super) async fn events(
     };
     let counted = caller.state.limiter.wait(&caller.usage)?;
     let (events, is_ready) = caller.state.events.listen();
-    let (is_ready, comment_at) = (Some(is_ready), Instant::now() + COMMENT_INTERVAL);
+    // The first listing of a large store takes a while, so the first comment comes soon.
+    let (is_ready, comment_at) = (Some(is_ready), Instant::now() + CHECK_INTERVAL);
     let listener = Listener { caller, filter, events, is_ready, comment_at, _counted: counted };
     let texts = futures_util::stream::unfold(listener, async |mut listener| {
         Some((Ok::<_, Infallible>(listener.next().await?), listener))

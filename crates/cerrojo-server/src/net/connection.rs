@@ -16,11 +16,11 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use super::peer::Peer;
 use crate::{
     access::certificate,
     api::Door,
     limits::{Counted, RESERVE},
+    peer::Peer,
     state::State,
 };
 

@@ -117,6 +117,7 @@ fn stores_side<H: Harness>() -> Vec<Case<H>> {
         case!(keepers::a_shorter_renewal_takes_nothing_away, PromisesStand),
         case!(keepers::a_renewal_by_the_owner_id_leaves_the_lock_to_its_keeper),
         case!(keepers::who_has_lost_gives_back_nothing_that_was_renewed_since, PromisesStand),
+        case!(keepers::a_retry_for_another_process_finds_its_grant_anywhere, PromisesStand),
         case!(keepers::a_take_up_that_fails_changes_nothing),
         case!(
             keepers::the_death_of_a_second_keeper_takes_nothing_from_the_first,

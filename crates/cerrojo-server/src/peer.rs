@@ -30,7 +30,7 @@ struct Activity {
 pub(crate) struct OpenRequest(Arc<Peer>);
 
 impl Peer {
-    pub(super) fn new(socket: SocketAddr, certificate: Vec<String>, closes_at: Instant) -> Self {
+    pub(crate) fn new(socket: SocketAddr, certificate: Vec<String>, closes_at: Instant) -> Self {
         Self {
             socket,
             address: socket.ip().to_canonical().to_string().into(),
@@ -44,12 +44,12 @@ impl Peer {
         OpenRequest(Arc::clone(self))
     }
 
-    pub(super) fn is_in_use(&self) -> bool {
+    pub(crate) fn is_in_use(&self) -> bool {
         self.activity.lock().open > 0
     }
 
     /// Ready when the connection has been unused for too long.
-    pub(super) async fn unused(&self) {
+    pub(crate) async fn unused(&self) {
         loop {
             let left = match &*self.activity.lock() {
                 Activity { open: 0, closes_at } => closes_at.remaining(),
