@@ -75,7 +75,7 @@ const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/share/zookeeper/bin", "/usr/share
 /// Installs what is missing where that is possible: as root on Debian. Elsewhere says how.
 pub(crate) fn install() -> Outcome {
     install_packages()?;
-    promtool::provide()
+    promtool::provide(is_debian())
 }
 
 fn install_packages() -> Outcome {

@@ -10,7 +10,7 @@ use crate::{
 /// Debian 13 has a package for it alone.
 const PACKAGES: [&str; 2] = ["promtool", "prometheus"];
 
-pub(super) fn provide() -> Outcome {
+pub(super) fn provide(is_debian: bool) -> Outcome {
     let program = process::root().join("target/programs/promtool");
     if program.is_file() {
         return Ok(());
@@ -19,7 +19,7 @@ pub(super) fn provide() -> Outcome {
     let mut installed = env::split_paths(&path).map(|folder| folder.join("promtool"));
     match installed.find(|file| file.is_file()) {
         Some(file) => files::copy(&file, &program),
-        None if super::is_debian() => unpack(&program).or_else(|_| {
+        None if is_debian => unpack(&program).or_else(|_| {
             // The package lists may be missing or old.
             process::run(Command::new("apt-get").arg("update"))?;
             unpack(&program)
