@@ -1,5 +1,7 @@
 //! One round of the protocol on each store that has servers of its own.
 
+use std::{thread, time::Duration};
+
 use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
 use libtest_mimic::Trial;
 use serde_json::json;
@@ -54,6 +56,7 @@ fn round(store: &str) {
     let ((mut server, first), (mut other, second)) = (serve_on(store), serve_on(store));
     retry_and_hand_over(&first, &second);
     hold_and_go(&first, &second);
+    break_during_the_move(&first, &second);
 
     let grant = first.take("killed");
     let fields = json!({"name": "held", "ttl": "10m", "owner": STRANGER});
@@ -104,4 +107,20 @@ fn hold_and_go(first: &Client, second: &Client) {
     let mut waiter = second.queue("acquire", &json!({"name": "y", "ttl": "10m"}));
     drop(hold);
     first.release(&waiter.answer().ok()).ok();
+}
+
+/// On etcd and ZooKeeper, a lease moves out of the server's session 0.1 s after its grant.
+fn break_during_the_move(first: &Client, second: &Client) {
+    let break_after = |millis: u64| {
+        let grant = second.take(&format!("moving/{millis}"));
+        thread::sleep(Duration::from_millis(millis));
+        let broken = first.post("break", &json!({"name": grant["name"], "now": true})).ok();
+        assert_eq!(broken["holder"]["owner"], text(&grant["owner"])[..8], "{broken}");
+        second.renew(&grant).problem(410, "lost");
+    };
+    thread::scope(|scope| {
+        for start in 70..78 {
+            scope.spawn(move || (start..130).step_by(8).for_each(break_after));
+        }
+    });
 }
