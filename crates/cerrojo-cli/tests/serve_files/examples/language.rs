@@ -54,7 +54,7 @@ pub(crate) const LANGUAGES: &[Language] = &[
         needs: &[Program("javac")],
         file: "Lock.java",
         compile: |folder| {
-            shell(folder, "javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror Lock.java")
+            shell(folder, "javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror Lock.java");
         },
         start: r#"[ -z "$CA" ] || [ -e "$CA.p12" ] ||
   keytool -importcert -noprompt -file "$CA" -keystore "$CA.p12" -storepass changeit
