@@ -59,6 +59,13 @@ pub(crate) struct Usage {
     locks: Count,
 }
 
+impl Usage {
+    /// For a wait that ends another one at once, and so passes no limit.
+    pub(crate) fn replacing_wait(&self) -> Option<Counted> {
+        self.waits.take(u32::MAX)
+    }
+}
+
 /// Room for one lock of a client.
 #[derive(Debug)]
 pub(crate) struct LockRoom {

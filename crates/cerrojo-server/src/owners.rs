@@ -71,6 +71,10 @@ impl Owners {
         Ok(all.insert(key(owner), Arc::clone(open)))
     }
 
+    pub(crate) fn is_open(&self, name: &LockName, owner: OwnerId) -> bool {
+        self.0.lock().get(&key(owner)).is_some_and(|open| open.name == *name)
+    }
+
     /// Ends the owner's wait, and waits for its answer. False: it was not waiting here.
     pub(crate) async fn cancel(&self, name: &LockName, owner: OwnerId) -> bool {
         let open = self.0.lock().get(&key(owner)).cloned();

@@ -18,6 +18,7 @@ use crate::{
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const RETIRED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The name that the check reads.
 const CHECKED_NAME: &str = "cerrojo/readyz";
 /// Options whose files a store reads only once. PostgreSQL reads its own for each connection.
@@ -116,6 +117,19 @@ impl Store {
         self.locker.send_replace(locker);
         Ok(())
     }
+}
+
+/// Ready when `locker` has been replaced and does not answer. Its waiters would retry it until their deadlines.
+pub(crate) async fn retired(mut lockers: watch::Receiver<AnyLocker>, locker: &AnyLocker) {
+    // The sender lives as long as the server.
+    let _ = lockers.changed().await;
+    // Boxed: few waiters get this far.
+    Box::pin(async {
+        while locker.holder_of(CHECKED_NAME).await.is_ok() {
+            clock::sleep(RETIRED_CHECK_INTERVAL).await;
+        }
+    })
+    .await;
 }
 
 async fn open(source: &StoreSource) -> Result<AnyLocker> {

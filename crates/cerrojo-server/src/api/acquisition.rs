@@ -15,6 +15,7 @@ use crate::{
     limits::{Counted, LockRoom},
     owners::Turn,
     protocol::{Kind, Problem, answers::Terms, requests::AcquireRequest, values},
+    store::retired,
 };
 
 pub(super) type Answer<T> = oneshot::Sender<Result<T, Problem>>;
@@ -45,14 +46,21 @@ enum Interruption {
     ByClient,
     Replaced,
     Stopping,
+    /// Its connection to the store was replaced, and no longer works.
+    Retired,
 }
 
 impl Acquisition {
     pub(super) async fn new(caller: Caller, fields: AcquireRequest) -> Result<Self, Problem> {
         let (request, origin) = request_of(&caller, fields)?;
-        let limiter = &caller.state.limiter;
-        let waiting = request.is_waiting().then(|| limiter.wait(&caller.usage)).transpose()?;
-        let room = match caller.state.grants.has(request.name(), request.owner()) {
+        let (state, name, owner) = (&caller.state, request.name(), request.owner());
+        let replaces = state.owners.is_open(name, owner);
+        let waiting = match request.is_waiting() {
+            true if replaces => caller.usage.replacing_wait(),
+            true => Some(state.limiter.wait(&caller.usage)?),
+            false => None,
+        };
+        let room = match replaces || state.grants.has(name, owner) {
             true => None,
             false => Some(room(&caller).await?),
         };
@@ -86,9 +94,8 @@ impl Acquisition {
             Box::pin(settle(earlier.lease)).await;
         }
         let expectation = state.events.expect(&name, owner.short(), Change::Granted);
-        let mut lockers = state.store.lockers();
-        let locker = lockers.borrow_and_update().clone();
-        let lease = self.ask(&locker, &turn, answer.closed()).await?;
+        let lockers = state.store.lockers();
+        let lease = self.ask(&lockers, &turn, answer.closed()).await?;
         let terms = Terms {
             owner: lease.owner(),
             token: lease.token(),
@@ -97,6 +104,8 @@ impl Acquisition {
             valid_until: lease.valid_until(),
         };
         caller.report.set_holder(terms.owner.short(), terms.token);
+        // An earlier lease of this owner may have been broken.
+        state.grants.remove(&name, |known| known == terms.owner);
         caller.note((&name, terms.owner), terms.valid_until, self.room.take());
         expectation.done(|| self.holder(&terms));
         Ok(Box::new(Acquired { name, origin: self.origin, terms, lease, turn, lockers }))
@@ -104,10 +113,11 @@ impl Acquisition {
 
     async fn ask(
         &self,
-        locker: &AnyLocker,
+        lockers: &watch::Receiver<AnyLocker>,
         turn: &Turn,
         gone: impl Future<Output = ()>,
     ) -> Result<Delegated, Problem> {
+        let locker = lockers.borrow().clone();
         let mut answer = pin!(locker.acquire_for(self.request.clone(), self.origin));
         let interruption = tokio::select! {
             biased;
@@ -116,6 +126,7 @@ impl Acquisition {
             () = turn.cancelled() => Interruption::ByClient,
             () = turn.replaced() => Interruption::Replaced,
             () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
+            () = retired(lockers.clone(), &locker) => Interruption::Retired,
         };
         self.request.cancel_handle().cancel();
         answer.await.map_err(|error| match (error.kind(), interruption) {
@@ -123,6 +134,10 @@ impl Acquisition {
             (ErrorKind::Contended, Interruption::Replaced) => {
                 Problem::new(Kind::Unavailable, "a newer request of this owner waits instead")
             }
+            (ErrorKind::Contended, Interruption::Retired) => Problem::new(
+                Kind::Unavailable,
+                "the server has connected to the store anew: ask again",
+            ),
             _ => self.refusal(error),
         })
     }

@@ -4,6 +4,7 @@ mod blocked;
 mod breaking;
 mod cancel;
 mod crowds;
+mod delegated;
 mod detached;
 mod drops;
 mod exclusion;
@@ -117,7 +118,11 @@ fn stores_side<H: Harness>() -> Vec<Case<H>> {
         case!(keepers::a_shorter_renewal_takes_nothing_away, PromisesStand),
         case!(keepers::a_renewal_by_the_owner_id_leaves_the_lock_to_its_keeper),
         case!(keepers::who_has_lost_gives_back_nothing_that_was_renewed_since, PromisesStand),
-        case!(keepers::a_retry_for_another_process_finds_its_grant_anywhere, PromisesStand),
+        case!(delegated::a_retry_for_another_process_finds_its_grant_anywhere, PromisesStand),
+        case!(delegated::a_retry_keeps_its_grant_when_the_first_request_leaves, PromisesStand),
+        case!(delegated::a_retry_for_a_broken_lease_is_refused_and_frees_nothing, PromisesStand),
+        case!(delegated::a_retry_while_severed_frees_nothing, PromisesStand, Sever),
+        case!(delegated::the_ttls_of_other_clients_change_no_ttl, PromisesStand),
         case!(keepers::a_take_up_that_fails_changes_nothing),
         case!(
             keepers::the_death_of_a_second_keeper_takes_nothing_from_the_first,

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result, clock,
-    spi::{Acquired, Backend, CALL_LIMIT, Lease, Request},
+    spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request},
 };
 
 /// Who has chosen the owner id of a [request for another process](crate::Locker::acquire_for).
@@ -32,7 +32,10 @@ pub(crate) async fn obtain_for<B: Backend>(
     let open = shared.open.token();
     let mut lease = match origin {
         OwnerOrigin::New => obtain(shared, request, &open).await?,
-        OwnerOrigin::Named => obtain_named(shared, request).await?,
+        OwnerOrigin::Named => {
+            request.share_owner();
+            obtain_named(shared, request).await?
+        }
     };
     if !lease.is_provisional() && is_fresh(shared, &lease) {
         return Ok(lease);
@@ -49,38 +52,37 @@ pub(crate) async fn obtain_for<B: Backend>(
     Err(Error::new(kind, message).with_source(error))
 }
 
-/// A store with sessions finds an owner's grant only in the session that made it. In another one, the owner would wait behind
-/// itself.
+/// Never asks for a lock that the owner holds. A failed attempt could remove that lease, and in another session the owner would
+/// wait behind itself.
 async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
-    if request.is_waiting() {
-        let holder = clock::within(CALL_LIMIT, shared.backend.holder(request.name()));
-        let holder = request.while_waiting(holder).await.and_then(|read| read.ok()?.ok()?);
-        if let Some(lease) = own_lease(shared, request, holder.as_ref()).await? {
-            return Ok(lease);
-        }
+    let holder = Box::pin(holder(shared, request.name())).await?;
+    let refusal = match holder.filter(|holder| is_own(request, holder)) {
+        Some(own) => Refusal::by(Some(own)),
+        None => match acquire(shared, request).await {
+            Ok(Acquired::Granted(lease)) => return Ok(lease),
+            Ok(Acquired::Refused(refusal)) => refusal,
+            Err(failed) => return Err(Box::pin(withdraw(shared, request, failed)).await),
+        },
+    };
+    if request.is_cancelled() || !refusal.holder().is_some_and(|holder| is_own(request, holder)) {
+        return Err(contended(request.name(), refusal));
     }
-    match acquire(shared, request).await {
-        Ok(Acquired::Granted(lease)) => Ok(lease),
-        Ok(Acquired::Refused(refusal)) => own_lease(shared, request, refusal.holder())
-            .await?
-            .ok_or_else(|| contended(request.name(), refusal)),
-        Err(failed) => Err(Box::pin(withdraw(shared, request, failed)).await),
+    match Box::pin(resume_for(shared, request)).await {
+        Err(error) if error.kind() == ErrorKind::Lost => Err(contended(request.name(), refusal)),
+        resumed => resumed,
     }
 }
 
-/// `None`: `holder` is another owner, or its lease has ended since.
-async fn own_lease<B: Backend>(
-    shared: &Shared<B>,
-    request: &Request,
-    holder: Option<&HolderInfo>,
-) -> Result<Option<B::Lease>> {
-    if holder.is_none_or(|holder| holder.owner != request.owner().short()) {
-        return Ok(None);
-    }
-    match Box::pin(resume_for(shared, request)).await {
-        Err(error) if error.kind() == ErrorKind::Lost => Ok(None),
-        resumed => resumed.map(Some),
-    }
+fn is_own(request: &Request, holder: &HolderInfo) -> bool {
+    holder.owner == request.owner().short()
+}
+
+/// A read changes nothing, so its outcome is never unknown.
+async fn holder<B: Backend>(shared: &Shared<B>, name: &LockName) -> Result<Option<HolderInfo>> {
+    limited("acquire", shared.backend.holder(name)).await.map_err(|error| match error.kind() {
+        ErrorKind::Indeterminate => Error::new(ErrorKind::Unavailable, error.to_string()),
+        _ => error,
+    })
 }
 
 /// The owner's lease, ready to be kept here but not bound to this process, as a resumed one may be.

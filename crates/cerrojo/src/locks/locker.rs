@@ -16,8 +16,8 @@ use super::{
     options::check_label,
 };
 use crate::{
-    BoundTo, Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName,
-    Options, OwnerId, OwnerOrigin, Renewed, Result, Ttl, WaiterInfo,
+    Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options,
+    OwnerId, OwnerOrigin, Renewed, Result, Ttl, WaiterInfo,
     clock::{self, Deadline},
     keeper::{
         Acquisition, Granted, Shared, Start, delegation, limited,
@@ -170,7 +170,7 @@ impl<B: Backend> Locker<B> {
         }
         let (shared, name) = (&self.inner.shared, request.name().clone());
         let (_pending, timer) = (self.count_pending()?, shared.meters.acquisition(&name));
-        let mut request = request.with_bound_to(BoundTo::Nothing);
+        let mut request = request.delegated();
         match delegation::obtain_for(shared, &mut request, origin).await {
             Err(error) if request.is_cancelled() => Err(error),
             lease => timer.answered(lease).map(|lease| Delegated::new(shared, &name, lease)),

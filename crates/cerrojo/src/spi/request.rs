@@ -87,6 +87,8 @@ pub struct Request {
     wait: Wait,
     identity: Arc<Identity>,
     bound_to: BoundTo,
+    is_delegated: bool,
+    is_owner_shared: bool,
     signals: Arc<Signals>,
 }
 
@@ -117,6 +119,8 @@ impl Request {
             wait: Wait::No,
             identity,
             bound_to: BoundTo::default(),
+            is_delegated: false,
+            is_owner_shared: false,
             signals: Arc::default(),
         }
     }
@@ -153,6 +157,26 @@ impl Request {
     #[must_use]
     pub(crate) fn with_new_owner(&self) -> Self {
         Self { owner: OwnerId::random(), ..self.clone() }
+    }
+
+    /// The same request for another process. Its lease is bound to none.
+    pub(crate) fn delegated(self) -> Self {
+        Self { is_delegated: true, bound_to: BoundTo::Nothing, ..self }
+    }
+
+    pub(crate) fn is_delegated(&self) -> bool {
+        self.is_delegated
+    }
+
+    pub(crate) fn share_owner(&mut self) {
+        self.is_owner_shared = true;
+    }
+
+    /// Whether another process may ask with the same owner at the same time. If so, leaving the queue must not end a lease of
+    /// this owner: the other process may have been granted it.
+    #[must_use]
+    pub fn is_owner_shared(&self) -> bool {
+        self.is_owner_shared
     }
 
     /// The name of the lock.

@@ -83,6 +83,9 @@ fn server(url: &Url<'_>, host: &str) -> Parsed<String> {
 
 fn bearer(login: Option<&str>, file: Option<String>) -> Parsed<Option<Bearer>> {
     match (login.map(|login| login.split_once(':')), file) {
+        (None, Some(file)) if file.is_empty() => {
+            Err("`token_file` is empty: name a file".to_owned())
+        }
         (None, file) => Ok(file.map(|file| Bearer::File(file.into()))),
         (Some(Some((_, given))), None) => Ok(Some(Bearer::Given(decoded(given)?))),
         (Some(None), _) => Err("write a colon before the bearer token: ://:BEARER@host".to_owned()),
@@ -109,6 +112,7 @@ mod tests {
             "http://:s3cret@a?token_file=f",
             "http://:s3cret@a?ca=f",
             "http://:s3cret@",
+            "http://a?token_file=",
             "http://:s3cret@a b",
             "http://:12/s3cret@a",
             "http://a:12/s3cret@a",

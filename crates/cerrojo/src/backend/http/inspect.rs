@@ -48,14 +48,11 @@ impl<T: Token> Inspect for Http<T> {
         Ok(answer.waiters.into_iter().map(Into::into).collect())
     }
 
-    /// Names the holder that it has seen, so that a late request leaves the next holder alone.
+    /// Names the holder that it has seen, so that a late request leaves the next holder alone, and is `Contended`.
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let Some(seen) = self.holder(name).await? else { return Ok(None) };
         let body = json!({"name": name.as_str(), "now": when == Break::Now, "holder": seen.owner});
-        match self.link.post::<Broken>("break", &body).await.map_err(Error::from) {
-            Err(error) if error.kind() == ErrorKind::Contended => Ok(None),
-            answer => Ok(answer?.holder.map(Into::into)),
-        }
+        Ok(self.link.post::<Broken>("break", &body).await?.holder.map(Into::into))
     }
 
     async fn prune(&self) -> Result<u64> {

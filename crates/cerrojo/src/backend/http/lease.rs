@@ -106,9 +106,13 @@ impl<T: Token> Lease for HttpLease<T> {
     }
 
     async fn renew(&mut self) -> Result<()> {
-        // Just under the keeper's limit, so that its next attempt goes to the next server.
-        let limit = (self.ttl.get() * 3 / 10).max(RENEWAL_LIMIT_MIN);
-        let limit = limit.min(self.link.config.call_limit);
+        // Under the keeper's limit, so that its next attempt has a new connection. With another server to ask, it is shorter.
+        let config = &self.link.config;
+        let limit = match config.servers.len() {
+            1 => self.ttl.get() * 3 / 10,
+            _ => self.certain_for / 8,
+        };
+        let limit = limit.max(RENEWAL_LIMIT_MIN).min(config.call_limit);
         let renewed =
             Self::renewed(&self.link, (&self.name, self.owner), self.asked, limit).await?;
         if T::store(&renewed.grant) != T::store(&self.grant) {

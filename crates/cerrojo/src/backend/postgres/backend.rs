@@ -148,8 +148,18 @@ impl Postgres {
 
     /// Leaves the queue and returns the holder. If that fails, the entry or a provisional grant expires by itself.
     async fn leave(&self, request: &Request) -> CurrentHolder {
-        match self.inner.release_whole(request.name(), request.owner(), None).await {
+        let (name, owner) = (request.name(), request.owner());
+        let left = match request.is_owner_shared() {
+            false => self.inner.release_whole(name, owner, None).await,
+            // No lease ends at 0, so none is released.
+            true if self.inner.workers.reports_ends() => {
+                self.inner.release_once(name, owner, Some(0)).await
+            }
+            true => return CurrentHolder::Unknown,
+        };
+        match left {
             Ok(Answer::Gone(present)) => present,
+            Ok(Answer::Renewed(held)) => CurrentHolder::Holder(held),
             // The lock was ours for a moment, and has been passed on.
             Ok(_) => CurrentHolder::Nobody,
             Err(error) => {

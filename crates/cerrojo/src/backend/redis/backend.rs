@@ -102,7 +102,11 @@ impl Redis {
 
     /// If this fails, the entry or a provisional grant expires by itself.
     async fn leave(&self, keys: &Keys, request: &Request) {
-        if let Err(error) = self.inner.take_back(keys, request.owner()).await {
+        let left = match request.is_owner_shared() {
+            false => self.inner.take_back(keys, request.owner()).await,
+            true => self.inner.leave_queue(keys, request.owner()).await,
+        };
+        if let Err(error) = left {
             tell!(debug, lock = %request.name(), %error, "could not leave the queue");
         }
     }

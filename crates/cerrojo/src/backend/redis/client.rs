@@ -265,8 +265,17 @@ impl RedisClient {
     /// Removes the owner's lease or queue entry unconditionally: no other process knows this owner. False: it did not
     /// hold the lock.
     pub(super) async fn take_back(&self, keys: &Keys, owner: OwnerId) -> Result<bool> {
+        self.release_at_once(keys, owner, "").await
+    }
+
+    /// Removes only the owner's queue entry, since no lease ends at 0.
+    pub(super) async fn leave_queue(&self, keys: &Keys, owner: OwnerId) -> Result<bool> {
+        self.release_at_once(keys, owner, "0").await
+    }
+
+    async fn release_at_once(&self, keys: &Keys, owner: OwnerId, ends: &str) -> Result<bool> {
         let mut call = self.call_of(&script::RELEASE, &keys.all(), owner);
-        let answer = self.link.run_at_once(&script::RELEASE, call.arg("")).await;
+        let answer = self.link.run_at_once(&script::RELEASE, call.arg(ends)).await;
         let released = answer.and_then(|answer| answer::of_release(&answer));
         Ok(released.at(&self.endpoint)? == Released::Done)
     }

@@ -16,7 +16,7 @@ use crate::{
     backend::redis::{config::Config, error::RedisError, format},
     clock::Instant,
     kit::{error::StoreError, lease::Terms},
-    spi::{Acquired, Backend, Inspect, Refusal, Request, not_held},
+    spi::{Acquired, Backend, Inspect, Lease, Refusal, Request, not_held},
 };
 
 /// Locks on a majority of independent Redis servers. Clones share one connection for each.
@@ -39,7 +39,15 @@ impl Redlock {
         let mut waiting = QueueEntry::of(request, owner, inner.format);
         loop {
             let failed = match inner.round(request, owner, waiting.id.as_deref()).await {
-                Ok(lease) => return Ok(Acquired::Granted(lease)),
+                Ok(mut lease) => {
+                    if request.is_owner_shared() {
+                        // A new version, which no failed round of the other process withdraws.
+                        Box::pin(lease.renew())
+                            .await
+                            .map_err(|error| unconfirmed(request, error))?;
+                    }
+                    return Ok(Acquired::Granted(lease));
+                }
                 Err(failed) => failed,
             };
             let again_in = waiting.again_in(&failed, inner.format);
@@ -75,6 +83,8 @@ impl Redlock {
         let Some(id) = &waiting.id else {
             return;
         };
+        // The round's votes are withdrawn already. A lease of a shared owner is another process's.
+        let owner = if request.is_owner_shared() { next_owner(owner) } else { owner };
         let (name, ttl, then) = (request.name(), request.ttl(), QueueAction::Leave(Some(id)));
         let release = Release { which: VersionMatch::Any, name, owner, ttl, then, late };
         if let Err(error) = self.inner.release(release).await {
@@ -112,6 +122,11 @@ impl Redlock {
         }
         Err(unavailable(request.name(), summary))
     }
+}
+
+fn unconfirmed(request: &Request, error: Error) -> Error {
+    let message = format!("redlock: the grant of `{}` was not confirmed", request.name());
+    Error::new(ErrorKind::Indeterminate, message).with_source(error)
 }
 
 fn unavailable(name: &LockName, summary: Summary) -> Error {

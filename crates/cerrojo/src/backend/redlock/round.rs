@@ -101,8 +101,12 @@ impl RedlockClient {
             self.note_spent(owner);
         }
         let (name, ttl) = (request.name(), request.ttl());
-        let release =
-            Release { which: VersionMatch::Any, name, owner, ttl, then: QueueAction::Stay, late };
+        // Another process's grant to a shared owner has been renewed, and stays.
+        let which = match request.is_owner_shared() {
+            true => VersionMatch::LockState(Version::first()),
+            false => VersionMatch::Any,
+        };
+        let release = Release { which, name, owner, ttl, then: QueueAction::Stay, late };
         let (voters, others): (Vec<_>, Vec<_>) =
             (0..self.nodes.len()).partition(|number| late.has_voted(*number));
         finish_in_background(self.ask_to_release(others, release.clone()));

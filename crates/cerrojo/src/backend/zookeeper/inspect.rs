@@ -89,24 +89,23 @@ impl ZooKeeperStore {
         connection: &Connection,
         name: &LockName,
     ) -> Result<Option<HolderInfo>, ZkError> {
-        for _ in 0..TRIES_MAX {
-            let queue = connection.queue(&self.tree.lock(name)).await?;
-            match self.first(connection, name, &queue).await? {
-                None if queue.first().is_some() => {}
-                first => return Ok(first.map(|first| first.holder)),
-            }
-        }
-        Err(ZkError::KeptChanging(name.clone()))
+        Ok(self.current_holder(connection, name).await?.map(|first| first.holder))
     }
 
-    /// The current holder's entry. `None` also if it goes during the read.
+    /// An entry that goes during the read may only have moved to another session, so the queue is read again.
     async fn current_holder(
         &self,
         connection: &Connection,
         name: &LockName,
     ) -> Result<Option<First>, ZkError> {
-        let queue = connection.queue(&self.tree.lock(name)).await?;
-        self.first(connection, name, &queue).await
+        for _ in 0..TRIES_MAX {
+            let queue = connection.queue(&self.tree.lock(name)).await?;
+            match self.first(connection, name, &queue).await? {
+                None if queue.first().is_some() => {}
+                first => return Ok(first),
+            }
+        }
+        Err(ZkError::KeptChanging(name.clone()))
     }
 
     async fn waiters_of(
@@ -146,8 +145,18 @@ impl ZooKeeperStore {
             .map(|(name, entry)| format!("{}/{entry}", self.tree.lock(name)))
             .collect();
         let contents = connection.read_each(&paths).await?;
-        let held = firsts.iter().zip(contents);
-        Ok(held.filter_map(|((name, entry), it)| Some(holder(name, entry, &it?))).collect())
+        let mut holders = Vec::new();
+        for ((name, entry), content) in firsts.iter().zip(contents) {
+            match content {
+                Some(content) => holders.push(holder(name, entry, &content)),
+                // A lock that changes hands all the time is left out.
+                None => match self.holder_of(connection, name).await {
+                    Err(ZkError::KeptChanging(_)) => {}
+                    holder => holders.extend(holder?),
+                },
+            }
+        }
+        Ok(holders)
     }
 
     /// False: it has changed meanwhile, or has gone.
@@ -205,7 +214,11 @@ impl ZooKeeperStore {
                 done => return done,
             }
             let queue = connection.settled_queue(&self.tree, &self.tree.lock(name)).await?;
-            changed = self.first(connection, name, &queue).await?.filter(|now| now.is_of(meant));
+            let first = match self.first(connection, name, &queue).await? {
+                None if queue.first().is_some() => self.current_holder(connection, name).await?,
+                first => first,
+            };
+            changed = first.filter(|now| now.is_of(meant));
             if changed.is_none() {
                 return Ok(may_be_done);
             }

@@ -13,12 +13,12 @@ use super::{
     owners::{renewed, token_of},
 };
 use crate::{
-    BoundTo, Deadline, ErrorKind, LeaseState, Locker, OwnerOrigin, Wait, clock,
+    BoundTo, Deadline, ErrorKind, LeaseState, Locker, clock,
     spi::{Backend, Lease, Request},
 };
 
 /// Nobody else gets in, and the lock has this token still.
-async fn is_taken<B: Backend>(locker: &Locker<B>, token: Option<u64>) -> Verdict {
+pub(super) async fn is_taken<B: Backend>(locker: &Locker<B>, token: Option<u64>) -> Verdict {
     // A store on a busy machine may need to be asked again, for which a request that waits is.
     let answer = locker.acquire(job()?).wait(Duration::from_millis(500)).await;
     check!(answer.is_err(), "another client got in: {answer:?}");
@@ -98,41 +98,6 @@ pub(super) async fn who_has_lost_gives_back_nothing_that_was_renewed_since<H: Ha
         second.release(&job()?, owner).await?;
     }
     Ok(())
-}
-
-/// As a lock server asks: the lease has left the session that made it, and the request comes again.
-// Proves: unknown-outcome
-pub(super) async fn a_retry_for_another_process_finds_its_grant_anywhere<H: Harness>(
-    site: Site<H>,
-) -> Verdict {
-    let (first, second) = (site.locker().await?, site.locker().await?);
-    let request = Request::new(job()?, site.long_ttl());
-    let granted =
-        first.acquire_for(request.clone().with_wait(PATIENCE), OwnerOrigin::Named).await?;
-    let (owner, token) = (granted.owner(), granted.token());
-    granted.detach().await?;
-    for (locker, wait) in
-        [&first, &second].into_iter().flat_map(|it| [(it, Wait::No), (it, PATIENCE.into())])
-    {
-        let retry = request.clone().with_owner(owner).with_wait(wait);
-        let again = match locker.acquire_for(retry, OwnerOrigin::Named).await {
-            // A busy machine may not answer one attempt in time.
-            Err(error)
-                if wait == Wait::No
-                    && matches!(
-                        error.kind(),
-                        ErrorKind::Indeterminate | ErrorKind::Unavailable
-                    ) =>
-            {
-                continue;
-            }
-            again => again?,
-        };
-        check!((again.owner(), again.token()) == (owner, token), "{token:?} became {again:?}");
-        again.detach().await?;
-    }
-    is_taken(&second, token).await?;
-    Ok(second.release(&job()?, owner).await?)
 }
 
 // Proves: detached-lease

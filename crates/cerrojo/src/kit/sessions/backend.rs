@@ -74,6 +74,10 @@ impl<S: SessionStore> Backend for Sessions<S> {
                 break;
             }
             let slot = Box::pin(client.session_for(request)).await?;
+            if request.is_owner_shared() {
+                // An earlier request of this owner may have left a removal, which must not take the new entry.
+                Box::pin(slot.cancel_removals(request.owner())).await;
+            }
             let entering = Box::pin(client.enter(&slot, request));
             let entered = client.in_session(&slot, request, entering).await?;
             let outcome = match entered {

@@ -62,6 +62,18 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
+    /// The session for a request's TTL. A lock server has many clients, and none may decide the TTL of another one's lock.
+    pub(super) async fn session_asked(
+        &self,
+        request: &Request,
+    ) -> Result<Arc<LiveSession<S::Session>>> {
+        let live = self.session(request.ttl()).await?;
+        match request.is_delegated() && self.pool.lacks(request.ttl()) {
+            true => pool::open(&*self.store, request.ttl()).await,
+            false => Ok(live),
+        }
+    }
+
     /// The session in which the owner may have an entry already, or else the one for its TTL.
     pub(super) async fn session_for(&self, request: &Request) -> Result<SlotOf<S>> {
         let Uncertain { mut sessions, has_moved } =
@@ -85,7 +97,7 @@ impl<S: SessionStore> Client<S> {
                 return Err(error);
             }
         }
-        Ok(self.slot(&self.session(request.ttl()).await?, request))
+        Ok(self.slot(&self.session_asked(request).await?, request))
     }
 
     pub(super) fn slot(&self, live: &Arc<LiveSession<S::Session>>, request: &Request) -> SlotOf<S> {

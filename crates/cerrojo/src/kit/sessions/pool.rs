@@ -59,6 +59,10 @@ impl<S: Session> Row<S> {
         self.live().map_or(self.shortest, |live| live.session.ttl())
     }
 
+    fn serves(&self, ttl: Ttl) -> bool {
+        (self.shortest..=self.ttl()).contains(&ttl)
+    }
+
     fn live(&self) -> Option<Arc<LiveSession<S>>> {
         self.opened.borrow().as_ref()?.as_ref().ok().map(Arc::clone)
     }
@@ -99,11 +103,16 @@ impl<S: SessionStore> Pool<S> {
         }
     }
 
+    /// Whether the pool is full, and has no session for this TTL.
+    pub(super) fn lacks(&self, ttl: Ttl) -> bool {
+        let rows = self.rows.lock();
+        rows.len() >= SESSIONS_MAX && !rows.iter().any(|row| row.serves(ttl))
+    }
+
     fn row(self: &Arc<Self>, ttl: Ttl) -> watch::Receiver<Opened<S::Session>> {
         let mut rows = self.rows.lock();
         rows.retain(Row::is_usable);
-        let serves = |row: &&Row<_>| (row.shortest..=row.ttl()).contains(&ttl);
-        let found = rows.iter().find(serves).or_else(|| nearest(&rows, ttl));
+        let found = rows.iter().find(|row| row.serves(ttl)).or_else(|| nearest(&rows, ttl));
         if let Some(row) = found {
             return row.opened.clone();
         }

@@ -273,7 +273,7 @@ impl<S: SessionStore> Client<S> {
             if short.has_ended() {
                 break;
             }
-            let own = match self.session(request.ttl()).await {
+            let own = match self.session_asked(request).await {
                 Ok(own) if own.session.ttl() > short.session.ttl() => own,
                 Err(error) if !error.kind().may_pass() => {
                     self.mark_uncertain(short.session(), request);
