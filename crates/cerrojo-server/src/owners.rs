@@ -1,9 +1,15 @@
 //! The open request of each owner id. A store takes one at a time, so a retry replaces the request before it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+    },
+};
 
 use cerrojo::{Identity, LockName, OwnerId};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::Notify;
 
 use crate::{
     mutex::Mutex,
@@ -18,14 +24,43 @@ pub(crate) struct Owners(Arc<Mutex<BTreeMap<u128, Arc<Open>>>>);
 struct Open {
     name: LockName,
     identity: Arc<Identity>,
+    /// A bit for each [`Signal`] that was given.
+    signals: AtomicU8,
+    signalled: Notify,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Signal {
     /// To the request: stop waiting.
-    cancelled: CancellationToken,
+    Cancelled = 1,
     /// To the request: end, and leave the lease to a newer one.
-    replaced: CancellationToken,
+    Replaced = 2,
     /// From the request: it has a grant or a refusal.
-    answered: CancellationToken,
+    Answered = 4,
     /// From the request: it has ended, also as a hold.
-    ended: CancellationToken,
+    Ended = 8,
+}
+
+impl Open {
+    fn give(&self, signal: Signal) {
+        self.signals.fetch_or(signal as u8, Ordering::SeqCst);
+        self.signalled.notify_waiters();
+    }
+
+    fn has(&self, signal: Signal) -> bool {
+        self.signals.load(Ordering::SeqCst) & signal as u8 != 0
+    }
+
+    async fn wait_for(&self, signal: Signal) {
+        loop {
+            // Made before the check, so that no signal is missed.
+            let signalled = self.signalled.notified();
+            if self.has(signal) {
+                return;
+            }
+            signalled.await;
+        }
+    }
 }
 
 /// An open request's right to act for its owner.
@@ -48,14 +83,13 @@ impl Owners {
         owner: OwnerId,
         identity: Arc<Identity>,
     ) -> Result<Turn, Problem> {
-        let (cancelled, replaced, answered, ended) = Default::default();
-        let open = Open { name: name.clone(), identity, cancelled, replaced, answered, ended };
-        let open = Arc::new(open);
+        let (signals, signalled) = Default::default();
+        let open = Arc::new(Open { name: name.clone(), identity, signals, signalled });
         let earlier = self.replace(owner, &open)?;
         let turn = Turn { owners: self.clone(), owner, open };
         if let Some(earlier) = earlier {
-            earlier.replaced.cancel();
-            earlier.ended.cancelled().await;
+            earlier.give(Signal::Replaced);
+            earlier.wait_for(Signal::Ended).await;
         }
         Ok(turn)
     }
@@ -78,10 +112,10 @@ impl Owners {
     /// Ends the owner's wait, and waits for its answer. False: it was not waiting here.
     pub(crate) async fn cancel(&self, name: &LockName, owner: OwnerId) -> bool {
         let open = self.0.lock().get(&key(owner)).cloned();
-        let is_waiting = |open: &Arc<Open>| open.name == *name && !open.answered.is_cancelled();
+        let is_waiting = |open: &Arc<Open>| open.name == *name && !open.has(Signal::Answered);
         let Some(open) = open.filter(is_waiting) else { return false };
-        open.cancelled.cancel();
-        open.answered.cancelled().await;
+        open.give(Signal::Cancelled);
+        open.wait_for(Signal::Answered).await;
         true
     }
 
@@ -101,15 +135,15 @@ impl Turn {
     }
 
     pub(crate) async fn cancelled(&self) {
-        self.open.cancelled.cancelled().await;
+        self.open.wait_for(Signal::Cancelled).await;
     }
 
     pub(crate) async fn replaced(&self) {
-        self.open.replaced.cancelled().await;
+        self.open.wait_for(Signal::Replaced).await;
     }
 
     pub(crate) fn mark_answered(&self) {
-        self.open.answered.cancel();
+        self.open.give(Signal::Answered);
     }
 }
 
@@ -121,6 +155,6 @@ impl Drop for Turn {
         }
         drop(all);
         self.mark_answered();
-        self.open.ended.cancel();
+        self.open.give(Signal::Ended);
     }
 }

@@ -11,6 +11,8 @@ use crate::{files, process::Outcome};
 pub(super) const INSTALLED: &str = ".local/bin/cerrojo";
 
 const SIZE_BYTES_MAX: u64 = 12_000_000;
+/// What the static program may have more, because it contains glibc.
+const GLIBC_BYTES_MAX: u64 = 1_200_000;
 
 /// The files of glibc begin so.
 const LIBC: [&str; 3] = ["libc.so", "libm.so", "ld-linux"];
@@ -38,9 +40,10 @@ pub(super) fn install(sites: &Sites, site: &Site, script: &str) -> Outcome {
 pub(super) fn check_release(site: &Site) -> Outcome {
     let size = files::size_bytes(&site.path(INSTALLED))?;
     println!("the program has {size} bytes");
-    ensure(size < SIZE_BYTES_MAX, format!("the program has {size} bytes, over {SIZE_BYTES_MAX}"))?;
+    let max = SIZE_BYTES_MAX + if libraries(site)?.is_empty() { GLIBC_BYTES_MAX } else { 0 };
+    ensure(size < max, format!("the program has {size} bytes, over {max}"))?;
     let refusal = site.output("! cerrojo --store unknown: ls 2>&1")?;
-    let stores = ["local:", "postgres:", "etcd:", "zookeeper:", "redis:", "redlock:"];
+    let stores = ["local:", "postgres:", "etcd:", "zookeeper:", "redis:", "redlock:", "https:"];
     ensure(stores.iter().all(|store| refusal.contains(store)), format!("few stores: {refusal}"))?;
     check(site)
 }

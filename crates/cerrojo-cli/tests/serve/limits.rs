@@ -22,6 +22,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(locks_are_limited_for_each_client),
         needing(&["curl"], without_tokens_each_address_is_a_client),
         trial(locks_are_limited_for_all_clients),
+        trial(a_retry_at_the_limits_takes_the_room_of_its_first_request),
         trial(the_rate_is_limited_and_renewals_have_their_own),
         trial(open_requests_are_limited_and_renewals_have_a_reserve),
         trial(a_connection_too_many_is_503),
@@ -167,6 +168,20 @@ fn locks_are_limited_for_each_client() {
     assert_limited(&app.attempt("f"));
     ops.post("break", &json!({"name": "c", "now": true})).ok();
     app.take("f");
+}
+
+fn a_retry_at_the_limits_takes_the_room_of_its_first_request() {
+    let (_server, [app, _, ops], _files) =
+        with_clients(&["--client-locks-max", "1", "--client-waits-max", "1"]);
+    let (grant, named) = (ops.take("x"), json!({"name": "x", "ttl": "10m", "owner": OWNER}));
+    let mut first = app.queue("acquire", &named);
+    let mut retry = app.begin("acquire", &named);
+    first.answer().problem(503, "unavailable");
+    ops.await_waiting(1);
+    assert_limited(&app.attempt("y"));
+    ops.release(&grant).ok();
+    retry.answer().ok();
+    assert_limited(&app.attempt("y"));
 }
 
 fn a_lock_that_expires_gives_its_room_back() {

@@ -90,6 +90,10 @@ impl Acquisition {
         let (caller, name) = (self.caller.clone(), self.request.name().clone());
         let (state, owner) = (&caller.state, self.request.owner());
         let turn = state.owners.turn(&name, owner, self.request.identity().clone()).await?;
+        if self.room.is_none() && !state.grants.has(&name, owner) {
+            // The request that this one replaces has just left its room.
+            self.room = Some(state.limiter.lock(&caller.usage)?);
+        }
         if let Some(earlier) = state.grants.take_lease(&name, owner) {
             Box::pin(settle(earlier.lease)).await;
         }

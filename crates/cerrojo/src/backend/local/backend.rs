@@ -93,7 +93,8 @@ impl Local {
         let entry = QueueEntry::enter(&self.inner, request)?;
         ask.queued = Some(self.inner.waiters.this_peer());
         loop {
-            match self.attempt(&ask, request.ttl()).await? {
+            // Boxed: thousands may wait, and few of them ask at a time.
+            match Box::pin(self.attempt(&ask, request.ttl())).await? {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
                 Err(held) if ask.queued.is_none() => {
                     return Ok(Acquired::Refused(Refusal::by(Some(held.holder))));
