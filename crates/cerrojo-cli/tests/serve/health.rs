@@ -62,14 +62,21 @@ fn a_lost_answer_of_the_store_is_indeterminate() {
     // Now Redis has the script.
     client.take("warm");
     let fields = json!({"name": "x", "ttl": "10m", "wait": 0, "owner": OWNER});
-    proxy.hold(Direction::ToClient).unwrap();
-    let mut request = client.begin("acquire", &fields);
-    until("the store has granted", || second.look("x")["held"] == true);
-    proxy.refuse().unwrap();
-    proxy.reset().unwrap();
-    request.answer().problem(504, "indeterminate");
+    // The server reads the holder first. The fewest bytes that let that reply pass cut the next one, which is the grant.
+    let is_unknown = |bytes| {
+        until("the store answers", || client.get("/v1/lock?name=x").status == 200);
+        proxy.cut_after(Direction::ToClient, bytes).unwrap();
+        let answer = client.post("acquire", &fields);
+        proxy.heal().unwrap();
+        if answer.status == 504 && second.look("x")["held"] == true {
+            return Some(answer);
+        }
+        second.post("break", &json!({"name": "x", "now": true})).ok();
+        None
+    };
+    let answer = (0..16).cycle().take(160).find_map(is_unknown);
+    answer.expect("no cut has hit the grant").problem(504, "indeterminate");
 
-    proxy.heal().unwrap();
     until("the store answers", || client.get("/v1/lock?name=x").status == 200);
     // The server does not release what the client may have got elsewhere.
     assert_eq!(second.look("x")["held"], true);

@@ -94,6 +94,8 @@ async fn waiting() -> Outcome {
     site.server.command(&["CONFIG", "SET", "maxmemory", "500kb"])?;
     let Acquired::Granted(mut lease) = waiting.await?? else { return Err("refused".into()) };
     lease.renew().await?;
+    // As a request that crosses the hand-over, and finds no queue any more.
+    assert!(matches!(store.acquire(&request).await?, Acquired::Granted(_)));
     lease.release().await?;
     let refused = store.acquire(&Request::new(name, ttl(20_000))).await;
     assert_eq!(kind(refused), Some(ErrorKind::Unavailable));

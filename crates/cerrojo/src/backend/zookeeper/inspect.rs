@@ -89,23 +89,45 @@ impl ZooKeeperStore {
         connection: &Connection,
         name: &LockName,
     ) -> Result<Option<HolderInfo>, ZkError> {
-        Ok(self.current_holder(connection, name).await?.map(|first| first.holder))
+        for _ in 0..TRIES_MAX {
+            let queue = connection.queue(&self.tree.lock(name)).await?;
+            match self.first(connection, name, &queue).await? {
+                None if queue.first().is_some() => {}
+                first => return Ok(first.map(|first| first.holder)),
+            }
+        }
+        Err(ZkError::KeptChanging(name.clone()))
     }
 
-    /// An entry that goes during the read may only have moved to another session, so the queue is read again.
+    /// The holder of this queue, also if its entry moves to another session during the read. `None` if it has gone, even if
+    /// the next one has entered.
+    async fn holder_in(
+        &self,
+        connection: &Connection,
+        name: &LockName,
+        mut queue: Queue,
+    ) -> Result<Option<First>, ZkError> {
+        let owner = queue.first().and_then(owner_of);
+        for _ in 0..TRIES_MAX {
+            let first = self.first(connection, name, &queue).await?;
+            if first.is_some() || owner.is_none() {
+                return Ok(first);
+            }
+            queue = connection.queue(&self.tree.lock(name)).await?;
+            if queue.first().and_then(owner_of) != owner {
+                return Ok(None);
+            }
+        }
+        Err(ZkError::KeptChanging(name.clone()))
+    }
+
     async fn current_holder(
         &self,
         connection: &Connection,
         name: &LockName,
     ) -> Result<Option<First>, ZkError> {
-        for _ in 0..TRIES_MAX {
-            let queue = connection.queue(&self.tree.lock(name)).await?;
-            match self.first(connection, name, &queue).await? {
-                None if queue.first().is_some() => {}
-                first => return Ok(first),
-            }
-        }
-        Err(ZkError::KeptChanging(name.clone()))
+        let queue = connection.queue(&self.tree.lock(name)).await?;
+        self.holder_in(connection, name, queue).await
     }
 
     async fn waiters_of(
@@ -214,10 +236,7 @@ impl ZooKeeperStore {
                 done => return done,
             }
             let queue = connection.settled_queue(&self.tree, &self.tree.lock(name)).await?;
-            let first = match self.first(connection, name, &queue).await? {
-                None if queue.first().is_some() => self.current_holder(connection, name).await?,
-                first => first,
-            };
+            let first = self.holder_in(connection, name, queue).await?;
             changed = first.filter(|now| now.is_of(meant));
             if changed.is_none() {
                 return Ok(may_be_done);

@@ -5,5 +5,11 @@ if not KEYS[2] or redis.call('EXISTS', KEYS[2]) == 0 then
   -- Made of the digits: Lua is slow to write a number.
   local at = time[1] .. string.sub('00000' .. time[2], -6, -4)
   if ARGV[5] ~= '' then value = value .. ' ' .. at .. ' ' .. ARGV[5] end
-  if redis.call('SET', KEYS[1], value, 'NX', 'PX', ARGV[4]) then return at + 0 end
+  local set = redis.pcall('SET', KEYS[1], value, 'NX', 'PX', ARGV[4])
+  if set and set.ok then return at + 0 end
+  -- A full server refuses this even if the lock was just handed to the asker. The rest of the script finds that grant. For all others the
+  -- same call raises the error.
+  if set and string.sub(redis.call('GET', KEYS[1]) or '', 1, #ARGV[1]) ~= ARGV[1] then
+    redis.call('SET', KEYS[1], value, 'NX', 'PX', ARGV[4])
+  end
 end
