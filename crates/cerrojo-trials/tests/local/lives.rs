@@ -148,6 +148,8 @@ fn suspended() -> Outcome {
     holder.thaw()?;
     assert_eq!(holder.ask("state job", LONG)?, "Lost");
     assert_eq!(other.ask("release job", LONG)?, "released");
-    assert!(token_in(&holder.ask("acquire job 6000 0", LONG)?) > held);
+    // It waits: the lost guard keeps its turn in the locker until the keeper has run.
+    let answer = holder.ask("acquire job 6000 25000", LONG)?;
+    assert!(token_in(&answer) > held, "{answer}");
     Ok(())
 }
