@@ -16,7 +16,6 @@ use super::{
 };
 use crate::{
     Break, ErrorKind, OwnerId, OwnerOrigin, Ttl, Wait, clock,
-    sessions::SESSIONS_MAX,
     spi::{CancelHandle, Request},
 };
 
@@ -118,9 +117,8 @@ pub(super) async fn a_retry_while_severed_frees_nothing<H: Harness>(site: Site<H
 
 pub(super) async fn the_ttls_of_other_clients_change_no_ttl<H: Harness>(site: Site<H>) -> Verdict {
     let (locker, mut leases) = (site.locker().await?, Vec::new());
-    let sessions = u64::try_from(SESSIONS_MAX)?;
-    // The shortest comes last, when a store with sessions has no more to share.
-    for secs in (0..=sessions).rev().map(|more| 10 + more) {
+    // More TTLs than a store with sessions shares. The shortest come last.
+    for secs in (10..30).rev() {
         let ttl = Ttl::secs(secs)?.min(site.can().ttl_max).max(site.can().ttl_min);
         let request = Request::new(format!("job/{secs}").parse()?, ttl).with_wait(PATIENCE);
         let lease = locker.acquire_for(request, OwnerOrigin::New).await?;
