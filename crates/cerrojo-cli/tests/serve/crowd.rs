@@ -91,4 +91,5 @@ fn a_listener_that_does_not_read_is_dropped() {
     assert!(events.seen.matches("data:").count() < EVENTS);
 }
 
-const EVENTS: usize = 8_000;
+/// More than the server keeps for a listener (8,192), and than the sockets hold (about 2,000).
+const EVENTS: usize = 13_000;
