@@ -75,7 +75,7 @@ fn a_lost_answer_of_the_store_is_indeterminate() {
         None
     };
     let answer = (0..16).cycle().take(160).find_map(is_unknown);
-    answer.expect("no cut has hit the grant").problem(504, "indeterminate");
+    answer.unwrap().problem(504, "indeterminate");
 
     until("the store answers", || client.get("/v1/lock?name=x").status == 200);
     // The server does not release what the client may have got elsewhere.
