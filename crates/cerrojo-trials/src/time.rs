@@ -40,6 +40,22 @@ pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> Outcome<bool>) ->
     Ok(())
 }
 
+/// The same for a trial without a runtime. Its looks may start a process, so they get rarer.
+#[track_caller]
+#[allow(clippy::disallowed_methods, reason = "it blocks a thread of its own")]
+pub fn block_until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let start = Instant::now();
+    loop {
+        // Read before the look, so that a stall cannot fail the last one.
+        let waited = Instant::now().since(start);
+        if is_so() {
+            return;
+        }
+        assert!(waited <= LONG, "not within {LONG:?}: {what}");
+        std::thread::sleep((waited / 8).clamp(millis(5), millis(200)));
+    }
+}
+
 fn is_true(seen: Outcome<bool>, what: &str, end: Instant) -> Outcome<bool> {
     match seen {
         Ok(true) => Ok(true),

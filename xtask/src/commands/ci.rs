@@ -31,7 +31,7 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .step("clippy, no feature", || clippy(LIBRARY))
         .step("the oldest SQLite", beside::compiles)
         .step("documentation", documentation)
-        .step("README: cargo xtask test", tests)
+        .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")))
         .step("the rest of the release build", || release.finish())
         .step("the ways to install", || installs::run(&["--short".to_owned()]))
         .finish()
@@ -63,9 +63,4 @@ fn documentation() -> Outcome {
     let targets = "--lib --bin xtask --example fenced_write";
     let mut doc = cargo(&format!("doc {EVERYTHING} --no-deps {targets}"));
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))
-}
-
-/// The tests build faster without line tables. A panic still names its line.
-fn tests() -> Outcome {
-    run_command(cargo("xtask test").env("CARGO_PROFILE_TEST_DEBUG", "false"))
 }

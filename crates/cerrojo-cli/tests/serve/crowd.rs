@@ -60,8 +60,7 @@ fn measure(count: u64, locks: u64) {
     println!(
         "{count} waiting requests for {locks} locks: {megabytes} MB resident, {each} bytes each"
     );
-    // In the short form, the allocator's steps weigh ten times as much.
-    assert!(each < rounds(24_000, 20_000));
+    assert!(each < 20_000);
     // The whole process too, but not in a debug build, whose code alone is about 30 MB.
     assert!(cfg!(debug_assertions) || after < 200_000_000);
 

@@ -15,6 +15,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(the_server_renews_and_says_so),
         trial(a_broken_hold_is_lost),
         trial(a_hold_that_is_released_ends),
+        trial(an_earlier_break_does_not_end_a_new_hold),
         trial(the_lock_is_free_when_the_client_goes),
         trial(a_hold_waits_for_its_turn),
         trial(a_named_owner_connects_again_on_any_server),
@@ -47,6 +48,17 @@ fn a_broken_hold_is_lost() {
         assert_eq!(hold.line(), None);
     }
     client.renew(&next).ok();
+}
+
+fn an_earlier_break_does_not_end_a_new_hold() {
+    let (server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let fields = json!({"name": "x", "ttl": "10m", "owner": OWNER});
+    client.post("acquire", &fields).ok();
+    client.post("break", &json!({"name": "x"})).ok();
+    second.post("break", &json!({"name": "x", "now": true})).ok();
+    let (mut hold, _) = client.hold(&fields);
+    assert!(hold.line().is_some_and(|line| line.contains(r#""event":"held""#)), "{}", hold.seen);
 }
 
 fn a_hold_that_is_released_ends() {

@@ -6,7 +6,8 @@ use libtest_mimic::Trial;
 use serde_json::json;
 
 use crate::rig::{
-    ALL, Answer, Client, Connection, Files, OWNER, curl, entry, launch, long, needing, trial, until,
+    ALL, Answer, Client, Connection, Files, OWNER, beside, curl, entry, launch, long, needing,
+    trial, until,
 };
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -22,6 +23,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(locks_are_limited_for_each_client),
         needing(&["curl"], without_tokens_each_address_is_a_client),
         trial(locks_are_limited_for_all_clients),
+        trial(a_release_through_another_server_gives_the_room_back),
         trial(a_retry_at_the_limits_takes_the_room_of_its_first_request),
         trial(the_rate_is_limited_and_renewals_have_their_own),
         trial(open_requests_are_limited_and_renewals_have_a_reserve),
@@ -182,6 +184,15 @@ fn a_retry_at_the_limits_takes_the_room_of_its_first_request() {
     ops.release(&grant).ok();
     retry.answer().ok();
     assert_limited(&app.attempt("y"));
+}
+
+fn a_release_through_another_server_gives_the_room_back() {
+    let (server, client) = capped(&["--client-locks-max", "1"]);
+    let (_other, second) = beside(&server);
+    let grant = client.take("x");
+    assert_limited(&client.attempt("y"));
+    second.release(&grant).ok();
+    until("there is room", || client.attempt("y").status == 200);
 }
 
 fn a_lock_that_expires_gives_its_room_back() {

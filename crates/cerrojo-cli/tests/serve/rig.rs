@@ -11,6 +11,7 @@ mod program;
 mod trial;
 
 pub(crate) use answer::{Answer, assert_fields, text};
+pub(crate) use cerrojo_trials::block_until as until;
 pub(crate) use client::{Client, OWNER, STRANGER, encoded};
 pub(crate) use connection::{Connection, Stream};
 pub(crate) use credentials::{ALL, Files, entry};
@@ -20,4 +21,4 @@ pub(crate) use pages::{block, first_column, repository};
 pub(crate) use program::{
     await_log, beside, cerrojo, command, launch, logged, refusal, serve, serve_on,
 };
-pub(crate) use trial::{long, needing, trial, until};
+pub(crate) use trial::{long, needing, trial};

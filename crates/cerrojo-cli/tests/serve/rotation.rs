@@ -1,6 +1,6 @@
 //! A store's password and certificates change while the server runs.
 
-use cerrojo_testbed::{Certificates, RedisServer};
+use cerrojo_testbed::{Certificates, Proxy, RedisServer};
 use cerrojo_trials::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::json;
@@ -13,6 +13,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         needing(&["redis-server"], a_hold_outlives_the_old_certificates),
         needing(&["redis-server"], a_password_that_fails_is_tried_again),
         needing(&["redis-server"], a_waiter_stays_on_the_old_connection),
+        needing(&["redis-server"], a_waiter_whose_old_connection_fails_is_told_to_ask_again),
         trial(another_store_is_refused),
         trial(a_store_file_is_read_as_people_save_it),
     ]
@@ -115,6 +116,24 @@ fn a_password_that_fails_is_tried_again() {
     site.redis.command(&["ACL", "DELUSER", "old"]).unwrap();
     site.client.release(&grant).ok();
     assert!(!site.server.log().contains("hush-"));
+}
+
+fn a_waiter_whose_old_connection_fails_is_told_to_ask_again() {
+    let (redis, files) = (RedisServer::start().unwrap(), Files::new());
+    let old = Proxy::start(redis.port()).unwrap();
+    let url = |address| format!("redis://{address}?call_limit_ms=20000");
+    let (_server, client) = serve(&["--store-file", &files.put("store", url(old.address()))]);
+    let _grant = client.take("x");
+    let mut waiter = client.queue("acquire", &json!({"name": "x", "wait": "10m"}));
+    files.put("store", url(redis.address()));
+    client.await_reload("store", "ok");
+    old.refuse().unwrap();
+    old.reset().unwrap();
+    let answer = waiter.answer();
+    // A request that was under way when the connection ended has an unknown outcome.
+    let (status, kind) =
+        if answer.status == 504 { (504, "indeterminate") } else { (503, "unavailable") };
+    answer.problem(status, kind);
 }
 
 fn a_waiter_stays_on_the_old_connection() {

@@ -113,6 +113,7 @@ fn hold_and_go(first: &Client, second: &Client) {
 fn break_during_the_move(first: &Client, second: &Client) {
     let break_after = |millis: u64| {
         let grant = second.take(&format!("moving/{millis}"));
+        // No event tells when the move begins, so the breaks are spread around it.
         thread::sleep(Duration::from_millis(millis));
         let broken = first.post("break", &json!({"name": grant["name"], "now": true})).ok();
         assert_eq!(broken["holder"]["owner"], text(&grant["owner"])[..8], "{broken}");

@@ -1,12 +1,8 @@
 //! Asks a server with curl.
 
-use std::{
-    process::Command,
-    thread,
-    time::{Duration, Instant},
-};
+use std::process::Command;
 
-use cerrojo_trials::{LONG, lock_server::LockServer};
+use cerrojo_trials::{block_until, lock_server::LockServer};
 use serde_json::Value;
 
 use crate::{
@@ -61,13 +57,4 @@ impl Api {
 fn json(curl: &mut Command) -> Value {
     let text = run(curl);
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
-}
-
-#[track_caller]
-pub(crate) fn await_that(what: &str, mut is_so: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < LONG, "not within {LONG:?}: {what}");
-        thread::sleep(Duration::from_millis(200));
-    }
 }

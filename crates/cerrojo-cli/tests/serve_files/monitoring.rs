@@ -7,8 +7,10 @@ use cerrojo_trials::LONG;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
+use cerrojo_trials::block_until;
+
 use crate::{
-    api::{await_that, serve},
+    api::serve,
     programs::{Needed::File, read, repository, run, trial},
     secrets::{FIRST, Secrets},
 };
@@ -98,8 +100,8 @@ fn eventful_metrics() -> String {
     secrets.write("clients.toml", "not TOML");
     let metrics = || run(&mut api.curl("/metrics"));
     let has = |name, label| samples(&metrics(), name).any(|sample| sample.contains(label));
-    await_that("the loss", || has("cerrojo_lost_total", "reason="));
-    await_that("the reload", || has("cerrojo_server_reloads_total", r#"outcome="failed""#));
+    block_until("the loss", || has("cerrojo_lost_total", "reason="));
+    block_until("the reload", || has("cerrojo_server_reloads_total", r#"outcome="failed""#));
     metrics()
 }
 

@@ -14,7 +14,7 @@ pub(crate) fn theme() -> Theme {
     let trials = named! { |name, proof| trial(name, proof);
         self::a_killed_server_loses_no_lock_and_no_waiter,
         self::a_stopped_server_loses_no_lock_and_no_waiter,
-        self::a_frozen_server_is_left_for_the_next_one,
+        self::a_silent_server_is_left_for_the_next_one,
         self::the_only_server_is_frozen_and_the_holder_reads_lost_before_anyone_enters,
         self::a_lost_answer_finds_the_same_grant_through_another_server,
         self::a_late_answer_counts_from_its_request,
@@ -67,7 +67,7 @@ async fn a_stopped_server_loses_no_lock_and_no_waiter() -> Outcome {
 }
 
 /// A frozen process may hold the turn to write `local:`, and so stop the other server too. A silent proxy cannot.
-async fn a_frozen_server_is_left_for_the_next_one() -> Outcome {
+async fn a_silent_server_is_left_for_the_next_one() -> Outcome {
     let first = server(&[])?;
     let (second, proxy) = (beside(&first)?, proxy(&first)?);
     let url = format!("http://{},{}", proxy.address(), second.address());
@@ -124,6 +124,7 @@ async fn a_late_answer_counts_from_its_request() -> Outcome {
     eventually("answered", || Ok(server.log().matches(r#""request":"acquire""#).count() == 2))
         .await?;
     let granted_by = Instant::now();
+    // The delay is the fault.
     clock::sleep(millis(2_000)).await;
     proxy.heal()?;
     let guard = soon("the answer", asked).await???;

@@ -123,6 +123,7 @@ fn stores_side<H: Harness>() -> Vec<Case<H>> {
         case!(delegated::a_retry_for_a_broken_lease_is_refused_and_frees_nothing, PromisesStand),
         case!(delegated::a_retry_while_severed_frees_nothing, PromisesStand, Sever),
         case!(delegated::the_ttls_of_other_clients_change_no_ttl, PromisesStand),
+        case!(keepers::an_acquire_after_a_renewal_by_the_owner_id_frees_nothing, PromisesStand),
         case!(keepers::a_take_up_that_fails_changes_nothing),
         case!(
             keepers::the_death_of_a_second_keeper_takes_nothing_from_the_first,

@@ -6,8 +6,9 @@ use cerrojo_testbed::{PostgresServer, temporary_folder};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
+use cerrojo_trials::block_until;
+
 use crate::{
-    api::await_that,
     programs::{
         Needed::{File, Program},
         cerrojo, read, repository, run, trial,
@@ -83,16 +84,16 @@ fn two_pods_share_a_lock_and_follow_their_secrets() {
     let start = || super::start(&arguments(container), &secrets);
     let ((mut one, to_one), (_other, to_other)) = (start(), start());
     for path in probes(container).map(|get| get["path"].as_str().unwrap()) {
-        await_that(path, || to_one.status(path) == "200");
+        block_until(path, || to_one.status(path) == "200");
     }
     let (to_one, to_other_as_first) = (to_one.bearer(FIRST[0]), to_other.bearer(FIRST[0]));
     let request = json!({"name": "report", "owner": "1".repeat(32), "ttl": "10m"});
-    await_that("a grant", || to_one.post("/v1/acquire", &request)["token"].is_string());
+    block_until("a grant", || to_one.post("/v1/acquire", &request)["token"].is_string());
     assert!(one.terminate().unwrap().success());
-    await_that("a renewal", || to_other_as_first.post("/v1/renew", &request)["token"].is_string());
+    block_until("a renewal", || to_other_as_first.post("/v1/renew", &request)["token"].is_string());
     secrets.write("clients.toml", &clients(SECOND));
     mount(pod, &secrets, "..2");
-    await_that("the new client", || to_other.bearer(SECOND[0]).status("/v1/info") == "200");
+    block_until("the new client", || to_other.bearer(SECOND[0]).status("/v1/info") == "200");
 }
 
 fn probes(container: &Value) -> impl Iterator<Item = &Value> {

@@ -14,7 +14,7 @@ use super::{
     language::Example,
     running::{HOLDING, LOST, Running},
 };
-use crate::api::await_that;
+use cerrojo_trials::block_until;
 
 const OWNER: &str = "0123456789abcdef0123456789abcdef";
 /// A float would round it.
@@ -52,6 +52,7 @@ pub(crate) fn sees_another_token_as_a_loss(example: &Example) {
 pub(crate) fn counts_the_validity_from_before_the_request(example: &Example) {
     let (mock, holder) = Mock::start(example);
     let request = mock.expect("acquire");
+    // The delay is the fault: the answer comes after the validity that it grants.
     thread::sleep(Duration::from_millis(1100));
     request.answer(200, &grant(TOKEN, 1000));
     mock.expect("renew").answer(410, &json!({"kind": "lost"}));
@@ -98,7 +99,7 @@ impl Mock {
     #[track_caller]
     fn expect(&self, path: &str) -> Request {
         let mut found = None;
-        await_that(path, || {
+        block_until(path, || {
             found = self.0.accept().ok().and_then(|(stream, _)| Request::read(stream));
             found.is_some()
         });

@@ -7,8 +7,10 @@ use super::{
     language::Example,
     running::{HOLDING, LOST, Running},
 };
+use cerrojo_trials::block_until;
+
 use crate::{
-    api::{await_that, serve},
+    api::serve,
     secrets::{FIRST, SECOND, Secrets},
 };
 
@@ -31,13 +33,13 @@ pub(crate) fn two_copies_exclude_each_other(example: &Example) {
     let mut first = start(example, &server, ENDLESS);
     let first_token = first.holds();
     let mut second = start(example, &server, ENDLESS);
-    await_that("the second waits", || api.about("/v1/waiters", NAME)["waiters"][0].is_object());
+    block_until("the second waits", || api.about("/v1/waiters", NAME)["waiters"][0].is_object());
     assert_eq!(api.about("/v1/lock", NAME)["token"], first_token.to_string());
     first.finishes_with(first_token);
     let second_token = second.holds();
     assert!(second_token > first_token);
     second.finishes_with(second_token);
-    await_that("the release", || api.about("/v1/lock", NAME)["held"] == false);
+    block_until("the release", || api.about("/v1/lock", NAME)["held"] == false);
 }
 
 pub(crate) fn sees_a_broken_lock_as_lost(example: &Example) {
@@ -59,10 +61,10 @@ pub(crate) fn keeps_its_lock_while_the_server_restarts(example: &Example) {
     holder.await_line(&["retrying"]);
     let before = server.log().len();
     server.restart().unwrap();
-    await_that("it is back", || server.log()[before..].contains(r#""outcome":"ok""#));
+    block_until("it is back", || server.log()[before..].contains(r#""outcome":"ok""#));
     // This time it is killed.
     server.restart().unwrap();
-    await_that("the first lease would have ended", || {
+    block_until("the first lease would have ended", || {
         let lock = api.about("/v1/lock", NAME);
         assert_eq!(lock["token"], token.to_string(), "{}", server.log());
         lock["held_for_ms"].as_u64().unwrap() > MEDIUM * 1000
@@ -86,7 +88,7 @@ pub(crate) fn does_no_work_after_a_pause_past_the_validity(example: &Example) {
     let mut holder = start(example, &server, SHORT);
     if holder.await_line(&[HOLDING, LOST, "failed"]).starts_with(HOLDING) {
         holder.process.freeze().unwrap();
-        await_that("the lease ends", || api.about("/v1/lock", NAME)["held"] == false);
+        block_until("the lease ends", || api.about("/v1/lock", NAME)["held"] == false);
         holder.process.say("late").unwrap();
         holder.process.thaw().unwrap();
     }
@@ -98,7 +100,7 @@ pub(crate) fn frees_the_lock_when_it_is_killed(example: &Example) {
     let mut holder = start(example, &server, SHORT);
     holder.await_line(&[HOLDING, LOST, "failed"]);
     holder.process.kill().unwrap();
-    await_that("the lease ends", || api.about("/v1/lock", NAME)["held"] == false);
+    block_until("the lease ends", || api.about("/v1/lock", NAME)["held"] == false);
 }
 
 pub(crate) fn sends_its_bearer_token_over_tls(example: &Example) {

@@ -101,6 +101,20 @@ pub(super) async fn who_has_lost_gives_back_nothing_that_was_renewed_since<H: Ha
 }
 
 // Proves: detached-lease
+pub(super) async fn an_acquire_after_a_renewal_by_the_owner_id_frees_nothing<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
+    let (backend, another) = (site.backend().await?, site.locker().await?);
+    let request = Request::new(job()?, site.long_ttl());
+    let first = granted(&backend, &request).await?;
+    another.renew(&job()?, first.owner(), site.long_ttl()).await?;
+    // The same grant or a refusal, as the store can.
+    let _again = backend.acquire(&request).await;
+    is_taken(&another, token_of(&first)).await?;
+    Ok(another.release(&job()?, first.owner()).await?)
+}
+
+// Proves: detached-lease
 pub(super) async fn a_take_up_that_fails_changes_nothing<H: Harness>(site: Site<H>) -> Verdict {
     let (holder, closed) = (site.locker().await?, site.locker().await?);
     let guard = holder.acquire(job()?).ttl(site.long_ttl()).await?;
