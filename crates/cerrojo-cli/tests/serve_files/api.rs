@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use cerrojo_trials::{block_until, lock_server::LockServer};
+use cerrojo_trials::lock_server::LockServer;
 use serde_json::Value;
 
 use crate::{

@@ -42,13 +42,15 @@ async fn take(
     let (state, locker) = (&caller.state, caller.state.store.locker());
     let Some(seen) = locker.holder(name).await.map_err(unread)? else { return Ok(None) };
     if meant.is_some_and(|meant| meant != seen.owner) {
-        let shown = caller.client.may(Right::Look, name.as_str()).then(|| (&seen).into());
-        let detail = format!("`{name}` has another holder now, and was not broken");
-        return Err(Problem::new(Kind::Contended, detail).with_holder(shown));
+        return Err(another_holder(caller, &seen));
     }
     let change = if when == Break::Now { Change::BrokenAndFreed } else { Change::Broken };
     let expectation = state.events.expect(name, seen.owner, change);
-    let Some(mut holder) = locker.break_lock(name, when).await? else { return Ok(None) };
+    let Some(mut holder) = locker.break_lock(name, when).await? else {
+        // The holder has gone, and may have passed the lock on.
+        let next = locker.holder(name).await.map_err(unread)?;
+        return next.map_or(Ok(None), |next| Err(another_holder(caller, &next)));
+    };
     // Some stores report the state before the break, others the state after it.
     holder.broken = true;
     caller.report.set_holder(holder.owner.clone(), holder.token);
@@ -59,6 +61,12 @@ async fn take(
         Break::AtExpiry => state.grants.mark_broken(name, is_holder),
     }
     Ok(Some(holder))
+}
+
+fn another_holder(caller: &Caller, holder: &HolderInfo) -> Problem {
+    let shown = caller.client.may(Right::Look, holder.name.as_str()).then(|| holder.into());
+    let detail = format!("`{}` has another holder now, and was not broken", holder.name);
+    Problem::new(Kind::Contended, detail).with_holder(shown)
 }
 
 /// Remove the records that the store no longer needs

@@ -62,14 +62,16 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
-    /// The session for a request's TTL. A lock server has many clients, and none may decide the TTL of another one's lock.
+    /// The session with `ttl` for a request. A lock server has many clients, and none may decide the TTL of another one's lock
+    /// or waiter.
     pub(super) async fn session_asked(
         &self,
         request: &Request,
+        ttl: Ttl,
     ) -> Result<Arc<LiveSession<S::Session>>> {
-        let live = self.session(request.ttl()).await?;
-        match request.is_delegated() && self.pool.lacks(request.ttl()) {
-            true => pool::open(&*self.store, request.ttl()).await,
+        let live = self.session(ttl).await?;
+        match request.is_delegated() && self.pool.lacks(ttl) {
+            true => pool::open(&*self.store, ttl).await,
             false => Ok(live),
         }
     }
@@ -97,7 +99,7 @@ impl<S: SessionStore> Client<S> {
                 return Err(error);
             }
         }
-        Ok(self.slot(&self.session_asked(request).await?, request))
+        Ok(self.slot(&self.session_asked(request, request.ttl()).await?, request))
     }
 
     pub(super) fn slot(&self, live: &Arc<LiveSession<S::Session>>, request: &Request) -> SlotOf<S> {

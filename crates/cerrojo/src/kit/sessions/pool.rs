@@ -50,7 +50,8 @@ pub(super) struct Pool<S: SessionStore> {
 struct Row<S: Session> {
     /// The shortest TTL that is known to be granted as the session's own.
     shortest: Ttl,
-    opened: watch::Receiver<Opened<S>>,
+    /// Each caller has a clone, until it has the session itself.
+    opened: Arc<watch::Receiver<Opened<S>>>,
 }
 
 impl<S: Session> Row<S> {
@@ -65,6 +66,12 @@ impl<S: Session> Row<S> {
 
     fn live(&self) -> Option<Arc<LiveSession<S>>> {
         self.opened.borrow().as_ref()?.as_ref().ok().map(Arc::clone)
+    }
+
+    /// Whether only the pool has the session. Its scheduled removals still run after the pool has dropped it.
+    fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.opened) == 1
+            && matches!(&*self.opened.borrow(), Some(Ok(live)) if Arc::strong_count(live) == 1)
     }
 
     /// False if opening failed or was interrupted, or if the session has ended or is full.
@@ -88,7 +95,8 @@ impl<S: SessionStore> Pool<S> {
         ttl: Ttl,
     ) -> Result<Arc<LiveSession<S::Session>>> {
         loop {
-            let mut row = self.row(ttl);
+            let wanted = self.row(ttl);
+            let mut row = watch::Receiver::clone(&wanted);
             let opened = row.wait_for(Option::is_some).await.ok().and_then(|opened| opened.clone());
             match opened {
                 // Other callers have filled it meanwhile.
@@ -109,15 +117,21 @@ impl<S: SessionStore> Pool<S> {
         rows.len() >= SESSIONS_MAX && !rows.iter().any(|row| row.serves(ttl))
     }
 
-    fn row(self: &Arc<Self>, ttl: Ttl) -> watch::Receiver<Opened<S::Session>> {
+    fn row(self: &Arc<Self>, ttl: Ttl) -> Arc<watch::Receiver<Opened<S::Session>>> {
         let mut rows = self.rows.lock();
         rows.retain(Row::is_usable);
+        if rows.len() >= SESSIONS_MAX && !rows.iter().any(|row| row.serves(ttl)) {
+            // An unused session would stay for its TTL, and decide the TTL of this lock meanwhile.
+            let unused = rows.iter().position(Row::is_unused);
+            drop(unused.map(|at| rows.remove(at)));
+        }
         let found = rows.iter().find(|row| row.serves(ttl)).or_else(|| nearest(&rows, ttl));
         if let Some(row) = found {
-            return row.opened.clone();
+            return Arc::clone(&row.opened);
         }
         let (sender, opened) = watch::channel(None);
-        rows.push(Row { shortest: ttl, opened: opened.clone() });
+        let opened = Arc::new(opened);
+        rows.push(Row { shortest: ttl, opened: Arc::clone(&opened) });
         let pool = Arc::clone(self);
         // In a task: the first caller may be cancelled while others wait.
         runtime::spawn(self.store.home(), async move {

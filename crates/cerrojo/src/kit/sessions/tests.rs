@@ -103,6 +103,39 @@ async fn with_as_many_sessions_as_there_may_be_the_next_longer_ttl_serves() {
     assert_eq!(script.open_sessions(), SESSIONS_MAX);
 }
 
+/// As many locks as there may be sessions, each with another long TTL.
+async fn fill_the_pool(locks: &Sessions<Script>) -> Vec<Leased> {
+    let mut held = Vec::new();
+    for number in 0..SESSIONS_MAX as u64 {
+        held.push(granted(locks, &format!("job/{number}"), secs(3_600 + number)).await);
+    }
+    held
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unused_session_makes_room_for_another_ttl() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let mut held = fill_the_pool(&locks).await;
+    held.pop().unwrap().release().await.unwrap();
+    let short = granted(&locks, "short", secs(5)).await;
+    assert_eq!(short.ttl(), secs(5));
+    pass(Duration::from_millis(1)).await;
+    assert_eq!(script.open_sessions(), SESSIONS_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_of_a_lock_server_gets_a_short_session_beside_a_full_pool() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let _held = fill_the_pool(&locks).await;
+    let request = Request::new(name("job/0"), secs(3_600)).with_wait(Wait::Forever).delegated();
+    let waiter = tokio::spawn(async move { locks.acquire(&request).await.map(drop) });
+    pass(Duration::from_secs(1)).await;
+    assert_eq!(script.open_sessions(), SESSIONS_MAX + 1);
+    assert!(!waiter.is_finished());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lock_may_have_a_session_of_its_own_which_goes_with_it() {
     let script = Script::default();

@@ -189,7 +189,7 @@ impl<S: SessionStore> Client<S> {
         let short = request.while_waiting(async {
             // The permit comes first: the session gets no heartbeats until an entry is in it.
             let permit = self.moving.acquire().await;
-            self.session(ttl).await.map(|short| (permit, short))
+            self.session_asked(request, ttl).await.map(|short| (permit, short))
         });
         match short.await {
             Some(Ok((_permit, short))) if short.session.ttl() < own.session.ttl() => {
@@ -273,7 +273,7 @@ impl<S: SessionStore> Client<S> {
             if short.has_ended() {
                 break;
             }
-            let own = match self.session_asked(request).await {
+            let own = match self.session_asked(request, request.ttl()).await {
                 Ok(own) if own.session.ttl() > short.session.ttl() => own,
                 Err(error) if !error.kind().may_pass() => {
                     self.mark_uncertain(short.session(), request);
