@@ -14,6 +14,7 @@ mod cleanup;
 pub(crate) mod delegation;
 mod hold;
 mod inline_task;
+pub(crate) mod own_holds;
 pub(crate) mod queue;
 mod record;
 mod release;

@@ -26,8 +26,7 @@
 //! # }
 //! ```
 //!
-//! Create one locker for the process, and clone it. Locks are not re-entrant: a task that acquires a name twice waits for
-//! itself.
+//! Create one locker for the process, and clone it.
 //!
 //! # Choose a store
 //!
@@ -122,6 +121,34 @@
 //! ```
 //!
 //! For data in the lock's own store, use [`Postgres::transaction`], [`Etcd::held_key`] or [`ZooKeeper::held_node`].
+//!
+//! # Share a name
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> cerrojo::Result<()> {
+//! # let locks = cerrojo::FencedLocker::connect("memory:").await?;
+//! let reading = locks.acquire("catalog").shared().await?; // Beside other readers, and never beside a writer.
+//! let permit = locks.acquire("gpu").permits(1, 4).await?; // One of four.
+//! let both = locks.acquire_all(["account/7", "account/9"]).await?; // All or none, without a deadlock.
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Requests enter in the order in which they came. [`Locker::lead`] elects a leader, and [`Locker::leaders`] follows the result.
+//!
+//! # No upgrade, no re-entrancy
+//!
+//! A writer can become a reader with [`Guard::downgrade`]. A reader cannot become a writer, and nobody takes a name twice.
+//! A request that would wait for its caller's own hold fails at once, as [`ErrorKind::Contended`]:
+//!
+//! | The request is made | It fails |
+//! |---|---|
+//! | inside the work of [`Locker::with`], [`Locker::lead`] or [`Guard::run`] | always |
+//! | by the task that acquired the hold, for another kind of share, such as an upgrade | unless it says [`behind_own_holds`](Acquire::behind_own_holds) |
+//! | by that task, for the same kind | if [`Options::guards_stay_in_task`] is set |
+//!
+//! In the last case the request waits by default, because a loop may hand each guard to a new task.
 //!
 //! # Lock without async code
 //!
@@ -230,6 +257,7 @@ pub use kit::sessions;
 pub use locks::blocking;
 pub use locks::{
     acquire::Acquire,
+    acquire_all::AcquireAll,
     any_guard::{AnyGuard, LockGuard},
     any_locker::AnyLocker,
     arguments::{IntoLockName, IntoTtl},
@@ -237,6 +265,9 @@ pub use locks::{
     delegated::Delegated,
     fenced_locker::{ApproximateStore, FencedLocker, FencedStore},
     guard::{ApproximateGuard, FencedGuard, Guard},
+    guards::{Guards, JointSignal},
+    lead::AfterTerm,
+    leaders::Leaders,
     locker::Locker,
     options::Options,
     renewed::{AnyRenewed, Renewed},
@@ -254,6 +285,7 @@ pub use values::{
     holder::{HolderInfo, Identity, WaiterInfo},
     name::{InvalidName, LockName},
     owner::{InvalidId, OwnerId, StoreId},
+    share::{InvalidShare, Permits, Share},
     token::{FencedGrant, FencingToken, NoToken, Token},
     validity::{Drift, InvalidTtl, Ttl},
 };

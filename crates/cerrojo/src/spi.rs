@@ -16,6 +16,15 @@
 //! * **Futures may be dropped at any await.** A dropped call may still take effect, but never after a later call of the same lease.
 //! * **[`Lease::counted_from`] is never too late.**
 //!
+//! # Shares
+//!
+//! A store that [offers](Backend::offers) shares lets several owners hold one name.
+//!
+//! * **A request enters when the holders, and the waiters before it, leave enough.** [`Load`] is that rule.
+//! * **Each holder has its own lease,** with its own owner, token and end. The contract holds for each of them.
+//! * **A token is greater than that of every earlier hold which excludes it.**
+//! * **A call by owner id finds the owner's lease, whatever its share.**
+//!
 //! # Stability
 //!
 //! A backend that compiles and passes the suite today does so with every compatible later version.
@@ -24,9 +33,9 @@
 //! |---|---|
 //! | Required methods of [`Backend`], [`Lease`] and [`Inspect`], and the contract | Stable. No method is added or changed. |
 //! | Provided methods | Stable. More may come, each with a default. A backend that wraps another one should forward all of them. |
-//! | [`Acquired`], [`Wait`], [`BoundTo`], [`Break`] | Stable. No variant is added. |
+//! | [`Acquired`], [`Wait`], [`BoundTo`], [`Break`], [`Admission`] | Stable. No variant is added. |
 //! | [`Request`], [`Refusal`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
-//! | [`poll_until_granted`], [`not_held`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
+//! | [`poll_until_granted`], [`not_held`], [`Load`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
 //! | [`Poll`], [`FencedGrant`](crate::FencedGrant), [`Identity`](crate::Identity) | Stable. No field is added. |
 //! | Conformance cases | A new case that asks more of a store needs a new capability, which a backend has to declare. |
 //! | The task that makes a call, the timing of renewals and retries, the value of [`CALL_LIMIT`], texts of errors | Not stable. |
@@ -35,6 +44,7 @@ mod backend;
 pub(crate) mod erased;
 mod inspect;
 mod lease;
+mod load;
 mod request;
 
 pub(crate) use self::backend::TokenOf;
@@ -42,6 +52,7 @@ pub use self::{
     backend::{Acquired, Backend, CALL_LIMIT, Refusal},
     inspect::{Break, Inspect},
     lease::{Lease, not_held},
+    load::{Admission, Load, no_downgrade, other_total},
     request::{BoundTo, CancelHandle, Request, Wait},
 };
 #[cfg(doc)]

@@ -7,5 +7,6 @@ pub(crate) mod holder;
 pub(crate) mod name;
 pub(crate) mod owner;
 pub(crate) mod presented;
+pub(crate) mod share;
 pub(crate) mod token;
 pub(crate) mod validity;

@@ -28,6 +28,10 @@ pub enum Capability {
     OutlivesRuntime,
     /// The store keeps a queue, which [`Inspect::waiters`](crate::spi::Inspect::waiters) lists.
     ListsWaiters,
+    /// Readers hold a name together, and an exclusive hold can downgrade.
+    Readers,
+    /// A name has N permits.
+    Permits,
 }
 
 impl Capability {
@@ -44,6 +48,8 @@ impl Capability {
             Self::PromisesStand => "promises-stand",
             Self::OutlivesRuntime => "outlives-runtime",
             Self::ListsWaiters => "lists-waiters",
+            Self::Readers => "readers",
+            Self::Permits => "permits",
         }
     }
 }

@@ -10,8 +10,8 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Error, ErrorKind, HolderInfo, Instant, LockName, OwnerId, Result, Token, Ttl, WaiterInfo,
-    clock,
+    Error, ErrorKind, HolderInfo, Instant, LockName, OwnerId, Result, Share, Token, Ttl,
+    WaiterInfo, clock,
     spi::{Acquired, Backend, Break, Inspect, Lease, Request},
 };
 
@@ -282,6 +282,14 @@ impl<B: Backend> Backend for Faulty<B> {
         self.faults.pass(fault, self.inner.release(name, owner), drop).await
     }
 
+    fn offers(&self, share: Share) -> Result<()> {
+        self.inner.offers(share)
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.inner.downgrade(name, owner).await
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
         let inner = self.inner.anew().await?;
         Ok(inner.map(|inner| Self { inner, faults: self.faults.clone(), buried: Mutex::default() }))
@@ -311,6 +319,15 @@ impl<B: Backend> Inspect for Faulty<B> {
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         self.inner.break_lock(name, when).await
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.inner.break_holder(name, holder, when).await
     }
 
     async fn prune(&self) -> Result<u64> {
@@ -343,6 +360,10 @@ impl<L: Lease> Lease for FaultyLease<L> {
 
     fn certain_for(&self) -> Duration {
         self.inner.certain_for()
+    }
+
+    fn share(&self) -> Share {
+        self.inner.share()
     }
 
     fn ends_by_itself(&self) -> bool {

@@ -44,7 +44,7 @@ pub(crate) struct Acquisition<B: Backend> {
     pub(crate) start: Start,
     pub(crate) shared: Arc<Shared<B>>,
     pub(crate) request: Request,
-    /// Kept until the lease is released. Then the next task of this locker asks the store.
+    /// Kept until the grant, or by an exclusive lease until it is released. Then the next task of this locker asks the store.
     pub(crate) turn: Option<Turn>,
 }
 

@@ -55,8 +55,7 @@ pub(crate) async fn obtain_for<B: Backend>(
 /// Never asks for a lock that the owner holds. A failed attempt could remove that lease, and in another session the owner would
 /// wait behind itself.
 async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
-    let holder = Box::pin(holder(shared, request.name())).await?;
-    let refusal = match holder.filter(|holder| is_own(request, holder)) {
+    let refusal = match Box::pin(own_hold(shared, request)).await? {
         Some(own) => Refusal::by(Some(own)),
         None => match acquire(shared, request).await {
             Ok(Acquired::Granted(lease)) => return Ok(lease),
@@ -64,7 +63,9 @@ async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Resu
             Err(failed) => return Err(Box::pin(withdraw(shared, request, failed)).await),
         },
     };
-    if request.is_cancelled() || !refusal.holder().is_some_and(|holder| is_own(request, holder)) {
+    // A refusal names only one of several holders.
+    let may_be_own = |holder: &HolderInfo| is_own(request, holder) || !holder.share.is_exclusive();
+    if request.is_cancelled() || !refusal.holder().is_some_and(may_be_own) {
         return Err(contended(request.name(), refusal));
     }
     match Box::pin(resume_for(shared, request)).await {
@@ -78,11 +79,14 @@ fn is_own(request: &Request, holder: &HolderInfo) -> bool {
 }
 
 /// A read changes nothing, so its outcome is never unknown.
-async fn holder<B: Backend>(shared: &Shared<B>, name: &LockName) -> Result<Option<HolderInfo>> {
-    limited("acquire", shared.backend.holder(name)).await.map_err(|error| match error.kind() {
-        ErrorKind::Indeterminate => Error::new(ErrorKind::Unavailable, error.to_string()),
-        _ => error,
-    })
+async fn own_hold<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<Option<HolderInfo>> {
+    match limited("acquire", shared.backend.holders(request.name())).await {
+        Ok(holders) => Ok(holders.into_iter().find(|holder| is_own(request, holder))),
+        Err(error) if error.kind() == ErrorKind::Indeterminate => {
+            Err(Error::new(ErrorKind::Unavailable, error.to_string()))
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// The owner's lease, ready to be kept here but not bound to this process, as a resumed one may be.

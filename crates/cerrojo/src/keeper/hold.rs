@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use tokio::{
     runtime::{self, Handle},
     sync::oneshot,
@@ -12,9 +13,10 @@ use tokio::{
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    calls::lost_error,
+    calls::{limited, lost_error},
     cleanup::Cleanup,
     inline_task::InlineTask,
+    own_holds::OwnHold,
     queue::Turn,
     record::{EndMode, EndRequest, Kept, LeaseRecord, Message, Slot},
     release,
@@ -24,10 +26,10 @@ use super::{
     status::{LostSignal, Published},
 };
 use crate::{
-    Error, ErrorKind, LeaseState, LockName, Result, Token,
+    Error, ErrorKind, LeaseState, LockName, Result, Share, Token,
     clock::Instant,
     runtime::{backoff::Backoff, events, scheduling::let_others_take_it},
-    spi::{Backend, Lease, TokenOf},
+    spi::{Backend, Lease, TokenOf, no_downgrade},
 };
 
 /// When a provisional lease is renewed to its whole TTL. A lease that is released sooner saves that call.
@@ -44,10 +46,13 @@ pub(crate) struct Hold {
     pub(crate) signal: LostSignal,
     /// None once the hold has been ended.
     kept: Option<Arc<dyn AnyRecord>>,
+    /// For a hold without a turn. The queue knows the others.
+    own: Option<Box<OwnHold>>,
 }
 
 impl Drop for Hold {
     fn drop(&mut self) {
+        self.signal.set_task(0);
         if let Some(kept) = self.kept.take() {
             kept.on_guard_drop();
         }
@@ -55,7 +60,21 @@ impl Drop for Hold {
 }
 
 impl Hold {
+    /// The hold counts as a reader's before the store is asked, since the outcome may stay unknown.
+    pub(crate) async fn downgrade(&mut self) -> Result<()> {
+        let Some(kept) = self.kept.clone().filter(|_| self.signal.valid_until().is_some()) else {
+            return Err(lost_error(self.signal.name()));
+        };
+        if matches!(self.signal.share(), Share::Permits(_)) {
+            return Err(no_downgrade(self.signal.name()));
+        }
+        let own = kept.become_reader(&self.signal)?;
+        self.own = Some(own);
+        kept.downgrade().await
+    }
+
     pub(crate) async fn end(mut self, mode: EndMode) -> Result<()> {
+        self.signal.set_task(0);
         let answer = match self.kept.take().map(|kept| kept.end(mode)) {
             Some(Ending::InCaller(task)) => task.await,
             Some(Ending::InKeeper(answer)) => answer.await.ok(),
@@ -75,6 +94,12 @@ trait AnyRecord: Send + Sync {
 
     /// The guard was dropped.
     fn on_guard_drop(self: Arc<Self>);
+
+    /// The part of a downgrade inside this process: the tasks behind the hold may ask the store.
+    fn become_reader(&self, signal: &LostSignal) -> Result<Box<OwnHold>>;
+
+    /// The store's part of a downgrade.
+    fn downgrade(&self) -> BoxFuture<'_, Result<()>>;
 }
 
 /// The task that ends the hold.
@@ -103,7 +128,7 @@ pub(super) fn start_hold<B: Backend>(
     let Origin { name, turn, open, is_resumed } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
-    let published = published.sleeping_along(lease.suspended().is_some());
+    let published = published.with_share(lease.share()).sleeping_along(lease.suspended().is_some());
     let published = Arc::new(published.witnessed(shared.settings.witness.as_ref()));
     if is_resumed {
         published.mark_detached();
@@ -115,6 +140,9 @@ pub(super) fn start_hold<B: Backend>(
         slot: Mutex::new(Slot::InUse { message: None, waker: None }),
     });
     tell!(debug, lock = %published.name, token = record.token_of(&lease), "acquired");
+    let signal = LostSignal::new(published);
+    let turn = turn.filter(|_| lease.share().is_exclusive()).and_then(|turn| turn.held_by(&signal));
+    let own = turn.is_none().then(|| shared.own_holds.add(&signal));
     let mut kept = Kept {
         granted_at: lease.counted_from(),
         renew_at: validity.renew_at(shared.settings.tick),
@@ -128,7 +156,7 @@ pub(super) fn start_hold<B: Backend>(
     let first = kept.first_due();
     // There is no guard yet, so parking cannot fail.
     drop(record.park(kept, first));
-    (grant, Hold { signal: LostSignal::new(published), kept: Some(record) })
+    (grant, Hold { signal, kept: Some(record), own })
 }
 
 impl<L: Lease> Kept<L> {
@@ -215,6 +243,24 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
 
     fn on_guard_drop(self: Arc<Self>) {
         self.send_to_keeper(EndRequest::DROPPED);
+    }
+
+    fn become_reader(&self, signal: &LostSignal) -> Result<Box<OwnHold>> {
+        self.shared.backend.offers(Share::Shared)?;
+        signal.mark_shared();
+        self.shared.queue.end_turn_of(signal);
+        Ok(self.shared.own_holds.add(signal))
+    }
+
+    fn downgrade(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async {
+            let asked = self.shared.backend.downgrade(self.name(), self.published.owner);
+            let result = limited("downgrade", asked).await;
+            if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
+                self.published.change(|status| status.state = LeaseState::Lost);
+            }
+            result
+        })
     }
 }
 

@@ -1,4 +1,7 @@
-//! The queue in which the tasks of one locker wait for a name, so that the store sees one waiter of each locker.
+//! The queue in which the tasks of one locker wait for a name, so that the store sees few waiters of each locker.
+//!
+//! Tasks whose shares fit together ask the store at the same time. An exclusive hold keeps its turn until it is released, and any
+//! other hold until it is granted. So a writer waits in the store's queue while this locker reads, and stops new readers there.
 //!
 //! This is also where a lease could be passed from one task to the next without asking the store:
 //! docs/decisions/0003-local-hand-over.md says how.
@@ -10,48 +13,122 @@ use std::{
 
 use tokio::sync::Notify;
 
-use crate::{LockName, runtime::scheduling::let_others_take_it};
+use super::status::LostSignal;
+use crate::{LockName, Share, runtime::scheduling::let_others_take_it};
 
-/// The names that tasks of this locker hold or ask for, each with its waiters. Most names have none.
+/// The names for which tasks of this locker have a turn.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    names: Mutex<HashMap<LockName, Option<Box<Waiters>>>>,
+    names: Mutex<HashMap<LockName, Line>>,
 }
 
-/// The tasks that wait behind the one whose turn it is.
+#[derive(Debug, Default)]
+struct Line {
+    /// The share of the first task that has a turn. The others are of the same kind.
+    first: Share,
+    /// The sum of the [`units`] of all turns.
+    units: u16,
+    /// The exclusive hold that has the turn.
+    holder: Option<LostSignal>,
+    /// Most names have none.
+    waiters: Option<Box<Waiters>>,
+}
+
+/// The tasks that wait for a turn.
 #[derive(Debug, Default)]
 struct Waiters {
-    by_arrival: BTreeMap<u64, Arc<Notify>>,
+    by_arrival: BTreeMap<u64, (Share, Arc<Notify>)>,
     last: u64,
 }
 
-/// The right to ask the store for one name. It passes to the next waiter when it is dropped.
+/// The right to ask the store for one name. It passes to the next waiters when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Turn {
     queue: Arc<Queue>,
     name: LockName,
+    state: TurnState,
+}
+
+#[derive(Debug)]
+enum TurnState {
+    Asking(Share),
+    /// An exclusive hold, unless it has downgraded and so ended the turn.
+    Holding(LostSignal),
 }
 
 /// One task in the queue.
 struct Waiter<'a> {
     queue: &'a Queue,
     name: &'a LockName,
+    share: Share,
     number: u64,
     woken: Arc<Notify>,
     /// Whether the turn has been taken.
     has_turn: bool,
 }
 
-impl Queue {
-    /// Our turn, if nobody is before us.
-    pub(crate) fn free_turn(self: &Arc<Self>, name: &LockName) -> Option<Turn> {
-        match self.names().entry(name.clone()) {
-            Entry::Vacant(free) => {
-                free.insert(None);
+fn units(share: Share) -> u16 {
+    match share {
+        Share::Permits(permits) => u16::try_from(permits.taken()).unwrap_or(u16::MAX),
+        _ => 1,
+    }
+}
+
+impl Line {
+    /// Gives a turn if those who have one leave enough. Permits of another N get one too, so that the store refuses them soon.
+    fn admit(&mut self, share: Share) -> bool {
+        let room = match (self.first, share) {
+            _ if self.units == 0 => u32::MAX,
+            (Share::Shared, Share::Shared) => Share::HOLDERS_MAX,
+            (Share::Permits(first), Share::Permits(asked)) if first.total() == asked.total() => {
+                first.total()
             }
-            Entry::Occupied(_) => return None,
+            (Share::Permits(_), Share::Permits(_)) => 2 * Share::HOLDERS_MAX,
+            _ => 0,
+        };
+        let sum = self.units.saturating_add(units(share));
+        if u32::from(sum) > room {
+            return false;
         }
-        Some(Turn { queue: Arc::clone(self), name: name.clone() })
+        if self.units == 0 {
+            self.first = share;
+        }
+        self.units = sum;
+        true
+    }
+
+    fn admit_newcomer(&mut self, share: Share) -> bool {
+        self.waiters.as_ref().is_none_or(|waiters| waiters.by_arrival.is_empty())
+            && self.admit(share)
+    }
+
+    /// Gives turns to the waiters at the head, and returns what wakes them.
+    fn admit_waiters(&mut self) -> Vec<Arc<Notify>> {
+        let (mut woken, Some(mut waiters)) = (Vec::new(), self.waiters.take()) else {
+            return Vec::new();
+        };
+        while let Some(next) = waiters.by_arrival.first_entry()
+            && self.admit(next.get().0)
+        {
+            woken.push(next.remove().1);
+        }
+        self.waiters = Some(waiters);
+        woken
+    }
+
+    /// Ends the turn of this hold, if it still has it.
+    fn end_turn_of(&mut self, hold: &LostSignal) {
+        if self.holder.take_if(|holder| holder.address() == hold.address()).is_some() {
+            self.units = 0;
+        }
+    }
+}
+
+impl Queue {
+    /// Our turn, if we need not wait for it.
+    pub(crate) fn free_turn(self: &Arc<Self>, name: &LockName, share: Share) -> Option<Turn> {
+        let is_free = self.names().entry(name.clone()).or_default().admit_newcomer(share);
+        is_free.then(|| self.given_turn(name, share))
     }
 
     /// Waits in first-come order until it is our turn.
@@ -59,50 +136,81 @@ impl Queue {
     /// # Cancel safety
     ///
     /// Dropping the future leaves the queue.
-    pub(crate) async fn turn(self: &Arc<Self>, name: &LockName) -> Turn {
-        if let Some(mut waiter) = self.enter(name) {
+    pub(crate) async fn turn(self: &Arc<Self>, name: &LockName, share: Share) -> Turn {
+        if let Some(mut waiter) = self.enter(name, share) {
             waiter.woken.notified().await;
             waiter.has_turn = true;
         }
-        Turn { queue: Arc::clone(self), name: name.clone() }
+        self.given_turn(name, share)
     }
 
-    /// None: nobody is before us.
-    fn enter<'a>(&'a self, name: &'a LockName) -> Option<Waiter<'a>> {
-        match self.names().entry(name.clone()) {
-            Entry::Vacant(free) => {
-                free.insert(None);
-                None
-            }
-            Entry::Occupied(mut waiters) => {
-                let waiters = waiters.get_mut().get_or_insert_default();
-                waiters.last += 1;
-                let (number, woken) = (waiters.last, Arc::<Notify>::default());
-                waiters.by_arrival.insert(number, Arc::clone(&woken));
-                Some(Waiter { queue: self, name, number, woken, has_turn: false })
-            }
+    /// The exclusive hold that has the turn.
+    pub(crate) fn holder(&self, name: &LockName) -> Option<LostSignal> {
+        self.names().get(name)?.holder.clone()
+    }
+
+    /// Ends the turn of this hold, if it has one.
+    pub(super) fn end_turn_of(&self, hold: &LostSignal) {
+        self.change(hold.name(), |line| line.end_turn_of(hold));
+    }
+
+    fn given_turn(self: &Arc<Self>, name: &LockName, share: Share) -> Turn {
+        Turn { queue: Arc::clone(self), name: name.clone(), state: TurnState::Asking(share) }
+    }
+
+    /// None: it is our turn.
+    fn enter<'a>(&'a self, name: &'a LockName, share: Share) -> Option<Waiter<'a>> {
+        let mut names = self.names();
+        let line = names.entry(name.clone()).or_default();
+        if line.admit_newcomer(share) {
+            return None;
+        }
+        let waiters = line.waiters.get_or_insert_default();
+        waiters.last += 1;
+        let (number, woken) = (waiters.last, Arc::<Notify>::default());
+        waiters.by_arrival.insert(number, (share, Arc::clone(&woken)));
+        Some(Waiter { queue: self, name, share, number, woken, has_turn: false })
+    }
+
+    /// Changes a line. Then wakes the waiters that fit, or removes the name.
+    fn change(&self, name: &LockName, change: impl FnOnce(&mut Line)) {
+        let mut names = self.names();
+        let Entry::Occupied(mut line) = names.entry(name.clone()) else { return };
+        change(line.get_mut());
+        let woken = line.get_mut().admit_waiters();
+        if line.get().units == 0 {
+            line.remove();
+        }
+        drop(names);
+        if !woken.is_empty() {
+            woken.iter().for_each(|waiter| waiter.notify_one());
+            let_others_take_it();
         }
     }
 
-    /// Wakes the next waiter, or removes the name.
-    fn pass_on(&self, name: &LockName) {
-        let mut names = self.names();
-        let Some((name, Some(mut waiters))) = names.remove_entry(name) else { return };
-        let Some((_, next)) = waiters.by_arrival.pop_first() else { return };
-        names.insert(name, Some(waiters));
-        drop(names);
-        next.notify_one();
-        let_others_take_it();
-    }
-
-    fn names(&self) -> MutexGuard<'_, HashMap<LockName, Option<Box<Waiters>>>> {
+    fn names(&self) -> MutexGuard<'_, HashMap<LockName, Line>> {
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Turn {
+    /// Keeps an exclusive turn for its hold. Any other turn ends.
+    pub(super) fn held_by(mut self, hold: &LostSignal) -> Option<Self> {
+        if !matches!(self.state, TurnState::Asking(Share::Exclusive)) {
+            return None;
+        }
+        self.queue.names().get_mut(&self.name)?.holder = Some(hold.clone());
+        self.state = TurnState::Holding(hold.clone());
+        Some(self)
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.queue.pass_on(&self.name);
+        self.queue.change(&self.name, |line| match &self.state {
+            TurnState::Asking(share) => line.units = line.units.saturating_sub(units(*share)),
+            TurnState::Holding(hold) => line.end_turn_of(hold),
+        });
     }
 }
 
@@ -112,13 +220,12 @@ impl Drop for Waiter<'_> {
         if self.has_turn {
             return;
         }
-        let mut names = self.queue.names();
-        let waiters = names.get_mut(self.name).and_then(Option::as_mut);
-        let left = waiters.and_then(|waiters| waiters.by_arrival.remove(&self.number));
-        drop(names);
-        if left.is_none() {
-            self.queue.pass_on(self.name);
-        }
+        self.queue.change(self.name, |line| {
+            let waiters = line.waiters.as_mut();
+            if waiters.and_then(|waiters| waiters.by_arrival.remove(&self.number)).is_none() {
+                line.units = line.units.saturating_sub(units(self.share));
+            }
+        });
     }
 }
 
@@ -142,9 +249,9 @@ mod tests {
     async fn one_at_a_time_in_order_and_nothing_stays() {
         let queue = Arc::new(Queue::default());
         let name: LockName = "x".parse().unwrap();
-        let first = queue.turn(&name).await;
-        let mut second = Box::pin(queue.turn(&name));
-        let mut third = Box::pin(queue.turn(&name));
+        let first = queue.turn(&name, Share::Exclusive).await;
+        let mut second = Box::pin(queue.turn(&name, Share::Exclusive));
+        let mut third = Box::pin(queue.turn(&name, Share::Exclusive));
         assert!(poll(second.as_mut()).is_none());
         assert!(poll(third.as_mut()).is_none());
         drop(first);
@@ -159,13 +266,45 @@ mod tests {
     async fn a_waiter_that_leaves_when_its_turn_has_come_passes_it_on() {
         let queue = Arc::new(Queue::default());
         let name: LockName = "x".parse().unwrap();
-        let first = queue.turn(&name).await;
-        let mut second = Box::pin(queue.turn(&name));
-        let mut third = Box::pin(queue.turn(&name));
+        let first = queue.turn(&name, Share::Exclusive).await;
+        let mut second = Box::pin(queue.turn(&name, Share::Exclusive));
+        let mut third = Box::pin(queue.turn(&name, Share::Exclusive));
         assert!(poll(second.as_mut()).is_none() && poll(third.as_mut()).is_none());
         drop(first);
         drop(second);
         drop(poll(third.as_mut()).unwrap());
+        assert!(queue.names().is_empty());
+    }
+
+    #[tokio::test]
+    async fn readers_ask_together_but_not_before_an_earlier_writer() {
+        let queue = Arc::new(Queue::default());
+        let name: LockName = "x".parse().unwrap();
+        let first = queue.turn(&name, Share::Shared).await;
+        let mut writer = Box::pin(queue.turn(&name, Share::Exclusive));
+        let mut readers = [(); 2].map(|()| Box::pin(queue.turn(&name, Share::Shared)));
+        assert!(poll(writer.as_mut()).is_none());
+        assert!(readers.iter_mut().all(|reader| poll(reader.as_mut()).is_none()));
+        drop(writer);
+        let turns = readers.each_mut().map(|reader| poll(reader.as_mut()).unwrap());
+        drop((first, turns));
+        assert!(queue.names().is_empty());
+    }
+
+    #[tokio::test]
+    async fn the_store_is_asked_for_no_more_permits_than_the_name_has() {
+        let queue = Arc::new(Queue::default());
+        let name: LockName = "x".parse().unwrap();
+        let permits = |taken| Share::permits(taken, 3).unwrap();
+        let two = queue.free_turn(&name, permits(2)).unwrap();
+        assert!(queue.free_turn(&name, permits(2)).is_none());
+        let one = queue.free_turn(&name, permits(1)).unwrap();
+        let mut next = Box::pin(queue.turn(&name, permits(2)));
+        assert!(poll(next.as_mut()).is_none());
+        drop(one);
+        assert!(poll(next.as_mut()).is_none());
+        drop(two);
+        drop(poll(next.as_mut()).unwrap());
         assert!(queue.names().is_empty());
     }
 }

@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use tokio_util::task::TaskTracker;
 
-use super::{schedule::Schedule, shutdown::Rescue, status::Witness, watched::Meters};
+use super::{
+    own_holds::OwnHolds, queue::Queue, schedule::Schedule, shutdown::Rescue, status::Witness,
+    watched::Meters,
+};
 use crate::{
     Drift, clock,
     spi::{Backend, Lease},
@@ -30,13 +33,16 @@ pub(crate) struct Shared<B> {
     pub(crate) open: TaskTracker,
     pub(crate) schedule: Arc<Schedule>,
     pub(super) rescue: Rescue,
+    pub(crate) queue: Arc<Queue>,
+    pub(crate) own_holds: Arc<OwnHolds>,
 }
 
 impl<B: Backend> Shared<B> {
     pub(crate) fn new(backend: B, settings: Settings) -> Self {
         let meters = Meters::new(backend.kind(), settings.label_lock_name);
         let (open, schedule, rescue) = (TaskTracker::new(), Arc::default(), Rescue::default());
-        Self { backend: Arc::new(backend), settings, meters, open, schedule, rescue }
+        let (backend, queue, own_holds) = (Arc::new(backend), Arc::default(), Arc::default());
+        Self { backend, settings, meters, open, schedule, rescue, queue, own_holds }
     }
 
     pub(crate) fn validity(&self, lease: &B::Lease) -> Validity {

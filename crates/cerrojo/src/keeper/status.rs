@@ -5,7 +5,7 @@ use std::{
     panic::RefUnwindSafe,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -13,7 +13,7 @@ use std::{
 use tokio::sync::Notify;
 
 use crate::{
-    LockName, OwnerId, Ttl,
+    LockName, OwnerId, Share, Ttl,
     clock::{self, Instant},
 };
 
@@ -37,6 +37,7 @@ pub(crate) struct Status {
     pub(crate) valid_until: Instant,
     pub(crate) renewals: u64,
     pub(crate) ttl: Ttl,
+    share: Share,
     /// If a suspend delays the end of the lease: the machine's total suspended time when `valid_until` was set.
     suspended: Option<Duration>,
 }
@@ -81,15 +82,24 @@ pub(crate) struct Published {
     changed: Notify,
     /// Whether the lease outlives its guard: it is being detached, or it was resumed and the caller has no guard yet.
     is_detached: AtomicBool,
+    /// The task that has acquired the lease, for as long as its guard lives; otherwise 0.
+    task: AtomicU64,
     witness: Option<Arc<dyn Witness>>,
 }
 
 impl Published {
     pub(crate) fn new(name: LockName, owner: OwnerId, ttl: Ttl, valid_until: Instant) -> Self {
-        let status =
-            Status { state: LeaseState::Held, valid_until, renewals: 0, ttl, suspended: None };
+        let (state, share) = (LeaseState::Held, Share::Exclusive);
+        let status = Status { state, valid_until, renewals: 0, ttl, share, suspended: None };
         let (status, changed) = (Mutex::new(status), Notify::new());
-        Self { name, owner, status, changed, is_detached: AtomicBool::new(false), witness: None }
+        let (is_detached, task) = Default::default();
+        Self { name, owner, status, changed, is_detached, task, witness: None }
+    }
+
+    /// The same for a lease with this share.
+    pub(crate) fn with_share(mut self, share: Share) -> Self {
+        self.status.get_mut().unwrap_or_else(PoisonError::into_inner).share = share;
+        self
     }
 
     /// Shows the first status and all later ones to `witness`.
@@ -185,6 +195,27 @@ impl LostSignal {
 
     pub(crate) fn mark_detached(&self) {
         self.0.mark_detached();
+    }
+
+    /// Tells this lease from all others that exist.
+    pub(crate) fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
+    pub(crate) fn task(&self) -> u64 {
+        self.0.task.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_task(&self, task: u64) {
+        self.0.task.store(task, Ordering::Relaxed);
+    }
+
+    pub(crate) fn share(&self) -> Share {
+        self.0.read().share
+    }
+
+    pub(crate) fn mark_shared(&self) {
+        self.0.lock().0.share = Share::Shared;
     }
 
     /// The state by the clock, now.

@@ -1,7 +1,7 @@
 //! The part of a lease that is the same in every store that ends leases by their TTL.
 
 use crate::{
-    LockName, OwnerId, Result, Ttl,
+    LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     spi::{Request, not_held},
 };
@@ -16,16 +16,28 @@ pub(crate) struct Terms {
     /// The TTL that runs now. After a hand-over it is shorter, until the first renewal.
     pub(crate) current_ttl: Ttl,
     pub(crate) counted_from: Instant,
+    /// As it was granted or resumed. A downgrade does not change it.
+    pub(crate) share: Share,
 }
 
 impl Terms {
     pub(crate) fn new(name: &LockName, owner: OwnerId, ttl: Ttl, counted_from: Instant) -> Self {
-        Self { name: name.clone(), owner, ttl, current_ttl: ttl, counted_from }
+        Self {
+            name: name.clone(),
+            owner,
+            ttl,
+            current_ttl: ttl,
+            counted_from,
+            share: Share::Exclusive,
+        }
     }
 
     /// The terms of a request that was sent at `sent` and granted.
     pub(crate) fn granted(request: &Request, sent: Instant) -> Self {
-        Self::new(request.name(), request.owner(), request.ttl(), sent)
+        Self {
+            share: request.share(),
+            ..Self::new(request.name(), request.owner(), request.ttl(), sent)
+        }
     }
 
     /// Records a renewal that was sent at `sent`.
@@ -48,6 +60,10 @@ macro_rules! methods_from_terms {
         #[allow(clippy::misnamed_getters, reason = "validity follows the TTL that runs")]
         fn ttl(&self) -> $crate::Ttl {
             self.terms.current_ttl
+        }
+
+        fn share(&self) -> $crate::Share {
+            self.terms.share
         }
 
         fn is_provisional(&self) -> bool {

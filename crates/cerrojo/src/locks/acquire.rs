@@ -2,12 +2,17 @@
 
 use std::pin::Pin;
 
+use futures_util::future::BoxFuture;
+
 use super::{
+    acquire_all::ordered,
     any_guard::run_and_release,
-    arguments::{Arguments, IntoLockName, IntoTtl},
+    arguments::{Arguments, IntoLockName, IntoTtl, share_setters},
+    lead::lead,
+    request::Grants,
 };
 use crate::{
-    BoundTo, Error, Guard, LockName, Locker, Result, Ttl, Wait,
+    AcquireAll, AfterTerm, BoundTo, Error, Guard, Leaders, LockName, Locker, Result, Ttl, Wait,
     spi::{Backend, TokenOf},
 };
 #[cfg(doc)]
@@ -22,7 +27,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Contended`] when waiting was over, with [the holder](Error::holder);
+    /// [`ErrorKind::Contended`] when waiting was over, with [the holder](Error::holder), and at once if the caller
+    /// [would wait for itself](crate#no-upgrade-no-re-entrancy);
     /// [`ErrorKind::Invalid`] for a bad name, before any I/O, and outside of a Tokio runtime;
     /// [`ErrorKind::Unavailable`], [`ErrorKind::Indeterminate`] or [`ErrorKind::Corrupt`] when the store fails. Nothing is
     /// held after an error, but after an indeterminate one the name may stay locked for a TTL.
@@ -35,7 +41,7 @@ impl<B: Backend> Locker<B> {
         N: TryInto<LockName>,
         N::Error: Into<Error>,
     {
-        Acquire { locker: self, arguments: Arguments::new(name) }
+        Acquire::new(self, name)
     }
 
     /// Acquires `name` only if it is free now. The same as `acquire(name).wait(Wait::No)`.
@@ -79,7 +85,91 @@ impl<B: Backend> Locker<B> {
         name: impl IntoLockName,
         work: impl AsyncFnOnce(&Guard<TokenOf<B>>) -> T,
     ) -> Result<T> {
-        Acquire { locker: self, arguments: Arguments::new(name) }.with(work).await
+        Acquire::new(self, name).with(work).await
+    }
+
+    /// Acquires all of `names` or none: 1 to 1,000 names, with one deadline and one loss signal.
+    ///
+    /// The names are taken one after the other, ordered by their bytes. So callers with overlapping sets never deadlock, unless
+    /// they hold other locks too. The earlier names are held while a later one is awaited.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> cerrojo::Result<()> {
+    /// # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+    /// let both = locks.acquire_all(["account/9", "account/7"]).await?;
+    /// for guard in &both {
+    ///     println!("{} under token {}", guard.name(), guard.token());
+    /// }
+    /// both.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// As [`Locker::acquire`], for the name that failed. The names before it are released.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Locker::acquire`]. The names that were taken are released in the background.
+    pub fn acquire_all(
+        &self,
+        names: impl IntoIterator<Item: IntoLockName>,
+    ) -> AcquireAll<'_, Guard<TokenOf<B>>> {
+        AcquireAll::new(self, ordered(names))
+    }
+
+    /// Stands for election as `candidate`, runs `work` during each term, and then stands again behind the other candidates.
+    ///
+    /// A term is an exclusive hold of `name`, and `work` gets its guard. The term ends when the work returns. It also ends when the
+    /// lease is lost, and the work is [dropped](Guard::run) then. To stop standing, return
+    /// [`ControlFlow::Break`](std::ops::ControlFlow::Break). The candidate keeps standing through outages of the store.
+    ///
+    /// ```
+    /// # use std::ops::ControlFlow;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> cerrojo::Result<()> {
+    /// # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+    /// let token = locks.lead("scheduler", "node-3", async |term| ControlFlow::Break(term.token())).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] and [`ErrorKind::Corrupt`] as [`Locker::acquire`]; `candidate` has at most 256 bytes.
+    /// [`ErrorKind::Unavailable`] once the locker is closed. With a [`wait`](Acquire::wait), any error after that deadline.
+    ///
+    /// # Cancel safety
+    ///
+    /// As cancel safe as `work`. Dropping it resigns, or withdraws the candidate.
+    pub async fn lead<A: AfterTerm>(
+        &self,
+        name: impl IntoLockName,
+        candidate: impl Into<String>,
+        work: impl AsyncFnMut(&Guard<TokenOf<B>>) -> A,
+    ) -> Result<A::Output> {
+        Acquire::new(self, name).lead(candidate, work).await
+    }
+
+    /// Follows who [leads](Locker::lead) `name`.
+    pub fn leaders(&self, name: impl IntoLockName) -> Leaders {
+        Leaders::new(self, name.into_lock_name())
+    }
+}
+
+impl<B: Backend> Grants<Guard<TokenOf<B>>> for Locker<B> {
+    fn grant(
+        &self,
+        name: Result<LockName>,
+        arguments: Arguments,
+    ) -> BoxFuture<'_, Result<Guard<TokenOf<B>>>> {
+        Box::pin(self.acquire_guard(name, arguments))
+    }
+
+    fn is_closed(&self) -> bool {
+        self.is_closing()
     }
 }
 
@@ -88,10 +178,15 @@ impl<B: Backend> Locker<B> {
 #[derive(Debug)]
 pub struct Acquire<'a, B> {
     locker: &'a Locker<B>,
+    name: Result<LockName>,
     arguments: Arguments,
 }
 
-impl<B: Backend> Acquire<'_, B> {
+impl<'a, B: Backend> Acquire<'a, B> {
+    fn new(locker: &'a Locker<B>, name: impl IntoLockName) -> Self {
+        Self { locker, name: name.into_lock_name(), arguments: Arguments::default() }
+    }
+
     /// The length of the lease, renewed at each third of it. Default: 30 s.
     ///
     /// After a crash, other clients wait this long. During an outage of the store, the holder may work for at most this
@@ -119,6 +214,18 @@ impl<B: Backend> Acquire<'_, B> {
         self
     }
 
+    share_setters!();
+
+    /// [`Locker::lead`](crate::Locker::lead) with these settings. Errors and cancel safety are the same.
+    pub async fn lead<A: AfterTerm>(
+        mut self,
+        candidate: impl Into<String>,
+        work: impl AsyncFnMut(&Guard<TokenOf<B>>) -> A,
+    ) -> Result<A::Output> {
+        self.arguments.label = Some(candidate.into());
+        lead(self.locker, self.name?, self.arguments, work).await
+    }
+
     /// [`Locker::with`] with these settings.
     ///
     /// # Errors
@@ -138,6 +245,6 @@ impl<'a, B: Backend> IntoFuture for Acquire<'a, B> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send + 'a>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.locker.acquire_guard(self.arguments))
+        self.locker.grant(self.name, self.arguments)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{forward::forward, guard::run_until_lost};
 use crate::{
     ApproximateGuard, Error, ErrorKind, FencedGuard, FencingToken, Guard, Instant, LeaseState,
-    LockName, LostSignal, OwnerId, Result, StoreId, Token, Ttl,
+    LockName, LostSignal, OwnerId, Result, Share, StoreId, Token, Ttl,
 };
 
 /// A held lock of an [`AnyLocker`](crate::AnyLocker). Its variant says which promise the store makes.
@@ -30,6 +30,7 @@ impl AnyGuard {
     forward! { Guard:
         fn name() -> &LockName;
         fn owner() -> OwnerId;
+        fn share() -> Share;
         fn state() -> LeaseState;
         fn valid_until() -> Option<Instant>;
         fn ttl() -> Ttl;
@@ -86,6 +87,14 @@ impl AnyGuard {
     /// See [`Guard::run`], also for errors and cancel safety.
     pub async fn run<F: Future>(&self, work: F) -> Result<F::Output> {
         run_until_lost(&self.signal(), work).await
+    }
+
+    /// See [`Guard::downgrade`], also for errors and cancel safety.
+    pub async fn downgrade(&mut self) -> Result<()> {
+        match self {
+            Self::Fenced(guard) => guard.downgrade().await,
+            Self::Approximate(guard) => guard.downgrade().await,
+        }
     }
 
     /// See [`Guard::release`], also for errors and cancel safety.

@@ -2,11 +2,14 @@
 
 use futures_util::{TryFutureExt, future::BoxFuture};
 
-use super::{any_guard::not_fenced, arguments::Arguments, forward::forward, request::Grants};
+use super::{
+    acquire_all::ordered, any_guard::not_fenced, arguments::Arguments, forward::forward,
+    request::Grants,
+};
 use crate::{
-    AnyGuard, AnyRenewed, Break, Deadline, Delegated, Erased, FencedLocker, FencingToken,
-    HolderInfo, IntoLockName, IntoTtl, LockName, LockRequest, Locker, NoToken, OwnerId,
-    OwnerOrigin, Result, Ttl, Wait, WaiterInfo, spi::Request,
+    AcquireAll, AfterTerm, AnyGuard, AnyRenewed, Break, Deadline, Delegated, Erased, FencedLocker,
+    FencingToken, HolderInfo, IntoLockName, IntoTtl, Leaders, LockName, LockRequest, Locker,
+    NoToken, OwnerId, OwnerOrigin, Result, Ttl, Wait, WaiterInfo, spi::Request,
 };
 
 /// A locker whose backend was chosen at run time. Each [guard](AnyGuard) says which promise the store makes.
@@ -59,6 +62,32 @@ impl AnyLocker {
         self.acquire(name).with(work).await
     }
 
+    /// See [`Locker::acquire_all`], also for errors and cancel safety.
+    pub fn acquire_all(
+        &self,
+        names: impl IntoIterator<Item: IntoLockName>,
+    ) -> AcquireAll<'_, AnyGuard> {
+        AcquireAll::new(self, ordered(names))
+    }
+
+    /// See [`Locker::lead`], also for errors and cancel safety.
+    pub async fn lead<A: AfterTerm>(
+        &self,
+        name: impl IntoLockName,
+        candidate: impl Into<String>,
+        work: impl AsyncFnMut(&AnyGuard) -> A,
+    ) -> Result<A::Output> {
+        self.acquire(name).lead(candidate, work).await
+    }
+
+    /// See [`Locker::leaders`].
+    pub fn leaders(&self, name: impl IntoLockName) -> Leaders {
+        match self {
+            Self::Fenced(locker) => locker.leaders(name),
+            Self::Approximate(locker) => locker.leaders(name),
+        }
+    }
+
     /// See [`Locker::resume`], also for errors and cancel safety.
     pub async fn resume(
         &self,
@@ -101,6 +130,8 @@ impl AnyLocker {
         async fn holders(name: impl IntoLockName) -> Result<Vec<HolderInfo>>;
         async fn waiters(name: impl IntoLockName) -> Result<Vec<WaiterInfo>>;
         async fn break_lock(name: &LockName, when: Break) -> Result<Option<HolderInfo>>;
+        async fn break_holder(name: &LockName, holder: &str, when: Break) -> Result<Option<HolderInfo>>;
+        async fn downgrade(name: &LockName, owner: OwnerId) -> Result<()>;
         async fn prune() -> Result<u64>;
         async fn close(deadline: Deadline) -> Result<()>;
     }
@@ -113,14 +144,25 @@ impl From<FencedLocker> for AnyLocker {
 }
 
 impl Grants<AnyGuard> for AnyLocker {
-    fn grant(&self, arguments: Arguments) -> BoxFuture<'_, Result<AnyGuard>> {
+    fn grant(
+        &self,
+        name: Result<LockName>,
+        arguments: Arguments,
+    ) -> BoxFuture<'_, Result<AnyGuard>> {
         match self {
             Self::Fenced(locker) => {
-                Box::pin(locker.acquire_guard(arguments).map_ok(AnyGuard::Fenced))
+                Box::pin(locker.acquire_guard(name, arguments).map_ok(AnyGuard::Fenced))
             }
             Self::Approximate(locker) => {
-                Box::pin(locker.acquire_guard(arguments).map_ok(AnyGuard::Approximate))
+                Box::pin(locker.acquire_guard(name, arguments).map_ok(AnyGuard::Approximate))
             }
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        match self {
+            Self::Fenced(locker) => locker.is_closing(),
+            Self::Approximate(locker) => locker.is_closing(),
         }
     }
 }

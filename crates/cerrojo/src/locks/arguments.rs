@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::{BoundTo, Error, LockName, Result, Ttl, Wait};
+use super::self_wait::Caller;
+use crate::{BoundTo, Error, LockName, Result, Share, Ttl, Wait};
 
 /// A lock name as a caller has it: `&str`, `String`, `&String`, [`LockName`] or `&LockName`.
 pub trait IntoLockName {
@@ -44,20 +45,79 @@ impl IntoTtl for Duration {
     }
 }
 
-/// A bad name or TTL is kept as its error, so that the caller needs one `?` only.
+/// The settings of a request. A bad one is kept as its error, so that the caller needs one `?` only.
 #[derive(Debug)]
 pub(super) struct Arguments {
-    pub(super) name: Result<LockName>,
     pub(super) ttl: Result<Ttl>,
+    pub(super) share: Result<Share>,
     pub(super) wait: Wait,
     pub(super) bound_to: BoundTo,
+    /// Instead of the locker's label.
+    pub(super) label: Option<String>,
+    pub(super) is_behind_own_holds: bool,
+    /// `None`: the task that polls the request.
+    pub(super) caller: Option<Box<Caller>>,
 }
 
-impl Arguments {
-    pub(super) fn new(name: impl IntoLockName) -> Self {
-        let (name, ttl) = (name.into_lock_name(), Ok(Ttl::default()));
-        Self { name, ttl, wait: Wait::Forever, bound_to: BoundTo::default() }
+impl Default for Arguments {
+    fn default() -> Self {
+        Self {
+            ttl: Ok(Ttl::default()),
+            share: Ok(Share::Exclusive),
+            wait: Wait::Forever,
+            bound_to: BoundTo::default(),
+            label: None,
+            is_behind_own_holds: false,
+            caller: None,
+        }
     }
+}
+
+impl Clone for Arguments {
+    fn clone(&self) -> Self {
+        let copy = |why: &Error| Error::new(why.kind(), why.to_string());
+        Self {
+            ttl: self.ttl.as_ref().copied().map_err(copy),
+            share: self.share.as_ref().copied().map_err(copy),
+            bound_to: self.bound_to.clone(),
+            label: self.label.clone(),
+            caller: self.caller.clone(),
+            ..*self
+        }
+    }
+}
+
+/// The setters for the share, of a builder that has a field `arguments`.
+macro_rules! share_setters {
+    () => {
+        /// Asks as a reader. Readers hold a name together, and keep all others out. A reader who comes behind a waiting writer
+        /// waits for that writer.
+        pub fn shared(self) -> Self {
+            self.share($crate::Share::Shared)
+        }
+
+        /// Asks for `taken` of the name's `total` permits, all at once or none. `total` is at most 10,000.
+        ///
+        /// The first user sets `total`. Until the name is free again, another number fails as
+        /// [`Invalid`](crate::ErrorKind::Invalid). Redlock has no permits.
+        pub fn permits(mut self, taken: u32, total: u32) -> Self {
+            self.arguments.share = $crate::Share::permits(taken, total).map_err(Into::into);
+            self
+        }
+
+        /// Asks for a share that was chosen at run time. Default: all of the name.
+        pub fn share(mut self, share: $crate::Share) -> Self {
+            self.arguments.share = Ok(share);
+            self
+        }
+
+        /// Also waits for a hold that this task has acquired. Use it if the task has handed that guard to another task, or
+        /// runs a reader and a writer side by side, as with `join!`.
+        pub fn behind_own_holds(mut self) -> Self {
+            self.arguments.is_behind_own_holds = true;
+            self
+        }
+    };
 }
 
 /// The setters of a builder that has a field `arguments`.
@@ -82,7 +142,10 @@ macro_rules! setters {
             self.arguments.bound_to = bound_to;
             self
         }
+
+        $crate::locks::arguments::share_setters!();
     };
 }
 
 pub(super) use setters;
+pub(super) use share_setters;

@@ -20,10 +20,14 @@
 //! ZooKeeper connect only after the fork.
 
 mod guard;
+mod guards;
 mod locker;
+mod request;
 mod thread;
 
 pub use self::{
     guard::{AnyGuard, FencedGuard, Guard},
-    locker::{AnyLocker, FencedLocker, LockRequest, Locker, connect, connect_with},
+    guards::Guards,
+    locker::{AnyLocker, FencedLocker, Leaders, Locker, connect, connect_with},
+    request::{AcquireAll, LockRequest},
 };

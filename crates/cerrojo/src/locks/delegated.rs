@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
-    ApproximateGuard, Guard, Instant, LockName, OwnerId, Result, StoreId, Token, Ttl,
+    ApproximateGuard, Guard, Instant, LockName, OwnerId, Result, Share, StoreId, Token, Ttl,
     keeper::{Shared, delegation, limited},
     spi::{Backend, Lease, TokenOf},
 };
@@ -18,6 +18,7 @@ pub struct Delegated {
     token: Option<u64>,
     store_id: Option<StoreId>,
     ttl: Ttl,
+    share: Share,
     valid_until: Instant,
     is_in_session: bool,
     lease: Box<dyn AnyLease>,
@@ -34,6 +35,7 @@ impl Delegated {
             token: TokenOf::<B>::number(&lease.grant()),
             store_id: TokenOf::<B>::store(&lease.grant()),
             ttl: lease.ttl(),
+            share: lease.share(),
             valid_until: shared.validity(&lease).until,
             is_in_session: !lease.ends_by_itself(),
             lease: Box::new(StoreLease { shared: Arc::clone(shared), name: name.clone(), lease }),
@@ -56,6 +58,12 @@ impl Delegated {
     #[must_use]
     pub fn store_id(&self) -> Option<StoreId> {
         self.store_id
+    }
+
+    /// What the lease took of its name when it was granted or found.
+    #[must_use]
+    pub fn share(&self) -> Share {
+        self.share
     }
 
     /// The TTL that the store granted.

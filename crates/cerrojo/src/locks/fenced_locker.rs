@@ -2,9 +2,6 @@
 
 use std::ops::Deref;
 
-use futures_util::future::BoxFuture;
-
-use super::{arguments::Arguments, request::Grants};
 use crate::{
     Erased, FencedGuard, FencingToken, HolderInfo, IntoLockName, LockRequest, Locker, NoToken,
     Options, Result, Wait,
@@ -51,7 +48,7 @@ impl FencedLocker {
 
     /// See [`Locker::acquire`], also for errors and cancel safety.
     pub fn acquire(&self, name: impl IntoLockName) -> LockRequest<'_, FencedGuard> {
-        LockRequest::new(self, name)
+        LockRequest::new(&self.0, name)
     }
 
     /// See [`Locker::try_acquire`], also for errors and cancel safety.
@@ -76,11 +73,5 @@ impl Deref for FencedLocker {
 impl From<Locker<Erased<FencingToken>>> for FencedLocker {
     fn from(locker: Locker<Erased<FencingToken>>) -> Self {
         Self(locker)
-    }
-}
-
-impl Grants<FencedGuard> for FencedLocker {
-    fn grant(&self, arguments: Arguments) -> BoxFuture<'_, Result<FencedGuard>> {
-        Box::pin(self.0.acquire_guard(arguments))
     }
 }

@@ -1,12 +1,13 @@
 //! The user's side of a grant.
 
-use std::{fmt, future::Future, pin::pin, task::Poll};
+use std::{fmt, future::Future, pin::pin};
 
+use super::self_wait::as_work_of;
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
-    Claim, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId, Result, StoreId,
-    Token, Ttl,
+    Claim, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId, Result, Share,
+    StoreId, Token, Ttl,
     clock::Instant,
     keeper::{EndMode, Hold, lost_error},
     values::presented::{PresentedGrant, PresentedToken},
@@ -16,7 +17,7 @@ use crate::{
 ///
 /// A guard may be dropped anywhere: in or outside of a runtime, during a panic, after shutdown. When the runtime ends, as `main`
 /// returns, the program waits up to 2 s for the releases. Only a program that is killed, or calls [`std::process::exit`], leaves
-/// its locks to their TTL. Locks are not re-entrant: acquiring a name again while holding it is a deadlock.
+/// its locks to their TTL. Locks are [not re-entrant](crate#no-upgrade-no-re-entrancy).
 #[must_use = "dropping the guard releases the lock"]
 #[clippy::has_significant_drop]
 pub struct Guard<T: Token> {
@@ -49,6 +50,11 @@ impl<T: Token> Guard<T> {
     /// act on the lease from anywhere.
     pub fn owner(&self) -> OwnerId {
         self.hold.signal.owner()
+    }
+
+    /// What the hold takes of its name.
+    pub fn share(&self) -> Share {
+        self.hold.signal.share()
     }
 
     /// The state by the clock, now.
@@ -112,6 +118,22 @@ impl<T: Token> Guard<T> {
         run_until_lost(&self.hold.signal, work).await
     }
 
+    /// Goes from writing to reading in one step: no other writer comes in between. The token stays the same.
+    ///
+    /// The readers at the head of the queue enter. For a reader this changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when the lease is lost, and [`ErrorKind::Invalid`] for permits or a store without readers. After any
+    /// other error readers may have entered or not: **do not write any more**. The guard reads then, and the call may be repeated.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect, as after an error.
+    pub async fn downgrade(&mut self) -> Result<()> {
+        self.hold.downgrade().await
+    }
+
     /// Releases the lock and waits for the store's answer.
     ///
     /// # Errors
@@ -158,7 +180,7 @@ impl Guard<FencingToken> {
     /// The holder's proof of its grant, for a resource that asks the store itself, such as a guarded transaction.
     pub fn claim(&self) -> Claim {
         let (name, owner) = (self.name().clone(), self.owner());
-        Claim { name, owner, token: self.token(), store: self.store_id() }
+        Claim { name, owner, token: self.token(), store: self.store_id(), share: self.share() }
     }
 
     /// Forgets the token. There is no way back.
@@ -199,13 +221,23 @@ impl<T: Token> fmt::Debug for Guard<T> {
 
 /// See [`Guard::run`].
 pub(super) async fn run_until_lost<F: Future>(signal: &LostSignal, work: F) -> Result<F::Output> {
-    let (mut work, mut lost) = (pin!(work), pin!(signal.lost()));
+    run_until_any_is_lost(std::slice::from_ref(signal), signal.lost(), work).await
+}
+
+/// `lost` is ready when one of `signals` is lost, and so wakes the task.
+pub(super) async fn run_until_any_is_lost<F: Future>(
+    signals: &[LostSignal],
+    lost: impl Future<Output = ()>,
+    work: F,
+) -> Result<F::Output> {
+    let (mut work, mut lost) = (pin!(work), pin!(lost));
+    let check = || signals.iter().try_for_each(check_not_lost);
     std::future::poll_fn(|context| {
-        if lost.as_mut().poll(context).is_ready() {
-            return Poll::Ready(Err(lost_error(signal.name())));
-        }
-        check_not_lost(signal)?;
-        work.as_mut().poll(context).map(|output| check_not_lost(signal).map(|()| output))
+        // A loss is final, so the check fails whenever this is ready.
+        let _ = lost.as_mut().poll(context);
+        check()?;
+        let polled = as_work_of(signals, || work.as_mut().poll(context));
+        polled.map(|output| check().map(|()| output))
     })
     .await
 }

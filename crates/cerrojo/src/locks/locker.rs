@@ -14,15 +14,13 @@ use tracing::Instrument;
 use super::{
     arguments::{Arguments, IntoLockName},
     options::check_label,
+    self_wait::{Caller, OfTask, Outlook},
 };
 use crate::{
     Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LeaseState, LockName, Options,
-    OwnerId, OwnerOrigin, Renewed, Result, Ttl, WaiterInfo,
+    OwnerId, OwnerOrigin, Renewed, Result, Share, Ttl, WaiterInfo,
     clock::{self, Deadline},
-    keeper::{
-        Acquisition, Granted, Shared, Start, delegation, limited,
-        queue::{Queue, Turn},
-    },
+    keeper::{Acquisition, Granted, Shared, Start, delegation, limited, queue::Turn},
     runtime::flag::Flag,
     spi::{Backend, Break, CancelHandle, Lease, Request, TokenOf, Wait},
 };
@@ -56,7 +54,7 @@ struct Inner<B> {
     shared: Arc<Shared<B>>,
     /// Shared by all requests.
     identity: Arc<Identity>,
-    queue: Arc<Queue>,
+    of_task: OfTask,
     closed: Flag,
     pending: AtomicUsize,
     waiters_max: usize,
@@ -80,7 +78,7 @@ impl<B: Backend> Locker<B> {
             shared: Arc::new(Shared::new(backend, options.for_keeper())),
             identity: Arc::new(options.identity),
             waiters_max: options.waiters_max,
-            queue: Arc::default(),
+            of_task: if options.guards_stay_in_task { OfTask::All } else { OfTask::OtherKinds },
             closed: Flag::default(),
             pending: AtomicUsize::new(0),
         };
@@ -135,7 +133,7 @@ impl<B: Backend> Locker<B> {
     ) -> Result<Renewed<TokenOf<B>>> {
         let lease = limited("renew", self.backend().renew(name, owner, ttl)).await?;
         let validity = self.inner.shared.validity(&lease);
-        Ok(Renewed::new(lease.grant(), lease.ttl(), validity.until))
+        Ok(Renewed::new(lease.grant(), lease.ttl(), lease.share(), validity.until))
     }
 
     /// Releases the lease of an owner, wherever it was acquired.
@@ -149,6 +147,19 @@ impl<B: Backend> Locker<B> {
     /// When dropped, it may or may not take effect.
     pub async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         limited("release", self.backend().release(name, owner)).await
+    }
+
+    /// [Downgrades](Guard::downgrade) the lease of an owner, wherever it was acquired. A guard of that lease is not told.
+    ///
+    /// # Errors
+    ///
+    /// As [`Guard::downgrade`].
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        limited("downgrade", self.backend().downgrade(name, owner)).await
     }
 
     /// Acquires a lease for another process, as a lock server does. That process renews and releases it by its owner id.
@@ -165,6 +176,7 @@ impl<B: Backend> Locker<B> {
     /// its TTL ends.
     pub async fn acquire_for(&self, request: Request, origin: OwnerOrigin) -> Result<Delegated> {
         check_label(request.identity())?;
+        self.check_offered(request.share())?;
         if self.inner.closed.is_set() {
             return Err(closed());
         }
@@ -219,7 +231,8 @@ impl<B: Backend> Locker<B> {
         Ok(())
     }
 
-    /// The holders of up to `limit` locks, by name, from the first name after `after`.
+    /// One holder of each of up to `limit` locks, by name, from the first name after `after`. If its [share](HolderInfo::share)
+    /// is not exclusive, [`Locker::holders`] lists the others.
     ///
     /// # Errors
     ///
@@ -232,7 +245,7 @@ impl<B: Backend> Locker<B> {
         limited("list", self.backend().list(after, limit)).await
     }
 
-    /// The holder of `name`; `None` when the lock is free.
+    /// The holder of `name`, or the earliest of several; `None` when the lock is free.
     ///
     /// # Errors
     ///
@@ -258,7 +271,7 @@ impl<B: Backend> Locker<B> {
         self.holder(&name.into_lock_name()?).await
     }
 
-    /// All holders of `name`. An exclusive lock has one at most.
+    /// All holders of `name`, the earliest first. An exclusive lock has one at most.
     ///
     /// # Errors
     ///
@@ -273,7 +286,7 @@ impl<B: Backend> Locker<B> {
 
     /// The waiters in the store's queue for `name`, the next one first; at most the first [`WaiterInfo::LISTED_MAX`].
     ///
-    /// The tasks of one locker queue up inside their process, and only the first of them asks the store. So the others are not
+    /// The tasks of one locker queue up inside their process. Only the first ones, whose shares fit together, ask the store and are
     /// listed. A waiter that has died is listed until the store notices that.
     ///
     /// # Errors
@@ -290,7 +303,7 @@ impl<B: Backend> Locker<B> {
         Ok(waiters)
     }
 
-    /// Takes `name` from its holder, which sees the loss at its next renewal. Returns that holder.
+    /// Takes `name` from all its holders, which see the loss at their next renewal. Returns the earliest of them.
     ///
     /// # Errors
     ///
@@ -301,10 +314,26 @@ impl<B: Backend> Locker<B> {
     /// When dropped, it may or may not take effect.
     pub async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let broken = limited("break", self.backend().break_lock(name, when)).await?;
-        if let Some(holder) = &broken {
-            tell!(warn, lock = %name, ?when, owner = holder.owner, token = holder.token, "broken");
-        }
-        Ok(broken)
+        Ok(broken.inspect(|holder| trace_break(holder, when)))
+    }
+
+    /// Takes `name` from one holder, given by its [`HolderInfo::owner`], and returns it. `None`: there is no such holder.
+    ///
+    /// # Errors
+    ///
+    /// As [`Locker::break_lock`].
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let broken = limited("break", self.backend().break_holder(name, holder, when)).await?;
+        Ok(broken.inspect(|holder| trace_break(holder, when)))
     }
 
     /// Removes records that are no longer needed from the store, and returns their number.
@@ -396,23 +425,65 @@ impl Drop for CancelOnDrop {
 
 impl<B: Backend> Locker<B> {
     /// Every way to acquire ends here.
-    pub(super) async fn acquire_guard(&self, arguments: Arguments) -> Result<Guard<TokenOf<B>>> {
-        let (name, ttl, wait) = (arguments.name?, arguments.ttl?, arguments.wait);
-        check_label(&self.inner.identity)?;
+    pub(super) async fn acquire_guard(
+        &self,
+        name: Result<LockName>,
+        arguments: Arguments,
+    ) -> Result<Guard<TokenOf<B>>> {
+        let (name, ttl, share) = (name?, arguments.ttl?, arguments.share?);
+        let identity = self.identity(arguments.label)?;
+        self.check_offered(share)?;
+        let caller = match arguments.caller {
+            Some(caller) => *caller,
+            None => Caller::this_task().await,
+        };
+        let of_task = if arguments.is_behind_own_holds { OfTask::None } else { self.inner.of_task };
+        let outlook = match arguments.wait {
+            Wait::No => Outlook::MayWait,
+            _ => caller.outlook(&self.inner.shared, (&name, share), of_task),
+        };
+        let (wait, self_wait) = match outlook {
+            Outlook::MayWait => (arguments.wait, None),
+            Outlook::OnlyAtOnce(error) => (Wait::No, Some(error)),
+            Outlook::WaitsForItself(error) => {
+                return Err(error.with_holder(Box::pin(self.holder(&name)).await.ok().flatten()));
+            }
+        };
         let timer = self.inner.shared.meters.acquisition(&name);
         let request = || {
-            let request = Request::of(Arc::clone(&self.inner.identity), name.clone(), ttl);
+            let identity = Arc::clone(identity.as_ref().unwrap_or(&self.inner.identity));
+            let request = Request::of(identity, name.clone(), ttl).with_share(share);
             request.with_wait(wait).with_bound_to(arguments.bound_to.clone())
         };
         let span = tracing::debug_span!("acquire", lock = %name, ?ttl);
-        let guard = pin!(self.valid_guard(&name, wait, request));
-        timer.answered(guard.instrument(span).await)
+        let guard = pin!(self.valid_guard((&name, share), wait, request));
+        match (timer.answered(guard.instrument(span).await), self_wait) {
+            (Err(refused), Some(error)) if refused.kind() == ErrorKind::Contended => Err(error),
+            (guard, _) => guard.inspect(|guard| guard.hold.signal.set_task(caller.task)),
+        }
+    }
+
+    /// The identity of a request with its own label. `None`: the locker's.
+    fn identity(&self, label: Option<String>) -> Result<Option<Arc<Identity>>> {
+        let own = &self.inner.identity;
+        let identity =
+            label.is_some().then(|| Arc::new(Identity { label, ..Identity::clone(own) }));
+        check_label(identity.as_ref().unwrap_or(own))?;
+        Ok(identity)
+    }
+
+    fn check_offered(&self, share: Share) -> Result<()> {
+        if share.is_exclusive() { Ok(()) } else { self.backend().offers(share) }
+    }
+
+    pub(super) fn is_closing(&self) -> bool {
+        self.inner.closed.is_set()
     }
 
     /// A guard that is valid as it is handed out: one whose validity passed on the way here is given back.
     async fn valid_guard(
         &self,
-        name: &LockName,
+        (name, share): (&LockName, Share),
         wait: Wait,
         request: impl Fn() -> Request,
     ) -> Result<Guard<TokenOf<B>>> {
@@ -422,7 +493,7 @@ impl<B: Backend> Locker<B> {
             tokio::task::yield_now().await;
         }
         loop {
-            let turn = self.turn(name, wait).await?;
+            let turn = self.turn(name, share, wait).await?;
             // A store that answers at once must not keep other tasks from running, the keeper among them.
             tokio::task::coop::consume_budget().await;
             // It may have been closed while we waited for the turn.
@@ -441,18 +512,18 @@ impl<B: Backend> Locker<B> {
     }
 
     /// Waits behind the other tasks of this locker. A request that does not wait needs no turn.
-    async fn turn(&self, name: &LockName, wait: Wait) -> Result<Option<Turn>> {
+    async fn turn(&self, name: &LockName, share: Share, wait: Wait) -> Result<Option<Turn>> {
         if matches!(wait, Wait::No) {
             return Ok(None);
         }
-        match self.inner.queue.free_turn(name) {
-            None => Box::pin(self.wait_for_turn(name, wait)).await.map(Some),
+        match self.inner.shared.queue.free_turn(name, share) {
+            None => Box::pin(self.wait_for_turn(name, share, wait)).await.map(Some),
             free => Ok(free),
         }
     }
 
-    async fn wait_for_turn(&self, name: &LockName, wait: Wait) -> Result<Turn> {
-        let turn = self.inner.queue.turn(name);
+    async fn wait_for_turn(&self, name: &LockName, share: Share, wait: Wait) -> Result<Turn> {
+        let turn = self.inner.shared.queue.turn(name, share);
         tokio::select! {
             biased;
             () = self.inner.closed.wait() => Err(closed()),
@@ -470,11 +541,15 @@ impl<B: Backend> Locker<B> {
     }
 }
 
-fn late(name: &LockName) -> Error {
+pub(super) fn late(name: &LockName) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         format!("the grant of `{name}` came too late to be used, and was released"),
     )
+}
+
+fn trace_break(holder: &HolderInfo, when: Break) {
+    tell!(warn, lock = %holder.name, ?when, owner = holder.owner, token = holder.token, "broken");
 }
 
 fn closed() -> Error {

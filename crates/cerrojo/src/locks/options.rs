@@ -27,6 +27,9 @@ pub struct Options {
     pub waiters_max: usize,
     /// Whether metrics carry the lock name. Default: no, since names may be many.
     pub label_lock_name: bool,
+    /// Whether a guard is always ended by the task that acquired it, and no task runs two jobs on one name side by side. If so,
+    /// every request that [would wait for its own task](crate#no-upgrade-no-re-entrancy) fails at once. Default: no.
+    pub guards_stay_in_task: bool,
     /// Set by a recorder.
     pub(crate) witness: Option<Arc<dyn Witness>>,
 }
@@ -41,6 +44,7 @@ impl Default for Options {
             connect_patience: Duration::ZERO,
             waiters_max: 100_000,
             label_lock_name: false,
+            guards_stay_in_task: false,
             witness: None,
         }
     }

@@ -3,18 +3,25 @@
 use std::{fmt, time::Duration};
 
 use super::forward::forward;
-use crate::{FencingToken, NoToken, StoreId, Token, Ttl, clock::Instant};
+use crate::{FencingToken, NoToken, Share, StoreId, Token, Ttl, clock::Instant};
 
 /// A lease that was [renewed by its owner id](crate::Locker::renew). Dropping this changes nothing.
 pub struct Renewed<T: Token> {
     grant: T::Grant,
     ttl: Ttl,
+    share: Share,
     valid_until: Instant,
 }
 
 impl<T: Token> Renewed<T> {
-    pub(crate) fn new(grant: T::Grant, ttl: Ttl, valid_until: Instant) -> Self {
-        Self { grant, ttl, valid_until }
+    pub(crate) fn new(grant: T::Grant, ttl: Ttl, share: Share, valid_until: Instant) -> Self {
+        Self { grant, ttl, share, valid_until }
+    }
+
+    /// What the lease takes of its name.
+    #[must_use]
+    pub fn share(&self) -> Share {
+        self.share
     }
 
     /// The TTL that the store granted, which may be longer than the one asked for.
@@ -71,6 +78,7 @@ pub enum AnyRenewed {
 impl AnyRenewed {
     forward! { Renewed:
         fn ttl() -> Ttl;
+        fn share() -> Share;
         fn valid_until() -> Instant;
         fn remaining() -> Duration;
     }

@@ -7,12 +7,15 @@ use futures_util::future::BoxFuture;
 use super::{
     any_guard::{LockGuard, run_and_release},
     arguments::{Arguments, IntoLockName, setters},
+    lead::lead,
 };
-use crate::Result;
+use crate::{AfterTerm, LockName, Result};
 
 /// A locker whose guards are of type `G`.
 pub(super) trait Grants<G>: Debug + Send + Sync {
-    fn grant(&self, arguments: Arguments) -> BoxFuture<'_, Result<G>>;
+    fn grant(&self, name: Result<LockName>, arguments: Arguments) -> BoxFuture<'_, Result<G>>;
+
+    fn is_closed(&self) -> bool;
 }
 
 /// An acquisition of a [`FencedLocker`](crate::FencedLocker) or an [`AnyLocker`](crate::AnyLocker) that has not started yet.
@@ -21,15 +24,26 @@ pub(super) trait Grants<G>: Debug + Send + Sync {
 #[derive(Debug)]
 pub struct LockRequest<'a, G> {
     locker: &'a dyn Grants<G>,
+    name: Result<LockName>,
     arguments: Arguments,
 }
 
 impl<'a, G: LockGuard> LockRequest<'a, G> {
     pub(super) fn new(locker: &'a dyn Grants<G>, name: impl IntoLockName) -> Self {
-        Self { locker, arguments: Arguments::new(name) }
+        Self { locker, name: name.into_lock_name(), arguments: Arguments::default() }
     }
 
     setters!();
+
+    /// [`Locker::lead`](crate::Locker::lead) with these settings. Errors and cancel safety are the same.
+    pub async fn lead<A: AfterTerm>(
+        mut self,
+        candidate: impl Into<String>,
+        work: impl AsyncFnMut(&G) -> A,
+    ) -> Result<A::Output> {
+        self.arguments.label = Some(candidate.into());
+        lead(self.locker, self.name?, self.arguments, work).await
+    }
 
     /// [`Locker::with`](crate::Locker::with) with these settings. Errors and cancel safety are the same.
     pub async fn with<T>(self, work: impl AsyncFnOnce(&G) -> T) -> Result<T> {
@@ -42,6 +56,6 @@ impl<'a, G> IntoFuture for LockRequest<'a, G> {
     type IntoFuture = BoxFuture<'a, Result<G>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        self.locker.grant(self.arguments)
+        self.locker.grant(self.name, self.arguments)
     }
 }

@@ -7,7 +7,7 @@ use super::{
     lease::{RecordedLease, nothing, promise},
 };
 use crate::{
-    Break, HolderInfo, LockName, OwnerId, Result, Ttl, WaiterInfo,
+    Break, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo,
     spi::{Acquired, Backend, Inspect, Request},
 };
 
@@ -67,6 +67,14 @@ impl<B: Backend> Backend for Recorded<B> {
         self.backend.withdraw(name, owner).await;
     }
 
+    fn offers(&self, share: Share) -> Result<()> {
+        self.backend.offers(share)
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.backend.downgrade(name, owner).await
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
         let backend = self.backend.anew().await?.map(Arc::new);
         Ok(backend.map(|backend| Self { backend, file: Arc::clone(&self.file) }))
@@ -113,6 +121,15 @@ impl<B: Backend> Inspect for Recorded<B> {
             owner: holder.as_ref().map(|holder| holder.owner.clone()),
             ..Fields::default()
         })
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.backend.break_holder(name, holder, when).await
     }
 
     async fn prune(&self) -> Result<u64> {

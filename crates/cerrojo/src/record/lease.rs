@@ -59,6 +59,10 @@ impl<L: Lease> Lease for RecordedLease<L> {
         self.lease.is_provisional()
     }
 
+    fn share(&self) -> crate::Share {
+        self.lease.share()
+    }
+
     fn ends_by_itself(&self) -> bool {
         self.lease.ends_by_itself()
     }

@@ -3,9 +3,7 @@
 use std::{fmt::Debug, time::Duration};
 
 use super::{Inspect, Lease, Request};
-#[cfg(doc)]
-use crate::ErrorKind;
-use crate::{HolderInfo, LockName, OwnerId, Result, Ttl};
+use crate::{Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl};
 
 /// The longest that a call may take before its outcome counts as unknown, unless a backend sets less.
 pub const CALL_LIMIT: Duration = Duration::from_secs(5);
@@ -57,6 +55,15 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
 
     /// The backend's short name, for labels and messages: `local`, `redis`.
     fn kind(&self) -> &'static str;
+
+    /// Whether the store grants this share. The core asks before any I/O, for each share but the exclusive one.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] with the reason if it does not. That is the default.
+    fn offers(&self, share: Share) -> Result<()> {
+        if share.is_exclusive() { Ok(()) } else { Err(only_exclusive(self.kind())) }
+    }
 
     /// Grants a lease, waiting as the request says.
     ///
@@ -117,6 +124,27 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
         }
     }
 
+    /// Makes the exclusive lease of `owner` a shared one, in one step. The readers at the head of the queue then enter.
+    ///
+    /// The lease keeps its owner and token, and ends no sooner than before. Its [`Lease`] value goes on working. A lease that is
+    /// shared already stays as it is.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when `owner` does not hold the lock, or it is broken; [`no_downgrade`](super::no_downgrade) for
+    /// permits. Default: [`ErrorKind::Invalid`].
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    fn downgrade(
+        &self,
+        _name: &LockName,
+        _owner: OwnerId,
+    ) -> impl Future<Output = Result<()>> + Send {
+        std::future::ready(Err(only_exclusive(self.kind())))
+    }
+
     /// Opens the same store with new connections, to release the leases of a runtime that has ended. A backend that needs no
     /// runtime returns a clone. Default: `None`, and such leases end by their TTL.
     ///
@@ -163,4 +191,9 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
     fn withdraw(&self, _name: &LockName, _owner: OwnerId) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
+}
+
+fn only_exclusive(kind: &str) -> Error {
+    let message = format!("the store `{kind}` has exclusive locks only: no readers and no permits");
+    Error::new(ErrorKind::Invalid, message)
 }

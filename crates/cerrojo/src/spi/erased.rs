@@ -3,7 +3,7 @@
 use std::{fmt::Debug, future::Future, pin::Pin, time::Duration};
 
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Token, Ttl, WaiterInfo,
+    HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
     clock::Instant,
     spi::{Acquired, Backend, Break, Inspect, Lease, Request},
 };
@@ -33,6 +33,8 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
     fn withdraw<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, ()>;
     fn anew(&self) -> BoxFuture<'_, Result<Option<Erased<T>>>>;
     fn close(&self) -> BoxFuture<'_, ()>;
+    fn offers(&self, share: Share) -> Result<()>;
+    fn downgrade<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>>;
     fn list<'a>(
         &'a self,
         after: Option<&'a LockName>,
@@ -46,6 +48,12 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Option<HolderInfo>>>;
     fn holders<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Vec<HolderInfo>>>;
     fn waiters<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Vec<WaiterInfo>>>;
+    fn break_holder<'a>(
+        &'a self,
+        name: &'a LockName,
+        holder: &'a str,
+        when: Break,
+    ) -> BoxFuture<'a, Result<Option<HolderInfo>>>;
     fn prune(&self) -> BoxFuture<'_, Result<u64>>;
 }
 
@@ -54,6 +62,7 @@ trait DynLease<T: Token>: Debug + Send + 'static {
     fn grant(&self) -> T::Grant;
     fn counted_from(&self) -> Instant;
     fn ttl(&self) -> Ttl;
+    fn share(&self) -> Share;
     fn is_provisional(&self) -> bool;
     fn suspended(&self) -> Option<Duration>;
     fn certain_for(&self) -> Duration;
@@ -138,6 +147,14 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
         Box::pin(async move { Ok(Backend::anew(self).await?.map(Erased::new)) })
     }
 
+    fn offers(&self, share: Share) -> Result<()> {
+        Backend::offers(self, share)
+    }
+
+    fn downgrade<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>> {
+        Box::pin(Backend::downgrade(self, name, owner))
+    }
+
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(Backend::close(self))
     }
@@ -170,6 +187,15 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
         Box::pin(Inspect::waiters(self, name))
     }
 
+    fn break_holder<'a>(
+        &'a self,
+        name: &'a LockName,
+        holder: &'a str,
+        when: Break,
+    ) -> BoxFuture<'a, Result<Option<HolderInfo>>> {
+        Box::pin(Inspect::break_holder(self, name, holder, when))
+    }
+
     fn prune(&self) -> BoxFuture<'_, Result<u64>> {
         Box::pin(Inspect::prune(self))
     }
@@ -190,6 +216,10 @@ impl<T: Token, L: Lease<Token = T>> DynLease<T> for L {
 
     fn ttl(&self) -> Ttl {
         Lease::ttl(self)
+    }
+
+    fn share(&self) -> Share {
+        Lease::share(self)
     }
 
     fn is_provisional(&self) -> bool {
@@ -264,6 +294,14 @@ impl<T: Token> Backend for Erased<T> {
         self.0.withdraw(name, owner).await;
     }
 
+    fn offers(&self, share: Share) -> Result<()> {
+        self.0.offers(share)
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.0.downgrade(name, owner).await
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
         self.0.anew().await
     }
@@ -294,6 +332,15 @@ impl<T: Token> Inspect for Erased<T> {
         self.0.waiters(name).await
     }
 
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.0.break_holder(name, holder, when).await
+    }
+
     async fn prune(&self) -> Result<u64> {
         self.0.prune().await
     }
@@ -316,6 +363,10 @@ impl<T: Token> Lease for ErasedLease<T> {
 
     fn ttl(&self) -> Ttl {
         self.0.ttl()
+    }
+
+    fn share(&self) -> Share {
+        self.0.share()
     }
 
     fn is_provisional(&self) -> bool {

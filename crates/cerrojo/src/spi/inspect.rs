@@ -13,7 +13,7 @@ pub enum Break {
 
 /// The operator's calls. Every store has them, so that every command works on every store.
 pub trait Inspect {
-    /// The holders of up to `limit` locks, by name, from the first name after `after`.
+    /// The [first holder](Inspect::holder) of each of up to `limit` locks, by name, from the first name after `after`.
     ///
     /// # Errors
     ///
@@ -24,14 +24,14 @@ pub trait Inspect {
         limit: usize,
     ) -> impl Future<Output = Result<Vec<HolderInfo>>> + Send;
 
-    /// The holder of `name`; `None` when the lock is free.
+    /// The holder of `name`, or the earliest of several; `None` when the lock is free.
     ///
     /// # Errors
     ///
     /// When the store could not be asked.
     fn holder(&self, name: &LockName) -> impl Future<Output = Result<Option<HolderInfo>>> + Send;
 
-    /// All holders of `name`. Default: the one of [`Inspect::holder`].
+    /// All holders of `name`, the earliest first. Default: the one of [`Inspect::holder`].
     ///
     /// # Errors
     ///
@@ -51,7 +51,7 @@ pub trait Inspect {
         std::future::ready(Err(Error::new(ErrorKind::Invalid, message)))
     }
 
-    /// Takes `name` from its holder, which sees the loss at its next renewal. Returns that holder.
+    /// Takes `name` from all its holders, which see the loss at their next renewal. Returns the earliest of them.
     ///
     /// # Errors
     ///
@@ -61,6 +61,30 @@ pub trait Inspect {
         name: &LockName,
         when: Break,
     ) -> impl Future<Output = Result<Option<HolderInfo>>> + Send;
+
+    /// Takes `name` from the one holder whose [`HolderInfo::owner`] is `holder`, and returns it. `None`: there is no such holder.
+    ///
+    /// The default is for a store without shares. It reads the holder and then breaks the lock, so it can hit the next holder.
+    ///
+    /// # Errors
+    ///
+    /// As [`Inspect::break_lock`].
+    fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> impl Future<Output = Result<Option<HolderInfo>>> + Send
+    where
+        Self: Sync,
+    {
+        async move {
+            match self.holder(name).await? {
+                Some(found) if found.owner == holder => self.break_lock(name, when).await,
+                _ => Ok(None),
+            }
+        }
+    }
 
     /// Removes records that are no longer needed, and returns their number. Tokens still never repeat.
     ///

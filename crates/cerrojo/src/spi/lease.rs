@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
-use crate::{Error, ErrorKind, LockName, OwnerId, Result, Token, Ttl, clock::Instant};
+use crate::{Error, ErrorKind, LockName, OwnerId, Result, Share, Token, Ttl, clock::Instant};
 
 /// One grant. Owns whatever keeps it alive: a connection, a session, an owner id.
 pub trait Lease: Debug + Send + 'static {
@@ -24,6 +24,11 @@ pub trait Lease: Debug + Send + 'static {
 
     /// The TTL that the store granted, not the one asked for.
     fn ttl(&self) -> Ttl;
+
+    /// What the lease took of its name when it was granted or resumed. Default: all of it.
+    fn share(&self) -> Share {
+        Share::Exclusive
+    }
 
     /// Whether the present TTL is a short one, to begin with: a grant that another client's release handed over. The
     /// first renewal sets the full TTL, and is sent soon, 20 ms after the guard has been handed out.

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{Identity, LockName, OwnerId, Ttl, clock::Deadline, runtime::flag::Flag};
+use crate::{Identity, LockName, OwnerId, Share, Ttl, clock::Deadline, runtime::flag::Flag};
 
 /// How long a request waits for a lock that someone else holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +85,7 @@ pub struct Request {
     owner: OwnerId,
     ttl: Ttl,
     wait: Wait,
+    share: Share,
     identity: Arc<Identity>,
     bound_to: BoundTo,
     is_delegated: bool,
@@ -117,6 +118,7 @@ impl Request {
             owner: OwnerId::random(),
             ttl,
             wait: Wait::No,
+            share: Share::Exclusive,
             identity,
             bound_to: BoundTo::default(),
             is_delegated: false,
@@ -129,6 +131,13 @@ impl Request {
     #[must_use]
     pub fn with_wait(mut self, wait: impl Into<Wait>) -> Self {
         self.wait = wait.into();
+        self
+    }
+
+    /// The same request for this share of the name.
+    #[must_use]
+    pub fn with_share(mut self, share: Share) -> Self {
+        self.share = share;
         self
     }
 
@@ -195,6 +204,12 @@ impl Request {
     #[must_use]
     pub fn ttl(&self) -> Ttl {
         self.ttl
+    }
+
+    /// What it asks for of the name. Exclusive, unless the backend [offers](super::Backend::offers) more.
+    #[must_use]
+    pub fn share(&self) -> Share {
+        self.share
     }
 
     /// How long to wait.

@@ -1,6 +1,6 @@
 //! A holder's proof of its grant, for a resource that asks the store itself.
 
-use crate::{FencingToken, LockName, OwnerId, StoreId};
+use crate::{FencingToken, LockName, OwnerId, Share, StoreId};
 
 /// A fenced grant with its lock name and owner: [`FencedGuard::claim`](crate::FencedGuard::claim).
 ///
@@ -16,4 +16,6 @@ pub struct Claim {
     pub token: FencingToken,
     /// The store that granted the token.
     pub store: StoreId,
+    /// What the hold takes of the name.
+    pub share: Share,
 }

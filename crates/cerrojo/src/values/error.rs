@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt};
 
-use crate::{HolderInfo, InvalidName, InvalidTtl};
+use crate::{HolderInfo, InvalidName, InvalidShare, InvalidTtl};
 
 /// The result of everything that asks a store.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -141,6 +141,12 @@ fn causes<'a>(
 
 impl From<InvalidName> for Error {
     fn from(why: InvalidName) -> Self {
+        Self::new(ErrorKind::Invalid, why.to_string())
+    }
+}
+
+impl From<InvalidShare> for Error {
+    fn from(why: InvalidShare) -> Self {
         Self::new(ErrorKind::Invalid, why.to_string())
     }
 }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{LockName, OwnerId};
+use crate::{LockName, OwnerId, Share};
 
 /// A process's description of itself. It is shown to other clients, and decides nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,6 +41,8 @@ pub struct HolderInfo {
     pub ends_in: Option<Duration>,
     /// Whether the lock was broken: renewals are refused.
     pub broken: bool,
+    /// What the hold takes of the name. Unless it is exclusive, the name may have more holders.
+    pub share: Share,
 }
 
 impl HolderInfo {
@@ -55,6 +57,7 @@ impl HolderInfo {
             held_for: None,
             ends_in: None,
             broken: false,
+            share: Share::Exclusive,
         }
     }
 }
@@ -67,13 +70,15 @@ pub struct WaiterInfo {
     pub id: String,
     /// The waiter's host, process and label, as far as the store keeps them.
     pub identity: Identity,
+    /// What the waiter asks for.
+    pub share: Share,
 }
 
 impl WaiterInfo {
     /// For stores in which holder and waiters are entries of one queue.
     #[cfg(any(feature = "etcd", feature = "zookeeper"))]
     pub(crate) fn of_entry(entry: HolderInfo) -> Self {
-        Self { id: entry.owner, identity: entry.identity }
+        Self { id: entry.owner, identity: entry.identity, share: entry.share }
     }
 
     /// The greatest number of waiters that one call lists.
@@ -82,14 +87,19 @@ impl WaiterInfo {
     /// The waiter that asks as `owner`.
     #[must_use]
     pub fn new(owner: &OwnerId, identity: Identity) -> Self {
-        Self { id: owner.short(), identity }
+        Self { id: owner.short(), identity, share: Share::Exclusive }
     }
 }
 
 /// One line. Control characters in the holder's texts are escaped.
 impl fmt::Display for HolderInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "held by {}", Shown(self.identity.host.as_deref().unwrap_or("an unknown host")))?;
+        match self.share {
+            Share::Exclusive => f.write_str("held")?,
+            Share::Shared => f.write_str("shared")?,
+            Share::Permits(_) => write!(f, "{} permits held", self.share)?,
+        }
+        write!(f, " by {}", Shown(self.identity.host.as_deref().unwrap_or("an unknown host")))?;
         if let Some(pid) = self.identity.pid {
             write!(f, " pid {pid}")?;
         }

@@ -128,6 +128,7 @@ fn holder_info(name: &LockName, first: &KeyValue) -> HolderInfo {
     let note = Note::read(&first.value);
     let owner = owner_of(&first.key);
     HolderInfo {
+        share: crate::Share::Exclusive,
         name: name.clone(),
         owner: owner.map_or_else(|| format!("{:x}", first.lease), |owner| owner.short()),
         token: u64::try_from(first.create_revision).ok(),

@@ -117,13 +117,14 @@ impl From<Holder> for HolderInfo {
             held_for: holder.held_for_ms.map(Duration::from_millis),
             ends_in: holder.ends_in_ms.map(Duration::from_millis),
             broken: holder.broken,
+            share: crate::Share::Exclusive,
         }
     }
 }
 
 impl From<Waiter> for WaiterInfo {
     fn from(Waiter { id, host, pid, label }: Waiter) -> Self {
-        Self { id, identity: Identity { host, pid, label } }
+        Self { id, identity: Identity { host, pid, label }, share: crate::Share::Exclusive }
     }
 }
 

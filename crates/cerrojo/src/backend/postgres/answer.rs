@@ -79,6 +79,7 @@ impl Held {
 
     pub(crate) fn info(&self, name: LockName) -> HolderInfo {
         HolderInfo {
+            share: crate::Share::Exclusive,
             name,
             owner: self.owner.clone(),
             token: u64::try_from(self.token).ok(),

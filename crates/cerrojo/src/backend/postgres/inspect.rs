@@ -34,6 +34,7 @@ fn waiter_of(row: &tokio_postgres::Row) -> Result<WaiterInfo, tokio_postgres::Er
     Ok(WaiterInfo {
         id: row.try_get("owner")?,
         identity: note::from_array(row.try_get("identity")?),
+        share: crate::Share::Exclusive,
     })
 }
 

@@ -126,7 +126,7 @@ pub(crate) fn of_waiters(answer: Value) -> Result<Vec<WaiterInfo>, RedisError> {
     let read = |waiter: &Value| match waiter.as_sequence() {
         Some([Value::BulkString(owner), Value::BulkString(details)]) => {
             let identity = note::from_array(&String::from_utf8_lossy(details));
-            Ok(WaiterInfo { id: shown(owner), identity })
+            Ok(WaiterInfo { id: shown(owner), identity, share: crate::Share::Exclusive })
         }
         _ => Err(wrong(&[])),
     };

@@ -82,7 +82,7 @@ async fn follow(signal: LostSignal) {
 async fn lives(script: Script, events: &[Event], end: End) {
     script.plan(Call::Renew, [WorksAfter(secs(1))]).plan(Call::Release, [WorksAfter(millis(50))]);
     let queue = Arc::new(Queue::default());
-    let turn = queue.turn(&name()).await;
+    let turn = queue.turn(&name(), crate::Share::Exclusive).await;
     let (settled, answer) = script.serve(Wait::Forever, Some(turn));
     let guard = answer.await.unwrap().unwrap();
     let (signal, follower) = (guard.signal(), tokio::spawn(follow(guard.signal())));
@@ -94,7 +94,10 @@ async fn lives(script: Script, events: &[Event], end: End) {
     ends(end, guard).await;
     let all = clock::within(secs(40), settled).await;
     assert!(all.is_ok(), "something of it is left");
-    assert!(clock::within(secs(0), queue.turn(&name())).await.is_ok(), "the turn is not passed on");
+    assert!(
+        clock::within(secs(0), queue.turn(&name(), crate::Share::Exclusive)).await.is_ok(),
+        "the turn is not passed on"
+    );
     let releases = script.times_of(Call::Release);
     let is_left_standing = end == End::Detached && !was_lost;
     assert!(releases.len() <= 1 && (is_left_standing || releases.len() == 1), "{releases:?}");

@@ -91,6 +91,24 @@ impl<G: LockGuard> Guard<G> {
     }
 }
 
+macro_rules! downgrade {
+    ($($guard:ty),*) => {$(
+        impl $guard {
+            /// See [`crate::Guard::downgrade`], also for errors.
+            pub fn downgrade(&mut self) -> Result<()> {
+                self.thread.runtime()?;
+                let Some(mut inner) = self.inner.take() else { return Ok(()) };
+                let call = async move { Ok((inner.downgrade().await, inner)) };
+                let (result, inner) = self.thread.call(call)?;
+                self.inner = Some(inner);
+                result
+            }
+        }
+    )*};
+}
+
+downgrade!(FencedGuard, AnyGuard);
+
 impl<G: LockGuard> Drop for Guard<G> {
     fn drop(&mut self) {
         // The keeper retries a release that has failed.

@@ -5,21 +5,16 @@ use std::sync::Arc;
 use super::{guard::Guard, thread::LockerThread};
 use crate::{
     AnyRenewed, Break, Deadline, HolderInfo, IntoLockName, IntoTtl, LockGuard, LockName, Options,
-    OwnerId, Result, Wait, WaiterInfo,
-    locks::{
-        any_guard::unless_lost,
-        arguments::{Arguments, setters},
-        request::Grants,
-    },
+    OwnerId, Result, WaiterInfo,
 };
 
 /// Acquires locks from one store. Cheap to clone, and shared by any number of threads.
 #[derive(Debug)]
 pub struct Locker<G> {
-    locker: crate::AnyLocker,
+    pub(super) locker: crate::AnyLocker,
     /// Gives a guard the type that this locker promises.
-    narrow: fn(crate::AnyGuard) -> Result<G>,
-    thread: Arc<LockerThread>,
+    pub(super) narrow: fn(crate::AnyGuard) -> Result<G>,
+    pub(super) thread: Arc<LockerThread>,
 }
 
 /// A locker on a store of either kind.
@@ -60,26 +55,6 @@ impl<G> Clone for Locker<G> {
 }
 
 impl<G: LockGuard> Locker<G> {
-    /// Waits until `name` is granted, with a TTL of 30 s. See [`crate::Locker::acquire`], also for errors.
-    pub fn acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
-        self.request(name).acquire()
-    }
-
-    /// See [`crate::Locker::try_acquire`], also for errors.
-    pub fn try_acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
-        self.request(name).wait(Wait::No).acquire()
-    }
-
-    /// See [`crate::Locker::with`], also for errors. A loss cannot stop the work: it should [check](Guard::check) between its steps.
-    pub fn with<T>(&self, name: impl IntoLockName, work: impl FnOnce(&Guard<G>) -> T) -> Result<T> {
-        self.request(name).with(work)
-    }
-
-    /// An acquisition with settings: `locks.request(name).ttl(ttl).wait(wait).acquire()`.
-    pub fn request(&self, name: impl IntoLockName) -> LockRequest<'_, G> {
-        LockRequest { locker: self, arguments: Arguments::new(name) }
-    }
-
     /// See [`crate::Locker::resume`], also for errors.
     pub fn resume(
         &self,
@@ -138,6 +113,29 @@ impl<G: LockGuard> Locker<G> {
         self.thread.call(async move { locker.break_lock(&name, when).await })
     }
 
+    /// See [`crate::Locker::break_holder`], also for errors.
+    pub fn break_holder(
+        &self,
+        name: impl IntoLockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let (locker, name, holder) =
+            (self.locker.clone(), name.into_lock_name()?, holder.to_owned());
+        self.thread.call(async move { locker.break_holder(&name, &holder, when).await })
+    }
+
+    /// See [`crate::Locker::downgrade`], also for errors.
+    pub fn downgrade(&self, name: impl IntoLockName, owner: OwnerId) -> Result<()> {
+        let (locker, name) = (self.locker.clone(), name.into_lock_name()?);
+        self.thread.call(async move { locker.downgrade(&name, owner).await })
+    }
+
+    /// See [`crate::Locker::leaders`].
+    pub fn leaders(&self, name: impl IntoLockName) -> Leaders {
+        Leaders { inner: Some(self.locker.leaders(name)), thread: Arc::clone(&self.thread) }
+    }
+
     /// See [`crate::Locker::prune`], also for errors.
     pub fn prune(&self) -> Result<u64> {
         let locker = self.locker.clone();
@@ -150,34 +148,28 @@ impl<G: LockGuard> Locker<G> {
         self.thread.call(async move { locker.close(deadline).await })
     }
 
-    fn guard(&self, guard: crate::AnyGuard) -> Result<Guard<G>> {
+    pub(super) fn guard(&self, guard: crate::AnyGuard) -> Result<Guard<G>> {
         Ok(Guard::new((self.narrow)(guard)?, &self.thread))
     }
 }
 
-/// An acquisition that has not started yet.
-#[must_use = "nothing is acquired until `acquire` or `with` is called"]
+/// See [`crate::Leaders`]. The iterator never ends, and each step but the first waits for a change.
 #[derive(Debug)]
-pub struct LockRequest<'a, G> {
-    locker: &'a Locker<G>,
-    arguments: Arguments,
+pub struct Leaders {
+    /// `None` after a panic.
+    inner: Option<crate::Leaders>,
+    thread: Arc<LockerThread>,
 }
 
-impl<G: LockGuard> LockRequest<'_, G> {
-    setters!();
+impl Iterator for Leaders {
+    type Item = Result<Option<HolderInfo>>;
 
-    /// [`Locker::acquire`] with these settings.
-    pub fn acquire(self) -> Result<Guard<G>> {
-        let (locker, arguments) = (self.locker.locker.clone(), self.arguments);
-        self.locker.guard(self.locker.thread.call(async move { locker.grant(arguments).await })?)
-    }
-
-    /// [`Locker::with`] with these settings.
-    pub fn with<T>(self, work: impl FnOnce(&Guard<G>) -> T) -> Result<T> {
-        let guard = self.acquire()?;
-        guard.check()?;
-        let output = work(&guard);
-        guard.check()?;
-        unless_lost(guard.release(), output)
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut inner = self.inner.take()?;
+        let answer = self.thread.call(async move { Ok((inner.next().await, inner)) });
+        Some(answer.and_then(|(leader, inner)| {
+            self.inner = Some(inner);
+            leader
+        }))
     }
 }

@@ -1,0 +1,285 @@
+//! The holders and waiters of the memory store. Each method is one atomic step.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    num::NonZeroU64,
+    sync::Arc,
+    time::Duration,
+};
+
+use tokio::sync::Notify;
+
+use crate::{
+    FencedGrant, HolderInfo, Identity, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo,
+    clock::Instant,
+    runtime::scheduling::let_others_take_it,
+    spi::{Admission, Break, Load, Request, no_downgrade, not_held, other_total},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Tables {
+    last_token: u64,
+    /// The leases of each name, the earliest first.
+    held: BTreeMap<LockName, Vec<LeaseRow>>,
+    waiting: BTreeMap<LockName, VecDeque<Waiter>>,
+}
+
+#[derive(Clone, Debug)]
+struct LeaseRow {
+    owner: OwnerId,
+    grant: FencedGrant,
+    share: Share,
+    granted_at: Instant,
+    expires_at: Instant,
+    broken: bool,
+    identity: Arc<Identity>,
+}
+
+#[derive(Clone, Debug)]
+struct Waiter {
+    owner: OwnerId,
+    share: Share,
+    identity: Arc<Identity>,
+    woken: Arc<Notify>,
+}
+
+/// A lease as it is after a step.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Granted {
+    pub(super) grant: FencedGrant,
+    pub(super) share: Share,
+    pub(super) ends_at: Instant,
+}
+
+/// Why a request has to wait.
+#[derive(Debug)]
+pub(super) struct Blocked {
+    pub(super) holder: HolderInfo,
+    /// The earliest end of a lease of the name.
+    pub(super) ends_at: Option<Instant>,
+}
+
+impl Tables {
+    /// The leases that have not ended.
+    fn live(&self, name: &LockName, now: Instant) -> impl Iterator<Item = &LeaseRow> {
+        self.held.get(name).into_iter().flatten().filter(move |row| now < row.expires_at)
+    }
+
+    fn own(&mut self, name: &LockName, owner: OwnerId, now: Instant) -> Option<&mut LeaseRow> {
+        let mut rows = self.held.get_mut(name)?.iter_mut();
+        rows.find(|row| row.owner == owner && now < row.expires_at)
+    }
+
+    fn line(&self, name: &LockName) -> impl Iterator<Item = &Waiter> {
+        self.waiting.get(name).into_iter().flatten()
+    }
+
+    /// Grants to a holder again, or to a request for which the holders and the waiters before it leave enough.
+    pub(super) fn acquire(
+        &mut self,
+        store: StoreId,
+        request: &Request,
+        now: Instant,
+    ) -> Result<Result<Granted, Box<Blocked>>> {
+        let (name, owner, share) = (request.name(), request.owner(), request.share());
+        if let Some(again) = self.prolong(name, owner, request.ttl(), now) {
+            return Ok(Ok(again));
+        }
+        // A broken lease of the same owner must end first.
+        let held = |row: &LeaseRow| if row.owner == owner { Share::Exclusive } else { row.share };
+        let before = self.line(name).take_while(|waiter| waiter.owner != owner);
+        let load: Load = self.live(name, now).map(held).chain(before.map(|w| w.share)).collect();
+        match load.admits(share) {
+            Admission::Enter => Ok(Ok(self.grant(store, request, now))),
+            Admission::Wait => Ok(Err(Box::new(self.blocked(request, now)))),
+            Admission::OtherTotal(total) => Err(other_total(name, share, total)),
+        }
+    }
+
+    fn grant(&mut self, store: StoreId, request: &Request, now: Instant) -> Granted {
+        let grant = FencedGrant { number: NonZeroU64::MIN.saturating_add(self.last_token), store };
+        self.last_token += 1;
+        let row = LeaseRow {
+            owner: request.owner(),
+            grant,
+            share: request.share(),
+            granted_at: now,
+            expires_at: now + request.ttl().get(),
+            broken: false,
+            identity: Arc::clone(request.identity()),
+        };
+        let granted = row.granted();
+        let rows = self.held.entry(request.name().clone()).or_insert_with(|| Vec::with_capacity(1));
+        rows.retain(|row| now < row.expires_at);
+        rows.push(row);
+        self.leave(request.name(), request.owner(), now);
+        granted
+    }
+
+    fn blocked(&self, request: &Request, now: Instant) -> Blocked {
+        let name = request.name();
+        let holder = self.holders(name, now).next().unwrap_or_else(|| {
+            self.wake(name, now);
+            let first = self.line(name).next();
+            HolderInfo {
+                share: first.map(|first| first.share).unwrap_or_default(),
+                ..HolderInfo::new(name.clone(), &first.map_or(request.owner(), |first| first.owner))
+            }
+        });
+        Blocked { holder, ends_at: self.live(name, now).map(|row| row.expires_at).min() }
+    }
+
+    /// Extends the owner's lease to at least a TTL from now. `None`: it is not held, or broken. Each renewal raises the
+    /// end, so the end identifies the renewal.
+    pub(super) fn prolong(
+        &mut self,
+        name: &LockName,
+        owner: OwnerId,
+        ttl: Ttl,
+        now: Instant,
+    ) -> Option<Granted> {
+        let own = self.own(name, owner, now).filter(|own| !own.broken)?;
+        own.expires_at = (now + ttl.get()).max(own.expires_at + Duration::from_nanos(1));
+        Some(own.granted())
+    }
+
+    pub(super) fn downgrade(&mut self, name: &LockName, owner: OwnerId) -> Result<()> {
+        let now = Instant::now();
+        let own = self.own(name, owner, now).filter(|own| !own.broken);
+        let own = own.ok_or_else(|| not_held(name))?;
+        if matches!(own.share, Share::Permits(_)) {
+            return Err(no_downgrade(name));
+        }
+        own.share = Share::Shared;
+        self.wake(name, now);
+        Ok(())
+    }
+
+    /// Releases the lease unless it has been renewed since.
+    pub(super) fn abandon(&mut self, name: &LockName, owner: OwnerId, ends_at: Instant) -> bool {
+        self.free(name, Instant::now(), |row| row.owner == owner && row.expires_at == ends_at)
+    }
+
+    pub(super) fn release(&mut self, name: &LockName, owner: OwnerId) -> bool {
+        self.free(name, Instant::now(), |row| row.owner == owner)
+    }
+
+    /// Ends the chosen leases, and wakes those who may enter then. False: none was live.
+    fn free(
+        &mut self,
+        name: &LockName,
+        now: Instant,
+        is_chosen: impl Fn(&LeaseRow) -> bool,
+    ) -> bool {
+        let Some(rows) = self.held.get_mut(name) else { return false };
+        let before = rows.len();
+        rows.retain(|row| now >= row.expires_at || !is_chosen(row));
+        let is_freed = rows.len() < before;
+        if rows.is_empty() {
+            self.held.remove(name);
+        }
+        self.wake(name, now);
+        is_freed
+    }
+
+    /// Wakes the waiters that may enter.
+    fn wake(&self, name: &LockName, now: Instant) {
+        let Some(line) = self.waiting.get(name) else { return };
+        let mut load: Load = self.live(name, now).map(|row| row.share).collect();
+        for waiter in line {
+            if load.admits(waiter.share) == Admission::Wait {
+                break;
+            }
+            load = load.with(waiter.share);
+            waiter.woken.notify_one();
+            let_others_take_it();
+        }
+    }
+
+    pub(super) fn join(&mut self, request: &Request, woken: Arc<Notify>) {
+        let (owner, share) = (request.owner(), request.share());
+        let waiter = Waiter { owner, share, identity: Arc::clone(request.identity()), woken };
+        self.waiting.entry(request.name().clone()).or_default().push_back(waiter);
+    }
+
+    pub(super) fn leave(&mut self, name: &LockName, owner: OwnerId, now: Instant) {
+        let Some(line) = self.waiting.get_mut(name) else { return };
+        line.retain(|waiter| waiter.owner != owner);
+        if line.is_empty() {
+            self.waiting.remove(name);
+        }
+        self.wake(name, now);
+    }
+
+    pub(super) fn holders(
+        &self,
+        name: &LockName,
+        now: Instant,
+    ) -> impl Iterator<Item = HolderInfo> {
+        self.live(name, now).map(move |row| row.info(name, now))
+    }
+
+    /// The first holder of each name.
+    pub(super) fn list(&self, after: Option<&LockName>, limit: usize) -> Vec<HolderInfo> {
+        let now = Instant::now();
+        let names = self.held.keys().filter(|name| after.is_none_or(|after| *name > after));
+        names.filter_map(|name| self.holders(name, now).next()).take(limit).collect()
+    }
+
+    pub(super) fn waiters(&self, name: &LockName) -> Vec<WaiterInfo> {
+        let info = |waiter: &Waiter| WaiterInfo {
+            share: waiter.share,
+            ..WaiterInfo::new(&waiter.owner, Identity::clone(&waiter.identity))
+        };
+        self.line(name).map(info).collect()
+    }
+
+    /// Breaks the lease of `holder`, or all leases. Returns the earliest of them.
+    pub(super) fn break_leases(
+        &mut self,
+        name: &LockName,
+        holder: Option<&str>,
+        when: Break,
+    ) -> Option<HolderInfo> {
+        let now = Instant::now();
+        let is_chosen = |row: &LeaseRow| {
+            now < row.expires_at && holder.is_none_or(|holder| row.owner.short() == holder)
+        };
+        let mut first = None;
+        for row in self.held.get_mut(name)?.iter_mut().filter(|row| is_chosen(row)) {
+            row.broken = true;
+            first.get_or_insert_with(|| row.info(name, now));
+        }
+        if when == Break::Now {
+            self.free(name, now, is_chosen);
+        }
+        first
+    }
+
+    pub(super) fn prune(&mut self) -> u64 {
+        let (now, mut removed) = (Instant::now(), 0);
+        self.held.retain(|_, rows| {
+            removed += rows.extract_if(.., |row| now >= row.expires_at).count();
+            !rows.is_empty()
+        });
+        u64::try_from(removed).unwrap_or(u64::MAX)
+    }
+}
+
+impl LeaseRow {
+    fn granted(&self) -> Granted {
+        Granted { grant: self.grant, share: self.share, ends_at: self.expires_at }
+    }
+
+    fn info(&self, name: &LockName, now: Instant) -> HolderInfo {
+        HolderInfo {
+            token: Some(self.grant.number.get()),
+            identity: Identity::clone(&self.identity),
+            held_for: Some(now.since(self.granted_at)),
+            ends_in: Some(self.expires_at.since(now)),
+            broken: self.broken,
+            share: self.share,
+            ..HolderInfo::new(name.clone(), &self.owner)
+        }
+    }
+}

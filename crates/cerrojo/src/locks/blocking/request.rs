@@ -1,0 +1,135 @@
+//! The calls by which a blocking locker acquires, and their settings.
+
+use std::{collections::BTreeSet, ops::ControlFlow};
+
+use super::{guard::Guard, guards::Guards, locker::Locker};
+use crate::{
+    AfterTerm, IntoLockName, LockGuard, LockName, Result, Wait,
+    locks::{
+        acquire_all::{grant_all, ordered},
+        any_guard::unless_lost,
+        arguments::{Arguments, setters},
+        lead::campaign,
+        request::Grants,
+        self_wait::{Caller, as_work_of},
+    },
+};
+
+impl<G: LockGuard> Locker<G> {
+    /// Waits until `name` is granted, with a TTL of 30 s. See [`crate::Locker::acquire`], also for errors.
+    pub fn acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
+        self.request(name).acquire()
+    }
+
+    /// See [`crate::Locker::try_acquire`], also for errors.
+    pub fn try_acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
+        self.request(name).wait(Wait::No).acquire()
+    }
+
+    /// See [`crate::Locker::with`], also for errors. A loss cannot stop the work: it should [check](Guard::check) between its steps.
+    pub fn with<T>(&self, name: impl IntoLockName, work: impl FnOnce(&Guard<G>) -> T) -> Result<T> {
+        self.request(name).with(work)
+    }
+
+    /// An acquisition with settings: `locks.request(name).ttl(ttl).wait(wait).acquire()`.
+    pub fn request(&self, name: impl IntoLockName) -> LockRequest<'_, G> {
+        LockRequest { locker: self, name: name.into_lock_name(), arguments: of_this_thread() }
+    }
+
+    /// See [`crate::Locker::acquire_all`], also for errors.
+    pub fn acquire_all(&self, names: impl IntoIterator<Item: IntoLockName>) -> Result<Guards<G>> {
+        self.request_all(names).acquire()
+    }
+
+    /// An acquisition of several names with settings.
+    pub fn request_all(&self, names: impl IntoIterator<Item: IntoLockName>) -> AcquireAll<'_, G> {
+        AcquireAll { locker: self, names: ordered(names), arguments: of_this_thread() }
+    }
+
+    /// See [`crate::Locker::lead`], also for errors. A loss cannot stop the work: it should [check](Guard::check) between its
+    /// steps, and return.
+    pub fn lead<A: AfterTerm>(
+        &self,
+        name: impl IntoLockName,
+        candidate: impl Into<String>,
+        work: impl FnMut(&Guard<G>) -> A,
+    ) -> Result<A::Output> {
+        self.request(name).lead(candidate, work)
+    }
+}
+
+fn of_this_thread() -> Arguments {
+    Arguments { caller: Some(Box::new(Caller::this_thread())), ..Arguments::default() }
+}
+
+/// An acquisition that has not started yet.
+#[must_use = "nothing is acquired until `acquire` or `with` is called"]
+#[derive(Debug)]
+pub struct LockRequest<'a, G> {
+    locker: &'a Locker<G>,
+    name: Result<LockName>,
+    arguments: Arguments,
+}
+
+impl<G: LockGuard> LockRequest<'_, G> {
+    setters!();
+
+    /// [`Locker::acquire`] with these settings.
+    pub fn acquire(self) -> Result<Guard<G>> {
+        let (locker, name, arguments) = (self.locker.locker.clone(), self.name, self.arguments);
+        let grant = async move { locker.grant(name, arguments).await };
+        self.locker.guard(self.locker.thread.call(grant)?)
+    }
+
+    /// [`Locker::with`] with these settings.
+    pub fn with<T>(self, work: impl FnOnce(&Guard<G>) -> T) -> Result<T> {
+        let guard = self.acquire()?;
+        guard.check()?;
+        let output = as_work_of(&[guard.lost_signal()], || work(&guard));
+        guard.check()?;
+        unless_lost(guard.release(), output)
+    }
+
+    /// [`Locker::lead`] with these settings.
+    pub fn lead<A: AfterTerm>(
+        self,
+        candidate: impl Into<String>,
+        mut work: impl FnMut(&Guard<G>) -> A,
+    ) -> Result<A::Output> {
+        let name = self.name?;
+        let arguments = Arguments { label: Some(candidate.into()), ..self.arguments };
+        loop {
+            let (locker, name, arguments) =
+                (self.locker.locker.clone(), name.clone(), arguments.clone());
+            let elected = async move { campaign(&locker, &name, &arguments).await };
+            let term = self.locker.guard(self.locker.thread.call(elected)?)?;
+            let after = as_work_of(&[term.lost_signal()], || work(&term));
+            if let ControlFlow::Break(output) = after.into_control_flow() {
+                return Ok(output);
+            }
+        }
+    }
+}
+
+/// An acquisition of several names that has not started yet. Each setting applies to all names.
+#[must_use = "nothing is acquired until `acquire` is called"]
+#[derive(Debug)]
+pub struct AcquireAll<'a, G> {
+    locker: &'a Locker<G>,
+    names: Result<BTreeSet<LockName>>,
+    arguments: Arguments,
+}
+
+impl<G: LockGuard> AcquireAll<'_, G> {
+    setters!();
+
+    /// [`Locker::acquire_all`] with these settings.
+    pub fn acquire(self) -> Result<Guards<G>> {
+        let (locker, names, arguments) = (self.locker.locker.clone(), self.names?, self.arguments);
+        let grant = async move { grant_all(&locker, &names, &arguments).await };
+        let guards = self.locker.thread.call(grant)?;
+        let signal = guards.signal();
+        let narrowed = guards.into_iter().map(self.locker.narrow).collect::<Result<_>>()?;
+        Ok(Guards::new(narrowed, signal, &self.locker.thread))
+    }
+}
