@@ -96,9 +96,10 @@ impl Suite {
         if arguments.filter.is_none_or(|filter| filter == "[suite]") {
             eprint!("{left_out}");
         }
-        // One case with a thousand tasks keeps a small machine busy.
-        let (crowds, others): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|trial| trial.name().contains("::a_thousand_"));
+        // One case with a thousand tasks or 16 processes keeps a small machine busy.
+        let (crowds, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|trial| {
+            ["::a_thousand_", "_16_processes_"].iter().any(|word| trial.name().contains(word))
+        });
         [Theme::new("suite", others, self.at_once), Theme::new("crowds", crowds, 1)]
     }
 }

@@ -29,6 +29,8 @@ impl Harness for MemoryHarness {
             .with(Capability::Sever)
             .with(Capability::NamesHolder)
             .with(Capability::ListsWaiters)
+            .with(Capability::Readers)
+            .with(Capability::Permits)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
     }

@@ -47,6 +47,9 @@ const SUBJECTS: &[Subject] = &[
             "a_guard_dropped_",
             "detaching_what_is_lost",
             "a_thousand_waiters_on_one_name",
+            "a_set_is_",
+            "overlapping_sets",
+            "leaders_take_turns",
         ],
     },
     // A connection is cut, or carries many calls at once.
@@ -70,6 +73,7 @@ const SUBJECTS: &[Subject] = &[
             "a_thousand_waiters_on_a_thousand",
             "a_killed_",
             "a_frozen_",
+            "under_kills_and_stops",
             // Proves: rising-tokens
             "tokens_increase_over_crashes",
             "a_waiter_of_3_ttls",
@@ -89,6 +93,7 @@ const SUBJECTS: &[Subject] = &[
             "renew_sets_the_ttl_anew",
             "never_touches_anothers",
             "never_frees_anothers",
+            "a_dead_reader",
         ],
     },
 ];

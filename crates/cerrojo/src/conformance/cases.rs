@@ -9,6 +9,7 @@ mod detached;
 mod drops;
 mod exclusion;
 mod keepers;
+mod leaders;
 mod leftovers;
 mod lost;
 mod names;
@@ -18,12 +19,13 @@ mod processes;
 mod refusal;
 mod release;
 mod renewal;
+mod sets;
+mod shares;
 mod tokens;
 mod ttls;
 mod waiting;
 
-pub(super) use exclusion::count_up;
-
+pub(super) use self::{exclusion::count_up, sets::count_in_sets, shares::crowds::use_permits};
 use super::{case::Case, harness::Harness};
 
 /// A case of a module, with the capabilities that it needs.
@@ -43,6 +45,8 @@ pub(super) fn all<H: Harness>() -> Vec<Case<H>> {
     cases.extend(keeping());
     cases.extend(stores_side());
     cases.extend(among_processes());
+    cases.extend(several_holders());
+    cases.extend(several_names_and_leaders());
     cases.extend(crowds().map(Case::isolated));
     cases.extend(on_every_runtime().into_iter().flat_map(Case::on_both_runtimes));
     cases
@@ -167,8 +171,59 @@ fn among_processes<H: Harness>() -> Vec<Case<H>> {
     ]
 }
 
-fn crowds<H: Harness>() -> [Case<H>; 3] {
+fn several_holders<H: Harness>() -> Vec<Case<H>> {
+    use shares::{crowds, downgrade, leases, permits, readers};
+    vec![
+        case!(readers::shares_of_readers_overlap_and_exclude_a_writer, Readers),
+        case!(readers::shares_of_new_readers_wait_behind_a_waiting_writer, Readers, ListsWaiters),
+        case!(readers::shares_are_granted_in_the_order_of_arrival, Readers, Fifo, ListsWaiters),
+        case!(
+            readers::shares_are_granted_when_the_writer_before_them_gives_up,
+            Readers,
+            ListsWaiters
+        ),
+        case!(
+            downgrade::shares_after_a_downgrade_admit_readers_and_no_writer,
+            Readers,
+            ListsWaiters
+        ),
+        case!(downgrade::shares_from_a_downgrade_keep_their_token_and_stay_shared, Readers),
+        case!(downgrade::shares_are_never_made_of_what_another_holds_or_is_broken, Readers),
+        case!(permits::shares_of_permits_reach_the_total_and_no_more, Permits),
+        case!(
+            permits::shares_of_several_permits_are_granted_whole_and_in_order,
+            Permits,
+            ListsWaiters
+        ),
+        case!(permits::shares_with_another_total_are_refused_until_the_name_is_free, Permits),
+        case!(permits::shares_that_a_store_lacks_are_refused),
+        case!(leases::shares_are_listed_with_their_holders, Readers),
+        case!(leases::shares_have_tokens_between_those_of_the_writers, Readers, Fenced),
+        case!(leases::shares_outlive_a_dead_reader_which_keeps_its_own_ttl, Readers),
+        case!(leases::shares_of_a_killed_reader_end_alone, Readers, Processes, ListsWaiters),
+        case!(leases::shares_are_broken_one_by_one_or_all, Readers),
+        case!(leases::shares_are_renewed_resumed_and_released_by_their_owner, Readers),
+        case!(leases::shares_are_not_doubled_by_a_retry, Readers),
+        case!(crowds::shares_in_a_crowd_never_show_a_half_written_value, Readers),
+        case!(
+            crowds::shares_of_8_processes_never_exceed_the_permits_under_kills_and_stops,
+            Permits,
+            Processes
+        ),
+    ]
+}
+
+fn several_names_and_leaders<H: Harness>() -> Vec<Case<H>> {
+    vec![
+        case!(sets::a_set_is_granted_whole_or_not_at_all),
+        case!(sets::a_set_is_lost_with_any_name_and_releases_the_rest),
+        case!(leaders::leaders_take_turns_stand_again_and_are_seen, NamesHolder),
+    ]
+}
+
+fn crowds<H: Harness>() -> [Case<H>; 4] {
     [
+        case!(sets::overlapping_sets_of_16_processes_never_deadlock, Processes),
         case!(crowds::a_thousand_held_locks_use_few_descriptors),
         case!(crowds::a_thousand_waiters_on_one_name_all_enter),
         case!(crowds::a_thousand_waiters_on_a_thousand_names_all_enter),

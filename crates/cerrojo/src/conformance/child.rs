@@ -2,6 +2,7 @@
 
 use std::{
     io::{BufRead, BufReader, Write},
+    path::Path,
     process::{ChildStdin, Command, Stdio},
     sync::{Mutex, PoisonError},
     time::Duration,
@@ -14,7 +15,7 @@ use super::{
     patience::{PATIENCE, soon},
     verdict::{Failure, Verdict, check},
 };
-use crate::{Instant, OwnerId, Ttl};
+use crate::{Instant, OwnerId, Share, Ttl, clock};
 
 /// The first argument of a process that the suite starts; no test runner knows it.
 const CHILD: &str = "--conformance-child";
@@ -139,6 +140,29 @@ impl Child {
         self.acquired().await
     }
 
+    /// Acquires this share and holds it.
+    pub(crate) async fn acquire_share(&mut self, ttl: Ttl, share: Share) -> Result<Told, Failure> {
+        self.say(&format!("share {} {share}", ttl.get().as_millis()))?;
+        self.acquired().await
+    }
+
+    /// Takes a permit again and again until it is killed, and writes to `log` when it had one.
+    pub(crate) fn start_using_permits(&mut self, ttl: Ttl, log: &Path) -> Verdict {
+        self.say(&format!("permits {} {}", ttl.get().as_millis(), log.display()))
+    }
+
+    /// Counts in the files of `folder`, each time under the locks of several of them.
+    pub(crate) fn start_counting_in_sets(&mut self, process: usize, folder: &Path) -> Verdict {
+        self.say(&format!("sets {process} {}", folder.display()))
+    }
+
+    /// The answer to [`Child::start_counting_in_sets`], which may wait for many others.
+    pub(crate) async fn counted_until(&mut self, end: Instant) -> Verdict {
+        let line = clock::until(end, self.lines.recv()).await;
+        check!(matches!(&line, Ok(Some(line)) if line == "counted"), "did not count: {line:?}");
+        Ok(())
+    }
+
     pub(crate) fn start_acquiring(&mut self, ttl: Ttl, bound: &str) -> Verdict {
         self.say(&format!("acquire {} {bound}", ttl.get().as_millis()))
     }
@@ -169,7 +193,7 @@ impl Child {
     }
 
     /// Adds one to the number in `file`, `rounds` times, each time under the lock.
-    pub(crate) fn start_counting(&mut self, file: &std::path::Path, rounds: u32) -> Verdict {
+    pub(crate) fn start_counting(&mut self, file: &Path, rounds: u32) -> Verdict {
         self.say(&format!("count {rounds} {}", file.display()))
     }
 
@@ -210,7 +234,7 @@ impl Child {
 
     /// Stops it, and waits until it stands still.
     #[cfg(target_os = "linux")]
-    fn freeze(&self) -> Verdict {
+    pub(crate) fn freeze(&self) -> Verdict {
         use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
         let pid = Pid::from_child(&self.process.0);
         kill_process(pid, Signal::STOP)?;
@@ -227,7 +251,7 @@ impl Child {
     }
 
     #[cfg(not(target_os = "linux"))]
-    fn freeze(&self) -> Verdict {
+    pub(crate) fn freeze(&self) -> Verdict {
         Err(Failure::new("freezing a process is written for Linux only"))
     }
 

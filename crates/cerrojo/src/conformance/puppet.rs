@@ -15,7 +15,7 @@ use std::{
 use tokio::{runtime::Builder, sync::mpsc};
 
 use super::{
-    cases::count_up,
+    cases::{count_in_sets, count_up, use_permits},
     child::BETWEEN_POLLS,
     faulty::{Faults, Faulty},
     harness::Harness,
@@ -76,6 +76,9 @@ impl<H: Harness> Puppet<H> {
             "work" => self.work(),
             "release" => self.release().await,
             "count" => self.count(rest).await,
+            "share" => self.share(rest).await,
+            "permits" => self.permits(rest),
+            "sets" => self.sets(rest).await,
             _ => Err(Failure::new(format!("unknown: {line:?}"))),
         }
     }
@@ -87,6 +90,27 @@ impl<H: Harness> Puppet<H> {
         let acquire = self.locker.acquire(job()?).ttl(ttl).wait(PATIENCE).bound_to(bound);
         self.guard = Some(Arc::new(acquire.await?));
         Ok("acquired".to_owned())
+    }
+
+    async fn share(&mut self, rest: &str) -> Result<String, Failure> {
+        let (ttl, share) = two(rest)?;
+        let acquire = self.locker.acquire(job()?).ttl(Ttl::millis(ttl.parse()?)?).wait(PATIENCE);
+        self.guard = Some(Arc::new(acquire.share(share.parse()?).await?));
+        Ok("acquired".to_owned())
+    }
+
+    /// In a task, so that the puppet still ends with its standard input.
+    fn permits(&self, rest: &str) -> Result<String, Failure> {
+        let (ttl, log) = two(rest)?;
+        let (locker, ttl, log) = (self.locker.clone(), Ttl::millis(ttl.parse()?)?, log.to_owned());
+        tokio::spawn(async move { use_permits(&locker, ttl, Path::new(&log)).await });
+        Ok("started".to_owned())
+    }
+
+    async fn sets(&self, rest: &str) -> Result<String, Failure> {
+        let (process, folder) = two(rest)?;
+        count_in_sets(&self.locker, process.parse()?, Path::new(folder)).await?;
+        Ok("counted".to_owned())
     }
 
     async fn resume(&mut self, rest: &str) -> Result<String, Failure> {

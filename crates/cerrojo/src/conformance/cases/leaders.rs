@@ -1,0 +1,83 @@
+//! Leader election.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::super::{
+    harness::Harness,
+    patience::soon,
+    site::{Site, job},
+    verdict::{Failure, Verdict, check},
+};
+use crate::{Break, Leaders, Locker, Ttl, spi::Backend};
+
+/// A term that has begun. It ends when `resign` is used or dropped, and `resign` is closed when the term has ended.
+struct Term {
+    candidate: &'static str,
+    resign: oneshot::Sender<ControlFlow<()>>,
+}
+
+async fn stand<B: Backend>(
+    locker: &Locker<B>,
+    candidate: &'static str,
+    ttl: Ttl,
+    terms: mpsc::UnboundedSender<Term>,
+) -> Verdict {
+    let work = async |_: &_| {
+        let (resign, resigned) = oneshot::channel();
+        drop(terms.send(Term { candidate, resign }));
+        resigned.await.unwrap_or(ControlFlow::Break(()))
+    };
+    Ok(locker.acquire(job()?).ttl(ttl).lead(candidate, work).await?)
+}
+
+async fn next_term(terms: &mut mpsc::UnboundedReceiver<Term>) -> Result<Term, Failure> {
+    soon("a term", terms.recv()).await?.ok_or_else(|| Failure::new("nobody stands"))
+}
+
+/// Skips the times without a leader.
+async fn next_leader(leaders: &mut Leaders) -> Result<Option<String>, Failure> {
+    loop {
+        let leader = soon("a new leader", leaders.next()).await??;
+        if let Some(leader) = leader {
+            return Ok(leader.identity.label);
+        }
+    }
+}
+
+// Proves: leaders
+pub(super) async fn leaders_take_turns_stand_again_and_are_seen<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
+    let (one, two, watcher) = (site.locker().await?, site.locker().await?, site.locker().await?);
+    let mut leaders = watcher.leaders(job()?).every(Duration::from_millis(10));
+    check!(leaders.next().await?.is_none(), "a leader before the election");
+    let ((sender, mut terms), ttl) = (mpsc::unbounded_channel(), site.short_ttl());
+    let candidates = (stand(&one, "one", ttl, sender.clone()), stand(&two, "two", ttl, sender));
+    let story = async {
+        let first = next_term(&mut terms).await?;
+        let seen = next_leader(&mut leaders).await?;
+        check!(seen.as_deref() == Some(first.candidate), "{seen:?} instead of {}", first.candidate);
+        // A lost term is over before the next begins, and its candidate stands again.
+        watcher.break_lock(&job()?, Break::AtExpiry).await?;
+        let second = next_term(&mut terms).await?;
+        check!(first.resign.is_closed(), "two terms at one time");
+        let seen = next_leader(&mut leaders).await?;
+        check!(
+            seen.as_deref() == Some(second.candidate),
+            "{seen:?} instead of {}",
+            second.candidate
+        );
+        let retired = second.candidate;
+        drop(second);
+        for after in [ControlFlow::Continue(()), ControlFlow::Break(())] {
+            let term = next_term(&mut terms).await?;
+            check!(term.candidate != retired, "{retired} leads after it has stopped standing");
+            check!(term.resign.send(after).is_ok(), "the term ended by itself");
+        }
+        Ok(())
+    };
+    tokio::try_join!(story, candidates.0, candidates.1)?;
+    Ok(())
+}
