@@ -30,3 +30,7 @@ pub use trial::{Outcome, bounded, rounds, runtime, trial, trial_on};
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/library.md")]
 mod library_page {}
+
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/sharing.md")]
+struct Sharing;

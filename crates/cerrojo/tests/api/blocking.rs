@@ -1,4 +1,5 @@
 use std::{
+    ops::ControlFlow,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     thread,
     time::Duration,
@@ -77,4 +78,38 @@ async fn inside_of_a_runtime_nothing_panics() {
     let guard = locks().acquire("inside").unwrap();
     assert_eq!(guard.run(async { guard.token() }).unwrap(), guard.token());
     assert_eq!(blocking::connect("nothing:").unwrap_err().kind(), ErrorKind::Invalid);
+}
+
+// Proves: self-wait
+#[test]
+fn a_thread_reads_downgrades_and_is_told_when_it_would_wait_for_itself() -> Result<()> {
+    let locks = locks();
+    let patient = || locks.request("pages").wait(Duration::from_secs(60));
+    let mut writing = locks.acquire("pages")?;
+    writing.downgrade()?;
+    let reading = patient().shared().acquire()?;
+    assert_eq!(locks.holders("pages")?.len(), 2);
+    assert!(patient().acquire().unwrap_err().to_string().contains("cannot upgrade"));
+    drop((writing, reading));
+    let again = locks.with("pages", |_| patient().acquire().unwrap_err())?;
+    assert!(again.to_string().contains("not re-entrant"), "{again}");
+    Ok(())
+}
+
+#[test]
+fn a_thread_holds_several_names_and_leads() -> Result<()> {
+    let locks = locks();
+    let both = locks.acquire_all(["set/2", "set/1"])?;
+    assert!(both.get("set/1").unwrap().token() < both.get("set/2").unwrap().token());
+    both.check()?;
+    both.release()?;
+    assert_eq!(locks.holder("set/1")?, None);
+    let (mut leaders, mut seen) = (locks.leaders("chair"), Vec::new());
+    locks.lead("chair", "node-3", |_| {
+        seen.push(leaders.next().unwrap().unwrap().unwrap().identity.label.unwrap());
+        if seen.len() < 2 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    assert_eq!(seen, ["node-3", "node-3"]);
+    assert_eq!(leaders.next().unwrap()?, None);
+    Ok(())
 }

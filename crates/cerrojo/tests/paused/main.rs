@@ -1,4 +1,7 @@
 //! Tests of users' own may pause Tokio's time: whatever a lock waits for is over at once.
+#![cfg(test)]
+
+mod shares;
 
 use std::time::Duration;
 

@@ -1,0 +1,179 @@
+//! Shares, sets and leaders, as far as the locker decides. The conformance suite has the stores' side.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use cerrojo::{
+    AnyLocker, Break, Deadline, Error, ErrorKind, FencedLocker, Options, Result, Share,
+    backend::memory::Memory, clock,
+};
+use futures_util::{StreamExt, stream};
+
+fn locks() -> FencedLocker {
+    FencedLocker::new(Memory::new())
+}
+
+/// In paused time, a request that waits for ever ends the test at once.
+async fn refusal<T: std::fmt::Debug>(request: impl IntoFuture<Output = Result<T>>) -> Error {
+    clock::within(Duration::from_secs(600), request.into_future()).await.unwrap().unwrap_err()
+}
+
+#[track_caller]
+fn assert_waits_for_itself(error: &Error, advice: &str) {
+    let said = error.to_string();
+    assert_eq!(error.kind(), ErrorKind::Contended);
+    assert!(said.contains("would wait for itself") && said.contains(advice), "{said}");
+}
+
+async fn until_queued(locks: &FencedLocker, name: &str) {
+    while locks.waiters(name).await.unwrap().is_empty() {
+        tokio::task::yield_now().await;
+    }
+}
+
+// Proves: self-wait
+#[tokio::test(start_paused = true)]
+async fn an_upgrade_and_a_read_under_the_own_write_fail_at_once() -> Result<()> {
+    let locks = locks();
+    let reading = locks.acquire("x").shared().await?;
+    assert_waits_for_itself(&refusal(locks.acquire("x")).await, "cannot upgrade");
+    assert_waits_for_itself(&refusal(locks.acquire_all(["w", "x"])).await, "cannot upgrade");
+    // The release is still on its way.
+    drop(reading);
+    let mut writing = locks.acquire("x").await?;
+    assert_waits_for_itself(&refusal(locks.acquire("x").shared()).await, "`downgrade`");
+    writing.downgrade().await?;
+    let reading = locks.acquire("x").shared().await?;
+    reading.release().await?;
+    assert_waits_for_itself(&refusal(locks.acquire("x")).await, "cannot upgrade");
+    drop(writing);
+    drop(locks.try_acquire("y").await?);
+    locks.acquire("y").shared().await?.release().await
+}
+
+// Proves: self-wait
+#[tokio::test(start_paused = true)]
+async fn the_work_of_a_guard_never_waits_for_that_guard() -> Result<()> {
+    let (locks, other) = (locks(), locks());
+    let again = async |_: &_| {
+        other.acquire("x").await.unwrap().release().await.unwrap();
+        refusal(locks.acquire("x").behind_own_holds()).await
+    };
+    assert_waits_for_itself(&locks.with("x", again).await?, "not re-entrant");
+    let permits = locks.acquire("x").permits(2, 3).await?;
+    drop(permits.run(locks.acquire("x").permits(1, 3).into_future()).await??);
+    let error = permits.run(refusal(locks.acquire("x").permits(2, 3))).await?;
+    assert_waits_for_itself(&error, "all permits in one request");
+    Ok(())
+}
+
+// Proves: self-wait
+#[tokio::test(start_paused = true)]
+async fn a_reader_reads_again_unless_a_writer_waits_for_it() -> Result<()> {
+    let locks = locks();
+    let reading = locks.acquire("x").shared().await?;
+    drop(reading.run(locks.acquire("x").shared().into_future()).await??);
+    let other = locks.clone();
+    let writer = tokio::spawn(async move { other.acquire("x").await?.release().await });
+    until_queued(&locks, "x").await;
+    let error = reading.run(refusal(locks.acquire("x").shared())).await?;
+    assert_waits_for_itself(&error, "use its guard");
+    drop(reading);
+    writer.await.unwrap()
+}
+
+// Proves: self-wait
+#[tokio::test(start_paused = true)]
+async fn an_option_refuses_every_wait_for_the_own_task() -> Result<()> {
+    let mut options = Options::default();
+    options.guards_stay_in_task = true;
+    let locks = FencedLocker::with_options(Memory::new(), options);
+    let _held = (locks.acquire("waited").await?, locks.try_acquire("tried").await?);
+    for name in ["waited", "tried"] {
+        assert_waits_for_itself(&refusal(locks.acquire(name)).await, "not re-entrant");
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_waits_for_the_guards_that_it_has_handed_on() -> Result<()> {
+    let locks = locks();
+    let work = |guard| async move {
+        clock::sleep(Duration::from_secs(1)).await;
+        drop(guard);
+    };
+    for share in [Share::Exclusive, Share::permits(1, 2)?] {
+        for _ in 0..5 {
+            tokio::spawn(work(locks.acquire(share.to_string()).share(share).await?));
+        }
+    }
+    let shares = [Share::Shared, Share::Exclusive, Share::Shared];
+    for share in shares {
+        tokio::spawn(work(locks.acquire("mixed").share(share).behind_own_holds().await?));
+    }
+    let job = async |share| work(locks.acquire("stream").share(share).await.unwrap()).await;
+    assert_eq!(stream::iter(shares).map(job).buffer_unordered(3).count().await, 3);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_settings_are_refused_with_their_reason() {
+    let (locks, stop) = (locks(), async |_: &_| ControlFlow::Break(()));
+    let many = (0..1_001).map(|number| number.to_string());
+    for (error, said) in [
+        (refusal(locks.acquire("x").permits(5, 4)).await, "1 to 4 of 4 permits, not 5"),
+        (refusal(locks.acquire_all(["x"]).permits(1, 0)).await, "1 to 10000 permits"),
+        (refusal(locks.acquire_all([""; 0])).await, "at least one"),
+        (refusal(locks.acquire_all(many)).await, "at most 1000 names"),
+        (refusal(locks.acquire_all(["x", ""])).await, "empty"),
+        (refusal(locks.lead("x", "n".repeat(257), stop)).await, "at most 256 bytes"),
+        (refusal(locks.acquire("x").shared().lead("node", stop)).await, "alone"),
+        (refusal(locks.leaders("").next()).await, "empty"),
+    ] {
+        assert_eq!(error.kind(), ErrorKind::Invalid);
+        assert!(error.to_string().contains(said), "{error}");
+    }
+    assert_eq!(locks.list(None, 9).await.unwrap(), []);
+}
+
+// Proves: several-names
+#[tokio::test(start_paused = true)]
+async fn a_set_starts_again_if_a_name_is_lost_while_it_waits() -> Result<()> {
+    let locks = locks();
+    let (last, any) = (locks.acquire("b").await?, AnyLocker::from(locks.clone()));
+    let set = tokio::spawn(async move { any.acquire_all(["a", "b"]).await });
+    let lost = loop {
+        tokio::task::yield_now().await;
+        if let Some(holder) = locks.break_lock(&"a".parse()?, Break::Now).await? {
+            break holder.token;
+        }
+    };
+    clock::sleep(Duration::from_secs(60)).await;
+    last.release().await?;
+    let set = set.await.unwrap()?;
+    assert!(set.get("a").unwrap().token().map(|token| token.get()) > lost);
+    assert!(set.get("c").is_none());
+    let known = set.valid_until();
+    assert!(known.is_some() && set.signal().valid_until_changes(known).await > known);
+    set.release().await
+}
+
+// Proves: leaders
+#[tokio::test(start_paused = true)]
+async fn a_candidate_stands_through_a_long_outage_until_its_locker_closes() -> Result<()> {
+    let store = Memory::new();
+    let (locks, outage) = (FencedLocker::new(store.clone()), store.interrupt());
+    let (candidate, (sender, mut terms)) = (locks.clone(), tokio::sync::mpsc::unbounded_channel());
+    let standing = tokio::spawn(async move {
+        let work = async move |term: &cerrojo::FencedGuard| {
+            sender.send(term.token()).unwrap();
+            clock::sleep(Duration::from_secs(1)).await;
+        };
+        candidate.lead("x", "node", work).await
+    });
+    clock::sleep(Duration::from_secs(300)).await;
+    drop(outage);
+    assert!(terms.recv().await.unwrap() < terms.recv().await.unwrap());
+    locks.close(Deadline::after(Duration::from_secs(60))).await?;
+    assert_eq!(standing.await.unwrap().unwrap_err().kind(), ErrorKind::Unavailable);
+    Ok(())
+}
