@@ -13,7 +13,7 @@ use std::{
 };
 
 use cerrojo::{
-    Break, Error, FencedGuard, Locker, Result, Ttl,
+    Break, Error, FencedGuard, Locker, Result, Share, Ttl,
     backend::local::{Local, LocalLease},
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
@@ -160,7 +160,16 @@ struct Talker {
 impl Talker {
     async fn obey(&mut self, parts: &[&str]) -> Result<String> {
         match parts {
-            ["acquire", name, ttl_ms, wait_ms] => self.acquire(name, ttl_ms, wait_ms).await,
+            ["acquire", name, ttl_ms, wait_ms] => {
+                self.acquire(name, ttl_ms, wait_ms, Share::Exclusive).await
+            }
+            ["acquire", name, ttl_ms, wait_ms, share] => {
+                self.acquire(name, ttl_ms, wait_ms, share.parse().unwrap()).await
+            }
+            ["holders", name] => {
+                let holders = self.locks.holders(*name).await?;
+                Ok(holders.iter().map(|held| held.share.to_string()).collect::<Vec<_>>().join(" "))
+            }
             ["release", name] => {
                 self.held.remove(*name).expect("held").release().await.map(|()| "released".into())
             }
@@ -187,10 +196,16 @@ impl Talker {
         }
     }
 
-    async fn acquire(&mut self, name: &str, ttl_ms: &str, wait_ms: &str) -> Result<String> {
+    async fn acquire(
+        &mut self,
+        name: &str,
+        ttl_ms: &str,
+        wait_ms: &str,
+        share: Share,
+    ) -> Result<String> {
         let wait = Duration::from_millis(wait_ms.parse().unwrap());
         let ttl = Ttl::millis(ttl_ms.parse().unwrap())?;
-        let guard = self.locks.acquire(name).ttl(ttl).wait(wait).await?;
+        let guard = self.locks.acquire(name).share(share).ttl(ttl).wait(wait).await?;
         Ok(self.keep(name, guard))
     }
 

@@ -8,6 +8,7 @@ mod list;
 mod lives;
 mod power_loss;
 mod races;
+mod shares;
 mod suite;
 
 use std::process::ExitCode;
@@ -27,6 +28,7 @@ fn main() -> ExitCode {
             Theme::new("lives", lives::trials(), 4),
             Theme::new("power_loss", power_loss::trials(), 2),
             Theme::new("races", races::trials(), 2),
+            Theme::new("shares", shares::trials(), 4),
         ]
     })
 }

@@ -40,6 +40,8 @@ impl Harness for LocalHarness {
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with(Capability::NamesHolder)
+            .with(Capability::Readers)
+            .with(Capability::Permits)
             .with_descriptors_max(16)
     }
 

@@ -14,9 +14,11 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl, WaiterInfo, clock,
+    ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo, clock,
     kit::lease::{Terms, lost_unless},
-    spi::{Acquired, Backend, Break, Inspect, Refusal, Request, not_held},
+    spi::{
+        Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
+    },
 };
 
 /// The embedded store in one folder. Clones share one thread and one database connection.
@@ -52,7 +54,10 @@ impl Local {
             Err(LocalError::NoTokens) => self.ask_once(ask).await,
             answer => answer,
         };
-        let granted = answer.map_err(|error| self.inner.error(error))?;
+        let granted = answer.map_err(|error| match error {
+            LocalError::OtherTotal(total) => other_total(&ask.name, ask.share, total),
+            error => self.inner.error(error),
+        })?;
         let terms = || Terms::new(&ask.name, ask.owner, ttl, sent.at);
         Ok(granted.map(|granted| self.lease(terms(), granted, sent)))
     }
@@ -65,7 +70,7 @@ impl Local {
     fn lease(&self, terms: Terms, granted: Granted, sent: Sent) -> LocalLease {
         LocalLease {
             store: Arc::clone(&self.inner),
-            terms,
+            terms: Terms { share: granted.share, ..terms },
             granted,
             suspended_ns: sent.suspended_ns,
         }
@@ -127,12 +132,12 @@ impl QueueEntry {
         Ok(Self { store: Arc::clone(store), waiter, name, owner })
     }
 
-    /// Waits for a wake-up or the end of the holder's TTL. False: the request has ended, and makes one last attempt.
+    /// Waits for a wake-up or the end of a holder's TTL. False: the request has ended, and makes one last attempt.
     async fn wait_for_wake_up(&self, request: &Request, held: &Conflict) -> bool {
-        if let Some(proof) = &held.proof {
+        for proof in &held.proofs {
             self.store.waiters.watch(proof, &self.store.machine);
         }
-        let ends_in = held.holder.ends_in.unwrap_or(Duration::MAX);
+        let ends_in = held.ends_in.unwrap_or(Duration::MAX);
         let chance = async {
             tokio::select! {
                 () = self.waiter.woken() => {}
@@ -160,6 +165,10 @@ impl Backend for Local {
         "local"
     }
 
+    fn offers(&self, _: Share) -> Result<()> {
+        Ok(())
+    }
+
     async fn acquire(&self, request: &Request) -> Result<Acquired<LocalLease>> {
         let ask = self.inner.ask(request);
         match self.attempt(&ask, request.ttl()).await? {
@@ -183,7 +192,7 @@ impl Backend for Local {
             tables.leave(&asked, owner)?;
             Ok(released)
         });
-        lost_unless(released.await? == Ended::Done(()), name)
+        lost_unless(released.await? == Ended::Done, name)
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<LocalLease> {
@@ -207,6 +216,15 @@ impl Backend for Local {
         self.existing_lease(name, owner, ttl, step).await
     }
 
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        let asked = name.clone();
+        match self.inner.call(move |tables| tables.downgrade(&asked, owner)).await? {
+            None => Err(not_held(name)),
+            Some(Share::Permits(_)) => Err(no_downgrade(name)),
+            Some(_) => Ok(()),
+        }
+    }
+
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         // No lease ends at 0, so the first attempt only reads the real end.
         self.inner.release(name, owner, 0).await
@@ -221,8 +239,11 @@ impl Inspect for Local {
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        let name = name.clone();
-        self.inner.call(move |tables| tables.holder(&name)).await
+        Ok(self.earliest_holders(name, 1).await?.pop())
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.earliest_holders(name, usize::MAX).await
     }
 
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
@@ -231,23 +252,47 @@ impl Inspect for Local {
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let asked = name.clone();
-        let found = self.inner.call(move |tables| tables.current_grant(&asked)).await?;
-        let Some((token, mut seen)) = found else {
-            return Ok(None);
-        };
-        loop {
-            let asked = name.clone();
-            let step = move |tables: &mut Tables| tables.break_lock(&asked, (token, seen), when);
-            match self.inner.call(step).await? {
-                Ended::Done(holder) => return Ok(Some(holder)),
-                Ended::Renewed(ends) => seen = ends,
-                Ended::Gone => return Ok(None),
-            }
-        }
+        self.break_holders(name, None, when).await
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.break_holders(name, Some(holder.to_owned()), when).await
     }
 
     async fn prune(&self) -> Result<u64> {
         self.inner.call(Tables::prune).await
+    }
+}
+
+impl Local {
+    async fn earliest_holders(&self, name: &LockName, limit: usize) -> Result<Vec<HolderInfo>> {
+        let name = name.clone();
+        self.inner.call(move |tables| tables.holders(&name, limit)).await
+    }
+
+    /// Breaks one holder or all, and returns the earliest. It names the grants that it has read, so it hits no later one.
+    async fn break_holders(
+        &self,
+        name: &LockName,
+        holder: Option<String>,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let asked = name.clone();
+        let mut seen =
+            self.inner.call(move |tables| tables.grants(&asked, holder.as_deref())).await?;
+        let mut earliest = None;
+        while !seen.is_empty() {
+            let asked = name.clone();
+            let broken = self.inner.call(move |tables| tables.break_grants(&asked, &seen, when));
+            let broken = broken.await?;
+            earliest = earliest.into_iter().chain(broken.earliest).min_by_key(|held| held.token);
+            seen = broken.renewed;
+        }
+        Ok(earliest)
     }
 }

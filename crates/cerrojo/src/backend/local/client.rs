@@ -70,7 +70,7 @@ impl LocalClient {
             let asked = name.clone();
             let released = self.call(move |tables| tables.release(&asked, owner, Some(seen)));
             match released.await? {
-                Ended::Done(()) => return Ok(()),
+                Ended::Done => return Ok(()),
                 Ended::Renewed(ends) => seen = ends,
                 Ended::Gone => return Err(not_held(name)),
             }
@@ -90,6 +90,7 @@ impl LocalClient {
         AcquireStep {
             name: request.name().clone(),
             owner: request.owner(),
+            share: request.share(),
             ttl_ns: nanos(request.ttl()),
             identity: write_identity(request.identity()),
             // A lease without a proof has no keeper, and a resume would bind it to the resuming process alone.

@@ -59,6 +59,8 @@ pub(super) enum LocalError {
     Forked,
     #[error("no reserved tokens are left, and reserving more has failed: the disk may be full")]
     NoTokens,
+    #[error("the name is in use with {0} permits")]
+    OtherTotal(u32),
     #[error("too many requests are waiting for the disk or for the store's write lock")]
     Overloaded,
     #[error("the store's worker thread has ended")]
@@ -116,6 +118,7 @@ impl LocalError {
             | Self::NewerSchema { .. }
             | Self::Foreign(_)
             | Self::TimeNamespace
+            | Self::OtherTotal(_)
             | Self::Forked => ErrorKind::Invalid,
             Self::Io { error, .. } if error.kind() == io::ErrorKind::PermissionDenied => {
                 ErrorKind::Invalid

@@ -97,7 +97,7 @@ impl Lease for LocalLease {
         self.check_process()?;
         let (name, owner, seen) = (self.terms.name.clone(), self.terms.owner, self.granted.ends);
         let released = self.store.call(move |tables| tables.release(&name, owner, Some(seen)));
-        lost_unless(released.await? == Ended::Done(()), &self.terms.name)
+        lost_unless(released.await? == Ended::Done, &self.terms.name)
     }
 
     async fn detach(&mut self) -> Result<()> {

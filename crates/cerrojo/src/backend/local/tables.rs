@@ -8,9 +8,13 @@ macro_rules! sql {
 }
 
 mod batch;
+mod grants;
+mod inspect;
 mod leases;
 mod open;
+mod order;
 mod record;
+mod shares;
 mod suspends;
 #[cfg(test)]
 mod tests;
@@ -18,6 +22,7 @@ mod tokens;
 mod waiters;
 
 pub(super) use batch::Tables;
-pub(super) use leases::{AcquireStep, Ended, Granted};
-pub(super) use record::{Conflict, nanos, write_identity, write_proof};
+pub(super) use grants::{AcquireStep, Conflict};
+pub(super) use leases::{Ended, Granted};
+pub(super) use record::{nanos, write_identity, write_proof};
 pub(super) use waiters::{Peer, WaiterState};

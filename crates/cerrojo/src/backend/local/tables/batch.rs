@@ -63,6 +63,8 @@ impl Tables {
     /// Undoes the batch. Where SQLite has rolled back on its own, there is nothing left to do.
     pub(crate) fn roll_back(&mut self) {
         self.effects = Effects::default();
+        // The batch may have extended the leases after a suspend. The next one asks the tables again.
+        self.suspended = self.suspended.and(Some(Duration::ZERO));
         if self.is_in_batch()
             && let Err(error) = self.run("ROLLBACK")
         {

@@ -18,7 +18,7 @@ const LOG_LONG_BYTES: u64 = 256 * 1_024;
 pub(super) const APPLICATION_ID: i64 = 0x4345_5252;
 const SCHEMA: i64 = 1;
 /// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
-const ADDED: [(&str, &str, &str); 2] = [
+const ADDED: [(&str, &str, &str); 3] = [
     (
         "lease_never_shorter",
         "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
@@ -29,6 +29,7 @@ const ADDED: [(&str, &str, &str); 2] = [
         "SELECT count(*) FROM pragma_table_info('store') WHERE name = ?1",
         sql!("suspends"),
     ),
+    ("share", "SELECT count(*) FROM sqlite_schema WHERE name = ?1", sql!("shares")),
 ];
 
 impl Tables {
@@ -79,7 +80,7 @@ impl Tables {
     }
 
     fn configure(&self) -> Outcome<()> {
-        self.db.set_prepared_statement_cache_capacity(64);
+        self.db.set_prepared_statement_cache_capacity(96);
         // Otherwise SQLite replans a statement for each bound value, which takes longer than running it.
         self.db.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
         // Records are small, and the write-ahead log takes whole pages. Only a new file takes the size.
@@ -123,13 +124,18 @@ impl Tables {
 
     /// Upgrades a store of the first release.
     fn upgrade(&mut self) -> Outcome<()> {
-        for (what, there, add) in ADDED {
-            let is_there: bool = self.db.query_row(there, [what], |row| row.get(0))?;
-            if !is_there {
-                self.run("BEGIN IMMEDIATE")?;
-                let added = self.db.execute_batch(add).map_err(LocalError::from);
-                added.and_then(|()| self.commit()).inspect_err(|_| self.roll_back())?;
+        // They are added in order, so a current store needs one query.
+        let mut missing = Vec::new();
+        for (what, there, add) in ADDED.into_iter().rev() {
+            if self.db.query_row(there, [what], |row| row.get(0))? {
+                break;
             }
+            missing.push(add);
+        }
+        for add in missing.into_iter().rev() {
+            self.run("BEGIN IMMEDIATE")?;
+            let added = self.db.execute_batch(add).map_err(LocalError::from);
+            added.and_then(|()| self.commit()).inspect_err(|_| self.roll_back())?;
         }
         self.run("BEGIN IMMEDIATE")?;
         let looked = self.check_suspends();

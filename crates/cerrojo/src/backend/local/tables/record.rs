@@ -6,7 +6,7 @@ use rusqlite::Row;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    HolderInfo, Identity, LockName, OwnerId, Ttl,
+    HolderInfo, Identity, LockName, OwnerId, Share, Ttl,
     backend::local::{
         error::{LocalError, Outcome},
         process::Proof,
@@ -15,30 +15,36 @@ use crate::{
     kit::note::Note,
 };
 
-/// One row of the table `lease`.
+/// One row of the table `lease` or `share`.
 pub(super) struct LeaseRow {
     pub(super) name: LockName,
     pub(super) owner: OwnerId,
     pub(super) token: i64,
-    granted_at: u64,
+    pub(super) granted_at: u64,
     pub(super) expires_at: u64,
     /// From when on the TTL counts that set `expires_at`, or earlier.
     pub(super) counts_from: u64,
     pub(super) broken: bool,
     identity: Identity,
     pub(super) proof: Option<Proof>,
+    /// In `lease`, any but the exclusive share marks the row of a group.
+    pub(super) share: Share,
+    /// The readers or permits that the row stands for.
+    pub(super) taken: u32,
 }
 
 impl LeaseRow {
     pub(super) fn read(row: &Row<'_>) -> Outcome<Self> {
         let (granted_at, expires_at) = (unsigned(row.get(3)?), unsigned(row.get(4)?));
         let counts_from = row.get::<_, Option<i64>>(8)?.map_or(granted_at, unsigned);
+        let taken: Option<u32> = row.get(9)?;
+        let share = match (taken, row.get(10)?) {
+            (None, _) => Share::Exclusive,
+            (Some(_), None) => Share::Shared,
+            (Some(taken), Some(total)) => Share::permits(taken, total).map_err(unreadable)?,
+        };
         Ok(Self {
-            name: read_name(
-                row.get_ref(0)?
-                    .as_str()
-                    .map_err(|error| LocalError::LeaseRow(error.to_string()))?,
-            )?,
+            name: read_name(row.get_ref(0)?.as_str().map_err(unreadable)?)?,
             owner: OwnerId::from_bytes(row.get(1)?),
             token: row.get(2)?,
             granted_at,
@@ -47,7 +53,9 @@ impl LeaseRow {
             counts_from: counts_from.max(expires_at.saturating_sub(nanos(Ttl::MAX))),
             broken: row.get(5)?,
             identity: parse::<Note>(row.get_ref(6)?.as_str().unwrap_or_default())?.identity(),
-            proof: read_proof(row.get(7)?)?,
+            proof: read_proof(read_text(row, 7)?)?,
+            share,
+            taken: taken.unwrap_or_default(),
         })
     }
 
@@ -64,7 +72,7 @@ impl LeaseRow {
         Self { granted_at, expires_at: now.saturating_add(ttl_ns), counts_from: now, ..self }
     }
 
-    pub(super) fn held(self, now: u64) -> Conflict {
+    pub(super) fn into_holder(self, now: u64) -> HolderInfo {
         let mut holder = HolderInfo::new(self.name, &self.owner);
         let ends_in = self.expires_at.saturating_sub(now.max(self.counts_from));
         let now = Instant::from_nanos(now);
@@ -73,7 +81,8 @@ impl LeaseRow {
         holder.held_for = Some(now.since(Instant::from_nanos(self.granted_at)));
         holder.ends_in = Some(Duration::from_nanos(ends_in));
         holder.broken = self.broken;
-        Conflict { holder, proof: self.proof }
+        holder.share = self.share;
+        holder
     }
 }
 
@@ -92,16 +101,30 @@ fn text_of(value: &impl Serialize) -> Arc<str> {
     serde_json::to_string(value).unwrap_or_default().into()
 }
 
-pub(super) fn read_proof(text: Option<String>) -> Outcome<Option<Proof>> {
-    text.map(|text| parse(&text)).transpose()
+pub(super) fn read_text<'a>(row: &'a Row<'_>, column: usize) -> Outcome<Option<&'a str>> {
+    row.get_ref(column)?.as_str_or_null().map_err(unreadable)
+}
+
+/// The share of a waiter.
+pub(super) fn read_share(text: Option<&str>) -> Outcome<Share> {
+    text.map_or(Ok(Share::Exclusive), |text| text.parse().map_err(unreadable))
+}
+
+pub(super) fn read_proof(text: Option<&str>) -> Outcome<Option<Proof>> {
+    text.map(parse).transpose()
 }
 
 pub(super) fn read_name(text: &str) -> Outcome<LockName> {
-    text.parse().map_err(|error: crate::InvalidName| LocalError::LeaseRow(error.to_string()))
+    text.parse().map_err(unreadable)
 }
 
 fn parse<T: for<'a> Deserialize<'a>>(text: &str) -> Outcome<T> {
-    serde_json::from_str(text).map_err(|error| LocalError::LeaseRow(error.to_string()))
+    serde_json::from_str(text).map_err(unreadable)
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn unreadable(error: impl ToString) -> LocalError {
+    LocalError::LeaseRow(error.to_string())
 }
 
 pub(crate) fn nanos(ttl: Ttl) -> u64 {
@@ -120,12 +143,4 @@ pub(super) fn signed(number: u64) -> i64 {
 
 pub(super) fn unsigned(number: i64) -> u64 {
     u64::try_from(number).unwrap_or(0)
-}
-
-/// Why an acquire was refused.
-#[derive(Clone, Debug)]
-pub(crate) struct Conflict {
-    pub(crate) holder: HolderInfo,
-    /// The processes whose end frees the lock early.
-    pub(crate) proof: Option<Proof>,
 }

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use rusqlite::params;
-
 use super::{
     Tables,
     record::{now, signed, unsigned},
@@ -55,7 +53,9 @@ impl Tables {
 
     fn extend_all(&self, since: Duration) -> Outcome<()> {
         // Grants from after the suspend come from an older version, and need no extension.
-        self.execute(sql!("extend_leases"), params![nanos(since), signed(now())])?;
+        let values = [nanos(since), signed(now())];
+        self.execute(sql!("extend_leases"), values)?;
+        self.execute(sql!("share/extend"), values)?;
         self.execute(sql!("extend_peers"), [nanos(since)])
     }
 }

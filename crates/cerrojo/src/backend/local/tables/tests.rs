@@ -1,17 +1,20 @@
 //! Requests in orders, and clocks, that no process can be brought to from outside.
 
+mod shares;
+
 use std::time::Duration;
 
 use rusqlite::{Connection, StatementStatus, params};
 use tempfile::TempDir;
 
 use super::{
+    inspect::Seen,
     open::APPLICATION_ID,
     record::{now, signed, unsigned},
     *,
 };
 use crate::{
-    Identity, LockName, OwnerId, StoreId, Ttl,
+    Identity, LockName, OwnerId, Share, StoreId, Ttl,
     backend::local::{error::Outcome, machine::Machine, process::Proof, sockets::PeerId},
     spi::{BoundTo, Break},
 };
@@ -41,8 +44,7 @@ impl Store {
     }
 
     fn acquire(&mut self, owner: OwnerId, ttl_ns: u64) -> Result<Granted, Box<Conflict>> {
-        let identity = write_identity(&Identity::default());
-        let ask = AcquireStep { name: job(), owner, ttl_ns, identity, proof: None, queued: None };
+        let ask = ask(owner, ttl_ns);
         self.step(|tables| tables.acquire(&ask)).map_err(Box::new)
     }
 
@@ -51,7 +53,7 @@ impl Store {
     }
 
     fn current_grant(&mut self) -> Option<(i64, u64)> {
-        self.step(|tables| tables.current_grant(&job()))
+        self.step(|tables| tables.grants(&job(), None)).pop_first()
     }
 
     /// As if all that was written had been written by a clock that stood that much later.
@@ -67,6 +69,11 @@ impl Store {
 
 fn job() -> LockName {
     "job".parse().unwrap()
+}
+
+fn ask(owner: OwnerId, ttl_ns: u64) -> AcquireStep {
+    let (identity, share) = (write_identity(&Identity::default()), Share::Exclusive);
+    AcquireStep { name: job(), owner, share, ttl_ns, identity, proof: None, queued: None }
 }
 
 fn owner() -> OwnerId {
@@ -97,7 +104,7 @@ fn a_lease_that_stands_when_a_batch_begins_stands_until_the_batch_ends() {
     while now() <= ends {
         std::hint::spin_loop();
     }
-    assert!(store.tables.current_grant(&job()).unwrap().is_some());
+    assert_eq!(store.tables.grants(&job(), None).unwrap().len(), 1);
     store.tables.commit().unwrap();
     assert_eq!(store.current_grant(), None);
 }
@@ -177,7 +184,7 @@ fn a_release_that_comes_after_a_renewal_says_so_and_frees_nothing() {
     assert_eq!(late, Ended::Renewed(ends));
     assert!(store.current_grant().is_some(), "freed");
     let released = store.step(|tables| tables.release(&job(), owner, Some(ends)));
-    assert_eq!(released, Ended::Done(()));
+    assert_eq!(released, Ended::Done);
     assert_eq!(store.current_grant(), None);
 }
 
@@ -188,13 +195,13 @@ fn a_break_that_comes_after_the_next_grant_breaks_nobody() {
         store.acquire(first, SHORT_NS).unwrap();
         let (token, seen) = store.current_grant().unwrap();
         let ends = store.prolong(first, LONG_NS);
-        let late = store.step(|tables| tables.break_lock(&job(), (token, seen), when));
-        assert!(matches!(late, Ended::Renewed(found) if found == ends), "{late:?}");
+        let late = store.step(|tables| tables.break_grants(&job(), &[(token, seen)].into(), when));
+        assert!(late.earliest.is_none() && late.renewed == Seen::from([(token, ends)]), "{late:?}");
         store.step(|tables| tables.release(&job(), first, None));
         store.acquire(next, SHORT_NS).unwrap();
-        let late = store.step(|tables| tables.break_lock(&job(), (token, ends), when));
-        assert!(matches!(late, Ended::Gone), "{late:?}");
-        let holder = store.step(|tables| tables.holder(&job())).unwrap();
+        let late = store.step(|tables| tables.break_grants(&job(), &[(token, ends)].into(), when));
+        assert!(late.earliest.is_none() && late.renewed.is_empty(), "{late:?}");
+        let holder = store.step(|tables| tables.holders(&job(), 1)).pop().unwrap();
         assert!(!holder.broken, "{when:?}");
     }
 }
@@ -267,7 +274,7 @@ fn a_store_of_the_first_release_keeps_its_leases_and_goes_on_above_its_tokens() 
     assert!(store.acquire(owner(), SHORT_NS).is_err(), "taken from its holder");
     store.prolong(holder, LONG_NS);
     let released = store.step(|tables| tables.release(&job(), holder, None));
-    assert_eq!(released, Ended::Done(()));
+    assert_eq!(released, Ended::Done);
 }
 
 #[test]
@@ -275,15 +282,7 @@ fn a_waiter_from_another_boot_delays_nobody() {
     let (mut store, holder) = (Store::new(), owner());
     store.acquire(holder, SHORT_NS).unwrap();
     let queued = Some(Peer { peer: PeerId::from_bytes([1; 16]), proof: None });
-    let identity = write_identity(&Identity::default());
-    let ask = AcquireStep {
-        name: job(),
-        owner: owner(),
-        ttl_ns: SHORT_NS,
-        identity,
-        proof: None,
-        queued,
-    };
+    let ask = AcquireStep { queued, ..ask(owner(), SHORT_NS) };
     assert!(store.step(|tables| tables.acquire(&ask)).is_err());
     store.step(|tables| tables.release(&job(), holder, None));
     assert!(store.acquire(holder, SHORT_NS).is_err(), "a living waiter is next");

@@ -6,10 +6,10 @@ use rusqlite::params;
 
 use super::{
     Tables,
-    record::{read_name, read_proof, signed, unsigned},
+    record::{read_name, read_proof, read_share, read_text, signed, unsigned},
 };
 use crate::{
-    Identity, LockName, OwnerId, WaiterInfo,
+    HolderInfo, Identity, LockName, OwnerId, Share, WaiterInfo,
     backend::local::{
         error::Outcome,
         process::Proof,
@@ -29,11 +29,22 @@ pub(crate) struct Peer {
 }
 
 /// One row of a queue.
+#[derive(Clone)]
 pub(super) struct QueueRow {
     pub(super) owner: OwnerId,
-    peer: PeerId,
-    alive_until: u64,
-    proof: Option<Proof>,
+    pub(super) share: Share,
+    pub(super) peer: PeerId,
+    /// Whether its process has a recent heartbeat. Other waiters are passed over.
+    pub(super) is_alive: bool,
+    /// As it is stored: few are ever read.
+    pub(super) proof: Option<String>,
+}
+
+impl QueueRow {
+    /// For a refusal while the name has no holder.
+    pub(super) fn as_holder(&self, name: &LockName) -> HolderInfo {
+        HolderInfo { share: self.share, ..HolderInfo::new(name.clone(), &self.owner) }
+    }
 }
 
 /// A waiter of this process, as the tables have it.
@@ -48,104 +59,110 @@ pub(crate) struct WaiterState {
 
 impl Tables {
     /// Records the heartbeat of a process with waiters.
-    pub(super) fn heartbeat(&self, this_peer: &Peer, now: u64) -> Outcome<()> {
-        let alive_until = Instant::from_nanos(now) + HEARTBEAT_TTL;
+    pub(super) fn heartbeat(&self, this_peer: &Peer) -> Outcome<()> {
+        let alive_until = Instant::from_nanos(self.now) + HEARTBEAT_TTL;
         let row =
             params![this_peer.peer.as_bytes(), this_peer.proof, signed(alive_until.as_nanos())];
         self.execute(sql!("heartbeat"), row)
     }
 
     /// Records a heartbeat, and returns the state of the process's waiters.
-    pub(crate) fn tick(&self, this_peer: &Peer) -> Outcome<Vec<WaiterState>> {
+    pub(crate) fn tick(&mut self, this_peer: &Peer) -> Outcome<Vec<WaiterState>> {
         let now = self.now;
-        self.heartbeat(this_peer, now)?;
+        self.heartbeat(this_peer)?;
+        self.wake_own_fronts(this_peer)?;
         self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), signed(now)], |row| {
             let expires_at: Option<i64> = row.get(1)?;
             Ok(WaiterState {
                 owner: OwnerId::from_bytes(row.get(0)?),
                 may_enter: expires_at.is_none_or(|expires_at| expires_at <= signed(now)),
-                proof: read_proof(row.get(2)?)?,
+                proof: read_proof(read_text(row, 2)?)?,
             })
         })
     }
 
-    /// Wakes the first waiter, if the lock is free.
-    pub(super) fn wake_next(&mut self, name: &LockName, now: u64) -> Outcome<()> {
-        if self.live(name, now)?.is_none() { self.wake_first(name, now) } else { Ok(()) }
+    pub(super) fn wake(&mut self, name: &LockName, waiter: &QueueRow) {
+        let (peer, owner) = (waiter.peer, waiter.owner);
+        self.effects.wakes.push(Wake { peer, owner, name: name.clone() });
     }
 
-    /// Wakes the first waiter of a free lock.
-    pub(super) fn wake_first(&mut self, name: &LockName, now: u64) -> Outcome<()> {
-        let queue = self.head_of_queue(name, now)?;
-        if let Some(first) = self.first_of(queue, now)? {
-            self.wake(name, &first);
+    /// The first waiter whose process has a recent heartbeat. Others are skipped, and removed if they have gone.
+    pub(super) fn first_of(&mut self, head: Vec<QueueRow>) -> Outcome<Option<QueueRow>> {
+        self.remove_gone(&head)?;
+        Ok(head.into_iter().find(|waiter| waiter.is_alive))
+    }
+
+    /// Removes the processes of these waiters that have no recent heartbeat, unless they may be only stopped.
+    pub(super) fn remove_gone(&mut self, queue: &[QueueRow]) -> Outcome<()> {
+        let mut checked = Vec::new();
+        for waiter in queue {
+            if waiter.is_alive || checked.contains(&waiter.peer) {
+                continue;
+            }
+            checked.push(waiter.peer);
+            if waiter.proof.is_none() || self.is_dead(waiter)? {
+                self.remove_peer(waiter.peer)?;
+            }
         }
         Ok(())
     }
 
-    pub(super) fn wake(&mut self, name: &LockName, first: &QueueRow) {
-        self.effects.wakes.push(Wake { peer: first.peer, owner: first.owner, name: name.clone() });
-    }
-
-    /// The first waiter whose process has a recent heartbeat. Others are skipped, and removed if they have gone.
-    pub(super) fn first_of(&mut self, queue: Vec<QueueRow>, now: u64) -> Outcome<Option<QueueRow>> {
-        let mut gone = vec![];
-        let mut first = None;
-        for waiter in queue {
-            if is_alive(waiter.alive_until, now) {
-                first = Some(waiter);
-                break;
-            }
-            if waiter.proof.as_ref().is_none_or(|proof| proof.all_gone(&self.machine)) {
-                gone.push(waiter.peer);
-            }
-        }
-        for peer in gone {
-            self.remove_peer(peer)?;
-        }
-        Ok(first)
+    pub(super) fn is_dead(&self, waiter: &QueueRow) -> Outcome<bool> {
+        Ok(read_proof(waiter.proof.as_deref())?.is_some_and(|proof| proof.all_gone(&self.machine)))
     }
 
     /// The waiters whose process has a recent heartbeat. Of a waiter's identity the tables have only the pid.
     pub(crate) fn waiters(&self, name: &LockName) -> Outcome<Vec<WaiterInfo>> {
-        let queue = self.queue_until(name, self.now, WaiterInfo::LISTED_MAX)?;
-        let alive = queue.into_iter().filter(|row| is_alive(row.alive_until, self.now));
-        let info = |row: QueueRow| {
-            let pid = row.proof.as_ref().and_then(Proof::first_pid);
-            WaiterInfo::new(&row.owner, Identity { pid, ..Identity::default() })
-        };
-        Ok(alive.map(info).collect())
+        let mut listed = Vec::new();
+        self.queue_until(name, &mut |waiter| {
+            if waiter.is_alive {
+                let pid = read_proof(waiter.proof.as_deref())?.as_ref().and_then(Proof::first_pid);
+                let info = WaiterInfo::new(&waiter.owner, Identity { pid, ..Identity::default() });
+                listed.push(WaiterInfo { share: waiter.share, ..info });
+            }
+            Ok(listed.len() == WaiterInfo::LISTED_MAX)
+        })?;
+        Ok(listed)
     }
 
     /// The queue up to its first waiter with a recent heartbeat. A lock server may have thousands behind that one.
-    pub(super) fn head_of_queue(&self, name: &LockName, now: u64) -> Outcome<Vec<QueueRow>> {
-        self.queue_until(name, now, 1)
+    pub(super) fn head_of_queue(&self, name: &LockName) -> Outcome<Vec<QueueRow>> {
+        self.queue_until(name, &mut |waiter| Ok(waiter.is_alive))
     }
 
-    /// The queue, until it has `alive_max` waiters with a recent heartbeat.
-    fn queue_until(&self, name: &LockName, now: u64, alive_max: usize) -> Outcome<Vec<QueueRow>> {
+    /// The queue, up to and with the first waiter that `is_last`.
+    pub(super) fn queue_until(
+        &self,
+        name: &LockName,
+        is_last: &mut dyn FnMut(&QueueRow) -> Outcome<bool>,
+    ) -> Outcome<Vec<QueueRow>> {
         let mut statement = self.statement(sql!("queue"))?;
-        let (mut rows, mut queue, mut alive) = (statement.query([name.as_str()])?, Vec::new(), 0);
-        while alive < alive_max
-            && let Some(row) = rows.next()?
-        {
+        let (mut rows, mut queue) = (statement.query([name.as_str()])?, Vec::new());
+        while let Some(row) = rows.next()? {
             let alive_until = unsigned(row.get::<_, Option<i64>>(2)?.unwrap_or(0));
-            alive += usize::from(is_alive(alive_until, now));
-            queue.push(QueueRow {
+            let waiter = QueueRow {
                 owner: OwnerId::from_bytes(row.get(0)?),
+                share: read_share(read_text(row, 4)?)?,
                 peer: PeerId::from_bytes(row.get(1)?),
-                alive_until,
-                proof: read_proof(row.get(3)?)?,
-            });
+                is_alive: is_alive(alive_until, self.now),
+                proof: row.get(3)?,
+            };
+            let is_done = is_last(&waiter)?;
+            queue.push(waiter);
+            if is_done {
+                break;
+            }
         }
         Ok(queue)
     }
 
     /// Removes a dead process from all queues, and wakes the waiters behind it.
     pub(crate) fn forget(&mut self, peer: PeerId) -> Outcome<()> {
-        let names = self.remove_peer(peer)?;
+        let mut names = self.remove_peer(peer)?;
+        // A process may have thousands of readers in one queue.
+        names.dedup();
         for name in names {
-            self.wake_next(&read_name(&name)?, self.now)?;
+            self.wake_next(&read_name(&name)?)?;
         }
         Ok(())
     }
@@ -170,7 +187,7 @@ impl Tables {
 
     fn peers(&self, wanted: impl Fn(u64, Option<Proof>) -> bool) -> Outcome<Vec<PeerId>> {
         let found = self.rows(sql!("peers"), [], |row| {
-            let is_wanted = wanted(unsigned(row.get(1)?), read_proof(row.get(2)?)?);
+            let is_wanted = wanted(unsigned(row.get(1)?), read_proof(read_text(row, 2)?)?);
             Ok(is_wanted.then(|| row.get(0).map(PeerId::from_bytes)).transpose()?)
         });
         Ok(found?.into_iter().flatten().collect())

@@ -1,0 +1,1 @@
+SELECT DISTINCT proof FROM share WHERE name = ?1 AND proof IS NOT NULL

@@ -1,0 +1,1 @@
+DELETE FROM share WHERE name = ?1 AND token = ?2

@@ -1,0 +1,1 @@
+DELETE FROM share WHERE name NOT IN (SELECT name FROM lease WHERE taken IS NOT NULL)
