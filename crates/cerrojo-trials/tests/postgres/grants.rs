@@ -13,6 +13,7 @@ mod lives;
 mod released;
 mod rights;
 mod session;
+mod shares;
 mod site;
 mod tokens;
 mod waiters;
@@ -80,6 +81,13 @@ fn all(shared: &Shared) -> Vec<Trial> {
         released::a_store_of_the_first_release_is_brought_up_to_date_beside_its_clients,
         released::a_store_of_the_first_release_is_brought_up_to_date_while_a_dump_is_made,
         released::an_init_of_the_first_release_over_a_newer_one_interrupts_nobody,
+        shares::older_tables_refuse_shares_until_init_has_run,
+        shares::a_store_that_is_open_to_all_stays_so_over_an_upgrade,
+        shares::an_old_client_sees_readers_as_one_holder,
+        shares::readers_outlast_an_init_of_the_first_release,
+        shares::each_share_has_its_own_ttl_again_after_a_promotion,
+        shares::pruning_removes_the_shares_of_groups_that_are_over,
+        shares::a_late_break_spares_shares_that_were_renewed_or_granted_since,
         rights::a_role_that_init_names_can_do_all_that_locks_can,
         rights::a_role_that_init_names_can_touch_nothing_but_by_what_users_call,
         rights::a_role_that_init_does_not_name_is_told_what_to_do,

@@ -9,6 +9,7 @@ mod entering;
 mod frozen;
 mod grants;
 mod limits;
+mod shares;
 mod site;
 mod turns;
 
@@ -52,6 +53,12 @@ fn all(shared: &Shared) -> Vec<Trial> {
         turns::a_guard_inside_of_a_savepoint_is_refused,
         turns::of_two_transactions_that_cross_one_goes_on_and_one_begins_anew,
         turns::pruning_removes_what_guarded_transactions_have_left,
+        shares::readers_read_side_by_side_and_write_nothing,
+        shares::a_reader_enters_a_transaction_that_writes_under_another_lock,
+        shares::an_expired_readers_transaction_keeps_out_all_but_readers,
+        shares::an_expired_permit_stays_taken_until_its_transaction_ends,
+        shares::a_share_that_is_gone_or_broken_is_refused,
+        shares::a_downgrade_waits_for_the_writers_transaction_and_ends_its_writing,
         limits::a_guarded_transaction_cannot_be_prepared,
         limits::the_shorter_limit_counts_and_none_stays,
         crowd::processes_stopped_at_random_lose_no_update,

@@ -57,6 +57,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         guarded::nobody_enters_while_a_transaction_outlives_its_lease,
         prune::pruning_goes_in_steps_and_leaves_locks_lines_and_tokens_alone,
         batches::sixty_four_tasks_make_few_transactions,
+        batches::sixty_four_readers_of_one_name_make_few_transactions,
         batches::requests_for_one_name_keep_their_order,
         batches::a_short_renewal_neither_spoils_its_batch_nor_is_spoilt,
     ]

@@ -128,6 +128,8 @@ impl Harness for PostgresHarness {
             .with(Capability::OutlivesRuntime)
             .with(Capability::NamesHolder)
             .with(Capability::Sever)
+            .with(Capability::Readers)
+            .with(Capability::Permits)
             .with_descriptors_max(3)
     }
 

@@ -6,6 +6,7 @@
 //! * A grant locks the name's row, then takes its token: the WAL timeline in the high bits, a sequence in the low bits.
 //!   Tokens rise across expiry, pruning, crashes, promotion of a replica and point-in-time restore.
 //! * Waiters queue in the database. A release makes the first one the owner and notifies it, in the same commit.
+//! * Readers and holders of permits have a row each. The name's row stands for all of them.
 //! * Three connections serve all locks and waiters. Concurrent requests are batched.
 //! * [`Postgres::transaction`] begins a transaction that only the holder can commit, whatever the clocks say.
 //!
@@ -14,6 +15,7 @@
 
 mod answer;
 mod backend;
+mod breaking;
 mod builder;
 mod client;
 mod config;

@@ -87,7 +87,7 @@ pub(crate) async fn a_newer_schema_is_refused_and_left_alone(site: Site) -> Outc
 }
 
 /// As `init` does it: other trials grant rights on the same schema.
-const IN_TURN: &str = "SELECT pg_advisory_xact_lock(hashtextextended('\"cerrojo\"', 0))";
+pub(crate) const IN_TURN: &str = "SELECT pg_advisory_xact_lock(hashtextextended('\"cerrojo\"', 0))";
 
 // Proves: safe-setup
 pub(crate) async fn the_files_applied_one_by_one_make_the_same_as_init(made: Site) -> Outcome {

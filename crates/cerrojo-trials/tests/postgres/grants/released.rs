@@ -16,13 +16,13 @@ const HELD: Ask = Ask { name: "held", owner: 1, ttl_ms: 60_000, waits: false };
 const CYCLED: Ask = Ask { name: "cycled", owner: 2, ..HELD };
 
 /// A store beside that of the trial.
-fn released(site: &Site) -> Outcome<Site> {
+pub(crate) fn released(site: &Site) -> Outcome<Site> {
     let there = Site { table: format!("old_{}", site.table), server: site.server.clone() };
     make(&there)?;
     Ok(there)
 }
 
-fn make(site: &Site) -> Outcome {
+pub(crate) fn make(site: &Site) -> Outcome {
     let text = RELEASED.replace("\"lock", &format!("\"{}", site.table));
     site.server.superuser_sql(&text)?;
     Ok(())

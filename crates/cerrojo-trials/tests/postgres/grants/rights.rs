@@ -8,18 +8,23 @@ use super::site::Site;
 use crate::server::ROLE;
 
 /// Those of the functions that users call.
-const CALLED: [&str; 13] = [
+const CALLED: [&str; 18] = [
     "about",
     "acquire",
     "blockers",
     "break",
     "give_back",
     "guard",
+    "guard_share",
     "holder",
     "holders",
+    "leases",
+    "listing",
     "prune",
     "release",
     "renew",
+    "revoke",
+    "sharing",
     "take_away",
     "waiters",
 ];
@@ -56,7 +61,7 @@ pub(crate) async fn a_role_that_init_names_can_touch_nothing_but_by_what_users_c
     let any = "SELECT count(*) FILTER (WHERE has_table_privilege(oid,
         'SELECT, INSERT, UPDATE, DELETE, TRUNCATE, REFERENCES, TRIGGER')), count(*)";
     let tables = session.ask(&format!("{any} {relations} AND relkind = 'r'")).await?;
-    assert_eq!(tables, "0|5");
+    assert_eq!(tables, "0|6");
     let any = "SELECT count(*) FILTER (WHERE has_sequence_privilege(oid, 'USAGE, SELECT, UPDATE')), count(*)";
     assert_eq!(session.ask(&format!("{any} {relations} AND relkind = 'S'")).await?, "0|1");
     assert_eq!(session.ask("SELECT has_schema_privilege('cerrojo', 'CREATE')").await?, "f");

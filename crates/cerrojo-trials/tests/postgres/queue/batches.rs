@@ -62,6 +62,25 @@ pub(crate) async fn sixty_four_tasks_make_few_transactions(site: Site) -> Outcom
     Ok(())
 }
 
+pub(crate) async fn sixty_four_readers_of_one_name_make_few_transactions(site: Site) -> Outcome {
+    let (locks, mut readers) = (site.locks().await?, JoinSet::new());
+    for _ in 0..64 {
+        let locks = locks.clone();
+        readers.spawn(async move {
+            for _ in 0..10 {
+                release(locks.acquire(NAME).shared().wait(LONG).await?).await?;
+            }
+            Ok(())
+        });
+    }
+    all(readers).await?;
+    drop(locks);
+    until("no connection", async || Ok(site.connections().await? == 0)).await?;
+    let (calls, requests) = (site.calls("sharing").await?, 2 * 64 * 10);
+    assert!(calls > 0 && calls < requests / 4, "{calls} calls for {requests} requests");
+    Ok(())
+}
+
 async fn granted(store: &Postgres, request: &Request) -> Outcome<PostgresLease> {
     match store.acquire(request).await? {
         Acquired::Granted(lease) => Ok(lease),

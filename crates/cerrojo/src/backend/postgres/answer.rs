@@ -2,11 +2,11 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use tokio_postgres::Row;
 
 use super::error::PgError;
-use crate::{HolderInfo, LockName, kit::note};
+use crate::{HolderInfo, LockName, Share, kit::note};
 
 /// A lease as the store has granted or renewed it.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +15,7 @@ pub(crate) struct Granted {
     /// The end of the lease by the server's clock. Each renewal raises it, so it identifies the lease's state. `None`:
     /// not reported, as by a store of the first release.
     pub(crate) ends_us: Option<i64>,
+    pub(crate) share: Share,
 }
 
 /// The answer to one request of a batch.
@@ -25,6 +26,8 @@ pub(crate) enum Answer {
     /// The lease has another end than the request named. Nothing was done.
     Renewed(Held),
     Released,
+    /// The name has this number of permits, and the request has named another.
+    OtherTotal(u32),
     Gone(CurrentHolder),
     /// Another transaction holds the row: retry.
     Busy,
@@ -53,10 +56,30 @@ pub(crate) struct Held {
     pub(crate) ends_us: Option<i64>,
     broken: bool,
     again_ms: i64,
+    #[serde(default, deserialize_with = "share_of_json")]
+    pub(crate) share: Share,
+    /// Whether it is a share of the owner that has asked.
+    #[serde(default)]
+    pub(crate) is_own: bool,
+}
+
+fn share_of_json<'de, D: Deserializer<'de>>(json: D) -> Result<Share, D::Error> {
+    String::deserialize(json)?.parse().map_err(serde::de::Error::custom)
+}
+
+/// Answers that tell no share are about an exclusive one.
+fn share(text: Option<&str>) -> Result<Share, PgError> {
+    text.map_or(Ok(Share::Exclusive), |text| text.parse().map_err(|_| wrong("a share")))
+}
+
+/// A text, and the share that may follow it.
+pub(crate) fn with_share(text: &str, separator: char) -> Result<(&str, Share), PgError> {
+    let (first, second) = text.split_once(separator).unzip();
+    Ok((first.unwrap_or(text), share(second)?))
 }
 
 impl Held {
-    /// From a row of `lock_holders` or `lock_holder`.
+    /// From a row of `lock_listing` or `lock_leases`, or of their forerunners, which tell neither share nor end.
     pub(crate) fn of_row(row: &Row) -> Result<(LockName, Self), PgError> {
         let name: &str = row.try_get("name").map_err(PgError::Call)?;
         let name = name.parse().map_err(|_| wrong("a name"))?;
@@ -66,9 +89,11 @@ impl Held {
             identity: row.try_get("identity").map_err(PgError::Call)?,
             held_ms: row.try_get("held_ms").map_err(PgError::Call)?,
             ends_ms: row.try_get("ends_ms").map_err(PgError::Call)?,
-            ends_us: None,
+            ends_us: row.try_get("ends_us").ok(),
             broken: row.try_get("broken").map_err(PgError::Call)?,
             again_ms: 0,
+            share: share(row.try_get("share").ok())?,
+            is_own: false,
         };
         Ok((name, held))
     }
@@ -79,7 +104,7 @@ impl Held {
 
     pub(crate) fn info(&self, name: LockName) -> HolderInfo {
         HolderInfo {
-            share: crate::Share::Exclusive,
+            share: self.share,
             name,
             owner: self.owner.clone(),
             token: u64::try_from(self.token).ok(),
@@ -124,10 +149,14 @@ pub(crate) fn answer(
     held: Option<&str>,
 ) -> Result<Answer, PgError> {
     Ok(match (outcome, held) {
-        ("granted", ends) => Answer::Granted(Granted {
-            number: number(token)?,
-            ends_us: ends.and_then(|ends| ends.parse().ok()),
-        }),
+        ("granted", ends) => {
+            let (ends, share) = with_share(ends.unwrap_or_default(), ' ')?;
+            Answer::Granted(Granted { number: number(token)?, ends_us: ends.parse().ok(), share })
+        }
+        ("total", _) => {
+            let total = token.and_then(|total| u32::try_from(total).ok());
+            Answer::OtherTotal(total.ok_or_else(|| wrong("a number of permits"))?)
+        }
         ("held", Some(held)) => Answer::Held(Held::of_json(held)?),
         ("renewed", Some(held)) => Answer::Renewed(Held::of_json(held)?),
         ("released", _) => Answer::Released,
@@ -173,6 +202,8 @@ mod tests {
         for (outcome, token, held) in [
             ("granted", None, None),
             ("granted", Some(0), None),
+            ("granted", Some(1), Some("7 5/4")),
+            ("total", None, None),
             ("held", None, None),
             ("?", None, None),
         ] {

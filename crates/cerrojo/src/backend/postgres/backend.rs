@@ -4,13 +4,13 @@ use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
     answer::{Answer, CurrentHolder, Granted, Held},
-    client::{BUSY, PgClient},
+    client::{BUSY, FOR_SHARES, PgClient, Whose},
     config::Config,
     lease::PostgresLease,
     worker::batch::Operation,
 };
 use crate::{
-    FencedGrant, LockName, OwnerId, Result, Ttl,
+    FencedGrant, LockName, OwnerId, Result, Share, Ttl,
     clock::{self, Instant},
     kit::{
         error::{At, StoreError},
@@ -18,7 +18,7 @@ use crate::{
         waiters::HandOver,
     },
     runtime::backoff::Backoff,
-    spi::{Acquired, Backend, Refusal, Request},
+    spi::{Acquired, Backend, Refusal, Request, other_total},
 };
 
 /// How long a request that does not wait retries while another transaction holds the row.
@@ -45,12 +45,23 @@ impl Postgres {
         let asked = Instant::now();
         let (ttl, identity) = (request.ttl(), Arc::clone(request.identity()));
         let operation = Operation::Acquire { ttl, identity, channel, asked };
-        Ok((asked, self.inner.ask(request.name(), request.owner(), operation).await?))
+        let whose = Whose::of(request);
+        let answer = match self.inner.ask(whose, operation).await? {
+            Answer::OtherTotal(total) => return Err(other_total(whose.name, whose.share, total)),
+            // The owner is granted again what it has, which is a share.
+            Answer::Held(Held { is_own: true, share, .. }) => {
+                self.inner.ask(Whose { share, ..whose }, Operation::Renew { ttl }).await?
+            }
+            answer => answer,
+        };
+        Ok((asked, answer))
     }
 
-    fn lease(&self, terms: Terms, Granted { number, ends_us }: Granted) -> Result<PostgresLease> {
+    fn lease(&self, terms: Terms, granted: Granted) -> Result<PostgresLease> {
+        let Granted { number, ends_us, share } = granted;
+        let terms = Terms { share, ..terms };
         let grant = FencedGrant { number, store: self.inner.store()? };
-        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us })
+        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us, share })
     }
 
     fn granted(
@@ -119,14 +130,15 @@ impl Postgres {
         }
     }
 
-    /// `None`: the notification is incomplete, or older than the store's last refusal. The waiter then asks the store.
+    /// `None`: the notification is incomplete, or answers another request than the last refused one, which may have
+    /// asked for another share. The waiter then asks the store.
     fn handed_over(
         &self,
         request: &Request,
         hand_over: HandOver,
         asked: Instant,
     ) -> Result<Option<PostgresLease>> {
-        if hand_over.asked < asked {
+        if hand_over.asked != asked {
             return Ok(None);
         }
         let Some(number) = hand_over.number.and_then(NonZeroU64::new) else {
@@ -134,7 +146,8 @@ impl Postgres {
         };
         let length_us = i64::try_from(hand_over.ttl.as_micros()).unwrap_or(i64::MAX);
         let ends_us = self.inner.workers.reports_ends().then_some(-length_us);
-        self.lease(hand_over.terms(request), Granted { number, ends_us }).map(Some)
+        self.lease(hand_over.terms(request), Granted { number, ends_us, share: request.share() })
+            .map(Some)
     }
 
     /// Waiting is over, and another transaction still holds the row.
@@ -148,12 +161,12 @@ impl Postgres {
 
     /// Leaves the queue and returns the holder. If that fails, the entry or a provisional grant expires by itself.
     async fn leave(&self, request: &Request) -> CurrentHolder {
-        let (name, owner) = (request.name(), request.owner());
+        let whose = Whose::of(request);
         let left = match request.is_owner_shared() {
-            false => self.inner.release_whole(name, owner, None).await,
+            false => self.inner.release_whole(whose, None).await,
             // No lease ends at 0, so none is released.
             true if self.inner.workers.reports_ends() => {
-                self.inner.release_once(name, owner, Some(0)).await
+                self.inner.release_once(whose, Some(0)).await
             }
             true => return CurrentHolder::Unknown,
         };
@@ -181,7 +194,14 @@ impl Backend for Postgres {
         "postgres"
     }
 
+    fn offers(&self, _share: Share) -> Result<()> {
+        Ok(())
+    }
+
     async fn acquire(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
+        if !request.share().is_exclusive() && !self.inner.workers.had_shares() {
+            Box::pin(self.inner.need_shares(FOR_SHARES)).await?;
+        }
         if request.is_waiting() {
             // Boxed, to keep the future small for requests that do not wait.
             return Box::pin(self.wait_in_queue(request)).await;
@@ -190,13 +210,17 @@ impl Backend for Postgres {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        self.inner.release(name, owner, None).await
+        self.inner.release(Whose::by_id(name, owner), None).await
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         // No lease ends at 0, so the first attempt only reads the real end.
         let unseen = self.inner.workers.reports_ends().then_some(0);
-        self.inner.release(name, owner, unseen).await
+        self.inner.release(Whose::by_id(name, owner), unseen).await
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.inner.downgrade(name, owner).await
     }
 
     async fn anew(&self) -> Result<Option<Self>> {
@@ -208,7 +232,8 @@ impl Backend for Postgres {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<PostgresLease> {
-        let (granted, sent) = self.inner.renew(name, owner, ttl, self.inner.call_limit).await?;
+        let (granted, sent) =
+            self.inner.renew(Whose::by_id(name, owner), ttl, self.inner.call_limit).await?;
         self.lease(Terms::new(name, owner, ttl, sent), granted)
     }
 }

@@ -13,7 +13,7 @@ use super::{
     },
 };
 use crate::{
-    LockName, OwnerId, Result, StoreId, Ttl,
+    LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::{self, Instant},
     kit::{
         error::{At, StoreError},
@@ -22,13 +22,39 @@ use crate::{
         waiters::Waiters,
     },
     runtime::backoff::{Backoff, Pauses},
-    spi::not_held,
+    spi::{Request, no_downgrade, not_held},
 };
 
 /// The shortest time limit of a renewal, so that a slow server is not burdened with reconnects.
 const RENEWAL_LIMIT_MIN: Duration = Duration::from_millis(250);
 /// The pause between requests while another transaction holds the row.
 pub(super) const BUSY: Pauses = Pauses::millis(5, 100);
+
+/// See [`PgClient::need_shares`].
+pub(super) const FOR_SHARES: &str = "for readers and permits";
+
+/// The lease or waiter that a call is about.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Whose<'a> {
+    pub(super) name: &'a LockName,
+    pub(super) owner: OwnerId,
+    /// See [`Call::share`]. A wrong belief costs only time.
+    pub(super) share: Share,
+}
+
+impl<'a> Whose<'a> {
+    pub(super) fn of(request: &'a Request) -> Self {
+        Self { name: request.name(), owner: request.owner(), share: request.share() }
+    }
+
+    pub(super) fn by_id(name: &'a LockName, owner: OwnerId) -> Self {
+        Self { name, owner, share: Share::Exclusive }
+    }
+
+    fn call(self, operation: Operation) -> Call {
+        Call { name: self.name.clone(), owner: self.owner, share: self.share, operation }
+    }
+}
 
 /// The state that all leases and waiters of a store share.
 #[derive(Debug)]
@@ -56,14 +82,16 @@ impl PgClient {
         }
     }
 
-    pub(super) async fn ask(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        operation: Operation,
-    ) -> Result<Answer> {
-        let ask = Call { name: name.clone(), owner, operation };
-        self.workers.ask(ask, self.call_limit).await.at(&self.endpoint)
+    pub(super) async fn ask(&self, whose: Whose<'_>, operation: Operation) -> Result<Answer> {
+        self.workers.ask(whose.call(operation), self.call_limit).await.at(&self.endpoint)
+    }
+
+    /// Refuses tables from before shares. `what` ends the sentence "they are too old".
+    pub(super) async fn need_shares(&self, what: &'static str) -> Result<()> {
+        match self.workers.has_shares().await.at(&self.endpoint)? {
+            true => Ok(()),
+            false => Err(PgError::TooOld(what).at(&self.endpoint)),
+        }
     }
 
     /// Retries while the row is busy, within `limit`. The last attempt also has time for its answer: a timeout closes
@@ -77,7 +105,7 @@ impl PgClient {
         let mut backoff = Backoff::default();
         loop {
             match self.workers.ask(ask.clone(), end.remaining()).await? {
-                Answer::Busy => clock::sleep(backoff.next(BUSY)).await,
+                Answer::Busy | Answer::Late => clock::sleep(backoff.next(BUSY)).await,
                 answer => return Ok(answer),
             }
             if end.remaining() < limit / 4 {
@@ -91,41 +119,51 @@ impl PgClient {
         (ttl.get() / 6).max(RENEWAL_LIMIT_MIN).min(self.call_limit)
     }
 
-    /// Returns the lease and the start of its TTL.
+    /// Returns the lease, whatever its share, and the start of its TTL.
     pub(super) async fn renew(
         &self,
-        name: &LockName,
-        owner: OwnerId,
+        whose: Whose<'_>,
         ttl: Ttl,
         limit: Duration,
     ) -> Result<(Granted, Instant)> {
-        let ask = Call { name: name.clone(), owner, operation: Operation::Renew { ttl } };
-        let counted_from = Instant::now();
-        match self.ask_until_free(ask, limit).await.at(&self.endpoint)? {
-            Answer::Granted(granted) => Ok((granted, counted_from)),
+        let (mut ask, counted_from) = (whose.call(Operation::Renew { ttl }), Instant::now());
+        loop {
+            match self.ask_until_free(ask.clone(), limit).await.at(&self.endpoint)? {
+                Answer::Granted(granted) => return Ok((granted, counted_from)),
+                // `lock_renew` finds no share, and any process may have downgraded the lease.
+                _ if ask.share.is_exclusive()
+                    && self.workers.has_shares().await.at(&self.endpoint)? =>
+                {
+                    ask.share = Share::Shared;
+                }
+                _ => return Err(not_held(whose.name)),
+            }
+        }
+    }
+
+    pub(super) async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.need_shares(FOR_SHARES).await?;
+        let ask = Whose { name, owner, share: Share::Shared }.call(Operation::Downgrade);
+        match self.ask_until_free(ask, self.call_limit).await.at(&self.endpoint)? {
+            Answer::Granted(Granted { share: Share::Shared, .. }) => Ok(()),
+            Answer::Granted(_) => Err(no_downgrade(name)),
             _ => Err(not_held(name)),
         }
     }
 
     /// Removes the owner's lease or queue entry, even if it was renewed since `ends_us`.
-    pub(super) async fn release(
-        &self,
-        name: &LockName,
-        owner: OwnerId,
-        ends_us: Option<i64>,
-    ) -> Result<()> {
-        let answer = self.release_whole(name, owner, ends_us).await?;
-        lost_unless(matches!(answer, Answer::Released), name)
+    pub(super) async fn release(&self, whose: Whose<'_>, ends_us: Option<i64>) -> Result<()> {
+        let answer = self.release_whole(whose, ends_us).await?;
+        lost_unless(matches!(answer, Answer::Released), whose.name)
     }
 
     pub(super) async fn release_whole(
         &self,
-        name: &LockName,
-        owner: OwnerId,
+        whose: Whose<'_>,
         mut ends_us: Option<i64>,
     ) -> Result<Answer> {
         loop {
-            match self.release_once(name, owner, ends_us).await? {
+            match self.release_once(whose, ends_us).await? {
                 Answer::Renewed(held) => ends_us = held.ends_us,
                 answer => return Ok(answer),
             }
@@ -135,13 +173,11 @@ impl PgClient {
     /// The same, unless it has been renewed since `ends_us`.
     pub(super) async fn release_once(
         &self,
-        name: &LockName,
-        owner: OwnerId,
+        whose: Whose<'_>,
         ends_us: Option<i64>,
     ) -> Result<Answer> {
-        let ask = Call { name: name.clone(), owner, operation: Operation::Release { ends_us } };
-        let answer = self.ask_until_free(ask, self.call_limit).await;
-        answer.at(&self.endpoint)
+        let ask = whose.call(Operation::Release { ends_us });
+        self.ask_until_free(ask, self.call_limit).await.at(&self.endpoint)
     }
 
     pub(super) fn store(&self) -> Result<StoreId> {

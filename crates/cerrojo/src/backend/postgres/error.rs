@@ -97,6 +97,10 @@ pub(crate) enum PgError {
         /// A colon and the blocking transactions, if they are known.
         by: String,
     },
+    #[error("only some of the holders were broken: {0}")]
+    BrokenInPart(Box<PgError>),
+    #[error("these tables are too old {0}; run `cerrojo store init`")]
+    TooOld(&'static str),
     #[error(
         "the guarded transaction did not begin within {0:?}: an earlier transaction of this \
          grant is still open, or the server is slow; nothing was changed"
@@ -249,6 +253,7 @@ impl StoreError for PgError {
             | Self::Tls(_)
             | Self::NoStore(_)
             | Self::Version(_)
+            | Self::TooOld(_)
             | Self::WrongDatabase(_)
             | Self::Encoding(_) => ErrorKind::Invalid,
             Self::AnotherStore | Self::Moved => ErrorKind::Corrupt,
@@ -269,6 +274,7 @@ impl StoreError for PgError {
             | Self::NoAnswer(_)
             | Self::Abandoned
             | Self::Unconfirmed
+            | Self::BrokenInPart(_)
             | Self::Answer(_) => ErrorKind::Indeterminate,
             Self::Stale(_) | Self::Lost(_) => ErrorKind::Lost,
         }

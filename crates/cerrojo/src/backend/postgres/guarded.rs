@@ -18,7 +18,7 @@ use super::{
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
-    Claim, Error, Result,
+    Claim, Error, Result, Share,
     clock::{self, Instant},
     fence::Stale,
     kit::error::StoreError,
@@ -127,6 +127,10 @@ impl Postgres {
     /// call may take, and sees what that one did. So after a commit without an answer, begin another transaction and
     /// read whether the first took effect.
     ///
+    /// Under a share, the transaction keeps that share until it has ended: no writer enters, and its permits stay taken.
+    /// Other shares come and go beside it. **A reader's transaction is read-only,** and waits for no other. A broken share
+    /// is refused. A downgrade waits for the writer's open transaction.
+    ///
     /// The connection is from the user's own client or pool, to the same database by a role that may use the locks, directly or by a pooler. The
     /// transaction has the connection's default isolation level; for another, or to guard a transaction by two locks, there is [`Postgres::enter`].
     /// One round trip, so no more than beginning it without a guard.
@@ -162,13 +166,18 @@ impl Postgres {
     ) -> Result<GuardedTransaction<'a>> {
         let (store, claim) = (Arc::clone(&self.inner), claim.into());
         let guard = self.guard_statement(claim.clone())?;
+        let is_reader = claim.share == Share::Shared;
         let transaction = GuardedTransaction { client, store, claim, is_over: false };
         let GuardedTransaction { client, store, .. } = &transaction;
-        // The second leaves right behind the first, and is refused if that was.
-        let both = async {
-            tokio::try_join!(biased; client.batch_execute("BEGIN"), execute(&guard, client))
+        // The guard locks rows, which a read-only transaction may not.
+        let mode = async {
+            if is_reader { client.batch_execute("SET TRANSACTION READ ONLY").await } else { Ok(()) }
         };
-        store.in_time(&guard, both).await?;
+        // Each leaves right behind the one before it, and is refused if that was.
+        let all = async {
+            tokio::try_join!(biased; client.batch_execute("BEGIN"), execute(&guard, client), mode)
+        };
+        store.in_time(&guard, all).await?;
         Ok(transaction)
     }
 
@@ -176,6 +185,10 @@ impl Postgres {
     ///
     /// For an isolation level of one's own, for a transaction that two locks guard, and where the driver's type is wanted. A statement sent
     /// together with it, as by `tokio::try_join!`, costs no round trip more.
+    ///
+    /// A reader's claim leaves the transaction writable, so that it can take further guards and write under them. Send
+    /// `SET TRANSACTION READ ONLY` after the last guard if it only reads. A writer's claim makes it read-only if the lease
+    /// has been downgraded since.
     ///
     /// ```no_run
     /// # use cerrojo::{FencedGuard, backend::postgres::Postgres};
@@ -240,13 +253,17 @@ impl PgClient {
     /// Why a transaction came to its end before it was committed, as far as can be learned.
     async fn undone(&self, claim: &Claim) -> Error {
         let name = claim.name.as_str().to_owned();
-        let (presented, holder) = (claim.token.get(), self.holder(&claim.name).await);
-        let error = match holder.map(|holder| holder.and_then(|holder| holder.token)) {
-            Ok(Some(highest)) if highest > presented => {
+        let (presented, leases) = (claim.token.get(), self.leases(&claim.name, usize::MAX).await);
+        let tokens = leases.map(|leases| {
+            Vec::from_iter(leases.iter().filter_map(|held| u64::try_from(held.token).ok()))
+        });
+        let error = match tokens.as_deref() {
+            Ok(tokens) if tokens.contains(&presented) => PgError::Undone(name),
+            Ok(&[.., highest]) if highest > presented => {
                 PgError::Stale(Stale { presented, highest })
             }
-            Ok(token) if token != Some(presented) => PgError::Lost(name),
-            _ => PgError::Undone(name),
+            Ok(_) => PgError::Lost(name),
+            Err(_) => PgError::Undone(name),
         };
         error.at(&self.endpoint)
     }

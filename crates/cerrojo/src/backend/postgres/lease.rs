@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{answer::Answer, client::PgClient};
+use super::{
+    answer::Answer,
+    client::{PgClient, Whose},
+};
 use crate::{
-    FencedGrant, FencingToken, Result,
+    FencedGrant, FencingToken, Result, Share,
     kit::lease::{Terms, lost_unless, methods_from_terms},
     spi::{Lease, not_held},
 };
@@ -17,6 +20,14 @@ pub struct PostgresLease {
     pub(super) grant: FencedGrant,
     /// The end that the store last reported. Until its first renewal, a handed-over lease has minus its length here.
     pub(super) ends_us: Option<i64>,
+    /// The share that the store last reported. It follows a downgrade, unlike that of the terms.
+    pub(super) share: Share,
+}
+
+impl PostgresLease {
+    fn whose(&self) -> Whose<'_> {
+        Whose { name: &self.terms.name, owner: self.terms.owner, share: self.share }
+    }
 }
 
 impl Lease for PostgresLease {
@@ -29,10 +40,10 @@ impl Lease for PostgresLease {
     }
 
     async fn renew(&mut self) -> Result<()> {
-        let Terms { ref name, owner, ttl, .. } = self.terms;
+        let ttl = self.terms.ttl;
         let limit = self.store.renewal_limit(ttl);
-        let (granted, counted_from) = self.store.renew(name, owner, ttl, limit).await?;
-        self.ends_us = granted.ends_us;
+        let (granted, counted_from) = self.store.renew(self.whose(), ttl, limit).await?;
+        (self.ends_us, self.share) = (granted.ends_us, granted.share);
         // A late request of ours may have got a new grant, with another token. This grant has ended then.
         if granted.number != self.grant.number {
             return Err(not_held(&self.terms.name));
@@ -42,12 +53,11 @@ impl Lease for PostgresLease {
     }
 
     async fn release(&mut self) -> Result<()> {
-        self.store.release(&self.terms.name, self.terms.owner, self.ends_us).await
+        self.store.release(self.whose(), self.ends_us).await
     }
 
     async fn abandon(&mut self) -> Result<()> {
-        let Terms { ref name, owner, .. } = self.terms;
-        let answer = self.store.release_once(name, owner, self.ends_us).await?;
-        lost_unless(matches!(answer, Answer::Released), name)
+        let answer = self.store.release_once(self.whose(), self.ends_us).await?;
+        lost_unless(matches!(answer, Answer::Released), &self.terms.name)
     }
 }

@@ -3,13 +3,15 @@
 use crate::kit::sql::Names;
 
 /// In the order in which they are applied.
-const FILES: [&str; 11] = [
+const FILES: [&str; 13] = [
     include_str!("sql/tables.sql"),
     include_str!("sql/life.sql"),
     include_str!("sql/line.sql"),
+    include_str!("sql/group.sql"),
     include_str!("sql/acquire.sql"),
     include_str!("sql/renew.sql"),
     include_str!("sql/release.sql"),
+    include_str!("sql/sharing.sql"),
     include_str!("sql/break.sql"),
     include_str!("sql/guard.sql"),
     include_str!("sql/holders.sql"),

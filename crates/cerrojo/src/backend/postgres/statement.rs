@@ -11,11 +11,14 @@ use crate::{Claim, Error, ErrorKind, Result, StoreId, fence::Stale, kit::error::
 
 /// The owner is bound as text, so that a driver needs no type for UUIDs.
 const GUARD: &str = "SELECT \"cerrojo\".\"lock_guard\"($1, $2::text::uuid, $3)";
+/// For a claim that is known to be a share.
+const GUARD_SHARE: &str = "SELECT \"cerrojo\".\"lock_guard_share\"($1, $2::text::uuid, $3)";
 
 /// The statement that makes a transaction a [guarded](Postgres::transaction) one, and its three parameters.
 ///
 /// Send it first in the transaction, outside of any savepoint, to the lock's own database. Without a transaction around it, it
-/// guards nothing. If it fails, roll back. Time limits and the commit are your driver's: see `docs/fences.md`.
+/// guards nothing. If it fails, roll back. Time limits and the commit are your driver's: see `docs/fences.md`. Like
+/// [`Postgres::enter`], it leaves a reader's transaction writable.
 #[derive(Clone)]
 pub struct GuardStatement {
     sql: String,
@@ -39,8 +42,9 @@ impl Postgres {
             );
             return Err(Error::new(ErrorKind::Invalid, message));
         }
+        let is_share = !claim.share.is_exclusive() && self.inner.workers.had_shares();
         Ok(GuardStatement {
-            sql: names.fill_in(GUARD),
+            sql: names.fill_in(if is_share { GUARD_SHARE } else { GUARD }),
             owner: owner.to_hex(),
             claim,
             endpoint: endpoint.to_string(),
@@ -49,7 +53,7 @@ impl Postgres {
 }
 
 impl GuardStatement {
-    /// The SQL. It is the same for all locks of a store, and has no lock name in it.
+    /// The SQL. It is the same for all exclusive locks of a store, another one serves all its shares, and it has no lock name in it.
     #[must_use]
     pub fn sql(&self) -> &str {
         &self.sql

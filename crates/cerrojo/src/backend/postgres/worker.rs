@@ -45,7 +45,7 @@ use crate::{
 const WORKERS: usize = 2;
 /// How long a reconnect waits for the other servers. It is short, because leases wait for the connection.
 const OTHERS_LIMIT_AGAIN: Duration = Duration::from_millis(250);
-/// How long a request that is alone waits for its row: a few commits of others.
+/// How long a request that is alone, or a batch for the shares of one name, waits for its row: a few commits of others.
 const ROW_WAIT: Duration = Duration::from_millis(50);
 
 /// Owns the worker tasks, which end when this is dropped.
@@ -64,6 +64,8 @@ struct WorkerState {
     reports_ends: AtomicBool,
     /// See [`StoreInfo::names_blockers`].
     names_blockers: AtomicBool,
+    /// See [`StoreInfo::has_shares`].
+    has_shares: AtomicBool,
     /// The newest timeline of any connection. Older ones are refused.
     newest_timeline: AtomicI64,
     /// Which tasks are running. A task ends with its runtime.
@@ -101,6 +103,7 @@ impl WorkerState {
         }
         self.reports_ends.store(info.reports_ends, Ordering::Relaxed);
         self.names_blockers.store(info.names_blockers, Ordering::Relaxed);
+        self.has_shares.store(info.has_shares, Ordering::Relaxed);
         Ok((connection, info))
     }
 
@@ -124,6 +127,7 @@ impl Workers {
             store: OnceLock::new(),
             reports_ends: AtomicBool::new(false),
             names_blockers: AtomicBool::new(false),
+            has_shares: AtomicBool::new(false),
             newest_timeline: AtomicI64::new(0),
             tasks: Default::default(),
             connecting: Arc::default(),
@@ -193,6 +197,28 @@ impl Workers {
     /// Whether the store tells whose transactions hold a row, once there was a connection.
     pub(crate) fn names_blockers(&self) -> bool {
         self.shared.names_blockers.load(Ordering::Relaxed)
+    }
+
+    /// Whether the store had readers and permits when it was last asked.
+    pub(crate) fn had_shares(&self) -> bool {
+        self.shared.has_shares.load(Ordering::Relaxed)
+    }
+
+    /// Whether the store has them now. An upgrade needs no new connection, so an older store is asked each time.
+    pub(crate) async fn has_shares(&self) -> Result<bool, PgError> {
+        if self.had_shares() {
+            return Ok(true);
+        }
+        let statement = self.shared.config.names.fill_in(include_str!("sql/shares.sql"));
+        let rows = self.query(statement, Vec::new()).await?;
+        let has_shares = rows.first().is_some_and(|row| row.try_get(0).unwrap_or(false));
+        if has_shares {
+            let WorkerState { reports_ends, names_blockers, has_shares, .. } = &*self.shared;
+            for flag in [reports_ends, names_blockers, has_shares] {
+                flag.store(true, Ordering::Relaxed);
+            }
+        }
+        Ok(has_shares)
     }
 
     fn start(&self) {
@@ -341,6 +367,10 @@ impl Worker {
                 }
             }
         }
+        // Processes that share a name meet at its row all the time, and retries would go one by one.
+        if load.is_one_shared_name() {
+            row_wait = ROW_WAIT;
+        }
         if !asks.is_empty() {
             is_usable = ask_for(connected, asks, row_wait).await;
         }
@@ -364,6 +394,7 @@ async fn query_for(connected: &mut Connected, query: &Query, reply: Reply<Vec<Ro
             match value {
                 Value::Text(text) => (text, Type::TEXT),
                 Value::Number(number) => (number, Type::INT8),
+                Value::Numbers(numbers) => (numbers, Type::INT8_ARRAY),
                 Value::Bool(yes) => (yes, Type::BOOL),
             }
         })

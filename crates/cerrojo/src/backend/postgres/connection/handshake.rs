@@ -23,6 +23,8 @@ pub(crate) struct StoreInfo {
     pub(crate) reports_ends: bool,
     /// Whether the store reports which transactions hold a row. Earlier versions do not.
     pub(crate) names_blockers: bool,
+    /// Whether the store has readers and permits. Earlier versions do not.
+    pub(crate) has_shares: bool,
 }
 
 /// Refuses a missing store, one of another version or cluster, a standby, and an encoding that would fold names.
@@ -54,8 +56,9 @@ async fn identify(client: &Client, names: &Names) -> Result<StoreInfo, PgError> 
     let table = row.try_get("table_oid").map_err(PgError::Call)?;
     let reports_ends = row.try_get("tells_ends").map_err(PgError::Call)?;
     let names_blockers = row.try_get("names_blockers").map_err(PgError::Call)?;
+    let has_shares = row.try_get("has_shares").map_err(PgError::Call)?;
     let clock = ServerClock { read_at: Instant::now(), micros };
-    Ok(StoreInfo { store, table, clock, reports_ends, names_blockers })
+    Ok(StoreInfo { store, table, clock, reports_ends, names_blockers, has_shares })
 }
 
 impl Connection {

@@ -16,6 +16,7 @@ DECLARE
     busy "cerrojo"."lock_answer";
     granted "cerrojo"."lock_answer";
     ignored text;
+    own "cerrojo"."lock_share";
     is_new boolean;
     -- Judged once for each lock that is taken: what ends between two looks at the clock must not be granted under the weaker lock.
     is_free boolean;
@@ -34,6 +35,13 @@ BEGIN
         END;
         ignored := set_config('lock_timeout', '1000', true);
     ELSIF held.owner IS NOT NULL AND held.expires_at > clock_timestamp() THEN
+        -- An owner that has a share, as after a downgrade, is told so, and does not wait for itself.
+        IF "cerrojo"."lock_is_group"(held.owner, held.identity) THEN
+            own := "cerrojo"."lock_own"(held, by_owner);
+            IF own.token IS NOT NULL THEN
+                RETURN ROW('held', NULL, "cerrojo"."lock_shown"(own, 1000, true))::"cerrojo"."lock_answer";
+            END IF;
+        END IF;
         IF on_channel IS NULL AND (held.owner <> by_owner OR held.broken)
             AND held.expires_at <= clock_timestamp() + held.ttl_ms * interval '1 ms' THEN
             RETURN "cerrojo"."lock_held"(held, 0);

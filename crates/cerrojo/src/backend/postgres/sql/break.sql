@@ -2,7 +2,8 @@
 -- taken any more.
 --
 -- `with_token`, `ends`: the lease that is meant, as an answer has told it. Another one, or one that has been renewed since then, stays: the answer is
--- `renewed`, and tells how it stands. So a client that knows nothing yet looks by 0 and 0. NULL: whatever is there.
+-- `renewed`, and tells how it stands. So a client that knows nothing yet looks by 0 and 0. NULL: whatever is there, also all shares.
+-- Otherwise a group only tells its earliest holder: lock_revoke breaks shares.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_take_away"(of_name text, at_once boolean, with_token bigint, ends bigint)
 RETURNS SETOF "cerrojo"."lock_answer"
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -16,13 +17,18 @@ BEGIN
     WHERE l.name = of_name AND l.owner IS NOT NULL AND l.expires_at > clock_timestamp();
     IF NOT FOUND THEN
         RETURN;
+    ELSIF with_token IS NOT NULL AND "cerrojo"."lock_is_group"(held.owner, held.identity) THEN
+        answer := "cerrojo"."lock_earliest"(held, 0);
+        answer.outcome := replace(answer.outcome, 'held', 'renewed');
+        RETURN NEXT answer;
+        RETURN;
     END IF;
     IF held.token = coalesce(with_token, held.token) AND at_once THEN
         SELECT l.* INTO held FROM "cerrojo"."lock" l WHERE l.name = of_name FOR UPDATE SKIP LOCKED;
     ELSIF held.token = coalesce(with_token, held.token) THEN
         SELECT l.* INTO held FROM "cerrojo"."lock" l WHERE l.name = of_name FOR NO KEY UPDATE SKIP LOCKED;
     END IF;
-    IF NOT FOUND THEN
+    IF NOT FOUND OR (with_token IS NOT NULL AND "cerrojo"."lock_is_group"(held.owner, held.identity)) THEN
         answer.outcome := 'busy';
         RETURN NEXT answer;
     ELSIF held.owner IS NULL OR held.expires_at <= clock_timestamp() THEN
@@ -33,7 +39,11 @@ BEGIN
         RETURN NEXT answer;
     ELSE
         held.broken := true;
-        RETURN NEXT "cerrojo"."lock_held"(held, 0);
+        answer := "cerrojo"."lock_held"(held, 0);
+        RETURN NEXT answer;
+        IF answer.outcome = 'busy' THEN
+            RETURN;
+        END IF;
         IF at_once THEN
             PERFORM "cerrojo"."lock_hand_over"(of_name);
         ELSE
@@ -48,3 +58,33 @@ $$;
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_break"(of_name text, at_once boolean) RETURNS SETOF "cerrojo"."lock_answer"
 LANGUAGE sql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT a.* FROM "cerrojo"."lock_take_away"(of_name, at_once, NULL, NULL) a $$;
+
+-- Breaks the leases with these tokens and ends, as lock_leases has told them, and answers the tokens of those that it has broken. One that has been renewed
+-- since then stays, and with `at_once` so does one with a guarded transaction. It waits for the name's row for 50 ms, and then fails.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_revoke"(of_name text, at_once boolean, tokens bigint[], ends bigint[], OUT broken bigint[])
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+DECLARE
+    held "cerrojo"."lock";
+    meant uuid[];
+BEGIN
+    PERFORM "cerrojo"."lock_begin"(of_name, 50);
+    SELECT l.* INTO held FROM "cerrojo"."lock" l WHERE l.name = of_name FOR NO KEY UPDATE SKIP LOCKED;
+    IF NOT "cerrojo"."lock_is_group"(held.owner, held.identity) THEN
+        broken := ARRAY(
+            SELECT r.token FROM unnest(tokens, ends) AS r (token, ends)
+            WHERE r.token = held.token AND (SELECT a.outcome FROM "cerrojo"."lock_take_away"(of_name, at_once, r.token, r.ends) a) = 'held');
+        RETURN;
+    END IF;
+    SELECT array_agg(s.owner), coalesce(array_agg(s.token), '{}') INTO meant, broken FROM "cerrojo"."lock_share" s
+    WHERE s.name = of_name AND s.of_group = held.owner AND s.expires_at > clock_timestamp()
+        AND "cerrojo"."lock_micros"(s.expires_at) = ends[array_position(tokens, s.token)];
+    IF at_once THEN
+        broken := "cerrojo"."lock_drop"(of_name, meant);
+    ELSE
+        UPDATE "cerrojo"."lock_share" s SET broken = true WHERE s.name = of_name AND s.owner = ANY (meant);
+    END IF;
+    PERFORM "cerrojo"."lock_settle"(of_name);
+    PERFORM "cerrojo"."lock_end"(true);
+END
+$$;

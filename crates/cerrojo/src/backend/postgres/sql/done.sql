@@ -1,24 +1,45 @@
 -- Says that the schema is there, and closes it to all but its owner. grant.sql opens it to a role. A store that was brought here from
 -- another cluster becomes another store: its tokens begin anew.
 
-REVOKE ALL ON FUNCTION "cerrojo"."lock_about", "cerrojo"."lock_wal", "cerrojo"."lock_timeline", "cerrojo"."lock_life", "cerrojo"."lock_live", "cerrojo"."lock_begin", "cerrojo"."lock_end",
-    "cerrojo"."lock_next_token", "cerrojo"."lock_micros", "cerrojo"."lock_later", "cerrojo"."lock_longer", "cerrojo"."lock_held",
-    "cerrojo"."lock_tell", "cerrojo"."lock_warn", "cerrojo"."lock_first", "cerrojo"."lock_hand_over", "cerrojo"."lock_join",
-    "cerrojo"."lock_ask", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_ends_as", "cerrojo"."lock_leave", "cerrojo"."lock_give_back",
-    "cerrojo"."lock_release", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_guard", "cerrojo"."lock_holders",
-    "cerrojo"."lock_holder", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune"
+REVOKE ALL ON FUNCTION
+    "cerrojo"."lock_wal", "cerrojo"."lock_timeline", "cerrojo"."lock_life", "cerrojo"."lock_live", "cerrojo"."lock_begin",
+    "cerrojo"."lock_end", "cerrojo"."lock_next_token", "cerrojo"."lock_micros", "cerrojo"."lock_later", "cerrojo"."lock_longer",
+    "cerrojo"."lock_group_identity", "cerrojo"."lock_is_group", "cerrojo"."lock_wish", "cerrojo"."lock_held", "cerrojo"."lock_tell",
+    "cerrojo"."lock_warn", "cerrojo"."lock_first", "cerrojo"."lock_hand_over", "cerrojo"."lock_join", "cerrojo"."lock_total",
+    "cerrojo"."lock_taken", "cerrojo"."lock_load", "cerrojo"."lock_fits", "cerrojo"."lock_drop", "cerrojo"."lock_new_group",
+    "cerrojo"."lock_grant", "cerrojo"."lock_cover", "cerrojo"."lock_next_end", "cerrojo"."lock_admit", "cerrojo"."lock_tidy",
+    "cerrojo"."lock_settle", "cerrojo"."lock_shown", "cerrojo"."lock_earliest", "cerrojo"."lock_own", "cerrojo"."lock_ask",
+    "cerrojo"."lock_ends_as", "cerrojo"."lock_leave", "cerrojo"."lock_granted", "cerrojo"."lock_prolong", "cerrojo"."lock_quit",
+    "cerrojo"."lock_downgrade", "cerrojo"."lock_dissent", "cerrojo"."lock_enter", "cerrojo"."lock_open", "cerrojo"."lock_seal",
+    "cerrojo"."lock_pin"
     FROM PUBLIC;
 
--- A role that may release by the function of the first release may do so by the later ones.
 DO $$
 DECLARE
-    role regrole;
+    later record;
 BEGIN
-    FOR role IN
-        SELECT DISTINCT a.grantee FROM pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
-        WHERE p.oid = '"cerrojo"."lock_release"'::regproc AND a.grantee NOT IN (0, p.proowner)
+    -- A new function is open to all. A store that was opened to all stays so.
+    IF NOT EXISTS (
+        SELECT FROM "cerrojo"."lock_store", pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
+        WHERE p.oid = '"cerrojo"."lock_release"'::regproc AND a.grantee = 0) THEN
+        REVOKE ALL ON FUNCTION
+            "cerrojo"."lock_about", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_give_back", "cerrojo"."lock_release",
+            "cerrojo"."lock_sharing", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_revoke", "cerrojo"."lock_guard",
+            "cerrojo"."lock_guard_share", "cerrojo"."lock_leases", "cerrojo"."lock_listing", "cerrojo"."lock_holders", "cerrojo"."lock_holder",
+            "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune"
+            FROM PUBLIC;
+    END IF;
+    -- A role that may use a function of the first release may use the later ones that do its work.
+    FOR later IN
+        SELECT DISTINCT f.functions, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
+        FROM (VALUES
+            ('"cerrojo"."lock_release"', '"cerrojo"."lock_give_back", "cerrojo"."lock_take_away", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters"'),
+            ('"cerrojo"."lock_release"', '"cerrojo"."lock_sharing", "cerrojo"."lock_revoke", "cerrojo"."lock_leases", "cerrojo"."lock_listing"'),
+            ('"cerrojo"."lock_guard"', '"cerrojo"."lock_guard_share"')) AS f (earlier, functions),
+            pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
+        WHERE p.oid = f.earlier::regproc AND a.grantee <> p.proowner
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION "cerrojo"."lock_give_back", "cerrojo"."lock_take_away", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters" TO %s', role);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', later.functions, later.role);
     END LOOP;
 END
 $$;

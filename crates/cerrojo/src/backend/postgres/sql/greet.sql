@@ -5,5 +5,6 @@ SELECT version, store_id::text AS store_id, is_moved, table_oid, pg_catalog.pg_i
     coalesce(pg_catalog.has_function_privilege(
         pg_catalog.to_regprocedure('"cerrojo"."lock_take_away"(text, boolean, bigint, bigint)'), 'EXECUTE'), false) AS tells_ends,
     coalesce(pg_catalog.has_function_privilege(
-        pg_catalog.to_regprocedure('"cerrojo"."lock_blockers"(text)'), 'EXECUTE'), false) AS names_blockers
+        pg_catalog.to_regprocedure('"cerrojo"."lock_blockers"(text)'), 'EXECUTE'), false) AS names_blockers,
+    coalesce(pg_catalog.has_function_privilege(pg_catalog.to_regproc('"cerrojo"."lock_sharing"')::oid, 'EXECUTE'), false) AS has_shares
 FROM "cerrojo"."lock_about"()

@@ -13,6 +13,9 @@
 -- sees what it did. So a COMMIT that nobody has answered is done before the next one looks, or never. In REPEATABLE READ and SERIALIZABLE, whose
 -- snapshot may be from before, it fails with 40001: roll back and begin anew.
 --
+-- Under a share it keeps that share until the transaction has ended, and other shares come and go beside it. A broken share is refused. A reader's
+-- transactions take no turns, and become read-only: the caller may not know of a downgrade.
+--
 -- Inside of a savepoint it is refused (SQLSTATE 0A000): to roll back to that savepoint would give up the guard, and not the transaction.
 --
 -- It cannot be prepared for a two-phase commit: PREPARE TRANSACTION fails, and undoes it.
@@ -20,12 +23,79 @@
 -- A client that is idle inside the transaction for longer than the TTL, frozen or cut off, is disconnected by the server, and its transaction has
 -- changed nothing; so is one that does not read what it has asked for over TCP. A shorter limit that the session has already stays.
 
--- Whose turn it is: a row for each name with guarded transactions, written by each of them. Only a session that has locked the name's row in "lock" comes here.
+-- Whose turn it is: a row for each name with guarded transactions, written by each of them. A holder of permits has its own, with its token in a second line.
+-- Only a session that has locked the name's row in "lock" comes here.
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_turn" (
     name  text COLLATE "C" PRIMARY KEY,
     -- Of the latest grant that had one.
     token bigint NOT NULL
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+
+-- What every guard does once it has locked its rows. Answers where it has written the turn.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_seal"(turn text, with_token bigint, for_ms bigint) RETURNS tid
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    ignored text;
+    time_limit text;
+    is_in_savepoint boolean;
+    written tid;
+BEGIN
+    INSERT INTO "cerrojo"."lock_turn" AS t (name, token) VALUES (turn, with_token)
+    ON CONFLICT (name) DO UPDATE SET token = excluded.token
+    -- A savepoint has a transaction id of its own.
+    RETURNING t.xmin <> pg_current_xact_id()::xid, t.ctid INTO is_in_savepoint, written;
+    IF is_in_savepoint THEN
+        RAISE EXCEPTION 'a guard inside of a savepoint would end with it: let it be the first statement of the transaction'
+            USING ERRCODE = 'feature_not_supported';
+    END IF;
+    -- Prepared, and forgotten by its manager, it would hold others off without end. What has exported its snapshot cannot be prepared.
+    IF current_setting('max_prepared_transactions') <> '0' THEN
+        ignored := pg_export_snapshot();
+    END IF;
+    FOREACH time_limit IN ARRAY ARRAY['idle_in_transaction_session_timeout', 'tcp_user_timeout'] LOOP
+        -- One of them is shown without its unit.
+        IF current_setting(time_limit) = '0'
+            OR 1000 * extract(epoch FROM regexp_replace(current_setting(time_limit), '^(\d+)$', '\1ms')::interval) > for_ms THEN
+            ignored := set_config(time_limit, for_ms::text, true);
+        END IF;
+    END LOOP;
+    RETURN written;
+END
+$$;
+
+-- Guards by a share, and answers it; NULL if it does not stand. The name's row keeps writers out, and the share's row keeps the share.
+--
+-- A sequential scan would make SERIALIZABLE transactions of readers conflict.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_pin"(of_name text, by_owner uuid, with_token bigint) RETURNS text
+LANGUAGE plpgsql SET enable_seqscan = off
+AS $$
+DECLARE
+    own "cerrojo"."lock_share";
+    written tid;
+BEGIN
+    SELECT s.* INTO own FROM "cerrojo"."lock_share" s WHERE s.name = of_name AND s.owner = by_owner AND s.token = with_token;
+    PERFORM FROM "cerrojo"."lock" l WHERE l.name = of_name AND l.owner = own.of_group AND NOT l.broken FOR KEY SHARE;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    END IF;
+    PERFORM FROM "cerrojo"."lock_share" s
+    WHERE s.name = of_name AND s.owner = by_owner AND s.token = with_token AND NOT s.broken
+        AND (s.expires_at > clock_timestamp()
+            OR NOT EXISTS (SELECT FROM "cerrojo"."lock_life" f WHERE f.one AND f.life = "cerrojo"."lock_life"()))
+    FOR KEY SHARE;
+    IF NOT FOUND THEN
+        RETURN NULL;
+    ELSIF own.share = 'shared' THEN
+        -- A turn that nobody else waits for: it only reveals a savepoint.
+        written := "cerrojo"."lock_seal"(chr(10) || pg_current_xact_id()::text, with_token, own.ttl_ms);
+        DELETE FROM "cerrojo"."lock_turn" t WHERE t.ctid = written;
+    ELSE
+        written := "cerrojo"."lock_seal"(of_name || chr(10) || with_token, with_token, own.ttl_ms);
+    END IF;
+    RETURN own.share;
+END
+$$;
 
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_guard"(of_name text, by_owner uuid, with_token bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -35,8 +105,7 @@ DECLARE
     for_ms bigint;
     greatest_token bigint;
     this_store text;
-    time_limit text;
-    is_in_savepoint boolean;
+    share text;
 BEGIN
     SELECT l.ttl_ms INTO for_ms FROM "cerrojo"."lock" l
     WHERE l.name = of_name AND l.owner = by_owner AND l.token = with_token
@@ -45,25 +114,14 @@ BEGIN
             OR NOT EXISTS (SELECT FROM "cerrojo"."lock_life" f WHERE f.one AND f.life = "cerrojo"."lock_life"()))
     FOR KEY SHARE;
     IF FOUND THEN
-        INSERT INTO "cerrojo"."lock_turn" AS t (name, token) VALUES (of_name, with_token)
-        ON CONFLICT (name) DO UPDATE SET token = excluded.token
-        -- A savepoint has a transaction id of its own.
-        RETURNING t.xmin <> pg_current_xact_id()::xid INTO is_in_savepoint;
-        IF is_in_savepoint THEN
-            RAISE EXCEPTION 'a guard inside of a savepoint would end with it: let it be the first statement of the transaction'
-                USING ERRCODE = 'feature_not_supported';
-        END IF;
-        -- Prepared, and forgotten by its manager, it would hold others off without end. What has exported its snapshot cannot be prepared.
-        IF current_setting('max_prepared_transactions') <> '0' THEN
-            ignored := pg_export_snapshot();
-        END IF;
-        FOREACH time_limit IN ARRAY ARRAY['idle_in_transaction_session_timeout', 'tcp_user_timeout'] LOOP
-            -- One of them is shown without its unit.
-            IF current_setting(time_limit) = '0'
-                OR 1000 * extract(epoch FROM regexp_replace(current_setting(time_limit), '^(\d+)$', '\1ms')::interval) > for_ms THEN
-                ignored := set_config(time_limit, for_ms::text, true);
-            END IF;
-        END LOOP;
+        ignored := "cerrojo"."lock_seal"(of_name, with_token, for_ms);
+        RETURN;
+    END IF;
+    share := "cerrojo"."lock_pin"(of_name, by_owner, with_token);
+    IF share = 'shared' THEN
+        ignored := set_config('transaction_read_only', 'on', true);
+    END IF;
+    IF share IS NOT NULL THEN
         RETURN;
     END IF;
     -- The owner may hold the lock elsewhere: then the client is of the wrong database.
@@ -74,5 +132,16 @@ BEGIN
             USING ERRCODE = 'CR002', DETAIL = greatest_token::text, HINT = this_store;
     END IF;
     RAISE EXCEPTION 'the lock is not held by this owner any more' USING ERRCODE = 'CR003', HINT = this_store;
+END
+$$;
+
+-- The same for a caller that knows that it has a share. It leaves the transaction writable: a read-only one could take no further guard.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_guard_share"(of_name text, by_owner uuid, with_token bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF "cerrojo"."lock_pin"(of_name, by_owner, with_token) IS NULL THEN
+        PERFORM "cerrojo"."lock_guard"(of_name, by_owner, with_token);
+    END IF;
 END
 $$;

@@ -1,4 +1,6 @@
 -- The holders, as other clients may see them. A whole owner id would let them release.
+
+-- The rows that are taken. It keeps its columns, so that an older `init` can replace it.
 CREATE OR REPLACE VIEW "cerrojo"."lock_holding" AS
     SELECT l.name, left(l.owner::text, 8) AS owner, l.token, l.identity,
         (1000 * extract(epoch FROM clock_timestamp() - l.granted_at))::bigint AS held_ms,
@@ -6,15 +8,38 @@ CREATE OR REPLACE VIEW "cerrojo"."lock_holding" AS
     FROM "cerrojo"."lock" l
     WHERE l.owner IS NOT NULL AND l.expires_at > clock_timestamp();
 
--- Up to `number` names behind `after`, by name.
+-- The first `number` holders of a name, the earliest first.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_leases"(of_name text, number bigint)
+RETURNS TABLE (name text, owner text, token bigint, identity text, held_ms bigint, ends_ms bigint, broken boolean, share text, ends_us bigint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT l.name, left(coalesce(s.owner, l.owner)::text, 8), coalesce(s.token, l.token), coalesce(s.identity, l.identity),
+        (1000 * extract(epoch FROM clock_timestamp() - coalesce(s.granted_at, l.granted_at)))::bigint,
+        (1000 * extract(epoch FROM coalesce(s.expires_at, l.expires_at) - clock_timestamp()))::bigint,
+        l.broken OR s.broken IS TRUE, coalesce(s.share, 'exclusive'), "cerrojo"."lock_micros"(coalesce(s.expires_at, l.expires_at))
+    FROM "cerrojo"."lock" l LEFT JOIN "cerrojo"."lock_share" s ON s.name = l.name AND s.of_group = l.owner
+    WHERE l.name = of_name AND l.owner IS NOT NULL AND l.expires_at > clock_timestamp()
+        AND (s.expires_at > clock_timestamp() OR NOT "cerrojo"."lock_is_group"(l.owner, l.identity))
+    ORDER BY 3 LIMIT number
+$$;
+
+-- The earliest holder of each of up to `number` names behind `after`, by name.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_listing"(after text, number bigint)
+RETURNS TABLE (name text, owner text, token bigint, identity text, held_ms bigint, ends_ms bigint, broken boolean, share text, ends_us bigint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET enable_seqscan = off SET enable_bitmapscan = off
+AS $$
+    SELECT h.* FROM "cerrojo"."lock" l, "cerrojo"."lock_leases"(l.name, 1) h
+    WHERE l.name > after AND l.owner IS NOT NULL AND l.expires_at > clock_timestamp() ORDER BY l.name LIMIT number
+$$;
+
+-- The same for clients that know no shares.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_holders"(after text, number bigint) RETURNS SETOF "cerrojo"."lock_holding"
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ SELECT h.* FROM "cerrojo"."lock_holding" h WHERE h.name > after ORDER BY h.name LIMIT number $$;
+AS $$ SELECT h.name, h.owner, h.token, h.identity, h.held_ms, h.ends_ms, h.broken FROM "cerrojo"."lock_listing"(after, number) h $$;
 
--- The holder of this name.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_holder"(of_name text) RETURNS SETOF "cerrojo"."lock_holding"
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ SELECT h.* FROM "cerrojo"."lock_holding" h WHERE h.name = of_name $$;
+AS $$ SELECT h.name, h.owner, h.token, h.identity, h.held_ms, h.ends_ms, h.broken FROM "cerrojo"."lock_leases"(of_name, 1) h $$;
 
 -- Whose transactions hold the row of a name, which others are told is busy: for a person to read.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_blockers"(of_name text) RETURNS SETOF text
@@ -42,7 +67,7 @@ BEGIN
 END
 $$;
 
--- The first `number` waiters for a name, the next one first.
+-- The first `number` waiters for a name, the next one first. For their shares, see lock_wish.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_waiters"(of_name text, number bigint) RETURNS TABLE (owner text, identity text)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

@@ -57,6 +57,9 @@ BEGIN
         since := pg_postmaster_start_time();
     END IF;
     PERFORM setval('"cerrojo"."lock_token"', now_ms) FROM "cerrojo"."lock_token" t WHERE t.last_value < now_ms;
+    -- Before the rows of their groups, which must not end sooner.
+    UPDATE "cerrojo"."lock_share" s
+    SET expires_at = greatest(least(s.expires_at, clock_timestamp() + s.ttl_ms * interval '1 ms'), since + s.ttl_ms * interval '1 ms');
     UPDATE "cerrojo"."lock" l
     SET expires_at = greatest(least(l.expires_at, clock_timestamp() + l.ttl_ms * interval '1 ms'), since + l.ttl_ms * interval '1 ms')
     WHERE l.owner IS NOT NULL;

@@ -81,13 +81,30 @@ AS $$
     SELECT greatest(for_ms, least(ttl_ms, 1 + (1000 * pg_catalog.date_part('epoch', ends - pg_catalog.clock_timestamp()))::bigint))
 $$;
 
--- The holder, as other clients may see it.
+-- What marks the row of a group, see group.sql. Clients write their JSON without spaces.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_group_identity"() RETURNS text
+LANGUAGE sql IMMUTABLE
+AS $$ SELECT '[null, null, "shared"]' $$;
+
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_is_group"(owner uuid, identity text) RETURNS boolean
+LANGUAGE sql IMMUTABLE
+AS $$ SELECT owner IS NOT NULL AND identity = "cerrojo"."lock_group_identity"() $$;
+
+-- The share that a waiter asks for; NULL: all of the name. It has no column, for the reason that "lock_life" gives.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_wish"(identity text) RETURNS text
+LANGUAGE sql IMMUTABLE
+AS $$ SELECT nullif(pg_catalog.split_part(identity, pg_catalog.chr(10), 2), '') $$;
+
+-- The holder, or the earliest of several, as other clients may see it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_held"(held "cerrojo"."lock", again_ms bigint) RETURNS "cerrojo"."lock_answer"
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     now timestamptz := clock_timestamp();
 BEGIN
+    IF "cerrojo"."lock_is_group"(held.owner, held.identity) THEN
+        RETURN "cerrojo"."lock_earliest"(held, again_ms);
+    END IF;
     RETURN ROW('held', NULL::bigint, json_build_object(
         'owner', left(held.owner::text, 8), 'token', held.token, 'identity', held.identity,
         'held_ms', (1000 * extract(epoch FROM now - held.granted_at))::bigint,
@@ -144,7 +161,7 @@ BEGIN
 END
 $$;
 
--- Makes the first live waiter the holder; without one the lock is free. The row is locked FOR UPDATE.
+-- Makes the first live waiter the holder, with all that fit beside it; without one the lock is free. The row is locked FOR UPDATE.
 --
 -- To begin with it is the waiter's for 2 s at most, until its first renewal: one that has died holds up nobody for longer. The two behind it
 -- look after it.
@@ -159,6 +176,9 @@ DECLARE
 BEGIN
     IF waiter.owner IS NULL THEN
         UPDATE "cerrojo"."lock" l SET owner = NULL, waiting = false WHERE l.name = of_name;
+        RETURN;
+    ELSIF "cerrojo"."lock_wish"(waiter.identity) IS NOT NULL THEN
+        PERFORM "cerrojo"."lock_admit"("cerrojo"."lock_new_group"(of_name));
         RETURN;
     END IF;
     DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND w.place = waiter.place;

@@ -11,8 +11,9 @@ BEGIN
     END IF;
     -- Tables that stores of the first release did not have, so that others may have been called so.
     IF to_regclass('"cerrojo"."lock_turn_store"') IS NOT NULL OR to_regclass('"cerrojo"."lock_life_store"') IS NOT NULL
-        OR to_regclass('"cerrojo".' || substring('"lock"' FROM '^(.*)_(?:turn|life)"$') || '_store"') IS NOT NULL THEN
-        RAISE EXCEPTION 'of two stores in one schema, the name of one is that of the other with _turn or _life behind it, and such tables belong to the other: give one of them a schema of its own'
+        OR to_regclass('"cerrojo"."lock_share_store"') IS NOT NULL
+        OR to_regclass('"cerrojo".' || substring('"lock"' FROM '^(.*)_(?:turn|life|share)"$') || '_store"') IS NOT NULL THEN
+        RAISE EXCEPTION 'of two stores in one schema, the name of one is that of the other with _turn, _life or _share behind it, and such tables belong to the other: give one of them a schema of its own'
             USING ERRCODE = 'duplicate_table';
     END IF;
     IF to_regclass('"cerrojo"."lock_store"') IS NOT NULL THEN

@@ -22,6 +22,15 @@ BEGIN
     GET DIAGNOSTICS removed = ROW_COUNT;
     DELETE FROM "cerrojo"."lock_turn" t
     WHERE t.name = ANY (free) AND NOT EXISTS (SELECT FROM "cerrojo"."lock" l WHERE l.name = t.name);
+    -- The shares of groups that are over. No group comes back, so this needs no lock on the name's row.
+    WITH gone AS (
+        DELETE FROM "cerrojo"."lock_share" s WHERE s.ctid = ANY (ARRAY(
+            SELECT o.ctid FROM "cerrojo"."lock_share" o
+            WHERE o.name > after AND o.name <= coalesce(last, (SELECT max(m.name) FROM "cerrojo"."lock_share" m))
+                AND NOT EXISTS (SELECT FROM "cerrojo"."lock" l WHERE l.name = o.name AND l.owner = o.of_group)
+            FOR UPDATE SKIP LOCKED))
+        RETURNING s.name || chr(10) || s.token AS turn)
+    DELETE FROM "cerrojo"."lock_turn" t WHERE t.name = ANY (ARRAY(SELECT g.turn FROM gone g));
     PERFORM "cerrojo"."lock_end"(false);
 END
 $$;

@@ -31,7 +31,8 @@ BEGIN
         RETURN 'gone';
     END IF;
     SELECT l.* INTO held FROM "cerrojo"."lock" l WHERE l.name = of_name FOR NO KEY UPDATE SKIP LOCKED;
-    IF NOT FOUND OR held.owner = by_owner THEN
+    -- A group that has come meanwhile may have a share of this owner.
+    IF NOT FOUND OR held.owner = by_owner OR "cerrojo"."lock_is_group"(held.owner, held.identity) THEN
         RETURN 'busy';
     END IF;
     DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND w.owner = by_owner;
@@ -116,6 +117,9 @@ BEGIN
         ELSIF ask.is_renewed THEN
             answer := "cerrojo"."lock_held"(ask.held, 0);
             answer.outcome := 'renewed';
+        ELSIF "cerrojo"."lock_is_group"((ask.held).owner, (ask.held).identity) THEN
+            SELECT s.outcomes[1], NULL, s.held[1] INTO answer
+            FROM "cerrojo"."lock_sharing"(ARRAY[ask.name], ARRAY[ask.owner], ARRAY[ask.ends], NULL, NULL, NULL, '{release}', NULL, NULL, 0) s;
         ELSE
             answer := ROW("cerrojo"."lock_leave"(ask.name, ask.owner), NULL, NULL);
             IF answer.outcome = 'gone' AND ask.is_live AND (ask.held).owner IS NOT NULL THEN

@@ -1,8 +1,8 @@
 -- Schema 1 of a PostgreSQL store: the tables. All times are the server's.
 --
--- Apply the files in this order, as the role that is to own the store: tables, life, line, acquire, renew, release, break, guard, holders,
--- prune, done; then grant for each role that is to use it. `cerrojo store init` does so in one transaction, and `cerrojo store init --print`
--- shows the text with a schema and a table of your choice in place of "cerrojo" and "lock".
+-- Apply the files in this order, as the role that is to own the store: tables, life, line, group, acquire, renew, release, sharing,
+-- break, guard, holders, prune, done; then grant for each role that is to use it. `cerrojo store init` does so in one transaction, and
+-- `cerrojo store init --print` shows the text with a schema and a table of your choice in place of "cerrojo" and "lock".
 
 DO $$
 BEGIN
@@ -37,6 +37,7 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_waiter" (
     place       bigint NOT NULL,
     owner       uuid NOT NULL,
     ttl_ms      bigint NOT NULL,
+    -- A waiter for a share has that in a second line, see lock_wish.
     identity    text NOT NULL,
     -- Where it hears; empty: it hears nothing, and asks often.
     channel     text NOT NULL,
@@ -47,6 +48,23 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_waiter" (
     -- A waiter of whom nothing has been heard until then has left.
     alive_until timestamptz NOT NULL,
     PRIMARY KEY (name, place)
+) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
+
+-- One row for each reader and each holder of permits, see group.sql. The columns are those of "lock". Changed by the session that has locked the name's row.
+CREATE TABLE IF NOT EXISTS "cerrojo"."lock_share" (
+    name       text COLLATE "C" NOT NULL,
+    owner      uuid NOT NULL,
+    -- The share counts only while the name's row has this owner.
+    of_group   uuid NOT NULL,
+    -- `shared`, or permits such as `2/4`.
+    share      text COLLATE "C" NOT NULL,
+    token      bigint NOT NULL,
+    granted_at timestamptz NOT NULL,
+    expires_at timestamptz NOT NULL,
+    ttl_ms     bigint NOT NULL,
+    broken     boolean NOT NULL,
+    identity   text NOT NULL,
+    PRIMARY KEY (name, owner)
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
 -- Tokens, and places in lines. Read under the lock of the name's row, so that they grow in the order of grants.
@@ -76,6 +94,7 @@ INSERT INTO "cerrojo"."lock_life" (life) VALUES ('') ON CONFLICT DO NOTHING;
 --   gone      the owner does not hold it: after a release `held` tells who does, or null
 --   renewed   the lease does not stand as the request has seen it: `held` tells how it stands, and nothing was done
 --   busy      another transaction holds the row: ask again
+--   total     the name has another number of permits, which `token` tells
 --   late      it came too late, and nothing was done
 -- The functions for batches answer with an array for each column, `requests` being places in their arguments.
 DO $$

@@ -12,7 +12,7 @@ use tokio_postgres::{
 };
 
 use crate::{
-    Identity, LockName, OwnerId, Ttl,
+    Identity, LockName, OwnerId, Share, Ttl,
     backend::postgres::{
         answer::{self, Answer},
         connection::{Parameter, server_clock::ServerClock},
@@ -27,6 +27,8 @@ use crate::{
 pub(crate) struct Call {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
+    /// What is to be acquired, or what the owner is believed to have. `lock_sharing` serves all but the exclusive one.
+    pub(crate) share: Share,
     pub(crate) operation: Operation,
 }
 
@@ -46,14 +48,16 @@ pub(crate) enum Operation {
         /// The end of the lease to release. `None`: any lease or queue entry of the owner.
         ends_us: Option<i64>,
     },
+    Downgrade,
 }
 
 /// The functions, in the order in which a statement runs them.
-const FUNCTIONS: [Function; 4] = [
+const FUNCTIONS: [Function; 5] = [
     Function { name: "acquire", arrays: 6, numbers: 3 },
     Function { name: "renew", arrays: 3, numbers: 1 },
     Function { name: "give_back", arrays: 3, numbers: 1 },
     Function { name: "release", arrays: 2, numbers: 1 },
+    Function { name: "sharing", arrays: 7, numbers: 3 },
 ];
 
 /// How many arguments one takes: arrays first, then the last so many of the batch's numbers.
@@ -98,10 +102,11 @@ struct Columns {
     names: Vec<String>,
     owners: Owners,
     /// TTLs in ms; for releases, ends in µs.
-    times: Vec<i64>,
+    times: Vec<Option<i64>>,
     identities: Vec<String>,
     channels: Vec<Option<String>>,
     asked: Vec<i64>,
+    verbs: Vec<String>,
 }
 
 impl Columns {
@@ -110,10 +115,11 @@ impl Columns {
         self.names.push(ask.name.as_str().to_owned());
         self.owners.0.push(ask.owner.to_hex());
         match &ask.operation {
-            Operation::Release { ends_us } => self.times.extend(ends_us),
-            Operation::Renew { ttl } => self.times.push(millis(*ttl)),
+            Operation::Release { ends_us } => self.times.push(*ends_us),
+            Operation::Downgrade => self.times.push(None),
+            Operation::Renew { ttl } => self.times.push(Some(millis(*ttl))),
             Operation::Acquire { ttl, identity, channel, asked } => {
-                self.times.push(millis(*ttl));
+                self.times.push(Some(millis(*ttl)));
                 self.identities.push(note::to_array(identity));
                 self.channels.push(channel.clone());
                 self.asked.push(i64::try_from(asked.as_nanos()).unwrap_or(i64::MAX));
@@ -121,7 +127,21 @@ impl Columns {
         }
     }
 
-    fn arrays(&self) -> [Parameter<'_>; 6] {
+    /// Requests of all kinds stand side by side here, so each fills all columns.
+    fn add_sharing(&mut self, index: usize, ask: &Call) {
+        self.add(index, ask);
+        self.verbs.push(match ask.operation {
+            Operation::Acquire { .. } => ask.share.to_string(),
+            Operation::Renew { .. } => "renew".to_owned(),
+            Operation::Release { .. } => "release".to_owned(),
+            Operation::Downgrade => "downgrade".to_owned(),
+        });
+        self.identities.resize(self.verbs.len(), String::new());
+        self.channels.resize(self.verbs.len(), None);
+        self.asked.resize(self.verbs.len(), 0);
+    }
+
+    fn arrays(&self) -> [Parameter<'_>; 7] {
         [
             (&self.names, Type::TEXT_ARRAY),
             (&self.owners, Type::TEXT_ARRAY),
@@ -129,13 +149,14 @@ impl Columns {
             (&self.identities, Type::TEXT_ARRAY),
             (&self.channels, Type::TEXT_ARRAY),
             (&self.asked, Type::INT8_ARRAY),
+            (&self.verbs, Type::TEXT_ARRAY),
         ]
     }
 }
 
-/// Up to as many requests as a worker takes, each name once.
+/// Up to as many requests as a worker takes. Only shares may have a name in common.
 pub(crate) struct Batch {
-    columns: [Columns; 4],
+    columns: [Columns; 5],
     size: usize,
     numbers: [i64; 3],
 }
@@ -158,15 +179,15 @@ impl Batch {
         let mut order: Vec<_> = asks.iter().enumerate().collect();
         // All batches go through names in the same order.
         order.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
-        let [acquire, renew, give_back, release] = &mut batch.columns;
+        let [acquire, renew, give_back, release, sharing] = &mut batch.columns;
         for (index, ask) in order {
-            let columns = match ask.operation {
-                Operation::Acquire { .. } => &mut *acquire,
-                Operation::Renew { .. } => &mut *renew,
-                Operation::Release { ends_us: Some(_) } => &mut *give_back,
-                Operation::Release { ends_us: None } => &mut *release,
-            };
-            columns.add(index, ask);
+            match (&ask.operation, ask.share.is_exclusive()) {
+                (Operation::Downgrade, _) | (_, false) => sharing.add_sharing(index, ask),
+                (Operation::Acquire { .. }, _) => acquire.add(index, ask),
+                (Operation::Renew { .. }, _) => renew.add(index, ask),
+                (Operation::Release { ends_us: Some(_) }, _) => give_back.add(index, ask),
+                (Operation::Release { ends_us: None }, _) => release.add(index, ask),
+            }
         }
         batch
     }
@@ -245,7 +266,12 @@ mod tests {
     use super::*;
 
     fn ask(name: &str, operation: Operation) -> Call {
-        Call { name: name.parse().unwrap(), owner: OwnerId::random(), operation }
+        Call {
+            name: name.parse().unwrap(),
+            owner: OwnerId::random(),
+            share: Share::Exclusive,
+            operation,
+        }
     }
 
     #[test]
@@ -267,7 +293,7 @@ mod tests {
              SELECT 3 AS function, * FROM \"cerrojo\".\"lock_release\"($9, $10::uuid[], $11)"
         );
         assert_eq!(batch.parameters().len(), 11);
-        assert_eq!(batch.columns[2].times, [7]);
+        assert_eq!(batch.columns[2].times, [Some(7)]);
         assert_eq!(batch.columns[3].names, ["a", "c"]);
         assert_eq!(batch.columns[3].indexes, [2, 0]);
     }

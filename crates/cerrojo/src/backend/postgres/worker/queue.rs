@@ -14,7 +14,7 @@ use tokio_postgres::Row;
 
 use super::batch::{Call, Operation};
 use crate::{
-    LockName,
+    LockName, OwnerId,
     backend::postgres::{answer::Answer, error::PgError},
     clock::{self, Instant},
     kit::{
@@ -27,6 +27,8 @@ use crate::{
 const ROWS_MAX: usize = 64;
 /// The largest batch of renewals. The server needs a few ms for it.
 const RENEWALS_MAX: usize = 500;
+/// The largest batch for shares. The server needs longer for each of these.
+const SHARES_MAX: usize = 128;
 
 /// Where an answer goes.
 #[derive(Debug)]
@@ -71,6 +73,7 @@ pub(crate) struct Query {
 pub(crate) enum Value {
     Text(String),
     Number(i64),
+    Numbers(Vec<i64>),
     Bool(bool),
 }
 
@@ -89,6 +92,14 @@ impl Job {
         match self {
             Self::Call(ask, _) | Self::Blocking(ask, _) => Some(&ask.name),
             Self::Query(..) | Self::Connect(_) => None,
+        }
+    }
+
+    /// The owner of a batched request about a share.
+    fn sharer(&self) -> Option<OwnerId> {
+        match self {
+            Self::Call(ask, _) if !ask.share.is_exclusive() => Some(ask.owner),
+            _ => None,
         }
     }
 
@@ -131,21 +142,32 @@ enum Kind {
     Leave,
     /// Thousands may come at once, and other calls must not wait for all of them.
     Renewal,
+    /// All requests about shares. Those of one name go together.
+    Sharing,
 }
 
 impl Kind {
-    const ALL: [Self; 6] =
-        [Self::Blocking, Self::Query, Self::Acquire, Self::Release, Self::Leave, Self::Renewal];
+    const ALL: [Self; 7] = [
+        Self::Blocking,
+        Self::Query,
+        Self::Acquire,
+        Self::Release,
+        Self::Leave,
+        Self::Renewal,
+        Self::Sharing,
+    ];
 
     fn of(job: &Job) -> Self {
         match job {
             Job::Blocking(..) => Self::Blocking,
             Job::Query(..) | Job::Connect(_) => Self::Query,
+            Job::Call(ask, _) if !ask.share.is_exclusive() => Self::Sharing,
             Job::Call(ask, _) => match ask.operation {
                 Operation::Acquire { .. } => Self::Acquire,
                 Operation::Release { ends_us: Some(_) } => Self::Release,
                 Operation::Release { ends_us: None } => Self::Leave,
                 Operation::Renew { .. } => Self::Renewal,
+                Operation::Downgrade => Self::Sharing,
             },
         }
     }
@@ -155,6 +177,7 @@ impl Kind {
             Self::Blocking | Self::Query => 1,
             Self::Acquire | Self::Release | Self::Leave => ROWS_MAX,
             Self::Renewal => RENEWALS_MAX,
+            Self::Sharing => SHARES_MAX,
         }
     }
 }
@@ -198,13 +221,19 @@ impl Lane {
     }
 }
 
-/// The work that a connection takes: one query, or requests for different names. It reserves these names.
+/// The work that a connection takes: one query, or a batch of requests. It reserves these names.
 #[derive(Debug)]
 pub(crate) struct Load {
     queue: Arc<Queue>,
     pub(crate) jobs: Vec<Job>,
     names: Vec<LockName>,
     kind: Kind,
+}
+
+impl Load {
+    pub(crate) fn is_one_shared_name(&self) -> bool {
+        self.kind == Kind::Sharing && self.names.len() == 1
+    }
 }
 
 impl Drop for Load {
@@ -234,7 +263,7 @@ pub(crate) struct Queue {
 
 #[derive(Debug)]
 struct State {
-    lanes: [Lane; 6],
+    lanes: [Lane; 7],
     names: Chains,
     turns: u64,
 }
@@ -307,6 +336,33 @@ impl State {
         let (taken, unwanted): (Vec<_>, Vec<_>) =
             lane.waiting.drain(..count).partition(|job| job.is_wanted(now));
         unwanted.iter().filter_map(Job::name).for_each(|name| self.advance(name));
+        match kind {
+            Kind::Sharing => self.with_followers(taken, now),
+            _ => taken,
+        }
+    }
+
+    /// Puts behind each job the next ones for its name, while they are about the shares of other owners. So each owner's
+    /// requests keep their order.
+    fn with_followers(&mut self, firsts: Vec<Job>, now: Instant) -> Vec<Job> {
+        let mut room = SHARES_MAX.saturating_sub(firsts.len());
+        let mut taken = Vec::new();
+        for first in firsts {
+            let chain = first.name().and_then(|name| self.names.get_mut(name));
+            let mut owners = Vec::from_iter(first.sharer());
+            taken.push(first);
+            let Some(Chain { behind, .. }) = chain else { continue };
+            while room > 0
+                && let Some(owner) = behind.front().and_then(Job::sharer)
+                && !owners.contains(&owner)
+            {
+                if let Some(job) = behind.pop_front().filter(|job| job.is_wanted(now)) {
+                    owners.push(owner);
+                    taken.push(job);
+                    room -= 1;
+                }
+            }
+        }
         taken
     }
 
@@ -377,7 +433,8 @@ impl Queue {
         if more {
             self.arrived.notify_last();
         }
-        let names = jobs.iter().filter_map(|job| job.name().cloned()).collect();
+        let mut names: Vec<_> = jobs.iter().filter_map(|job| job.name().cloned()).collect();
+        names.dedup();
         Some(Load { queue: Arc::clone(self), jobs, names, kind })
     }
 }
@@ -390,7 +447,7 @@ fn to_millis(length: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{OwnerId, Ttl};
+    use crate::{Share, Ttl};
 
     const RENEWAL: Kind = Kind::Renewal;
     const RELEASE: Kind = Kind::Release;
@@ -398,6 +455,10 @@ mod tests {
     type Asked = oneshot::Receiver<(Result<Answer, PgError>, Receipt)>;
 
     fn add(queue: &Queue, name: &str, kind: Kind) -> Asked {
+        add_by(queue, name, kind, OwnerId::random())
+    }
+
+    fn add_by(queue: &Queue, name: &str, kind: Kind, owner: OwnerId) -> Asked {
         let (answer, asked) = oneshot::channel();
         let until = Instant::now() + Duration::from_secs(9);
         let operation = match kind {
@@ -405,7 +466,8 @@ mod tests {
             Kind::Leave => Operation::Release { ends_us: None },
             _ => Operation::Release { ends_us: Some(1) },
         };
-        let ask = Call { name: name.parse().unwrap(), owner: OwnerId::random(), operation };
+        let share = if kind == Kind::Sharing { Share::Shared } else { Share::Exclusive };
+        let ask = Call { name: name.parse().unwrap(), owner, share, operation };
         let job = if kind == Kind::Blocking { Job::Blocking } else { Job::Call };
         queue
             .state
@@ -461,6 +523,21 @@ mod tests {
             order.extend(taken);
         }
         assert_eq!(order, kinds);
+        assert!(queue.state.lock().names.is_empty());
+    }
+
+    #[tokio::test]
+    async fn shares_of_one_name_go_together_up_to_a_writer_or_an_owners_next_request() {
+        let (queue, twice) = (Arc::new(Queue::default()), OwnerId::random());
+        let _owners = [OwnerId::random(), twice, OwnerId::random(), twice]
+            .map(|owner| add_by(&queue, "a", Kind::Sharing, owner));
+        let _writer = add(&queue, "a", RELEASE);
+        let _many: Vec<_> = (0..=SHARES_MAX).map(|_| add(&queue, "a", Kind::Sharing)).collect();
+        for expected in [3, 1, 1, SHARES_MAX, 1] {
+            let load = queue.take_now().unwrap();
+            assert_eq!((load.jobs.len(), load.names.len()), (expected, 1));
+            assert!(queue.take_now().is_none(), "two batches about one name");
+        }
         assert!(queue.state.lock().names.is_empty());
     }
 
