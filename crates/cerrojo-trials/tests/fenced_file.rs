@@ -37,6 +37,7 @@ macro_rules! trials {
 const TRIALS: &[(&str, Proof)] = &trials![
     a_kill_leaves_old_or_new_and_never_a_lower_fence,
     a_power_loss_leaves_old_or_new_and_never_a_lower_fence,
+    a_power_loss_makes_no_writer_of_a_reader,
     a_kill_leaves_whole_records_in_the_log,
     a_power_loss_leaves_whole_records_in_the_log,
     a_frozen_client_holds_others_off_until_their_deadline_and_corrupts_nothing,
@@ -117,6 +118,7 @@ fn role(words: &[String]) {
     block_on(async {
         match words.as_slice() {
             ["write", path] => write(&FencedFile::at(path)).await,
+            ["read", path] => read(&FencedFile::at(path)).await,
             ["append", path] => append(&FencedLog::at(path)).await,
             ["enter", path, number] => enter(&FencedFile::at(path), number.parse().unwrap()).await,
             ["crowd", path, turns] => updates(path, turns.parse().unwrap()).await,
@@ -137,6 +139,16 @@ async fn write(file: &FencedFile) {
             assert!(old.is_none_or(|old| writer_of(&old) < number));
         }
         file.update(token(number), store(), move |_| page(number)).await.unwrap();
+        say(&format!("done {number}"));
+    }
+}
+
+/// Reads as one reader after the other without end.
+async fn read(file: &FencedFile) {
+    let first = file.state().await.unwrap().highest() + 1;
+    say(&format!("from {first}"));
+    for number in first.. {
+        file.read(token(number).as_reader(), store()).await.unwrap();
         say(&format!("done {number}"));
     }
 }
@@ -292,6 +304,27 @@ fn a_power_loss_leaves_old_or_new_and_never_a_lower_fence() -> Result<(), Failed
         last = check_file(&path, last);
     }
     Ok(())
+}
+
+// Proves: fence
+fn a_power_loss_makes_no_writer_of_a_reader() -> Result<(), Failed> {
+    let (folder, path) = place();
+    let file = FencedFile::at(&path);
+    block_on(file.update(token(1), store(), |_| page(1)))?;
+    let power = PowerLoss::new(folder.path())?;
+    let mut last = 0;
+    for round in 0..rounds(15, 300) {
+        last = work_and_die(power.apply(&mut child("read", &path, &[])), round, last)?;
+        power.restore_except(|name| round % 2 == 1 && name.ends_with("data.fence"))?;
+        last = check_file_after_readers(&file, last);
+    }
+    Ok(())
+}
+
+fn check_file_after_readers(file: &FencedFile, last: u64) -> u64 {
+    let state = block_on(file.state()).unwrap();
+    assert!(state.highest() >= last && state.written() == 1, "{state:?} after {last}");
+    state.highest()
 }
 
 /// A power loss may spare a change that nobody has synced; never the file without the fence, which was synced before.

@@ -7,6 +7,12 @@
 //! **Admit at the first access under a grant, reads included.** If only writes raise the fence, updates are lost:
 //! holder 34 reads, the late write of holder 33 still passes, and 34 then writes over it from what it read.
 //!
+//! **Readers** of a [shared](crate::Share::Shared) lock do not refuse each other. A reader passes unless a newer holder has
+//! written; a write passes unless a newer holder has read or written. A reader's guard cannot write.
+//!
+//! **Holders of permits** count as writers, so at one fence they would refuse each other. Give each thing that one of them has
+//! for itself a fence of its own. No fence counts permits.
+//!
 //! [`Fence`] is the check itself. Ready for use are [a file](mod@file), [a log](mod@log), [a bare fence](mod@state) whose state
 //! is a file, and with the feature `postgres` a table for data in PostgreSQL. Each takes the grant
 //! [in the same way](Under): `file.under(&guard).read()`.
@@ -18,9 +24,10 @@ mod file_lock;
 pub mod log;
 #[cfg(feature = "postgres")]
 pub mod postgres;
+mod readers;
 mod replace;
 pub mod state;
 mod under;
 
 pub use self::{check::Fence, error::FileError, under::Under};
-pub use crate::values::presented::{NotAToken, PresentedGrant, PresentedToken, Stale};
+pub use crate::values::presented::{NotAToken, PresentedGrant, PresentedToken, ReadOnly, Stale};

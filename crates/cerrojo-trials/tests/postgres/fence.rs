@@ -7,6 +7,7 @@ mod crowd;
 mod making;
 mod names;
 mod overlap;
+mod readers;
 mod site;
 
 use cerrojo_trials::{Theme, named};
@@ -26,6 +27,13 @@ fn all(shared: &Shared) -> Vec<Trial> {
         overlap::a_newer_snapshot_never_misses_what_an_older_holder_wrote,
         overlap::a_late_commit_is_waited_for_by_the_next_transaction_of_the_same_token,
         overlap::a_crossing_of_two_resources_is_told_and_undone,
+        readers::readers_neither_refuse_nor_wait_for_each_other,
+        readers::a_writer_waits_for_a_reader_and_passes_only_if_it_is_newer,
+        readers::a_reader_waits_for_a_writer_and_sees_its_write,
+        readers::a_writer_with_an_old_snapshot_never_misses_a_reader,
+        readers::a_readers_guard_reads_and_does_not_write,
+        readers::a_reader_is_refused_for_what_refuses_a_writer,
+        readers::the_marks_of_readers_do_not_pile_up,
         crowd::a_crowd_loses_no_update_in_a_table,
         crash::a_killed_server_keeps_what_was_admitted,
         names::hostile_resources_are_fenced_one_to_one,
@@ -35,6 +43,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         making::what_is_missing_is_told,
         making::psql_alone_makes_it_and_passes_it,
         making::a_table_of_the_first_release_goes_on_and_is_brought_up_to_date,
+        making::the_functions_of_the_first_release_are_safe_beside_readers,
     ]
 }
 

@@ -1,8 +1,11 @@
 //! The check that every fence makes.
 
+#[cfg(test)]
+mod model;
+
 use super::{PresentedToken, Stale};
 
-/// The check at one resource: remembers the greatest token that it has admitted.
+/// The check at one resource: remembers the greatest token that it has admitted, and the greatest that may have written.
 ///
 /// The state must be as durable as the resource, and be changed in one atomic step with the access it admits.
 /// Tokens of different stores, or of different lock names, need fences of their own.
@@ -17,13 +20,23 @@ use super::{PresentedToken, Stale};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fence {
     highest: u64,
+    /// Never above `highest`.
+    written: u64,
 }
 
 impl Fence {
     /// Restores a fence from a stored value of [`Fence::highest`]; 0 means no token yet.
+    ///
+    /// That token counts as a writer's. Where there are readers, add [`Fence::with_written`].
     #[must_use]
     pub fn resume(highest: u64) -> Self {
-        Self { highest }
+        Self { highest, written: highest }
+    }
+
+    /// Restores the stored value of [`Fence::written`] too. Without it the fence is safe, but readers refuse each other.
+    #[must_use]
+    pub fn with_written(self, written: u64) -> Self {
+        Self { highest: self.highest.max(written), written }
     }
 
     /// The greatest token admitted, 0 for none. Store this value.
@@ -32,9 +45,16 @@ impl Fence {
         self.highest
     }
 
-    /// Admits a token that is not smaller than the greatest seen, and remembers it.
+    /// The greatest token that [`Fence::admit`] has admitted, 0 for none. Where there are readers, store this value too.
+    #[must_use]
+    pub fn written(&self) -> u64 {
+        self.written
+    }
+
+    /// Admits a token that is not smaller than the greatest seen, and remembers it as a writer's.
     ///
-    /// Call it at the first access under a grant, also when that only reads.
+    /// Call it at the first access under an exclusive grant, also when that only reads. It compares numbers only:
+    /// [`PresentedToken::for_write`] refuses a reader's token.
     ///
     /// # Errors
     ///
@@ -44,7 +64,32 @@ impl Fence {
         if presented < self.highest {
             return Err(Stale { presented, highest: self.highest });
         }
-        self.highest = presented;
+        *self = Self::resume(presented);
+        Ok(())
+    }
+
+    /// Admits a token for a read unless a greater one has written, and remembers it: no smaller token writes afterwards.
+    ///
+    /// Call it at every read under a shared grant.
+    ///
+    /// ```
+    /// # use cerrojo::fence::{Fence, PresentedToken};
+    /// let mut fence = Fence::default();
+    /// fence.admit_read(PresentedToken::try_from(35)?)?;
+    /// fence.admit_read(PresentedToken::try_from(34)?)?;
+    /// assert!(fence.admit(PresentedToken::try_from(33)?).is_err());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`Stale`], with the writer's token: do nothing for this holder.
+    pub fn admit_read(&mut self, token: impl Into<PresentedToken>) -> Result<(), Stale> {
+        let presented = token.into().get();
+        if presented < self.written {
+            return Err(Stale { presented, highest: self.written });
+        }
+        self.highest = self.highest.max(presented);
         Ok(())
     }
 }
@@ -88,5 +133,11 @@ mod tests {
     fn a_fence_resumes_where_it_stood() {
         assert!(Fence::resume(7).admit(token(6)).is_err());
         assert!(Fence::resume(7).admit(token(7)).is_ok());
+        assert!(Fence::resume(7).admit_read(token(6)).is_err());
+        let mut read = Fence::resume(7).with_written(5);
+        assert_eq!(read.admit_read(token(4)), Err(Stale { presented: 4, highest: 5 }));
+        assert_eq!(read.admit(token(6)), Err(Stale { presented: 6, highest: 7 }));
+        assert!(read.admit_read(token(5)).is_ok());
+        assert_eq!(Fence::resume(5).with_written(7), Fence::resume(7));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
-use super::Stale;
+use super::{ReadOnly, Stale};
 use crate::StoreId;
 
 /// Why an access to a fenced file or log was not made.
@@ -12,6 +12,9 @@ pub enum FileError {
     /// The holder has been overtaken. Nothing was changed; do nothing more for it.
     #[error(transparent)]
     Stale(#[from] Stale),
+    /// A reader has tried to write. Nothing was changed.
+    #[error(transparent)]
+    ReadOnly(#[from] ReadOnly),
     /// The token is from another store than the earlier ones, so it cannot be compared. Nothing was changed.
     ///
     /// When the store was replaced on purpose, tell the fence by `adopt`.

@@ -69,6 +69,7 @@ impl FencedFile {
     /// # Errors
     ///
     /// [`FileError::Stale`] and [`FileError::OtherStore`]: stop, this holder was overtaken. [`FileError::Busy`]: nothing was done, try again.
+    /// [`FileError::ReadOnly`]: the token is a reader's.
     /// [`FileError::Io`]: the file has its old contents, or, when only the last sync failed, the new.
     ///
     /// # Panics
@@ -86,7 +87,7 @@ impl FencedFile {
         change: impl FnOnce(Option<&[u8]>) -> B + Send + 'static,
     ) -> Result<(), FileError> {
         let path = self.path.clone();
-        self.access(Access::new(token, store), move |old| {
+        self.access(Access::new(token.into().for_write()?, store), move |old| {
             replace::replace(&path, &change(old.as_deref()).into())
         })
         .await
@@ -97,9 +98,12 @@ impl FencedFile {
     /// The read raises the fence as a write would: from here on no older holder writes, so new contents may be written
     /// by [`update`](FencedFile::update) under the same token without losing anything.
     ///
+    /// [A reader's](PresentedToken::as_reader) token also keeps older holders from writing, but refuses no other reader, and is
+    /// stale only if a newer holder that may write was admitted.
+    ///
     /// # Errors
     ///
-    /// As [`FencedFile::update`].
+    /// As [`FencedFile::update`], but never [`FileError::ReadOnly`].
     ///
     /// # Cancel safety
     ///

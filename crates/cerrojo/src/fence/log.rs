@@ -101,7 +101,7 @@ impl FencedLog {
     ///
     /// [`FileError::Stale`] and [`FileError::OtherStore`]: stop, this holder was overtaken. [`FileError::Busy`]:
     /// nothing was done, try again. [`FileError::Damaged`]: an operator must repair the file. [`FileError::Io`]: the
-    /// record is not there, unless undoing the write also failed.
+    /// record is not there, unless undoing the write also failed. [`FileError::ReadOnly`]: the token is a reader's.
     ///
     /// # Cancel safety
     ///
@@ -113,7 +113,7 @@ impl FencedLog {
         store: StoreId,
         bytes: impl Into<Vec<u8>>,
     ) -> Result<(), FileError> {
-        let record = Record { token: token.into(), store, bytes: bytes.into() };
+        let record = Record { token: token.into().for_write()?, store, bytes: bytes.into() };
         self.access(Access::new(record.token, store), move |log, known| {
             log.write(&record, known.end)
         })
@@ -123,10 +123,11 @@ impl FencedLog {
     /// The records so far, if the token is admitted.
     ///
     /// The read raises the fence as an append would: from here on no older holder appends.
+    /// [A reader's](PresentedToken::as_reader) token does that too, but refuses no other reader.
     ///
     /// # Errors
     ///
-    /// As [`FencedLog::append`].
+    /// As [`FencedLog::append`], but never [`FileError::ReadOnly`].
     ///
     /// # Cancel safety
     ///
@@ -471,6 +472,17 @@ mod tests {
         let late = log.append(token(4), store(), *b"late").await;
         assert!(matches!(late, Err(FileError::Stale(_))), "{late:?}");
         assert_eq!(all(&log).await.len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_log_without_its_state_refuses_only_readers_before_its_last_record() {
+        let (folder, log) = log_of(&[b"one", b"two"]).await;
+        fs::remove_file(folder.path().join("log.fence")).unwrap();
+        for number in [5, 4, 2] {
+            assert_eq!(log.read(token(number).as_reader(), store()).await.unwrap().count(), 2);
+        }
+        let stale = log.read(token(1).as_reader(), store()).await;
+        assert!(matches!(stale, Err(FileError::Stale(_))), "{stale:?}");
     }
 
     #[tokio::test]

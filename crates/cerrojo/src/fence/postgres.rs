@@ -26,7 +26,7 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
-use super::{PresentedToken, Stale};
+use super::{PresentedGrant, PresentedToken, ReadOnly, Stale};
 use crate::{
     Error, ErrorKind, Result, StoreId,
     kit::sql::{Names, quoted_role},
@@ -35,6 +35,7 @@ use crate::{
 const TABLE: &str = include_str!("sql/fence.sql");
 const GRANT: &str = include_str!("sql/grant.sql");
 const ADMIT: &str = "SELECT \"cerrojo\".\"fence_admit\"($1::uuid, $2, $3)";
+const ADMIT_READ: &str = "SELECT \"cerrojo\".\"fence_admit_read\"($1::uuid, $2, $3)";
 const ADOPT: &str = "SELECT \"cerrojo\".\"fence_adopt\"($1::uuid, $2)";
 
 /// Codes of our own functions.
@@ -55,6 +56,9 @@ pub enum TableError {
     /// The holder has been overtaken. Do nothing more for it.
     #[error(transparent)]
     Stale(#[from] Stale),
+    /// A reader's token was given to [`FenceTable::admit`]. A transaction that only reads calls [`FenceTable::admit_read`].
+    #[error(transparent)]
+    ReadOnly(#[from] ReadOnly),
     /// The token is from another store than the earlier ones, so it cannot be compared.
     ///
     /// When the store was replaced on purpose, tell the fence by [`FenceTable::adopt`].
@@ -118,6 +122,8 @@ impl FenceTable {
     /// Creates the table and its functions, and lets `roles` use them, in one transaction. It is safe to repeat, also
     /// from many processes at once.
     ///
+    /// A table of the first release gets what readers need. That rewrites the table once, after the open transactions at it have ended.
+    ///
     /// The role needs CREATE on the database, or on the schema where that exists; it owns the fences from then on.
     ///
     /// # Errors
@@ -154,7 +160,7 @@ impl FenceTable {
 
     /// Admits a token that is not smaller than the greatest seen of this resource, and remembers it when the transaction commits.
     ///
-    /// Call it before anything else in every transaction that touches the resource, also in one that only reads, and commit that too: a rolled
+    /// Under an exclusive grant, call it before anything else in every transaction that touches the resource, also in one that only reads, and commit that too: a rolled
     /// back transaction raises nothing, so what was read in it may be overwritten by an older holder. At any isolation level, but not in a READ
     /// ONLY transaction, nor inside of a savepoint: to roll back to that would lower the fence again.
     ///
@@ -164,8 +170,8 @@ impl FenceTable {
     ///
     /// # Errors
     ///
-    /// [`TableError::Stale`] and [`TableError::OtherStore`]: do nothing for this holder. [`TableError::Busy`]: retry. In any case the
-    /// transaction can only be rolled back.
+    /// [`TableError::Stale`] and [`TableError::OtherStore`]: do nothing for this holder. [`TableError::Busy`]: retry.
+    /// [`TableError::ReadOnly`]: the token is a reader's. In any case, roll the transaction back.
     ///
     /// # Cancel safety
     ///
@@ -177,11 +183,45 @@ impl FenceTable {
         resource: &str,
         token: impl Into<PresentedToken>,
     ) -> Result<(), TableError> {
-        let token = token.into().get();
+        self.call(ADMIT, transaction, resource, (token.into().for_write()?, store).into()).await
+    }
+
+    /// Admits any token for a transaction that only reads the resource, unless a greater token has written. Once the transaction has
+    /// committed, no smaller token writes.
+    ///
+    /// Readers neither refuse nor wait for each other, except for the transaction that is the first ever at a resource. A reader waits for
+    /// a writer's open transaction, and a writer for those of all readers. All else is as with [`FenceTable::admit`]: call it first, and commit.
+    /// The fence does not see what the transaction does afterwards, and so cannot keep it from writing.
+    ///
+    /// # Errors
+    ///
+    /// As [`FenceTable::admit`], but never [`TableError::ReadOnly`]. A table of the first release needs [`FenceTable::init`] once more.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, roll the transaction back.
+    pub async fn admit_read(
+        &self,
+        transaction: &Transaction<'_>,
+        store: StoreId,
+        resource: &str,
+        token: impl Into<PresentedToken>,
+    ) -> Result<(), TableError> {
+        self.call(ADMIT_READ, transaction, resource, (token, store).into()).await
+    }
+
+    async fn call(
+        &self,
+        statement: &str,
+        transaction: &Transaction<'_>,
+        resource: &str,
+        grant: PresentedGrant,
+    ) -> Result<(), TableError> {
+        let (token, store) = (grant.token.get(), grant.store);
         let number = i64::try_from(token).unwrap_or(i64::MAX);
         let parameters: [(&(dyn ToSql + Sync), Type); 3] =
             [(&store.to_string(), Type::TEXT), (&resource, Type::TEXT), (&number, Type::INT8)];
-        let admitted = transaction.query_typed(&self.names.fill_in(ADMIT), &parameters).await;
+        let admitted = transaction.query_typed(&self.names.fill_in(statement), &parameters).await;
         admitted.map(drop).map_err(|error| refused(error, store, resource, token))
     }
 

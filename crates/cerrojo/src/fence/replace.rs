@@ -110,10 +110,11 @@ fn write_draft(draft: &Path, old: Option<&Metadata>, bytes: &[u8]) -> Result<(),
     file.sync_all().map_err(FileError::io("sync", draft))
 }
 
-fn remove(draft: &Path) -> Result<(), FileError> {
-    match fs::remove_file(draft) {
+/// Durable only after [`sync_folder`].
+pub(super) fn remove(path: &Path) -> Result<(), FileError> {
+    match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(FileError::io("remove", draft)(error))
+            Err(FileError::io("remove", path)(error))
         }
         _ => Ok(()),
     }

@@ -10,6 +10,9 @@
 //! lock (`flock` on Unix) on the empty file `STATE.lock`. Never remove that file, or two clients may pass at once. A crash may
 //! leave `STATE.cerrojo-draft`, which the next replacement removes.
 //!
+//! While the greatest token is a reader's, `STATE.cerrojo-readers` holds the greatest that wrote. Without that file the fence is
+//! safe, but refuses the readers before the newest.
+//!
 //! This needs a filesystem of one machine, or one whose locks no server takes away from a client that is still at work.
 
 use std::{
@@ -20,6 +23,7 @@ use std::{
 use super::{
     Fence, FileError, PresentedToken,
     file_lock::{self, FileLock},
+    readers::Readers,
     replace,
 };
 use crate::StoreId;
@@ -30,14 +34,15 @@ pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
 /// How the state of a fence begins; what follows is the version of its form.
 const MAGIC: &str = "cerrojo-fence ";
 
-/// A fence's state: the greatest token that it has admitted, and that token's store.
+/// A fence's state: the greatest token that it has admitted, the greatest that may have written, and their store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct State {
     store: Option<StoreId>,
     highest: u64,
+    written: u64,
 }
 
-/// The token of one access, with its store if the client has named one.
+/// The token of one access, with its store if the client has named one. Only a reader's token is admitted as a read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Access {
     token: PresentedToken,
@@ -67,47 +72,78 @@ impl State {
         self.highest
     }
 
+    /// The greatest token that was admitted as a writer's, 0 for none. An exclusive holder counts even if it has only read.
+    ///
+    /// All greater tokens up to [`State::highest`] were readers'.
+    #[must_use]
+    pub fn written(&self) -> u64 {
+        self.written
+    }
+
+    fn of_writer(store: Option<StoreId>, token: u64) -> Self {
+        Self { store, highest: token, written: token }
+    }
+
     fn admit(self, access: Access, path: &Path) -> Result<Self, FileError> {
         if self != Self::default() && self.store != access.store {
             let (expected, presented) = (self.store, access.store);
             return Err(FileError::OtherStore { path: path.to_owned(), expected, presented });
         }
-        let mut fence = Fence::resume(self.highest);
-        fence.admit(access.token)?;
-        Ok(Self { store: access.store, highest: fence.highest() })
+        let mut fence = Fence::resume(self.highest).with_written(self.written);
+        if access.token.is_reader() {
+            fence.admit_read(access.token)?;
+        } else {
+            fence.admit(access.token)?;
+        }
+        Ok(Self { store: access.store, highest: fence.highest(), written: fence.written() })
     }
 
     /// Never lowers: to adopt the store that is known already changes nothing.
     fn adopt(self, store: StoreId) -> Self {
-        if self.store == Some(store) { self } else { Self { store: Some(store), highest: 0 } }
+        if self.store == Some(store) { self } else { Self::of_writer(Some(store), 0) }
     }
 
     /// This state, or what is seen elsewhere to have been admitted of the same store, whichever is greater.
     pub(super) fn at_least(self, seen: Self) -> Self {
         match self.store {
             _ if self == Self::default() => seen,
-            store if store == seen.store => Self { store, highest: self.highest.max(seen.highest) },
+            store if store == seen.store => Self {
+                store,
+                highest: self.highest.max(seen.highest),
+                written: self.written.max(seen.written),
+            },
             _ => self,
         }
     }
 
     fn to_line(self) -> String {
-        let store = self.store.map_or_else(|| "none".to_owned(), |store| store.to_string());
-        let line = format!("{MAGIC}1 store {store} highest {}", self.highest);
-        format!("{line} crc32 {:08x}\n", crc32fast::hash(line.as_bytes()))
+        line_of(self.store, &format!("highest {}", self.highest))
     }
 
     /// Only what [`State::to_line`] writes is a state: that is what checks the checksum.
     fn from_line(line: &[u8]) -> Option<Self> {
         let line = str::from_utf8(line).ok()?;
-        let mut words = line.split(' ').skip(3).step_by(2);
-        let store = match words.next()? {
-            "none" => None,
-            id => Some(id.parse().ok()?),
-        };
-        let state = Self { store, highest: words.next()?.parse().ok()? };
+        let (store, mut numbers) = values_of(line)?;
+        let state = Self::of_writer(store, numbers.next()?);
         (state.to_line() == line).then_some(state)
     }
+}
+
+/// A line of a fence's file, with its checksum.
+pub(super) fn line_of(store: Option<StoreId>, numbers: &str) -> String {
+    let store = store.map_or_else(|| "none".to_owned(), |store| store.to_string());
+    let line = format!("{MAGIC}1 store {store} {numbers}");
+    format!("{line} crc32 {:08x}\n", crc32fast::hash(line.as_bytes()))
+}
+
+/// The store and the numbers of such a line, unchecked.
+pub(super) fn values_of(line: &str) -> Option<(Option<StoreId>, impl Iterator<Item = u64>)> {
+    let mut words = line.split(' ').skip(3).step_by(2);
+    let store = match words.next()? {
+        "none" => None,
+        id => Some(id.parse().ok()?),
+    };
+    Some((store, words.map_while(|word| word.parse().ok())))
 }
 
 /// Whether this is the state of a fence, whole or damaged.
@@ -117,7 +153,7 @@ pub(super) fn is_state(bytes: &[u8]) -> bool {
 
 impl From<Access> for State {
     fn from(access: Access) -> Self {
-        Self { store: access.store, highest: access.token.get() }
+        Self::of_writer(access.store, access.token.get())
     }
 }
 
@@ -154,14 +190,14 @@ impl StateFile {
 
     /// Admits a token that is not smaller than the greatest seen, and remembers it, durably, before it answers.
     ///
-    /// Call it at the first access under a grant, also when that only reads. The first token tells the fence its store;
+    /// Call it at the first access under an exclusive grant, also when that only reads. The first token tells the fence its store;
     /// from then on tokens must name the same one. `None` means a token without a store id. A fence never accepts both
     /// tokens with a store id and tokens without one.
     ///
     /// # Errors
     ///
-    /// [`FileError::Stale`] and [`FileError::OtherStore`]: do nothing for this holder. Other errors say nothing about
-    /// the token.
+    /// [`FileError::Stale`] and [`FileError::OtherStore`]: do nothing for this holder. [`FileError::ReadOnly`]: the token is a
+    /// reader's, which needs [`StateFile::admit_read`]. Other errors say nothing about the token.
     ///
     /// # Cancel safety
     ///
@@ -171,8 +207,26 @@ impl StateFile {
         token: impl Into<PresentedToken>,
         store: impl Into<Option<StoreId>>,
     ) -> Result<State, FileError> {
-        let access = Access::new(token, store);
-        self.locked(move |fence| fence.pass(access, State::default())).await
+        self.access(Access::new(token.into().for_write()?, store)).await
+    }
+
+    /// Admits any token for a read, unless a greater one has written, and remembers it, durably, before it answers.
+    ///
+    /// Afterwards no smaller token writes. Other readers still pass.
+    ///
+    /// # Errors
+    ///
+    /// As [`StateFile::admit`], but never [`FileError::ReadOnly`].
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`StateFile::admit`].
+    pub async fn admit_read(
+        &self,
+        token: impl Into<PresentedToken>,
+        store: impl Into<Option<StoreId>>,
+    ) -> Result<State, FileError> {
+        self.access(Access::new(token.into().as_reader(), store)).await
     }
 
     /// From now on the fence accepts tokens of `store`. Call this after the store was replaced.
@@ -195,7 +249,7 @@ impl StateFile {
         .await
     }
 
-    /// The fence's state now. Takes no lock and changes nothing.
+    /// The fence's state now. Takes no lock and changes nothing, so while others pass, [`State::written`] may be a reader's token.
     ///
     /// # Errors
     ///
@@ -207,6 +261,10 @@ impl StateFile {
     pub async fn state(&self) -> Result<State, FileError> {
         let fence = self.clone();
         file_lock::blocking(move || fence.load()).await
+    }
+
+    async fn access(&self, access: Access) -> Result<State, FileError> {
+        self.locked(move |fence| fence.pass(access, State::default())).await
     }
 
     /// Does `work`, which may block, while nobody else is at this fence.
@@ -233,7 +291,9 @@ impl StateFile {
 
     pub(super) fn load(&self) -> Result<State, FileError> {
         let Some(line) = replace::contents(&self.path)? else { return Ok(State::default()) };
-        State::from_line(&line).ok_or_else(|| self.unreadable(&line))
+        let state = State::from_line(&line).ok_or_else(|| self.unreadable(&line))?;
+        let written = Readers::load(&self.path)?.and_then(|readers| readers.written_at(state));
+        Ok(State { written: written.unwrap_or(state.highest), ..state })
     }
 
     /// To remove a damaged state can be right; to remove what never was a state cannot.
@@ -251,8 +311,14 @@ impl StateFile {
         FileError::Damaged { path, why }
     }
 
+    /// The readers' file comes first, so that a crash in between makes no writer of a reader.
     fn save(&self, old: State, new: State) -> Result<State, FileError> {
-        if old == new {
+        if new.written == new.highest {
+            Readers::remove(&self.path)?;
+        } else if old != new {
+            Readers::between(old, new).save(&self.path)?;
+        }
+        if (old.store, old.highest) == (new.store, new.highest) {
             // The last writer may have died before the state was durable.
             replace::sync_folder(&self.path)?;
         } else {

@@ -11,6 +11,8 @@ use super::{
 
 /// The fence `F` with the grant that each access presents to it.
 ///
+/// The grant is a copy: after a downgrade, call `under` again.
+///
 /// Each method has the errors and the cancel safety of the fence's method of the same name.
 #[must_use = "nothing is checked until the first access"]
 #[derive(Debug)]
@@ -74,6 +76,11 @@ impl Under<'_, StateFile> {
     pub async fn admit(self) -> Result<State, FileError> {
         self.fence.admit(self.grant.token, self.grant.store).await
     }
+
+    /// See [`StateFile::admit_read`].
+    pub async fn admit_read(self) -> Result<State, FileError> {
+        self.fence.admit_read(self.grant.token, self.grant.store).await
+    }
 }
 
 #[cfg(feature = "postgres")]
@@ -85,5 +92,14 @@ impl Under<'_, FenceTable> {
         resource: &str,
     ) -> Result<(), TableError> {
         self.fence.admit(transaction, self.grant.store, resource, self.grant.token).await
+    }
+
+    /// See [`FenceTable::admit_read`].
+    pub async fn admit_read(
+        self,
+        transaction: &tokio_postgres::Transaction<'_>,
+        resource: &str,
+    ) -> Result<(), TableError> {
+        self.fence.admit_read(transaction, self.grant.store, resource, self.grant.token).await
     }
 }

@@ -199,13 +199,13 @@ impl From<&FencedGuard> for Claim {
 /// For fences: hand them the guard itself.
 impl From<&FencedGuard> for PresentedGrant {
     fn from(guard: &FencedGuard) -> Self {
-        (guard.token(), guard.store_id()).into()
+        (guard, guard.store_id()).into()
     }
 }
 
 impl From<&FencedGuard> for PresentedToken {
     fn from(guard: &FencedGuard) -> Self {
-        guard.token().into()
+        Self::of_hold(guard.token(), guard.share())
     }
 }
 

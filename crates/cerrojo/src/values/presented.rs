@@ -2,11 +2,16 @@
 
 use std::{num::NonZeroU64, str::FromStr};
 
-use crate::{Claim, Error, ErrorKind, FencingToken, StoreId};
+use crate::{Claim, Error, ErrorKind, FencingToken, Share, StoreId};
 
 /// A token as a resource received it, not yet admitted.
+///
+/// One that is made from a reader's guard is [a reader's](Self::as_reader). One that is made from a number or a text is not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PresentedToken(NonZeroU64);
+pub struct PresentedToken {
+    number: NonZeroU64,
+    is_reader: bool,
+}
 
 /// A token with the id of the store that granted it. Every fence takes one, by its method `under`.
 ///
@@ -34,17 +39,61 @@ pub struct Stale {
     pub highest: u64,
 }
 
+/// A reader's token was presented for a write. The fence was not changed.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "token {presented} is a reader's and cannot write: the lock is shared, or was downgraded. \
+     Acquire it exclusively to write"
+)]
+pub struct ReadOnly {
+    /// The token that was refused.
+    pub presented: u64,
+}
+
 impl PresentedToken {
     /// The number that was presented.
     #[must_use]
     pub fn get(self) -> u64 {
-        self.0.get()
+        self.number.get()
+    }
+
+    /// The same number as a reader's token: its reads do not refuse other readers, and its writes are refused.
+    ///
+    /// It is not equal to the bare token, and its text is the number alone.
+    #[must_use]
+    pub fn as_reader(self) -> Self {
+        Self { is_reader: true, ..self }
+    }
+
+    /// Whether this is [a reader's](Self::as_reader) token.
+    #[must_use]
+    pub fn is_reader(self) -> bool {
+        self.is_reader
+    }
+
+    /// The token, if it may write. Files, logs and tables ask this themselves; a fence of your own does so before a write.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadOnly`] for a reader's token.
+    pub fn for_write(self) -> Result<Self, ReadOnly> {
+        if self.is_reader { Err(ReadOnly { presented: self.get() }) } else { Ok(self) }
+    }
+
+    /// A holder of permits may write, so its token is a bare one.
+    pub(crate) fn of_hold(token: FencingToken, share: Share) -> Self {
+        Self { is_reader: share == Share::Shared, ..token.into() }
+    }
+
+    fn bare(number: NonZeroU64) -> Self {
+        Self { number, is_reader: false }
     }
 }
 
 impl From<FencingToken> for PresentedToken {
     fn from(token: FencingToken) -> Self {
-        Self(NonZeroU64::MIN.saturating_add(token.get() - 1))
+        Self::bare(NonZeroU64::MIN.saturating_add(token.get() - 1))
     }
 }
 
@@ -53,7 +102,7 @@ impl TryFrom<u64> for PresentedToken {
 
     fn try_from(number: u64) -> Result<Self, NotAToken> {
         let token = NonZeroU64::new(number).filter(|token| token.get() <= FencingToken::MAX);
-        token.map(Self).ok_or_else(|| NotAToken(number.to_string()))
+        token.map(Self::bare).ok_or_else(|| NotAToken(number.to_string()))
     }
 }
 
@@ -70,9 +119,10 @@ impl FromStr for PresentedToken {
 
 impl std::fmt::Display for PresentedToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        std::fmt::Display::fmt(&self.0, f)
+        std::fmt::Display::fmt(&self.number, f)
     }
 }
+
 impl PresentedGrant {
     /// Reads a token and a store id that came as text: in headers, in files, or in `CERROJO_TOKEN` and `CERROJO_STORE_ID`.
     ///
@@ -92,6 +142,12 @@ impl PresentedGrant {
             store: store_id.trim_matches(is_around).parse().map_err(bad_store)?,
         })
     }
+
+    /// The same grant as a reader's: see [`PresentedToken::as_reader`].
+    #[must_use]
+    pub fn as_reader(self) -> Self {
+        Self { token: self.token.as_reader(), ..self }
+    }
 }
 
 impl<T: Into<PresentedToken>> From<(T, StoreId)> for PresentedGrant {
@@ -102,7 +158,7 @@ impl<T: Into<PresentedToken>> From<(T, StoreId)> for PresentedGrant {
 
 impl From<&Claim> for PresentedGrant {
     fn from(claim: &Claim) -> Self {
-        (claim.token, claim.store).into()
+        (PresentedToken::of_hold(claim.token, claim.share), claim.store).into()
     }
 }
 

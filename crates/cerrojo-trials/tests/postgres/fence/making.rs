@@ -105,3 +105,41 @@ pub(crate) async fn a_table_of_the_first_release_goes_on_and_is_brought_up_to_da
     }
     Ok(())
 }
+
+/// A program of that release makes its table, today's brings it up to date, and the first one starts again and puts its functions back.
+// Proves: fence
+pub(crate) async fn the_functions_of_the_first_release_are_safe_beside_readers(
+    site: Site,
+) -> Outcome {
+    let schema = site.account();
+    let released = RELEASED.replace("\"public\"", &format!("\"{schema}\""));
+    let fence = FenceTable::named(&schema, "fences")?;
+    let write = |number: u64| {
+        let store = stores()[0];
+        site.server.superuser_sql(&format!(
+            "SELECT {schema}.fences_admit('{store}', '{RESOURCE}', {number})"
+        ))
+    };
+    let read = async |number| {
+        let mut client = site.client_of("postgres").await.unwrap();
+        let transaction = client.transaction().await.unwrap();
+        fence.admit_read(&transaction, stores()[0], RESOURCE, token(number)).await?;
+        transaction.commit().await.unwrap();
+        Ok::<(), TableError>(())
+    };
+    site.server.superuser_sql(&released)?;
+    write(5)?;
+    let refused = read(7).await.unwrap_err().to_string();
+    assert!(refused.contains("FenceTable::init"), "{refused}");
+    fence.init(&mut site.client_of("postgres").await?, &[]).await?;
+    site.server.superuser_sql(&released)?;
+
+    assert!(matches!(read(4).await, Err(TableError::Stale(it)) if it == stale(4, 5)));
+    read(7).await?;
+    read(6).await?;
+    let refused = write(5).unwrap_err().to_string();
+    assert!(refused.contains("7 has been admitted"), "{refused}");
+    write(8)?;
+    assert!(matches!(read(7).await, Err(TableError::Stale(it)) if it == stale(7, 8)));
+    Ok(())
+}

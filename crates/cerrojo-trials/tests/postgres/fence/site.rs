@@ -92,6 +92,27 @@ impl Site {
         Ok(())
     }
 
+    /// Admits a reader's token of the first store.
+    pub(crate) async fn admit_read(
+        &self,
+        transaction: &Transaction<'_>,
+        number: u64,
+    ) -> Result<(), TableError> {
+        self.fence.admit_read(transaction, stores()[0], RESOURCE, token(number)).await
+    }
+
+    /// A reader's access in a transaction of its own.
+    pub(crate) async fn pass_read(
+        &self,
+        client: &mut Client,
+        number: u64,
+    ) -> Result<(), TableError> {
+        let transaction = client.transaction().await.unwrap();
+        self.admit_read(&transaction, number).await?;
+        transaction.commit().await.unwrap();
+        Ok(())
+    }
+
     pub(crate) async fn read(&self, transaction: &Transaction<'_>) -> Outcome<i64> {
         let balance = format!("SELECT balance FROM {}", self.account());
         Ok(transaction.query_one(&balance, &[]).await?.get(0))

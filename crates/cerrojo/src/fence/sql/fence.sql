@@ -7,6 +7,8 @@
 --     SELECT "cerrojo"."fence_admit"(store, resource, token);
 --     ...
 --     COMMIT;
+--
+-- The holder of a shared lock calls "cerrojo"."fence_admit_read" instead.
 
 SELECT pg_advisory_xact_lock(hashtextextended('"cerrojo"', 0));
 
@@ -23,9 +25,48 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."fence" (
     resource text COLLATE "C" PRIMARY KEY CHECK (octet_length(resource) BETWEEN 1 AND 1024),
     -- Whose tokens are counted: tokens of two stores say nothing about each other.
     store    uuid NOT NULL,
-    -- The greatest token that was admitted; 0: none of this store yet.
+    -- The greatest token that was admitted as a writer's; 0: none of this store yet.
     highest  bigint NOT NULL CHECK (highest >= 0)
 ) WITH (fillfactor = 50);
+
+-- Refuses a writer if a newer reader was admitted, and otherwise forgets the readers: the writer's token now covers theirs. It is a trigger, so that
+-- it also holds after a program of the first release has put its own functions back.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_check_readers"() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    newest bigint;
+BEGIN
+    WITH gone AS (DELETE FROM "cerrojo"."fence_read_mark" m WHERE m.fence_id = OLD.id RETURNING m.token)
+    SELECT max(gone.token) INTO newest FROM gone;
+    IF NEW.store = OLD.store AND NEW.highest < newest THEN
+        RAISE EXCEPTION 'stale: token % was presented, % has been admitted already', NEW.highest, newest
+            USING ERRCODE = 'CR002', DETAIL = newest::text;
+    END IF;
+    -- A snapshot may be older than a mark. The foreign key sees every mark, and fails with 40001 when it has to move one that the snapshot lacks.
+    IF current_setting('transaction_isolation') <> 'read committed' THEN
+        NEW.id := gen_random_uuid();
+    END IF;
+    RETURN NEW;
+END
+$$;
+
+-- What readers need, added only once: these statements lock the whole table.
+DO $$
+BEGIN
+    IF to_regclass('"cerrojo"."fence_id_key"') IS NULL THEN
+        ALTER TABLE "cerrojo"."fence" ADD COLUMN id uuid NOT NULL DEFAULT gen_random_uuid() CONSTRAINT "fence_id_key" UNIQUE;
+        -- The readers since the last writer. Each transaction adds a row of its own, since on a common row they would wait for each other.
+        CREATE TABLE "cerrojo"."fence_read_mark" (
+            fence_id uuid NOT NULL REFERENCES "cerrojo"."fence" (id) ON UPDATE CASCADE ON DELETE CASCADE,
+            token    bigint NOT NULL,
+            xact     bigint NOT NULL,
+            PRIMARY KEY (fence_id, token, xact)
+        );
+        CREATE TRIGGER check_readers BEFORE UPDATE ON "cerrojo"."fence" FOR EACH ROW EXECUTE FUNCTION "cerrojo"."fence_check_readers"();
+    END IF;
+END
+$$;
 
 -- Admits a token that is not smaller than the greatest seen, and remembers it when the transaction commits. Fails with SQLSTATE
 --   CR002  stale: a greater one was admitted, which is the error's detail
@@ -67,6 +108,52 @@ BEGIN
 END
 $$;
 
+-- Admits a token for a transaction that only reads, unless a greater token has written. Once it has committed, no smaller token writes. Fails as the
+-- function above does.
+--
+-- The fence's row is locked FOR SHARE: readers pass together, writers wait, and a snapshot from before the last writer fails with 40001.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_admit_read"(of_store uuid, of_resource text, with_token bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    known "cerrojo"."fence";
+    is_in_savepoint boolean;
+BEGIN
+    IF with_token < 1 THEN
+        RAISE EXCEPTION 'a fencing token is a number from 1 on, not %', with_token USING ERRCODE = '22003';
+    END IF;
+    LOOP
+        SELECT f.* INTO known FROM "cerrojo"."fence" f WHERE f.resource = of_resource FOR SHARE;
+        EXIT WHEN FOUND;
+        INSERT INTO "cerrojo"."fence" (resource, store, highest) VALUES (of_resource, of_store, 0) ON CONFLICT (resource) DO NOTHING;
+    END LOOP;
+    IF known.store IS DISTINCT FROM of_store THEN
+        RAISE EXCEPTION 'the fence of % counts tokens of store %, and the token presented is of %', of_resource, known.store, of_store
+            USING ERRCODE = 'CR005', DETAIL = known.store::text, HINT = 'If the store was replaced, the fence has to adopt the new one first.';
+    ELSIF with_token < known.highest THEN
+        RAISE EXCEPTION 'stale: token % was presented, % has been admitted already', with_token, known.highest
+            USING ERRCODE = 'CR002', DETAIL = known.highest::text;
+    END IF;
+    INSERT INTO "cerrojo"."fence_read_mark" AS m (fence_id, token, xact) VALUES (known.id, with_token, txid_current())
+    ON CONFLICT DO NOTHING
+    RETURNING m.xmin <> (txid_current() % 4294967296)::text::xid INTO is_in_savepoint;
+    IF is_in_savepoint THEN
+        RAISE EXCEPTION 'a fence that is passed inside of a savepoint would be lowered with it: let it be the first statement of the transaction'
+            USING ERRCODE = 'feature_not_supported';
+    END IF;
+    -- Our mark covers the smaller ones. They are removed by one reader at a time, so that none waits, and seldom: SERIALIZABLE transactions that all
+    -- read the marks would abort each other.
+    IF random() < 1.0 / 16 AND pg_try_advisory_xact_lock(hashtextextended(known.id::text, 0)) THEN
+        BEGIN
+            DELETE FROM "cerrojo"."fence_read_mark" m WHERE m.fence_id = known.id AND m.token <= with_token AND m.xact <> txid_current();
+        EXCEPTION WHEN serialization_failure THEN
+            -- Another reader has removed them since our snapshot.
+            NULL;
+        END;
+    END IF;
+END
+$$;
+
 -- From now on the fence counts tokens of this store, from the first. No holder of the old store's tokens may be at work any more. To adopt
 -- the store that it knows changes nothing.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_adopt"(of_store uuid, of_resource text) RETURNS void
@@ -76,4 +163,4 @@ AS $$
     ON CONFLICT (resource) DO UPDATE SET store = excluded.store, highest = 0 WHERE f.store <> excluded.store
 $$;
 
-REVOKE ALL ON FUNCTION "cerrojo"."fence_admit", "cerrojo"."fence_adopt" FROM PUBLIC;
+REVOKE ALL ON FUNCTION "cerrojo"."fence_admit", "cerrojo"."fence_admit_read", "cerrojo"."fence_adopt", "cerrojo"."fence_check_readers" FROM PUBLIC;

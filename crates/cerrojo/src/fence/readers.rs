@@ -1,0 +1,172 @@
+//! The side file that says that the greatest tokens of a fence have only read.
+//!
+//! ```text
+//! cerrojo-fence 1 store 0a1b2c3d4e5f60718293a4b5c6d7e8f9 written 33 before 34 highest 35 crc32 0d4a1f6e
+//! ```
+//!
+//! The first release refuses a state with any other form than its own, so the second number cannot stand there. That release also
+//! raises the state without a look at this file. So the file names the states that it is true of; of any other state, the greatest
+//! token counts as a writer's.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    FileError, replace,
+    state::{State, line_of, values_of},
+};
+use crate::StoreId;
+
+/// The greatest token that wrote, as long as the state's token is `before` or `highest`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Readers {
+    store: Option<StoreId>,
+    written: u64,
+    /// Where the state stays if the reader dies before it has replaced that too.
+    before: u64,
+    highest: u64,
+}
+
+impl Readers {
+    /// For a reader that changes the state from `old` to `new`.
+    pub(super) fn between(old: State, new: State) -> Self {
+        let (store, written) = (new.store(), new.written());
+        Self { store, written, before: old.highest(), highest: new.highest() }
+    }
+
+    /// A damaged file counts as none, which only refuses more. The next holder that raises the fence replaces or removes it.
+    pub(super) fn load(state: &Path) -> Result<Option<Self>, FileError> {
+        Ok(replace::contents(&path_of(state))?.and_then(|line| Self::from_line(&line)))
+    }
+
+    pub(super) fn save(self, state: &Path) -> Result<(), FileError> {
+        replace::replace(&path_of(state), self.to_line().as_bytes())
+    }
+
+    /// The caller syncs the folder.
+    pub(super) fn remove(state: &Path) -> Result<(), FileError> {
+        let path = path_of(state);
+        // A read-only disk refuses to remove even what is not there.
+        replace::regular(&path)?.map_or(Ok(()), |_| replace::remove(&path))
+    }
+
+    /// `None` if a program that knows no readers has changed the state since.
+    pub(super) fn written_at(self, state: State) -> Option<u64> {
+        let is_named = [self.before, self.highest].contains(&state.highest());
+        (is_named && self.store == state.store()).then(|| self.written.min(state.highest()))
+    }
+
+    fn to_line(self) -> String {
+        let Self { store, written, before, highest } = self;
+        line_of(store, &format!("written {written} before {before} highest {highest}"))
+    }
+
+    fn from_line(line: &[u8]) -> Option<Self> {
+        let line = str::from_utf8(line).ok()?;
+        let (store, mut numbers) = values_of(line)?;
+        let (written, before, highest) = (numbers.next()?, numbers.next()?, numbers.next()?);
+        let readers = Self { store, written, before, highest };
+        (readers.to_line() == line).then_some(readers)
+    }
+}
+
+fn path_of(state: &Path) -> PathBuf {
+    replace::beside(state, ".cerrojo-readers")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::fence::{PresentedToken, Stale, state::StateFile};
+
+    fn store() -> StoreId {
+        StoreId::from_bytes([0xA; 16])
+    }
+
+    fn token(number: u64) -> PresentedToken {
+        number.try_into().unwrap()
+    }
+
+    /// Token 3 has written; 6 and then 5 have read.
+    async fn read_fence() -> (tempfile::TempDir, StateFile) {
+        let folder = tempfile::tempdir().unwrap();
+        let fence = StateFile::at(folder.path().join("state"));
+        fence.admit(token(3), store()).await.unwrap();
+        for number in [6, 5] {
+            fence.admit_read(token(number), store()).await.unwrap();
+        }
+        (folder, fence)
+    }
+
+    async fn numbers(fence: &StateFile) -> (u64, u64) {
+        let state = fence.state().await.unwrap();
+        (state.written(), state.highest())
+    }
+
+    /// The only form that the first release reads, and all that it writes.
+    fn released_line(store: StoreId, highest: u64) -> String {
+        let line = format!("cerrojo-fence 1 store {store} highest {highest}");
+        format!("{line} crc32 {:08x}\n", crc32fast::hash(line.as_bytes()))
+    }
+
+    // Proves: fence
+    #[tokio::test]
+    async fn the_first_release_sees_the_newest_reader_and_its_write_is_seen() {
+        let (_folder, fence) = read_fence().await;
+        assert_eq!(fs::read_to_string(fence.path()).unwrap(), released_line(store(), 6));
+        fs::write(fence.path(), released_line(store(), 7)).unwrap();
+        for newer in [7, 9] {
+            fence.admit_read(token(newer), store()).await.unwrap();
+            let stale = fence.admit_read(token(6), store()).await;
+            let both = Stale { presented: 6, highest: 7 };
+            assert!(matches!(stale, Err(FileError::Stale(it)) if it == both), "{stale:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn readers_of_a_store_that_the_first_release_has_replaced_count_no_more() {
+        let (_folder, fence) = read_fence().await;
+        fs::write(fence.path(), released_line(StoreId::from_bytes([0xB; 16]), 6)).unwrap();
+        assert_eq!(numbers(&fence).await, (6, 6));
+    }
+
+    #[tokio::test]
+    async fn a_writer_leaves_only_the_files_of_the_first_release() {
+        // The newest reader's own token may write too: a bare one from before its downgrade.
+        for number in [6, 7] {
+            let (folder, fence) = read_fence().await;
+            fence.admit(token(number), store()).await.unwrap();
+            assert_eq!(numbers(&fence).await, (number, number));
+            assert_eq!(fs::read_to_string(fence.path()).unwrap(), released_line(store(), number));
+            assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "the state and its lock");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reader_that_fails_between_the_two_files_refuses_nobody() {
+        let (_folder, fence) = read_fence().await;
+        let in_the_way = replace::beside(fence.path(), ".cerrojo-draft");
+        fs::create_dir(&in_the_way).unwrap();
+        for number in [8, 9] {
+            fence.admit_read(token(number), store()).await.unwrap_err();
+            assert_eq!(Readers::load(fence.path()).unwrap().unwrap().highest, number);
+            assert_eq!(numbers(&fence).await, (3, 6));
+        }
+        fs::remove_dir(&in_the_way).unwrap();
+        fs::write(fence.path(), released_line(store(), 7)).unwrap();
+        assert_eq!(numbers(&fence).await, (7, 7));
+    }
+
+    #[tokio::test]
+    async fn a_damaged_file_only_refuses_more() {
+        let (_folder, fence) = read_fence().await;
+        let good = fs::read_to_string(path_of(fence.path())).unwrap();
+        for bad in [good.replace("written 3", "written 2"), good[..70].to_owned(), String::new()] {
+            fs::write(path_of(fence.path()), bad).unwrap();
+            assert_eq!(numbers(&fence).await, (6, 6));
+        }
+        fence.admit_read(token(8), store()).await.unwrap();
+        assert_eq!(numbers(&fence).await, (6, 8));
+    }
+}
