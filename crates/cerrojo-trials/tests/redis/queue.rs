@@ -8,6 +8,7 @@ mod foreign;
 mod notifications;
 mod order;
 mod scripts;
+mod shares;
 mod site;
 mod together;
 mod validity;
@@ -49,6 +50,12 @@ fn all() -> Vec<Trial> {
         scripts::a_break_at_expiry_keeps_the_ttl,
         scripts::a_break_now_hands_over_to_the_first_waiter,
         scripts::a_lock_that_an_earlier_version_hands_over_is_kept_and_released,
+        shares::shares_have_keys_that_end_with_the_longest,
+        shares::shares_follow_a_hand_over_by_an_earlier_version,
+        shares::shares_end_with_a_break_by_an_earlier_version,
+        shares::shares_that_are_evicted_let_nobody_in,
+        shares::shares_do_not_wait_behind_a_writer_that_has_died,
+        shares::shares_go_on_though_the_memory_is_full,
         together::calls_of_the_same_moment_travel_together,
         together::what_is_the_matter_with_one_is_nothing_to_the_others,
         together::what_was_renewed_since_is_not_given_back_with_the_others,

@@ -139,7 +139,9 @@ impl Harness for RedisHarness {
             .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
-            .with(Capability::NamesHolder);
+            .with(Capability::NamesHolder)
+            .with(Capability::Readers)
+            .with(Capability::Permits);
         match self.set_up {
             // Servers that are found by their own addresses cannot be reached through a proxy.
             SetUp::Cluster => can.with_descriptors_max(8),

@@ -7,6 +7,7 @@ mod leftovers;
 mod one_bad;
 mod overtaken;
 mod quorum;
+mod readers;
 mod restarts;
 mod site;
 mod together;
@@ -28,6 +29,7 @@ fn trials() -> impl Iterator<Item = Trial> {
         one_bad::trials(),
         overtaken::trials(),
         quorum::trials(),
+        readers::trials(),
         restarts::trials(),
         together::trials(),
         users::trials(),

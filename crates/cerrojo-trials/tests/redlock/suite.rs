@@ -117,6 +117,7 @@ impl Harness for RedlockHarness {
             .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
+            .with(Capability::Readers)
             .with_ttls(Ttl::millis(50).expect("a TTL"), Ttl::MAX);
         match self.set_up.format {
             None => can.with(Capability::NamesHolder),

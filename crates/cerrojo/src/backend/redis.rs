@@ -8,6 +8,7 @@
 //!   are batched into one script. Every key has an expiry.
 //! * Waiters queue in the server in order of arrival, and rarely poll. A release makes the first waiter the owner and
 //!   notifies it, in the same script.
+//! * Readers and holders of permits each have a lease of their own. Other clients see them as one holder.
 //! * One connection serves everything, and every call has a time limit.
 //!
 //! The lock is from the Redis documentation (SET with NX and PX, and a release that compares). The queue with its

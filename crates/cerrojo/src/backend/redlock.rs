@@ -9,6 +9,7 @@
 //! * A renewal needs a majority that still has the lock, and then restores it on the other nodes. It never rebuilds a
 //!   lost majority.
 //! * A node that may have restarted has no vote until all leases that it may have forgotten have ended.
+//! * A reader needs a majority too, and stands behind a writer that waits. There are no permits.
 //! * A refusal gives each node's reason.
 
 mod backend;
@@ -16,6 +17,7 @@ mod ballot;
 mod builder;
 mod client;
 mod config;
+mod holders;
 mod inspect;
 mod lease;
 mod mark;

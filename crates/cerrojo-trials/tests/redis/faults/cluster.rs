@@ -121,7 +121,27 @@ async fn moving_slot() -> Outcome {
     moving.finish()?;
     goes_on(&entered).await?;
     entered.release().await?;
-    works(&locks, "a").await
+    works(&locks, "a").await?;
+    moving_readers(&cluster, &locks).await
+}
+
+/// While their keys are on two nodes, a renewal fails and is no loss.
+async fn moving_readers(cluster: &RedisCluster, locks: &Locks) -> Outcome {
+    let reader = || locks.try_acquire("b").shared().ttl(ttl(60_000));
+    let (first, second) = (reader().await?, reader().await?);
+    let renew = || locks.renew(first.name(), first.owner(), ttl(60_000));
+    let moving = cluster.move_slot("cerrojo:{b}")?;
+    renew().await?;
+    moving.take("cerrojo:{b}")?;
+    assert_eq!(kind(renew().await), Some(ErrorKind::Unavailable));
+    moving.take("cerrojo:{b}:shares")?;
+    moving.take("cerrojo:{b}:ends")?;
+    renew().await?;
+    second.release().await?;
+    moving.finish()?;
+    assert_eq!(locks.holders("b").await?.len(), 1);
+    first.release().await?;
+    works(locks, "b").await
 }
 
 /// With a lock on each node.

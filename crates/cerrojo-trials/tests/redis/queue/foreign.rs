@@ -122,6 +122,9 @@ fn of_format(form: Form) -> Vec<Trial> {
         trial(named("who_moves_up_notices_its_libraries_releases_too"), move |site| {
             moves_up(site, form)
         }),
+        trial(named("shares_and_its_libraries_locks_exclude_each_other"), move |site| {
+            shares(site, form)
+        }),
     ]
 }
 
@@ -148,6 +151,38 @@ async fn has_its_form(site: Site, form: Form) -> Outcome {
         assert_eq!(site.number(&["DBSIZE"])?, 0);
     }
     Ok(())
+}
+
+async fn shares(site: Site, form: Form) -> Outcome {
+    let (locks, key) = (form.locks(&site).await?, form.key());
+    form.take(&site, &["PX", "60000"])?;
+    let refused = locks.try_acquire(NAME).shared().await.err().ok_or("a reader beside its lock")?;
+    assert_eq!(refused.kind(), ErrorKind::Contended);
+    let mut waiters = Vec::new();
+    for count in 1..=2 {
+        let locks = locks.clone();
+        waiters.push(tokio::spawn(async move { locks.acquire(NAME).shared().await }));
+        site.until_waiting_in(&form.line(), count).await?;
+    }
+    site.ask(&["DEL", &key])?;
+    let mut readers = Vec::new();
+    for waiter in waiters {
+        readers.push(waiter.await??);
+    }
+    assert_eq!(locks.holders(NAME).await?.len(), 2);
+    assert_eq!(locks.list(None, 10).await?.len(), 1);
+    for reader in readers {
+        assert!(form.take(&site, &["PX", "60000"]).is_err(), "its lock beside a reader");
+        assert_eq!(value(&site, &key)?.1, i64::try_from(form.stranger.len())?);
+        reader.release().await?;
+    }
+    let mut writer = locks.acquire(NAME).await?;
+    writer.downgrade().await?;
+    assert!(form.take(&site, &["PX", "60000"]).is_err(), "its lock beside a reader");
+    locks.try_acquire(NAME).shared().await?.release().await?;
+    writer.release().await?;
+    assert_eq!(site.number(&["DBSIZE"])?, 0);
+    form.take(&site, &["PX", "60000"])
 }
 
 /// Taken at once, and from the queue.

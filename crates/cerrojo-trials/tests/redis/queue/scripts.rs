@@ -98,7 +98,7 @@ pub(crate) async fn a_break_now_hands_over_to_the_first_waiter(site: Site) -> Ou
 }
 
 /// As clients of an earlier version hand a lock over: they do not say when it ends.
-const HAND_OVER: &str = "local owner = redis.call('ZRANGE', KEYS[2], 0, 0)[1] \
+pub(super) const HAND_OVER: &str = "local owner = redis.call('ZRANGE', KEYS[2], 0, 0)[1] \
     local want = redis.call('HGET', KEYS[3], owner) \
     local asked, channel, details = string.match(want, '^%d+ %d+ %d+ (%d+) (%S+) (.*)$') \
     redis.call('DEL', KEYS[2], KEYS[3]) \

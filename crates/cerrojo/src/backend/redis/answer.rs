@@ -6,15 +6,19 @@ use redis::Value;
 
 use super::{
     error::RedisError,
-    format::{LockState, shown},
+    format::{LockState, read_details, shown},
 };
-use crate::{WaiterInfo, kit::note};
+use crate::{Share, WaiterInfo};
 
 /// The answer of `acquire.lua`.
 #[derive(Debug)]
 pub(crate) enum Answer {
     Granted(Stamp),
+    /// The owner held the lock already, with this share.
+    Found(Stamp, Share),
     Refused(Denial),
+    /// The name has this other number of permits.
+    OtherTotal(u32),
 }
 
 /// Identifies the state of a lease. In ms by the server's clock; 0 if unknown.
@@ -68,10 +72,14 @@ pub(crate) fn of_acquire(answer: Value) -> Result<Answer, RedisError> {
     if let Value::Array(parts) = &answer
         && let [Value::Int(1), stamp @ ..] = parts.as_slice()
     {
-        let number = |at| stamp.get(at).map_or(0, number);
-        return Ok(Answer::Granted(Stamp { since: number(0), ends: number(1) }));
+        let (share, number) = (stamp.get(2), |at| stamp.get(at).map_or(0, number));
+        let stamp = Stamp { since: number(0), ends: number(1) };
+        return share
+            .map_or(Ok(Answer::Granted(stamp)), |it| Ok(Answer::Found(stamp, share_of(it)?)));
     }
-
+    if let Some([Value::Int(2), total]) = answer.as_sequence() {
+        return Ok(Answer::OtherTotal(u32::try_from(number(total)).unwrap_or(u32::MAX)));
+    }
     let [_, Value::Int(again), Value::Int(pttl), held, Value::Int(at)] = array(answer)? else {
         return Err(wrong(&[]));
     };
@@ -97,40 +105,93 @@ pub(crate) fn of_release(answer: &Value) -> Result<Released, RedisError> {
     }
 }
 
-/// When the lease ends after `renew.lua`; `None`: it is not the owner's.
-pub(crate) fn of_renew(answer: &Value) -> Result<Option<u64>, RedisError> {
+/// The answer of `renew.lua` or `renew_share.lua`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Renewed {
+    /// The lease ends then, and has this share.
+    Until(u64, Share),
+    NotHeld,
+    /// Nothing was done: `renew_share.lua` must be asked.
+    IsShared,
+}
+
+pub(crate) fn of_renew(answer: &Value) -> Result<Renewed, RedisError> {
+    match (answer, answer.as_sequence()) {
+        (Value::Int(0), _) => Ok(Renewed::NotHeld),
+        (Value::Int(-1), _) => Ok(Renewed::IsShared),
+        (Value::Int(ends @ 1..), _) => Ok(Renewed::Until(positive(*ends), Share::Exclusive)),
+        (_, Some([_, _, ends, share])) => Ok(Renewed::Until(number(ends), share_of(share)?)),
+        (other, _) => Err(wrong(std::slice::from_ref(other))),
+    }
+}
+
+/// The answer of `downgrade.lua`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Downgraded {
+    Done,
+    NotHeld,
+    HasPermits,
+}
+
+pub(crate) fn of_downgrade(answer: &Value) -> Result<Downgraded, RedisError> {
     match answer {
-        Value::Int(ends) => Ok(Some(positive(*ends)).filter(|ends| *ends > 0)),
+        Value::Int(0) => Ok(Downgraded::NotHeld),
+        Value::Int(1) => Ok(Downgraded::Done),
+        Value::Int(2) => Ok(Downgraded::HasPermits),
         other => Err(wrong(std::slice::from_ref(other))),
     }
 }
 
-pub(crate) fn is_done(answer: &Value) -> bool {
-    *answer == Value::Int(1)
+/// What `break.lua` answers for one holder.
+#[derive(Debug)]
+pub(super) enum Taken {
+    Done,
+    NotHeld,
+    /// Nothing was done: the lease is like this now.
+    Changed(LockState),
 }
 
-/// Reads the answer of `holder.lua`, or of a `break.lua` that did nothing.
-pub(crate) fn of_holder(answer: Value) -> Result<Option<LockState>, RedisError> {
-    if answer == Value::Nil {
-        return Ok(None);
-    }
-    let [Value::Int(pttl), held, Value::Int(at)] = array(answer)? else {
-        return Err(wrong(&[]));
+pub(super) fn of_break(answer: Value) -> Result<Vec<Taken>, RedisError> {
+    let read = |one| match one {
+        Value::Int(0) => Ok(Taken::NotHeld),
+        Value::Int(1) => Ok(Taken::Done),
+        other => state(other).map(Taken::Changed),
     };
-    Ok(bytes(held)?.map(|value| LockState { pttl, value, at: positive(at) }))
+    list(answer)?.into_iter().map(read).collect()
+}
+
+/// The answer of `holder.lua`.
+pub(crate) fn of_holders(answer: Value) -> Result<Vec<LockState>, RedisError> {
+    list(answer)?.into_iter().map(state).collect()
+}
+
+fn state(answer: Value) -> Result<LockState, RedisError> {
+    match array(answer)? {
+        [Value::Int(pttl), Value::BulkString(value), Value::Int(at)] => {
+            Ok(LockState { pttl, value, at: positive(at) })
+        }
+        _ => Err(wrong(&[])),
+    }
 }
 
 /// The answer of `waiters.lua`.
 pub(crate) fn of_waiters(answer: Value) -> Result<Vec<WaiterInfo>, RedisError> {
-    let Value::Array(waiters) = answer else { return Err(wrong(&[answer])) };
     let read = |waiter: &Value| match waiter.as_sequence() {
         Some([Value::BulkString(owner), Value::BulkString(details)]) => {
-            let identity = note::from_array(&String::from_utf8_lossy(details));
-            Ok(WaiterInfo { id: shown(owner), identity, share: crate::Share::Exclusive })
+            let (share, identity) = read_details(&String::from_utf8_lossy(details));
+            Ok(WaiterInfo { id: shown(owner), identity, share })
         }
         _ => Err(wrong(&[])),
     };
-    waiters.iter().map(read).collect()
+    list(answer)?.iter().map(read).collect()
+}
+
+fn share_of(value: &Value) -> Result<Share, RedisError> {
+    let share = match value {
+        Value::BulkString(text) => String::from_utf8_lossy(text).parse().ok(),
+        _ => None,
+    };
+    share.ok_or_else(|| wrong(std::slice::from_ref(value)))
 }
 
 fn bytes(value: Value) -> Result<Option<Vec<u8>>, RedisError> {
@@ -157,9 +218,15 @@ fn wrong(parts: &[Value]) -> RedisError {
     RedisError::Answer(format!("{parts:?}"))
 }
 
+fn list(answer: Value) -> Result<Vec<Value>, RedisError> {
+    match answer {
+        Value::Array(parts) => Ok(parts),
+        other => Err(wrong(&[other])),
+    }
+}
+
 fn array<const N: usize>(answer: Value) -> Result<[Value; N], RedisError> {
-    let Value::Array(parts) = answer else { return Err(wrong(&[answer])) };
-    parts.try_into().map_err(|parts: Vec<_>| wrong(&parts))
+    list(answer)?.try_into().map_err(|parts: Vec<_>| wrong(&parts))
 }
 
 #[cfg(test)]
@@ -198,7 +265,7 @@ mod tests {
         for value in odd {
             assert!(of_acquire(value.clone()).is_err(), "{value:?}");
         }
-        assert!(of_holder(Value::Int(3)).is_err());
+        assert!(of_holders(Value::Int(3)).is_err());
         assert!(of_release(&Value::Nil).is_err());
         assert!(of_renew(&Value::Okay).is_err());
     }

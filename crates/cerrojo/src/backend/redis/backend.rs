@@ -12,14 +12,14 @@ use super::{
     timing::millis,
 };
 use crate::{
-    LockName, OwnerId, Result, Ttl,
+    LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::{
         error::StoreError,
         lease::{Terms, lost_unless},
         waiters::HandOver,
     },
-    spi::{Acquired, Backend, Refusal, Request},
+    spi::{Acquired, Backend, Refusal, Request, other_total},
 };
 
 /// Locks on one logical Redis server. Clones share one connection.
@@ -49,11 +49,17 @@ impl Redis {
                 let stamp = stamp.with_ttl(millis(request.ttl().get()));
                 Ok(self.lease(Terms::granted(request, asked), stamp))
             }
+            Answer::Found(stamp, share) => {
+                Ok(self.lease(Terms { share, ..Terms::granted(request, asked) }, stamp))
+            }
+            Answer::OtherTotal(total) => {
+                return Err(other_total(request.name(), request.share(), total));
+            }
         })
     }
 
     fn lease(&self, terms: Terms, stamp: Stamp) -> RedisLease {
-        RedisLease { store: Arc::clone(&self.inner), terms, stamp }
+        RedisLease { store: Arc::clone(&self.inner), share_seen: terms.share, terms, stamp }
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
@@ -126,6 +132,10 @@ impl Backend for Redis {
         "redis"
     }
 
+    fn offers(&self, _share: Share) -> Result<()> {
+        Ok(())
+    }
+
     async fn acquire(&self, request: &Request) -> Result<Acquired<RedisLease>> {
         let keys = self.inner.keys(request.name())?;
         let waits = request.is_waiting();
@@ -143,8 +153,12 @@ impl Backend for Redis {
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedisLease> {
         let terms = Terms::new(name, owner, ttl, Instant::now());
-        let ends = self.inner.renew(&terms, 0).await?;
-        Ok(self.lease(terms, Stamp { ends, since: 0 }))
+        let (ends, share) = self.inner.renew(&terms, 0, Share::Exclusive).await?;
+        Ok(self.lease(Terms { share, ..terms }, Stamp { ends, since: 0 }))
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.inner.downgrade(name, owner).await
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

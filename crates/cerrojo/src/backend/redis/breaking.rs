@@ -1,15 +1,15 @@
-//! Breaks a lock: reads the holder first, and then breaks that grant only.
+//! Breaks a lock: reads the holders first, and then breaks those grants only.
 
 use std::{sync::Arc, time::Duration};
 
 use redis::Cmd;
 
 use super::{
-    answer,
+    answer::{self, Taken},
     error::RedisError,
     format::{Format, LockState},
     link::Link,
-    script,
+    script::{self, Script},
 };
 use crate::Break;
 
@@ -19,39 +19,65 @@ pub(crate) const TRIES: u32 = 16;
 /// The calls of a break, for one server or several.
 #[derive(Debug)]
 pub(crate) struct Breaking {
-    /// A call of [`script::HOLDER`].
-    read_holder: Cmd,
-    /// A call of [`script::BREAK`], still without the state that was read.
+    /// A call of [`script::HOLDER`] for all holders.
+    read_holders: Cmd,
+    /// The store's script with `break.lua`.
+    script: &'static Script,
+    /// A call of it, still without the states that were read.
     take: Cmd,
     owner_len: usize,
 }
 
 impl Breaking {
-    pub(crate) fn new(read_holder: Cmd, mut take: Cmd, format: Format, when: Break) -> Self {
+    pub(crate) fn new(
+        read_holders: Cmd,
+        (script, mut take): (&'static Script, Cmd),
+        format: Format,
+        when: Break,
+    ) -> Self {
         let owner_len = format.owner_len();
         take.arg(owner_len).arg(if when == Break::Now { "now" } else { "at expiry" });
-        Self { read_holder, take, owner_len }
+        Self { read_holders, script, take, owner_len }
     }
 
-    /// Returns the broken grant. `None`: the lock is free, was released meanwhile, or `is_meant` refuses its holder.
+    /// Returns the broken grants, the earliest first: those that `is_meant` accepts and that were not released meanwhile.
     pub(crate) async fn of(
         &self,
         link: &Arc<Link>,
         limit: Duration,
-        is_meant: impl Fn(&LockState) -> bool,
-    ) -> Result<Option<LockState>, RedisError> {
-        let answer = link.run_within(limit, &script::HOLDER, &self.read_holder).await?;
-        let mut seen = answer::of_holder(answer)?.filter(is_meant);
+        is_meant: &(dyn Fn(&LockState) -> bool + Sync),
+    ) -> Result<Vec<LockState>, RedisError> {
+        let answer = link.run_within(limit, &script::HOLDER, &self.read_holders).await?;
+        let seen = answer::of_holders(answer)?.into_iter().filter(is_meant);
+        let mut open: Vec<_> = seen.enumerate().collect();
+        let mut broken = vec![None; open.len()];
         for _ in 0..TRIES {
-            let Some(meant) = seen else { return Ok(None) };
-            let mut take = self.take.clone();
-            take.arg(&meant.value).arg(meant.ends());
-            let answer = link.run_within(limit, &script::BREAK, &take).await?;
-            if answer::is_done(&answer) {
-                return Ok(Some(meant));
+            if open.is_empty() {
+                break;
             }
-            seen = answer::of_holder(answer)?.filter(|now| now.is_grant_of(&meant, self.owner_len));
+            let answer = link.run_within(limit, self.script, &self.call_for(&open)).await?;
+            let answers = std::mem::take(&mut open).into_iter().zip(answer::of_break(answer)?);
+            for ((rank, meant), taken) in answers {
+                match (taken, broken.get_mut(rank)) {
+                    (Taken::Done, Some(place)) => *place = Some(meant),
+                    (Taken::Changed(now), _) if now.is_grant_of(&meant, self.owner_len) => {
+                        open.push((rank, now));
+                    }
+                    _ => {}
+                }
+            }
         }
-        Err(RedisError::KeptChanging(TRIES))
+        match open.is_empty() {
+            true => Ok(broken.into_iter().flatten().collect()),
+            false => Err(RedisError::KeptChanging(TRIES)),
+        }
+    }
+
+    fn call_for(&self, seen: &[(usize, LockState)]) -> Cmd {
+        let mut take = self.take.clone();
+        for (_, meant) in seen {
+            take.arg(&meant.value).arg(meant.ends());
+        }
+        take
     }
 }

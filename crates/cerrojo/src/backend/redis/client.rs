@@ -11,7 +11,7 @@ use std::{
 use redis::Cmd;
 
 use super::{
-    answer::{self, Answer, Released, Stamp},
+    answer::{self, Answer, Downgraded, Released, Renewed, Stamp},
     batch::{BatchCall, Operation},
     breaking::TRIES,
     config::{Config, Servers, endpoint},
@@ -27,7 +27,7 @@ use super::{
     timing::{POLL, PROVISIONAL, QUEUE_TTL, TICK, millis},
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Ttl,
+    HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::{
         error::{At, StoreError},
@@ -35,7 +35,7 @@ use crate::{
         waiters::Waiters,
     },
     runtime::rng,
-    spi::{Request, not_held},
+    spi::{Request, no_downgrade, not_held},
 };
 
 /// The shortest time limit of a renewal.
@@ -129,18 +129,22 @@ impl RedisClient {
         (asked, waits): (Instant, bool),
     ) -> Result<Answer> {
         let may_hold = self.may_hold.load(Ordering::Relaxed);
+        let is_exclusive = request.share().is_exclusive();
+        let script: &Script = if is_exclusive { &script::ACQUIRE } else { &script::ACQUIRE_SHARE };
         let call = || {
-            let mut call = self.call_to_acquire(keys, request, (asked, waits));
+            let mut call = self.call_to_acquire(script, keys, request, (asked, waits));
             if !may_hold {
                 call.arg("?");
             }
             call
         };
         let answer = match &self.replicas {
-            Some(replicas) => Box::pin(replicas.run(&script::ACQUIRE, &call(), answer::is_grant))
+            Some(replicas) => Box::pin(replicas.run(script, &call(), answer::is_grant))
                 .await
                 .and_then(answer::of_acquire),
-            None => self.acquire_batched(keys, request, (may_hold, call)).await,
+            None => {
+                self.acquire_batched(keys, request, may_hold && is_exclusive, (script, call)).await
+            }
         };
         if !may_hold && answer.is_ok() {
             self.may_hold.store(true, Ordering::Relaxed);
@@ -150,13 +154,14 @@ impl RedisClient {
 
     fn call_to_acquire(
         &self,
+        script: &Script,
         keys: &Keys,
         request: &Request,
         (asked, waits): (Instant, bool),
     ) -> Cmd {
-        let mut call = self.call_of(&script::ACQUIRE, &keys.all(), request.owner());
+        let mut call = self.call_of(script, &keys.all(), request.owner());
         call.arg(millis(request.ttl().get()))
-            .arg(self.config.format.details(request.identity()))
+            .arg(self.config.format.details_with(request.share(), request.identity()))
             .arg(if waits { self.channel.as_str() } else { "" })
             .arg(millis(QUEUE_TTL))
             .arg(millis(rng::jitter(TICK)))
@@ -165,12 +170,13 @@ impl RedisClient {
         call
     }
 
-    /// Tries a batch first, which can take a free lock.
+    /// Tries a batch first, which can take a free lock as a whole.
     async fn acquire_batched(
         &self,
         keys: &Keys,
         request: &Request,
-        (may_hold, call): (bool, impl Fn() -> Cmd),
+        may_batch: bool,
+        (script, call): (&Script, impl Fn() -> Cmd),
     ) -> Result<Answer, RedisError> {
         let mut exchange = self.link.exchange(self.link.limit()).await?;
         let batch_call = || {
@@ -179,20 +185,48 @@ impl RedisClient {
             batch_call
                 .with(self.config.format.details(request.identity()), millis(request.ttl().get()))
         };
-        if may_hold
+        if may_batch
             && let Some(since @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await?
         {
             return Ok(Answer::Granted(Stamp { since, ends: 0 }));
         }
-        answer::of_acquire(exchange.run(&script::ACQUIRE, &call()).await?)
+        answer::of_acquire(exchange.run(script, &call()).await?)
     }
 
-    /// Returns the new end, by the server's clock. Unless `since` is 0, only the grant with that start is renewed.
-    pub(super) async fn renew(&self, terms: &Terms, since: u64) -> Result<u64> {
+    /// Returns the new end, by the server's clock, and the lease's share. Unless `since` is 0, only the grant with that start is
+    /// renewed. The share that was `seen` last only saves a call.
+    pub(super) async fn renew(
+        &self,
+        terms: &Terms,
+        since: u64,
+        seen: Share,
+    ) -> Result<(u64, Share)> {
         let Terms { ref name, owner, ttl, .. } = *terms;
-        let (keys, ttl_ms) = (self.keys(name)?, millis(ttl.get()));
-        let renewed = self.renew_batched(&keys, owner, (ttl_ms, since), limit_of(ttl)).await;
-        renewed.at(&self.endpoint)?.ok_or_else(|| not_held(name))
+        let (keys, renewal) = (self.keys(name)?, (millis(ttl.get()), since));
+        let limit = limit_of(ttl).min(self.link.limit());
+        let mut renewed = Ok(Renewed::IsShared);
+        if seen.is_exclusive() {
+            renewed = self.renew_batched(&keys, owner, renewal, limit).await;
+        }
+        if matches!(renewed, Ok(Renewed::IsShared)) {
+            renewed = Box::pin(self.renew_share(&keys, owner, renewal, limit)).await;
+        }
+        match renewed.at(&self.endpoint)? {
+            Renewed::Until(ends, share) => Ok((ends, share)),
+            Renewed::NotHeld | Renewed::IsShared => Err(not_held(name)),
+        }
+    }
+
+    async fn renew_share(
+        &self,
+        keys: &Keys,
+        owner: OwnerId,
+        (ttl_ms, since): (u64, u64),
+        limit: Duration,
+    ) -> Result<Renewed, RedisError> {
+        let mut call = self.call_of(&script::RENEW_SHARE, &keys.all(), owner);
+        call.arg(ttl_ms).arg(since);
+        answer::of_renew(&self.link.run_within(limit, &script::RENEW_SHARE, &call).await?)
     }
 
     async fn renew_batched(
@@ -201,8 +235,8 @@ impl RedisClient {
         owner: OwnerId,
         (ttl_ms, since): (u64, u64),
         limit: Duration,
-    ) -> Result<Option<u64>, RedisError> {
-        let mut exchange = self.link.exchange(limit.min(self.link.limit())).await?;
+    ) -> Result<Renewed, RedisError> {
+        let mut exchange = self.link.exchange(limit).await?;
         let batch_call = || {
             let mut head = self.config.format.owner(owner);
             head.push(b' ');
@@ -212,7 +246,7 @@ impl RedisClient {
             BatchCall::new(Operation::Renew, keys.first_two(), &head).with("", ttl_ms)
         };
         if let Some(ends @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await? {
-            return Ok(Some(ends));
+            return Ok(Renewed::Until(ends, Share::Exclusive));
         }
         let mut call = self.call_of(&script::RENEW, &keys.lock(), owner);
         call.arg(ttl_ms).arg(since);
@@ -280,18 +314,44 @@ impl RedisClient {
         Ok(released.at(&self.endpoint)? == Released::Done)
     }
 
+    pub(super) async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        let call = self.call_of(&script::DOWNGRADE, &self.keys(name)?.all(), owner);
+        let answer = self.link.run(&script::DOWNGRADE, &call).await;
+        match answer.and_then(|answer| answer::of_downgrade(&answer)).at(&self.endpoint)? {
+            Downgraded::Done => Ok(()),
+            Downgraded::NotHeld => Err(not_held(name)),
+            Downgraded::HasPermits => Err(no_downgrade(name)),
+        }
+    }
+
     pub(super) async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        let call = self.call(&script::HOLDER, &self.keys(name)?.lock(), b"");
-        self.seen(name, self.link.run(&script::HOLDER, &call).await.and_then(answer::of_holder))
+        Ok(self.holders(name, 1).await?.pop())
+    }
+
+    /// The first `count` holders.
+    pub(super) async fn holders(&self, name: &LockName, count: u32) -> Result<Vec<HolderInfo>> {
+        let answer =
+            self.link.run(&script::HOLDER, &self.call_to_read(&self.keys(name)?, count)).await;
+        self.seen(name, answer.and_then(answer::of_holders))
+    }
+
+    /// The shares are found by the lock's key. That of a foreign format lacks the prefix, which the queue's key has.
+    pub(super) fn call_to_read(&self, keys: &Keys, count: u32) -> Cmd {
+        let mut call = match self.config.format.is_foreign() {
+            true => self.call(&script::HOLDER, &keys.all(), b""),
+            false => self.call(&script::HOLDER, &keys.lock(), b""),
+        };
+        call.arg(count);
+        call
     }
 
     pub(super) fn seen(
         &self,
         name: &LockName,
-        seen: Result<Option<LockState>, RedisError>,
-    ) -> Result<Option<HolderInfo>> {
+        seen: Result<Vec<LockState>, RedisError>,
+    ) -> Result<Vec<HolderInfo>> {
         let seen = seen.at(&self.endpoint)?;
-        Ok(seen.and_then(|seen| format::holder(self.config.format, name, &seen)))
+        Ok(seen.iter().filter_map(|seen| format::holder(self.config.format, name, seen)).collect())
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use crate::{HolderInfo, Identity, LockName, OwnerId, kit::note};
+use crate::{HolderInfo, Identity, LockName, OwnerId, Share, kit::note};
 
 /// The format of a lock's key and value, so that fleets can be mixed.
 ///
@@ -83,6 +83,23 @@ impl Format {
     pub(crate) fn details(self, identity: &Identity) -> Vec<u8> {
         if self.is_foreign() { Vec::new() } else { note::to_array(identity).into_bytes() }
     }
+
+    /// The details of a request: its share stands before them, unless it is exclusive.
+    pub(crate) fn details_with(self, share: Share, identity: &Identity) -> Vec<u8> {
+        let details = self.details(identity);
+        if share.is_exclusive() { details } else { [format!("{share} ").into(), details].concat() }
+    }
+}
+
+/// Reads what [`Format::details_with`] writes.
+pub(super) fn read_details(details: &str) -> (Share, Identity) {
+    let (share, identity) = split_share(details);
+    (share, note::from_array(identity))
+}
+
+fn split_share(details: &str) -> (Share, &str) {
+    let split = details.split_once(' ').and_then(|(share, rest)| Some((share.parse().ok()?, rest)));
+    split.unwrap_or((Share::Exclusive, details))
 }
 
 /// The keys of one lock: all in one slot of a cluster.
@@ -177,8 +194,8 @@ pub(crate) fn name_of(format: Format, space: &str, key: &str) -> Option<LockName
     name.parse().ok()
 }
 
-/// A held lock, as the server reports it.
-#[derive(Debug)]
+/// One holder's lease, as the server reports it. A share has a value of its own: `OWNER SINCE SHARE DETAILS`.
+#[derive(Clone, Debug)]
 pub(crate) struct LockState {
     pub(crate) pttl: i64,
     pub(crate) value: Vec<u8>,
@@ -195,13 +212,32 @@ impl LockState {
         u64::try_from(self.pttl).map_or(NEVER, |left| self.at.saturating_add(left))
     }
 
-    /// Whether it is the grant that was seen before. It may have been broken since.
+    /// Whether it is the grant that was seen before. It may have been broken or downgraded since.
     pub(crate) fn is_grant_of(&self, before: &Self, owner_len: usize) -> bool {
         let parts = |seen: &Self| {
             let (owner, rest) = seen.value.split_at_checked(owner_len)?;
             Some((owner.to_vec(), rest.get(1..).unwrap_or_default().to_vec()))
         };
-        self.value == before.value || parts(self).is_some_and(|now| parts(before) == Some(now))
+        let is_downgraded = || {
+            let start = |seen: &Self| seen.start_and_details(owner_len).map(|(since, _)| since);
+            self.share(owner_len) == Share::Shared
+                && self.owner(owner_len) == before.owner(owner_len)
+                && start(self) == start(before).or(Some(0))
+        };
+        self.value == before.value
+            || parts(self).is_some_and(|now| parts(before) == Some(now))
+            || is_downgraded()
+    }
+
+    pub(crate) fn share(&self, owner_len: usize) -> Share {
+        self.start_and_details(owner_len).map_or(Share::Exclusive, |(_, it)| split_share(it).0)
+    }
+
+    /// `SINCE DETAILS`, if the value has them. A start of 0 is unknown.
+    fn start_and_details(&self, owner_len: usize) -> Option<(u64, &str)> {
+        let text = std::str::from_utf8(self.value.get(owner_len + 1..)?).ok()?;
+        let (since, details) = text.split_once(' ')?;
+        Some((since.parse().ok()?, details))
     }
 
     pub(crate) fn owner(&self, owner_len: usize) -> &[u8] {
@@ -211,7 +247,8 @@ impl LockState {
 
 /// Describes the holder. `None` if the value is no lock of this format.
 pub(crate) fn holder(format: Format, name: &LockName, seen: &LockState) -> Option<HolderInfo> {
-    if !format.may_have_written(&seen.value) {
+    let share = seen.share(format.owner_len());
+    if share.is_exclusive() && !format.may_have_written(&seen.value) {
         return None;
     }
     let length = format.owner_len().min(seen.value.len());
@@ -220,8 +257,10 @@ pub(crate) fn holder(format: Format, name: &LockName, seen: &LockState) -> Optio
     info.owner = shown(owner);
     info.ends_in = u64::try_from(seen.pttl).ok().map(Duration::from_millis);
     info.broken = rest.first() == Some(&b'!');
-    if !format.is_foreign() {
-        fill_in(&mut info, rest.get(1..).unwrap_or_default(), seen.at);
+    info.share = share;
+    if let Some((since, details)) = seen.start_and_details(length) {
+        info.held_for = (since > 0).then(|| Duration::from_millis(seen.at.saturating_sub(since)));
+        info.identity = read_details(details).1;
     }
     Some(info)
 }
@@ -232,16 +271,6 @@ pub(crate) fn shown(owner: &[u8]) -> String {
         return owner.iter().take(8).map(|byte| char::from(*byte)).collect();
     }
     owner.iter().take(4).map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Reads `SINCE DETAILS`, and skips the parts that are malformed.
-fn fill_in(info: &mut HolderInfo, text: &[u8], at: u64) {
-    let text = String::from_utf8_lossy(text);
-    let Some((since, details)) = text.split_once(' ') else {
-        return;
-    };
-    info.held_for = since.parse().ok().map(|since| Duration::from_millis(at.saturating_sub(since)));
-    info.identity = note::from_array(details);
 }
 
 /// 8-4-4-4-12 digits.
@@ -347,6 +376,31 @@ mod tests {
         assert!(same("odd", "odd"));
         for other in ["them 170 x", "ours 171 x", "ours", "odd", ""] {
             assert!(!same(other, "ours 170 x"), "{other}");
+        }
+    }
+
+    #[test]
+    fn a_grant_is_the_same_once_it_is_downgraded() {
+        let seen = |value: &str| LockState { pttl: 1, value: value.into(), at: 0 };
+        let same = |now: &str, before: &str| seen(now).is_grant_of(&seen(before), 4);
+        assert!(same("ours 170 shared x", "ours 170 x"));
+        assert!(same("ours 0 shared ", "ours"), "a foreign one");
+        assert!(!same("ours 171 shared x", "ours 170 x"));
+        assert!(!same("them 170 shared x", "ours 170 x"));
+    }
+
+    #[test]
+    fn a_share_is_read_back_in_every_format() {
+        let identity = Identity { label: Some("1/4 shared ".to_owned()), ..Identity::default() };
+        for (_, format) in Format::ALL {
+            for share in [Share::Shared, Share::permits(2, 4).unwrap()] {
+                let details = format.details_with(share, &identity);
+                let value = [format.owner(owner()), b" 1000 ".to_vec(), details].concat();
+                let seen = LockState { pttl: 500, value, at: 3_000 };
+                let info = holder(format, &name("x"), &seen).unwrap();
+                assert_eq!((info.share, info.held_for), (share, Some(Duration::from_secs(2))));
+                assert_eq!(info.identity == identity, !format.is_foreign(), "{format:?}");
+            }
         }
     }
 

@@ -1,14 +1,39 @@
 //! Listing and breaking locks.
 
 use super::{
-    answer, backend::Redis, breaking::Breaking, client::RedisClient, config::Config, format, scan,
-    script,
+    answer,
+    backend::Redis,
+    breaking::Breaking,
+    client::RedisClient,
+    config::Config,
+    format::{self, LockState},
+    scan, script,
 };
 use crate::{
-    HolderInfo, LockName, Result, WaiterInfo,
+    HolderInfo, LockName, Result, Share, WaiterInfo,
     kit::error::At,
     spi::{Break, Inspect},
 };
+
+impl RedisClient {
+    /// Breaks the lease of `holder`, or all leases. Returns the earliest of them.
+    async fn break_leases(
+        &self,
+        name: &LockName,
+        holder: Option<&str>,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let (keys, format) = (self.keys(name)?, self.config.format);
+        let read_holders = self.call_to_read(&keys, Share::HOLDERS_MAX);
+        let take = self.call(&script::BREAK, &keys.all(), b"");
+        let breaking = Breaking::new(read_holders, (&script::BREAK, take), format, when);
+        let is_meant = |seen: &LockState| {
+            holder.is_none_or(|holder| format::shown(seen.owner(format.owner_len())) == holder)
+        };
+        let were = self.seen(name, breaking.of(&self.link, self.link.limit(), &is_meant).await)?;
+        Ok(were.into_iter().next().map(|holder| HolderInfo { broken: true, ..holder }))
+    }
+}
 
 impl Inspect for Redis {
     /// Walks through all keys of the database: a store of locks alone is quick to list.
@@ -24,6 +49,10 @@ impl Inspect for Redis {
         self.inner.holder(name).await
     }
 
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.inner.holders(name, Share::HOLDERS_MAX).await
+    }
+
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
         let mut call = self.inner.call(&script::WAITERS, &self.inner.keys(name)?.all(), b"");
         let answer = self.inner.link.run(&script::WAITERS, call.arg(WaiterInfo::LISTED_MAX)).await;
@@ -31,12 +60,16 @@ impl Inspect for Redis {
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let (inner, keys) = (&self.inner, self.inner.keys(name)?);
-        let read_holder = inner.call(&script::HOLDER, &keys.lock(), b"");
-        let take = inner.call(&script::BREAK, &keys.all(), b"");
-        let breaking = Breaking::new(read_holder, take, inner.config.format, when);
-        let was = inner.seen(name, breaking.of(&inner.link, inner.link.limit(), |_| true).await)?;
-        Ok(was.map(|holder| HolderInfo { broken: true, ..holder }))
+        self.inner.break_leases(name, None, when).await
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.inner.break_leases(name, Some(holder), when).await
     }
 
     /// There is never anything to remove: all that a lock leaves has an expiry.

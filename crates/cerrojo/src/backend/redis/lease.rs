@@ -7,7 +7,7 @@ use super::{
     client::RedisClient,
 };
 use crate::{
-    NoToken, Result,
+    NoToken, Result, Share,
     clock::Instant,
     kit::{
         error::At,
@@ -23,6 +23,8 @@ pub struct RedisLease {
     pub(super) terms: Terms,
     /// From the server's last answer. Another end means that another process has renewed the lease.
     pub(super) stamp: Stamp,
+    /// From the server's last answer too. It differs from the terms after a downgrade.
+    pub(super) share_seen: Share,
 }
 
 impl Lease for RedisLease {
@@ -34,7 +36,8 @@ impl Lease for RedisLease {
 
     async fn renew(&mut self) -> Result<()> {
         let counted_from = Instant::now();
-        self.stamp.ends = self.store.renew(&self.terms, self.stamp.since).await?;
+        (self.stamp.ends, self.share_seen) =
+            self.store.renew(&self.terms, self.stamp.since, self.share_seen).await?;
         self.terms.renewed(counted_from);
         Ok(())
     }

@@ -21,12 +21,15 @@ macro_rules! script {
     };
 }
 
-script!(ACQUIRE, "rights", "acquire_quickly", "value", "line", "acquire");
+script!(ACQUIRE, "rights", "acquire_quickly", "value", "line", "shares", "hand_over", "acquire");
+script!(ACQUIRE_SHARE, "rights", "value", "line", "shares", "hand_over", "acquire");
 script!(RENEW, "value", "renew");
-script!(RELEASE, "release_quickly", "value", "line", "release");
-script!(BREAK, "value", "line", "break");
+script!(RENEW_SHARE, "value", "line", "shares", "hand_over", "renew_share");
+script!(RELEASE, "release_quickly", "value", "line", "shares", "hand_over", "release");
+script!(DOWNGRADE, "value", "line", "shares", "hand_over", "downgrade");
+script!(BREAK, "value", "line", "shares", "hand_over", "break");
 script!(WAITERS, "value", "line", "waiters");
-script!(HOLDER, "value", "holder");
+script!(HOLDER, "value", "line", "shares", "holder");
 pub(super) static BATCH: LazyLock<Script> =
     LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
 

@@ -12,7 +12,7 @@ use super::{
     version::{Version, VersionMatch},
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Ttl,
+    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     backend::redis::{config::Config, error::RedisError, format},
     clock::Instant,
     kit::{error::StoreError, lease::Terms},
@@ -113,7 +113,7 @@ impl Redlock {
     ) -> Result<Acquired<RedlockLease>> {
         let format = self.inner.format;
         let holder = by_now.unwrap_or_else(|| {
-            let held = tally.holder(format.owner_len());
+            let held = tally.holder(format.owner_len()).filter(|seen| !seen.value.is_empty());
             held.and_then(|seen| format::holder(format, request.name(), seen))
         });
         let summary = tally.summary();
@@ -141,7 +141,17 @@ impl Backend for Redlock {
         "redlock"
     }
 
+    fn offers(&self, share: Share) -> Result<()> {
+        if !matches!(share, Share::Permits(_)) {
+            return Ok(());
+        }
+        let message = "redlock has no permits, because majorities cannot count: with 2 permits, three clients \
+                       can each find room on two of three nodes. Use one Redis, or a fenced store";
+        Err(Error::new(ErrorKind::Invalid, message))
+    }
+
     async fn acquire(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
+        self.offers(request.share())?;
         self.inner.check(request.ttl())?;
         self.rounds(request).await
     }
@@ -154,15 +164,21 @@ impl Backend for Redlock {
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedlockLease> {
         self.inner.check(ttl)?;
         let (terms, identity) = (Terms::new(name, owner, ttl, Instant::now()), Arc::default());
-        let renewed = self.inner.renew(&terms, &identity).await?;
+        let renewed = self.inner.renew(&terms, Share::Exclusive, &identity).await?;
+        let (version, share) = renewed.ok_or_else(|| not_held(name))?;
         Ok(RedlockLease {
-            version: renewed.ok_or_else(|| not_held(name))?,
+            version,
+            share_seen: share,
             store: Arc::clone(&self.inner),
-            terms,
+            terms: Terms { share, ..terms },
             identity,
             queue_id: None,
             late: Late::default(),
         })
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.inner.downgrade(name, owner).await
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

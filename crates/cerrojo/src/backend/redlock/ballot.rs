@@ -10,6 +10,7 @@ use super::{
     summary::{Failure, Status, Summary},
 };
 use crate::{
+    Share,
     backend::redis::{error::RedisError, format::LockState},
     clock::{self, Instant},
     kit::error::StoreError,
@@ -148,6 +149,8 @@ pub(super) struct Tally {
     /// The numbers of the nodes that voted.
     pub(super) voted: Vec<usize>,
     pub(super) acquired: usize,
+    /// The shares that the owner had already, on some of those nodes.
+    found: Vec<Share>,
     /// The answers of the nodes where another owner has the lock.
     pub(super) conflicts: Vec<LockState>,
     failures: Vec<Failure>,
@@ -155,13 +158,24 @@ pub(super) struct Tally {
 
 impl Tally {
     pub(super) fn new(nodes: Nodes) -> Self {
-        Self { nodes, voted: Vec::new(), acquired: 0, conflicts: Vec::new(), failures: Vec::new() }
+        Self {
+            nodes,
+            voted: Vec::new(),
+            acquired: 0,
+            found: Vec::new(),
+            conflicts: Vec::new(),
+            failures: Vec::new(),
+        }
     }
 
     /// Counts a vote. True: the round is decided.
     pub(super) fn count(&mut self, number: usize, endpoint: &str, vote: Vote) -> bool {
         match vote {
             Vote::Acquired => self.acquired += 1,
+            Vote::Found(share) => {
+                self.acquired += 1;
+                self.found.push(share);
+            }
             Vote::Conflicted(seen) => self.conflicts.push(seen),
             Vote::Failed(reason) => {
                 self.failures.push(failure(endpoint, &reason));
@@ -193,9 +207,21 @@ impl Tally {
         times.get(self.nodes.quorum() - 1).copied()
     }
 
-    /// A node's answer about an owner with a majority, whose release is worth waiting for.
+    /// The share of a grant. It is exclusive only if all its votes are.
+    pub(super) fn share(&self, asked: Share) -> Share {
+        match self.found.iter().find(|share| !share.is_exclusive()) {
+            Some(share) => *share,
+            None if self.found.len() == self.acquired => Share::Exclusive,
+            None => asked,
+        }
+    }
+
+    /// A node's answer about an owner with a majority, whose release is worth waiting for. Readers count as one: each node names
+    /// only its earliest.
     pub(super) fn holder(&self, owner_len: usize) -> Option<&LockState> {
-        self.nodes.majority(&self.conflicts, owner_len)
+        let mut readers = self.conflicts.iter().filter(|it| !it.share(owner_len).is_exclusive());
+        let majority = self.nodes.majority(&self.conflicts, owner_len);
+        majority.or_else(|| readers.nth(self.nodes.quorum() - 1))
     }
 
     /// Whether a node failed that may be back at any time.
@@ -319,6 +345,24 @@ mod tests {
         assert_eq!(held.holder(2).unwrap().pttl, 5);
         let (split, _) = tally(3, [conflict("aa", 5), conflict("bb", 9), Vote::Acquired]);
         assert!(split.holder(2).is_none());
+    }
+
+    #[test]
+    fn readers_on_a_majority_hold_the_lock_whoever_is_the_earliest() {
+        let (held, _) = tally(3, [conflict("aa 1 shared ", 5), conflict("bb 2 shared ", 9)]);
+        assert!(held.holder(2).is_some());
+        let (split, _) = tally(3, [conflict("aa 1 shared ", 5), conflict("bb", 9), Vote::Acquired]);
+        assert!(split.holder(2).is_none());
+    }
+
+    #[test]
+    fn a_grant_is_exclusive_only_if_all_its_votes_are() {
+        use Share::{Exclusive, Shared};
+        let share = |votes: [Vote; 2], asked| tally(3, votes).0.share(asked);
+        assert_eq!(share([Vote::Acquired, Vote::Acquired], Shared), Shared);
+        assert_eq!(share([Vote::Acquired, Vote::Found(Shared)], Exclusive), Shared);
+        assert_eq!(share([Vote::Acquired, Vote::Found(Exclusive)], Shared), Shared);
+        assert_eq!(share([Vote::Found(Exclusive), Vote::Found(Exclusive)], Shared), Exclusive);
     }
 
     #[test]

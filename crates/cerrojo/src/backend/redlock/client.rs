@@ -17,7 +17,7 @@ use super::{
     version::{Version, VersionMatch},
 };
 use crate::{
-    Drift, Error, ErrorKind, Identity, LockName, OwnerId, Result, Ttl,
+    Drift, Error, ErrorKind, Identity, LockName, OwnerId, Result, Share, Ttl,
     backend::redis::{
         Format,
         config::{Config, endpoint},
@@ -131,12 +131,13 @@ impl RedlockClient {
         identity: &Identity,
         queue_id: Option<&[u8]>,
     ) -> Arc<VoteRequest> {
-        let details = self.format.details(identity);
+        let details = self.format.details_with(terms.share, identity);
         let queue_id =
             queue_id.map(|queue_id| (queue_id.to_vec(), self.channel.clone())).unwrap_or_default();
         Arc::new(VoteRequest {
             keys: self.keys(&terms.name),
             owner: self.format.owner(terms.owner),
+            share: terms.share,
             details,
             ttl_ms: millis(terms.ttl.get()),
             queue_id,
@@ -241,17 +242,21 @@ impl RedlockClient {
     }
 
     /// Renews the lease. If a majority confirms it, restores it on the nodes that have lost it; these do not count in
-    /// this round. Returns the new version, or `None` if the lock is lost.
+    /// this round. Returns the new version and the share, or `None` if the lock is lost.
+    ///
+    /// A downgrade has reached a majority, so one of those that confirm tells of it, whoever has made it.
     pub(super) async fn renew(
         &self,
         terms: &Terms,
+        mut share: Share,
         identity: &Identity,
-    ) -> Result<Option<Version>> {
+    ) -> Result<Option<(Version, Share)>> {
         let Terms { ref name, owner, ttl, .. } = *terms;
         let version = Version::next();
         let (limit, ttl_ms) = (self.limit(ttl), millis(ttl.get()));
         let (keys, owned_by) = (self.keys(name), self.format.owner(owner));
-        let call = Arc::new(Renewal { keys, owner: owned_by, ttl_ms, version: version.clone() });
+        let call =
+            Arc::new(Renewal { keys, owner: owned_by, ttl_ms, version: version.clone(), share });
         let mut asked = self.ask_all(|node| {
             let call = Arc::clone(&call);
             async move { node.renew(limit, &call).await }
@@ -259,12 +264,18 @@ impl RedlockClient {
         let mut poll = YesOrNo::new(self.count());
         // A node that has lost the lock may answer after the majority.
         let wait_max = limit.min(ttl.get() / 20);
-        until_decided_and_longer(&mut asked, wait_max, |number, answer| poll.count(number, answer))
-            .await;
+        let count = |number, answer: Result<Option<Share>, _>| {
+            if matches!(answer, Ok(Some(Share::Shared))) {
+                share = Share::Shared;
+            }
+            poll.count(number, answer.map(|found| found.is_some()))
+        };
+        until_decided_and_longer(&mut asked, wait_max, count).await;
         finish_in_background(asked);
         let renewed = self.answer("renew", name, &poll)?;
         if renewed && !poll.no.is_empty() {
-            let ask = self.ask_for(terms, identity, None);
+            let terms = Terms { share, ..Terms::new(name, owner, ttl, terms.counted_from) };
+            let ask = self.ask_for(&terms, identity, None);
             let asked = self.ask_some(poll.no, |node| {
                 let ask = Arc::clone(&ask);
                 async move { node.restore(limit, &ask).await }
@@ -272,7 +283,18 @@ impl RedlockClient {
             // Awaited, so that a later release finds the restored lock.
             self.poll(asked).await;
         }
-        Ok(renewed.then_some(version))
+        Ok(renewed.then_some((version, share)))
+    }
+
+    /// Needs a majority. Another node keeps the lock exclusive, until a renewal reaches it.
+    pub(super) async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        let call = Arc::new(self.call(&script::DOWNGRADE, name, &self.format.owner(owner)));
+        let limit = self.limit(self.settings.ttl_max);
+        let asked = self.ask_all(|node| {
+            let call = Arc::clone(&call);
+            async move { node.downgrade(limit, &call).await }
+        });
+        lost_unless(self.answer("downgrade", name, &self.poll(asked).await)?, name)
     }
 
     /// An owner that was released never acquires again.

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
@@ -13,12 +12,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo,
-    backend::redis::{
-        breaking::Breaking,
-        error::RedisError,
-        format::{self, LockState},
-        scan, script as single,
-    },
+    backend::redis::{error::RedisError, format, scan, script as single},
     clock::Instant,
     kit::error::StoreError,
     spi::{Break, Inspect},
@@ -80,51 +74,25 @@ impl RedlockClient {
         }
     }
 
-    /// The answers of the nodes that have found something. Without a majority of answers, fails with this kind.
-    async fn receive<T>(
+    /// The answers of the nodes. Without a majority of them, fails with this kind.
+    pub(super) async fn receive<T>(
         &self,
-        mut asked: NodeCalls<Result<Option<T>, RedisError>>,
+        mut asked: NodeCalls<Result<T, RedisError>>,
         kind: ErrorKind,
     ) -> Result<Vec<T>> {
-        let (mut seen, mut free, mut failures) = (Vec::new(), 0, Vec::new());
+        let (mut seen, mut failures) = (Vec::new(), Vec::new());
         until_decided(&mut asked, |_, answer| {
             match answer {
-                Ok(Some(one)) => seen.push(one),
-                Ok(None) => free += 1,
+                Ok(one) => seen.push(one),
                 Err(error) => failures.push(error),
             }
             false
         })
         .await;
-        if seen.len() + free < self.count().quorum() {
+        if seen.len() < self.count().quorum() {
             return Err(unanswered(kind, &failures));
         }
         Ok(seen)
-    }
-
-    async fn read_lock(&self, name: &LockName) -> Result<Vec<LockState>> {
-        let (limit, call) = (self.call_limit, Arc::new(self.call(&single::HOLDER, name, b"")));
-        let asked = self.ask_all(|node| {
-            let call = Arc::clone(&call);
-            async move { node.read_lock(limit, &call).await }
-        });
-        self.receive(asked, ErrorKind::Unavailable).await
-    }
-
-    fn owner_of(&self, seen: &LockState) -> Vec<u8> {
-        seen.owner(self.format.owner_len()).to_vec()
-    }
-
-    fn owner_with_majority(&self, seen: &[LockState]) -> Option<Vec<u8>> {
-        self.count().majority(seen, self.format.owner_len()).map(|seen| self.owner_of(seen))
-    }
-
-    /// The owner with a majority, and the end of that majority.
-    fn holder_of(&self, name: &LockName, mut seen: Vec<LockState>) -> Option<HolderInfo> {
-        let holder = self.owner_with_majority(&seen)?;
-        seen.retain(|one| self.owner_of(one) == holder);
-        seen.sort_by_key(|one| std::cmp::Reverse(one.pttl));
-        format::holder(self.format, name, seen.get(self.count().quorum() - 1)?)
     }
 }
 
@@ -178,7 +146,11 @@ impl Inspect for Redlock {
     }
 
     async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        Ok(self.inner.holder_of(name, self.inner.read_lock(name).await?))
+        Ok(self.inner.holders(name).await?.into_iter().next())
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.inner.holders(name).await
     }
 
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
@@ -187,36 +159,26 @@ impl Inspect for Redlock {
         call.arg(WaiterInfo::LISTED_MAX);
         let asked = inner.ask_all(|node| {
             let call = call.clone();
-            async move { node.read_queue(limit, &call).await.map(Some) }
+            async move { node.read_queue(limit, &call).await }
         });
         let queues = inner.receive(asked, ErrorKind::Unavailable);
-        let (queues, holder) = tokio::try_join!(queues, self.holder(name))?;
+        let (queues, holders) = tokio::try_join!(queues, inner.holders(name))?;
         let mut waiters = in_a_majority(queues, inner.count().quorum());
-        waiters.retain(|waiter| holder.as_ref().is_none_or(|holder| holder.owner != waiter.id));
+        waiters.retain(|waiter| holders.iter().all(|holder| holder.owner != waiter.id));
         Ok(waiters)
     }
 
-    /// Reads first, so that a slow node does not break the next holder's lock.
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let (inner, limit) = (&self.inner, self.inner.call_limit);
-        let seen = inner.read_lock(name).await?;
-        if seen.is_empty() {
-            return Ok(None);
-        }
-        // Owners without a majority can still block others.
-        let owners = match inner.owner_with_majority(&seen) {
-            Some(holder) => vec![holder],
-            None => seen.iter().map(|seen| inner.owner_of(seen)).collect(),
-        };
-        let [read_holder, take] =
-            [&single::HOLDER, &single::BREAK].map(|it| inner.call(it, name, b""));
-        let breaking = Arc::new((Breaking::new(read_holder, take, inner.format, when), owners));
-        let asked = inner.ask_all(|node| {
-            let breaking = Arc::clone(&breaking);
-            async move { node.break_lock(limit, &breaking.0, &breaking.1).await }
-        });
-        let was = inner.holder_of(name, inner.receive(asked, ErrorKind::Indeterminate).await?);
-        Ok(was.map(|holder| HolderInfo { broken: true, ..holder }))
+        self.inner.break_leases(name, None, when).await
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.inner.break_leases(name, Some(holder), when).await
     }
 
     /// There is never anything to remove: all that a lock leaves has an expiry.

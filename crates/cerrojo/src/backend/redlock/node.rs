@@ -16,15 +16,16 @@ use super::{
     version::{Version, VersionMatch},
 };
 use crate::{
-    WaiterInfo,
+    Share, WaiterInfo,
     backend::redis::{
-        answer::{self, Answer, Denial, Released},
+        answer::{self, Answer, Denial, Downgraded, Released, Renewed},
         batch::{BatchCall, Operation},
-        breaking::{Breaking, TRIES},
+        breaking::TRIES,
         error::RedisError,
         format::{Keys, LockState},
         link::{Exchange, Link, Numbered},
-        scan, script as single,
+        scan,
+        script::{self as single, Script},
         timing::{QUEUE_TTL, millis},
     },
     clock::Instant,
@@ -50,7 +51,8 @@ pub(super) struct Node {
 pub(super) struct VoteRequest {
     pub(super) keys: Keys,
     pub(super) owner: Vec<u8>,
-    /// The holder's identity; empty in a foreign format.
+    pub(super) share: Share,
+    /// The holder's identity, empty in a foreign format; and before it a reader's share.
     pub(super) details: Vec<u8>,
     pub(super) ttl_ms: u64,
     /// The waiter's id and its channel. Both are empty if the request does not wait.
@@ -75,12 +77,17 @@ pub(super) struct Renewal {
     pub(super) owner: Vec<u8>,
     pub(super) ttl_ms: u64,
     pub(super) version: Version,
+    /// The share that was seen last.
+    pub(super) share: Share,
 }
 
 /// How a node votes on an acquisition.
 #[derive(Debug)]
 pub(super) enum Vote {
     Acquired,
+    /// The owner had the lock here already, with this share.
+    Found(Share),
+    /// The earliest holder. Its value is empty if the lock is free, and a reader stands behind a writer.
     Conflicted(LockState),
     Failed(Reason),
 }
@@ -98,11 +105,12 @@ impl VoteRequest {
         batch_call.with(&self.details, self.ttl_ms)
     }
 
-    fn call(&self) -> Cmd {
+    /// `last` is as `lua/acquire.lua` says of its last argument.
+    fn call(&self, last: &str) -> Cmd {
         let (queue_id, channel) = &self.queue_id;
         let mut call = script::call(&script::ACQUIRE, &self.keys, &self.owner);
         call.arg(self.ttl_ms).arg(&self.details).arg(queue_id).arg(channel);
-        call.arg(millis(QUEUE_TTL)).arg("?");
+        call.arg(millis(QUEUE_TTL)).arg(last);
         call
     }
 }
@@ -126,8 +134,8 @@ impl Renewal {
         batch_call.with(self.version.as_bytes(), self.ttl_ms)
     }
 
-    fn call(&self) -> Cmd {
-        let mut call = script::call(&script::RENEW, &self.keys, &self.owner);
+    fn call(&self, script: &Script) -> Cmd {
+        let mut call = script::call(script, &self.keys, &self.owner);
         call.arg(self.ttl_ms).arg(self.version.as_bytes());
         call
     }
@@ -146,8 +154,8 @@ impl Node {
 
     /// A node in quarantine is not asked.
     ///
-    /// A free lock goes to the first command. The script runs only after a refusal or on first use: it reports the
-    /// holder and joins the queue.
+    /// A free lock goes to the first command. The script runs only for a reader, after a refusal or on first use:
+    /// it reports the holder and joins the queue.
     pub(super) async fn acquire(&self, limit: Duration, ask: &VoteRequest) -> Vote {
         // A reconnect may reveal a restart. So connect first, and use only this connection.
         let (on, limit) = match self.connected_within(limit).await {
@@ -160,23 +168,24 @@ impl Node {
         }
         let may_hold = self.may_hold.load(Ordering::Relaxed);
         let mut exchange = self.link.exchange_on(on, (limit, Instant::now() + limit));
-        if may_hold {
+        if may_hold && ask.share.is_exclusive() {
             match self.take_if_free(&mut exchange, ask).await {
                 Ok(true) => return Vote::Acquired,
                 Ok(false) => exchange.restart_limit(),
                 Err(error) => return Vote::Failed(Reason::Error(error)),
             }
         }
-        let answer = exchange.run(&script::ACQUIRE, &ask.call()).await;
+        let answer = exchange.run(&script::ACQUIRE, &ask.call("?")).await;
         if !may_hold && answer.is_ok() {
             self.may_hold.store(true, Ordering::Relaxed);
         }
         match answer.and_then(answer::of_acquire) {
             Ok(Answer::Granted(_)) => Vote::Acquired,
+            Ok(Answer::Found(_, share)) => Vote::Found(share),
             Ok(Answer::Refused(Denial { seen: Some(seen), .. })) => Vote::Conflicted(seen),
-            Ok(Answer::Refused(_)) => Vote::Failed(Reason::Error(RedisError::Answer(
-                "a refusal without a holder".to_owned(),
-            ))),
+            Ok(Answer::Refused(_) | Answer::OtherTotal(_)) => Vote::Failed(Reason::Error(
+                RedisError::Answer("a refusal without a holder".to_owned()),
+            )),
             Err(error) => Vote::Failed(Reason::Error(error)),
         }
     }
@@ -233,21 +242,49 @@ impl Node {
         limit: Duration,
         ask: &VoteRequest,
     ) -> Result<bool, RedisError> {
-        Ok(self.link.ask_within(limit, &self.take(ask)).await? != Value::Nil)
+        if ask.share.is_exclusive() {
+            return Ok(self.link.ask_within(limit, &self.take(ask)).await? != Value::Nil);
+        }
+        let answer = self.link.run_within(limit, &script::ACQUIRE, &ask.call("back")).await?;
+        Ok(answer::is_grant(&answer))
     }
 
+    /// The lease's share on this node. `None`: the owner does not hold the lock here.
     pub(super) async fn renew(
         &self,
         limit: Duration,
         renewal: &Renewal,
-    ) -> Result<bool, RedisError> {
+    ) -> Result<Option<Share>, RedisError> {
         self.check_if_due();
         let mut exchange = self.link.exchange(limit).await?;
-        if let Some(1..) = exchange.ask_in_batch(&script::BATCH, || renewal.batch_call()).await? {
-            return Ok(true);
+        let mut renewed = Renewed::IsShared;
+        if renewal.share.is_exclusive() {
+            if let Some(1..) =
+                exchange.ask_in_batch(&script::BATCH, || renewal.batch_call()).await?
+            {
+                return Ok(Some(Share::Exclusive));
+            }
+            exchange.restart_limit();
+            renewed = answer::of_renew(
+                &exchange.run(&script::RENEW, &renewal.call(&script::RENEW)).await?,
+            )?;
         }
-        exchange.restart_limit();
-        Ok(answer::of_renew(&exchange.run(&script::RENEW, &renewal.call()).await?)?.is_some())
+        if renewed == Renewed::IsShared {
+            let mut call = renewal.call(&script::RENEW_SHARE);
+            call.arg(renewal.share.to_string());
+            exchange.restart_limit();
+            renewed = answer::of_renew(&exchange.run(&script::RENEW_SHARE, &call).await?)?;
+        }
+        Ok(match renewed {
+            Renewed::Until(_, share) => Some(share),
+            Renewed::NotHeld | Renewed::IsShared => None,
+        })
+    }
+
+    /// False: the owner does not hold the lock here.
+    pub(super) async fn downgrade(&self, limit: Duration, call: &Cmd) -> Result<bool, RedisError> {
+        let answer = self.link.run_within(limit, &script::DOWNGRADE, call).await?;
+        Ok(answer::of_downgrade(&answer)? == Downgraded::Done)
     }
 
     /// False: the owner does not hold the lock here, or has renewed it since.
@@ -272,8 +309,8 @@ impl Node {
         &self,
         limit: Duration,
         call: &Cmd,
-    ) -> Result<Option<LockState>, RedisError> {
-        answer::of_holder(self.link.run_within(limit, &single::HOLDER, call).await?)
+    ) -> Result<Vec<LockState>, RedisError> {
+        answer::of_holders(self.link.run_within(limit, &single::HOLDER, call).await?)
     }
 
     pub(super) async fn read_queue(
@@ -282,17 +319,6 @@ impl Node {
         call: &Cmd,
     ) -> Result<Vec<WaiterInfo>, RedisError> {
         answer::of_waiters(self.link.run_within(limit, &single::WAITERS, call).await?)
-    }
-
-    /// Takes the lock from one of these owners, if one has it here.
-    pub(super) async fn break_lock(
-        &self,
-        limit: Duration,
-        breaking: &Breaking,
-        owners: &[Vec<u8>],
-    ) -> Result<Option<LockState>, RedisError> {
-        let is_meant = |seen: &LockState| owners.iter().any(|owner| seen.value.starts_with(owner));
-        breaking.of(&self.link, limit, is_meant).await
     }
 
     pub(super) async fn names(&self, pattern: &str) -> Result<Vec<String>, RedisError> {

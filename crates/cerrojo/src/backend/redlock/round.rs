@@ -61,7 +61,7 @@ impl RedlockClient {
     ) -> Result<RedlockLease, Failed> {
         let counted_from = Instant::now();
         let (name, ttl, identity) = (request.name(), request.ttl(), request.identity());
-        let terms = Terms::new(name, owner, ttl, counted_from);
+        let terms = Terms { share: request.share(), ..Terms::new(name, owner, ttl, counted_from) };
         let (limit, ask) = (self.limit(ttl), self.ask_for(&terms, identity, queue_id));
         let mut asked = self.ask_all(|node| {
             let ask = Arc::clone(&ask);
@@ -72,9 +72,11 @@ impl RedlockClient {
         until_decided(&mut asked, |number, vote| tally.count(number, node(number), vote)).await;
         let late = Late::of(&tally.voted, asked);
         if tally.has_quorum() && self.is_worth_it(counted_from, ttl) {
+            let share = tally.share(terms.share);
             return Ok(RedlockLease {
                 store: Arc::clone(self),
-                terms,
+                terms: Terms { share, ..terms },
+                share_seen: share,
                 identity: Arc::clone(identity),
                 version: Version::first(),
                 queue_id: queue_id.map(<[u8]>::to_vec),

@@ -17,26 +17,29 @@ pub(super) fn call(script: &Script, keys: &Keys, owner: &[u8]) -> Cmd {
     call
 }
 
-/// Beside these the scripts of a single server serve: HOLDER and BREAK.
-pub(super) static ACQUIRE: LazyLock<Script> = LazyLock::new(|| {
-    Script::new(concat!(
-        include_str!("../redis/lua/rights.lua"),
-        include_str!("../redis/lua/value.lua"),
-        include_str!("lua/version.lua"),
-        include_str!("../redis/lua/line.lua"),
-        include_str!("lua/acquire.lua"),
-    ))
-});
+/// A script with all that a node knows of leases and waiters, between its own beginning and end.
+macro_rules! script {
+    ($name:ident, [$($before:literal),*], $file:literal) => {
+        pub(super) static $name: LazyLock<Script> = LazyLock::new(|| {
+            Script::new(concat!(
+                include_str!("../redis/lua/value.lua"),
+                include_str!("lua/version.lua"),
+                $(include_str!($before),)*
+                include_str!("../redis/lua/line.lua"),
+                include_str!("../redis/lua/shares.lua"),
+                include_str!("lua/calling.lua"),
+                include_str!($file),
+            ))
+        });
+    };
+}
 
-pub(super) static RELEASE: LazyLock<Script> = LazyLock::new(|| {
-    Script::new(concat!(
-        include_str!("../redis/lua/value.lua"),
-        include_str!("lua/version.lua"),
-        include_str!("lua/release_quickly.lua"),
-        include_str!("../redis/lua/line.lua"),
-        include_str!("lua/release.lua"),
-    ))
-});
+// Beside these the scripts of a single server serve: HOLDER and WAITERS.
+script!(ACQUIRE, ["../redis/lua/rights.lua"], "lua/acquire.lua");
+script!(RELEASE, ["lua/release_quickly.lua"], "lua/release.lua");
+script!(RENEW_SHARE, [], "lua/renew_share.lua");
+script!(DOWNGRADE, [], "lua/downgrade.lua");
+script!(BREAK, [], "../redis/lua/break.lua");
 
 pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
     Script::new(concat!(

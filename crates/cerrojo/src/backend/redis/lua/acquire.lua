@@ -1,7 +1,7 @@
 -- Grants the lock, or reports the holder and joins the queue.
 --
 -- ARGV[4]  the TTL in ms
--- ARGV[5]  what is shown of the holder, empty in a foreign format
+-- ARGV[5]  what is shown of the holder, empty in a foreign format; before that the share, unless it is exclusive
 -- ARGV[6]  the channel on which the asker hears, empty when it does not wait
 -- ARGV[7]  the waiter's lease in ms
 -- ARGV[8]  after how many ms a waiter asks again by itself, at the latest
@@ -9,17 +9,19 @@
 -- ARGV[10] the asker's own time
 -- ARGV[11] as rights.lua says
 --
--- Answers {1, since when it is held}, and behind these when it ends, if that is not a TTL later; the quick part the second alone. Or {0, ask again in ms, PTTL, value, the server's time}.
+-- Answers {1, since when it is held}; the quick part the second alone. Or as `prolong_lease` does, if the owner holds it already.
+-- Or {0, ask again in ms, and the earliest holder as holder.lua has it}. Or {2, the name's number of permits}, if that is another.
 
 local ttl, details, channel = ARGV[4], ARGV[5], ARGV[6]
 local lease, tick, poll = tonumber(ARGV[7]), tonumber(ARGV[8]), tonumber(ARGV[9])
+local taken, total = share_in(details)
 
 -- Newcomers do not overtake: a lock that is free is the first waiter's.
 local function is_our_turn(at)
   local want = first(at)
   while want and want.owner ~= owner and not overtakes do
     local reached
-    if is_foreign then reached = call_first(at) else reached = hand_over(at) end
+    if is_foreign then reached = call_first(at) else reached = hand_over(at, owner) end
     if reached then return false end
     want = first(at)
   end
@@ -33,7 +35,33 @@ end
 
 local function take(at)
   redis.call('SET', lock, value_of(owner, details, at), 'PX', ttl)
+  local group = taken and open(new_lease(owner, details, at, ttl), at)
+  if group then let_in(group, at) end
   return {1, at}
+end
+
+-- Enters beside the holders, unless it does not fit or a waiter is before it. A dead waiter is none.
+local function has_entered(group, at, want)
+  while want and want.owner ~= owner do
+    if not fits(group, taken, total) or is_there(want, at) then return false end
+    want = let_in(group, at, owner)
+  end
+  if not fits(group, taken, total) then return false end
+  enter(group, new_lease(owner, details, at, ttl), at)
+  if want then give_up(true, group, at) end
+  return true
+end
+
+-- The name's number of permits, if it is not the asker's. All who hold or wait have the same, so one of them tells it.
+local function other_total(group, at, is_queued)
+  if group and group.total > 0 then return group.total ~= total and group.total end
+  if is_queued then return false end
+  local other
+  local found = find_waiter(at, function(want)
+    other = select(2, share_in(want.details)) or 0
+    return other == total or other > 0 and is_there(want, at)
+  end)
+  return found and other ~= total and other
 end
 
 local function ask_again_in(at, is_new, pttl)
@@ -56,18 +84,28 @@ local function wait_in_line(at, pttl)
   return again
 end
 
-local held = redis.call('GET', lock)
-if is_of(held, owner) and not is_broken(held, owner) then
-  return {1, since(held, owner), prolong(tonumber(ttl))}
-end
 local at = now()
--- A queued waiter is served also when the server's memory is full.
-if line and redis.call('ZSCORE', line, owner) then need_no_room() end
-if not held then
-  if is_our_turn(at) then return take(at) end
-  held = redis.call('GET', lock)
+local held, group = look(at)
+local own = lease_of(held, group, owner)
+if own and not is_broken(own.value, owner) then
+  local found = prolong_lease(group, own, tonumber(ttl), at)
+  if group then let_in(group, at) end
+  return found
 end
-local pttl = redis.call('PTTL', lock)
+local is_queued = line and redis.call('ZSCORE', line, owner)
+-- A queued waiter is served also when the server's memory is full.
+if is_queued then need_no_room() end
+local is_ours = not held and is_our_turn(at)
+if not held and not is_ours then held, group = look(at) end
+local first_waiter = group and let_in(group, at, owner)
+local other = taken and total > 0 and other_total(group, at, is_queued)
+if other then
+  give_up(held, group, at)
+  return {2, other}
+end
+if is_ours then return take(at) end
+if group and not own and has_entered(group, at, first_waiter) then return {1, at} end
+local seen = holders(held, group, at, 1)[1] or {-2, false, at}
 local again = 0
-if channel ~= '' then again = wait_in_line(at, pttl) end
-return {0, again, pttl, held, at}
+if channel ~= '' then again = wait_in_line(at, group and math.max(next_end() - at, 1) or seen[1]) end
+return {0, again, unpack(seen)}

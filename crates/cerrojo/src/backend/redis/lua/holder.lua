@@ -1,7 +1,6 @@
--- The holder of the lock: false when it is free, else {PTTL, value, the server's time}.
+-- The holders of the lock, the earliest first: {ms left, value, the server's time} for each.
 --
--- KEYS[1]  the lock
+-- ARGV[4]  how many at most
 
-local held = redis.call('GET', KEYS[1])
-if not held then return false end
-return {redis.call('PTTL', KEYS[1]), held, now()}
+local held = redis.call('GET', lock)
+return holders(held, group_of(held), now(), tonumber(ARGV[4]))

@@ -2,7 +2,7 @@
 --
 -- KEYS[1]  the lock, as value.lua says; alone while a slot of a cluster moves, when the queue may be on another node
 -- KEYS[2]  the queue: owners by their order
--- KEYS[3]  what each of them wants: `UNTIL WAKE TTL ASKED CHANNEL DETAILS`
+-- KEYS[3]  what each of them wants: `UNTIL WAKE TTL ASKED CHANNEL DETAILS`; the details begin with the share, as shares.lua says
 -- ARGV[1]  the owner who asks
 -- ARGV[2]  how long a lock that was handed over is the waiter's before its first renewal, in ms
 -- ARGV[3]  flags: f a foreign format, o the asker overtakes, c publishing does not tell how many have heard it
@@ -99,56 +99,56 @@ local function tell(want, what, ms, more)
   return hears_nothing or heard > 0
 end
 
+-- The first live waiter for which `is_it` is true. `is_it` may remove the waiter.
+local function find_waiter(at, is_it)
+  local after = '-inf'
+  while line do
+    local some = redis.call('ZRANGE', line, after, '+inf', 'BYSCORE', 'LIMIT', 0, 16, 'WITHSCORES')
+    for i = 1, #some, 2 do
+      local want = want_of(some[i])
+      if want and is_alive(want, at) and is_it(want) then return want end
+    end
+    if #some < 32 then return nil end
+    after = '(' .. some[32]
+  end
+end
+
+-- Whether anybody listens for the waiter; if not, it is removed. It asks no sooner for this message.
+local function is_there(want, at)
+  if tell(want, 'wake', want.lease_end - at) then return true end
+  leave(want.owner)
+  return false
+end
+
+local function wake_within(want, at, ms)
+  if want.wake <= at + ms then return end
+  want.wake = at + ms
+  keep(want)
+  tell(want, 'wake', ms)
+end
+
 -- The first `count` ask again within `ms`, also when the holder has died.
 local function warn(at, ms, count)
   for _, who in ipairs(redis.call('ZRANGE', line, 0, count - 1)) do
     local want = want_of(who)
-    if want and want.wake > at + ms then
-      want.wake = at + ms
-      keep(want)
-      tell(want, 'wake', ms)
-    end
+    if want then wake_within(want, at, ms) end
   end
 end
 
--- Makes the first waiter that can be reached the owner. Answers whether there was one.
-local function hand_over(at)
-  local want = first(at)
-  while want do
+-- The waiter is to ask now, and keeps its place meanwhile. Answers whether it has heard that; if not, it is removed.
+local function call(want, at)
+  if not tell(want, 'free', 0) then
     leave(want.owner)
-    local ms = math.min(want.ttl, provisional)
-    if tell(want, 'granted', ms, whole(at + ms) .. ' ') then
-      redis.call('SET', lock, value_of(want.owner, want.details, at), 'PX', whole(ms))
-      warn(at, ms, LOOKOUTS)
-      return true
-    end
-    want = first(at)
+    return false
   end
-  return false
+  want.wake = math.min(want.wake, at)
+  keep(want)
+  return true
 end
 
--- A polling client never sees a lock that is handed over: the first waiter is called, and stays the first meanwhile.
+-- A polling client never sees a lock that is handed over: the first waiter is called. Answers that waiter.
 local function call_first(at)
   local want = first(at)
-  while want do
-    if tell(want, 'free', 0) then
-      want.wake = math.min(want.wake, at)
-      keep(want)
-      return true
-    end
-    leave(want.owner)
-    want = first(at)
-  end
-  return false
-end
-
--- Ends the present lease, if there is one.
-local function free()
-  local at = now()
-  if is_foreign then
-    redis.call('DEL', lock)
-    call_first(at)
-  elseif not hand_over(at) then
-    redis.call('DEL', lock)
-  end
+  while want and not call(want, at) do want = first(at) end
+  return want
 end

@@ -3,22 +3,17 @@
 -- ARGV[4]: when the lease ends by what the owner has last seen; empty: whenever that is. Answers 1, or 0: it did not hold the
 -- lock. Or when the lease ends, if that is another time: it was renewed since, and stands.
 
--- The waiters that move up now watch for the holder's end.
-local function move_up()
-  if is_foreign then
-    warn(now(), 0, 1)
-  else
-    warn(now(), redis.call('PTTL', lock) + 1, LOOKOUTS + 1)
-  end
+local at = now()
+local held, group = look(at)
+local own = lease_of(held, group, owner)
+if not own then
+  if not give_up(held, group, at) and is_moving(held, group) then return redis.error_reply(MOVING) end
+  return 0
 end
-
-local held = redis.call('GET', lock)
-if is_of(held, owner) then
-  if not ends_as(ARGV[4]) then return ends() end
-  free()
-  return 1
+if not ends_as(ARGV[4], own.ends) then return own.ends or ends() end
+if group then
+  drop(group, own)
+  group = settle(group, at)
 end
-if leave(owner) then
-  if held then move_up() else free() end
-end
-return 0
+move_on(group, at)
+return 1

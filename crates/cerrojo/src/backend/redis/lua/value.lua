@@ -8,6 +8,8 @@
 local RISE = 10
 -- Where the key has no expiry.
 local NEVER = 9007199254740991
+-- How the value of a group begins (shares.lua). It is no owner's in any format, and yet looks like one to other clients.
+local GROUP = 'FFFFFFFFFFFFFFFFFFFF'
 
 local function is_of(value, who)
   return value and string.sub(value, 1, #who) == who
@@ -34,9 +36,9 @@ local function ends()
   return now() + left
 end
 
--- Whether the lock still ends when the asker has seen it end. Empty: whenever that is.
-local function ends_as(seen)
-  return seen == '' or math.abs(ends() - seen) < RISE / 2
+-- Whether the lock, or a share with this end, still ends when the asker has seen it end. Empty: whenever that is.
+local function ends_as(seen, share_ends)
+  return seen == '' or math.abs((share_ends or ends()) - seen) < RISE / 2
 end
 
 -- Answers the new end.

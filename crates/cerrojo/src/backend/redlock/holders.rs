@@ -1,0 +1,113 @@
+//! The holders that a majority of the nodes has, and breaking their leases.
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+
+use redis::Cmd;
+
+use super::{client::RedlockClient, script};
+use crate::{
+    Break, ErrorKind, HolderInfo, LockName, Result, Share,
+    backend::redis::{
+        breaking::Breaking,
+        format::{self, LockState},
+        script as single,
+    },
+};
+
+/// The leases of each owner: one for each node that has it, with its position there.
+type Leases = BTreeMap<Vec<u8>, Vec<(usize, LockState)>>;
+
+impl RedlockClient {
+    /// The earliest first.
+    pub(super) async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        Ok(self.with_majority(name, self.read_leases(name).await?))
+    }
+
+    /// Breaks the lease of `holder`, or all leases, and returns the earliest. Reads first, so that a slow node does not break
+    /// the next holder's lock.
+    pub(super) async fn break_leases(
+        &self,
+        name: &LockName,
+        holder: Option<&str>,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let meant = self.to_be_broken(self.read_leases(name).await?, holder);
+        if meant.is_empty() {
+            return Ok(None);
+        }
+        let take = (&*script::BREAK, self.call(&script::BREAK, name, b""));
+        let breaking = Breaking::new(self.call_to_read(name), take, self.format, when);
+        let (limit, owner_len) = (self.call_limit, self.format.owner_len());
+        let shared = Arc::new((breaking, meant));
+        let asked = self.ask_all(|node| {
+            let shared = Arc::clone(&shared);
+            async move {
+                let (breaking, meant) = &*shared;
+                let is_meant = |seen: &LockState| meant.contains_key(seen.owner(owner_len));
+                breaking.of(&node.link, limit, &is_meant).await
+            }
+        });
+        let broken = self.by_owner(self.receive(asked, ErrorKind::Indeterminate).await?);
+        let earliest = self.with_majority(name, broken).into_iter().next();
+        Ok(earliest.map(|holder| HolderInfo { broken: true, ..holder }))
+    }
+
+    fn to_be_broken(&self, mut leases: Leases, holder: Option<&str>) -> Leases {
+        let is_held = |found: &Vec<_>| found.len() >= self.count().quorum();
+        // While nobody has a majority, the other owners can still block the lock.
+        if holder.is_some() || leases.values().any(is_held) {
+            leases.retain(|owner, found| {
+                is_held(found) && holder.is_none_or(|holder| format::shown(owner) == holder)
+            });
+        }
+        leases
+    }
+
+    fn call_to_read(&self, name: &LockName) -> Cmd {
+        let mut call = self.call(&single::HOLDER, name, b"");
+        call.arg(Share::HOLDERS_MAX);
+        call
+    }
+
+    async fn read_leases(&self, name: &LockName) -> Result<Leases> {
+        let (limit, call) = (self.call_limit, Arc::new(self.call_to_read(name)));
+        let asked = self.ask_all(|node| {
+            let call = Arc::clone(&call);
+            async move { node.read_lock(limit, &call).await }
+        });
+        Ok(self.by_owner(self.receive(asked, ErrorKind::Unavailable).await?))
+    }
+
+    fn by_owner(&self, nodes: Vec<Vec<LockState>>) -> Leases {
+        let (mut leases, owner_len) = (Leases::new(), self.format.owner_len());
+        for (position, seen) in nodes.into_iter().flat_map(|node| node.into_iter().enumerate()) {
+            leases.entry(seen.owner(owner_len).to_vec()).or_default().push((position, seen));
+        }
+        leases
+    }
+
+    fn with_majority(&self, name: &LockName, leases: Leases) -> Vec<HolderInfo> {
+        let holders = leases.into_values().filter_map(|found| self.holder_of(name, found));
+        let mut holders: Vec<_> = holders.collect();
+        holders.sort_by_key(|(position, _)| *position);
+        holders.into_iter().map(|(_, holder)| holder).collect()
+    }
+
+    /// The owner with the end of its majority, and its position. The nodes' orders may differ, so the middle position counts.
+    fn holder_of(
+        &self,
+        name: &LockName,
+        mut found: Vec<(usize, LockState)>,
+    ) -> Option<(usize, HolderInfo)> {
+        let (last_of_majority, owner_len) = (self.count().quorum() - 1, self.format.owner_len());
+        found.sort_by_key(|(position, _)| *position);
+        let position = found.get(last_of_majority)?.0;
+        found.sort_by_key(|(_, seen)| Reverse(seen.pttl));
+        let mut holder = format::holder(self.format, name, &found.get(last_of_majority)?.1)?;
+        // A node may have missed a downgrade.
+        if found.iter().any(|(_, seen)| seen.share(owner_len) == Share::Shared) {
+            holder.share = Share::Shared;
+        }
+        Some((position, holder))
+    }
+}
