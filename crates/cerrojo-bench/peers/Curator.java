@@ -1,4 +1,4 @@
-// Takes turns with Curator's InterProcessMutex, as it comes.
+// Takes turns with Curator's InterProcessMutex, as it comes. With `--shared` it is the read lock of InterProcessReadWriteLock.
 //
 // The protocol is that of `cerrojo_bench::fleet`: `ready` is printed, a line on standard input starts the turns, they end
 // with the standard input or after `--rounds`, and then all of them are printed as one line of JSON.
@@ -21,6 +21,7 @@ import java.util.concurrent.TimeUnit;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.InterProcessReadWriteLock;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 
 public final class Curator {
@@ -86,7 +87,10 @@ public final class Curator {
 
   private Callable<List<String>> takeTurns(int task) {
     String name = job.get("--name") + (job.containsKey("--own-names") ? "/" + task : "");
-    InterProcessMutex lock = new InterProcessMutex(client, "/" + name);
+    InterProcessMutex lock =
+        job.containsKey("--shared")
+            ? new InterProcessReadWriteLock(client, "/" + name).readLock()
+            : new InterProcessMutex(client, "/" + name);
     return () -> {
       List<String> turns = new ArrayList<>();
       while (over.getCount() > 0 && turns.size() < number("--rounds")) {

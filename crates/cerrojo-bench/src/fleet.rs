@@ -30,6 +30,8 @@ pub struct Job {
     pub name: String,
     /// Each task has a lock of its own, `NAME/TASK`.
     pub own_names: bool,
+    /// The tasks are readers. Only Cerrojo and Curator have them.
+    pub shared: bool,
     /// How many tasks or threads each process has.
     pub tasks: u32,
     /// How many turns each task takes at most.
@@ -148,6 +150,7 @@ impl Job {
             servers,
             name: name.to_owned(),
             own_names: false,
+            shared: false,
             tasks: 1,
             rounds: u32::MAX,
             hold_ms: 0,
@@ -167,6 +170,7 @@ impl Job {
         let format = self.format.as_ref().filter(|_| peer == Peer::Ours);
         words.extend(format.map(|format| format!("--format={format}")));
         words.extend(self.own_names.then(|| "--own-names".to_owned()));
+        words.extend(self.shared.then(|| "--shared".to_owned()));
         words.extend(self.tries.then(|| "--tries".to_owned()));
         words
     }

@@ -6,7 +6,9 @@ mod etcd;
 mod figures;
 mod handoff;
 mod memory;
+mod places;
 mod postgres;
+mod readers;
 mod redis;
 mod redlock;
 mod run;
@@ -20,7 +22,7 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 50] = [
+const ALL: [(&str, SetUp); 51] = [
     ("choice", choice::question),
     ("cycles", cycles::question),
     ("etcd-cycles-1", etcd::of_1_task),
@@ -38,6 +40,7 @@ const ALL: [(&str, SetUp); 50] = [
     ("postgres-handoff-processes", postgres::by_processes),
     ("postgres-held-processes", postgres::held_by_processes),
     ("postgres-transaction", postgres::transaction),
+    ("readers", readers::question),
     ("redis-cycles-1", redis::pinned),
     ("redis-cycles-16", redis::of_16_tasks),
     ("redis-cycles-64", redis::of_64_tasks),

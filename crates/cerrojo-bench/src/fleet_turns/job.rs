@@ -18,6 +18,8 @@ pub(crate) struct Job {
     #[arg(long)]
     pub(super) own_names: bool,
     #[arg(long)]
+    pub(super) shared: bool,
+    #[arg(long)]
     pub(super) tasks: u32,
     #[arg(long)]
     pub(super) rounds: usize,

@@ -22,6 +22,7 @@ use crate::Result;
 #[derive(Clone)]
 pub(super) enum Locks {
     Ours(AnyLocker),
+    OurReader(AnyLocker),
     Raw(Raw),
     Rslock(LockManager),
     Sql(Arc<Sql>),
@@ -51,6 +52,10 @@ impl Locks {
     /// each).
     pub(super) async fn open(job: &Job) -> Result<Vec<Self>> {
         match (job.peer, &job.url) {
+            (Peer::Ours, _) if job.shared => {
+                Ok(vec![Self::OurReader(ours::connect(job).await?); job.tasks as usize])
+            }
+            (other, _) if job.shared => Err(format!("{other} has no readers here").into()),
             (Peer::Ours | Peer::Etcdctl | Peer::Mutex, _) | (_, None) => {
                 Ok(vec![Self::of_all(job).await?; job.tasks as usize])
             }
@@ -95,6 +100,9 @@ impl Locks {
             Self::Ours(locks) => {
                 Ok(Held::Ours(locks.acquire(name).ttl(Duration::from_millis(ttl_ms)).await?))
             }
+            Self::OurReader(locks) => Ok(Held::Ours(
+                locks.acquire(name).shared().ttl(Duration::from_millis(ttl_ms)).await?,
+            )),
             Self::Raw(raw) => {
                 Ok(Held::Raw { name: name.to_owned(), owner: raw.take(name, ttl_ms).await? })
             }

@@ -1,17 +1,15 @@
 //! Every kind of lock in one run, all by the same worker: the table of `docs/choosing.md`.
 
-mod places;
-
-use std::{ops::Range, rc::Rc, time::Duration};
+use std::{rc::Rc, time::Duration};
 
 use cerrojo_bench::{
     fleet::{Fleet, Job, Turn},
     peer::Peer,
 };
 
-use self::places::{Place, Places};
 use super::{
-    figures::{overlap, passed_on, rate},
+    figures::{overlap, passed_on, rate, within},
+    places::{Place, Places},
     redis::{length, pause},
 };
 use crate::{
@@ -101,24 +99,4 @@ fn figures(alone: &[Turn], mut contended: Vec<Turn>, length: Duration) -> Measur
         .figure("Turns", "1/s", per_second(steady.len()))
         .figure("Hand-offs", "1/s", per_second(passed_on(&steady).count()))
         .violations(violations)
-}
-
-/// Leaves out the warm-up, and the last turns of polling waiters, which sleep past the end of the round.
-fn within(mut turns: Vec<Turn>, window: &Range<Duration>) -> Vec<Turn> {
-    let start = turns.iter().map(|turn| turn.asked).min().unwrap_or_default();
-    turns.retain(|turn| window.contains(&Duration::from_nanos(turn.acquired - start)));
-    turns
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_warm_up_and_turns_after_the_end_do_not_count() {
-        let turn = |acquired| Turn { process: 0, task: 0, asked: 0, acquired, released: acquired };
-        let turns = [9, 10, 99, 130].map(turn).to_vec();
-        let window = Duration::from_nanos(10)..Duration::from_nanos(100);
-        assert_eq!(within(turns, &window), [10, 99].map(turn));
-    }
 }

@@ -1,6 +1,6 @@
 //! Figures computed from the turns of a fleet.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use cerrojo_bench::fleet::Turn;
 
@@ -28,6 +28,13 @@ pub(super) fn rate(turns: &[Turn]) -> f64 {
 pub(super) fn without_start(mut turns: Vec<Turn>, warm_up: Duration) -> Vec<Turn> {
     let start = turns.iter().map(|turn| turn.asked).min().unwrap_or_default();
     turns.retain(|turn| Duration::from_nanos(turn.asked - start) >= warm_up);
+    turns
+}
+
+/// Leaves out the warm-up, and the last turns of polling waiters, which sleep past the end of the round.
+pub(super) fn within(mut turns: Vec<Turn>, window: &Range<Duration>) -> Vec<Turn> {
+    let start = turns.iter().map(|turn| turn.asked).min().unwrap_or_default();
+    turns.retain(|turn| window.contains(&Duration::from_nanos(turn.acquired - start)));
     turns
 }
 
@@ -139,6 +146,14 @@ mod tests {
         };
         assert_eq!(overtaken(&[turn(0, 10), turn(9, 20), turn(5, 30), turn(8, 40)]), 0.0);
         assert_eq!(overtaken(&[turn(0, 10), turn(9, 20), turn(3, 30), turn(40, 40)]), 25.0);
+    }
+
+    #[test]
+    fn the_warm_up_and_turns_after_the_end_do_not_count() {
+        let turn = |acquired| Turn { process: 0, task: 0, asked: 0, acquired, released: acquired };
+        let turns = [9, 10, 99, 130].map(turn).to_vec();
+        let window = Duration::from_nanos(10)..Duration::from_nanos(100);
+        assert_eq!(within(turns, &window), [10, 99].map(turn));
     }
 
     #[test]
