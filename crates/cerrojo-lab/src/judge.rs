@@ -8,11 +8,16 @@ mod grant;
 mod grants;
 mod judging;
 mod locks;
+mod permits;
 mod resource;
+mod room;
 mod search;
 mod service;
+mod shares;
 mod spans;
+mod tokens;
 mod verdict;
+mod windows;
 
 pub use judging::{LIMIT, beliefs, judge, leases};
 pub use spans::Span;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use cerrojo::Share;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
 /// Nanoseconds on a monotonic clock that all writers of a history share.
@@ -55,14 +56,20 @@ pub enum Op {
     Resume,
     /// The lease of `owner` is to outlive this client.
     Detach,
+    /// The exclusive lease of `owner` becomes a reader's.
+    Downgrade,
     /// The end of the lease of `owner`.
     Release,
     /// A clean-up: a release whose answer does not say whether there was a lease.
     Abandon,
-    /// The end of anybody's lease, at once.
+    /// The end of the leases of all holders, at once.
     Break,
-    /// The end of anybody's lease, when its TTL ends.
+    /// The same when their TTLs end.
     BreakAtExpiry,
+    /// The end of one lease, at once. `owner` is its owner, or the start of that.
+    BreakHolder,
+    /// The same when its TTL ends.
+    BreakHolderAtExpiry,
     /// The value of a resource.
     Read,
     /// A new value for a resource.
@@ -102,6 +109,9 @@ pub struct Ask {
     /// The acquisition that a call to the lock service is about.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
+    /// What the lease takes of the lock. Default: all of it. For a read: what the lease of its reader takes.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "share")]
+    pub share: Option<Share>,
     /// The TTL asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u64>,
@@ -155,6 +165,9 @@ pub struct Answer {
     /// The owner of a grant, if it is not the one that asked. For a break, the start of the owner that lost the lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
+    /// The share of the lease. Default: the one asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "share")]
+    pub share: Option<Share>,
     /// The token of a grant.
     #[serde(default, skip_serializing_if = "Option::is_none", with = "token")]
     pub token: Option<u64>,
@@ -295,6 +308,25 @@ mod token {
                 Error::custom(format!("a token is a whole number below 2^64, not `{text}`"))
             })
         };
+        Option::<Value>::deserialize(from)?.map(parse).transpose()
+    }
+}
+
+/// A share is written as the library writes it: `exclusive`, `shared`, `2/4`.
+mod share {
+    use super::{Deserialize, Deserializer, Error, Serialize, Serializer, Share, Value};
+
+    pub(super) fn serialize<S: Serializer>(
+        share: &Option<Share>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        share.map(|share| share.to_string()).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Share>, D::Error> {
+        let parse = |Value(text)| text.parse().map_err(Error::custom);
         Option::<Value>::deserialize(from)?.map(parse).transpose()
     }
 }

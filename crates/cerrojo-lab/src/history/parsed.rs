@@ -1,6 +1,8 @@
 //! A history in memory, with each answer beside its question.
 
-use super::{Answer, Ask, Died, Done, Fault, Kept, Nanos, Outcome, Start, Step, Sure};
+use cerrojo::Share;
+
+use super::{Answer, Ask, Died, Done, Fault, Kept, Nanos, Op, Outcome, Start, Step, Sure};
 
 /// All events of a history. Each list is in the order of time.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -55,9 +57,27 @@ impl Call {
             .and_then(|answer| answer.owner.as_deref())
             .or(self.ask.owner.as_deref())
     }
+
+    /// The share that the call names: the one of the answer, or else the one asked for.
+    #[must_use]
+    pub fn share(&self) -> Option<Share> {
+        self.answer.as_ref().and_then(|answer| answer.share).or(self.ask.share)
+    }
+
+    /// Whether it speaks of a reader or of permits.
+    #[must_use]
+    pub fn shares(&self) -> bool {
+        self.ask.op == Op::Downgrade || self.share().is_some_and(|share| !share.is_exclusive())
+    }
 }
 
 impl History {
+    /// Whether any call speaks of a reader or of permits.
+    #[must_use]
+    pub fn has_shares(&self) -> bool {
+        self.calls.iter().any(Call::shares)
+    }
+
     /// The time of the first event, from which people count; 0 if there is none.
     #[must_use]
     pub fn origin_ns(&self) -> Nanos {

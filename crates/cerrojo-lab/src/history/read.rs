@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, fs, path::Path};
 
+use cerrojo::Share;
+
 use super::{Answer, Ask, Call, Event, History, Op, Outcome};
 
 /// Why a text is not a history.
@@ -142,6 +144,7 @@ impl Calls {
         if let Some(field) = missing {
             return Err(format!("the op `{}` needs the field `{field}`", ask.op));
         }
+        check_share(ask.op, ask.share)?;
         if self.open.insert((ask.client.clone(), ask.id), self.all.len()).is_some() {
             let Ask { client, id, .. } = ask;
             return Err(format!(
@@ -166,12 +169,20 @@ impl Calls {
     }
 }
 
+fn check_share(op: Op, share: Option<Share>) -> Result<(), String> {
+    if share.is_none() || matches!(op, Op::Acquire | Op::Renew | Op::Resume | Op::Read) {
+        return Ok(());
+    }
+    Err(format!("the op `{op}` has no field `share`; give it to the `acquire`"))
+}
+
 fn check_answer(Call { line, ask, .. }: &Call, answer: &Answer) -> Result<(), String> {
     if answer.at_ns < ask.at_ns {
         return Err(format!(
             "the answer is earlier than its call in line {line}; use one monotonic clock"
         ));
     }
+    check_share(ask.op, answer.share)?;
     match answer.outcome {
         Outcome::Ok if ask.op == Op::Read && answer.value.is_none() => {
             Err("the answer to a read needs the field `value`, and not null".to_owned())

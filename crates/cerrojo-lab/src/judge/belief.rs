@@ -1,8 +1,13 @@
-//! The verdict on beliefs: no two owners are sure of one lock at one time.
+//! The verdict on beliefs: owners that exclude each other are never sure of one lock at one time.
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::{Finding, Rule, Span, Verdict, locks::Lock};
+use super::{
+    Finding, Rule, Span, Verdict,
+    locks::Lock,
+    permits::{self, Taken},
+    shares::{Kind, Part},
+};
 use crate::history::{History, Nanos, Op, Sure};
 
 /// How many beliefs that overlap are compared with the next one. It bounds the time on a history in which all do.
@@ -12,9 +17,20 @@ const COMPARED_MAX: usize = 64;
 #[derive(Clone, Copy, Debug)]
 struct Belief<'a> {
     sure: &'a Sure,
+    /// That of its owner's lease.
+    part: Part,
     until_ns: Nanos,
     /// Up to here the store owes the lock to this belief. Later, a release, a break or a fault may have taken it.
     owed_ns: Nanos,
+}
+
+impl Belief<'_> {
+    /// Whether `earlier` leaves no room for it as it begins. Later on, a downgrade can only make room.
+    fn is_excluded_by(&self, earlier: &Self) -> bool {
+        let at_ns = self.sure.at_ns;
+        earlier.sure.owner != self.sure.owner
+            && earlier.part.at(at_ns).excludes(self.part.at(at_ns))
+    }
 }
 
 /// A client and an owner.
@@ -47,30 +63,34 @@ impl<'a> Beliefs<'a> {
         let judged = self.sure.get(lock.name).map_or(0, BTreeMap::len);
         let overlaps = overlaps(&beliefs);
         let explained = overlaps.values().filter(|finding| finding.is_none()).count();
-        let findings = overlaps.into_values().flatten().collect();
+        let mut findings: Vec<_> = overlaps.into_values().flatten().collect();
+        let owed = too_many(lock.name, &beliefs, |belief| belief.owed_ns);
+        let all = too_many(lock.name, &beliefs, |belief| belief.until_ns);
+        let explained = explained + all.len().saturating_sub(owed.len());
+        findings.extend(owed);
         Verdict { judged, findings, explained, undecided: Vec::new() }
     }
 
-    /// The beliefs of one holder that follow each other without a gap are one span.
+    /// The beliefs of one holder that follow each other without a gap are one span, or two with a downgrade.
     pub(super) fn spans(&self, lock: &Lock<'a>) -> Vec<Span> {
         let granted =
             lock.calls.iter().filter_map(|call| Some((call.owner()?, call.success()?.token?)));
-        let (tokens, mut spans) = (granted.collect::<HashMap<_, _>>(), Vec::<Span>::new());
-        for Belief { sure, until_ns, .. } in self.of_lock(lock) {
+        let (tokens, mut spans) = (granted.collect::<HashMap<_, _>>(), Vec::<(Span, Part)>::new());
+        for Belief { sure, part, until_ns, .. } in self.of_lock(lock) {
             let Sure { at_ns, client, name, owner, .. } = sure.clone();
             match spans.last_mut() {
-                Some(last)
+                Some((last, _))
                     if (&last.client, &last.owner, last.until_ns) == (&client, &owner, at_ns) =>
                 {
                     last.until_ns = until_ns;
                 }
                 _ => {
-                    let token = tokens.get(owner.as_str()).copied();
-                    spans.push(Span { name, client, owner, token, at_ns, until_ns });
+                    let (share, token) = (part.kind.share(), tokens.get(owner.as_str()).copied());
+                    spans.push((Span { name, client, owner, share, token, at_ns, until_ns }, part));
                 }
             }
         }
-        spans
+        spans.into_iter().flat_map(|(span, part)| span.downgraded_at(part.downgraded_ns)).collect()
     }
 
     /// By holder, and then by time.
@@ -100,6 +120,7 @@ impl<'a> Beliefs<'a> {
                 }
                 beliefs.extend((until_ns > sure.at_ns).then_some(Belief {
                     sure,
+                    part: lock.shares.of(&sure.owner, sure.at_ns),
                     until_ns,
                     owed_ns,
                 }));
@@ -131,19 +152,19 @@ fn asked_before(promises: &[(Nanos, Nanos)], at_ns: Nanos) -> Nanos {
     last.map_or(at_ns, |(_, asked_ns)| *asked_ns)
 }
 
-/// Each pair of owners that were sure at one time, with a finding unless the history explains it. `beliefs` are by time.
+/// Each pair of owners that exclude each other and were sure at one time, with a finding unless the history explains it.
+/// `beliefs` are by time.
 fn overlaps<'a>(beliefs: &[Belief<'a>]) -> BTreeMap<[&'a str; 2], Option<Finding>> {
     let (mut pairs, mut open) = (BTreeMap::<_, Option<Finding>>::new(), Vec::<Belief<'a>>::new());
     for belief in beliefs {
         open.retain(|other| other.until_ns > belief.sure.at_ns);
-        for other in open.iter().filter(|other| other.sure.owner != belief.sure.owner) {
+        for other in open.iter().filter(|other| belief.is_excluded_by(other)) {
             let mut owners = [other.sure.owner.as_str(), belief.sure.owner.as_str()];
             owners.sort_unstable();
-            let (finding, until_ns) =
-                (pairs.entry(owners).or_default(), other.owed_ns.min(belief.owed_ns));
+            let finding = pairs.entry(owners).or_default();
+            let until_ns = other.owed_ns.min(belief.owed_ns).min(both_read_ns(other, belief));
             if until_ns > belief.sure.at_ns {
-                finding.get_or_insert_with(|| both_sure(other.sure, belief.sure)).until_ns =
-                    until_ns;
+                finding.get_or_insert_with(|| both_sure(other, belief)).until_ns = until_ns;
             }
         }
         open.push(*belief);
@@ -153,17 +174,43 @@ fn overlaps<'a>(beliefs: &[Belief<'a>]) -> BTreeMap<[&'a str; 2], Option<Finding
     pairs
 }
 
-fn both_sure(first: &Sure, second: &Sure) -> Finding {
+/// From when both may be readers.
+fn both_read_ns(one: &Belief<'_>, other: &Belief<'_>) -> Nanos {
+    let reads_ns = |part: Part| if part.kind == Kind::Reader { 0 } else { part.downgraded_ns };
+    reads_ns(one.part).max(reads_ns(other.part))
+}
+
+fn both_sure(first: &Belief<'_>, second: &Belief<'_>) -> Finding {
+    let Sure { name, at_ns, .. } = second.sure.clone();
+    let told = |belief: &Belief<'_>| belief.sure.client.clone() + &belief.part.at(at_ns).told();
     Finding {
         rule: Rule::TwoBeliefs,
-        name: second.name.clone(),
-        at_ns: second.at_ns,
-        until_ns: second.at_ns,
-        clients: vec![first.client.clone(), second.client.clone()],
+        name,
+        at_ns,
+        until_ns: at_ns,
+        clients: vec![first.sure.client.clone(), second.sure.client.clone()],
         lines: Vec::new(),
         text: format!(
             "{} and {} were both sure that they held the lock",
-            first.client, second.client
+            told(first),
+            told(second)
         ),
     }
+}
+
+/// The clients that keep one lease together have its permits once. `beliefs` are by time.
+fn too_many(name: &str, beliefs: &[Belief<'_>], end: fn(&Belief<'_>) -> Nanos) -> Vec<Finding> {
+    let taken = beliefs.iter().filter_map(|belief| {
+        let Kind::Permits(permits) = belief.part.kind else { return None };
+        let Sure { at_ns, client, owner, .. } = belief.sure;
+        Some(Taken {
+            key: owner,
+            permits,
+            at_ns: *at_ns,
+            until_ns: end(belief),
+            client,
+            line: None,
+        })
+    });
+    permits::excesses(name, Rule::TooManySure, taken)
 }

@@ -2,36 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Call, Died, Fault, Nanos, Op};
-
-/// Calls or faults that may each take effect between two times.
-#[derive(Debug, Default)]
-pub(super) struct Windows(
-    /// By their ends. Each has the earliest start of itself and all later ones.
-    Vec<(Nanos, Nanos)>,
-);
-
-impl Windows {
-    pub(super) fn new(mut windows: Vec<(Nanos, Nanos)>) -> Self {
-        windows.sort_unstable_by_key(|(_, end)| *end);
-        let mut earliest = Nanos::MAX;
-        for (start, _) in windows.iter_mut().rev() {
-            earliest = earliest.min(*start);
-            *start = earliest;
-        }
-        Self(windows)
-    }
-
-    pub(super) fn of_faults<'a>(faults: impl Iterator<Item = &'a Fault>) -> Self {
-        Self::new(faults.map(|fault| (fault.at_ns, fault.until_ns)).collect())
-    }
-
-    /// The earliest start of those that were not over at `since`; [`Nanos::MAX`] if there is none.
-    pub(super) fn first_start(&self, since: Nanos) -> Nanos {
-        let over = self.0.partition_point(|(_, end)| *end < since);
-        self.0.get(over).map_or(Nanos::MAX, |(start, _)| *start)
-    }
-}
+use super::{
+    shares::Shares,
+    windows::{Windows, grouped},
+};
+use crate::history::{Call, Died, Nanos, Op};
 
 /// When each client died.
 #[derive(Debug, Default)]
@@ -71,10 +46,19 @@ pub(super) struct Endings<'a> {
     /// By the start of the owner that was broken. A break that names nobody has the empty start.
     breaks: BTreeMap<&'a str, Windows>,
     start_lengths: BTreeSet<usize>,
+    /// The breaks of all holders that may have met several. Such a break names only one of them.
+    of_sharers: Windows,
+    /// The owners that those breaks cannot have met.
+    writers: BTreeSet<&'a str>,
 }
 
 impl<'a> Endings<'a> {
-    pub(super) fn new(calls: &[&'a Call], deaths: &Deaths<'_>, losses: &'a Windows) -> Self {
+    pub(super) fn new(
+        calls: &[&'a Call],
+        shares: &Shares<'a>,
+        deaths: &Deaths<'_>,
+        losses: &'a Windows,
+    ) -> Self {
         let of =
             |ops: &'static [Op]| calls.iter().copied().filter(|call| ops.contains(&call.ask.op));
         let releases =
@@ -84,12 +68,14 @@ impl<'a> Endings<'a> {
                 .map(|(owner, call)| ((owner, call.ask.client.as_str()), deaths.window(call))),
         );
         let releases = grouped(releases().map(|(owner, call)| (owner, deaths.window(call))));
-        let breaks = grouped(of(&[Op::Break]).map(|call| {
-            let broken = call.success().and_then(|answer| answer.owner.as_deref());
-            (broken.unwrap_or_default(), deaths.window(call))
-        }));
+        let breaks = || of(&[Op::Break, Op::BreakHolder]).map(|call| (broken(call), call));
+        let of_sharers = breaks()
+            .filter(|(start, call)| call.ask.op == Op::Break && shares.may_be_a_sharer(start));
+        let of_sharers = Windows::new(of_sharers.map(|(_, call)| deaths.window(call)).collect());
+        let breaks = grouped(breaks().map(|(start, call)| (start, deaths.window(call))));
         let start_lengths = breaks.keys().map(|start| start.len()).collect();
-        Self { losses, releases, releases_by, breaks, start_lengths }
+        let writers = shares.writers().collect();
+        Self { losses, releases, releases_by, breaks, start_lengths, of_sharers, writers }
     }
 
     /// The earliest time at which something may have ended what `owner` was promised at `since`.
@@ -114,12 +100,14 @@ impl<'a> Endings<'a> {
         let starts = self.start_lengths.iter().filter_map(|length| owner.get(..*length));
         let all =
             starts.filter_map(|start| self.breaks.get(start)).chain(releases).chain([self.losses]);
+        let all = all.chain((!self.writers.contains(owner)).then_some(&self.of_sharers));
         all.map(|windows| windows.first_start(since)).min().unwrap_or(Nanos::MAX)
     }
 }
 
-fn grouped<K: Ord>(windows: impl Iterator<Item = (K, (Nanos, Nanos))>) -> BTreeMap<K, Windows> {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
-    windows.for_each(|(key, window)| groups.entry(key).or_default().push(window));
-    groups.into_iter().map(|(key, all)| (key, Windows::new(all))).collect()
+/// The start of the owner that a break names.
+fn broken(call: &Call) -> &str {
+    let answered = call.success().and_then(|answer| answer.owner.as_deref());
+    let asked = call.ask.owner.as_deref().filter(|_| call.ask.op == Op::BreakHolder);
+    answered.or(asked).unwrap_or_default()
 }

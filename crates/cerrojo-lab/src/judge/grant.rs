@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::{locks::Lock, spans::Span};
+use super::{Finding, Rule, locks::Lock, shares::Part, spans::Span};
 use crate::history::{Answer, Call, Nanos, Op};
 
 const NANOS_PER_MS: Nanos = 1_000_000;
@@ -18,11 +18,12 @@ pub(super) struct Grant<'a> {
     pub(super) asked_ns: Nanos,
     /// It may be the owner's former grant going on, or that one come back. So it has no token of its own.
     pub(super) is_sequel: bool,
+    pub(super) part: Part,
     pub(super) known_token: Option<u64>,
     pub(super) store: Option<&'a str>,
     /// The TTL of a renewal that names none.
     ttl_ms: Option<u64>,
-    /// The renewals and releases, by the time of asking.
+    /// The renewals, downgrades and releases, by the time of asking.
     later: Vec<Success<'a>>,
     /// The clients that keep it, and since when. A store may free a dead keeper's lock.
     pub(super) keepers: HashMap<&'a str, Nanos>,
@@ -45,7 +46,11 @@ impl Success<'_> {
     }
 
     fn renews(&self) -> bool {
-        self.call.ask.op != Op::Release
+        !matches!(self.call.ask.op, Op::Release | Op::Downgrade)
+    }
+
+    fn releases(&self) -> bool {
+        self.call.ask.op == Op::Release
     }
 }
 
@@ -70,6 +75,7 @@ impl<'a> Grant<'a> {
             first,
             asked_ns,
             is_sequel: false,
+            part: lock.shares.of(owner, first.call.ask.at_ns),
             known_token: first.answer.token,
             store: first.answer.store.as_deref(),
             ttl_ms: first.ttl_ms(),
@@ -86,6 +92,7 @@ impl<'a> Grant<'a> {
         let next = Self::new(self.lock, self.owner, first, since_ns);
         Self {
             is_sequel: true,
+            part: next.part.continued_at(first.answer.at_ns),
             known_token: self.known_token,
             store: next.store.or(self.store),
             ttl_ms: self.ttl_ms,
@@ -121,14 +128,15 @@ impl<'a> Grant<'a> {
     }
 
     pub(super) fn release(&self) -> Option<&Success<'a>> {
-        self.later.iter().find(|later| !later.renews())
+        self.later.iter().find(|later| later.releases())
     }
 
-    /// A renewal that succeeded after the release had. A server that crashes in between may forget the release.
+    /// A renewal or downgrade that succeeded after the release had. A server that crashes in between may forget the release.
     pub(super) fn renewal_after_release(&self) -> Option<&Success<'a>> {
         let release = self.release()?;
         let forgotten_ns = self.lock.server_faults.first_start(release.call.ask.at_ns);
-        let is_after = |it: &&Success<'_>| it.renews() && it.call.ask.at_ns > release.answer.at_ns;
+        let is_after =
+            |it: &&Success<'_>| !it.releases() && it.call.ask.at_ns > release.answer.at_ns;
         self.later.iter().find(is_after).filter(|renewal| renewal.answer.at_ns < forgotten_ns)
     }
 
@@ -153,6 +161,7 @@ impl<'a> Grant<'a> {
             name: self.lock.name.to_owned(),
             client: self.client().to_owned(),
             owner: self.owner.to_owned(),
+            share: self.part.kind.share(),
             token: self.token(),
             at_ns,
             until_ns: first_ns.max(self.lasts(&self.later, whole)),
@@ -177,5 +186,20 @@ impl<'a> Grant<'a> {
         let ends = self.keepers.iter().map(death).chain(expiry_ns);
         ends.fold(self.lock.endings.first(self.owner, at_ns).min(self.replaced_ns), Nanos::min)
             .max(at_ns)
+    }
+}
+
+/// A finding at the answer to the last of `grants`.
+pub(super) fn finding(rule: Rule, grants: &[&Grant<'_>], text: String) -> Finding {
+    let last = grants.last();
+    let at_ns = last.map(|grant| grant.answered_ns()).unwrap_or_default();
+    Finding {
+        rule,
+        name: last.map(|grant| grant.first.call.ask.name.clone()).unwrap_or_default(),
+        at_ns,
+        until_ns: at_ns,
+        clients: grants.iter().map(|grant| grant.client().to_owned()).collect(),
+        lines: grants.iter().map(|grant| grant.first.call.line).collect(),
+        text,
     }
 }

@@ -24,20 +24,20 @@ pub(super) fn grants<'a>(lock: &'a Lock<'a>) -> Vec<Grant<'a>> {
     grants.all
 }
 
-/// A grant and its sequels are one span.
+/// A grant and its sequels are one span, or two with a downgrade.
 pub(super) fn spans(lock: &Lock<'_>) -> Vec<Span> {
-    let (mut spans, mut latest) = (Vec::<Span>::new(), HashMap::new());
+    let (mut spans, mut latest) = (Vec::<(Span, Nanos)>::new(), HashMap::new());
     for grant in grants(lock) {
         let former = latest.get(grant.owner).filter(|_| grant.is_sequel);
         match former.and_then(|place: &usize| spans.get_mut(*place)) {
-            Some(former) => former.until_ns = grant.span().until_ns,
+            Some((former, _)) => former.until_ns = grant.span().until_ns,
             None => {
                 latest.insert(grant.owner, spans.len());
-                spans.push(grant.span());
+                spans.push((grant.span(), grant.part.downgraded_ns));
             }
         }
     }
-    spans
+    spans.into_iter().flat_map(|(span, downgraded_ns)| span.downgraded_at(downgraded_ns)).collect()
 }
 
 struct Grants<'a> {
@@ -55,7 +55,9 @@ impl<'a> Grants<'a> {
         let success = call.success().map(|answer| Success { call, answer });
         let next = match (ask.op, success) {
             (Op::Acquire, Some(success)) => self.acquired(owner, success),
-            (Op::Renew | Op::Resume | Op::Release, Some(success)) => self.used(owner, success),
+            (Op::Renew | Op::Resume | Op::Downgrade | Op::Release, Some(success)) => {
+                self.used(owner, success)
+            }
             _ => None,
         };
         if let Some(next) = next {
@@ -91,7 +93,7 @@ impl<'a> Grants<'a> {
         Some(Grant::new(self.lock, owner, success, asked_ns))
     }
 
-    /// The grant that a renewal or release shows, unless it is certainly the owner's latest one.
+    /// The grant that a renewal, downgrade or release shows, unless it is certainly the owner's latest one.
     fn used(&mut self, owner: &'a str, success: Success<'a>) -> Option<Grant<'a>> {
         let (lock, unheard_ns) = (self.lock, self.unheard.get(owner).copied());
         // Without an acquire, the grant is older than the history.

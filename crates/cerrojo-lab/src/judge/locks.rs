@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::endings::{Deaths, Endings, Windows};
+use super::{
+    endings::{Deaths, Endings},
+    shares::Shares,
+    windows::Windows,
+};
 use crate::history::{Call, Fault, History};
 
 /// What a history says of all its locks.
@@ -20,6 +24,7 @@ pub(super) struct Lock<'a> {
     pub(super) name: &'a str,
     /// By the time of asking.
     pub(super) calls: &'a [&'a Call],
+    pub(super) shares: Shares<'a>,
     pub(super) endings: Endings<'a>,
     pub(super) deaths: &'a Deaths<'a>,
     pub(super) server_faults: &'a Windows,
@@ -47,12 +52,16 @@ impl<'a> Locks<'a> {
     }
 
     pub(super) fn each(&self) -> impl Iterator<Item = Lock<'_>> {
-        self.calls.iter().map(|(name, calls)| Lock {
-            name,
-            calls,
-            endings: Endings::new(calls, &self.deaths, &self.losses),
-            deaths: &self.deaths,
-            server_faults: &self.server_faults,
+        self.calls.iter().map(|(name, calls)| {
+            let shares = Shares::new(calls);
+            Lock {
+                name,
+                calls,
+                endings: Endings::new(calls, &shares, &self.deaths, &self.losses),
+                shares,
+                deaths: &self.deaths,
+                server_faults: &self.server_faults,
+            }
         })
     }
 }

@@ -18,6 +18,11 @@ pub(super) trait Model: Clone + Eq + Hash {
 
     /// The state after `step`; `None` if it cannot have had its answer in this state.
     fn after(&self, step: &Self::Step) -> Option<Self>;
+
+    /// How many numbers it keeps beyond a fixed few.
+    fn numbers(&self) -> usize {
+        0
+    }
 }
 
 /// A step that took effect at one moment between two times, both included.
@@ -239,7 +244,7 @@ impl<M: Model> Search<'_, M> {
     }
 
     fn after(&mut self, node: &Node<M>, step: &M::Step) -> Result<Option<M>, LimitReached> {
-        self.budget.pay(1)?;
+        self.budget.pay(1 + node.place.state.numbers() / NUMBERS_PER_TRY)?;
         Ok(node.place.state.after(step))
     }
 

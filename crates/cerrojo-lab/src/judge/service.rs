@@ -1,16 +1,20 @@
-//! The verdict on the lock service: no two unexpired grants, rising tokens, no success for a stale owner.
+//! The verdict on the lock service: no unexpired grants that exclude each other, rising tokens, no success for a stale owner.
 //!
-//! A grant began at some moment between its call and its answer. The grants of a lock are in order if each can begin after the
-//! one before has ended. Tokens give that order; without them it is searched for.
+//! What a few grants show by themselves is found first, since it is easy to explain. Then each grant must find room after those
+//! before it. Tokens give that order; without them it is searched for.
 
 use std::collections::BTreeMap;
 
 use super::{
     Finding, Rule, Verdict,
-    grant::{Grant, Success},
+    grant::{Grant, Success, finding},
     grants::grants,
     locks::Lock,
-    search::{Model, Searched, Timed, search},
+    permits::{self, Taken},
+    room::{first_misfit, search_order},
+    search::Searched,
+    shares::{Kind, Latest},
+    tokens::{self, NotDecided},
 };
 use crate::history::{Nanos, Op};
 
@@ -32,89 +36,101 @@ fn judge_store(name: &str, mut grants: Vec<&Grant<'_>>, limit: u64) -> Verdict {
     let mut by_token: Vec<_> = grants.iter().copied().filter(|it| it.token().is_some()).collect();
     by_token.sort_by_key(|grant| grant.token());
     let mut findings = overlaps(&grants);
-    findings.extend(falling_tokens(&by_token));
+    findings.extend(too_many_permits(name, &grants));
+    findings.extend(tokens::falling(&by_token));
     findings.extend(grants.iter().filter_map(|grant| renewed_after_release(grant)));
     let judged = grants.iter().filter(|grant| !grant.is_sequel).count();
     let mut verdict = Verdict { judged, findings, ..Verdict::default() };
-    if !verdict.findings.is_empty() {
-        return verdict;
-    }
-    let early_token = first_misfit(&by_token);
-    let fits = (by_token.len() == grants.len() && early_token.is_none())
-        || first_misfit(&grants).is_none();
-    match (if fits { Searched::Found } else { search_order(&grants, limit) }, early_token) {
-        (Searched::Stuck(place), _) => {
-            verdict.findings.extend(grants.get(place).copied().map(no_room));
+    if verdict.findings.is_empty() {
+        match check_order(&grants, &by_token, limit) {
+            Ok(finding) => verdict.findings.extend(finding),
+            Err(NotDecided) => verdict.undecided.push(name.to_owned()),
         }
-        (_, Some(grant)) => verdict.findings.push(out_of_turn(grant)),
-        (Searched::NotDecided, None) => verdict.undecided.push(name.to_owned()),
-        (Searched::Found, None) => {}
     }
     verdict
 }
 
-/// The earliest time at which the lock can be free.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct FreeAt<'a>(Nanos, std::marker::PhantomData<&'a ()>);
-
-impl<'a> Model for FreeAt<'a> {
-    type Step = &'a Grant<'a>;
-
-    fn after(&self, grant: &Self::Step) -> Option<Self> {
-        let began_ns = self.0.max(grant.asked_ns);
-        (began_ns <= grant.answered_ns()).then(|| Self(grant.end(began_ns), self.1))
+fn check_order<'a>(
+    grants: &[&'a Grant<'a>],
+    by_token: &[&'a Grant<'a>],
+    limit: u64,
+) -> Result<Option<Finding>, NotDecided> {
+    let early_token = first_misfit(by_token);
+    let fits =
+        (by_token.len() == grants.len() && early_token.is_none()) || first_misfit(grants).is_none();
+    let any_order = grants.iter().map(|grant| (*grant, 0));
+    let searched = if fits { Searched::Found } else { search_order(any_order, limit) };
+    if let Searched::Stuck(place) = searched {
+        return Ok(grants.get(place).copied().map(no_room));
+    }
+    match early_token.map_or(Ok(None), |misfit| tokens::search_turns(by_token, misfit, limit))? {
+        None if searched == Searched::NotDecided => Err(NotDecided),
+        finding => Ok(finding),
     }
 }
 
-const FREE: FreeAt<'_> = FreeAt(0, std::marker::PhantomData);
-
-/// The first grant that cannot begin after those before it have ended.
-fn first_misfit<'a>(grants: &[&'a Grant<'a>]) -> Option<&'a Grant<'a>> {
-    grants.iter().try_fold(FREE, |free, grant| free.after(grant).ok_or(*grant)).err()
+/// A grant takes at least so much, at least so long.
+#[derive(Clone, Copy)]
+struct Hold<'a> {
+    grant: &'a Grant<'a>,
+    kind: Kind,
+    end_ns: Nanos,
 }
 
-fn search_order<'a>(grants: &[&'a Grant<'a>], limit: u64) -> Searched {
-    let timed = |grant: &&'a Grant<'a>| Timed {
-        from_ns: grant.asked_ns,
-        until_ns: Some(grant.answered_ns()),
-        step: *grant,
-    };
-    search(FREE, &grants.iter().map(timed).collect::<Vec<_>>(), limit)
+/// A writer that downgrades has two holds: all of the lock until then, and a reader's part throughout.
+fn holds<'a>(grant: &'a Grant<'a>) -> impl Iterator<Item = Hold<'a>> {
+    let (part, end_ns) = (grant.part, grant.end(grant.asked_ns));
+    let granted = Hold { grant, kind: part.kind, end_ns: end_ns.min(part.downgraded_ns) };
+    let reading = part.is_downgraded().then_some(Hold { grant, kind: Kind::Reader, end_ns });
+    [granted].into_iter().chain(reading)
 }
 
-/// Pairs of which neither can have ended before the other began. `grants` are in the order of their answers.
-fn overlaps(grants: &[&Grant<'_>]) -> Vec<Finding> {
-    let (mut findings, mut longest) = (Vec::new(), None::<(&Grant<'_>, Nanos)>);
+/// Pairs that exclude each other, of which neither can have ended before the other began. `grants` are in the order of their
+/// answers.
+fn overlaps<'a>(grants: &[&'a Grant<'a>]) -> Vec<Finding> {
+    let (mut findings, mut longest) = (Vec::new(), Latest::<Hold<'a>>::new());
     for grant in grants {
-        let end_ns = grant.end(grant.asked_ns);
-        if let Some((earlier, earlier_end_ns)) = longest
-            && earlier_end_ns > grant.answered_ns()
-            && end_ns > earlier.answered_ns()
-        {
-            findings.push(overlap(earlier, grant, earlier_end_ns.min(end_ns)));
-        }
-        if longest.is_none_or(|(_, longest_ns)| end_ns > longest_ns) {
-            longest = Some((grant, end_ns));
-        }
+        findings.extend(holds(grant).find_map(|later| {
+            let meets = |earlier: &Hold<'_>| {
+                earlier.kind.excludes(later.kind) && later.end_ns > earlier.grant.answered_ns()
+            };
+            Some(overlap(longest.after(grant.answered_ns()).find(meets)?, later))
+        }));
+        holds(grant).for_each(|hold| longest.raise(hold.kind, hold.end_ns, hold));
     }
     findings
 }
 
-fn overlap(earlier: &Grant<'_>, later: &Grant<'_>, until_ns: Nanos) -> Finding {
-    let (first, second, both) = (earlier.client(), later.client(), [earlier, later]);
-    if let Some(success) = earlier.stale_success(later.answered_ns()) {
+fn overlap<'a>(earlier: Hold<'a>, later: Hold<'a>) -> Finding {
+    let both = [earlier.grant, later.grant];
+    let [first, second] = both.map(Grant::client);
+    if let Some(success) = earlier.grant.stale_success(later.grant.answered_ns()) {
         return stale(
             &both,
             success,
             &format!("that lease had ended and {second} had been granted the lock"),
         );
     }
-    if later.first.call.ask.op != Op::Acquire {
-        return stale(&both, &later.first, &format!("{first} held the lock"));
+    if later.grant.first.call.ask.op != Op::Acquire {
+        return stale(&both, &later.grant.first, &format!("{first} held the lock"));
     }
-    let text = format!("{second} was granted the lock while the lease of {first} had not ended");
+    let [held, asked] = [earlier.kind, later.grant.part.kind].map(Kind::told);
+    let text = format!(
+        "{second} was granted the lock{asked} while the lease of {first}{held} had not ended"
+    );
     let finding = finding(Rule::TwoGrants, &both, text);
-    Finding { until_ns: until_ns.max(finding.at_ns), ..finding }
+    Finding { until_ns: earlier.end_ns.min(later.end_ns).max(finding.at_ns), ..finding }
+}
+
+/// `grants` are in the order of their answers.
+fn too_many_permits(name: &str, grants: &[&Grant<'_>]) -> Vec<Finding> {
+    let taken = grants.iter().enumerate().filter_map(|(key, grant)| {
+        let Kind::Permits(permits) = grant.part.kind else { return None };
+        let (at_ns, until_ns) = (grant.answered_ns(), grant.end(grant.asked_ns));
+        let (client, line) = (grant.client(), Some(grant.first.call.line));
+        Some(Taken { key, permits, at_ns, until_ns, client, line })
+    });
+    permits::excesses(name, Rule::TooManyPermits, taken)
 }
 
 fn renewed_after_release(grant: &Grant<'_>) -> Option<Finding> {
@@ -129,61 +145,10 @@ fn stale(grants: &[&Grant<'_>], Success { call, answer }: &Success<'_>, but: &st
     Finding { at_ns: call.ask.at_ns, until_ns: answer.at_ns, ..finding }
 }
 
-/// `grants` are in the order of their tokens.
-fn falling_tokens(grants: &[&Grant<'_>]) -> Vec<Finding> {
-    let (mut findings, mut last_asked, mut before) = (Vec::new(), None::<&Grant<'_>>, None);
-    for grant in grants.iter().copied() {
-        let twin = before.replace(grant).filter(|before| before.token() == grant.token());
-        let smaller = last_asked.filter(|smaller| grant.answered_ns() < smaller.asked_ns);
-        findings.extend(match (twin, smaller) {
-            (Some(twin), _) => Some(token_not_greater(twin, grant)),
-            (None, smaller) => smaller.map(|smaller| token_not_greater(grant, smaller)),
-        });
-        if last_asked.is_none_or(|last| grant.asked_ns > last.asked_ns) {
-            last_asked = Some(grant);
-        }
-    }
-    findings.dedup_by(|one, other| one.lines.last() == other.lines.last());
-    findings
-}
-
-fn token_not_greater(earlier: &Grant<'_>, later: &Grant<'_>) -> Finding {
-    let text = format!(
-        "{} got token {} after {} had got token {}",
-        later.client(),
-        later.token().unwrap_or_default(),
-        earlier.client(),
-        earlier.token().unwrap_or_default(),
-    );
-    finding(Rule::TokenOrder, &[earlier, later], text)
-}
-
-fn out_of_turn(grant: &Grant<'_>) -> Finding {
-    let (client, token) = (grant.client(), grant.token().unwrap_or_default());
-    let text =
-        format!("{client} got token {token} before the leases with smaller tokens had ended");
-    finding(Rule::TokenOrder, &[grant], text)
-}
-
 fn no_room(grant: &Grant<'_>) -> Finding {
-    let text = format!(
-        "{} was granted the lock, but in no order of the grants was it free",
-        grant.client()
-    );
+    let (client, kind) = (grant.client(), grant.part.kind);
+    let (share, room) = (kind.told(), if kind == Kind::Writer { "it free" } else { "there room" });
+    let text =
+        format!("{client} was granted the lock{share}, but in no order of the grants was {room}");
     finding(Rule::TwoGrants, &[grant], text)
-}
-
-/// A finding at the answer to the last of `grants`.
-fn finding(rule: Rule, grants: &[&Grant<'_>], text: String) -> Finding {
-    let last = grants.last();
-    let at_ns = last.map(|grant| grant.answered_ns()).unwrap_or_default();
-    Finding {
-        rule,
-        name: last.map(|grant| grant.first.call.ask.name.clone()).unwrap_or_default(),
-        at_ns,
-        until_ns: at_ns,
-        clients: grants.iter().map(|grant| grant.client().to_owned()).collect(),
-        lines: grants.iter().map(|grant| grant.first.call.line).collect(),
-        text,
-    }
 }

@@ -9,9 +9,9 @@ use crate::history::Nanos;
 /// The three verdicts on one history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Judgement {
-    /// No two unexpired grants, tokens rise in real time, and a stale renewal or release fails.
+    /// No unexpired grants that exclude each other, tokens rise in real time, and a stale renewal or release fails.
     pub service: Verdict,
-    /// No two owners are sure of one lock at one time.
+    /// No owners that exclude each other are sure of one lock at one time.
     pub belief: Verdict,
     /// The tokens of admitted accesses never fall, and no update is lost.
     pub resource: Verdict,
@@ -115,15 +115,19 @@ impl Verdict {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// Service: a lock was granted while another grant had not ended.
+    /// Service: a lock was granted while a grant that excludes it had not ended.
     TwoGrants,
+    /// Service: more permits were granted than the lock has.
+    TooManyPermits,
     /// Service: a later grant has the same or a smaller token.
     TokenOrder,
-    /// Service: a renewal or release succeeded for a grant that had ended.
+    /// Service: a renewal, downgrade or release succeeded for a grant that had ended.
     StaleSuccess,
-    /// Belief: two owners were sure at one time.
+    /// Belief: two owners that exclude each other were sure at one time.
     TwoBeliefs,
-    /// Resource: an access was admitted after one with a greater token.
+    /// Belief: owners were sure of more permits than the lock has.
+    TooManySure,
+    /// Resource: an access was admitted after one with a greater token. With shares, two reads need no order.
     TokenFell,
     /// Resource: a write replaced a value that its writer had not seen, or a read missed a write.
     LostUpdate,

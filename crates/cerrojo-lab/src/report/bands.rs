@@ -53,9 +53,11 @@ impl Band {
     fn finding(finding: &Finding, lanes: &Lanes) -> Vec<Self> {
         let (kind, words) = match finding.rule {
             Rule::TwoGrants => (Kind::Service, "two grants at once"),
+            Rule::TooManyPermits => (Kind::Service, "too many permits"),
             Rule::TokenOrder => (Kind::Service, "token did not rise"),
             Rule::StaleSuccess => (Kind::Service, "stale call succeeded"),
             Rule::TwoBeliefs => (Kind::Client, "both are sure"),
+            Rule::TooManySure => (Kind::Client, "too many are sure"),
             Rule::TokenFell => (Kind::Resource, "smaller token admitted"),
             Rule::LostUpdate => (Kind::Resource, "update lost"),
             Rule::NoOrder => (Kind::Resource, "no order fits"),

@@ -9,6 +9,7 @@ use super::{
     scale::{OVERHANG, Room, Scale},
     svg::{self, Canvas},
     text::{bold_width, clip, width},
+    words,
 };
 use crate::{
     history::{Call, Nanos},
@@ -57,8 +58,12 @@ impl<'a> Bar<'a> {
         leases.chain(beliefs).chain(kept).collect()
     }
 
-    fn of(span: &'a Span, kind: Kind, labels: Vec<String>) -> Self {
+    /// Even the shortest label names the share: bars above each other must not look like a violation.
+    fn of(span: &'a Span, kind: Kind, mut labels: Vec<String>) -> Self {
         let Span { client, at_ns, until_ns, .. } = span;
+        if let Some(share) = words::share(span.share) {
+            labels.iter_mut().for_each(|label| *label += &format!(" ({share})"));
+        }
         Self {
             kind,
             lane: client,

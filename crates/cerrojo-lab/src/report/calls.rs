@@ -122,7 +122,8 @@ fn is_outdated(call: &Call, answered_ns: Nanos, excerpt: &Excerpt) -> bool {
 /// that it waited for.
 fn waits(call: &Call, answered_ns: Nanos, excerpt: &Excerpt) -> bool {
     let is_meanwhile = |other: &&Call| {
-        other.ask.op == Op::Release && (call.ask.at_ns..answered_ns).contains(&other.ask.at_ns)
+        matches!(other.ask.op, Op::Release | Op::Downgrade)
+            && (call.ask.at_ns..answered_ns).contains(&other.ask.at_ns)
     };
     call.ask.at_ns < *excerpt.window.times.start()
         || answered_ns.saturating_sub(call.ask.at_ns) > WAIT_NS
@@ -134,7 +135,12 @@ fn question(call: &Call, tokens: Tokens) -> Vec<String> {
     let value = call.ask.value.as_ref().or(read).filter(|_| call.ask.op.is_access());
     let value = value.map(|value| format!(" {}", clip(&value.0, VALUE_CHARS_MAX)));
     let first = words::verb(call.ask.op) + &value.unwrap_or_default();
-    [first].into_iter().chain(call.ask.token.map(|token| tokens.label(token))).collect()
+    let share = call.ask.share.filter(|_| call.ask.op == Op::Acquire).and_then(words::share);
+    [first]
+        .into_iter()
+        .chain(share)
+        .chain(call.ask.token.map(|token| tokens.label(token)))
+        .collect()
 }
 
 /// Success needs no word, except for a grant.

@@ -15,6 +15,8 @@ use crate::{
 
 const ROUTINE_MAX: usize = 120;
 const BARS_MAX: usize = 60;
+/// Of the readers and permits that make no call in the window.
+const BYSTANDERS_MAX: usize = 4;
 const MARKS_MAX: usize = 24;
 const FINDINGS_MAX: usize = 6;
 
@@ -45,14 +47,21 @@ impl<'a> Excerpt<'a> {
         let (window, calls) = window::choose(history, calls, findings.first().copied());
         let mut bound = Bound::default();
         let has = |at_ns| window.times.contains(&at_ns);
+        let cast = Cast::of(history, &calls, findings.first().copied());
+        let [leases, beliefs] =
+            [judge::leases(history), judge::beliefs(history)].map(|mut spans| {
+                spans.retain(|span| window.has_span(span));
+                bound.left_out += cast.thin_out(&mut spans);
+                bound.take(BARS_MAX, spans, |_| true)
+            });
         Self {
             history,
             calls,
             routine: bound.take(ROUTINE_MAX, routine, |call| {
                 window.has_name(&call.ask.name) && has(call.ask.at_ns)
             }),
-            leases: bound.take(BARS_MAX, judge::leases(history), |span| window.has_span(span)),
-            beliefs: bound.take(BARS_MAX, judge::beliefs(history), |span| window.has_span(span)),
+            leases,
+            beliefs,
             kept: bound.take(BARS_MAX, &history.kept, |it| window.meets(it.at_ns, it.until_ns)),
             faults: bound
                 .take(MARKS_MAX, &history.faults, |it| window.meets(it.at_ns, it.until_ns)),
@@ -100,6 +109,36 @@ impl<'a> Excerpt<'a> {
             format!("{} left out.", count(self.left_out, "more event is", "more events are"))
         });
         [part, names, more].into_iter().flatten().collect()
+    }
+}
+
+/// Whom the picture is about. A crowd of other readers must not push their bars out.
+struct Cast<'a> {
+    /// Of the calls that are shown, or that the first finding cites.
+    owners: BTreeSet<&'a str>,
+    /// Of the first finding.
+    clients: &'a [String],
+}
+
+impl<'a> Cast<'a> {
+    fn of(history: &'a History, calls: &[&'a Call], finding: Option<&'a Finding>) -> Self {
+        let is_cited = |call: &&Call| finding.is_some_and(|it| it.lines.contains(&call.line));
+        let calls = history.calls.iter().filter(is_cited).chain(calls.iter().copied());
+        let clients = finding.map(|finding| finding.clients.as_slice()).unwrap_or_default();
+        Self { owners: calls.filter_map(Call::owner).collect(), clients }
+    }
+
+    /// Keeps a few bystanders, first those of the finding's clients. Returns how many it has removed.
+    fn thin_out(&self, spans: &mut Vec<Span>) -> usize {
+        let is_bystander = |span: &mut Span| {
+            !span.share.is_exclusive() && !self.owners.contains(span.owner.as_str())
+        };
+        let mut bystanders: Vec<_> = spans.extract_if(.., is_bystander).collect();
+        bystanders.sort_by_key(|span| !self.clients.contains(&span.client));
+        let removed = bystanders.len().saturating_sub(BYSTANDERS_MAX);
+        spans.extend(bystanders.into_iter().take(BYSTANDERS_MAX));
+        spans.sort_by_key(|span| span.at_ns);
+        removed
     }
 }
 

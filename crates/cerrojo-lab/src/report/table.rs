@@ -7,7 +7,7 @@ use super::{
     words::{self, Times, listed},
 };
 use crate::{
-    history::{Call, Died, Fault, Kept, Nanos},
+    history::{Call, Died, Fault, Kept, Nanos, Op},
     judge::{Finding, Span},
 };
 
@@ -66,8 +66,14 @@ impl Rows {
     }
 
     fn question(&self, Call { ask, .. }: &Call) -> String {
+        let breaks_one = matches!(ask.op, Op::BreakHolder | Op::BreakHolderAtExpiry);
         let parts = [
             Some(format!("Asks to {} {}", words::verb(ask.op), field(&ask.name))),
+            ask.share.and_then(words::share),
+            ask.owner
+                .as_ref()
+                .filter(|_| breaks_one)
+                .map(|owner| format!("owner {}", field(owner))),
             ask.value.as_ref().map(|value| format!("value {}", field(&value.0))),
             ask.token.map(|token| format!("token {token}")),
             ask.ttl_ms.map(|ttl_ms| format!("TTL {ttl_ms} ms")),
@@ -89,7 +95,7 @@ impl Rows {
     }
 
     fn lease(&mut self, lease: &Span) {
-        let (lock, client) = (field(&lease.name), field(&lease.client));
+        let (lock, client) = (lock(lease), field(&lease.client));
         let token = lease.token.map(|token| format!(", token {token},")).unwrap_or_default();
         let what = format!("Lease on {lock} for {client}{token} {}.", self.until(lease.until_ns));
         self.add(lease.at_ns, "lock service", what, "");
@@ -101,7 +107,7 @@ impl Rows {
     }
 
     fn belief(&mut self, belief: &Span) {
-        let (lock, until) = (field(&belief.name), self.until(belief.until_ns));
+        let (lock, until) = (lock(belief), self.until(belief.until_ns));
         self.add(
             belief.at_ns,
             &belief.client,
@@ -131,6 +137,11 @@ impl Rows {
             _ => format!("until {}", self.times.at(until_ns)),
         }
     }
+}
+
+/// With the share, unless that is all of the lock.
+fn lock(span: &Span) -> String {
+    field(&span.name) + &words::share(span.share).map(|it| format!(" ({it})")).unwrap_or_default()
 }
 
 fn field(text: &str) -> String {

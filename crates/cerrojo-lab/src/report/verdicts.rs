@@ -17,6 +17,9 @@ const SUBJECTS: [(&str, &str, &str); 3] = [
     ("Did the data stay intact?", "access", "accesses"),
 ];
 
+const BELIEFS_WITH_SHARES: &str =
+    "Were clients sure of the lock together only as their shares allow?";
+
 /// The verdicts and the conclusion as plain text.
 pub(super) fn summary(run: &Run) -> String {
     let verdicts = run.judgement.verdicts();
@@ -48,7 +51,11 @@ pub(super) fn cards(run: &Run, times: Times) -> String {
         let body = html::text("p", &about) + &findings(&verdict.findings, times);
         html::element("div", &(html::element("dt", &head) + &html::element("dd", &body)))
     };
-    let cards: String = run.judgement.verdicts().into_iter().zip(SUBJECTS).map(card).collect();
+    let mut subjects = SUBJECTS;
+    if run.history.has_shares() {
+        subjects[1].0 = BELIEFS_WITH_SHARES;
+    }
+    let cards: String = run.judgement.verdicts().into_iter().zip(subjects).map(card).collect();
     html::element("dl class=\"verdicts\"", &cards)
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use cerrojo::Share;
+
 use crate::history::{Call, Nanos, Op, Outcome};
 
 const SECOND: Nanos = 1_000_000_000;
@@ -72,6 +74,15 @@ pub(super) fn verb(op: Op) -> String {
     match op {
         Op::Abandon => "clean up".to_owned(),
         op => op.to_string().replace('_', " "),
+    }
+}
+
+/// An exclusive hold needs no word.
+pub(super) fn share(share: Share) -> Option<String> {
+    match share {
+        Share::Exclusive => None,
+        Share::Permits(permits) => Some(format!("{} of {}", permits.taken(), permits.total())),
+        other => Some(other.to_string()),
     }
 }
 

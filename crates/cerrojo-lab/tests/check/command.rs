@@ -86,6 +86,9 @@ fn a_wrong_line_is_named_and_nothing_is_judged() {
         (answer.replace('}', ""), "the line ends inside its object"),
         (ask.to_owned(), "already has an open call"),
         (ask.replace(r#","owner":"o""#, ""), "needs the field `owner`"),
+        (answer.replace("\"token\":1", r#""share":"5/4""#), "1 to 4 of 4 permits, not 5"),
+        (answer.replace("token", "share"), "such as `1/4`"),
+        (ask.replace("acquire\"", r#"release","share":"shared""#), "has no field `share`"),
         ("[".to_owned(), "one JSON object on each line"),
     ] {
         let Ended { code, text } = check(format!("{ask}\n{second}\n"), &[]);

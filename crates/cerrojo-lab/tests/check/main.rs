@@ -5,3 +5,4 @@ mod command;
 mod recorder;
 mod rules;
 mod script;
+mod shares;

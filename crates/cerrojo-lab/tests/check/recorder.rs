@@ -3,7 +3,7 @@
 use std::fs;
 
 use cerrojo::{
-    Break, Options,
+    Break, Options, Share,
     backend::memory::Memory,
     record::{Access, Recorder},
 };
@@ -59,6 +59,40 @@ async fn every_call_and_belief_is_recorded_without_the_owner_id() {
             .all(|(_, verdict)| verdict.ruling() == Ruling::Holds)
     );
     assert!(!fs::read_to_string(file.path()).unwrap().contains(&owner.to_hex()));
+    assert!(!fs::read_to_string(file.path()).unwrap().contains("share"));
+}
+
+#[tokio::test]
+async fn shares_downgrades_and_both_kinds_of_break_are_recorded() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let recorder = Recorder::append_to(file.path(), CLIENT).unwrap();
+    let locks = recorder.locker(Memory::new(), Options::default());
+    let take = async |share| locks.try_acquire("job").share(share).await.unwrap();
+    let mut writer = take(Share::Exclusive).await;
+    let (name, owner) = (writer.name().clone(), writer.owner());
+    writer.downgrade().await.unwrap();
+    locks.renew(&name, owner, writer.ttl()).await.unwrap();
+    let readers = [take(Share::Shared).await, take(Share::Shared).await];
+    locks.break_holder(&name, &owner.to_hex(), Break::AtExpiry).await.unwrap();
+    locks.break_holder(&name, &readers[0].owner().short(), Break::Now).await.unwrap();
+    locks.break_lock(&name, Break::Now).await.unwrap();
+    let _permits = take(Share::permits(2, 4).unwrap()).await;
+
+    let text = fs::read_to_string(file.path()).unwrap();
+    let history = History::parse(&text).unwrap();
+    let calls = Vec::from_iter(history.calls.iter().map(|call| {
+        format!("{} {} {}", call.ask.op, call.share().unwrap_or_default(), call.outcome())
+    }));
+    let expected = "acquire ok, downgrade ok, renew shared ok, acquire shared ok, acquire shared ok, \
+        break_holder_at_expiry refused, break_holder ok, break ok, acquire 2/4 ok";
+    assert_eq!(calls.join(", ").replace(" exclusive", ""), expected);
+    let judgement = judge(&history, LIMIT);
+    assert_eq!((judgement.ruling(), judgement.belief.explained), (Ruling::Holds, 3));
+    assert!(!text.contains(&owner.to_hex()));
+
+    // A break of one would have left the other readers in.
+    let of_one = text.replace(r#""op":"break","#, r#""op":"break_holder","owner":"x","#);
+    assert_eq!(judge(&History::parse(&of_one).unwrap(), LIMIT).service.ruling(), Ruling::Violated);
 }
 
 #[tokio::test]

@@ -41,6 +41,23 @@ impl Script {
         self.ok(who, Op::Acquire, ms)
     }
 
+    /// A grant of a share such as `shared` or `1/4`.
+    pub(crate) fn takes(self, who: &str, share: &str, ms: [u64; 2]) -> Self {
+        self.grant(who, ms).sharing(share)
+    }
+
+    /// Gives the last call a share.
+    pub(crate) fn sharing(self, share: &str) -> Self {
+        self.asked(|ask| ask.share = Some(share.parse().unwrap()))
+    }
+
+    /// Changes the last question.
+    pub(crate) fn asked(mut self, change: impl FnOnce(&mut Ask)) -> Self {
+        let [.., Event::Ask(ask), _] = self.0.as_mut_slice() else { panic!("no call") };
+        change(ask);
+        self
+    }
+
     /// Changes the last answer.
     pub(crate) fn answered(mut self, change: impl FnOnce(&mut Answer)) -> Self {
         let Some(Event::Answer(answer)) = self.0.last_mut() else { panic!("no answer") };

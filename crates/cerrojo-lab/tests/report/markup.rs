@@ -18,6 +18,7 @@ pub(crate) const TRIALS: &[(&str, fn())] = &[
     ("renewals_and_retries_are_only_ticks", routine),
     ("texts_of_a_history_stay_text", escaping),
     ("a_long_history_shows_a_window_and_says_so", window),
+    ("bars_name_their_shares_and_a_crowd_hides_no_writer", shares),
     ("pictures_and_pages_stay_small", sizes),
 ];
 
@@ -127,6 +128,20 @@ fn window() {
     assert_in_order(&picture(&sound), &[">frozen<", "200 calls", "around the first fault"]);
     sound.history.faults.clear();
     assert_in_order(&picture(&sound), &[">read 0<", "its beginning"]);
+}
+
+fn shares() {
+    let run = stories::shares();
+    let drawn = picture(&run);
+    for part in [">downgrade<", "token 1 (shared)<", "(1 of 2)<", "! too many permits"] {
+        assert!(drawn.contains(part), "no `{part}` in:\n{drawn}");
+    }
+    assert_in_order(&page_of(&run), &["as their shares allow", "<table", "invoices (shared) for"]);
+    let crowd = picture(&stories::crowd());
+    // The name of its lane, and the label of its lease.
+    assert!(crowd.matches("writer<").count() == 2 && crowd.contains("! two grants"), "{crowd}");
+    assert!(page_of(&stories::crowd()).contains("more events are left out"));
+    assert!(crowd.matches("class=\"lease ").count() < 25, "{crowd}");
 }
 
 fn sizes() {

@@ -1,5 +1,6 @@
 //! Histories made by hand, with the timing of real runs.
 
+use cerrojo::Share;
 use cerrojo_lab::{
     history::{
         Answer, Ask, Died, Done, Event, Fault, History, Kept, Nanos, Op, Outcome, Start, Step,
@@ -25,6 +26,8 @@ struct Story {
     now_ns: Nanos,
     lock: String,
     resource: String,
+    /// Of the next acquires.
+    share: Option<Share>,
 }
 
 impl Story {
@@ -37,7 +40,7 @@ impl Story {
             servers: servers.iter().map(ToString::to_string).collect(),
         };
         let (lock, resource) = ("invoices".to_owned(), "counter".to_owned());
-        Self { now_ns: start.at_ns, events: vec![Event::Start(start)], lock, resource }
+        Self { now_ns: start.at_ns, events: vec![Event::Start(start)], lock, resource, share: None }
     }
 
     fn step(&mut self, text: &str) {
@@ -79,7 +82,8 @@ impl Story {
     fn lock_call(&mut self, turn: &Turn, op: Op, outcome: Outcome) {
         let (owner, ttl_ms) = (Some(turn.owner()), (op != Op::Release).then_some(TTL_MS));
         let token = turn.token.filter(|_| op == Op::Acquire && outcome == Outcome::Ok);
-        let (asked_ns, ask) = (self.now_ns, Ask { op, owner, ttl_ms, ..Ask::default() });
+        let share = self.share.filter(|_| op == Op::Acquire);
+        let (asked_ns, ask) = (self.now_ns, Ask { op, owner, share, ttl_ms, ..Ask::default() });
         self.call(turn.client, ask, Answer { outcome, token, ..Answer::default() });
         if op != Op::Release && outcome == Outcome::Ok {
             let (client, name) = (turn.client.to_owned(), self.lock.clone());
@@ -207,6 +211,38 @@ pub(crate) fn clock_jump() -> Run {
     story.run(Some("As expected: two clients held the lock."))
 }
 
+/// A writer downgrades and two readers join it. Then three clients get one of two permits each.
+pub(crate) fn shares() -> Run {
+    let mut story = Story::new("shares", &["postgres"]);
+    let clients = ["client 1", "client 2", "client 3"];
+    let turns =
+        |first: u64| (first..).zip(clients).map(|(n, client)| Turn { client, token: Some(n) });
+    for turn in turns(1) {
+        story.lock_call(&turn, Op::Acquire, Outcome::Ok);
+        if story.share.replace(Share::Shared).is_none() {
+            let ask = Ask { op: Op::Downgrade, owner: Some(turn.owner()), ..Ask::default() };
+            story.call(turn.client, ask, Answer { outcome: Outcome::Ok, ..Answer::default() });
+        }
+    }
+    turns(1).for_each(|turn| story.release(&turn, Outcome::Ok));
+    story.share = Share::permits(1, 2).ok();
+    turns(4).for_each(|turn| story.lock_call(&turn, Op::Acquire, Outcome::Ok));
+    story.run(None)
+}
+
+/// A writer gets in beside a hundred readers.
+pub(crate) fn crowd() -> Run {
+    let mut story = Story::new("crowd", &["redis"]);
+    story.share = Some(Share::Shared);
+    for number in 1..=100 {
+        let turn = Turn { client: &format!("reader {number}"), token: None };
+        story.lock_call(&turn, Op::Acquire, Outcome::Ok);
+    }
+    story.share = None;
+    story.whole_turn(&Turn { client: "writer", token: None }, 0);
+    story.run(None)
+}
+
 /// Six clients take turns at two locks. The turn `faulty` loses an update.
 pub(crate) fn long(turns: u64, faulty: Option<u64>) -> Run {
     let mut story = Story::new("torture", &["redis"]);
@@ -284,5 +320,5 @@ pub(crate) fn unusual() -> Vec<Run> {
     let times = [(0, 0), (0, Nanos::MAX), (Nanos::MAX, Nanos::MAX), (7, 9)];
     let times = times.map(|(at_ns, until_ns)| all_at(at_ns, until_ns));
     let sizes = [judged(Vec::new()), long(7, None), long(60, None), long(60, Some(40))];
-    [&texts[..], &times, &sizes, &[early_waiter(32)]].concat()
+    [&texts[..], &times, &sizes, &[early_waiter(32), shares(), crowd()]].concat()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    file::{Fields, HistoryFile, OpenCall},
+    file::{Fields, HistoryFile, OpenCall, start_of, unless_exclusive},
     lease::{RecordedLease, nothing, promise},
 };
 use crate::{
@@ -20,7 +20,7 @@ pub struct Recorded<B> {
 
 impl<B: Backend> Recorded<B> {
     fn ask_for(&self, op: &'static str, name: &LockName, owner: OwnerId, ttl: Ttl) -> OpenCall {
-        self.file.ask(op, Fields { ttl_ms: Some(ttl.get().as_millis()), ..Fields::of(name, owner) })
+        self.file.ask(op, lease_of(name, owner, ttl))
     }
 
     fn recorded(&self, name: &LockName, lease: B::Lease) -> RecordedLease<B::Lease> {
@@ -36,7 +36,9 @@ impl<B: Backend> Backend for Recorded<B> {
     }
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<Self::Lease>> {
-        let mut call = self.ask_for("acquire", request.name(), request.owner(), request.ttl());
+        let lease = lease_of(request.name(), request.owner(), request.ttl());
+        let share = unless_exclusive(request.share());
+        let mut call = self.file.ask("acquire", Fields { share, ..lease });
         let granted = match self.backend.acquire(request).await {
             Ok(Acquired::Refused(refusal)) => {
                 call.answer("refused", Fields::default());
@@ -72,7 +74,8 @@ impl<B: Backend> Backend for Recorded<B> {
     }
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        self.backend.downgrade(name, owner).await
+        let call = self.file.ask("downgrade", Fields::of(name, owner));
+        call.end(self.backend.downgrade(name, owner).await, nothing)
     }
 
     async fn anew(&self) -> Result<Option<Self>> {
@@ -112,15 +115,8 @@ impl<B: Backend> Inspect for Recorded<B> {
             Break::Now => "break",
             Break::AtExpiry => "break_at_expiry",
         };
-        let mut call = self.file.ask(op, Fields::named(name));
-        let broken = self.backend.break_lock(name, when).await;
-        if matches!(broken, Ok(None)) {
-            call.answer("refused", Fields::default());
-        }
-        call.end(broken, |holder| Fields {
-            owner: holder.as_ref().map(|holder| holder.owner.clone()),
-            ..Fields::default()
-        })
+        let call = self.file.ask(op, Fields::named(name));
+        end_break(call, self.backend.break_lock(name, when).await)
     }
 
     async fn break_holder(
@@ -129,10 +125,31 @@ impl<B: Backend> Inspect for Recorded<B> {
         holder: &str,
         when: Break,
     ) -> Result<Option<HolderInfo>> {
-        self.backend.break_holder(name, holder, when).await
+        let op = match when {
+            Break::Now => "break_holder",
+            Break::AtExpiry => "break_holder_at_expiry",
+        };
+        // A caller may pass a whole owner id by mistake.
+        let call =
+            self.file.ask(op, Fields { owner: Some(start_of(holder)), ..Fields::named(name) });
+        end_break(call, self.backend.break_holder(name, holder, when).await)
     }
 
     async fn prune(&self) -> Result<u64> {
         self.backend.prune().await
     }
+}
+
+fn lease_of(name: &LockName, owner: OwnerId, ttl: Ttl) -> Fields {
+    Fields { ttl_ms: Some(ttl.get().as_millis()), ..Fields::of(name, owner) }
+}
+
+fn end_break(mut call: OpenCall, broken: Result<Option<HolderInfo>>) -> Result<Option<HolderInfo>> {
+    if matches!(broken, Ok(None)) {
+        call.answer("refused", Fields::default());
+    }
+    call.end(broken, |holder| Fields {
+        owner: holder.as_ref().map(|holder| holder.owner.clone()),
+        ..Fields::default()
+    })
 }

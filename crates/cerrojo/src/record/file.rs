@@ -12,7 +12,7 @@ use std::{
 
 use serde::Serialize;
 
-use crate::{ErrorKind, LockName, OwnerId, Result, clock::Instant, keeper::status::Witness};
+use crate::{ErrorKind, LockName, OwnerId, Result, Share, clock::Instant, keeper::status::Witness};
 
 /// One client's end of a history.
 #[derive(Debug)]
@@ -37,6 +37,8 @@ pub(super) struct Fields {
     pub(super) name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) owner: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) share: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,7 +69,17 @@ impl Fields {
 }
 
 pub(super) fn half(owner: OwnerId) -> String {
-    owner.to_hex().chars().take(16).collect()
+    start_of(&owner.to_hex())
+}
+
+/// At most half of an owner id.
+pub(super) fn start_of(owner: &str) -> String {
+    owner.chars().take(16).collect()
+}
+
+/// An exclusive hold needs no word.
+pub(super) fn unless_exclusive(share: Share) -> Option<String> {
+    (!share.is_exclusive()).then(|| share.to_string())
 }
 
 #[derive(Serialize)]

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::file::{Fields, HistoryFile, OpenCall, half};
+use super::file::{Fields, HistoryFile, OpenCall, half, unless_exclusive};
 use crate::{LockName, OwnerId, Result, Token, Ttl, clock::Instant, spi::Lease};
 
 /// The lease of a [`Recorded`](super::Recorded) store.
@@ -24,6 +24,7 @@ pub(super) fn promise<L: Lease>(lease: &L) -> Fields {
     let grant = lease.grant();
     Fields {
         owner: Some(half(lease.owner())),
+        share: unless_exclusive(lease.share()),
         token: L::Token::number(&grant).map(|token| token.to_string()),
         store: L::Token::store(&grant).map(|store| store.to_string()),
         ttl_ms: Some(lease.certain_for().as_millis()),

@@ -21,6 +21,15 @@ pub(super) enum Effect<'a> {
     Conflict(&'a str),
 }
 
+/// What a fence asks of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reads {
+    /// As of a write: that nobody newer has read or written.
+    Ordered,
+    /// That nobody newer has written.
+    Shared,
+}
+
 /// A call that may have changed the resource, or that says something of its value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Access<'a> {
@@ -28,17 +37,20 @@ pub(super) struct Access<'a> {
     pub(super) effect: Effect<'a>,
     /// The token that passed the fence. A conflict does not say whether it did.
     pub(super) token: Option<u64>,
+    /// Whether it is a read that needs no order with other reads.
+    pub(super) is_shared: bool,
     /// `None`: the outcome is unknown.
     pub(super) until_ns: Option<Nanos>,
 }
 
 impl<'a> Access<'a> {
     /// `None` for a refused call and for a read without an answer: they prove nothing.
-    pub(super) fn of(call: &'a Call) -> Option<Self> {
+    pub(super) fn of(call: &'a Call, reads: Reads) -> Option<Self> {
         let effect = effect(call)?;
         let token = call.ask.token.filter(|_| call.outcome() != Outcome::Conflict);
         let known = call.answer.as_ref().filter(|answer| answer.outcome != Outcome::Unknown);
-        Some(Self { call, effect, token, until_ns: known.map(|answer| answer.at_ns) })
+        let is_shared = reads == Reads::Shared && call.ask.op == Op::Read;
+        Some(Self { call, effect, token, is_shared, until_ns: known.map(|answer| answer.at_ns) })
     }
 
     pub(super) fn client(&self) -> &'a str {

@@ -30,19 +30,26 @@ pub(super) fn fallen_in_real_time(accesses: &[Access<'_>]) -> Vec<Finding> {
     known().filter_map(check).collect()
 }
 
-/// The greatest token so far, and the last access that presented it.
+/// The greatest tokens so far, each with the last access that presented it.
 #[derive(Default)]
-struct Greatest<'a>(Option<(u64, &'a Access<'a>)>);
+struct Greatest<'a> {
+    of_all: Option<(u64, &'a Access<'a>)>,
+    /// Without the reads that need no order among themselves.
+    of_writes: Option<(u64, &'a Access<'a>)>,
+}
 
 impl<'a> Greatest<'a> {
     fn raise(&mut self, access: &'a Access<'a>) {
-        if access.token >= self.0.map(|(greatest, _)| greatest) {
-            self.0 = access.token.map(|token| (token, access));
+        let of_writes = (!access.is_shared).then_some(&mut self.of_writes);
+        for greatest in [&mut self.of_all].into_iter().chain(of_writes) {
+            if access.token >= greatest.map(|(token, _)| token) {
+                *greatest = access.token.map(|token| (token, access));
+            }
         }
     }
 
     fn check(&self, access: &Access<'_>) -> Option<Finding> {
-        let (greatest, earlier) = self.0?;
+        let (greatest, earlier) = if access.is_shared { self.of_writes } else { self.of_all }?;
         let token = access.token.filter(|token| *token < greatest)?;
         let (late, first) = (access.told(), earlier.told());
         let text = format!("{late} with token {token}, after {first} with token {greatest}");

@@ -12,7 +12,8 @@ use crate::judge::search::{Model, Searched, Timed, search};
 pub(super) fn search_order(accesses: &[Access<'_>], limit: u64) -> Searched {
     let texts = Texts::of(accesses.iter().filter_map(expected));
     let steps = accesses.iter().map(|access| {
-        let step = Step { token: access.token, change: Change::of(access.effect, &texts) };
+        let change = Change::of(access.effect, &texts);
+        let step = Step { token: access.token, is_shared: access.is_shared, change };
         Timed { from_ns: access.asked_ns(), until_ns: access.until_ns, step }
     });
     search(Resource::default(), &steps.collect::<Vec<_>>(), limit)
@@ -28,6 +29,7 @@ fn expected<'a>(access: &Access<'a>) -> Option<&'a str> {
 
 struct Step<'a> {
     token: Option<u64>,
+    is_shared: bool,
     change: Change<'a>,
 }
 
@@ -60,6 +62,8 @@ impl<'a> Change<'a> {
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct Resource<'a> {
     greatest: u64,
+    /// The same without the reads that need no order among themselves.
+    written: u64,
     /// `None` until a read or a write shows it. Until then any answer is believed.
     value: Option<Prefix>,
     steps: PhantomData<Step<'a>>,
@@ -69,10 +73,12 @@ impl<'a> Model for Resource<'a> {
     type Step = Step<'a>;
 
     fn after(&self, step: &Step<'a>) -> Option<Self> {
-        let greatest = step.token.unwrap_or(self.greatest);
-        if greatest < self.greatest {
+        let least = if step.is_shared { self.written } else { self.greatest };
+        if step.token.is_some_and(|token| token < least) {
             return None;
         }
+        let greatest = self.greatest.max(step.token.unwrap_or_default());
+        let written = step.token.filter(|_| !step.is_shared).unwrap_or(self.written);
         let value = match (&step.change, self.value) {
             (Change::Set { from: Some(from), .. }, Some(value)) if *from != value => return None,
             (Change::Deny(denied), Some(value)) if *denied == value => return None,
@@ -80,6 +86,6 @@ impl<'a> Model for Resource<'a> {
             (Change::Append(text, texts), value) => value.map(|value| texts.append(value, text)),
             (Change::Deny(_), value) => value,
         };
-        Some(Self { greatest, value, steps: PhantomData })
+        Some(Self { greatest, written, value, steps: PhantomData })
     }
 }

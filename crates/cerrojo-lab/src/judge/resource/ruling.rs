@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::{access::Access, fence, overlap, sequence};
+use super::{
+    access::{Access, Reads},
+    fence, overlap, sequence,
+};
 use crate::{
     history::{Call, History, Outcome},
     judge::{
@@ -17,9 +20,10 @@ pub(in crate::judge) fn judge(history: &History, limit: u64) -> Verdict {
     for call in history.calls.iter().filter(|call| call.ask.op.is_access()) {
         resources.entry(&call.ask.name).or_default().push(call);
     }
+    let reads = if history.has_shares() { Reads::Shared } else { Reads::Ordered };
     let mut verdict = Verdict::default();
     for (name, calls) in resources {
-        let accesses: Vec<_> = calls.iter().copied().filter_map(Access::of).collect();
+        let accesses: Vec<_> = calls.iter().filter_map(|call| Access::of(call, reads)).collect();
         let one = if sequence::is_sequence(&accesses) {
             by_pass(&accesses)
         } else {
