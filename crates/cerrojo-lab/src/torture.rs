@@ -13,7 +13,7 @@ mod server_faults;
 mod site;
 mod worker;
 
-pub(crate) use result::{FAULTS_MIN, Failure, TURNS_MIN, Tortured};
+pub(crate) use result::{FAULTS_MIN, Failure, Sharing, TURNS_MIN, Tortured};
 pub(crate) use run::{Plan, run};
 pub(crate) use site::Store;
 pub(crate) use worker::work;

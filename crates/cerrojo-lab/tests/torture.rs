@@ -25,8 +25,14 @@ fn main() -> ExitCode {
     assert_eq!(kinds.len(), Kind::ALL.len());
     // Proves: one-holder, loss-on-time, owner-only, detached-lease, rising-tokens, unknown-outcome, progress
     let name = "random_faults_break_no_promise";
-    let on = |kind| trial(&format!("{name}::{kind}"), kind, move || finds_nothing(kind));
+    let on = |kind| trial(&format!("{name}::{kind}"), kind, move || drop(finds_nothing(kind, &[])));
     let mut trials = Vec::from(kinds.map(on));
+    // CI has time for one store only.
+    let with_shares = kinds.into_iter().filter(|kind| is_long() || *kind == Kind::Local);
+    let name = "random_faults_break_no_promise_of_shares";
+    trials.extend(
+        with_shares.map(|kind| trial(&format!("{name}::{kind}"), kind, move || shares_hold(kind))),
+    );
     trials.extend([
         trial("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
         trial("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
@@ -55,10 +61,22 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
 }
 
-/// The short form has a fixed seed. The long one draws a new one, and prints it.
-fn finds_nothing(kind: Kind) {
-    let is_long = env::var_os("CERROJO_TEST_LONG").is_some();
+fn is_long() -> bool {
+    env::var_os("CERROJO_TEST_LONG").is_some()
+}
+
+fn shares_hold(kind: Kind) {
+    let text = finds_nothing(kind, &["--shares"]);
+    let some = |what: &str| text.contains(what) && !text.contains(&format!("{what}0."));
+    assert!(some("Readers: ") && some("Downgrades: "), "{text}");
+    assert_eq!(some("Holds of permits: "), kind != Kind::Redlock, "{text}");
+}
+
+/// The short form has a fixed seed. The long one draws a new one, and prints it. Returns the output.
+fn finds_nothing(kind: Kind, options: &[&str]) -> String {
+    let is_long = is_long();
     let mut command = torture(&kind.to_string(), if is_long { "1" } else { "0" });
+    command.args(options);
     let output = command.args(if is_long { &[][..] } else { &["--seed", "1"] }).output().unwrap();
     let text = text(&output);
     // Neither form has 20 faults of each kind.
@@ -71,6 +89,7 @@ fn finds_nothing(kind: Kind) {
         assert!(text.contains(fault), "no `{fault}` in:\n{text}");
     }
     text.lines().rev().take(2).filter(|_| is_long).for_each(|line| println!("{kind}: {line}"));
+    text
 }
 
 /// The test deletes the keys behind the torture's back, so the history does not excuse it.

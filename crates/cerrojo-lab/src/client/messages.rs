@@ -28,7 +28,11 @@ impl Setup {
     }
 
     pub(super) fn counter(&self, token: Option<u64>) -> Counter {
-        Counter { name: "counter".to_owned(), token: token.filter(|_| self.has_fence) }
+        Counter {
+            name: "counter".to_owned(),
+            token: token.filter(|_| self.has_fence),
+            is_shared: false,
+        }
     }
 }
 

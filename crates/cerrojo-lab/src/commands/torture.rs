@@ -14,7 +14,7 @@ use crate::{
     report::{self, Run},
     servers::Kind,
     terminal::{self, BAD, DIM, OPEN, Plain},
-    torture::{self, FAULTS_MIN, Plan, Store, TURNS_MIN, Tortured},
+    torture::{self, FAULTS_MIN, Plan, Sharing, Store, TURNS_MIN, Tortured},
 };
 
 /// The judge keeps the whole history in memory.
@@ -33,6 +33,9 @@ pub(super) struct Torture {
     /// Repeats the schedule of an earlier run [default: a random one]
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
+    /// Mix writers with readers, permits and downgrades
+    #[arg(long)]
+    shares: bool,
     /// Also write a page, with a picture of the first violation
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -54,11 +57,13 @@ impl Torture {
         let (store, seed) = (store(&self.store)?, arguments::seed(self.seed));
         let page = Output::open(self.html.as_deref())?;
         let shown = if let Store::Kind(kind) = store { kind.to_string() } else { "URL".to_owned() };
-        let command =
-            format!("cerrojo-lab torture --store {shown} --minutes {} --seed {seed}", self.minutes);
+        let (minutes, shares) = (self.minutes, if self.shares { " --shares" } else { "" });
+        let command = format!(
+            "cerrojo-lab torture --store {shown}{shares} --minutes {minutes} --seed {seed}"
+        );
         let length = Duration::from_secs_f64(self.minutes * 60.0);
         interrupt::listen()?;
-        let plan = Plan { store, length, seed, command, keeps: self.keep };
+        let plan = Plan { store, length, seed, has_shares: self.shares, command, keeps: self.keep };
         let tortured = torture::run(&plan).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput => Failure::bad_input(error.to_string()),
             _ => error.into(),
@@ -125,14 +130,20 @@ fn print(tortured: &Tortured) {
 fn summary(tortured: &Tortured) -> String {
     let Tortured { turns, unguarded_losses, stale_writes, .. } = tortured;
     let faults: usize = tortured.faults.values().flatten().sum();
-    let counts = format!(
+    let mut counts = format!(
         "{turns} turns, {faults} faults. Updates lost without a fence: {unguarded_losses}. \
          Writes that a fence refused: {stale_writes}"
     );
+    let mut turns_min = format!("{TURNS_MIN} turns");
+    if let Some(Sharing { readers, permits, downgrades }) = tortured.sharing {
+        counts +=
+            &format!(". Readers: {readers}. Holds of permits: {permits}. Downgrades: {downgrades}");
+        turns_min += ", as many readers,";
+    }
     if tortured.ruling() != Ruling::NotDecided {
         return counts;
     }
     format!(
-        "{counts}. A verdict needs a whole run with {TURNS_MIN} turns and {FAULTS_MIN} faults of each kind"
+        "{counts}. A verdict needs a whole run with {turns_min} and {FAULTS_MIN} faults of each kind"
     )
 }

@@ -10,6 +10,8 @@ pub(crate) struct Counter {
     pub(crate) name: String,
     /// Without a token, the access skips the fence.
     pub(crate) token: Option<u64>,
+    /// Whether the holder only reads, and has others beside it.
+    pub(crate) is_shared: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

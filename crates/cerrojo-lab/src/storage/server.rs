@@ -93,8 +93,10 @@ impl Counters {
         let name = request.counter.name.clone();
         let (mut fence, value) = self.by_name.get(&name).copied().unwrap_or_default();
         let token = request.counter.token.map(PresentedToken::try_from).transpose();
-        let is_admitted =
-            token.map_err(io::Error::other)?.is_none_or(|token| fence.admit(token).is_ok());
+        let only_reads = request.counter.is_shared && request.after.is_none();
+        let is_admitted = token.map_err(io::Error::other)?.is_none_or(|token| {
+            if only_reads { fence.admit_read(token) } else { fence.admit(token) }.is_ok()
+        });
         let reply = is_admitted.then(|| request.after.map_or(value, |read| read + 1));
         // No two accesses share a time, so that their order is plain.
         self.last_ns = Instant::now().as_nanos().max(self.last_ns + 1);

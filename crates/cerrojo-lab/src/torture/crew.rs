@@ -11,7 +11,7 @@ use cerrojo::Instant;
 use cerrojo_testbed::{ClockSkew, Proxy};
 
 use super::{
-    messages::{Cue, Order, Setup, Turn},
+    messages::{Cue, Order, Setup, Turn, Workload},
     site::Site,
 };
 use crate::{
@@ -48,6 +48,7 @@ pub(super) struct Terms<'a> {
     pub(super) site: &'a Site,
     pub(super) offers: &'a Path,
     pub(super) locks: &'a [String],
+    pub(super) workload: Workload,
     pub(super) seed: u64,
 }
 
@@ -80,6 +81,7 @@ impl Worker {
             offers: terms.offers.to_owned(),
             storage_port: to_storage.port(),
             locks: terms.locks.to_vec(),
+            workload: terms.workload,
             seed: terms.seed.wrapping_mul(1000).wrapping_add(number as u64),
         };
         let clock = ClockSkew::new()?;

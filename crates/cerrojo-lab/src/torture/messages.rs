@@ -21,7 +21,17 @@ pub(super) struct Setup {
     pub(super) offers: PathBuf,
     pub(super) storage_port: u16,
     pub(super) locks: Vec<String>,
+    pub(super) workload: Workload,
     pub(super) seed: u64,
+}
+
+/// Which shares the workers ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Workload {
+    Exclusive,
+    /// Readers and writers, for a store without permits.
+    Readers,
+    ReadersAndPermits,
 }
 
 /// All later messages to a worker. It answers a cue with its number, when it stands at that step.

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use cerrojo::Share;
+
 use super::{messages::UNGUARDED, schedule::FaultKind};
 use crate::{
     history::{Call, History, Op},
@@ -23,12 +25,33 @@ pub(crate) struct Tortured {
     pub(crate) unguarded_losses: usize,
     /// The writes that a fence refused.
     pub(crate) stale_writes: usize,
+    /// Set in a run with shares.
+    pub(crate) sharing: Option<Sharing>,
     /// How often each kind of fault was forced; `None` for one that this store cannot have.
     pub(crate) faults: BTreeMap<FaultKind, Option<usize>>,
     /// Why the workers or the servers did not get to the end.
     pub(crate) failure: Option<Failure>,
     /// The folder with the history and the logs, if it was kept.
     pub(crate) kept: Option<PathBuf>,
+}
+
+/// How often the store granted these.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sharing {
+    pub(crate) readers: usize,
+    pub(crate) permits: usize,
+    pub(crate) downgrades: usize,
+}
+
+impl Sharing {
+    pub(super) fn of(history: &History) -> Self {
+        let asks = || history.calls.iter().filter(|it| it.success().is_some()).map(|it| &it.ask);
+        Self {
+            readers: asks().filter(|ask| ask.share == Some(Share::Shared)).count(),
+            permits: asks().filter(|ask| matches!(ask.share, Some(Share::Permits(_)))).count(),
+            downgrades: asks().filter(|ask| ask.op == Op::Downgrade).count(),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -58,12 +81,14 @@ impl Tortured {
             history,
             faults,
             failure,
+            sharing: None,
             kept: None,
         }
     }
 
     pub(crate) fn ruling(&self) -> Ruling {
         let has_enough = self.turns >= TURNS_MIN
+            && self.sharing.is_none_or(|sharing| sharing.readers >= TURNS_MIN)
             && self.faults.values().flatten().all(|count| *count >= FAULTS_MIN);
         self.judgement.ruling().max(match self.failure {
             Some(Failure::Worker(_)) => Ruling::Violated,
@@ -95,6 +120,16 @@ mod tests {
         assert_eq!(ruling(1000, 20, None), Ruling::Holds);
         assert_eq!(ruling(999, 20, None), Ruling::NotDecided);
         assert_eq!(ruling(1000, 19, None), Ruling::NotDecided);
+    }
+
+    #[test]
+    fn a_run_with_shares_needs_readers() {
+        let ruling = |readers| {
+            let sharing = Some(Sharing { readers, permits: 0, downgrades: 0 });
+            let empty = Tortured::new(History::default(), BTreeMap::new(), None);
+            Tortured { turns: 1000, sharing, ..empty }.ruling()
+        };
+        assert_eq!([999, 1000].map(ruling), [Ruling::NotDecided, Ruling::Holds]);
     }
 
     #[test]

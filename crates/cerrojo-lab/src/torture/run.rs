@@ -15,8 +15,8 @@ use cerrojo_testbed::temporary_folder;
 use super::{
     client_faults,
     crew::{self, Crew, Terms, Worker},
-    messages::Turn,
-    result::{Failure, Tortured},
+    messages::{Turn, Workload},
+    result::{Failure, Sharing, Tortured},
     schedule::{self, ClientFault, Drawn, FaultKind, ServerFault},
     server_faults,
     site::{Site, Store},
@@ -25,7 +25,7 @@ use crate::{
     history::Start,
     interrupt,
     judge::Ruling,
-    servers::missing_programs,
+    servers::{Kind, missing_programs},
     stage::{PATIENCE, Stage},
 };
 
@@ -38,6 +38,8 @@ pub(crate) struct Plan {
     /// The run goes on after this time until each lane has had one round of faults.
     pub(crate) length: Duration,
     pub(crate) seed: u64,
+    /// Whether readers and permits take turns too.
+    pub(crate) has_shares: bool,
     pub(crate) command: String,
     /// Whether to keep the history and the logs of a run that finds nothing.
     pub(crate) keeps: bool,
@@ -51,7 +53,8 @@ pub(crate) fn run(plan: &Plan) -> io::Result<Tortured> {
     let site = Site::open(&plan.store, &locks[0])?;
     let stage = Stage::new(start(plan, &site))?;
     let offers = temporary_folder("lab-offers-")?;
-    let terms = Terms { site: &site, offers: offers.path(), locks: &locks, seed: plan.seed };
+    let (workload, seed) = (workload(plan), plan.seed);
+    let terms = Terms { site: &site, offers: offers.path(), locks: &locks, workload, seed };
     let crew = Crew::start(&stage, &terms, WORKERS)?;
     let lanes = Lanes::new(&stage, &site, &crew, plan);
     let (faults, failure) = lanes.run();
@@ -60,12 +63,22 @@ pub(crate) fn run(plan: &Plan) -> io::Result<Tortured> {
     drop(crew);
     stage.step("all workers have ended; judging")?;
     let mut tortured = Tortured::new(stage.read()?, faults, failure);
+    tortured.sharing = plan.has_shares.then(|| Sharing::of(&tortured.history));
     let has_failed = tortured.failure.is_some() || tortured.judgement.ruling() > Ruling::Holds;
     if plan.keeps || has_failed {
         site.servers().map_or(Ok(()), |servers| servers.keep_logs(stage.folder()))?;
         tortured.kept = Some(stage.keep()?);
     }
     Ok(tortured)
+}
+
+fn workload(plan: &Plan) -> Workload {
+    match &plan.store {
+        _ if !plan.has_shares => Workload::Exclusive,
+        Store::Kind(Kind::Redlock) => Workload::Readers,
+        Store::Url(url) if url.starts_with("redlock") => Workload::Readers,
+        _ => Workload::ReadersAndPermits,
+    }
 }
 
 /// In somebody's store, the names are ones that no other program or run uses.

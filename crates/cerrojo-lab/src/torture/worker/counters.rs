@@ -1,4 +1,4 @@
-//! The work under a lock: read both counters, check the lease, and write each one higher.
+//! The work under a lock: read both counters, check the lease, and as a writer write each one higher.
 
 use std::{io, time::Duration};
 
@@ -33,13 +33,14 @@ impl Counters {
         if guard.state() == LeaseState::Lost { None } else { values }
     }
 
-    /// Whether all writes are known to be done. It does not check the lease again.
+    /// Whether all writes are known to be done. It does not check the lease again. A holder with others beside it has none.
     pub(super) fn write(&mut self, values: &Values) -> bool {
-        let mut writes: Vec<_> = values.iter().collect();
+        let mut writes: Vec<_> = values.iter().filter(|(it, _)| !it.is_shared).collect();
+        let count = writes.len();
         // Only the first write of a turn can be held back in the network, so the counters take turns at being first.
         writes.sort_by_key(|(counter, read)| counter.token.map_or(1, |_| read % 2 * 2));
         let written = writes.into_iter().map(|(counter, read)| self.0.write_next(counter, *read));
-        written.map_while(Result::ok).flatten().count() == values.len()
+        written.map_while(Result::ok).flatten().count() == count
     }
 }
 
@@ -49,10 +50,13 @@ fn done(reply: io::Result<Option<u64>>) -> Option<u64> {
 
 /// A restore may give the store a new id. Its tokens then start anew, at a counter of their own.
 fn of(guard: &AnyGuard) -> impl Iterator<Item = Counter> {
-    let unguarded = Counter { name: format!("{UNGUARDED}{}", guard.name()), token: None };
+    let is_shared = !guard.share().is_exclusive();
+    let unguarded =
+        Counter { name: format!("{UNGUARDED}{}", guard.name()), token: None, is_shared };
     let guarded = guard.as_fenced().map(|guard| Counter {
         name: format!("guarded {} of {:.8}", guard.name(), guard.store_id().to_string()),
         token: Some(guard.token().get()),
+        is_shared,
     });
     [unguarded].into_iter().chain(guarded)
 }

@@ -112,7 +112,13 @@ impl Worker {
 
     fn player(&self, seed: u64) -> Player<'_> {
         let (counters, rng) = (Counters::new(&self.setup), Xoshiro256PlusPlus::seed_from_u64(seed));
-        Player { cues: &self.cues, offers: &self.offers, counters, rng }
+        Player {
+            cues: &self.cues,
+            offers: &self.offers,
+            workload: self.setup.workload,
+            counters,
+            rng,
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use cerrojo::{AnyGuard, AnyLocker, Break, LockName, OwnerId, Ttl, clock};
+use cerrojo::{AnyGuard, AnyLocker, Break, LockName, OwnerId, Share, Ttl, clock};
 use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 
 use super::{
@@ -10,10 +10,13 @@ use super::{
     cues::Cues,
     offers::{Offer, Offers},
 };
-use crate::torture::messages::{Cue, TTL_MAX, TTLS, Turn};
+use crate::torture::messages::{Cue, TTL_MAX, TTLS, Turn, Workload};
 
 /// How long a lease is kept while a fault is aimed at it: longer than most faults, so that late requests meet it.
 const LONG: Duration = Duration::from_secs(3);
+
+/// The permits of each lock. Fewer than the workers, so that they run out.
+const PERMITS: u32 = 3;
 
 /// Why a turn ended early.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +33,7 @@ pub(super) enum Stopped {
 pub(super) struct Player<'a> {
     pub(super) cues: &'a Cues,
     pub(super) offers: &'a Offers,
+    pub(super) workload: Workload,
     pub(super) counters: Counters,
     pub(super) rng: Xoshiro256PlusPlus,
 }
@@ -45,12 +49,13 @@ pub(super) struct Play<'a> {
 
 impl Player<'_> {
     pub(super) async fn play(&mut self, play: &Play<'_>) -> Result<(), Stopped> {
-        let Some(guard) = self.acquire(play).await? else { return Ok(()) };
+        let Some(mut guard) = self.acquire(play).await? else { return Ok(()) };
         let Some(values) = self.counters.read(&guard) else { return Ok(guard.release().await?) };
         self.step(play, &[Turn::Write])?;
         if !self.counters.write(&values) {
             return Ok(guard.release().await?);
         }
+        self.downgrade_at_times(&mut guard).await?;
         match play.turn {
             Turn::Acquire | Turn::Cancel | Turn::Write => Ok(guard.release().await?),
             Turn::Hold | Turn::Release | Turn::Drop | Turn::Stale => {
@@ -90,13 +95,39 @@ impl Player<'_> {
             _ => self.up_to(150),
         };
         let limit = if play.turn == Turn::Cancel { self.up_to(3) } else { Duration::MAX };
-        let request = play.locks.acquire(play.lock).ttl(self.ttl()).wait(wait);
+        let share = self.draw_share(play);
+        let request = play.locks.acquire(play.lock).share(share).ttl(self.ttl()).wait(wait);
         self.step(play, &[Turn::Acquire, Turn::Cancel])?;
         Ok(clock::within(limit, request.into_future()).await.ok().transpose()?)
     }
 
-    async fn end_alone(&mut self, play: &Play<'_>, guard: AnyGuard) -> Result<(), Stopped> {
+    /// A fault that is aimed at a write needs a writer.
+    fn draw_share(&mut self, play: &Play<'_>) -> Share {
+        if self.workload == Workload::Exclusive || play.turn == Turn::Write {
+            return Share::Exclusive;
+        }
+        match self.rng.random_range(0..3) {
+            0 => Share::Exclusive,
+            1 if self.workload == Workload::ReadersAndPermits => {
+                Share::permits(self.rng.random_range(1..PERMITS), PERMITS).unwrap_or_default()
+            }
+            _ => Share::Shared,
+        }
+    }
+
+    async fn downgrade_at_times(&mut self, guard: &mut AnyGuard) -> Result<(), Stopped> {
+        let can = self.workload != Workload::Exclusive && guard.share().is_exclusive();
+        if can && self.rng.random_ratio(1, 4) {
+            guard.downgrade().await?;
+            self.counters.read(guard);
+        }
+        Ok(())
+    }
+
+    async fn end_alone(&mut self, play: &Play<'_>, mut guard: AnyGuard) -> Result<(), Stopped> {
         self.step(play, &[Turn::Hold, Turn::Release, Turn::Drop])?;
+        // Right behind the step, a downgrade meets the fault.
+        self.downgrade_at_times(&mut guard).await?;
         match play.turn {
             Turn::Drop => return Ok(()),
             Turn::Hold => guard.run(clock::sleep(self.length(play))).await?,
@@ -147,8 +178,8 @@ impl Player<'_> {
         match turn {
             Turn::RenewById => locks.renew(lock, owner, self.ttl()).await.map(drop)?,
             Turn::ReleaseById => locks.release(lock, owner).await?,
-            Turn::Break => drop(locks.break_lock(lock, Break::Now).await?),
-            Turn::BreakAtExpiry => drop(locks.break_lock(lock, Break::AtExpiry).await?),
+            Turn::Break => self.break_one_or_all(play, owner, Break::Now).await?,
+            Turn::BreakAtExpiry => self.break_one_or_all(play, owner, Break::AtExpiry).await?,
             _ => {
                 let guard = locks.resume(lock, owner, self.ttl()).await?;
                 guard.run(clock::sleep(self.length(play))).await?;
@@ -156,6 +187,20 @@ impl Player<'_> {
             }
         }
         locks.prune().await?;
+        Ok(())
+    }
+
+    async fn break_one_or_all(
+        &mut self,
+        play: &Play<'_>,
+        owner: OwnerId,
+        when: Break,
+    ) -> Result<(), Stopped> {
+        if self.workload != Workload::Exclusive && self.rng.random() {
+            play.locks.break_holder(play.lock, &owner.short(), when).await?;
+        } else {
+            play.locks.break_lock(play.lock, when).await?;
+        }
         Ok(())
     }
 
