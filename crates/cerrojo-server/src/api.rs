@@ -35,6 +35,7 @@ fn router(state: Arc<State>) -> Router {
         .route("/v1/acquire", post(acquire::acquire))
         .route("/v1/hold", post(hold::hold))
         .route("/v1/renew", post(lease::renew))
+        .route("/v1/downgrade", post(lease::downgrade))
         .route("/v1/release", post(lease::release))
         .route("/v1/cancel", post(lease::cancel))
         .route("/v1/lock", get(inspect::lock))

@@ -1,5 +1,6 @@
-//! Grants, releases and losses: those of this server at once, and all others from listings of the store.
+//! Grants, downgrades, releases and losses: those of this server at once, and all others from listings of the store.
 
+mod event;
 mod view;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -7,12 +8,9 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use cerrojo::{HolderInfo, Instant, LockName, clock};
 use tokio::sync::{Notify, broadcast, watch};
 
-pub(crate) use self::view::{Change, Event};
-use self::view::{Expected, View};
-use crate::{
-    mutex::Mutex,
-    store::{LISTED_MAX, Store},
-};
+pub(crate) use self::event::{Change, Event};
+use self::view::{Expected, Key, View};
+use crate::{listing::Listing, mutex::Mutex, store::Store};
 
 const LISTING_PAUSE: Duration = Duration::from_secs(1);
 /// How far a listener may fall behind.
@@ -38,7 +36,7 @@ struct Inner {
 #[derive(Debug)]
 pub(crate) struct Expectation<'a> {
     events: &'a Events,
-    key: (LockName, String),
+    key: Key,
     change: Change,
 }
 
@@ -69,7 +67,7 @@ impl Events {
         Expectation { events: self, key, change }
     }
 
-    pub(crate) fn renewed(&self, name: &LockName, owner: &str, ends_at: Instant) {
+    pub(crate) fn renewed(&self, name: &LockName, owner: String, ends_at: Instant) {
         if let Some(view) = &mut self.inner.lock().view {
             view.renewed(name, owner, ends_at);
         }
@@ -81,8 +79,8 @@ impl Events {
             self.wanted.notified().await;
             while self.begin_listing() {
                 let start = Instant::now();
-                if let Ok(holders) = store.list("", None, LISTED_MAX).await {
-                    self.end_listing(holders);
+                if let Ok(listing) = Listing::of_all(store).await {
+                    self.end_listing(listing);
                 }
                 // A large store is busy with this for a tenth of the time at most.
                 clock::sleep(LISTING_PAUSE.max(Instant::now().since(start) * 9)).await;
@@ -100,11 +98,10 @@ impl Events {
         inner.view.as_mut().map(View::begin_listing).is_some()
     }
 
-    fn end_listing(&self, holders: Vec<HolderInfo>) {
+    fn end_listing(&self, listing: Listing) {
         let mut inner = self.inner.lock();
         let Inner { view: Some(view), expected } = &mut *inner else { return };
-        let last = holders.get(LISTED_MAX - 1).map(|holder| holder.name.clone());
-        view.end_listing(holders, last.as_ref(), expected);
+        view.end_listing(listing, expected);
         self.is_ready.send_replace(true);
     }
 }

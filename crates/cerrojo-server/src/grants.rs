@@ -1,26 +1,29 @@
-//! The locks that this server has granted or renewed. The store decides all: this table only counts them for the limits, tells
+//! The leases that this server has granted or renewed. The store decides all: this table only counts them for the limits, tells
 //! holds of their end, and keeps each lease for a quicker release.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use cerrojo::{AnyLocker, Delegated, Instant, LockName, OwnerId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    limits::LockRoom,
-    mutex::Mutex,
-    store::{LISTED_MAX, Store},
-};
+use crate::{limits::LockRoom, listing::Listing, mutex::Mutex, store::Store};
 
 /// The shortest pause between two comparisons with the store.
 const AUDIT_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Grants {
-    by_name: Mutex<HashMap<LockName, Entry>>,
+    table: Mutex<Table>,
     next_audit: tokio::sync::Mutex<Instant>,
 }
+
+/// The holders of each name. No list is empty.
+#[derive(Debug, Default)]
+struct Table(HashMap<LockName, Vec<Entry>>);
 
 #[derive(Debug)]
 struct Entry {
@@ -39,20 +42,41 @@ pub(crate) struct KeptLease {
     pub(crate) lockers: watch::Receiver<AnyLocker>,
 }
 
+impl Table {
+    fn entry(&mut self, name: &LockName, owner: OwnerId) -> Option<&mut Entry> {
+        self.0.get_mut(name)?.iter_mut().find(|entry| entry.owner == owner)
+    }
+
+    fn retain_of(&mut self, name: &LockName, stays: impl FnMut(&Entry) -> bool) {
+        let Some(entries) = self.0.get_mut(name) else { return };
+        entries.retain(stays);
+        if entries.is_empty() {
+            self.0.remove(name);
+        }
+    }
+
+    fn retain(&mut self, stays: impl Fn(&LockName, &Entry) -> bool) {
+        self.0.retain(|name, entries| {
+            entries.retain(|entry| stays(name, entry));
+            !entries.is_empty()
+        });
+    }
+}
+
 impl Grants {
     pub(crate) fn new() -> Self {
-        Self { by_name: Mutex::default(), next_audit: Instant::from_nanos(0).into() }
+        Self { table: Mutex::default(), next_audit: Instant::from_nanos(0).into() }
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.by_name.lock().len()
+        self.table.lock().0.values().map(Vec::len).sum()
     }
 
     pub(crate) fn has(&self, name: &LockName, owner: OwnerId) -> bool {
-        self.by_name.lock().get(name).is_some_and(|entry| entry.owner == owner)
+        self.table.lock().entry(name, owner).is_some()
     }
 
-    /// Records that `owner` holds the lock until `ends_at`, if there is room. The result is cancelled when the lock is released
+    /// Records that `owner` holds the lock until `ends_at`, if there is room. The result is cancelled when the lease is released
     /// or broken through this server.
     pub(crate) fn note(
         &self,
@@ -60,8 +84,8 @@ impl Grants {
         ends_at: Instant,
         room: impl FnOnce() -> Option<LockRoom>,
     ) -> CancellationToken {
-        let (mut by_name, noted_at) = (self.by_name.lock(), Instant::now());
-        if let Some(entry) = by_name.get_mut(name).filter(|entry| entry.owner == owner) {
+        let (mut table, noted_at) = (self.table.lock(), Instant::now());
+        if let Some(entry) = table.entry(name, owner) {
             (entry.noted_at, entry.ends_at) = (noted_at, entry.ends_at.max(ends_at));
             return entry.taken.clone();
         }
@@ -69,60 +93,65 @@ impl Grants {
         if let Some(room) = room() {
             let entry =
                 Entry { owner, noted_at, ends_at, lease: None, taken: taken.clone(), _room: room };
-            by_name.insert(name.clone(), entry);
+            table.0.entry(name.clone()).or_insert_with(|| Vec::with_capacity(1)).push(entry);
         }
         taken
     }
 
-    /// Keeps the lease of a noted lock. Returns it if the lock is not in the table.
+    /// The store has answered a request that left at `asked_at` with an exclusive lease of `owner`. So the holders from before
+    /// have gone. Later ones may be readers that a downgrade has let in.
+    pub(crate) fn forget_others(&self, (name, owner): (&LockName, OwnerId), asked_at: Instant) {
+        let stays = |entry: &Entry| entry.owner == owner || entry.noted_at >= asked_at;
+        self.table.lock().retain_of(name, stays);
+    }
+
+    /// Keeps a lease that was noted. Returns it if it is not in the table.
     pub(crate) fn put_lease(&self, name: &LockName, kept: KeptLease) -> Option<KeptLease> {
-        match self.by_name.lock().get_mut(name).filter(|entry| entry.owner == kept.lease.owner()) {
+        match self.table.lock().entry(name, kept.lease.owner()) {
             Some(entry) => entry.lease.replace(kept),
             None => Some(kept),
         }
     }
 
     pub(crate) fn take_lease(&self, name: &LockName, owner: OwnerId) -> Option<KeptLease> {
-        self.by_name.lock().get_mut(name).filter(|entry| entry.owner == owner)?.lease.take()
+        self.table.lock().entry(name, owner)?.lease.take()
     }
 
-    /// This holder has released the lock, or it was freed.
-    pub(crate) fn remove(&self, name: &LockName, is_holder: impl FnOnce(OwnerId) -> bool) {
-        let mut by_name = self.by_name.lock();
-        if by_name.get(name).is_some_and(|entry| is_holder(entry.owner))
-            && let Some(entry) = by_name.remove(name)
-        {
-            entry.taken.cancel();
-        }
+    /// These holders have released the lock, or it was freed.
+    pub(crate) fn remove(&self, name: &LockName, is_holder: impl Fn(OwnerId) -> bool) {
+        self.table.lock().retain_of(name, |entry| {
+            let is_gone = is_holder(entry.owner);
+            if is_gone {
+                entry.taken.cancel();
+            }
+            !is_gone
+        });
     }
 
-    /// This holder's lock was broken, and stays held for now.
-    pub(crate) fn mark_broken(&self, name: &LockName, is_holder: impl FnOnce(OwnerId) -> bool) {
-        if let Some(entry) = self.by_name.lock().get(name)
-            && is_holder(entry.owner)
-        {
-            entry.taken.cancel();
-        }
+    /// These holders were broken, and stay for now.
+    pub(crate) fn mark_broken(&self, name: &LockName, is_holder: impl Fn(OwnerId) -> bool) {
+        let table = self.table.lock();
+        let entries = table.0.get(name).into_iter().flatten();
+        entries.filter(|entry| is_holder(entry.owner)).for_each(|entry| entry.taken.cancel());
     }
 
     pub(crate) fn sweep(&self) {
         let now = Instant::now();
-        self.by_name.lock().retain(|_, entry| now < entry.ends_at);
+        self.table.lock().retain(|_, entry| now < entry.ends_at);
     }
 
-    /// Forgets the locks that the store no longer has. Behind a load balancer, most releases go to other servers.
+    /// Forgets the leases that the store no longer has. Behind a load balancer, most releases go to other servers.
     pub(crate) async fn audit(&self, store: &Store) {
         let mut next_audit = self.next_audit.lock().await;
         let start = Instant::now();
         if start < *next_audit {
             return;
         }
-        if let Ok(holders) = store.list("", None, LISTED_MAX).await {
-            let last = holders.last().filter(|_| holders.len() >= LISTED_MAX).map(|it| &it.name);
-            let held: HashMap<_, _> = holders.iter().map(|it| (&it.name, &it.owner)).collect();
-            self.by_name.lock().retain(|name, entry| {
-                let is_unseen = entry.noted_at >= start || last.is_some_and(|last| name > last);
-                is_unseen || held.get(name).is_some_and(|owner| **owner == entry.owner.short())
+        if let Ok(listing) = Listing::of_all(store).await {
+            let held: HashSet<_> = listing.holders.iter().map(|it| (&it.name, &it.owner)).collect();
+            self.table.lock().retain(|name, entry| {
+                let is_unseen = entry.noted_at >= start || !listing.covers(name);
+                is_unseen || held.contains(&(name, &entry.owner.short()))
             });
         }
         *next_audit = Instant::now() + AUDIT_PAUSE.max(Instant::now().since(start) * 10);

@@ -20,6 +20,7 @@ mod events;
 mod files;
 mod grants;
 mod limits;
+mod listing;
 mod meters;
 mod mutex;
 mod net;

@@ -56,7 +56,7 @@ fn describe_server() {
     describe_gauge!(STORE_UP, "1 if the store answered the last check.");
     describe_gauge!(CONNECTIONS, "Open connections.");
     describe_gauge!(OPEN_REQUESTS, "Open requests, with waits, holds and event streams.");
-    describe_gauge!(LOCKS, "Locks that were granted or renewed here, and have not ended.");
+    describe_gauge!(LOCKS, "Leases that were granted or renewed here, and have not ended.");
 }
 
 pub(crate) fn answered(request: &'static str, outcome: &'static str, elapsed: Duration) {

@@ -23,8 +23,6 @@ const RETIRED_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECKED_NAME: &str = "cerrojo/readyz";
 /// Options whose files a store reads only once. PostgreSQL reads its own for each connection.
 const FILE_OPTIONS: [&str; 3] = ["ca", "cert", "key"];
-/// A look at the whole store covers only so many locks, the first by name.
-pub(crate) const LISTED_MAX: usize = 100_000;
 /// Holders in each call to the store.
 const PAGE: usize = 1_000;
 
@@ -60,7 +58,7 @@ impl Store {
         self.is_up.load(Ordering::Relaxed)
     }
 
-    /// Up to `limit` holders whose names start with `prefix`, from the first name after `after`.
+    /// The earliest holders of up to `limit` locks whose names start with `prefix`, from the first name after `after`.
     pub(crate) async fn list(
         &self,
         prefix: &str,

@@ -24,10 +24,11 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Each request that names a lock, and its right.
-const ON_A_NAME: [(&str, &str); 9] = [
+const ON_A_NAME: [(&str, &str); 10] = [
     ("acquire", "acquire"),
     ("hold", "acquire"),
     ("renew", "acquire"),
+    ("downgrade", "acquire"),
     ("release", "acquire"),
     ("cancel", "acquire"),
     ("lock", "look"),

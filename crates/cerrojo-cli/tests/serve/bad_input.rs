@@ -98,6 +98,7 @@ fn a_wrong_value_is_422_and_names_its_field() {
         "name": ["", "a\nb", "a\u{0}b", "\u{1b}[31m", "x".repeat(513), "ñ".repeat(257)],
         "ttl": [0, "9ms", "25h", "", "soon", "-5s", "99999999999999999999h", u32::MAX],
         "wait": ["forever", "-1s"],
+        "share": ["", "read", "4", "0/4", "5/4", "1/10001", "-1/4"],
         "owner": ["", &OWNER[..8], "z".repeat(32), format!("{OWNER}0")],
         "host": ["h".repeat(257)],
         "label": ["ñ".repeat(129)],

@@ -41,7 +41,7 @@ fn what_this_server_does_is_exact_and_told_once() {
     let grant = client.post("acquire", &fields).ok();
     let granted = json!({
         "name": "x", "owner": &OWNER[..8], "token": grant["token"], "host": "app-1", "pid": null,
-        "label": null, "reason": null, "exact": true,
+        "label": null, "share": "exclusive", "reason": null, "exact": true,
     });
     assert_eq!(expect(&mut events, "granted", "x"), granted);
 

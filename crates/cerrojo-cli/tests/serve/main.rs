@@ -19,6 +19,7 @@ mod protocol;
 mod retries;
 mod rig;
 mod rotation;
+mod shares;
 mod shutdown;
 mod stores;
 mod tls;
@@ -39,6 +40,7 @@ fn main() -> ExitCode {
         openapi::trials(),
         events::trials(),
         stores::trials(),
+        shares::trials(),
         rotation::trials(),
         hold::trials(),
         limits::trials(),

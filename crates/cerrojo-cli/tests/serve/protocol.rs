@@ -9,8 +9,8 @@ use crate::rig::{
     trial,
 };
 
-const GRANT: &str = "name owner token store_id ttl_ms valid_for_ms waited_ms";
-const HOLDER: &str = "name held owner token host pid label held_for_ms ends_in_ms broken";
+const GRANT: &str = "name owner share token store_id ttl_ms valid_for_ms waited_ms";
+const HOLDER: &str = "name held owner share token host pid label held_for_ms ends_in_ms broken";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -50,7 +50,8 @@ fn a_lock_is_acquired_renewed_and_released() {
     assert!(owner.len() == 32 && owner.chars().all(|digit| digit.is_ascii_hexdigit()));
 
     let holder = client.look("x");
-    assert_fields(&holder, HOLDER);
+    assert_fields(&holder, &format!("{HOLDER} holders"));
+    assert_fields(&holder["holders"][0], HOLDER);
     assert_eq!((text(&holder["owner"]), &holder["token"]), (&owner[..8], &grant["token"]));
     assert_eq!((text(&holder["host"]), &holder["pid"]), ("127.0.0.1", &Value::Null));
 
@@ -124,6 +125,8 @@ fn answers_have_the_fields_of_the_command_line() {
     let store = server.store().unwrap();
     let timeless = |mut holder: Value| {
         (holder["held_for_ms"], holder["ends_in_ms"]) = (Value::Null, Value::Null);
+        // The command line has a line for each holder in place of this list.
+        holder.as_object_mut().unwrap().remove("holders");
         holder
     };
     assert_eq!(client.look("x"), command_line(store, &["show", "x"]));
@@ -135,8 +138,9 @@ fn answers_have_the_fields_of_the_command_line() {
     client.take("y");
     let ours = client.post("break", &json!({"name": "x", "now": true})).ok();
     let theirs = command_line(store, &["break", "y", "--yes", "--now"]);
+    assert_fields(&ours, "name free holder holders");
+    assert_fields(&theirs, "name free holder");
     for broken in [&ours, &theirs] {
-        assert_fields(broken, "name free holder");
         assert_fields(&broken["holder"], HOLDER);
     }
     assert_eq!(ours["free"], theirs["free"]);

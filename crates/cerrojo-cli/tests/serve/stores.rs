@@ -56,6 +56,8 @@ fn round(store: &str) {
     let ((mut server, first), (mut other, second)) = (serve_on(store), serve_on(store));
     retry_and_hand_over(&first, &second);
     hold_and_go(&first, &second);
+    read_and_downgrade(&first, &second);
+    take_permits(&first, &second, store);
     break_during_the_move(&first, &second);
 
     let grant = first.take("killed");
@@ -107,6 +109,36 @@ fn hold_and_go(first: &Client, second: &Client) {
     let mut waiter = second.queue("acquire", &json!({"name": "y", "ttl": "10m"}));
     drop(hold);
     first.release(&waiter.answer().ok()).ok();
+}
+
+fn read_and_downgrade(first: &Client, second: &Client) {
+    let writer = first.take("read");
+    let fields = json!({"name": "read", "ttl": "10m", "share": "shared"});
+    let waiter = second.queue("hold", &fields);
+    second.post("downgrade", &json!({"name": "read", "owner": writer["owner"]})).ok();
+    let mut hold = waiter.stream("application/x-ndjson");
+    assert_eq!(hold.expect("granted")["share"], "shared");
+    assert_eq!(first.renew(&writer).ok()["share"], "shared");
+    let broken = second.post("break", &json!({"name": "read", "now": true})).ok();
+    assert_eq!(broken["holders"].as_array().unwrap().len(), 2, "{broken}");
+    hold.expect("lost");
+    first.renew(&writer).problem(410, "lost");
+}
+
+fn take_permits(first: &Client, second: &Client, store: &str) {
+    let ask = |client: &Client, share: &str| {
+        client.post("acquire", &json!({"name": "gpu", "ttl": "10m", "wait": 0, "share": share}))
+    };
+    if store.starts_with("redlock:") {
+        return ask(first, "1/3").invalid(422, "permits");
+    }
+    let grants = [ask(first, "1/3").ok(), ask(second, "2/3").ok()];
+    ask(first, "1/3").problem(409, "contended");
+    ask(first, "1/4").invalid(422, "in use with 3 permits");
+    for grant in &grants {
+        assert_eq!(first.renew(grant).ok()["share"], grant["share"]);
+        second.release(grant).ok();
+    }
 }
 
 /// On etcd and ZooKeeper, a lease moves out of the server's session 0.1 s after its grant.

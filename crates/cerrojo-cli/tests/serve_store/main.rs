@@ -2,11 +2,12 @@
 
 mod connecting;
 mod faults;
+mod older;
 mod site;
 mod suite;
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    suite::set_ups().run_with(|| vec![faults::theme(), connecting::theme()])
+    suite::set_ups().run_with(|| vec![faults::theme(), connecting::theme(), older::theme()])
 }

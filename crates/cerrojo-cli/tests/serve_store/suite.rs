@@ -142,6 +142,8 @@ impl Harness for HttpHarness {
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with(Capability::NamesHolder)
+            .with(Capability::Readers)
+            .with(Capability::Permits)
             .with_ttls(ttl_min.unwrap_or(Ttl::MIN), ttl_max.unwrap_or(Ttl::MAX))
             // A connection that was given up stays for its open requests. With the proxy's, each has three descriptors.
             .with_descriptors_max(24)

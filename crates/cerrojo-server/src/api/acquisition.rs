@@ -3,8 +3,8 @@
 use std::pin::pin;
 
 use cerrojo::{
-    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerOrigin, Wait,
-    spi::Request,
+    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerOrigin, Share,
+    Wait, spi::Request,
 };
 use tokio::sync::{oneshot, watch};
 
@@ -102,6 +102,7 @@ impl Acquisition {
         let lease = self.ask(&lockers, &turn, answer.closed()).await?;
         let terms = Terms {
             owner: lease.owner(),
+            share: lease.share(),
             token: lease.token(),
             store_id: lease.store_id(),
             ttl: lease.ttl(),
@@ -110,8 +111,15 @@ impl Acquisition {
         caller.report.set_holder(terms.owner.short(), terms.token);
         // An earlier lease of this owner may have been broken.
         state.grants.remove(&name, |known| known == terms.owner);
+        if terms.share.is_exclusive() {
+            state.grants.forget_others((&name, terms.owner), caller.report.received);
+        }
         caller.note((&name, terms.owner), terms.valid_until, self.room.take());
         expectation.done(|| self.holder(&terms));
+        if terms.share != self.request.share() {
+            Box::pin(settle(lease)).await;
+            return Err(self.other_share(terms.share));
+        }
         Ok(Box::new(Acquired { name, origin: self.origin, terms, lease, turn, lockers }))
     }
 
@@ -157,10 +165,20 @@ impl Acquisition {
         error.into()
     }
 
+    /// A retry finds the owner's lease, whatever its share. A reader that asks to write must not take that for a yes.
+    fn other_share(&self, held: Share) -> Problem {
+        let (name, asked) = (self.request.name(), self.request.share());
+        let detail = format!(
+            "`share`: this owner holds `{name}` as {held}, but this request says {asked}; \
+             for another share, release and acquire with a new owner id"
+        );
+        Problem::new(Kind::Invalid, detail)
+    }
+
     fn holder(&self, terms: &Terms) -> HolderInfo {
         let mut holder = HolderInfo::new(self.request.name().clone(), &terms.owner);
         (holder.token, holder.ends_in) = (terms.token, Some(terms.valid_until.remaining()));
-        holder.identity = Identity::clone(self.request.identity());
+        (holder.identity, holder.share) = (Identity::clone(self.request.identity()), terms.share);
         holder
     }
 }
@@ -178,7 +196,9 @@ fn request_of(caller: &Caller, fields: AcquireRequest) -> Result<(Request, Owner
         label: values::shown("label", fields.label)?,
     };
     let request = Request::new(name, values::ttl(fields.ttl.as_ref())?);
-    let request = request.with_wait(wait).with_identity(identity);
+    let share = values::share(fields.share.as_deref())?;
+    caller.report.set_share(share);
+    let request = request.with_share(share).with_wait(wait).with_identity(identity);
     let Some(owner) = fields.owner else { return Ok((request, OwnerOrigin::New)) };
     let owner = values::owner(&owner)?;
     caller.report.set_holder(owner.short(), None);

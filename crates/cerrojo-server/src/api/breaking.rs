@@ -1,21 +1,24 @@
 //! The operator's requests: `break` and `prune`.
 
-use cerrojo::{Break, HolderInfo, LockName, OwnerId};
+use std::collections::HashSet;
+
+use cerrojo::{Break, ErrorKind, HolderInfo, LockName, OwnerId};
 
 use super::{caller::Caller, inspect::unread, json::Json};
 use crate::{
     access::Right,
-    events::Change,
+    events::{Change, Expectation},
     protocol::{
         Kind, Problem,
         answers::{Broken, Pruned},
         requests::{BreakRequest, NoFields},
+        values,
     },
 };
 
-/// Take a lock from its holder
+/// Take a lock from its holders, or from some of them
 ///
-/// The holder can no longer renew. The lock is free when the holder releases it or its validity ends.
+/// They can no longer renew. A holder's share is free when it releases or its validity ends.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/break", request_body = BreakRequest,
     responses((status = 200, description = "The lock is broken, or was free.", body = Broken))))]
 pub(super) async fn break_lock(
@@ -24,49 +27,104 @@ pub(super) async fn break_lock(
 ) -> Result<Json<Broken>, Problem> {
     let name = caller.lock(Right::Break, &fields.name)?;
     let when = if fields.now == Some(true) { Break::Now } else { Break::AtExpiry };
+    let meant = values::holders(fields.holder, fields.holders)?;
     let work = async move |caller: Caller| {
-        let holder = take(&caller, &name, when, fields.holder).await?;
-        let free = if when == Break::Now || holder.is_none() { "now" } else { "at_expiry" };
-        Ok(Json(Broken { name: fields.name, free, holder: holder.as_ref().map(Into::into) }))
+        let broken = Breaking { caller: &caller, name: &name, when }.run(meant).await?;
+        let free = if when == Break::Now || broken.is_empty() { "now" } else { "at_expiry" };
+        let (holder, holders) = (broken.first().map(Into::into), broken.iter().map(Into::into));
+        Ok(Json(Broken { name: fields.name, free, holder, holders: holders.collect() }))
     };
     caller.finish(work).await
 }
 
-/// `meant`: the only holder that may be broken.
-async fn take(
-    caller: &Caller,
-    name: &LockName,
+struct Breaking<'a> {
+    caller: &'a Caller,
+    name: &'a LockName,
     when: Break,
-    meant: Option<String>,
-) -> Result<Option<HolderInfo>, Problem> {
-    let (state, locker) = (&caller.state, caller.state.store.locker());
-    let Some(seen) = locker.holder(name).await.map_err(unread)? else { return Ok(None) };
-    if meant.is_some_and(|meant| meant != seen.owner) {
-        return Err(another_holder(caller, &seen));
-    }
-    let change = if when == Break::Now { Change::BrokenAndFreed } else { Change::Broken };
-    let expectation = state.events.expect(name, seen.owner, change);
-    let Some(mut holder) = locker.break_lock(name, when).await? else {
-        // The holder has gone, and may have passed the lock on.
-        let next = locker.holder(name).await.map_err(unread)?;
-        return next.map_or(Ok(None), |next| Err(another_holder(caller, &next)));
-    };
-    // Some stores report the state before the break, others the state after it.
-    holder.broken = true;
-    caller.report.set_holder(holder.owner.clone(), holder.token);
-    expectation.done(|| holder.clone());
-    let is_holder = |owner: OwnerId| owner.short() == holder.owner;
-    match when {
-        Break::Now => state.grants.remove(name, is_holder),
-        Break::AtExpiry => state.grants.mark_broken(name, is_holder),
-    }
-    Ok(Some(holder))
 }
 
-fn another_holder(caller: &Caller, holder: &HolderInfo) -> Problem {
-    let shown = caller.client.may(Right::Look, holder.name.as_str()).then(|| holder.into());
-    let detail = format!("`{}` has another holder now, and was not broken", holder.name);
-    Problem::new(Kind::Contended, detail).with_holder(shown)
+impl Breaking<'_> {
+    /// `meant`: the only holders that may be broken. Returns those that were.
+    async fn run(&self, meant: Option<Vec<String>>) -> Result<Vec<HolderInfo>, Problem> {
+        let broken = match meant {
+            Some(meant) => self.named(meant).await?,
+            None => self.all().await?,
+        };
+        if let Some(first) = broken.first() {
+            self.caller.report.set_holder(first.owner.clone(), first.token);
+            self.caller.report.set_share(first.share);
+        }
+        Ok(broken)
+    }
+
+    async fn named(&self, meant: Vec<String>) -> Result<Vec<HolderInfo>, Problem> {
+        let (locker, mut broken) = (self.caller.state.store.locker(), Vec::new());
+        for owner in meant {
+            let expectation = self.expect(&owner);
+            match locker.break_holder(self.name, &owner, self.when).await {
+                Ok(holder) => broken.extend(self.record(holder.map(|it| (expectation, it)))),
+                // `unavailable` would say that nothing was done.
+                Err(error) if error.kind() == ErrorKind::Unavailable && !broken.is_empty() => {
+                    let detail = format!("only some of the holders were broken: {error}");
+                    return Err(Problem::new(Kind::Indeterminate, detail));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if broken.is_empty() { self.nobody().await } else { Ok(broken) }
+    }
+
+    /// The store names only the earliest holder that it has broken. The others are those that were seen behind it.
+    async fn all(&self) -> Result<Vec<HolderInfo>, Problem> {
+        let locker = self.caller.state.store.locker();
+        let seen = locker.holders(self.name).await.map_err(unread)?;
+        if seen.is_empty() {
+            return Ok(seen);
+        }
+        let seen: Vec<_> = seen.into_iter().map(|it| (self.expect(&it.owner), it)).collect();
+        let Some(earliest) = locker.break_lock(self.name, self.when).await? else {
+            return self.nobody().await;
+        };
+        let owner = earliest.owner.clone();
+        let mut rest = seen.into_iter().skip_while(|(_, holder)| holder.owner != owner);
+        let expectation = rest.next().map_or_else(|| self.expect(&owner), |seen| seen.0);
+        Ok(self.record(std::iter::once((expectation, earliest)).chain(rest)))
+    }
+
+    fn expect(&self, owner: &str) -> Expectation<'_> {
+        let change = if self.when == Break::Now { Change::BrokenAndFreed } else { Change::Broken };
+        self.caller.state.events.expect(self.name, owner.to_owned(), change)
+    }
+
+    /// Tells the listeners and the table.
+    fn record<'a>(
+        &self,
+        broken: impl IntoIterator<Item = (Expectation<'a>, HolderInfo)>,
+    ) -> Vec<HolderInfo> {
+        let mut holders = Vec::new();
+        for (expectation, mut holder) in broken {
+            // Some stores report the state before the break, others the state after it.
+            holder.broken = true;
+            expectation.done(|| holder.clone());
+            holders.push(holder);
+        }
+        let owners: HashSet<_> = holders.iter().map(|holder| &holder.owner).collect();
+        let is_holder = |owner: OwnerId| owners.contains(&owner.short());
+        match self.when {
+            Break::Now => self.caller.state.grants.remove(self.name, is_holder),
+            Break::AtExpiry => self.caller.state.grants.mark_broken(self.name, is_holder),
+        }
+        holders
+    }
+
+    /// Those that were meant have gone, and may have passed the lock on.
+    async fn nobody(&self) -> Result<Vec<HolderInfo>, Problem> {
+        let next = self.caller.state.store.locker().holder(self.name).await.map_err(unread)?;
+        let Some(next) = &next else { return Ok(Vec::new()) };
+        let shown = self.caller.client.may(Right::Look, self.name.as_str()).then(|| next.into());
+        let detail = format!("`{}` has another holder now, and was not broken", self.name);
+        Err(Problem::new(Kind::Contended, detail).with_holder(shown))
+    }
 }
 
 /// Remove the records that the store no longer needs

@@ -25,10 +25,10 @@ const COMMENT_INTERVAL: Duration = Duration::from_secs(15);
 /// How often a silent stream's credentials are checked again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Follow grants, releases and losses
+/// Follow grants, downgrades, releases and losses
 ///
-/// The events are `ready`, and then `granted`, `released` and `lost`. Their data is a JSON object with `name`, `owner`,
-/// `token`, `host`, `pid`, `label`, `reason` and `exact`.
+/// The events are `ready`, and then `granted`, `downgraded`, `released` and `lost`. Their data is a JSON object with `name`,
+/// `owner`, `share`, `token`, `host`, `pid`, `label`, `reason` and `exact`.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/events", params(EventsQuery),
     responses((status = 200, description = "Server-sent events, without an end.",
         content_type = "text/event-stream"))))]

@@ -113,7 +113,7 @@ impl Hold {
         loop {
             let until = self.guard.valid_until().unwrap_or(self.promised);
             let taken = self.caller.note((&self.name, self.terms.owner), until, None);
-            self.caller.state.events.renewed(&self.name, &self.terms.owner.short(), until);
+            self.caller.state.events.renewed(&self.name, self.terms.owner.short(), until);
             tokio::select! {
                 biased;
                 () = self.turn.replaced() => return End::Replaced,

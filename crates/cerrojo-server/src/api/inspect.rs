@@ -8,13 +8,17 @@ use super::{
 };
 use crate::{
     access::Right,
+    listing::{self, Listing},
     protocol::{
         Kind, Problem,
-        answers::{Lock, Locks, Waiters},
+        answers::{HeldLock, Lock, Locks, Waiters},
         requests::{ListQuery, NameQuery},
         values,
     },
 };
+
+/// A page ends after the lock with which it has so many holders.
+const PAGE_HOLDERS: usize = 1_000;
 
 /// A look changes nothing, so its outcome is never unknown.
 pub(super) fn unread(error: Error) -> Problem {
@@ -32,15 +36,16 @@ pub(super) async fn lock(
     Query(query): Query<NameQuery>,
 ) -> Result<Json<Lock>, Problem> {
     let name = caller.lock(Right::Look, &query.name)?;
-    Ok(Json(match caller.state.store.locker().holder(&name).await.map_err(unread)? {
-        Some(holder) => Lock::Held((&holder).into()),
+    let holders = caller.state.store.locker().holders(&name).await.map_err(unread)?;
+    Ok(Json(match HeldLock::of(&holders) {
+        Some(lock) => Lock::Held(Box::new(lock)),
         None => Lock::Free { name: query.name, held: false },
     }))
 }
 
 /// List the held locks, by name
 ///
-/// It has only the names that the client may use.
+/// It has only the names that the client may use. A page ends early when it has 1,000 holders.
 #[cfg_attr(test, utoipa::path(get, path = "/v1/locks", params(ListQuery),
     responses((status = 200, description = "One page.", body = Locks))))]
 pub(super) async fn locks(
@@ -58,10 +63,11 @@ pub(super) async fn locks(
         holders
             .extend(caller.state.store.list(prefix, after.as_ref(), room).await.map_err(unread)?);
     }
-    let has_more = holders.len() > limit;
-    holders.truncate(limit);
-    let next = holders.last().filter(|_| has_more).map(|last| last.name.to_string());
-    Ok(Json(Locks { locks: holders.iter().map(Into::into).collect(), next }))
+    let last = listing::cut(&mut holders, limit);
+    let page = Listing { holders, last }.completed(&caller.state.store, PAGE_HOLDERS);
+    let page = page.await.map_err(unread)?;
+    let locks = page.locks().filter_map(HeldLock::of).collect();
+    Ok(Json(Locks { locks, next: page.last.map(|last| last.to_string()) }))
 }
 
 /// List who waits for a lock

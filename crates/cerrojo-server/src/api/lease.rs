@@ -1,6 +1,6 @@
-//! The requests that name a lease by its owner id: `renew`, `release` and `cancel`.
+//! The requests that name a lease by its owner id: `renew`, `downgrade`, `release` and `cancel`.
 
-use cerrojo::{ErrorKind, FencingToken, HolderInfo, LockName, OwnerId};
+use cerrojo::{ErrorKind, FencingToken, HolderInfo, LockName, OwnerId, Share};
 
 use super::{caller::Caller, json::Json};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     events::Change,
     protocol::{
         Problem,
-        answers::{Cancelled, Grant, Released, Terms},
+        answers::{Cancelled, Downgraded, Grant, Released, Terms},
         requests::{OwnerRequest, RenewRequest},
         values,
     },
@@ -33,12 +33,35 @@ pub(super) async fn renew(
     let work = async move |caller: Caller| {
         let renewed = caller.state.store.locker().renew(&name, owner, ttl).await?;
         let (token, store_id) = (renewed.token().map(FencingToken::get), renewed.store_id());
-        let (ttl, valid_until) = (renewed.ttl(), renewed.valid_until());
+        let (share, ttl, valid_until) = (renewed.share(), renewed.ttl(), renewed.valid_until());
         caller.report.set_holder(owner.short(), token);
+        caller.report.set_share(share);
+        if share.is_exclusive() {
+            caller.state.grants.forget_others((&name, owner), caller.report.received);
+        }
         caller.note((&name, owner), valid_until, None);
-        caller.state.events.renewed(&name, &owner.short(), valid_until);
-        let terms = Terms { owner, token, store_id, ttl, valid_until };
+        caller.state.events.renewed(&name, owner.short(), valid_until);
+        let terms = Terms { owner, share, token, store_id, ttl, valid_until };
         Ok(Json(Grant::new(&name, &terms, caller.report.received)))
+    };
+    caller.finish(work).await
+}
+
+/// Go from writing to reading
+///
+/// The exclusive lease becomes a shared one in one step, and keeps its token. A shared one stays as it is.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/downgrade", request_body = OwnerRequest,
+    responses((status = 200, description = "The lease is shared.", body = Downgraded))))]
+pub(super) async fn downgrade(
+    caller: Caller,
+    Json(fields): Json<OwnerRequest>,
+) -> Result<Json<Downgraded>, Problem> {
+    let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
+    let work = async move |caller: Caller| {
+        let expectation = caller.state.events.expect(&name, owner.short(), Change::Downgraded);
+        caller.state.store.locker().downgrade(&name, owner).await?;
+        expectation.done(|| HolderInfo::new(name.clone(), &owner));
+        Ok(Json(Downgraded { name: fields.name, share: Share::Shared.to_string() }))
     };
     caller.finish(work).await
 }

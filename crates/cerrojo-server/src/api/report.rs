@@ -2,12 +2,13 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use cerrojo::{Instant, LockName};
+use cerrojo::{Instant, LockName, Share};
 
 use crate::{limits::Purpose, meters, mutex::Mutex};
 
 /// Each request that may change something has a line in the log.
-const CHANGING: [&str; 7] = ["acquire", "hold", "renew", "release", "cancel", "break", "prune"];
+const CHANGING: [&str; 8] =
+    ["acquire", "hold", "renew", "downgrade", "release", "cancel", "break", "prune"];
 const READING: [&str; 5] = ["lock", "locks", "waiters", "events", "info"];
 
 #[derive(Debug)]
@@ -23,6 +24,7 @@ struct Facts {
     client: Option<Arc<str>>,
     lock: Option<LockName>,
     owner: Option<String>,
+    share: Share,
     token: Option<u64>,
 }
 
@@ -37,7 +39,7 @@ impl Report {
 
     pub(super) fn purpose(&self) -> Purpose {
         match self.request {
-            "renew" | "release" | "cancel" => Purpose::Keeping,
+            "renew" | "downgrade" | "release" | "cancel" => Purpose::Keeping,
             _ => Purpose::Other,
         }
     }
@@ -56,6 +58,10 @@ impl Report {
         (facts.owner, facts.token) = (Some(owner), token);
     }
 
+    pub(super) fn set_share(&self, share: Share) {
+        self.facts.lock().share = share;
+    }
+
     pub(super) fn answered(&self, outcome: &'static str) {
         meters::answered(self.request, outcome, Instant::now().since(self.received));
         if CHANGING.contains(&self.request) {
@@ -72,6 +78,7 @@ impl Report {
             peer = %self.peer,
             lock = facts.lock.as_ref().map(LockName::as_str),
             owner = facts.owner,
+            share = (!facts.share.is_exclusive()).then(|| facts.share.to_string()),
             token = facts.token.map(|token| token.to_string()),
             outcome,
             elapsed_ms = (elapsed.as_secs_f64() * 1e6).round() / 1e3,

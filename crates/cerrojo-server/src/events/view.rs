@@ -1,40 +1,24 @@
 //! Who holds which lock, as far as listeners were told. Each difference to it is an event.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
-use axum::body::Bytes;
-use cerrojo::{HolderInfo, Instant, LockName};
-use serde_json::json;
+use cerrojo::{
+    HolderInfo, Instant, LockName, Share,
+    spi::{Admission, Load},
+};
 use tokio::sync::broadcast;
 
-/// Changes under way, by lock name and short owner id. `None`: it has been told already.
-pub(super) type Expected = HashMap<(LockName, String), Option<Change>>;
+use super::event::{Change, Event, Source};
+use crate::listing::Listing;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
-    Granted,
-    Released,
-    /// The lock stays held.
-    Broken,
-    BrokenAndFreed,
-    Expired,
-}
+/// A lock name, and the short owner id of one of its holders.
+pub(super) type Key = (LockName, String);
 
-#[derive(Debug)]
-pub(crate) struct Event {
-    pub(crate) name: LockName,
-    /// As a server-sent event.
-    pub(crate) text: Bytes,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Source {
-    ThisServer,
-    Listing,
-}
+/// Changes under way. `None`: it has been told already.
+pub(super) type Expected = HashMap<Key, Option<Change>>;
 
 #[derive(Debug)]
 struct Known {
@@ -42,14 +26,34 @@ struct Known {
     ends_at: Option<Instant>,
 }
 
+/// The holders of one lock that have changed here.
+#[derive(Debug)]
+struct Touched {
+    /// Exclusive if their shares do not go together.
+    share: Share,
+    owners: HashSet<String>,
+}
+
 #[derive(Debug)]
 pub(super) struct View {
     sender: broadcast::Sender<Arc<Event>>,
-    known: HashMap<LockName, Known>,
+    known: BTreeMap<Key, Known>,
     /// Changed here since the listing began, which may be older.
-    touched: HashSet<LockName>,
+    touched: HashMap<LockName, Touched>,
     /// The first listing is no change.
     has_listed: bool,
+}
+
+fn key(holder: &HolderInfo) -> Key {
+    (holder.name.clone(), holder.owner.clone())
+}
+
+/// Whether a name can have holders with both shares.
+fn go_together(one: Share, other: Share) -> bool {
+    match (one, other) {
+        (Share::Permits(one), Share::Permits(other)) => one.total() == other.total(),
+        both => both == (Share::Shared, Share::Shared),
+    }
 }
 
 impl Known {
@@ -58,40 +62,42 @@ impl Known {
     }
 
     fn is(&self, other: &HolderInfo) -> bool {
-        let tokens = self.holder.token.zip(other.token);
-        self.holder.owner == other.owner && tokens.is_none_or(|(own, other)| own == other)
+        self.holder.token.zip(other.token).is_none_or(|(own, other)| own == other)
     }
 }
 
 impl View {
     pub(super) fn new(sender: broadcast::Sender<Arc<Event>>) -> Self {
-        Self { sender, known: HashMap::new(), touched: HashSet::new(), has_listed: false }
+        Self { sender, known: BTreeMap::new(), touched: HashMap::new(), has_listed: false }
     }
 
-    /// A change that this server has made.
+    /// A change that this server has made. Of a release or a downgrade, `holder` has only the name and the owner.
     pub(super) fn apply(&mut self, change: Change, holder: HolderInfo, expected: &mut Expected) {
-        let name = holder.name.clone();
-        self.touched.insert(name.clone());
-        let own = self.known.get_mut(&name).filter(|known| known.is(&holder));
+        let (key, source) = (key(&holder), Source::ThisServer);
+        let own = self.known.get_mut(&key).filter(|known| known.is(&holder));
+        let share = own.as_ref().map_or(holder.share, |known| known.holder.share);
         match (change, own) {
-            (Change::Granted, Some(_)) => {}
-            (Change::Granted, None) => self.start(holder, Source::ThisServer, expected),
+            (Change::Granted, Some(_)) | (Change::Downgraded, None) => {}
+            (Change::Granted, None) => self.start(holder, source, expected),
+            (Change::Downgraded, Some(_)) => self.downgrade(&key, source),
             (Change::Broken, Some(known)) => {
                 if !std::mem::replace(&mut known.holder.broken, true) {
-                    self.tell(change, &holder, Source::ThisServer);
+                    self.tell(change, &holder, source);
                 }
             }
             (_, Some(_)) => {
-                if let Some(known) = self.known.remove(&name) {
-                    self.tell(change, &known.holder, Source::ThisServer);
+                if let Some(known) = self.known.remove(&key) {
+                    self.tell(change, &known.holder, source);
                 }
             }
-            (_, None) => self.tell(change, &holder, Source::ThisServer),
+            (Change::Released, None) => self.send(Event::new(change, &holder, None, source)),
+            (_, None) => self.tell(change, &holder, source),
         }
+        self.touch(key, share);
     }
 
-    pub(super) fn renewed(&mut self, name: &LockName, owner: &str, ends_at: Instant) {
-        if let Some(known) = self.known.get_mut(name).filter(|known| known.holder.owner == owner) {
+    pub(super) fn renewed(&mut self, name: &LockName, owner: String, ends_at: Instant) {
+        if let Some(known) = self.known.get_mut(&(name.clone(), owner)) {
             known.ends_at = known.ends_at.max(Some(ends_at));
         }
     }
@@ -100,57 +106,107 @@ impl View {
         self.touched.clear();
     }
 
-    /// Nothing is known of the names after `last`.
-    pub(super) fn end_listing(
-        &mut self,
-        holders: Vec<HolderInfo>,
-        last: Option<&LockName>,
-        expected: &mut Expected,
-    ) {
-        self.known.retain(|name, _| last.is_none_or(|last| name <= last));
-        let mut gone: HashSet<_> = self.known.keys().cloned().collect();
-        for holder in holders {
-            gone.remove(&holder.name);
-            if !self.touched.contains(&holder.name) {
-                self.see(holder, expected);
-            }
+    /// Ends come before grants, so that a listener never counts more permits than there are.
+    pub(super) fn end_listing(&mut self, listing: Listing, expected: &mut Expected) {
+        self.known.retain(|(name, _), _| listing.covers(name));
+        let listed: HashSet<_> = listing.holders.iter().map(|it| (&it.name, &it.owner)).collect();
+        let gone = self.known.keys().filter(|(name, owner)| {
+            let is_touched = self.touched.get(name).is_some_and(|it| it.owners.contains(owner));
+            !is_touched && !listed.contains(&(name, owner))
+        });
+        for key in gone.cloned().collect::<Vec<_>>() {
+            self.end(&key, expected);
         }
-        for name in &gone - &self.touched {
-            self.end(&name, expected);
-        }
+        let mut holders = listing.holders;
+        holders.retain(|holder| !self.is_newer_than_listing(holder));
+        holders.into_iter().for_each(|holder| self.see(holder, expected));
         self.has_listed = true;
     }
 
+    fn touch(&mut self, (name, owner): Key, share: Share) {
+        let touched = self.touched.entry(name).or_insert(Touched { share, owners: HashSet::new() });
+        touched.owners.insert(owner);
+        if !go_together(touched.share, share) {
+            touched.share = Share::Exclusive;
+        }
+    }
+
+    /// Whether this server has changed the holder, or one that excludes it. Busy readers hide no change of the other readers.
+    fn is_newer_than_listing(&self, holder: &HolderInfo) -> bool {
+        self.touched.get(&holder.name).is_some_and(|touched| {
+            !go_together(touched.share, holder.share) || touched.owners.contains(&holder.owner)
+        })
+    }
+
     fn see(&mut self, holder: HolderInfo, expected: &mut Expected) {
-        if expected.contains_key(&(holder.name.clone(), holder.owner.clone())) && self.has_listed {
+        let key = key(&holder);
+        if expected.contains_key(&key) && self.has_listed {
             return;
         }
-        match self.known.get_mut(&holder.name).filter(|known| known.is(&holder)) {
+        match self.known.get_mut(&key).filter(|known| known.is(&holder)) {
             Some(known) => {
-                let was_broken = known.holder.broken;
                 let seen = Known::new(holder.clone());
-                *known = Known { ends_at: seen.ends_at.or(known.ends_at), ..seen };
-                if holder.broken && !was_broken {
+                let seen = Known { ends_at: seen.ends_at.or(known.ends_at), ..seen };
+                let before = std::mem::replace(known, seen).holder;
+                if before.share.is_exclusive() && holder.share == Share::Shared {
+                    self.tell(Change::Downgraded, &holder, Source::Listing);
+                }
+                if holder.broken && !before.broken {
                     self.tell(Change::Broken, &holder, Source::Listing);
                 }
             }
             None if self.has_listed => self.start(holder, Source::Listing, expected),
-            None => drop(self.known.insert(holder.name.clone(), Known::new(holder))),
+            None => drop(self.known.insert(key, Known::new(holder))),
         }
     }
 
     fn start(&mut self, holder: HolderInfo, source: Source, expected: &mut Expected) {
-        self.end(&holder.name, expected);
+        let key = key(&holder);
+        self.end(&key, expected);
+        // A listing has ended the holders that it lacks.
+        if source == Source::ThisServer {
+            self.make_room(&holder, expected);
+        }
         self.tell(Change::Granted, &holder, source);
-        self.known.insert(holder.name.clone(), Known::new(holder));
+        self.known.insert(key, Known::new(holder));
+    }
+
+    /// Tells what has let `new` in, as far as that is certain. The next listing finds the rest: which permit was freed, and
+    /// whether a writer has released or downgraded.
+    fn make_room(&mut self, new: &HolderInfo, expected: &mut Expected) {
+        let others = self.known.range((new.name.clone(), String::new())..);
+        let others = others.take_while(|((name, _), _)| *name == new.name);
+        let load: Load = others.clone().map(|(_, known)| known.holder.share).collect();
+        if load.admits(new.share) == Admission::Enter {
+            return;
+        }
+        let others: Vec<_> = others.map(|(key, known)| (key.clone(), known.holder.share)).collect();
+        for (key, share) in others {
+            let asked = expected.get(&key).copied().flatten();
+            let may_stay = go_together(share, new.share)
+                || (share.is_exclusive() && new.share == Share::Shared);
+            if !may_stay || asked.is_some_and(Change::frees) {
+                self.end(&key, expected);
+                self.touch(key, share);
+            } else if asked == Some(Change::Downgraded) {
+                self.downgrade(&key, Source::ThisServer);
+                self.touch(key, share);
+            }
+        }
+    }
+
+    fn downgrade(&mut self, key: &Key, source: Source) {
+        if let Some(known) = self.known.get_mut(key).filter(|it| it.holder.share.is_exclusive()) {
+            known.holder.share = Share::Shared;
+            let event = Event::new(Change::Downgraded, &known.holder, Some(Share::Shared), source);
+            self.send(event);
+        }
     }
 
     /// The known holder is gone. Its own release may still wait for the store's answer.
-    fn end(&mut self, name: &LockName, expected: &mut Expected) {
-        let Some(Known { holder, ends_at }) = self.known.remove(name) else { return };
-        let asked = expected.get_mut(&(name.clone(), holder.owner.clone()));
-        let is_end = |change: &mut _| matches!(change, Change::Released | Change::BrokenAndFreed);
-        match asked.and_then(|asked| asked.take_if(is_end)) {
+    fn end(&mut self, key: &Key, expected: &mut Expected) {
+        let Some(Known { holder, ends_at }) = self.known.remove(key) else { return };
+        match expected.get_mut(key).and_then(|asked| asked.take_if(|change| change.frees())) {
             Some(change) => self.tell(change, &holder, Source::ThisServer),
             None if ends_at.is_some_and(|ends_at| ends_at <= Instant::now()) => {
                 self.tell(Change::Expired, &holder, Source::Listing);
@@ -160,24 +216,14 @@ impl View {
     }
 
     fn tell(&self, change: Change, holder: &HolderInfo, source: Source) {
-        let (event, reason) = match change {
-            Change::Granted => ("granted", None),
-            Change::Released => ("released", None),
-            Change::Broken | Change::BrokenAndFreed => ("lost", Some("broken")),
-            Change::Expired => ("lost", Some("expired")),
-        };
-        let data = json!({
-            "name": holder.name.as_str(),
-            "owner": holder.owner,
-            "token": holder.token.map(|token| token.to_string()),
-            "host": holder.identity.host,
-            "pid": holder.identity.pid,
-            "label": holder.identity.label,
-            "reason": reason,
-            "exact": source == Source::ThisServer,
-        });
-        let text = format!("event: {event}\ndata: {data}\n\n").into();
+        self.send(Event::new(change, holder, Some(holder.share), source));
+    }
+
+    fn send(&self, event: Event) {
         // It fails only if nobody listens.
-        drop(self.sender.send(Arc::new(Event { name: holder.name.clone(), text })));
+        drop(self.sender.send(Arc::new(event)));
     }
 }
+
+#[cfg(test)]
+mod tests;

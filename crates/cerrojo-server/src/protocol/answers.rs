@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cerrojo::{HolderInfo, Instant, LockName, OwnerId, StoreId, Ttl, WaiterInfo};
+use cerrojo::{HolderInfo, Identity, Instant, LockName, OwnerId, Share, StoreId, Ttl, WaiterInfo};
 use serde::Serialize;
 
 /// A lease. You may act until `waited_ms + valid_for_ms` after you sent the request.
@@ -12,6 +12,8 @@ pub(crate) struct Grant {
     name: String,
     /// A secret: it renews and releases the lease.
     owner: String,
+    /// What the lease takes of the name: `exclusive`, `shared`, or permits such as `2/4`.
+    share: String,
     /// The fencing token; null on an approximate store.
     token: Option<String>,
     /// The id of the store that granted the token.
@@ -26,6 +28,7 @@ pub(crate) struct Grant {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Terms {
     pub(crate) owner: OwnerId,
+    pub(crate) share: Share,
     pub(crate) token: Option<u64>,
     pub(crate) store_id: Option<StoreId>,
     pub(crate) ttl: Ttl,
@@ -40,6 +43,7 @@ impl Grant {
         Self {
             name: name.to_string(),
             owner: terms.owner.to_hex(),
+            share: terms.share.to_string(),
             token: terms.token.map(|token| token.to_string()),
             store_id: terms.store_id.map(|id| id.to_string()),
             ttl_ms: millis(terms.ttl.get()),
@@ -61,7 +65,7 @@ pub(crate) enum HoldLine {
     Reconnect { name: String, valid_for_ms: u64 },
 }
 
-/// The holder of a lock. Fields that the store does not know are null.
+/// A holder of a lock. Fields that the store does not know are null.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Holder {
@@ -69,6 +73,8 @@ pub(crate) struct Holder {
     held: bool,
     /// The first eight digits of the owner id.
     owner: String,
+    /// `exclusive`, `shared`, or permits such as `2/4`.
+    share: String,
     token: Option<String>,
     host: Option<String>,
     #[cfg_attr(test, schema(format = Int64))]
@@ -86,6 +92,7 @@ impl From<&HolderInfo> for Holder {
             name: holder.name.to_string(),
             held: true,
             owner: holder.owner.clone(),
+            share: holder.share.to_string(),
             token: holder.token.map(|token| token.to_string()),
             host: holder.identity.host.clone(),
             pid: holder.identity.pid,
@@ -97,19 +104,36 @@ impl From<&HolderInfo> for Holder {
     }
 }
 
-/// A holder, or a name with `held: false`.
+/// The fields of the earliest holder, and all holders.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct HeldLock {
+    #[serde(flatten)]
+    earliest: Holder,
+    /// The earliest first.
+    holders: Vec<Holder>,
+}
+
+impl HeldLock {
+    pub(crate) fn of(holders: &[HolderInfo]) -> Option<Self> {
+        let earliest = holders.first()?.into();
+        Some(Self { earliest, holders: holders.iter().map(Into::into).collect() })
+    }
+}
+
+/// A held lock, or a name with `held: false`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(untagged)]
 pub(crate) enum Lock {
-    Held(Holder),
+    Held(Box<HeldLock>),
     Free { name: String, held: bool },
 }
 
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Locks {
-    pub(crate) locks: Vec<Holder>,
+    pub(crate) locks: Vec<HeldLock>,
     /// The `after` of the next page; null after the last one.
     pub(crate) next: Option<String>,
 }
@@ -118,6 +142,8 @@ pub(crate) struct Locks {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Waiter {
     id: String,
+    /// What it asks for.
+    share: String,
     host: Option<String>,
     #[cfg_attr(test, schema(format = Int64))]
     pid: Option<u32>,
@@ -125,8 +151,9 @@ pub(crate) struct Waiter {
 }
 
 impl From<WaiterInfo> for Waiter {
-    fn from(WaiterInfo { id, identity, .. }: WaiterInfo) -> Self {
-        Self { id, host: identity.host, pid: identity.pid, label: identity.label }
+    fn from(WaiterInfo { id, identity, share, .. }: WaiterInfo) -> Self {
+        let Identity { host, pid, label } = identity;
+        Self { id, share: share.to_string(), host, pid, label }
     }
 }
 
@@ -136,6 +163,14 @@ pub(crate) struct Waiters {
     pub(crate) name: String,
     /// The next one first, and 1,000 at most.
     pub(crate) waiters: Vec<Waiter>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Downgraded {
+    pub(crate) name: String,
+    /// Always `shared`.
+    pub(crate) share: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -157,10 +192,12 @@ pub(crate) struct Cancelled {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Broken {
     pub(crate) name: String,
-    /// When the lock is free: `now` or `at_expiry`.
+    /// When the shares of the broken holders are free: `now` or `at_expiry`.
     pub(crate) free: &'static str,
-    /// Null if nobody held the lock.
+    /// The first of `holders`; null if nobody held the lock.
     pub(crate) holder: Option<Holder>,
+    /// The holders that were broken.
+    pub(crate) holders: Vec<Holder>,
 }
 
 #[derive(Debug, Serialize)]
@@ -183,8 +220,8 @@ mod tests {
         for (until_ms, wanted) in [(0, (0, 0)), (29_700, (0, 29_700)), (130_000, (99_000, 30_000))]
         {
             let valid_until = received + Duration::from_millis(until_ms);
-            let (owner, ttl) = (OwnerId::random(), Ttl::default());
-            let terms = Terms { owner, token: None, store_id: None, ttl, valid_until };
+            let (owner, share, ttl) = (OwnerId::random(), Share::Exclusive, Ttl::default());
+            let terms = Terms { owner, share, token: None, store_id: None, ttl, valid_until };
             let grant = Grant::new(&name, &terms, received);
             assert_eq!((grant.waited_ms, grant.valid_for_ms), wanted);
         }

@@ -9,6 +9,8 @@ use super::values::Length;
 #[serde(deny_unknown_fields)]
 pub(crate) struct AcquireRequest {
     pub(crate) name: String,
+    /// `exclusive`, `shared` for a reader, or permits: `2/4` takes two of four. Default: `exclusive`.
+    pub(crate) share: Option<String>,
     /// The length of the lease, from 10 ms to 24 h. Default: 30 s.
     pub(crate) ttl: Option<Length>,
     /// How long to wait for a held lock. 0 makes one attempt. Default: no limit.
@@ -51,8 +53,10 @@ pub(crate) struct BreakRequest {
     pub(crate) name: String,
     /// Free the lock at once, though the holder may still be working. Default: false.
     pub(crate) now: Option<bool>,
-    /// Break only the holder with this `owner`.
+    /// Break only the holder with this `owner`. Default: all holders.
     pub(crate) holder: Option<String>,
+    /// Break only these holders, one after the other. Not together with `holder`.
+    pub(crate) holders: Option<Vec<String>>,
 }
 
 #[derive(Debug, Deserialize)]

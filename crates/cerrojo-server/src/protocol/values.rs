@@ -1,12 +1,15 @@
 //! Turns the fields of a request into the library's values. An error names its field.
 
-use std::{fmt::Display, time::Duration};
+use std::{collections::HashSet, fmt::Display, time::Duration};
 
-use cerrojo::{Identity, LockName, OwnerId, Ttl};
+use cerrojo::{Identity, LockName, OwnerId, Share, Ttl};
 use serde::Deserialize;
 use serde_json::Number;
 
 use super::{Kind, Problem};
+
+/// The most holders that one break names.
+pub(crate) const BROKEN_MAX: usize = 1_000;
 
 /// `"500ms"`, `"30s"`, `"5m"`, `"2h"`, or a whole number of seconds.
 #[derive(Debug, Deserialize)]
@@ -34,6 +37,28 @@ pub(crate) fn prefix(text: Option<String>) -> Result<String, Problem> {
 
 pub(crate) fn owner(text: &str) -> Result<OwnerId, Problem> {
     text.parse().map_err(|why| wrong("owner", why))
+}
+
+pub(crate) fn share(text: Option<&str>) -> Result<Share, Problem> {
+    text.map_or(Ok(Share::Exclusive), str::parse).map_err(|why| wrong("share", why))
+}
+
+/// The holders that a break names, each once. `None`: it means all.
+pub(crate) fn holders(
+    one: Option<String>,
+    several: Option<Vec<String>>,
+) -> Result<Option<Vec<String>>, Problem> {
+    let Some(mut several) = several else { return Ok(one.map(|one| vec![one])) };
+    if one.is_some() {
+        return Err(Problem::new(Kind::Invalid, "give `holder` or `holders`, not both"));
+    }
+    if !(1..=BROKEN_MAX).contains(&several.len()) {
+        let why = format!("it names 1 to {BROKEN_MAX} holders; leave it out to break all");
+        return Err(wrong("holders", why));
+    }
+    let mut seen = HashSet::new();
+    several.retain(|owner| seen.insert(owner.clone()));
+    Ok(Some(several))
 }
 
 /// JSON does not tell 30 from 30.0.

@@ -40,6 +40,38 @@ export async function the_keyboard_alone_cancels_breaks_at_expiry_and_breaks_now
   await tab.focuses("Held locks");
 }
 
+export async function holders_are_shown_with_their_shares_and_broken_alone_or_together(site: Site) {
+  const server = await Server.start("--store", "memory:");
+  const readers = [];
+  for (let at = 1; at <= 7; at++) readers.push(await server.acquire("catalog", { share: "shared", host: `r${at}` }));
+  await server.enqueue("catalog", { host: "writer" });
+  for (const share of ["2/4", "1/4"]) await server.acquire("gpu", { share, host: "trainer" });
+  const tab = await site.open(server.url, { pace: "unpolled" });
+  const catalog = (summary: string, ...hosts: number[]) => [summary, ...hosts.map((at) => `r${at}`)];
+  const gpu = ["3 of 4 permits", "trainer", "trainer"];
+  await tab.shows("tbody .holder > div", [...catalog("7 readers", 1, 2, 3, 4, 5), ...gpu]);
+  await tab.shows("tbody tr:nth-last-child(-n+3) th", ["gpu", "2 of 4 permits of gpu", "1 of 4 permits of gpu"]);
+  await tab.shows(".several .waiters", ["writer exclusive", "none"]);
+  await tab.button("Show all 7").click();
+  await tab.shows("tbody .holder > div", [...catalog("7 readers", 1, 2, 3, 4, 5, 6, 7), ...gpu]);
+  await tab.assertAccessible();
+
+  await tab.button(`Break r2 (${readers[1].owner.slice(0, 8)}) of catalog`).click();
+  await tab.page.getByText("Now", { exact: true }).click();
+  await tab.button("Break now").click();
+  await tab.shows("#outcome", ["catalog: Broken. Its share is free."]);
+  await tab.shows("tbody .holder > div", [...catalog("6 readers", 1, 3, 4, 5, 6, 7), ...gpu]);
+
+  await tab.button("Break all of gpu").click();
+  await server.acquire("gpu", { share: "1/4", host: "late" });
+  await tab.page.getByText("Now", { exact: true }).click();
+  await tab.button("Break now").click();
+  await tab.shows("#outcome", ["gpu: Broken. Their shares are free."]);
+  await tab.shows("tbody tr:nth-last-child(-n+2) .holder", ["1 of 4 permits", "late"]);
+  await tab.page.setViewportSize({ width: 320, height: 700 });
+  await tab.assertFits();
+}
+
 export async function a_holder_that_came_after_the_question_is_not_broken(site: Site) {
   const server = await Server.start();
   const first = await server.acquire("report", { host: "first" });

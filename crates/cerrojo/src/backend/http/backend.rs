@@ -8,13 +8,13 @@ use serde_json::json;
 use super::{
     channel::Call,
     config,
-    error::HttpError,
+    error::{HttpError, lacks_shares},
     lease::{self, HttpLease},
     link::{Failed, Link},
     wire::{self, Grant},
 };
 use crate::{
-    Error, ErrorKind, FencingToken, LockName, NoToken, OwnerId, Result, Token, Ttl, Wait,
+    Error, ErrorKind, FencingToken, LockName, NoToken, OwnerId, Result, Share, Token, Ttl, Wait,
     clock::{self, Instant},
     kit::error::StoreError,
     spi::{Acquired, Backend, Refusal, Request},
@@ -117,7 +117,7 @@ fn wait_left(request: &Request) -> Option<Duration> {
 
 fn acquire_call(request: &Request) -> Call {
     let identity = request.identity();
-    let body = json!({
+    let mut body = json!({
         "name": request.name().as_str(),
         "owner": request.owner().to_hex(),
         "ttl": wire::duration(request.ttl().get()),
@@ -126,6 +126,10 @@ fn acquire_call(request: &Request) -> Call {
         "pid": identity.pid,
         "label": identity.label,
     });
+    // A server that does not know shares refuses this field, and still grants the plain lock.
+    if let Some(fields) = body.as_object_mut().filter(|_| !request.share().is_exclusive()) {
+        fields.insert("share".to_owned(), request.share().to_string().into());
+    }
     Call::post("acquire", &body)
 }
 
@@ -136,11 +140,19 @@ impl<T: Token> Backend for Http<T> {
         "http"
     }
 
+    /// Only the server knows its store. It refuses a request for what the store lacks.
+    fn offers(&self, _: Share) -> Result<()> {
+        Ok(())
+    }
+
     async fn acquire(&self, request: &Request) -> Result<Acquired<HttpLease<T>>> {
         let name = request.name();
         loop {
             let sent = Instant::now();
             let failed = match self.ask(request).await {
+                Some(Ok(grant)) if wire::share(grant.share) != request.share() => {
+                    return Err(lacks_shares(name));
+                }
                 Some(Ok(grant)) => {
                     let lease = HttpLease::of(&self.link, (name, request.ttl()), &grant, sent);
                     return lease.map(Acquired::Granted);
@@ -177,7 +189,15 @@ impl<T: Token> Backend for Http<T> {
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<HttpLease<T>> {
         let limit = self.link.config.call_limit;
         let renewed = HttpLease::renewed(&self.link, (name, owner), ttl, limit).await?;
+        // A reader's lease must not pass for an exclusive one.
+        if !renewed.has_share() {
+            return Err(lacks_shares(name));
+        }
         Ok(renewed.at_most(Ttl::secs(ROUNDED_UP_SECS_MAX)?))
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        lease::downgrade(&self.link, name, owner).await
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

@@ -34,8 +34,8 @@ use super::{
 };
 use crate::kit::{certificates, connector::connector, url::Tls};
 
-/// A page of 1,000 locks with the longest texts fits.
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+/// A page of 1,000 locks fits, with the longest texts and with 10,000 holders of the last one.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// While requests are open, a silent connection is checked this often.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// Less than the server waits, so that no request is sent on a connection that it is closing.

@@ -6,7 +6,7 @@ use hyper::StatusCode;
 
 use super::wire::Problem;
 use crate::{
-    ErrorKind,
+    Error, ErrorKind, LockName,
     kit::{certificates::Unreadable, error::StoreError},
 };
 
@@ -42,6 +42,10 @@ impl HttpError {
             None if error.is_connect() => Self::Dial(error.into()),
             None => Self::Broken(error.into()),
         }
+    }
+
+    pub(super) fn is_unknown_path(&self) -> bool {
+        matches!(self, Self::Refused(problem) if problem.status == StatusCode::NOT_FOUND)
     }
 
     /// Whether the next request should use a new connection, to the next server.
@@ -92,9 +96,20 @@ impl StoreError for HttpError {
             Self::Refused(problem) if problem.kind == "unauthenticated" => {
                 "; the URL takes it as ://:BEARER@host or as ?token_file=FILE"
             }
+            Self::Refused(problem) if problem.lacks_shares() => {
+                "; it does not know readers and permits: upgrade `cerrojo serve`"
+            }
             _ => "",
         })
     }
+}
+
+/// For an answer that says nothing of shares, where that matters.
+pub(super) fn lacks_shares(name: &LockName) -> Error {
+    let message = format!(
+        "the lock server does not know readers and permits, which this call on `{name}` needs: upgrade `cerrojo serve`"
+    );
+    Error::new(ErrorKind::Invalid, message)
 }
 
 fn causes<'a>(

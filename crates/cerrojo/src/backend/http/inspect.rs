@@ -5,7 +5,8 @@ use serde_json::json;
 
 use super::{
     backend::Http,
-    wire::{Broken, Lock, Locks, Pruned, Waiters},
+    error::lacks_shares,
+    wire::{Broken, Holders, Lock, Locks, Pruned, Waiters},
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result, Token, WaiterInfo,
@@ -15,8 +16,25 @@ use crate::{
 /// The most locks that the server lists at once.
 const PAGE: usize = 1_000;
 
+/// The most holders that one request breaks. The server needs a call to its store for each.
+const BROKEN_MAX: usize = 100;
+
 fn encoded(name: &LockName) -> PercentEncode<'_> {
     utf8_percent_encode(name.as_str(), NON_ALPHANUMERIC)
+}
+
+impl<T: Token> Http<T> {
+    /// Returns the first of `owners` that was broken. `Contended`: none of them holds the lock, but another one does.
+    async fn break_named(
+        &self,
+        name: &LockName,
+        owners: &[&str],
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        // A server that does not know shares refuses `holders`. It would take `holder` for the only one.
+        let body = json!({"name": name.as_str(), "now": when == Break::Now, "holders": owners});
+        Ok(self.link.post::<Broken>("break", &body).await?.holder.map(Into::into))
+    }
 }
 
 impl<T: Token> Inspect for Http<T> {
@@ -43,16 +61,50 @@ impl<T: Token> Inspect for Http<T> {
         }
     }
 
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        match self.link.get(&format!("lock?name={}", encoded(name))).await? {
+            Holders { held: true, holders: None } => Err(lacks_shares(name)),
+            Holders { holders, .. } => Ok(holders.into_iter().flatten().map(Into::into).collect()),
+        }
+    }
+
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
         let answer: Waiters = self.link.get(&format!("waiters?name={}", encoded(name))).await?;
         Ok(answer.waiters.into_iter().map(Into::into).collect())
     }
 
-    /// Names the holder that it has seen, so that a late request leaves the next holder alone, and is `Contended`.
+    /// Names the holders that it has seen, so that a late request leaves the next ones alone, and is `Contended`.
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let Some(seen) = self.holder(name).await? else { return Ok(None) };
-        let body = json!({"name": name.as_str(), "now": when == Break::Now, "holder": seen.owner});
-        Ok(self.link.post::<Broken>("break", &body).await?.holder.map(Into::into))
+        let seen = self.holders(name).await?;
+        // A call that is repeated after its time limit goes on where it was.
+        let is_due = |at, holder: &HolderInfo| at == 0 || when == Break::Now || !holder.broken;
+        let due = seen.iter().enumerate().filter(|(at, holder)| is_due(*at, holder));
+        let owners: Vec<_> = due.map(|(_, holder)| holder.owner.as_str()).collect();
+        let (mut earliest, mut contended) = (None, None);
+        for owners in owners.chunks(BROKEN_MAX) {
+            match self.break_named(name, owners, when).await {
+                Ok(broken) => earliest = earliest.or(broken),
+                Err(error) if error.kind() == ErrorKind::Contended => contended = Some(error),
+                Err(error) if error.kind() == ErrorKind::Unavailable && earliest.is_some() => {
+                    let message = format!("only some of the holders of `{name}` were broken");
+                    return Err(Error::new(ErrorKind::Indeterminate, message).with_source(error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        contended.filter(|_| earliest.is_none()).map_or(Ok(earliest), Err)
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        match self.break_named(name, &[holder], when).await {
+            Err(error) if error.kind() == ErrorKind::Contended => Ok(None),
+            broken => broken,
+        }
     }
 
     async fn prune(&self) -> Result<u64> {

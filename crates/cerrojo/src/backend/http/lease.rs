@@ -6,11 +6,12 @@ use serde_json::{Value, json};
 
 use super::{
     channel::Call,
+    error::lacks_shares,
     link::{Failed, Link},
-    wire::{self, Grant, Released},
+    wire::{self, Downgraded, Grant, Released, Text},
 };
 use crate::{
-    Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Token, Ttl,
+    Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
     clock::Instant,
     kit::lease::lost_unless,
     spi::{Lease, not_held},
@@ -26,6 +27,8 @@ pub struct HttpLease<T: Token> {
     name: LockName,
     owner: OwnerId,
     grant: T::Grant,
+    /// `None`: the server does not know shares.
+    share: Option<Share>,
     /// The TTL that each renewal asks for.
     asked: Ttl,
     ttl: Ttl,
@@ -49,6 +52,7 @@ impl<T: Token> HttpLease<T> {
             name: name.clone(),
             owner: answer.owner.0,
             grant: T::grant(fenced).ok_or_else(|| another_store(name))?,
+            share: answer.share.map(|share| share.0),
             asked,
             ttl,
             counted_from: (sent + Duration::from_millis(answer.waited_ms)).min(Instant::now()),
@@ -61,6 +65,10 @@ impl<T: Token> HttpLease<T> {
         self.ttl = self.ttl.min(ttl.max(self.asked));
         self.certain_for = self.certain_for.min(self.ttl.get());
         self
+    }
+
+    pub(super) fn has_share(&self) -> bool {
+        self.share.is_some()
     }
 
     pub(super) async fn renewed(
@@ -97,6 +105,10 @@ impl<T: Token> Lease for HttpLease<T> {
         self.ttl
     }
 
+    fn share(&self) -> Share {
+        self.share.unwrap_or_default()
+    }
+
     fn certain_for(&self) -> Duration {
         self.certain_for
     }
@@ -122,7 +134,7 @@ impl<T: Token> Lease for HttpLease<T> {
         if T::number(&renewed.grant) != T::number(&self.grant) {
             return Err(not_held(&self.name));
         }
-        *self = renewed.at_most(self.ttl);
+        *self = Self { share: self.share, ..renewed.at_most(self.ttl) };
         Ok(())
     }
 
@@ -139,6 +151,15 @@ pub(super) fn owned(name: &LockName, owner: OwnerId) -> Value {
 pub(super) async fn release(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
     let answer = link.post::<Released>("release", &owned(name, owner)).await;
     lost_unless(answer.map_err(|failed| lost_or(failed, name))?.released, name)
+}
+
+pub(super) async fn downgrade(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
+    let answer = link.post::<Downgraded>("downgrade", &owned(name, owner)).await;
+    match answer {
+        Ok(Downgraded { share: Text(Share::Shared) }) => Ok(()),
+        Err(failed) if !failed.error.is_unknown_path() => Err(lost_or(failed, name)),
+        _ => Err(lacks_shares(name)),
+    }
 }
 
 /// A loss reads the same as on every store.

@@ -4,7 +4,7 @@ use std::{fmt::Display, num::NonZeroU64, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use crate::{ErrorKind, HolderInfo, Identity, LockName, OwnerId, StoreId, WaiterInfo};
+use crate::{ErrorKind, HolderInfo, Identity, LockName, OwnerId, Share, StoreId, WaiterInfo};
 
 /// A value that JSON has as a string.
 #[derive(Clone, Copy, Debug)]
@@ -24,11 +24,18 @@ pub(super) struct Info {
 #[derive(Debug, Deserialize)]
 pub(super) struct Grant {
     pub(super) owner: Text<OwnerId>,
+    /// `None` from a server that does not know shares, here and in all other answers.
+    pub(super) share: Option<Text<Share>>,
     pub(super) token: Option<Text<NonZeroU64>>,
     pub(super) store_id: Option<Text<StoreId>>,
     pub(super) ttl_ms: u64,
     pub(super) valid_for_ms: u64,
     pub(super) waited_ms: u64,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Downgraded {
+    pub(super) share: Text<Share>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -40,6 +47,7 @@ pub(super) struct Released {
 pub(super) struct Holder {
     name: Text<LockName>,
     owner: String,
+    share: Option<Text<Share>>,
     token: Option<Text<u64>>,
     host: Option<String>,
     pid: Option<u32>,
@@ -57,6 +65,12 @@ pub(super) enum Lock {
 }
 
 #[derive(Debug, Deserialize)]
+pub(super) struct Holders {
+    pub(super) held: bool,
+    pub(super) holders: Option<Vec<Holder>>,
+}
+
+#[derive(Debug, Deserialize)]
 pub(super) struct Locks {
     pub(super) locks: Vec<Holder>,
     pub(super) next: Option<Text<LockName>>,
@@ -65,6 +79,7 @@ pub(super) struct Locks {
 #[derive(Debug, Deserialize)]
 pub(super) struct Waiter {
     id: String,
+    share: Option<Text<Share>>,
     host: Option<String>,
     pid: Option<u32>,
     label: Option<String>,
@@ -88,6 +103,8 @@ pub(super) struct Pruned {
 #[derive(Debug, Deserialize)]
 pub(super) struct Problem {
     pub(super) kind: String,
+    #[serde(default)]
+    pub(super) status: u16,
     pub(super) detail: String,
     pub(super) holder: Option<Holder>,
     #[serde(default)]
@@ -95,6 +112,13 @@ pub(super) struct Problem {
 }
 
 impl Problem {
+    /// Whether a server has refused a field that came with shares.
+    pub(super) fn lacks_shares(&self) -> bool {
+        ["unknown field `share`", "unknown field `holders`"]
+            .iter()
+            .any(|it| self.detail.contains(it))
+    }
+
     pub(super) fn error_kind(&self) -> ErrorKind {
         match self.kind.as_str() {
             "contended" => ErrorKind::Contended,
@@ -117,15 +141,19 @@ impl From<Holder> for HolderInfo {
             held_for: holder.held_for_ms.map(Duration::from_millis),
             ends_in: holder.ends_in_ms.map(Duration::from_millis),
             broken: holder.broken,
-            share: crate::Share::Exclusive,
+            share: share(holder.share),
         }
     }
 }
 
 impl From<Waiter> for WaiterInfo {
-    fn from(Waiter { id, host, pid, label }: Waiter) -> Self {
-        Self { id, identity: Identity { host, pid, label }, share: crate::Share::Exclusive }
+    fn from(Waiter { id, share: asked, host, pid, label }: Waiter) -> Self {
+        Self { id, identity: Identity { host, pid, label }, share: share(asked) }
     }
+}
+
+pub(super) fn share(field: Option<Text<Share>>) -> Share {
+    field.map_or(Share::Exclusive, |share| share.0)
 }
 
 /// A duration as a request has it, rounded up.
