@@ -118,6 +118,8 @@ impl Harness for EtcdHarness {
             .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
+            .with(Capability::Readers)
+            .with(Capability::Permits)
             .with_ttls(shortest.expect("a TTL"), Ttl::MAX)
             .with_descriptors_max(1)
     }

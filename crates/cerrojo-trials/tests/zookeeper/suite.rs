@@ -126,6 +126,8 @@ impl Harness for ZooKeeperHarness {
             .with(Capability::ListsWaiters)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
+            .with(Capability::Readers)
+            .with(Capability::Permits)
             .with_ttls(ttls[0], ttls[1])
             // A session that was idle for its TTL is opened anew, and the proxy in this process has two ends of each connection.
             .with_descriptors_max(3)

@@ -1,11 +1,11 @@
 //! etcd: **fenced** locks on a consensus service.
 //!
-//! An entry in a lock's queue is a key with a lease. The oldest key holds the lock. The main guarantees (all are in
-//! docs/backends/etcd.md):
+//! An entry in a lock's queue is a key with a lease. The oldest key holds the lock, with the readers or permits that fit
+//! behind it. The main guarantees (all are in docs/backends/etcd.md):
 //!
 //! * The fencing token is the revision that created the key. A majority of the cluster has agreed on it.
-//! * Before a grant, one transaction proves that the key exists, has a live lease, and is first.
-//! * Waiters are served in order of arrival, and each watches only its predecessor.
+//! * Before a grant, one transaction proves that the key exists, has a live lease, and that older keys leave enough.
+//! * Waiters are served in order of arrival, and an exclusive one watches only its predecessor.
 //! * One connection serves all locks and waiters. When its member fails, another member is used.
 //! * [`Etcd::held_key`] makes writes to the same etcd that only the holder can make, whatever the clocks say.
 //! * `etcdctl lock` and users of etcd's `concurrency` package share the queue.
@@ -24,10 +24,12 @@ mod error;
 mod guarded;
 mod handshake;
 mod heartbeat;
+mod holders;
 mod inspect;
 mod keys;
 mod link;
 mod plain;
+mod position;
 mod session;
 mod silence;
 mod watches;

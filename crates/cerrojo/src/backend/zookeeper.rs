@@ -8,6 +8,7 @@
 //!   survive.
 //! * A lock is valid for two thirds of the session timeout, from before a heartbeat that reached the leader. A
 //!   disconnect is a risk, not a loss.
+//! * Readers and permits say their share in their node's name, and hold when the nodes before them leave enough.
 //! * A retry never takes effect twice: the leader's order shows what the first request did.
 //! * Curator's `InterProcessMutex` and kazoo's `Lock` on the same path exclude ours: see [`Format`].
 //! * There is one connection for each TTL in use, and one more.
@@ -22,8 +23,10 @@ mod entry;
 mod error;
 mod format;
 mod guarded;
+mod holders;
 mod inspect;
 mod node;
+mod position;
 mod queue;
 mod removal;
 mod session;

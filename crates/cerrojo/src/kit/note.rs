@@ -15,6 +15,9 @@ pub(crate) struct Note {
     /// Renewals are refused.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) broken: bool,
+    /// The entry was exclusive, and is a reader's now. Its key or name still says what it asked for.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) downgraded: bool,
     /// The fencing token, if this entry has replaced another one and so has a new number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) token: Option<NonZeroU64>,
@@ -77,6 +80,7 @@ mod tests {
             r#"{"host":"h\"","pid":7,"label":null}"#
         );
         (note.broken, note.token, note.moves) = (true, NonZeroU64::new(5), 2);
+        note.downgraded = true;
         let read = Note::read(&note.to_bytes()).unwrap();
         assert_eq!((read.identity(), read), (identity, note));
     }

@@ -17,6 +17,9 @@
 //! * A lock that is detached, or renewed by its owner id, moves to a session of its own. A resumed lock moves to a
 //!   session of the resuming process. Neither move shortens the TTL. The keeper follows the lock, and moves it back
 //!   shortly before the longer promise ends.
+//!
+//! A store that [has shares](SessionStore::has_shares) keeps a [`Share`](crate::Share) with each entry. An entry then holds when
+//! the entries before it [leave enough](crate::spi::Load), so the holders are the head of the queue.
 
 mod backend;
 mod cleanup;
@@ -28,6 +31,8 @@ mod live;
 mod moves;
 mod pool;
 mod runtime;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod shares;
 mod store;
 mod waiting;
 
@@ -37,6 +42,8 @@ pub(crate) use encoding::{decode_name, encode_name};
 pub use lease::SessionLease;
 pub use pool::{SESSIONS_MAX, Sharing};
 pub use runtime::SessionRuntime;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+pub(crate) use shares::{Blockers, Outlook, count_holders, decode_share, encode_share};
 pub use store::{HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX};
 #[cfg(feature = "zookeeper")]
 pub(crate) use waiting::WAITER_TTL;

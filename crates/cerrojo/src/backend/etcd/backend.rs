@@ -12,7 +12,7 @@ use super::{
     wire::{Compare, KeyValue, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest},
 };
 use crate::{
-    LockName, OwnerId, Result, StoreId, Ttl,
+    LockName, OwnerId, Result, Share, StoreId, Ttl,
     kit::{
         error::{At, StoreError},
         note::Note,
@@ -95,7 +95,7 @@ impl EtcdStore {
     }
 
     /// `None`: this entry has gone.
-    async fn read_again(&self, entry: &KeyValue) -> Result<Option<KeyValue>, EtcdError> {
+    pub(super) async fn read_again(&self, entry: &KeyValue) -> Result<Option<KeyValue>, EtcdError> {
         let found = self.inner.link.ask(RangeRequest::one(&entry.key)).await?.one();
         Ok(found.filter(|found| found.create_revision == entry.create_revision))
     }
@@ -136,6 +136,14 @@ impl SessionStore for EtcdStore {
     async fn close(&self) {
         self.inner.cleanup.close();
         self.inner.cleanup.wait().await;
+    }
+
+    fn has_shares(&self) -> bool {
+        true
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<Option<Share>> {
+        self.inner.downgrade(name, owner).await.at(&self.inner.endpoint)
     }
 
     async fn open(&self, ttl: Ttl, end: SessionEnd) -> Result<EtcdSession> {

@@ -4,12 +4,16 @@ use std::{fmt, num::NonZeroU64, sync::Arc};
 
 use super::{
     error::EtcdError,
-    keys::queue_of,
-    wire::{KeyValue, Keys},
+    keys::{asked_share, queue_of},
+    wire::{KeyValue, Keys, RangeRequest},
 };
 use crate::{
-    Identity,
-    kit::{mutex::Mutex, note::Note, sessions::Position},
+    Identity, Share,
+    kit::{
+        mutex::Mutex,
+        note::Note,
+        sessions::{Outlook, Position},
+    },
 };
 
 /// An entry in a lock's queue. It is small, because a process may have thousands.
@@ -23,10 +27,10 @@ pub struct Entry {
     /// The last known revision that changed the key.
     pub(super) changed: i64,
     pub(super) note: Arc<[u8]>,
-    /// The predecessor's key.
-    pub(super) before: Option<Box<[u8]>>,
-    /// An entry that was first once stays first: later entries queue behind it.
-    pub(super) is_first: bool,
+    /// As it was when the entry was made or found.
+    pub(super) share: Share,
+    /// With the keys that block it.
+    pub(super) outlook: Outlook<Box<[u8]>>,
     /// Whether it was found by its owner id, and so may have a lease of its own.
     pub(super) may_be_detached: bool,
 }
@@ -40,8 +44,8 @@ impl fmt::Debug for Entry {
 
 impl Entry {
     pub(super) fn new(found: KeyValue) -> Result<Self, EtcdError> {
-        let note = found.value.into();
-        Self::made((&found.key, found.lease), found.create_revision, note)
+        let (share, note) = (share_of(&found), found.value.into());
+        Self::made((&found.key, found.lease), found.create_revision, (share, note))
             .map(|entry| Self { changed: found.mod_revision, ..entry })
     }
 
@@ -49,21 +53,17 @@ impl Entry {
     pub(super) fn made(
         (key, lease): (&[u8], i64),
         revision: i64,
-        note: Arc<[u8]>,
+        (share, note): (Share, Arc<[u8]>),
     ) -> Result<Self, EtcdError> {
         let number = NonZeroU64::new(revision.cast_unsigned());
         let number = number.ok_or(EtcdError::Answer("the key has no create revision"))?;
-        let (key, before, changed) = (key.into(), None, revision);
-        Ok(Self {
-            key,
-            lease,
-            number,
-            changed,
-            note,
-            before,
-            is_first: false,
-            may_be_detached: false,
-        })
+        let (key, outlook, changed) = (key.into(), Outlook::unknown(), revision);
+        Ok(Self { key, lease, number, changed, note, share, outlook, may_be_detached: false })
+    }
+
+    /// Reads the newest entry and those that decide its position, newest first: one for an exclusive entry, otherwise all.
+    pub(super) fn deciding(queue: &Keys, share: Share) -> RangeRequest {
+        RangeRequest::youngest(queue, if share.is_exclusive() { 2 } else { 0 })
     }
 
     /// The keys of its queue.
@@ -75,10 +75,20 @@ impl Entry {
         self.number.get().cast_signed()
     }
 
-    pub(super) fn behind(&mut self, before: Option<KeyValue>) -> Position {
-        self.before = before.map(|before| before.key.into());
-        self.is_first = self.before.is_none();
-        if self.is_first { Position::First } else { Position::Behind }
+    /// Its position behind these entries, which come newest first.
+    pub(super) fn behind(
+        &mut self,
+        mut before: impl DoubleEndedIterator<Item = KeyValue>,
+    ) -> Position {
+        self.outlook = match self.share {
+            Share::Exclusive => Outlook::behind(before.next().map(|before| before.key.into())),
+            own => {
+                let (shares, mut keys): (Vec<_>, Vec<_>) =
+                    before.rev().map(|before| (share_of(&before), before.key)).unzip();
+                Outlook::of(&shares, own, |few| keys.drain(few).map(Into::into).collect())
+            }
+        };
+        if self.outlook.holds() { Position::First } else { Position::Behind }
     }
 
     /// Records the result of a read.
@@ -108,6 +118,15 @@ impl Notes {
         let note = Note::new(identity).to_bytes().into();
         let (_, note) = last.insert((Arc::clone(identity), note));
         Arc::clone(note)
+    }
+}
+
+/// What an entry takes of its lock now.
+pub(super) fn share_of(entry: &KeyValue) -> Share {
+    let is_downgraded = || Note::read(&entry.value).is_some_and(|note| note.downgraded);
+    match asked_share(&entry.key) {
+        Share::Exclusive if is_downgraded() => Share::Shared,
+        share => share,
     }
 }
 

@@ -68,6 +68,8 @@ pub(super) enum EtcdError {
     Stale(Stale),
     #[error("`{0}` is not held by this owner any more")]
     NotHeld(LockName),
+    #[error("this hold only reads `{0}`: a guarded write needs an exclusive hold or permits")]
+    OnlyReads(LockName),
     #[error(
         "`{0}` is held by another program, which would not notice a break: only --now (Break::Now) can free this lock"
     )]
@@ -177,6 +179,7 @@ impl StoreError for EtcdError {
             | Self::Pem(_)
             | Self::Tls(_)
             | Self::SpeaksTls(_)
+            | Self::OnlyReads(_)
             | Self::OtherStore(..)
             | Self::NotOurs(_) => ErrorKind::Invalid,
             Self::Dial { error, .. } if tls_error(&**error).is_some() => ErrorKind::Invalid,

@@ -5,12 +5,13 @@ use std::{fmt, sync::Arc};
 use super::{
     backend::Etcd,
     client::EtcdClient,
+    entry::share_of,
     error::EtcdError,
     keys::owner_of,
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},
 };
 use crate::{
-    Claim, Result,
+    Claim, Result, Share,
     fence::Stale,
     kit::{error::At, sessions::SessionStore, versions::Versions},
 };
@@ -84,8 +85,8 @@ impl HeldKey {
         created(&self.claim)
     }
 
-    /// Writes if the lock is still held. `Ok` means that all changes were written before anyone else was granted the
-    /// lock.
+    /// Writes if the lock is still held. `Ok` means that all changes were written before this hold ended. Other holders
+    /// of permits may write at the same time.
     ///
     /// One round trip, or three after a write with an unknown outcome.
     ///
@@ -106,7 +107,7 @@ impl HeldKey {
     ///
     /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when the lock is not held any more, with [`Stale`] as its source if
     /// another owner was granted the lock; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) when the request is too
-    /// large, or the user may not write there. Nothing was written then.
+    /// large, the user may not write there, or the hold was downgraded. Nothing was written then.
     /// [`ErrorKind::Indeterminate`](crate::ErrorKind::Indeterminate): the changes may or may not have been written.
     ///
     /// # Cancel safety
@@ -133,7 +134,7 @@ impl HeldKey {
             let mut found = answer.found();
             match found.next_one()?.filter(|own| own.create_revision == self.create_revision()) {
                 // Nothing was done: the key was rewritten or renewed meanwhile.
-                Some(own) => self.versions.learn(own.mod_revision),
+                Some(own) => self.versions.learn(unless_reader(&self.claim, own)?.mod_revision),
                 None => return Err(refused(&self.claim, found.next_one()?)),
             }
         }
@@ -155,6 +156,14 @@ fn created(claim: &Claim) -> i64 {
     claim.token.get().cast_signed()
 }
 
+/// The key decides, not the claim: a downgrade gives it a new version, so no earlier write passes.
+fn unless_reader(claim: &Claim, held: KeyValue) -> Result<KeyValue, EtcdError> {
+    match share_of(&held) {
+        Share::Shared => Err(EtcdError::OnlyReads(claim.name.clone())),
+        _ => Ok(held),
+    }
+}
+
 /// Why the claim is no longer valid.
 fn refused(claim: &Claim, holder: Option<KeyValue>) -> EtcdError {
     let presented = claim.token.get();
@@ -174,7 +183,7 @@ impl Etcd {
     ///
     /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when it is not held by this token any more, with [`Stale`] as its
     /// source if another owner was granted the lock; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a claim of
-    /// another store; otherwise the cluster's error.
+    /// another store, or of a reader; otherwise the cluster's error.
     ///
     /// # Cancel safety
     ///
@@ -197,15 +206,13 @@ async fn find(store: &Arc<EtcdClient>, claim: Claim) -> Result<HeldKey, EtcdErro
 
 /// Gives the holder's key a new version and changes nothing else. Returns key and version.
 async fn rewrite_key(store: &EtcdClient, claim: &Claim) -> Result<(Vec<u8>, i64), EtcdError> {
-    let read = RangeRequest::oldest(&store.space.queue(&claim.name));
-    let is_claimed = |first: &KeyValue| {
-        first.create_revision == created(claim) && owner_of(&first.key) == Some(claim.owner)
+    let is_claimed = |held: &KeyValue| {
+        held.create_revision == created(claim) && owner_of(&held.key) == Some(claim.owner)
     };
     loop {
-        let held = match store.link.ask(read.clone()).await?.one() {
-            Some(first) if is_claimed(&first) => first,
-            other => return Err(refused(claim, other)),
-        };
+        let first = store.first(&claim.name).await?;
+        let held = store.holder_from(&claim.name, first.clone(), &is_claimed).await?;
+        let held = unless_reader(claim, held.ok_or_else(|| refused(claim, first))?)?;
         let same = TxnRequest::when([Compare::changed(&held.key, held.mod_revision)])
             .then([RequestOp::change(&held.key, held.value)]);
         let answer = store.link.ask(same).await?;

@@ -2,11 +2,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures_util::future::join_all;
 use prost::Message;
 
 use super::{
     backend::{EtcdStore, marking},
     connection::ANSWER_MAX,
+    entry::share_of,
     error::EtcdError,
     keys::owner_of,
     wire::{KeyValue, LeaseTimeToLiveRequest, RangeRequest},
@@ -19,21 +21,34 @@ use crate::{
 
 /// How many keys are read at once, at most, and about how many bytes.
 const PAGE: (usize, usize) = (1_000, 1 << 20);
+/// For how many holders calls are made at a time.
+const CALLS_MAX: usize = 64;
 
 impl EtcdStore {
-    async fn first(&self, name: &LockName) -> Result<Option<KeyValue>, EtcdError> {
-        let read = RangeRequest::oldest(&self.inner.space.queue(name));
-        Ok(self.inner.link.ask(read).await?.one())
+    /// Best effort: there is a holder even if this fails. A lease with less than a second left reports none.
+    async fn ends_in(&self, lease: i64) -> Option<Duration> {
+        let lease = self.inner.link.ask(LeaseTimeToLiveRequest { id: lease }).await.ok()?;
+        u64::try_from(lease.ttl).ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
     }
 
     async fn find_holder(&self, name: &LockName) -> Result<Option<HolderInfo>, EtcdError> {
-        let Some(first) = self.first(name).await? else { return Ok(None) };
-        // Best effort: there is a holder even if this fails. A lease with less than a second left reports none.
-        let lease = self.inner.link.ask(LeaseTimeToLiveRequest { id: first.lease }).await;
-        let seconds = lease.ok().and_then(|lease| u64::try_from(lease.ttl).ok());
-        let seconds = seconds.filter(|seconds| *seconds > 0);
-        let ends_in = seconds.map(Duration::from_secs);
+        let Some(first) = self.inner.first(name).await? else { return Ok(None) };
+        let ends_in = self.ends_in(first.lease).await;
         Ok(Some(HolderInfo { ends_in, ..holder_info(name, &first) }))
+    }
+
+    async fn find_holders(&self, name: &LockName) -> Result<Vec<HolderInfo>, EtcdError> {
+        let holders = self.inner.holders(name).await?;
+        let mut leases: Vec<_> = holders.iter().map(|holder| holder.lease).collect();
+        leases.sort_unstable();
+        leases.dedup();
+        let mut ends = Vec::new();
+        for some in leases.chunks(CALLS_MAX) {
+            ends.extend(join_all(some.iter().map(|lease| self.ends_in(*lease))).await);
+        }
+        let end = |lease| *ends.get(leases.binary_search(&lease).ok()?)?;
+        let info = |it: &KeyValue| HolderInfo { ends_in: end(it.lease), ..holder_info(name, it) };
+        Ok(holders.iter().map(info).collect())
     }
 
     /// Reads all keys at one revision, because keys and names sort differently. Keeps only `limit` of them.
@@ -93,50 +108,80 @@ impl EtcdStore {
         }
     }
 
-    /// Breaks the grant that the first read finds, and no later one.
-    async fn break_grant(
+    /// Breaks the grants that the first read finds, and no later one. Returns the earliest that was still there.
+    async fn break_all(
         &self,
         name: &LockName,
         when: Break,
     ) -> Result<Option<HolderInfo>, EtcdError> {
-        let mut meant = None;
-        while let Some(first) = self.first(name).await? {
-            if *meant.get_or_insert(first.create_revision) != first.create_revision {
-                break;
-            }
-            let is_done = match when {
-                Break::Now => self.take_away(&first).await?,
-                Break::AtExpiry => self.mark_broken(name, &first).await?,
-            };
-            if is_done {
-                return Ok(Some(holder_info(name, &first)));
+        let mut earliest = None;
+        for some in self.inner.holders(name).await?.chunks(CALLS_MAX) {
+            let breaks = some.iter().map(|meant| self.break_grant(name, meant.clone(), when));
+            for broken in join_all(breaks).await {
+                earliest = earliest.or(broken?);
             }
         }
-        Ok(None)
+        Ok(earliest)
+    }
+
+    async fn break_one(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>, EtcdError> {
+        let (first, is_meant) = (self.inner.first(name).await?, |it: &_| short_owner(it) == holder);
+        match self.inner.holder_from(name, first, &is_meant).await? {
+            Some(meant) => self.break_grant(name, meant, when).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Retries while the same grant changes. `None`: it has ended by itself.
+    async fn break_grant(
+        &self,
+        name: &LockName,
+        mut meant: KeyValue,
+        when: Break,
+    ) -> Result<Option<HolderInfo>, EtcdError> {
+        loop {
+            let is_done = match when {
+                Break::Now => self.take_away(&meant).await?,
+                Break::AtExpiry => self.mark_broken(name, &meant).await?,
+            };
+            if is_done {
+                return Ok(Some(holder_info(name, &meant)));
+            }
+            let Some(now) = self.read_again(&meant).await? else { return Ok(None) };
+            meant = now;
+        }
     }
 
     /// Its holder finds the mark at the next renewal.
-    async fn mark_broken(&self, name: &LockName, first: &KeyValue) -> Result<bool, EtcdError> {
-        let note = Note::read(&first.value);
+    async fn mark_broken(&self, name: &LockName, entry: &KeyValue) -> Result<bool, EtcdError> {
+        let note = Note::read(&entry.value);
         let note = note.ok_or_else(|| EtcdError::NotOurs(name.clone()))?;
-        Ok(self.inner.link.ask(marking(first, note)).await?.succeeded)
+        Ok(self.inner.link.ask(marking(entry, note)).await?.succeeded)
     }
 }
 
 /// Describes the holder of a key. Of another program's key only the lease is known.
-fn holder_info(name: &LockName, first: &KeyValue) -> HolderInfo {
-    let note = Note::read(&first.value);
-    let owner = owner_of(&first.key);
+fn holder_info(name: &LockName, entry: &KeyValue) -> HolderInfo {
+    let note = Note::read(&entry.value);
     HolderInfo {
-        share: crate::Share::Exclusive,
+        share: share_of(entry),
         name: name.clone(),
-        owner: owner.map_or_else(|| format!("{:x}", first.lease), |owner| owner.short()),
-        token: u64::try_from(first.create_revision).ok(),
+        owner: short_owner(entry),
+        token: u64::try_from(entry.create_revision).ok(),
         identity: note.as_ref().map_or_else(Identity::default, Note::identity),
         held_for: None,
         ends_in: None,
         broken: note.is_some_and(|note| note.broken),
     }
+}
+
+fn short_owner(entry: &KeyValue) -> String {
+    owner_of(&entry.key).map_or_else(|| format!("{:x}", entry.lease), |owner| owner.short())
 }
 
 impl Inspect for EtcdStore {
@@ -148,19 +193,27 @@ impl Inspect for EtcdStore {
         self.find_holder(name).await.at(&self.inner.endpoint)
     }
 
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.find_holders(name).await.at(&self.inner.endpoint)
+    }
+
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
-        let limit = i64::try_from(1 + WaiterInfo::LISTED_MAX).unwrap_or(i64::MAX);
-        let read = RangeRequest { limit, ..RangeRequest::oldest(&self.inner.space.queue(name)) };
-        let entries = self.inner.link.ask(read).await.at(&self.inner.endpoint)?.kvs;
-        Ok(entries
-            .iter()
-            .skip(1)
-            .map(|entry| WaiterInfo::of_entry(holder_info(name, entry)))
-            .collect())
+        let read = self.inner.holders_and_waiters(name, WaiterInfo::LISTED_MAX).await;
+        let (_, waiters) = read.at(&self.inner.endpoint)?;
+        Ok(waiters.iter().map(|entry| WaiterInfo::of_entry(holder_info(name, entry))).collect())
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        self.break_grant(name, when).await.at(&self.inner.endpoint)
+        self.break_all(name, when).await.at(&self.inner.endpoint)
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.break_one(name, holder, when).await.at(&self.inner.endpoint)
     }
 
     /// There is nothing to prune: keys end with their leases.

@@ -1,12 +1,13 @@
 //! The names of our keys.
 //!
 //! An entry's key is `PREFIX NAME / LEASE / OWNER`. The name is encoded without slashes, the lease is hexadecimal.
+//! A share follows the lease, as in `7f-shared`.
 //! etcd's own client uses `PREFIX NAME / LEASE`. Both read all keys that begin with `PREFIX NAME /`.
 
 use super::wire::{KeyValue, Keys};
 use crate::{
-    LockName, OwnerId, Result,
-    kit::sessions::{decode_name, encode_name},
+    LockName, OwnerId, Result, Share,
+    kit::sessions::{decode_name, decode_share, encode_name, encode_share},
 };
 
 /// The longest prefix, in bytes.
@@ -48,8 +49,14 @@ impl KeySpace {
     }
 
     /// The key of one entry.
-    pub(super) fn entry(&self, name: &LockName, lease: i64, owner: OwnerId) -> Vec<u8> {
-        format!("{}{}/{lease:x}/{}", self.0, encode_name(name), owner.to_hex()).into_bytes()
+    pub(super) fn entry(
+        &self,
+        name: &LockName,
+        (lease, share): (i64, Share),
+        owner: OwnerId,
+    ) -> Vec<u8> {
+        let (name, share) = (encode_name(name), encode_share(share));
+        format!("{}{name}/{lease:x}{share}/{}", self.0, owner.to_hex()).into_bytes()
     }
 
     /// All keys of the store.
@@ -78,6 +85,15 @@ pub(super) fn owner_of(key: &[u8]) -> Option<OwnerId> {
     owner.parse().ok()
 }
 
+/// The share that an entry has asked for. Another program's is exclusive.
+pub(super) fn asked_share(key: &[u8]) -> Share {
+    let mut parts = std::str::from_utf8(key).unwrap_or_default().rsplit('/');
+    match (parts.next(), parts.next()) {
+        (Some(owner), Some(lease)) if owner.parse::<OwnerId>().is_ok() => decode_share(lease),
+        _ => Share::Exclusive,
+    }
+}
+
 /// The value of a detached session's key. Other sessions have an empty value.
 pub(super) const DETACHED: &[u8] = b"stands";
 
@@ -93,10 +109,22 @@ mod tests {
     fn an_entry_names_its_lock_and_owner() {
         let (space, owner) = (KeySpace::new("l/".to_owned()).unwrap(), OwnerId::random());
         let name: LockName = "a/b".parse().unwrap();
-        let entry = space.entry(&name, 255, owner);
+        let entry = space.entry(&name, (255, Share::Exclusive), owner);
         assert_eq!(entry, format!("l/a%2Fb/ff/{}", owner.to_hex()).into_bytes());
         assert_eq!(queue_of(&entry), space.queue(&name));
         assert_eq!((space.lock_of(&key(&entry)), owner_of(&entry)), (Some(name), Some(owner)));
+    }
+
+    #[test]
+    fn an_entry_names_its_share_and_keeps_its_queue_and_owner() {
+        let (space, owner) = (KeySpace::new("l/".to_owned()).unwrap(), OwnerId::random());
+        let name: LockName = "a-shared".parse().unwrap();
+        for share in [Share::Exclusive, Share::Shared, Share::permits(2, 4).unwrap()] {
+            let entry = space.entry(&name, (255, share), owner);
+            assert_eq!((asked_share(&entry), owner_of(&entry)), (share, Some(owner)));
+            assert_eq!(queue_of(&entry), space.queue(&name));
+        }
+        assert_eq!(asked_share(b"l/a-shared/7"), Share::Exclusive);
     }
 
     #[test]

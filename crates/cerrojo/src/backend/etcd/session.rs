@@ -8,20 +8,20 @@ use super::{
     error::EtcdError,
     heartbeat::Heartbeat,
     keys::{DETACHED, owner_of},
-    watches::{Broken, Urgency},
+    watches::{Subject, Urgency},
     wire::{
         Compare, KeyValue, Keys, LeaseRevokeRequest, LeaseTimeToLiveRequest, RangeRequest,
         RequestOp, TxnRequest, TxnResponse,
     },
 };
 use crate::{
-    ErrorKind, LockName, OwnerId, Result, Ttl,
+    ErrorKind, LockName, OwnerId, Result, Share, Ttl,
     clock::{self, Instant},
     kit::{
         error::{At, StoreError},
         note::Note,
         on_drop::OnDrop,
-        sessions::{HeldEntry, Position, Session},
+        sessions::{HeldEntry, Outlook, Position, Session},
         versions::Versions,
     },
     runtime::rng,
@@ -31,7 +31,7 @@ use crate::{
 /// How often a heartbeat is sent while the leader keeps changing.
 const BEATS_MAX: u32 = 5;
 /// The pause after a failed watch or check.
-const PAUSE: Duration = Duration::from_millis(500);
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
 /// A lease, and a key of its own that goes with it.
 ///
@@ -39,8 +39,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// request does nothing if it arrives later.
 #[derive(Debug)]
 pub struct EtcdSession {
-    store: Arc<EtcdClient>,
-    lease: i64,
+    pub(super) store: Arc<EtcdClient>,
+    pub(super) lease: i64,
     ttl: Ttl,
     key: Vec<u8>,
     /// The value of the key.
@@ -78,7 +78,7 @@ impl EtcdSession {
         }
     }
 
-    async fn ask(&self, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
+    pub(super) async fn ask(&self, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
         self.store.batches.ask(txn).await
     }
 
@@ -115,30 +115,32 @@ impl EtcdSession {
 
     async fn try_enter(&self, request: &Request) -> Result<Option<(Entry, Position)>, EtcdError> {
         let queue = self.store.space.queue(request.name());
-        let key = self.store.space.entry(request.name(), self.lease, request.owner());
+        let share = request.share();
+        let key = self.store.space.entry(request.name(), (self.lease, share), request.owner());
         let note = self.store.notes.of(request.identity());
         let mut compares = vec![Compare::created(&key, 0)];
-        if !request.is_waiting() {
+        // A condition cannot add up shares. So other requests create an entry, and remove it if it does not fit.
+        if share.is_exclusive() && !request.is_waiting() {
             compares.push(Compare::none_of(&queue));
         }
         let enter = TxnRequest::when(compares)
             .then([
                 RequestOp::put(&key, note.to_vec(), self.lease),
-                RangeRequest::youngest(&queue, 2).into(),
+                Entry::deciding(&queue, share).into(),
             ])
             .otherwise([RequestOp::get(&key)]);
         loop {
             match self.ask_versioned(enter.clone(), &queue).await? {
                 Versioned::Done(answer) => {
-                    let mut entry = Entry::made((&key, self.lease), answer.revision(), note)?;
-                    let before = answer.found().next_all()?.into_iter().nth(1);
-                    let position = entry.behind(before);
+                    let mut entry =
+                        Entry::made((&key, self.lease), answer.revision(), (share, note))?;
+                    let position = entry.behind(answer.found().next_all()?.into_iter().skip(1));
                     return Ok(Some((entry, position)));
                 }
                 Versioned::Not(answer) => {
                     let Some(own) = answer.found().next_one()? else { return Ok(None) };
                     // A renewal by the owner id has moved the lock, and promised it to its caller.
-                    if own.lease != self.lease && self.is_first(&queue, &key).await? {
+                    if own.lease != self.lease && self.holds(request.name(), &key).await? {
                         return Ok(None);
                     }
                     let mut entry = Entry::new(own)?;
@@ -150,48 +152,19 @@ impl EtcdSession {
         }
     }
 
-    async fn is_first(&self, queue: &Keys, key: &[u8]) -> Result<bool, EtcdError> {
-        let read = TxnRequest::read(RangeRequest::oldest(queue));
-        Ok(self.ask(read).await?.found().next_one()?.is_some_and(|first| *first.key == *key))
+    async fn holds(&self, name: &LockName, key: &[u8]) -> Result<bool, EtcdError> {
+        Ok(self.holder(name, &|holder| *holder.key == *key).await?.is_some())
     }
 
-    /// Proves that the entry exists in this session, and finds its predecessor, in one step. A holder reads only its
-    /// own key: a range read scans every key that was ever in the queue.
-    async fn find(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
-        let look = match entry.is_first {
-            true => RangeRequest::one(&entry.key),
-            false => RangeRequest {
-                max_create_revision: entry.created(),
-                ..RangeRequest::youngest(&entry.queue(), 2)
-            },
-        };
-        let found = self.ask(TxnRequest::read(look)).await?.found().next_all()?;
-        let mut found = found.into_iter();
-        let is_ours = |own: &KeyValue| {
-            (&*own.key, own.create_revision, own.lease)
-                == (&*entry.key, entry.created(), self.lease)
-        };
-        let Some(own) = found.next().filter(is_ours) else { return Ok(Position::Gone) };
-        let position = entry.behind(found.next());
-        entry.saw(own.mod_revision, &own.value);
-        Ok(if is_broken(&entry.note) { Position::Gone } else { position })
-    }
-
-    /// Watches the predecessor, then checks that it had not gone before.
-    async fn await_turn(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
-        let Some(before) = entry.before.clone() else { return self.find(entry).await };
-        let watch = self.store.watches.of(&before, Urgency::Waiter).await;
-        let position = self.find(entry).await?;
-        if position != Position::Behind || entry.before.as_ref() != Some(&before) {
-            return Ok(position);
-        }
-        let Ok(mut watch) = watch else {
-            clock::sleep(rng::jitter(PAUSE)).await;
-            return Ok(position);
-        };
-        // A broken watch is handled alike: a new one follows this read.
-        let (Ok(()) | Err(Broken)) = watch.gone().await;
-        self.find(entry).await
+    /// The holder that `is_meant` picks.
+    async fn holder(
+        &self,
+        name: &LockName,
+        is_meant: &(dyn Fn(&KeyValue) -> bool + Sync),
+    ) -> Result<Option<KeyValue>, EtcdError> {
+        let read = TxnRequest::read(RangeRequest::oldest(&self.store.space.queue(name)));
+        let first = self.ask(read).await?.found().next_one()?;
+        self.store.holder_from(name, first, is_meant).await
     }
 
     /// Removes the entry unless it has moved since it was read. A rewrite or a break does not prevent that.
@@ -237,17 +210,13 @@ impl EtcdSession {
         }
     }
 
-    /// The first entry, if it is the owner's and not broken.
+    /// The owner's entry, if it holds and is not broken.
     async fn find_held(&self, name: &LockName, owner: OwnerId) -> Result<Option<Entry>, EtcdError> {
-        let queue = self.store.space.queue(name);
-        let read = TxnRequest::read(RangeRequest::oldest(&queue));
-        let first = self.ask(read).await?.found().next_one()?;
-        let is_held =
-            |first: &KeyValue| owner_of(&first.key) == Some(owner) && !is_broken(&first.value);
-        let held = first.filter(is_held).map(Entry::new).transpose()?;
+        let is_own = |it: &KeyValue| owner_of(&it.key) == Some(owner) && !is_broken(&it.value);
+        let held = self.holder(name, &is_own).await?.map(Entry::new).transpose()?;
         Ok(held.map(|held| Entry {
             may_be_detached: held.lease != self.lease,
-            is_first: true,
+            outlook: Outlook::holding(),
             ..held
         }))
     }
@@ -391,11 +360,12 @@ impl Session for EtcdSession {
         // The session has no entries before it has its key.
         self.versions.first().await;
         loop {
-            let watch = self.store.watches.of(&self.key, Urgency::None).await;
+            let watch =
+                self.store.watches.of(&Subject::deletion_of(&self.key), Urgency::None).await;
             let lives = self.lives().await;
             let has_ended = match watch {
                 _ if matches!(lives, Ok((false, _))) => true,
-                Ok(mut watch) if lives.is_ok() => watch.gone().await.is_ok(),
+                Ok(mut watch) if lives.is_ok() => watch.event().await.is_ok(),
                 _ => false,
             };
             if has_ended {
@@ -419,6 +389,14 @@ impl Session for EtcdSession {
 
     fn number(&self, entry: &Entry) -> NonZeroU64 {
         entry.number
+    }
+
+    fn share(&self, entry: &Entry) -> Share {
+        entry.share
+    }
+
+    fn other_total(&self, entry: &Entry) -> Option<u32> {
+        entry.outlook.other_total
     }
 
     async fn leave(&self, entry: &Entry) -> Result<bool> {

@@ -1,4 +1,4 @@
-//! Watches of single keys, all in one stream.
+//! Watches of keys, all in one stream.
 
 use std::{
     collections::HashMap,
@@ -18,7 +18,7 @@ use super::{
     keys::KeySpace,
     link::Link,
     wire::{
-        RangeRequest, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
+        Keys, RangeRequest, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
         watch_create_request::FilterType, watch_request::RequestUnion,
     },
 };
@@ -27,7 +27,32 @@ use crate::{
     kit::{mutex::Mutex, on_drop::OnDrop},
 };
 
-/// Reports the deletion of keys.
+/// The events that a watch reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Subject {
+    key: Vec<u8>,
+    /// Empty for a single key.
+    range_end: Vec<u8>,
+    has_writes: bool,
+}
+
+impl Subject {
+    pub(super) fn deletion_of(key: &[u8]) -> Self {
+        Self { key: key.to_vec(), range_end: Vec::new(), has_writes: false }
+    }
+
+    /// The key is deleted or written.
+    pub(super) fn change_of(key: &[u8]) -> Self {
+        Self { has_writes: true, ..Self::deletion_of(key) }
+    }
+
+    pub(super) fn deletion_in(keys: &Keys) -> Self {
+        let RangeRequest { key, range_end, .. } = RangeRequest::all(keys);
+        Self { key, range_end, has_writes: false }
+    }
+}
+
+/// Reports the deletion or change of keys.
 pub(super) struct Watches {
     link: Arc<Link>,
     /// The interval of probes, and the time limit for the first answer.
@@ -54,7 +79,7 @@ enum Seen {
     Nothing,
     /// The server has confirmed the watch.
     Watched,
-    Gone,
+    Event,
 }
 
 /// The stream of a watch has ended.
@@ -70,7 +95,7 @@ pub(super) enum Urgency {
     None,
 }
 
-/// A watch of one key. It ends when this is dropped.
+/// A watch of one subject. It ends when this is dropped.
 ///
 /// A new watch starts at the next revision. If any key is written just then, the watch is behind, and the server serves
 /// it only ten times a second until it has caught up. So there are two watches at first: both are rarely behind.
@@ -94,21 +119,21 @@ impl Watches {
         Self { link, limit, question: RangeRequest::one(&space.store()), stream: Mutex::default() }
     }
 
-    /// Watches this key. Every deletion after the return is reported.
-    pub(super) async fn of(&self, key: &[u8], urgency: Urgency) -> Result<Watch, Broken> {
-        let first = self.begin(key, urgency)?;
-        let mut second = self.begin(key, urgency)?;
+    /// Every event after the return is reported.
+    pub(super) async fn of(&self, subject: &Subject, urgency: Urgency) -> Result<Watch, Broken> {
+        let first = self.begin(subject, urgency)?;
+        let mut second = self.begin(subject, urgency)?;
         second.sees(Seen::Watched).await?;
         Ok(Watch { first: Some(first), second })
     }
 
-    fn begin(&self, key: &[u8], urgency: Urgency) -> Result<OneWatch, Broken> {
+    fn begin(&self, subject: &Subject, urgency: Urgency) -> Result<OneWatch, Broken> {
         let mut stream = self.stream.lock();
-        if let Some(watch) = stream.as_ref().and_then(|stream| stream.watch(key, urgency)) {
+        if let Some(watch) = stream.as_ref().and_then(|stream| stream.watch(subject, urgency)) {
             return Ok(watch);
         }
         let new = stream.insert(self.open());
-        new.watch(key, urgency).ok_or(Broken)
+        new.watch(subject, urgency).ok_or(Broken)
     }
 
     /// A stream that begins with its first watch.
@@ -137,7 +162,7 @@ impl Watches {
 
 impl Stream {
     /// None: it has ended.
-    fn watch(self: &Arc<Self>, key: &[u8], urgency: Urgency) -> Option<OneWatch> {
+    fn watch(self: &Arc<Self>, subject: &Subject, urgency: Urgency) -> Option<OneWatch> {
         let (sender, seen) = watch::channel(Seen::Nothing);
         // Locked until the request is sent: `etcd grpc-proxy` ignores our ids, and numbers the requests from 0.
         let mut watches = self.watches.lock();
@@ -145,8 +170,9 @@ impl Stream {
         watches.as_mut()?.insert(id, sender);
         self.count(urgency, AtomicUsize::fetch_add);
         self.send(RequestUnion::CreateRequest(WatchCreateRequest {
-            key: key.to_vec(),
-            filters: vec![FilterType::Noput.into()],
+            key: subject.key.clone(),
+            range_end: subject.range_end.clone(),
+            filters: if subject.has_writes { Vec::new() } else { vec![FilterType::Noput.into()] },
             watch_id: id,
         }));
         Some(OneWatch { stream: Arc::clone(self), id, urgency, seen })
@@ -197,8 +223,8 @@ impl Stream {
         if answer.canceled {
             watches.remove(&answer.watch_id);
         } else if let Some(watch) = watches.get(&answer.watch_id) {
-            let is_gone = !answer.events.is_empty();
-            watch.send_replace(if is_gone { Seen::Gone } else { Seen::Watched });
+            let has_event = !answer.events.is_empty();
+            watch.send_replace(if has_event { Seen::Event } else { Seen::Watched });
         }
     }
 
@@ -230,21 +256,21 @@ impl Stream {
 }
 
 impl Watch {
-    /// Ready when the key has gone, or may have.
-    pub(super) async fn gone(&mut self) -> Result<(), Broken> {
+    /// Ready when there was an event, or may have been.
+    pub(super) async fn event(&mut self) -> Result<(), Broken> {
         if let Some(first) = &mut self.first {
             let either = async {
                 tokio::select! {
-                    gone = first.sees(Seen::Gone) => gone,
-                    gone = self.second.sees(Seen::Gone) => gone,
+                    seen = first.sees(Seen::Event) => seen,
+                    seen = self.second.sees(Seen::Event) => seen,
                 }
             };
-            if let Ok(gone) = clock::within(CAUGHT_UP, either).await {
-                return gone;
+            if let Ok(seen) = clock::within(CAUGHT_UP, either).await {
+                return seen;
             }
             self.first = None;
         }
-        self.second.sees(Seen::Gone).await
+        self.second.sees(Seen::Event).await
     }
 }
 

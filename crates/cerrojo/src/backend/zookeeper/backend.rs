@@ -9,13 +9,13 @@ use super::{
     connection::{Connection, until_ended},
     dial::Dial,
     error::ZkError,
-    removal,
+    holders, removal,
     session::ZooKeeperSession,
     shared_connection::SharedConnection,
     tree::Tree,
 };
 use crate::{
-    LockName, OwnerId, Result, StoreId, Ttl,
+    LockName, OwnerId, Result, Share, StoreId, Ttl,
     kit::{
         error::StoreError,
         sessions::{SessionEnd, SessionRuntime, SessionStore, Sessions, Sharing, WAITER_TTL},
@@ -26,7 +26,7 @@ use crate::{
 pub type ZooKeeper = Sessions<ZooKeeperStore>;
 
 /// No entry has a longer name, the length that is written before it included.
-const ENTRY_MAX: usize = 100;
+const ENTRY_MAX: usize = 112;
 /// How often a step is tried while other clients keep changing its nodes.
 const TRIES_MAX: usize = 5;
 
@@ -236,6 +236,16 @@ impl SessionStore for ZooKeeperStore {
     /// than `jute.maxbuffer`, a megabyte by default, when they start again.
     fn weight(&self, name: &LockName) -> usize {
         self.tree.lock(name).len() + ENTRY_MAX
+    }
+
+    fn has_shares(&self) -> bool {
+        true
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<Option<Share>> {
+        let (tree, hold) = (&*self.tree, (name, owner));
+        self.change(|connection| async move { holders::downgrade(&connection, tree, hold).await })
+            .await
     }
 
     async fn open(&self, ttl: Ttl, end: SessionEnd) -> Result<ZooKeeperSession> {

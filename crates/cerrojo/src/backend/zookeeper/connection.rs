@@ -142,7 +142,7 @@ impl Connection {
         self.answer_with_retries(list).await
     }
 
-    /// The queue as our server has it. An entry that is first there stays first.
+    /// The queue as our server has it. An entry that may enter there may do so for good.
     pub(super) async fn local_queue(&self, lock: &str) -> Result<Queue, ZkError> {
         let list = || {
             let nodes = self.client.list_children(lock);
@@ -395,16 +395,32 @@ impl Connection {
         }
     }
 
-    /// Tells when the node has changed, is gone, or the session has ended. `None`: it is not there.
-    pub(super) async fn watch(&self, path: &str) -> Result<Option<OneshotWatcher>, ZkError> {
+    /// The node's content, and a watcher that tells when it has changed, is gone, or the session has ended. `None`: it is not there.
+    pub(super) async fn watch(
+        &self,
+        path: &str,
+    ) -> Result<Option<(Vec<u8>, OneshotWatcher)>, ZkError> {
         let watch = || {
             let watched = self.client.get_and_watch_data(path);
             async { found(watched.await) }
         };
-        Ok(self.answer_with_retries(watch).await?.map(|(_, _, watcher)| watcher))
+        Ok(self.answer_with_retries(watch).await?.map(|(content, _, watcher)| (content, watcher)))
     }
 
-    /// The same, and reads the queue in the same round trip.
+    /// The queue, and a watcher that tells when an entry has come or gone. `None`: the lock's node is not there.
+    pub(super) async fn watch_queue(
+        &self,
+        lock: &str,
+    ) -> Result<Option<(Queue, OneshotWatcher)>, ZkError> {
+        let watch = || {
+            let watched = self.client.list_and_watch_children(lock);
+            async { found(watched.await) }
+        };
+        let watched = self.answer_with_retries(watch).await?;
+        Ok(watched.map(|(nodes, watcher)| (Queue::of(nodes), watcher)))
+    }
+
+    /// Watches a node, and reads the queue in the same round trip.
     pub(super) async fn watch_in_queue(
         &self,
         path: &str,

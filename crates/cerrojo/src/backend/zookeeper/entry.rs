@@ -3,19 +3,22 @@
 use std::{fmt, num::NonZeroU64};
 
 use super::queue::Queue;
-use crate::kit::sessions::Position;
+use crate::{
+    Share,
+    kit::sessions::{Blockers, Outlook, Position},
+};
 
 /// Our node in a lock's queue. It is small, because a process may have thousands.
 pub struct Entry {
     /// That of the lock's node, a slash, and its own name there.
     path: Box<str>,
-    /// The predecessor at the last read.
-    before: Option<Box<str>>,
+    /// As it was when the entry was made or found.
+    pub(super) share: Share,
+    /// With the names of the entries that block it.
+    pub(super) outlook: Outlook<Box<str>>,
     /// The fencing token.
     pub(super) number: NonZeroU64,
-    /// An entry that was first once stays first: later entries queue behind it.
-    is_first: bool,
-    /// Whether the predecessor was the holder.
+    /// Whether only the first entry was watched.
     is_next: bool,
 }
 
@@ -27,9 +30,9 @@ impl fmt::Debug for Entry {
 }
 
 impl Entry {
-    pub(super) fn new(lock: &str, node: &str, number: NonZeroU64) -> Self {
+    pub(super) fn new(lock: &str, node: &str, number: NonZeroU64, share: Share) -> Self {
         let path = path(lock, node);
-        Self { path, before: None, number, is_first: false, is_next: false }
+        Self { path, share, outlook: Outlook::unknown(), number, is_next: false }
     }
 
     pub(super) fn path(&self) -> &str {
@@ -41,14 +44,10 @@ impl Entry {
         self.path.rsplit_once('/').unwrap_or_default()
     }
 
-    /// The path of the predecessor at the last read.
-    pub(super) fn before(&self) -> Option<Box<str>> {
-        let (lock, _) = self.parts();
-        self.before.as_ref().map(|before| path(lock, before))
-    }
-
-    pub(super) fn is_first(&self) -> bool {
-        self.is_first
+    /// The paths of the few entries that blocked it at the last read.
+    pub(super) fn blockers(&self) -> Vec<Box<str>> {
+        let Blockers::These(nodes) = &self.outlook.blockers else { return Vec::new() };
+        nodes.iter().map(|node| path(self.parts().0, node)).collect()
     }
 
     pub(super) fn is_next(&self) -> bool {
@@ -63,11 +62,13 @@ impl Entry {
 
     pub(super) fn position(&mut self, queue: &Queue) -> Position {
         let (_, node) = self.parts();
-        let Some(before) = queue.before(node) else { return Position::Gone };
-        self.is_next = before.is_some() && before == queue.first();
-        self.before = before.map(Into::into);
-        self.is_first = self.before.is_none();
-        if self.is_first { Position::First } else { Position::Behind }
+        let Some(outlook) = queue.outlook(node, self.share) else { return Position::Gone };
+        self.is_next = match &outlook.blockers {
+            Blockers::These(nodes) => matches!(&**nodes, [only] if Some(&**only) == queue.first()),
+            _ => false,
+        };
+        self.outlook = outlook;
+        if self.outlook.holds() { Position::First } else { Position::Behind }
     }
 }
 

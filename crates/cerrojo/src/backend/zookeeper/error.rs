@@ -57,6 +57,8 @@ pub(super) enum ZkError {
     Stale(Stale),
     #[error("`{0}` is not held by this owner any more")]
     NotHeld(LockName),
+    #[error("this hold only reads `{0}`: a guarded write needs an exclusive hold or permits")]
+    OnlyReads(LockName),
     #[error("the claim on `{0}` belongs to another store, {1}")]
     OtherStore(LockName, StoreId),
     #[error("the entry for `{0}` changed during every attempt to update it")]
@@ -116,6 +118,7 @@ impl StoreError for ZkError {
             | Self::Foreign(_)
             | Self::TooLarge(_)
             | Self::Write(..)
+            | Self::OnlyReads(_)
             | Self::OtherStore(..) => ErrorKind::Invalid,
             #[cfg(feature = "zookeeper-tls")]
             Self::Pem(_) | Self::Tls(_) => ErrorKind::Invalid,

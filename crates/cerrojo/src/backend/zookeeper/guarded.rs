@@ -4,14 +4,14 @@ use std::{fmt, sync::Arc};
 
 use super::{
     backend::{ZooKeeper, ZooKeeperStore},
-    connection::{Connection, Content, Write, Written},
+    connection::{Connection, Write, Written},
     error::ZkError,
+    holders::{Hold, hold_of, share_of},
     node::Node,
-    queue::owner_of,
     session::number,
 };
 use crate::{
-    Claim, Error, Result,
+    Claim, Error, Result, Share,
     fence::Stale,
     kit::{mutex::Mutex, sessions::SessionStore},
     spi::Inspect,
@@ -95,8 +95,8 @@ impl HeldNode {
         &self.found.path
     }
 
-    /// Writes if the lock is still held. `Ok` means that all changes were written before anyone else was granted the
-    /// lock.
+    /// Writes if the lock is still held. `Ok` means that all changes were written before this hold ended. Other holders
+    /// of permits may write at the same time.
     ///
     /// One round trip, or three after a write with an unknown outcome. Once this write is answered, the earlier one can
     /// no longer take effect. To learn its outcome, write [nothing](Writes::new) and then read.
@@ -118,7 +118,7 @@ impl HeldNode {
     ///
     /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when the lock is not held any more, with [`Stale`] as its source if
     /// another owner was granted the lock; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) when one of the writes
-    /// cannot be done, or the user may not do it. Nothing was written then.
+    /// cannot be done, the user may not do it, or the hold was downgraded. Nothing was written then.
     /// [`ErrorKind::Indeterminate`](crate::ErrorKind::Indeterminate): the changes may or may not have been written.
     ///
     /// # Cancel safety
@@ -192,7 +192,7 @@ impl ZooKeeper {
     ///
     /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when it is not held by this token any more, with [`Stale`] as its
     /// source if another owner was granted the lock; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a claim of
-    /// another store; otherwise the servers' error.
+    /// another store, or of a reader; otherwise the servers' error.
     ///
     /// # Cancel safety
     ///
@@ -215,30 +215,25 @@ impl ZooKeeper {
 
 /// The node that holds the claim now, if any.
 async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkError> {
+    let lock = &store.tree.lock(&claim.name);
+    let find = |connection: Connection| async move {
+        hold_of(&connection, (lock, connection.queue(lock).await?), claim.owner).await
+    };
     for _ in 0..TRIES_MAX {
-        let find = |connection| async move { find(store, &connection, claim).await };
-        let Some((path, content)) = store.read(find).await? else { return Ok(None) };
-        let Some(content) = content else { continue };
+        let (node, content) = match store.read(find).await? {
+            Hold::By(node, content) => (node, content),
+            Hold::None => return Ok(None),
+            Hold::Changed => continue,
+        };
         if number(&content)?.get() != claim.token.get() {
             return Ok(None);
         }
-        if let Some(node) = Node::settled(store, path, &content).await? {
+        if share_of(&node, &content.0) == Share::Shared {
+            return Err(ZkError::OnlyReads(claim.name.clone()));
+        }
+        if let Some(node) = Node::settled(store, format!("{lock}/{node}"), &content).await? {
             return Ok(Some(node));
         }
     }
     Err(ZkError::KeptChanging(claim.name.clone()))
-}
-
-/// The owner's entry if it is first, and its content unless it has just been removed or replaced.
-async fn find(
-    store: &ZooKeeperStore,
-    connection: &Connection,
-    claim: &Claim,
-) -> Result<Option<(String, Option<Content>)>, ZkError> {
-    let lock = store.tree.lock(&claim.name);
-    let queue = connection.queue(&lock).await?;
-    let held = queue.first().filter(|first| owner_of(first) == Some(claim.owner));
-    let Some(path) = held.map(|first| format!("{lock}/{first}")) else { return Ok(None) };
-    let content = connection.read(&path).await?;
-    Ok(Some((path, content)))
 }

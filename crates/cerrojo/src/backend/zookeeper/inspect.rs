@@ -2,38 +2,32 @@
 
 use std::net::IpAddr;
 
+use futures_util::future::{join_all, try_join_all};
+
 use super::{
     backend::ZooKeeperStore,
     connection::{Connection, Content},
     error::ZkError,
+    holders::{read_downgrade, share_of},
     queue::{Queue, owner_of},
     removal,
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, WaiterInfo,
+    HolderInfo, LockName, OwnerId, Result, Share, WaiterInfo,
     kit::{note::Note, sessions::decode_name},
     spi::{Break, Inspect},
 };
 
-/// So many locks are asked for at a time.
+/// So many locks or entries are asked for at a time.
 const PAGE: usize = 256;
 /// How often a step is tried while the entry keeps changing.
 const TRIES_MAX: usize = 5;
 
-/// The first entry of a lock, as it was read.
-struct First {
-    path: String,
-    /// `None` for another program's entry.
-    owner: Option<OwnerId>,
+/// An entry as it was read.
+struct Seen {
+    node: String,
     content: Content,
     holder: HolderInfo,
-}
-
-impl First {
-    /// Whether this is the same grant, perhaps in another session.
-    fn is_of(&self, other: &Self) -> bool {
-        self.path == other.path || self.owner.is_some() && self.owner == other.owner
-    }
 }
 
 fn holder(name: &LockName, entry: &str, (content, stat): &Content) -> HolderInfo {
@@ -46,6 +40,7 @@ fn holder(name: &LockName, entry: &str, (content, stat): &Content) -> HolderInfo
                 token: note.token.map(Into::into).or(token),
                 identity: note.identity(),
                 broken: is_broken,
+                share: share_of(entry, content),
                 ..HolderInfo::new(name.clone(), &owner)
             }
         }
@@ -68,19 +63,16 @@ fn another_programs(name: &LockName, entry: &str, content: &[u8]) -> HolderInfo 
 }
 
 impl ZooKeeperStore {
-    /// `None`: the queue was empty, or its first entry has gone since.
-    async fn first(
+    async fn read_entry(
         &self,
         connection: &Connection,
         name: &LockName,
-        queue: &Queue,
-    ) -> Result<Option<First>, ZkError> {
-        let Some(entry) = queue.first() else { return Ok(None) };
-        let path = format!("{}/{entry}", self.tree.lock(name));
-        let content = connection.read(&path).await?;
+        node: &str,
+    ) -> Result<Option<Seen>, ZkError> {
+        let content = connection.read(&format!("{}/{node}", self.tree.lock(name))).await?;
         Ok(content.map(|content| {
-            let holder = holder(name, entry, &content);
-            First { path, owner: owner_of(entry), content, holder }
+            let holder = holder(name, node, &content);
+            Seen { node: node.to_owned(), content, holder }
         }))
     }
 
@@ -91,43 +83,74 @@ impl ZooKeeperStore {
     ) -> Result<Option<HolderInfo>, ZkError> {
         for _ in 0..TRIES_MAX {
             let queue = connection.queue(&self.tree.lock(name)).await?;
-            match self.first(connection, name, &queue).await? {
-                None if queue.first().is_some() => {}
-                first => return Ok(first.map(|first| first.holder)),
+            let Some(first) = queue.first() else { return Ok(None) };
+            if let Some(first) = self.read_entry(connection, name, first).await? {
+                return Ok(Some(first.holder));
             }
         }
         Err(ZkError::KeptChanging(name.clone()))
     }
 
-    /// The holder of this queue, also if its entry moves to another session during the read. `None` if it has gone, even if
-    /// the next one has entered.
-    async fn holder_in(
+    /// Reads these entries, also if they move to another session meanwhile. Those that have gone are left out.
+    async fn follow(
+        &self,
+        connection: &Connection,
+        name: &LockName,
+        nodes: &[String],
+    ) -> Result<Vec<Seen>, ZkError> {
+        let mut found: Vec<Option<Seen>> = nodes.iter().map(|_| None).collect();
+        let mut open: Vec<_> = found.iter_mut().zip(nodes.iter().cloned()).collect();
+        for _ in 0..TRIES_MAX {
+            let reads = open.iter().map(|(_, node)| self.read_entry(connection, name, node));
+            let reads = try_join_all(reads.collect::<Vec<_>>()).await?;
+            open.iter_mut().zip(reads).for_each(|((slot, _), seen)| **slot = seen);
+            open.retain(|(slot, node)| slot.is_none() && owner_of(node).is_some());
+            if !open.is_empty() {
+                let queue = connection.queue(&self.tree.lock(name)).await?;
+                open.retain_mut(|(_, node)| {
+                    queue.same_as(node).map(|now| now.clone_into(node)).is_some()
+                });
+            }
+            if open.is_empty() {
+                return Ok(found.into_iter().flatten().collect());
+            }
+        }
+        Err(ZkError::KeptChanging(name.clone()))
+    }
+
+    /// The holders of this queue that are still there, and none that has entered since.
+    async fn holders_in(
         &self,
         connection: &Connection,
         name: &LockName,
         mut queue: Queue,
-    ) -> Result<Option<First>, ZkError> {
-        let owner = queue.first().and_then(owner_of);
-        for _ in 0..TRIES_MAX {
-            let first = self.first(connection, name, &queue).await?;
-            if first.is_some() || owner.is_none() {
-                return Ok(first);
-            }
-            queue = connection.queue(&self.tree.lock(name)).await?;
-            if queue.first().and_then(owner_of) != owner {
-                return Ok(None);
-            }
+    ) -> Result<Vec<Seen>, ZkError> {
+        let first = queue.holders().get(..1).unwrap_or_default();
+        let mut holders = self.follow(connection, name, first).await?;
+        if holders.first().is_some_and(|first| first.holder.share == Share::Shared) {
+            queue.downgrade_first();
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        for some in queue.holders().get(1..).unwrap_or_default().chunks(PAGE) {
+            holders.extend(self.follow(connection, name, some).await?);
+        }
+        Ok(holders)
     }
 
-    async fn current_holder(
+    /// Reads again if all holders have gone during the read, since others may have entered.
+    async fn holders_of(
         &self,
         connection: &Connection,
         name: &LockName,
-    ) -> Result<Option<First>, ZkError> {
-        let queue = connection.queue(&self.tree.lock(name)).await?;
-        self.holder_in(connection, name, queue).await
+    ) -> Result<Vec<Seen>, ZkError> {
+        for _ in 0..TRIES_MAX {
+            let queue = connection.queue(&self.tree.lock(name)).await?;
+            let is_free = queue.first().is_none();
+            let holders = self.holders_in(connection, name, queue).await?;
+            if is_free || !holders.is_empty() {
+                return Ok(holders);
+            }
+        }
+        Err(ZkError::KeptChanging(name.clone()))
     }
 
     async fn waiters_of(
@@ -136,8 +159,11 @@ impl ZooKeeperStore {
         name: &LockName,
     ) -> Result<Vec<WaiterInfo>, ZkError> {
         let (lock, mut waiters) = (self.tree.lock(name), Vec::new());
-        let queue = connection.queue(&lock).await?;
-        let entries: Vec<_> = queue.waiters().take(WaiterInfo::LISTED_MAX).collect();
+        let mut queue = connection.queue(&lock).await?;
+        if let Some(next) = queue.waiters().first().cloned() {
+            read_downgrade(connection, (&lock, &mut queue), &next).await?;
+        }
+        let entries: Vec<_> = queue.waiters().iter().take(WaiterInfo::LISTED_MAX).collect();
         for page in entries.chunks(PAGE) {
             let paths: Vec<_> = page.iter().map(|entry| format!("{lock}/{entry}")).collect();
             let contents = connection.read_each(&paths).await?;
@@ -185,12 +211,14 @@ impl ZooKeeperStore {
     async fn break_as_seen(
         &self,
         connection: &Connection,
-        first: &First,
+        (name, seen): (&LockName, &Seen),
         when: Break,
     ) -> Result<bool, ZkError> {
+        let path = format!("{}/{}", self.tree.lock(name), seen.node);
         match when {
-            Break::Now => removal::take_away(connection, &first.path, &first.content).await,
-            Break::AtExpiry => removal::mark_broken(connection, &first.path, &first.content).await,
+            Break::Now => removal::take_away(connection, &path, &seen.content).await,
+            Break::AtExpiry if owner_of(&seen.node).is_none() => Err(ZkError::Foreign(path)),
+            Break::AtExpiry => removal::mark_broken(connection, &path, &seen.content).await,
         }
     }
 
@@ -224,25 +252,46 @@ impl ZooKeeperStore {
     async fn break_grant(
         &self,
         connection: &Connection,
-        (name, meant): (&LockName, &First),
+        (name, meant): (&LockName, &Seen),
         when: Break,
     ) -> Result<bool, ZkError> {
         let (mut changed, mut may_be_done) = (None, false);
         for _ in 0..TRIES_MAX {
             let seen = changed.as_ref().unwrap_or(meant);
-            match self.break_as_seen(connection, seen, when).await {
+            match self.break_as_seen(connection, (name, seen), when).await {
                 Ok(false) => {}
                 Err(error) if error.is_connection_loss() => may_be_done = true,
                 done => return done,
             }
             let queue = connection.settled_queue(&self.tree, &self.tree.lock(name)).await?;
-            let first = self.holder_in(connection, name, queue).await?;
-            changed = first.filter(|now| now.is_of(meant));
+            let now = queue.same_as(&meant.node).map(str::to_owned);
+            changed = self.follow(connection, name, now.as_slice()).await?.pop();
             if changed.is_none() {
                 return Ok(may_be_done);
             }
         }
         Err(ZkError::KeptChanging(name.clone()))
+    }
+
+    /// Returns the earliest of these grants that was still there.
+    async fn break_grants(
+        &self,
+        name: &LockName,
+        grants: &[Seen],
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let mut earliest = None;
+        for some in grants.chunks(PAGE) {
+            let breaks = some.iter().map(|meant| {
+                self.change(move |connection| async move {
+                    self.break_grant(&connection, (name, meant), when).await
+                })
+            });
+            for (meant, broken) in some.iter().zip(join_all(breaks.collect::<Vec<_>>()).await) {
+                earliest = earliest.or(broken?.then_some(meant));
+            }
+        }
+        Ok(earliest.map(|meant| meant.holder.clone()))
     }
 
     async fn remove_empty(&self, connection: &Connection) -> Result<u64, ZkError> {
@@ -264,19 +313,32 @@ impl Inspect for ZooKeeperStore {
         self.ask(|connection| async move { self.holder_of(&connection, name).await }).await
     }
 
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        let look = |connection| async move { self.holders_of(&connection, name).await };
+        Ok(self.ask(look).await?.into_iter().map(|seen| seen.holder).collect())
+    }
+
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
         self.ask(|connection| async move { self.waiters_of(&connection, name).await }).await
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let look = |connection| async move { self.current_holder(&connection, name).await };
-        let Some(meant) = self.ask(look).await? else { return Ok(None) };
-        if when == Break::AtExpiry && meant.owner.is_none() {
-            return Err(self.tree.error(ZkError::Foreign(meant.path)));
-        }
-        let grant = (name, &meant);
-        let broken = |connection| async move { self.break_grant(&connection, grant, when).await };
-        Ok(self.change(broken).await?.then_some(meant.holder))
+        let look = |connection: Connection| async move {
+            let queue = connection.queue(&self.tree.lock(name)).await?;
+            self.holders_in(&connection, name, queue).await
+        };
+        self.break_grants(name, &self.ask(look).await?, when).await
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let look = |connection| async move { self.holders_of(&connection, name).await };
+        let meant = self.ask(look).await?.into_iter().find(|seen| seen.holder.owner == holder);
+        self.break_grants(name, meant.as_slice(), when).await
     }
 
     /// The servers remove empty nodes themselves, but not at once.

@@ -8,6 +8,7 @@ use super::{
     backend::ZooKeeperStore,
     connection::{Connection, Content, Write, Written},
     error::ZkError,
+    holders::is_downgraded,
 };
 use crate::kit::versions::Versions;
 
@@ -67,11 +68,13 @@ impl Node {
         }
     }
 
-    /// The current version, raised if an abandoned write names it. `None`: the node has gone.
+    /// The current version, raised if an abandoned write names it. `None`: the node has gone, or was downgraded: no write may
+    /// name a reader's version.
     async fn next_version(&self, store: &ZooKeeperStore) -> Result<Option<i32>, ZkError> {
         for _ in 0..TRIES_MAX {
             let read = |connection: Connection| async move { connection.read(&self.path).await };
-            let Some(content) = store.ask_once(&read).await? else { return Ok(None) };
+            let content = store.ask_once(&read).await?.filter(|it| !is_downgraded(&it.0));
+            let Some(content) = content else { return Ok(None) };
             let version = match self.versions.is_safe(content.1.version) {
                 true => Some(content.1.version),
                 false => raise(store, &self.path, &content).await?,

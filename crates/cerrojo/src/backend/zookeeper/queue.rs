@@ -1,6 +1,11 @@
 //! The names of entries, and their order.
 
-use crate::OwnerId;
+use std::ops::Range;
+
+use crate::{
+    OwnerId, Share,
+    kit::sessions::{Outlook, count_holders, decode_share, encode_share},
+};
 
 /// The id of the session that an entry belongs to.
 pub(super) type SessionNumber = i64;
@@ -8,10 +13,18 @@ pub(super) type SessionNumber = i64;
 /// How many digits the servers write behind the name of a sequential node.
 const DIGITS: usize = 10;
 
-/// An entry's name before its sequence number. It has the form of Curator's protected nodes, which are ordered by the
+/// How the names of an owner's entries in a session begin. It has the form of Curator's protected nodes, which are ordered by the
 /// text after `lock-`. kazoo can be configured to accept `-lock-`.
 pub(super) fn prefix(owner: OwnerId, session: SessionNumber) -> String {
     format!("_c_{}-{session:016x}-lock-", owner.to_hex())
+}
+
+/// A new entry's name before its sequence number. A share stands behind the prefix, where the first release ignores it.
+pub(super) fn new_name(prefix: &str, share: Share) -> String {
+    match encode_share(share).strip_prefix('-') {
+        Some(share) => format!("{prefix}{share}-lock-"),
+        None => prefix.to_owned(),
+    }
 }
 
 /// The name of the entry that replaces the one from transaction `replaced`. Names never repeat, so a late request does
@@ -20,8 +33,18 @@ pub(super) fn successor(
     (owner, session): (OwnerId, SessionNumber),
     (old, replaced): (&str, i64),
 ) -> String {
-    let digits = digits(old).unwrap_or_default();
-    format!("{}{replaced:x}-lock-{digits}", prefix(owner, session))
+    let (share, digits) = (encode_share(asked_share(old)), digits(old).unwrap_or_default());
+    format!("{}{replaced:x}{share}-lock-{digits}", prefix(owner, session))
+}
+
+/// The share that an entry has asked for. Another program's is exclusive.
+pub(super) fn asked_share(node: &str) -> Share {
+    let ours = || {
+        let (owner, rest) = node.strip_prefix("_c_")?.split_once('-')?;
+        let (before, _) = rest.rsplit_once("-lock-")?;
+        owner.parse::<OwnerId>().is_ok().then(|| decode_share(before))
+    };
+    ours().unwrap_or_default()
 }
 
 /// The owner of an entry. `None` for another program's.
@@ -48,7 +71,11 @@ fn number(node: &str) -> Option<i32> {
 
 /// The entries of one lock, in the order in which they came, whatever program made them.
 #[derive(Debug, Default)]
-pub(super) struct Queue(Vec<String>);
+pub(super) struct Queue {
+    entries: Vec<String>,
+    /// Whether the first entry is known to be a reader's, whatever its name says. Only the first can be downgraded.
+    is_downgraded: bool,
+}
 
 impl Queue {
     pub(super) fn of(nodes: Vec<String>) -> Self {
@@ -57,30 +84,87 @@ impl Queue {
         // Entries that exist together are never 2^31 apart.
         let any = entries.first().map_or(0, |(number, _)| *number);
         entries.sort_by_key(|(number, _)| number.wrapping_sub(any));
-        Self(entries.into_iter().map(|(_, node)| node).collect())
+        Self { entries: entries.into_iter().map(|(_, node)| node).collect(), is_downgraded: false }
     }
 
-    pub(super) fn waiters(&self) -> impl Iterator<Item = &String> {
-        self.0.iter().skip(1)
+    fn shares(&self) -> impl Iterator<Item = Share> {
+        self.entries.iter().enumerate().map(|(at, node)| match at == 0 && self.is_downgraded {
+            true => Share::Shared,
+            false => asked_share(node),
+        })
+    }
+
+    pub(super) fn downgrade_first(&mut self) {
+        self.is_downgraded = true;
+    }
+
+    pub(super) fn holders(&self) -> &[String] {
+        self.entries.get(..count_holders(self.shares())).unwrap_or_default()
+    }
+
+    pub(super) fn waiters(&self) -> &[String] {
+        self.entries.get(self.holders().len()..).unwrap_or_default()
+    }
+
+    /// The first entry, if it is an exclusive one of ours, and all from the second up to `node` are readers.
+    pub(super) fn only_writer_before(&self, node: &str) -> Option<&str> {
+        let (first, rest) = self.entries.split_first()?;
+        let is_writer = asked_share(first).is_exclusive() && !self.is_downgraded;
+        let mut readers = rest.iter().take_while(|entry| asked_share(entry) == Share::Shared);
+        (is_writer && readers.any(|entry| entry == node) && owner_of(first).is_some())
+            .then_some(first)
+    }
+
+    /// The prospects of an entry for this share. `None`: it is not in the queue.
+    pub(super) fn outlook(&self, node: &str, share: Share) -> Option<Outlook<Box<str>>> {
+        if share.is_exclusive() {
+            return Some(Outlook::behind(self.before(node)?.map(Into::into)));
+        }
+        let at = self.entries.iter().position(|entry| entry == node)?;
+        let before: Vec<_> = self.shares().take(at).collect();
+        let names = |few: Range<usize>| {
+            self.entries.get(few).unwrap_or_default().iter().map(|it| it.as_str().into()).collect()
+        };
+        Some(Outlook::of(&before, share, names))
+    }
+
+    /// This entry, or the one that has replaced it in a move.
+    pub(super) fn same_as(&self, node: &str) -> Option<&str> {
+        let (owner, place) = (owner_of(node), digits(node));
+        let is_same = |entry: &&str| {
+            *entry == node || owner.is_some() && digits(entry) == place && owner_of(entry) == owner
+        };
+        self.entries.iter().map(String::as_str).find(is_same)
+    }
+
+    /// The owner's earliest entry.
+    pub(super) fn first_of(&self, owner: OwnerId) -> Option<&str> {
+        let start = format!("_c_{}-", owner.to_hex());
+        let is_own = |entry: &&str| entry.starts_with(&start) && owner_of(entry) == Some(owner);
+        self.entries.iter().map(String::as_str).find(is_own)
     }
 
     pub(super) fn first(&self) -> Option<&str> {
-        self.0.first().map(String::as_str)
+        self.entries.first().map(String::as_str)
     }
 
     /// The predecessor of an entry. The outer `None`: the entry is not in the queue.
     pub(super) fn before(&self, node: &str) -> Option<Option<&str>> {
-        let at = self.0.iter().position(|entry| entry == node)?;
-        Some(at.checked_sub(1).and_then(|at| self.0.get(at)).map(String::as_str))
+        let at = self.entries.iter().position(|entry| entry == node)?;
+        Some(at.checked_sub(1).and_then(|at| self.entries.get(at)).map(String::as_str))
     }
 
     /// The entries whose names begin so.
     pub(super) fn with(&self, prefix: &str) -> Vec<&str> {
-        self.0.iter().map(String::as_str).filter(|entry| entry.starts_with(prefix)).collect()
+        self.entries.iter().map(String::as_str).filter(|entry| entry.starts_with(prefix)).collect()
     }
 
     pub(super) fn of_owner(&self, owner: OwnerId) -> Vec<&str> {
-        self.0.iter().map(String::as_str).filter(|entry| owner_of(entry) == Some(owner)).collect()
+        self.entries
+            .iter()
+            .map(String::as_str)
+            .filter(|entry| owner_of(entry) == Some(owner))
+            .collect()
     }
 }
 
@@ -98,7 +182,7 @@ mod tests {
         let kazoo = "aa__lock__0000000008";
         let curator = "_c_3f0c7a4e-0000-4000-8000-000000000000-lock-0000000006";
         let queue = queue(&[kazoo, "config", &ours, curator, "-lock-000000001x", "é0000000"]);
-        assert_eq!(queue.0, [curator, &ours, kazoo]);
+        assert_eq!(queue.entries, [curator, &ours, kazoo]);
         assert_eq!(queue.first(), Some(curator));
         assert_eq!(queue.before(curator), Some(None));
         assert_eq!(queue.before(kazoo), Some(Some(ours.as_str())));
@@ -110,9 +194,9 @@ mod tests {
         let numbers = ["2147483646", "2147483647", "-2147483648", "-2147483647"];
         let nodes = numbers.map(|number| format!("_c_a-lock-{number}"));
         let [first, second, third, fourth] = nodes.each_ref().map(String::as_str);
-        assert_eq!(queue(&[third, first, fourth, second]).0, [first, second, third, fourth]);
+        assert_eq!(queue(&[third, first, fourth, second]).entries, [first, second, third, fourth]);
         let nodes = ["x-lock--000000001", "x-lock-0000000000", "x__lock__0000000001"];
-        assert_eq!(queue(&nodes).0, nodes);
+        assert_eq!(queue(&nodes).entries, nodes);
     }
 
     #[test]
@@ -127,6 +211,25 @@ mod tests {
         let curator = "_c_3f0c7a4e-0000-4000-8000-000000000000-lock-0000000006";
         assert_eq!(owner_of(curator), None);
         assert_eq!(digits(&node), Some("0000000001"));
+    }
+
+    #[test]
+    fn a_share_is_in_the_name_through_all_moves_and_others_read_the_same_position() {
+        let owner = OwnerId::random();
+        let most = Share::permits(Share::HOLDERS_MAX, Share::HOLDERS_MAX).unwrap();
+        for share in [Share::Exclusive, Share::Shared, most] {
+            for digits in ["0000000001", "-2147483648"] {
+                let first = format!("{}{digits}", new_name(&prefix(owner, 7), share));
+                let moved = successor((owner, 8), (&first, i64::MAX));
+                for node in [&first, &moved, &successor((owner, 7), (&moved, 9))] {
+                    assert_eq!((asked_share(node), owner_of(node)), (share, Some(owner)));
+                    assert_eq!(node.rsplit_once("-lock-").map(|(_, it)| it), Some(digits));
+                    assert_eq!(queue(&[node]).same_as(&first), Some(node.as_str()));
+                }
+            }
+        }
+        let curator = "_c_3f0c7a4e-0000-4000-8000-000000000000-shared-lock-0000000006";
+        assert_eq!(asked_share(curator), Share::Exclusive);
     }
 
     #[test]

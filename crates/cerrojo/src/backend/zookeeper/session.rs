@@ -17,16 +17,18 @@ use super::{
     connection::{Connection, Content, NewEntry, next_event, until_ended},
     entry::Entry,
     error::ZkError,
+    holders::{Hold, hold_of, share_of},
+    position::position_in,
     queue,
     shared_connection::SharedConnection,
     tree::Tree,
 };
 use crate::{
-    LockName, OwnerId, Result, Ttl,
+    LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::{
         note::Note,
-        sessions::{HeldEntry, Position, Session, SessionRuntime},
+        sessions::{HeldEntry, Outlook, Position, Session, SessionRuntime},
     },
     spi::Request,
 };
@@ -76,12 +78,6 @@ fn is_unbroken(content: Option<&Content>) -> Result<bool, ZkError> {
     Ok(content.map(unbroken).transpose()?.flatten().is_some())
 }
 
-/// The token of the entry at this path, unless it is gone or broken.
-async fn number_at(connection: &Connection, path: &str) -> Result<Option<NonZeroU64>, ZkError> {
-    let Some(content) = connection.read(path).await? else { return Ok(None) };
-    Ok(unbroken(&content)?.map(|(_, number)| number))
-}
-
 impl ZooKeeperSession {
     pub(super) fn new(
         connection: SharedConnection,
@@ -95,7 +91,7 @@ impl ZooKeeperSession {
         Ok(Self { tree, connection, number, states, ttl, reads, last_heartbeat })
     }
 
-    fn connection(&self) -> Result<Connection, ZkError> {
+    pub(super) fn connection(&self) -> Result<Connection, ZkError> {
         self.connection.get().ok_or(ZkError::Ended)
     }
 
@@ -123,7 +119,7 @@ impl ZooKeeperSession {
         let before = self.tree.highest();
         let NewEntry { node, stat, queue } =
             self.make_in(&connection, &lock, &prefix, request).await?;
-        let mut entry = Entry::new(&lock, &node, created(&stat)?);
+        let mut entry = Entry::new(&lock, &node, created(&stat)?, request.share());
         if !self.tree.rises(before, entry.number) {
             return Err(ZkError::AnotherStore(self.tree.root.clone()));
         }
@@ -132,12 +128,14 @@ impl ZooKeeperSession {
         {
             connection.remove_all(&lock, again).await?;
             entry.becomes(first);
-            let Some(number) = number_at(&connection, entry.path()).await? else {
+            let content = connection.read(entry.path()).await?;
+            let Some((_, number)) = content.as_ref().map(unbroken).transpose()?.flatten() else {
                 return Ok((entry, Position::Gone));
             };
             entry.number = number;
+            entry.share = share_of(first, &content.map(|(content, _)| content).unwrap_or_default());
         }
-        let position = entry.position(&queue);
+        let position = position_in(&connection, &mut entry, queue).await?;
         Ok((entry, position))
     }
 
@@ -151,7 +149,8 @@ impl ZooKeeperSession {
         let mut note = Note::new(request.identity());
         note.ttl_ms = Some(self.ttl_ms());
         let note = note.to_bytes();
-        let what = (lock, prefix, note.as_slice());
+        let name = queue::new_name(prefix, request.share());
+        let what = (lock, name.as_str(), note.as_slice());
         let mut above = None;
         for _ in 0..TRIES_MAX {
             match connection.enter(&self.tree, what, above).await {
@@ -186,7 +185,7 @@ impl ZooKeeperSession {
             return Ok(Position::Gone);
         }
         let connection = self.connection()?;
-        if entry.is_first() {
+        if entry.outlook.holds() {
             let content =
                 self.as_heartbeat(self.read_in_batch(connection, entry.path().into())).await?;
             return Ok(if is_unbroken(content.as_ref())? {
@@ -197,12 +196,15 @@ impl ZooKeeperSession {
         }
         let (lock, _) = entry.parts();
         let (queue, content) = self.as_heartbeat(connection.queue_with(lock, entry.path())).await?;
-        Ok(if is_unbroken(content.as_ref())? { entry.position(&queue) } else { Position::Gone })
+        if !is_unbroken(content.as_ref())? {
+            return Ok(Position::Gone);
+        }
+        position_in(&connection, entry, queue).await
     }
 
-    /// Waits for the predecessor. Heartbeats are sent separately.
+    /// Waits for the predecessor of an exclusive entry. Heartbeats are sent separately.
     async fn wait_for_predecessor(&self, entry: &mut Entry) -> Result<Position, ZkError> {
-        if let Some(before) = entry.before() {
+        if let Some(before) = entry.blockers().pop() {
             let (lock, _) = entry.parts();
             // Hold no reference to the session while waiting, so that it can be closed.
             let watcher = if entry.is_next() {
@@ -213,7 +215,7 @@ impl ZooKeeperSession {
                     position => return Ok(position),
                 }
             } else {
-                self.connection()?.watch(&before).await?
+                self.connection()?.watch(&before).await?.map(|(_, watcher)| watcher)
             };
             if let Some(watcher) = watcher {
                 next_event(watcher).await?;
@@ -237,14 +239,16 @@ impl ZooKeeperSession {
         let (connection, lock) = (self.connection()?, self.tree.lock(name));
         for _ in 0..TRIES_MAX {
             let queue = connection.settled_queue(&self.tree, &lock).await?;
-            let held = queue.first().filter(|first| queue::owner_of(first) == Some(owner));
-            let Some(node) = held else { return Ok(None) };
-            let content = connection.read(&format!("{lock}/{node}")).await?;
-            let Some(content) = content else { continue };
+            let (node, content) = match hold_of(&connection, (&lock, queue), owner).await? {
+                Hold::By(node, content) => (node, content),
+                Hold::None => return Ok(None),
+                Hold::Changed => continue,
+            };
             let Some((note, number)) = unbroken(&content)? else { return Ok(None) };
             // Entries that an earlier release has made do not say it.
             let ttl = note.ttl_ms.and_then(|ttl| Ttl::millis(ttl).ok()).unwrap_or(self.ttl);
-            let entry = Entry::new(&lock, node, number);
+            let mut entry = Entry::new(&lock, &node, number, share_of(&node, &content.0));
+            entry.outlook = Outlook::holding();
             return Ok(Some(HeldEntry { entry, ttl }));
         }
         Err(ZkError::KeptChanging(name.clone()))
@@ -326,12 +330,23 @@ impl Session for ZooKeeperSession {
     }
 
     async fn news(&self, entry: &mut Entry) -> Result<Position> {
-        let position = Box::pin(self.wait_for_predecessor(entry)).await;
+        let position = match entry.share {
+            Share::Exclusive => Box::pin(self.wait_for_predecessor(entry)).await,
+            _ => Box::pin(self.wait_for_room(entry)).await,
+        };
         self.convert(position)
     }
 
     fn number(&self, entry: &Entry) -> NonZeroU64 {
         entry.number
+    }
+
+    fn share(&self, entry: &Entry) -> Share {
+        entry.share
+    }
+
+    fn other_total(&self, entry: &Entry) -> Option<u32> {
+        entry.outlook.other_total
     }
 
     async fn leave(&self, entry: &Entry) -> Result<bool> {

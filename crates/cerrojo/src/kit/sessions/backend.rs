@@ -12,9 +12,11 @@ use super::{
     waiting::{Entered, Outcome},
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Ttl, WaiterInfo, clock,
+    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
     kit::{lease::lost_unless, mutex::Mutex},
-    spi::{Acquired, Backend, Break, Inspect, Refusal, Request},
+    spi::{
+        Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
+    },
 };
 
 /// How long `close` waits for unused sessions to end.
@@ -67,6 +69,16 @@ impl<S: SessionStore> Backend for Sessions<S> {
         self.client.store.kind()
     }
 
+    fn offers(&self, share: Share) -> Result<()> {
+        if share.is_exclusive() || self.client.store.has_shares() {
+            return Ok(());
+        }
+        let kind = self.kind();
+        let message =
+            format!("the store `{kind}` has exclusive locks only: no readers and no permits");
+        Err(Error::new(ErrorKind::Invalid, message))
+    }
+
     async fn acquire(&self, request: &Request) -> Result<Acquired<SessionLease<S>>> {
         let client = &self.client;
         for tries in 0_u32.. {
@@ -91,6 +103,9 @@ impl<S: SessionStore> Backend for Sessions<S> {
                     // The refusal is certain even if the holder cannot be read.
                     let holder = Box::pin(client.store.holder(request.name())).await;
                     return Ok(Acquired::Refused(Refusal::by(holder.unwrap_or_default())));
+                }
+                Outcome::OtherTotal(total) => {
+                    return Err(other_total(request.name(), request.share(), total));
                 }
                 Outcome::Gone => {}
             }
@@ -117,6 +132,15 @@ impl<S: SessionStore> Backend for Sessions<S> {
 
     async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<SessionLease<S>> {
         self.client.detach(name, owner, ttl).await
+    }
+
+    async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.offers(Share::Shared)?;
+        match self.client.store.downgrade(name, owner).await? {
+            Some(Share::Shared) => Ok(()),
+            Some(_) => Err(no_downgrade(name)),
+            None => Err(not_held(name)),
+        }
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -164,6 +188,15 @@ impl<S: SessionStore> Inspect for Sessions<S> {
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         self.client.store.break_lock(name, when).await
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.client.store.break_holder(name, holder, when).await
     }
 
     async fn prune(&self) -> Result<u64> {

@@ -1,4 +1,4 @@
-//! The lease of an entry that is first in its queue.
+//! The lease of an entry that holds its lock.
 
 use std::{fmt, num::NonZeroU64, sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use super::{
     store::EntryOf,
 };
 use crate::{
-    ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Ttl,
+    ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::lease::lost_unless,
     spi::{Lease, not_held},
@@ -25,6 +25,8 @@ pub struct SessionLease<S: SessionStore> {
     pub(super) attached: Option<Attached<S::Session>>,
     pub(super) length: Length,
     pub(super) number: NonZeroU64,
+    /// As it was granted or resumed. Only the store knows of a later downgrade.
+    pub(super) share: Share,
     pub(super) counted_from: Instant,
 }
 
@@ -133,11 +135,15 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         self.length.ttl
     }
 
+    fn share(&self) -> Share {
+        self.share
+    }
+
     fn certain_for(&self) -> Duration {
         self.length.certain_for
     }
 
-    /// The session lives, and the entry is still first in it.
+    /// The session lives, and the entry still holds in it.
     async fn renew(&mut self) -> Result<()> {
         if self.attached.as_ref().is_some_and(|attached| attached.may_move_to_own_ttl(self.length))
         {
@@ -211,6 +217,7 @@ impl<S: SessionStore> Client<S> {
     ) -> SessionLease<S> {
         SessionLease {
             number: live.session.number(&entry),
+            share: live.session.share(&entry),
             client: Arc::clone(self),
             name: name.clone(),
             owner,

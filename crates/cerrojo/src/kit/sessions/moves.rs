@@ -132,6 +132,7 @@ impl<S: SessionStore> Client<S> {
                 Moved::Here(entry) => {
                     return Ok(SessionLease {
                         number: alone.number(&entry),
+                        share: alone.share(&entry),
                         client: Arc::clone(self),
                         name: name.clone(),
                         owner,

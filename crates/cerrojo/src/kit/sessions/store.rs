@@ -4,7 +4,7 @@ use std::{fmt::Debug, future::Future, num::NonZeroU64, time::Duration};
 
 use super::runtime::SessionRuntime;
 use crate::{
-    LockName, OwnerId, Result, StoreId, Ttl,
+    LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::Instant,
     spi::{Inspect, Request},
 };
@@ -49,6 +49,31 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
         0
     }
 
+    /// Whether entries may be readers and permits; false by default. Such a store also implements [`downgrade`](Self::downgrade),
+    /// [`Session::share`], [`Session::other_total`], [`Inspect::holders`] and [`Inspect::break_holder`].
+    fn has_shares(&self) -> bool {
+        false
+    }
+
+    /// Makes the owner's exclusive hold a shared one, in any session and in one step. Returns the hold's share afterwards: other
+    /// shares stay as they are. `None`: the lock is not held, or is broken.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked, or the outcome is unknown.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    fn downgrade(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> impl Future<Output = Result<Option<Share>>> + Send {
+        let _ = (name, owner);
+        std::future::ready(Ok(None))
+    }
+
     /// Opens a session that outlives its last heartbeat by `ttl`, or by more if the store grants nothing shorter.
     ///
     /// # Errors
@@ -86,9 +111,10 @@ pub enum SessionEnd {
 /// The position of an entry in its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// The owner holds the lock. The store has proved that the entry exists, belongs to this session and is first.
+    /// The owner holds the lock. The store has proved that the entry exists, belongs to this session and is first, or
+    /// that the entries before it leave enough for its share.
     First,
-    /// Behind another entry.
+    /// Behind entries that leave too little.
     Behind,
     /// The entry was removed, belongs to another session, or its lock was [broken](crate::Break).
     Gone,
@@ -139,11 +165,23 @@ pub trait Session: Debug + Send + Sync + 'static {
     /// Reads the entry's position.
     fn look(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;
 
-    /// Waits until the entry's predecessor has gone, then reads the position.
+    /// Waits until an entry that blocks this one has gone or changed, then reads the position.
     fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;
 
     /// The fencing token of this entry.
     fn number(&self, entry: &Self::Entry) -> NonZeroU64;
+
+    /// What the entry took of its name when it was made or found. Default: all of it.
+    fn share(&self, entry: &Self::Entry) -> Share {
+        let _ = entry;
+        Share::Exclusive
+    }
+
+    /// The number of permits of the entries before this one at the last read, if this one names another. Default: `None`.
+    fn other_total(&self, entry: &Self::Entry) -> Option<u32> {
+        let _ = entry;
+        None
+    }
 
     /// Removes this entry only. False: it has gone, or belongs to another session.
     fn leave(&self, entry: &Self::Entry) -> impl Future<Output = Result<bool>> + Send;

@@ -1,7 +1,7 @@
 //! Waiting in the queue. A waiter uses a short session, whatever the lock's TTL. So a waiter that dies delays the
 //! others for a few seconds at most.
 //!
-//! The first waiter moves its entry to a session with the lock's own TTL, and then holds the lock.
+//! A waiter that may enter moves its entry to a session with the lock's own TTL, and then holds the lock.
 
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
@@ -34,6 +34,8 @@ const PAUSE: Duration = Duration::from_millis(300);
 pub(super) enum Outcome<S: SessionStore> {
     Granted(SessionLease<S>),
     Refused,
+    /// The name has this number of permits, and the request names another.
+    OtherTotal(u32),
     /// The entry has disappeared, alone or with its session. The request starts again.
     Gone,
 }
@@ -86,7 +88,14 @@ impl<S: SessionStore> Client<S> {
         heartbeat?;
         Ok(match position {
             Position::First => Entered::Done(self.granted(live, request, entry).await?),
-            Position::Behind => Entered::Behind(entry),
+            // Only a new entry is refused. Later, an entry with another number is one that is about to leave.
+            Position::Behind => match live.session.other_total(&entry) {
+                Some(total) => {
+                    leave(live, request, entry).await?;
+                    Entered::Done(Outcome::OtherTotal(total))
+                }
+                None => Entered::Behind(entry),
+            },
             Position::Gone => {
                 leave(live, request, entry).await?;
                 Entered::Done(Outcome::Gone)
@@ -109,7 +118,7 @@ impl<S: SessionStore> Client<S> {
         Ok(Outcome::Granted(lease))
     }
 
-    /// Waits until the entry is first or has gone, or the request ends.
+    /// Waits until the entry may enter or has gone, or the request ends.
     pub(super) async fn wait(
         self: &Arc<Self>,
         live: SlotOf<S>,
@@ -165,7 +174,7 @@ impl<S: SessionStore> Client<S> {
         request: &Request,
         mut entry: EntryOf<S>,
     ) -> Result<Entered<S>> {
-        let news = clock::within(MOMENT, next_position(live, &mut entry));
+        let news = clock::within(MOMENT, final_position(live, &mut entry));
         match request.while_queued(news).await {
             Some(Ok(Ok(Position::First))) => {
                 self.granted(live, request, entry).await.map(Entered::Done)
@@ -326,6 +335,19 @@ async fn leave<S: Session>(
     entry: S::Entry,
 ) -> Result<()> {
     live.remove(Target::Entry(request.owner(), entry)).await.map(drop)
+}
+
+/// The entry's position once it no longer waits.
+async fn final_position<S: Session>(
+    live: &LiveSession<S>,
+    entry: &mut S::Entry,
+) -> Result<Position> {
+    loop {
+        match next_position(live, entry).await? {
+            Position::Behind => {}
+            position => return Ok(position),
+        }
+    }
 }
 
 /// The entry's position after the next notification or periodic check. Sends heartbeats meanwhile.

@@ -1,0 +1,99 @@
+//! Finding the entry by which an owner holds a lock, and downgrading it.
+
+use super::{
+    connection::{Connection, Content},
+    error::ZkError,
+    queue::{Queue, asked_share},
+    tree::Tree,
+};
+use crate::{LockName, OwnerId, Share, kit::note::Note};
+
+/// How often a downgrade is tried while the entry keeps changing.
+const TRIES_MAX: usize = 5;
+
+/// What a queue and its entries say of an owner.
+pub(super) enum Hold {
+    /// The owner holds the lock by the node with this name and content.
+    By(String, Content),
+    /// The owner waits, or has no entry.
+    None,
+    /// An entry that decides has been removed or replaced since the queue was read.
+    Changed,
+}
+
+pub(super) fn is_downgraded(content: &[u8]) -> bool {
+    Note::read(content).is_some_and(|note| note.downgraded)
+}
+
+/// What an entry takes of its lock now.
+pub(super) fn share_of(node: &str, content: &[u8]) -> Share {
+    match asked_share(node) {
+        Share::Exclusive if is_downgraded(content) => Share::Shared,
+        share => share,
+    }
+}
+
+/// Reads whether the first entry was downgraded, if that decides whether `node` holds. False: the first entry has gone.
+pub(super) async fn read_downgrade(
+    connection: &Connection,
+    (lock, queue): (&str, &mut Queue),
+    node: &str,
+) -> Result<bool, ZkError> {
+    let Some(writer) = queue.only_writer_before(node) else { return Ok(true) };
+    let Some((content, _)) = connection.read(&format!("{lock}/{writer}")).await? else {
+        return Ok(false);
+    };
+    if is_downgraded(&content) {
+        queue.downgrade_first();
+    }
+    Ok(true)
+}
+
+pub(super) async fn hold_of(
+    connection: &Connection,
+    (lock, mut queue): (&str, Queue),
+    owner: OwnerId,
+) -> Result<Hold, ZkError> {
+    let Some(node) = queue.first_of(owner).map(str::to_owned) else { return Ok(Hold::None) };
+    if !read_downgrade(connection, (lock, &mut queue), &node).await? {
+        return Ok(Hold::Changed);
+    }
+    if !queue.holders().contains(&node) {
+        return Ok(Hold::None);
+    }
+    let content = connection.read(&format!("{lock}/{node}")).await?;
+    Ok(content.map_or(Hold::Changed, |content| Hold::By(node, content)))
+}
+
+/// Marks the owner's exclusive hold as a reader's. Returns its share afterwards; `None`: it is not held, or is broken.
+pub(super) async fn downgrade(
+    connection: &Connection,
+    tree: &Tree,
+    (name, owner): (&LockName, OwnerId),
+) -> Result<Option<Share>, ZkError> {
+    let (lock, mut lost) = (tree.lock(name), None);
+    for _ in 0..TRIES_MAX {
+        let queue = connection.settled_queue(tree, &lock).await?;
+        let (node, (content, stat)) = match hold_of(connection, (&lock, queue), owner).await? {
+            Hold::By(node, content) => (node, content),
+            Hold::None => return Ok(None),
+            Hold::Changed => continue,
+        };
+        let Some(mut note) = Note::read(&content).filter(|note| !note.broken) else {
+            return Ok(None);
+        };
+        let share = share_of(&node, &content);
+        if !share.is_exclusive() {
+            return Ok(Some(share));
+        }
+        note.downgraded = true;
+        match connection.replace(&format!("{lock}/{node}"), &note.to_bytes(), &stat).await {
+            Ok(true) => return Ok(Some(Share::Shared)),
+            Ok(false) => {}
+            // The next read shows whether it was done.
+            Err(error) if error.is_connection_loss() => lost = Some(error),
+            Err(error) => return Err(error),
+        }
+    }
+    Err(lost.unwrap_or_else(|| ZkError::KeptChanging(name.clone())))
+}
