@@ -14,6 +14,7 @@ pub mod renewals;
 pub mod replies;
 mod route;
 pub mod sessions;
+pub mod shares;
 pub mod silent;
 mod site;
 mod store;
@@ -57,6 +58,8 @@ pub fn trials<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         queue::a_waiter_that_is_killed_leaves_nothing,
         queue::a_waiter_whose_session_has_ended_queues_anew,
         queue::a_waiter_that_is_frozen_holds_others_up_for_its_ttl_at_most,
+        shares::shares_of_permits_are_handed_on_whichever_holder_leaves,
+        shares::shares_survive_moves_and_a_downgrade_by_another_process,
         silent::holders_and_waiters_whose_connection_went_silent_go_on_by_another,
         late::a_request_that_arrives_after_the_release_blocks_nobody,
         late::an_acquisition_that_arrives_after_it_was_given_up_blocks_nobody,

@@ -7,6 +7,7 @@ mod lists;
 mod proxied;
 mod renewals;
 mod sessions;
+mod shares;
 mod site;
 mod store;
 
@@ -18,6 +19,7 @@ use self::site::Shared;
 fn all(shared: &Shared) -> Vec<Trial> {
     let mut all = named![|name, proof| shared.trial(name, proof);
         fleet::etcdctl_and_we_stand_in_one_line,
+        fleet::shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it,
         fleet::a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only,
         fleet::a_waiter_whose_lease_died_is_granted_by_the_server_and_not_by_us,
         guarded::the_holder_writes_all_or_nothing,
@@ -39,6 +41,8 @@ fn all(shared: &Shared) -> Vec<Trial> {
         sessions::a_lost_request_never_comes_back,
         sessions::a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl,
         sessions::a_session_withdraws_only_what_hangs_from_it,
+        shares::shares_stay_when_the_first_release_breaks_the_earliest,
+        shares::shares_of_permits_may_write_and_readers_may_not,
     ];
     all.extend(named![|name, proof| trial(name, proof);
         store::a_restored_cluster_is_another_store,

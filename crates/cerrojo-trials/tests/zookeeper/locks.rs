@@ -8,6 +8,7 @@ mod late;
 mod renewals;
 mod servers;
 mod sessions;
+mod shares;
 mod site;
 mod store;
 
@@ -45,8 +46,14 @@ fn all(shared: &Shared) -> Vec<Trial> {
         sessions::ttls_are_as_the_servers_grant_them,
         sessions::a_lost_request_never_comes_back,
         sessions::the_next_session_for_waiters_is_another_one,
+        shares::shares_stay_when_the_first_release_breaks_the_earliest,
+        shares::shares_of_permits_may_write_and_readers_may_not,
         store::a_user_keeps_others_out,
     ];
+    let is_ignored = shares::is_kazoo_ignored();
+    all.extend(named![|name, proof| shared.trial(name, proof).with_ignored_flag(is_ignored);
+        shares::shares_keep_kazoo_out_until_all_have_gone_and_wait_for_it,
+    ]);
     all.extend(named![|name, proof| trial(name, proof);
         store::an_emptied_store_is_another_one,
         store::data_that_were_put_back_grant_nothing,

@@ -123,6 +123,8 @@ fn entry(key: &str, lease: &str) -> Option<Entry> {
     let parts: Vec<&str> = key.split('/').collect();
     let [name, first, _owner] = parts[..] else { return None };
     let session = lease.parse().ok()?;
+    // A share may follow.
+    let first = first.split('-').next()?;
     let has_moved = u64::from_str_radix(first, 16) != Ok(session);
     Some(Entry { name: name.to_owned(), session, has_moved })
 }

@@ -49,6 +49,31 @@ pub(crate) async fn etcdctl_and_we_stand_in_one_line(site: Site) -> Outcome {
     Ok(locks.acquire(NAME).wait(LONG).await?.release().await?)
 }
 
+// Proves: other-clients
+pub(crate) async fn shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it(
+    site: Site,
+) -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("file");
+    let (_, locks) = site.locks().await?;
+    let first = locks.acquire(NAME).shared().await?;
+    let last = locks.acquire(NAME).shared().await?;
+    let theirs = etcdctl_lock(&site, &file)?;
+    eventually("etcdctl waits", || Ok(site.queue()?.len() == 3)).await?;
+    // Its predecessor goes first.
+    for reader in [last, first] {
+        assert!(theirs.line(millis(300)).is_err(), "etcdctl entered beside a reader");
+        reader.release().await?;
+    }
+    assert_eq!(theirs.line(LONG)?, "entered");
+    assert_eq!(kind_of(&locks.try_acquire(NAME).shared().await), Some(ErrorKind::Contended));
+    let ours = tokio::spawn(async move { locks.acquire(NAME).permits(1, 2).wait(LONG).await });
+    eventually("we wait", || Ok(site.queue()?.len() == 2)).await?;
+    assert!(!ours.is_finished(), "entered beside etcdctl");
+    fs::remove_file(&file)?;
+    Ok(soon("our turn", ours).await???.release().await?)
+}
+
 pub(crate) async fn a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only(
     site: Site,
 ) -> Outcome {
