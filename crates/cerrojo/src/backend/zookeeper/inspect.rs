@@ -163,15 +163,10 @@ impl ZooKeeperStore {
         if let Some(next) = queue.waiters().first().cloned() {
             read_downgrade(connection, (&lock, &mut queue), &next).await?;
         }
-        let entries: Vec<_> = queue.waiters().iter().take(WaiterInfo::LISTED_MAX).collect();
-        for page in entries.chunks(PAGE) {
-            let paths: Vec<_> = page.iter().map(|entry| format!("{lock}/{entry}")).collect();
-            let contents = connection.read_each(&paths).await?;
-            let found = page
-                .iter()
-                .zip(contents)
-                .filter_map(|(entry, content)| Some(holder(name, entry, &content?)));
-            waiters.extend(found.map(WaiterInfo::of_entry));
+        let entries = queue.waiters();
+        for page in entries.get(..WaiterInfo::LISTED_MAX).unwrap_or(entries).chunks(PAGE) {
+            let found = self.follow(connection, name, page).await?;
+            waiters.extend(found.into_iter().map(|seen| WaiterInfo::of_entry(seen.holder)));
         }
         Ok(waiters)
     }
