@@ -3,25 +3,33 @@
 mod duration;
 pub(crate) mod examples;
 mod fence;
+mod job;
+mod lead;
 mod lock;
 mod run;
 mod scripts;
 #[cfg(feature = "serve")]
 mod serve;
+mod share;
 mod store;
 pub(crate) mod usage;
 
 use std::{ffi::OsString, str::FromStr};
 
-use cerrojo::LockName;
+use cerrojo::{LockName, OwnerId};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource};
 
 pub(crate) use self::fence::{AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, WriteArgs};
+pub(crate) use self::job::JobArgs;
+pub(crate) use self::lead::{LeadArgs, PAUSE_MIN};
 pub(crate) use self::lock::LockArgs;
 pub(crate) use self::run::{OnLost, RunArgs};
-pub(crate) use self::scripts::{AcquireArgs, CompletionsArgs, ManArgs, ReleaseArgs, RenewArgs};
+pub(crate) use self::scripts::{
+    AcquireArgs, CompletionsArgs, DowngradeArgs, ManArgs, ReleaseArgs, RenewArgs,
+};
 #[cfg(feature = "serve")]
 pub(crate) use self::serve::ServeArgs;
+pub(crate) use self::share::ShareArgs;
 pub(crate) use self::store::{InitArgs, StoreCommand};
 
 /// Distributed locks that say what they promise
@@ -49,8 +57,10 @@ pub(crate) struct Args {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Run(RunArgs),
+    Lead(LeadArgs),
     Acquire(AcquireArgs),
     Renew(RenewArgs),
+    Downgrade(DowngradeArgs),
     Release(ReleaseArgs),
     Ls(LsArgs),
     Show(ShowArgs),
@@ -83,7 +93,7 @@ pub(crate) struct LabArgs {
     _json: bool,
 }
 
-/// List the held locks, sorted by name, one per line
+/// List the held locks, sorted by name, one line for each holder
 #[derive(Debug, clap::Args)]
 pub(crate) struct LsArgs {
     /// List only the locks whose names start with this text
@@ -99,16 +109,24 @@ struct Prefix(Option<LockName>);
 pub(crate) struct ShowArgs {
     /// The lock name
     pub(crate) name: LockName,
+
+    /// Print who leads, which is the exclusive holder, and then each change until a signal comes
+    #[arg(short, long)]
+    pub(crate) follow: bool,
 }
 
-/// Take a lock from its holder; exits with 1 when nobody holds it
+/// Take a lock from all its holders; exits with 1 when nobody holds it
 ///
-/// The holder can no longer renew and sees the lease as lost. The lock is free when the holder releases it or its
+/// A holder can no longer renew and sees the lease as lost. The lock is free when the holder releases it or its
 /// validity ends.
 #[derive(Debug, clap::Args)]
 pub(crate) struct BreakArgs {
     /// The lock name
     pub(crate) name: LockName,
+
+    /// Take it only from this holder, whose id `show --json` prints as `owner`; exits with 1 if there is no such holder
+    #[arg(long, value_name = "ID", value_parser = holder_id)]
+    pub(crate) holder: Option<String>,
 
     /// Confirm the break
     #[arg(long)]
@@ -160,7 +178,7 @@ impl Command {
     /// Whether the command creates a missing store.
     pub(crate) fn creates_a_store(&self) -> bool {
         match self {
-            Self::Run(_) | Self::Acquire(_) => true,
+            Self::Run(_) | Self::Lead(_) | Self::Acquire(_) => true,
             Self::Store(StoreCommand::Init(init)) => !init.print,
             _ => self.is_server(),
         }
@@ -179,6 +197,15 @@ impl FromStr for Prefix {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let name = Some(text).filter(|text| !text.is_empty());
         name.map(str::parse).transpose().map(Self)
+    }
+}
+
+/// A whole owner id is a secret, so only its first digits are kept.
+fn holder_id(text: &str) -> Result<String, &'static str> {
+    match text.parse::<OwnerId>() {
+        Ok(owner) => Ok(owner.short()),
+        Err(_) if text.is_empty() => Err("the id is empty: was a variable empty?"),
+        Err(_) => Ok(text.to_owned()),
     }
 }
 

@@ -3,8 +3,10 @@
 pub(crate) mod acquire;
 pub(crate) mod break_lock;
 pub(crate) mod completions;
+pub(crate) mod downgrade;
 pub(crate) mod fence;
 pub(crate) mod lab;
+pub(crate) mod lead;
 pub(crate) mod ls;
 pub(crate) mod man;
 pub(crate) mod prune;

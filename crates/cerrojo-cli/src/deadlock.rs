@@ -2,38 +2,85 @@
 
 use std::{env, time::Duration};
 
-use cerrojo::{AnyLocker, Error, ErrorKind, LockName, OwnerId, Result, clock};
+use cerrojo::{
+    AnyLocker, Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, clock,
+    spi::{Admission, Load},
+};
 
-/// The time limit of the check. It is short, because the wait for the lock may be short too.
+use crate::names::Names;
+
+/// The time limit of each question to the store. It is short, because the wait for the lock may be short too.
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// The variable in which `cerrojo run` lists the enclosing runs: the first digits of their owner ids, the innermost
 /// last.
 pub(crate) const OWNERS: &str = "CERROJO_LOCK_HOLDERS";
 
-/// The value of [`OWNERS`] with one more owner.
-pub(crate) fn owners_with(owner: OwnerId) -> String {
+/// The value of [`OWNERS`] with more owners.
+pub(crate) fn owners_with(ours: impl Iterator<Item = OwnerId>) -> String {
     let mut owners = owners();
-    owners.push(owner.short());
+    owners.extend(ours.map(|owner| owner.short()));
     owners.join(" ")
 }
 
-/// Refuses a lock that an enclosing run holds. Store errors are ignored here: the acquisition reports them.
-pub(crate) async fn check(store: &AnyLocker, name: &LockName) -> Result<()> {
-    let owners = owners();
+/// Refuses a request that would wait for an enclosing run. Store errors are ignored here: the acquisition reports them.
+///
+/// Returns the enclosing readers of these names. A reader inside of them must not queue up: it could only stand behind
+/// someone who waits for them.
+pub(crate) async fn check(
+    store: &AnyLocker,
+    names: &Names,
+    asked: Share,
+) -> Result<Vec<HolderInfo>> {
+    let (owners, mut readers) = (owners(), Vec::new());
     if owners.is_empty() {
-        return Ok(());
+        return Ok(readers);
     }
-    match clock::within(LIMIT, store.holder(name)).await {
-        Ok(Ok(Some(holder))) if owners.contains(&holder.owner) => {
-            let message = format!(
-                "`{name}` is held by the `cerrojo run` that started this command, so waiting \
-                 for it would be a deadlock"
-            );
-            Err(Error::new(ErrorKind::Contended, message).with_holder(Some(holder)))
+    for name in names.distinct() {
+        let Ok(Ok(mut enclosing)) = clock::within(LIMIT, store.holders(name)).await else { break };
+        enclosing.retain(|holder| owners.contains(&holder.owner));
+        let load: Load = enclosing.iter().map(|holder| holder.share).collect();
+        let Some(outer) = enclosing.pop() else { continue };
+        match load.admits(asked) {
+            Admission::Wait => return Err(waits_for(outer, asked)),
+            Admission::Enter if asked == Share::Shared => readers.push(outer),
+            Admission::Enter if is_awaited(store, name, load).await => return Err(behind(outer)),
+            Admission::Enter | Admission::OtherTotal(_) => {}
         }
-        _ => Ok(()),
     }
+    Ok(readers)
+}
+
+/// Whether the queue has a waiter that cannot enter before the enclosing runs have ended.
+async fn is_awaited(store: &AnyLocker, name: &LockName, enclosing: Load) -> bool {
+    let Ok(Ok(waiters)) = clock::within(LIMIT, store.waiters(name)).await else { return false };
+    waiters.iter().any(|waiter| enclosing.admits(waiter.share) == Admission::Wait)
+}
+
+fn waits_for(outer: HolderInfo, asked: Share) -> Error {
+    let advice = match (outer.share, asked) {
+        (Share::Exclusive, Share::Exclusive) => "",
+        (Share::Exclusive, _) => " (that run holds all of it, so the command needs no second lock)",
+        (Share::Shared, Share::Exclusive) => " (a reader cannot upgrade)",
+        (Share::Permits(_), Share::Permits(_)) => " (ask for all permits in one request)",
+        _ => " (holds of different kinds exclude each other)",
+    };
+    let message = format!(
+        "`{}` is held by the `cerrojo run` that started this command, so waiting for it would be \
+         a deadlock{advice}",
+        outer.name
+    );
+    Error::new(ErrorKind::Contended, message).with_holder(Some(outer))
+}
+
+/// The error for a request that fits beside an enclosing run, but stands behind a waiter that does not.
+pub(crate) fn behind(outer: HolderInfo) -> Error {
+    let message = format!(
+        "someone waits for `{}` until the `cerrojo run` that started this command has ended, so \
+         waiting behind them would be a deadlock",
+        outer.name
+    );
+    Error::new(ErrorKind::Contended, message).with_holder(Some(outer))
 }
 
 fn owners() -> Vec<String> {

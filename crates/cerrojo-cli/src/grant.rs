@@ -1,6 +1,8 @@
 //! The JSON object that `acquire` and `renew` print: the only output with a whole owner id.
 
-use cerrojo::{AnyGuard, AnyRenewed, FencingToken, Instant, LockName, OwnerId, StoreId, Ttl};
+use cerrojo::{
+    AnyGuard, AnyRenewed, FencingToken, Instant, LockName, OwnerId, Share, StoreId, Ttl,
+};
 use serde_json::{Value, json};
 
 use crate::output::millis;
@@ -10,6 +12,7 @@ pub(crate) struct Grant {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerId,
     pub(crate) ttl: Ttl,
+    share: Share,
     token: Option<FencingToken>,
     store_id: Option<StoreId>,
     valid_until: Option<Instant>,
@@ -22,6 +25,7 @@ impl Grant {
             owner: guard.owner(),
             // A store grants at least the requested TTL. Only a lock that was handed over starts with less.
             ttl: guard.ttl().max(requested),
+            share: guard.share(),
             token: guard.token(),
             store_id: guard.store_id(),
             valid_until: guard.valid_until(),
@@ -33,6 +37,7 @@ impl Grant {
             name: name.clone(),
             owner,
             ttl: renewed.ttl(),
+            share: renewed.share(),
             token: renewed.token(),
             store_id: renewed.store_id(),
             valid_until: Some(renewed.valid_until()),
@@ -43,6 +48,7 @@ impl Grant {
         json!({
             "name": self.name.as_str(),
             "owner": self.owner.to_hex(),
+            "share": self.share.to_string(),
             "token": self.token.map(|token| token.to_string()),
             "store_id": self.store_id.map(|id| id.to_string()),
             "valid_for_ms": millis(self.valid_until.map(Instant::remaining).unwrap_or_default()),

@@ -1,5 +1,6 @@
 //! `cerrojo`: locks for the command line. The reference is `docs/cli.md`.
 
+mod acquisition;
 mod args;
 mod background;
 mod commands;
@@ -10,6 +11,7 @@ mod grant;
 mod guardian;
 mod keeper;
 mod log;
+mod names;
 mod output;
 mod process_tree;
 mod runtime;
@@ -116,8 +118,12 @@ async fn dispatch(args: Args, output: Output) -> Result<Exit, Failure> {
         Command::Lab(_) => Err(commands::lab::run()),
         Command::Fence(fence) => commands::fence::run(fence, output).await,
         Command::Run(run) => commands::run::run(run, &store.await?, output).await,
+        Command::Lead(lead) => commands::lead::run(lead, &store.await?, output).await,
         Command::Acquire(acquire) => commands::acquire::run(acquire, &store.await?, output).await,
         Command::Renew(renew) => commands::renew::run(&renew, &store.await?, output).await,
+        Command::Downgrade(downgrade) => {
+            commands::downgrade::run(&downgrade, &store.await?, output).await
+        }
         Command::Release(release) => commands::release::run(&release, &store.await?, output).await,
         Command::Ls(ls) => commands::ls::run(&ls, &store.await?, output).await,
         Command::Show(show) => commands::show::run(&show, &store.await?, output).await,

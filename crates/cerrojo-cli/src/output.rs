@@ -14,7 +14,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 
-use crate::{escape, exit::Failure, stderr};
+use crate::{
+    escape,
+    exit::{Exit, Failure},
+    names::Names,
+    stderr,
+};
 
 /// How clap begins its messages.
 const CLAP_PREFIX: &str = "error: ";
@@ -49,11 +54,44 @@ impl Output {
     pub(crate) async fn held(self, guard: &AnyGuard) -> Result<(), Failure> {
         let (name, token) = (guard.name(), guard.token().map(|token| token.to_string()));
         let store_id = guard.store_id().map(|id| id.to_string());
-        let json =
-            || json!({"name": name.as_str(), "held": true, "token": token, "store_id": store_id});
+        let share = guard.share();
+        let json = || {
+            let (name, share) = (name.as_str(), share.to_string());
+            json!({"name": name, "held": true, "share": share, "token": token, "store_id": store_id})
+        };
+        let share = if share.is_exclusive() { String::new() } else { format!(" ({share})") };
         let token = token.as_ref().map(|token| format!(", token {token}")).unwrap_or_default();
-        let line = self.line(|| format!("{name} is held by us{token}"), json);
+        let line = self.line(|| format!("{name} is held by us{share}{token}"), json);
         ignore_broken_pipe(write(line).await)
+    }
+
+    /// Who leads now. The reader may be slow.
+    pub(crate) async fn leader(
+        self,
+        name: &LockName,
+        leader: Option<&HolderInfo>,
+    ) -> io::Result<()> {
+        let human = || leader.map_or_else(|| format!("{name} has no leader"), sentence);
+        let json = || json!({"name": name.as_str(), "leader": leader.map(holder_json)});
+        write(self.line(human, json)).await
+    }
+
+    /// Reports on stderr that a leader's command has ended, and that the candidate stays.
+    pub(crate) fn standing_again(self, name: &LockName, exit: Exit, pause: Duration) {
+        let code = exit.code();
+        let human = || {
+            let text =
+                format!("the command ended with {code}; standing for `{name}` again in {pause:?}");
+            format!("cerrojo: {}", escape::line(&text))
+        };
+        let json = || json!({"name": name.as_str(), "code": code, "pause_ms": millis(pause)});
+        self.notice(human, || json!({"resigned": json()}));
+    }
+
+    /// Warns that a leader has lost its lease.
+    pub(crate) fn lost_term(self, failure: &Failure) {
+        let message = format!("{}; standing again", chain(failure));
+        self.warning(&cerrojo::Error::new(cerrojo::ErrorKind::Lost, message));
     }
 
     /// Warns if outer spaces or invisible characters make the name differ from the one that the user probably means.
@@ -71,9 +109,11 @@ impl Output {
     }
 
     /// Tells a person on stderr that `run` has no command. Its user may have left out the lock name.
-    pub(crate) fn only_holding(self, name: &LockName) {
+    pub(crate) fn only_holding(self, names: &Names) {
         if !self.json {
-            let text = format!("no command is given, so `{name}` is held until Ctrl-C or TERM");
+            let (verb, names) =
+                (if names.are_several() { "are" } else { "is" }, names.joined("and"));
+            let text = format!("no command is given, so {names} {verb} held until Ctrl-C or TERM");
             stderr::print(&format!("cerrojo: {}", escape::line(&text)));
         }
     }
@@ -225,7 +265,7 @@ pub(crate) fn waiting_for_store(error: &cerrojo::Error) -> String {
 }
 
 fn sentence(holder: &HolderInfo) -> String {
-    let mut line = format!("{} is {holder}", holder.name);
+    let mut line = format!("{} is {}", holder.name, one_holder(holder));
     if let Some(ends_in) = holder.ends_in {
         line += &format!(", ends in {:.1} s", ends_in.as_secs_f64());
     }
@@ -235,11 +275,20 @@ fn sentence(holder: &HolderInfo) -> String {
     escape::line(&line)
 }
 
+/// One of several holders is shown with its id, for `break --holder`.
+pub(crate) fn one_holder(holder: &HolderInfo) -> String {
+    match holder.share.is_exclusive() {
+        true => holder.to_string(),
+        false => format!("{holder}, holder {}", holder.owner),
+    }
+}
+
 /// Tokens are strings: a JSON number is exact only up to 2^53. Fields that the store does not know are null.
 pub(crate) fn holder_json(holder: &HolderInfo) -> Value {
     json!({
         "name": holder.name.as_str(),
         "held": true,
+        "share": holder.share.to_string(),
         "owner": holder.owner,
         "token": holder.token.map(|token| token.to_string()),
         "host": holder.identity.host,

@@ -4,7 +4,7 @@ mod default_folder;
 
 use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
 
-use cerrojo::{AnyLocker, Deadline, Error, ErrorKind, Options, clock};
+use cerrojo::{AnyLocker, Deadline, Error, ErrorKind, Identity, Options, clock};
 
 use crate::{args::LockArgs, exit::Failure, output::Output};
 
@@ -114,12 +114,17 @@ pub(crate) async fn with<T>(
 
 /// Creates no store. A missing store is treated as an empty one.
 async fn connect_if_exists(url: &str, output: Output) -> Result<AnyLocker, Failure> {
-    if cerrojo::store_exists(url)? {
-        return connect(url).await;
+    connect(if exists(url, output)? { url } else { "memory:" }).await
+}
+
+/// Warns of a missing store, because the URL may be mistyped.
+pub(crate) fn exists(url: &str, output: Output) -> Result<bool, Failure> {
+    let exists = cerrojo::store_exists(url)?;
+    if !exists {
+        let message = format!("there is no store at `{url}`: the first acquisition creates it");
+        output.warning(&Error::new(ErrorKind::Invalid, message));
     }
-    let message = format!("there is no store at `{url}`: the first acquisition creates it");
-    output.warning(&Error::new(ErrorKind::Invalid, message));
-    connect("memory:").await
+    Ok(exists)
 }
 
 /// Opens a store for a command that acquires: with `--fenced` it has to give tokens.
@@ -138,8 +143,18 @@ pub(crate) async fn connect_for(
     pid: Option<u32>,
     output: Output,
 ) -> Result<AnyLocker, Failure> {
+    connect_as(url, lock_args, Identity { pid, ..Options::default().identity }, output).await
+}
+
+/// The same, with all that others are shown of the holder.
+pub(crate) async fn connect_as(
+    url: &str,
+    lock_args: &LockArgs,
+    identity: Identity,
+    output: Output,
+) -> Result<AnyLocker, Failure> {
     let mut options = Options::default();
-    options.identity.pid = pid;
+    options.identity = identity;
     let store = connect_with_retries(url, options, lock_args, output).await?;
     default_folder::link_from_home(url);
     if url == "memory:" && !lock_args.quiet {
@@ -174,8 +189,12 @@ async fn connect_with_retries(
 
 /// A `local:` store has no server that could come up later.
 fn should_retry(url: &str, error: &Error) -> bool {
-    let is_transient = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate);
-    is_transient && !url.starts_with("local:")
+    is_outage(error) && !url.starts_with("local:")
+}
+
+/// Whether the same call may succeed later.
+pub(crate) fn is_outage(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate)
 }
 
 /// Reports the outage once, because the address may be wrong.

@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, HolderInfo, Instant, LockName, Ttl, clock};
+use cerrojo::{AnyLocker, Error, HolderInfo, Instant, LockName, Options, clock};
 use rustix::{process::Signal, termios};
 
 use crate::{
-    args::LockArgs,
-    deadlock,
+    acquisition::{Acquisition, Held},
+    names::Names,
     output::{self, Output},
     process_tree,
     signals::{Signals, ends_a_wait},
@@ -28,14 +28,6 @@ const HANDOVER: Duration = Duration::from_secs(3);
 const FAILURES: u32 = 3;
 /// Back to the margin, and erase to the end of the line.
 const ERASE: &str = "\r\x1b[K";
-
-/// The parameters of an acquisition.
-pub(crate) struct Acquisition<'a> {
-    pub(crate) name: &'a LockName,
-    pub(crate) ttl: Ttl,
-    pub(crate) lock_args: &'a LockArgs,
-    pub(crate) bound_to: BoundTo,
-}
 
 /// The outcome of a wait.
 #[derive(Debug)]
@@ -66,45 +58,28 @@ pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
     }
 }
 
-/// Acquires the lock. While waiting, reports the holder on stderr: every second on a terminal, otherwise once.
+/// Acquires the locks. While waiting, reports the holder on stderr: every second on a terminal, otherwise once.
 pub(crate) async fn acquire(
     store: &AnyLocker,
-    request: Acquisition<'_>,
+    request: &Acquisition<'_>,
     output: Output,
-) -> cerrojo::Result<AnyGuard> {
-    let name = request.name;
+) -> cerrojo::Result<Held> {
     let waits = !request.lock_args.nonblock && !request.lock_args.quiet;
-    let guard = tokio::select! {
+    let held = tokio::select! {
         biased;
-        guard = acquire_with_full_ttl(store, request) => guard,
-        never = display(store, name, output), if waits => match never {},
+        held = request.with_full_ttl(store) => held,
+        never = display(store, request.names, output), if waits => match never {},
     };
     if waits && !output.is_json() && io::stderr().is_terminal() {
         // The status line must be erased before the command writes to the terminal.
         let _ = clock::within(REPORT_DELAY, stderr::flushed()).await;
     }
-    guard
+    held
 }
 
-/// A lock that was handed over starts with a short validity. This waits for its first renewal, so that the command
-/// gets the whole TTL.
-async fn acquire_with_full_ttl(
-    store: &AnyLocker,
-    request: Acquisition<'_>,
-) -> cerrojo::Result<AnyGuard> {
-    let Acquisition { name, ttl, lock_args, bound_to } = request;
-    deadlock::check(store, name).await?;
-    let guard = store.acquire(name).ttl(ttl).wait(lock_args.waiting()).bound_to(bound_to).await?;
-    let (signal, enough) = (guard.signal(), guard.ttl().max(ttl).get() / 2);
-    let mut valid_until = signal.valid_until();
-    while valid_until.is_some_and(|until| until.remaining() < enough) {
-        valid_until = signal.valid_until_changes(valid_until).await;
-    }
-    Ok(guard)
-}
-
-async fn display(store: &AnyLocker, name: &LockName, output: Output) -> Infallible {
-    let poller = HolderPoller { store, name, since: Instant::now(), failures: 0 };
+async fn display(store: &AnyLocker, names: &Names, output: Output) -> Infallible {
+    let (name, names) = (names.first(), names.distinct());
+    let poller = HolderPoller { store, names, name, since: Instant::now(), failures: 0 };
     clock::sleep(REPORT_DELAY).await;
     // A status line needs the controlling terminal, to check for the foreground. A keeper has none.
     let is_ours = termios::tcgetpgrp(io::stderr()).is_ok();
@@ -126,6 +101,9 @@ enum Cause {
 /// Polls the store for the lock's holder.
 struct HolderPoller<'a> {
     store: &'a AnyLocker,
+    /// In the order in which they are taken.
+    names: Vec<&'a LockName>,
+    /// The one that is awaited.
     name: &'a LockName,
     since: Instant,
     /// Consecutive failures.
@@ -135,7 +113,7 @@ struct HolderPoller<'a> {
 impl HolderPoller<'_> {
     /// `None`: nothing to report yet. The lock may be granted, or the store back, in a moment.
     async fn next(&mut self) -> Option<Cause> {
-        match self.store.holder(self.name).await {
+        match self.holder().await {
             Err(error) => {
                 self.failures += 1;
                 (self.failures >= FAILURES).then_some(Cause::Store(error))
@@ -146,6 +124,23 @@ impl HolderPoller<'_> {
                 holder.map(Cause::Holder).or_else(|| is_odd.then_some(Cause::Unknown))
             }
         }
+    }
+
+    /// The holder of the first name that this process does not hold yet.
+    async fn holder(&mut self) -> cerrojo::Result<Option<HolderInfo>> {
+        let us = Options::default().identity;
+        let is_us = |holder: &HolderInfo| holder.identity == us;
+        for name in &self.names {
+            self.name = name;
+            if self.names.last() == Some(name) {
+                break;
+            }
+            let holders = self.store.holders(*name).await?;
+            if !holders.iter().any(is_us) {
+                return Ok(holders.into_iter().next());
+            }
+        }
+        self.store.holder(self.name).await
     }
 }
 

@@ -14,6 +14,14 @@ pub(super) const RUN: Examples = &[
     FIRST,
     ("Skip the job if the lock is held", "cerrojo run report -n -E 0 -- ./report.sh"),
     ("Wait at most 30 seconds for the lock", "cerrojo run deploy --wait 30s -- ./deploy.sh"),
+    ("Read beside other readers", "cerrojo run --shared catalog -- ./report.sh"),
+    ("Run at most four jobs at a time", "cerrojo run --permits 1/4 gpu -- ./train.sh"),
+    ("Hold two locks", "cerrojo run -a account/7 -a account/9 -- ./transfer.sh"),
+];
+
+pub(super) const LEAD: Examples = &[
+    ("Run the scheduler on one machine at a time", "cerrojo lead scheduler -- ./scheduler.sh"),
+    ("Stand again 5 seconds after each exit", "cerrojo lead sync --again-after 5s -- ./sync.sh"),
 ];
 
 #[cfg(feature = "serve")]
@@ -30,6 +38,7 @@ pub(crate) fn of(command: &str) -> Examples {
     match command {
         "cerrojo" => PROGRAM,
         "run" => RUN,
+        "lead" => LEAD,
         #[cfg(feature = "serve")]
         "serve" => SERVE,
         _ => &[],
@@ -52,7 +61,7 @@ mod tests {
 
     #[test]
     fn every_example_is_a_valid_command_line() {
-        for (_, line) in PROGRAM.iter().chain(RUN).chain(of("serve")) {
+        for (_, line) in PROGRAM.iter().chain(RUN).chain(LEAD).chain(of("serve")) {
             assert!(Args::try_parse_from(line.split(' ')).is_ok(), "{line}");
         }
     }

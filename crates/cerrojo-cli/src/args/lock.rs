@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::duration::duration;
 use crate::output::Output;
 
+/// Longer than any process runs.
+const ENDLESS: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+
 /// The options of every command that acquires a lock.
 #[derive(Debug, clap::Args, Deserialize, Serialize)]
 pub(crate) struct LockArgs {
@@ -35,9 +38,26 @@ pub(crate) struct LockArgs {
     /// The program's start, on the clock that all processes of the machine share. The wait counts from this instant.
     #[arg(skip = Instant::now().as_nanos())]
     since_ns: u64,
+
+    /// Whether a store that cannot be reached is retried without a limit.
+    #[arg(skip)]
+    is_endless: bool,
 }
 
 impl LockArgs {
+    /// Waits without a limit, for the store too.
+    pub(super) fn endless() -> Self {
+        Self {
+            nonblock: false,
+            wait: None,
+            conflict_exit_code: None,
+            quiet: false,
+            fenced: false,
+            since_ns: Instant::now().as_nanos(),
+            is_endless: true,
+        }
+    }
+
     /// Counted from the program's start. After the deadline there is still one attempt.
     pub(crate) fn waiting(&self) -> Wait {
         match self.wait {
@@ -52,6 +72,7 @@ impl LockArgs {
         let whole = match self.wait {
             _ if self.nonblock => Duration::ZERO,
             Some(wait) => wait,
+            None if self.is_endless => ENDLESS,
             None => Options::default().outage_patience,
         };
         (self.since() + whole).remaining()

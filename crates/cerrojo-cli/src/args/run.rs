@@ -1,25 +1,21 @@
 //! The arguments of `cerrojo run`.
 
-use std::{ffi::OsString, time::Duration};
+use std::ffi::OsString;
 
 use cerrojo::{LockName, Ttl};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    LockArgs,
-    duration::{duration, ttl},
-    examples,
+use super::{JobArgs, LockArgs, ShareArgs, duration::ttl, examples};
+use crate::{
+    exit::Failure,
+    names::{NAMES_MAX, Names},
 };
-use crate::exit::Failure;
-
-/// The upper bound of the default grace period.
-const GRACE_MAX: Duration = Duration::from_secs(5);
 
 /// Run a command while holding a lock
 ///
 /// Waits for the lock, runs the command, and renews the lock until the command ends. Then it releases the lock, and ends
-/// with the command's exit code or signal. The command gets the variable CERROJO_LOCK, and on a fenced store also
-/// CERROJO_TOKEN and CERROJO_STORE_ID.
+/// with the command's exit code or signal. The command gets the variables CERROJO_LOCK and CERROJO_LOCK_SHARE, and on a
+/// fenced store also CERROJO_TOKEN and CERROJO_STORE_ID.
 ///
 /// If the lease is lost or cannot be renewed in time, the command and all its descendants get TERM, then KILL. Normally they end
 /// before anyone else can get the lock. A second process, the guardian, does this even if this process is killed or
@@ -30,11 +26,19 @@ const GRACE_MAX: Duration = Duration::from_secs(5);
 #[command(after_help = examples::help(examples::RUN))]
 pub(crate) struct RunArgs {
     /// The lock name
-    pub(crate) name: LockName,
+    #[arg(required_unless_present = "and")]
+    name: Option<LockName>,
 
-    /// How long the lock can stay held after a crash: 10ms to 24h. Units: ms, s (the default), m, h
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = ttl)]
-    pub(crate) ttl: Ttl,
+    /// One more lock name; may be repeated, up to 100 names. The command runs when all are held, and ends if any is lost.
+    /// It gets the names and their tokens as CERROJO_LOCK_1, CERROJO_TOKEN_1 and so on
+    #[arg(short, long, value_name = "NAME")]
+    and: Vec<LockName>,
+
+    #[command(flatten)]
+    pub(crate) share: ShareArgs,
+
+    #[command(flatten)]
+    pub(crate) job: JobArgs,
 
     #[command(flatten)]
     pub(crate) lock_args: LockArgs,
@@ -43,22 +47,10 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "WHAT", value_enum, default_value = "term")]
     pub(crate) on_lost: OnLost,
 
-    /// The time from TERM to KILL; at most a third of the TTL [default: a quarter of the TTL, but at most 5s]
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    grace: Option<Duration>,
-
     /// If the command succeeds, keep the lock until this long after the grant (at most 24h). Then a short job does not run
     /// again on a machine whose clock is a little late
     #[arg(long, value_name = "DURATION", value_parser = ttl)]
     pub(crate) hold_at_least: Option<Ttl>,
-
-    /// Run this string with /bin/sh
-    #[arg(short = 'c', value_name = "STRING", conflicts_with = "command")]
-    shell: Option<OsString>,
-
-    /// The command to run, after `--`
-    #[arg(last = true, value_name = "CMD")]
-    command: Vec<OsString>,
 }
 
 /// What happens to the command when the lease is lost, or soon will be.
@@ -76,47 +68,36 @@ impl RunArgs {
     /// Checks the rules that involve several options.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.check_command(std::env::args_os())?;
-        let most = self.ttl.get() / 3;
-        if self.grace() <= most {
-            return Ok(());
-        }
-        Err(Failure::usage(format!(
-            "--grace is {:?}, which is more than a third of the TTL ({most:?}): the command would be terminated even though renewals succeed",
-            self.grace()
-        )))
+        self.job.check()
+    }
+
+    /// The names, the one without `-a` first.
+    pub(crate) fn names(&self) -> Result<Names, Failure> {
+        let names = self.name.iter().chain(&self.and);
+        let count = names.clone().count();
+        Names::of(names.cloned()).filter(|_| count <= NAMES_MAX).ok_or_else(|| {
+            Failure::usage(format!("one run has 1 to {NAMES_MAX} lock names, this one has {count}"))
+        })
     }
 
     /// In `cerrojo run deploy -- $CMD` the variable may be empty. That user does not want to hold the lock forever.
     fn check_command(&self, words: impl Iterator<Item = OsString>) -> Result<(), Failure> {
         let is_asked_for = words.last().is_some_and(|last| last == "--");
-        let message = match (self.words().as_deref(), self.hold_at_least) {
+        let message = match (self.job.words(), self.hold_at_least) {
             (None, _) if is_asked_for => {
                 "there is no command after `--`: was a variable empty? To hold the lock without one, leave out the `--`"
-            }
-            (Some([program, ..]), _) if program.is_empty() => {
-                "the command after `--` is an empty string: was a variable empty?"
             }
             (None, Some(_)) => "--hold-at-least needs a command: add one after `--`",
             _ => return Ok(()),
         };
         Err(Failure::usage(message))
     }
-
-    pub(crate) fn grace(&self) -> Duration {
-        self.grace.unwrap_or_else(|| GRACE_MAX.min(self.ttl.get() / 4))
-    }
-
-    /// The command and its arguments. `None`: only hold the lock.
-    pub(crate) fn words(&self) -> Option<Vec<OsString>> {
-        match &self.shell {
-            Some(line) => Some(vec!["/bin/sh".into(), "-c".into(), line.clone()]),
-            None => Some(self.command.clone()).filter(|words| !words.is_empty()),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use clap::Parser;
 
     use super::*;
@@ -132,7 +113,7 @@ mod tests {
     fn the_grace_is_a_quarter_of_the_ttl_but_no_more_than_5_s() {
         for (ttl, grace_ms) in [("10s", 2_500), ("20s", 5_000), ("1h", 5_000)] {
             let run = parse(&format!("cerrojo run x --ttl {ttl}"));
-            assert_eq!(run.grace(), Duration::from_millis(grace_ms));
+            assert_eq!(run.job.grace(), Duration::from_millis(grace_ms));
         }
     }
 
@@ -148,7 +129,10 @@ mod tests {
     fn a_command_that_is_empty_is_asked_for_in_vain() {
         let check = |line: &str| {
             let words = line.split(' ').map(OsString::from);
-            parse(line).check_command(words).map_err(|failure| failure.exit().code())
+            let run = parse(line);
+            run.check_command(words)
+                .and_then(|()| run.job.check())
+                .map_err(|failure| failure.exit().code())
         };
         for line in ["cerrojo run x -n --", "cerrojo run x -- ", "cerrojo run x --hold-at-least 1s"]
         {
@@ -161,8 +145,8 @@ mod tests {
 
     #[test]
     fn a_string_is_run_by_a_shell_and_nothing_is_nothing() {
-        assert_eq!(parse("cerrojo run x -c true").words().unwrap(), ["/bin/sh", "-c", "true"]);
-        assert_eq!(parse("cerrojo run x -- a b").words().unwrap(), ["a", "b"]);
-        assert_eq!(parse("cerrojo run x").words(), None);
+        assert_eq!(parse("cerrojo run x -c true").job.words().unwrap(), ["/bin/sh", "-c", "true"]);
+        assert_eq!(parse("cerrojo run x -- a b").job.words().unwrap(), ["a", "b"]);
+        assert_eq!(parse("cerrojo run x").job.words(), None);
     }
 }

@@ -1,10 +1,10 @@
-//! The arguments of `acquire`, `renew`, `release`, `completions` and `man`.
+//! The arguments of `acquire`, `renew`, `downgrade`, `release`, `completions` and `man`.
 
 use std::{convert::Infallible, fmt, io::BufRead, path::PathBuf, str::FromStr};
 
 use cerrojo::{LockName, OwnerId, Ttl};
 
-use super::{LockArgs, duration::ttl};
+use super::{LockArgs, ShareArgs, duration::ttl};
 use crate::exit::{self, Failure};
 
 /// Longer than any owner id. The rest of a longer line is not read.
@@ -21,6 +21,9 @@ const OWNER_LINE_MAX_BYTES: usize = 64;
 pub(crate) struct AcquireArgs {
     /// The lock name
     pub(crate) name: LockName,
+
+    #[command(flatten)]
+    pub(crate) share: ShareArgs,
 
     /// How long the lock stays held unless renewed: 10ms to 24h. Units: ms, s (the default), m, h
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = ttl)]
@@ -49,6 +52,20 @@ pub(crate) struct RenewArgs {
     /// How long the lock stays held from now on, unless renewed again
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = ttl)]
     pub(crate) ttl: Ttl,
+}
+
+/// Make an exclusive lock from `acquire` a shared one; exits with 79 if the lock is no longer held
+///
+/// Waiting readers enter, and no writer gets the lock in between. The owner id, the token and the TTL stay the same. There
+/// is no way back to an exclusive lock.
+#[derive(Debug, clap::Args)]
+#[command(after_help = exit::table())]
+pub(crate) struct DowngradeArgs {
+    /// The lock name
+    pub(crate) name: LockName,
+
+    #[command(flatten)]
+    pub(crate) owner: OwnerArg,
 }
 
 /// Release a lock from `acquire`; exits with 79 if the lock was no longer held

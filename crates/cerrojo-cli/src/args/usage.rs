@@ -2,8 +2,6 @@
 
 use clap::error::{ContextKind, ErrorKind};
 
-const DASHES: &str = "tip: put `--` before the command, as in `cerrojo run NAME -- COMMAND`";
-
 /// It always begins with `error: `, so it is printed with its line breaks.
 pub(crate) fn text(error: &clap::Error) -> String {
     let text = without_url(error);
@@ -12,7 +10,10 @@ pub(crate) fn text(error: &clap::Error) -> String {
             format!("error: a command is missing\n\n{text}")
         }
         ErrorKind::UnknownArgument if is_command_without_dashes(error) => {
-            text.replacen("\nUsage:", &format!("\n  {DASHES}\n\nUsage:"), 1)
+            let command = if text.contains("Usage: cerrojo lead") { "lead" } else { "run" };
+            let tip =
+                format!("put `--` before the command, as in `cerrojo {command} NAME -- COMMAND`");
+            text.replacen("\nUsage:", &format!("\n  tip: {tip}\n\nUsage:"), 1)
         }
         _ => text,
     }

@@ -5,14 +5,16 @@ use std::time::Duration;
 use cerrojo::{AnyGuard, AnyLocker, BoundTo, Ttl, clock};
 
 use crate::{
+    acquisition::{self, Acquisition},
     args::AcquireArgs,
     exit::{Exit, Failure},
     grant::Grant,
     keeper::{Answer, Keeper, KeeperOrder},
+    names::Names,
     output::{self, Output},
     signals::Signals,
     stderr, store,
-    waiting::{self, Acquisition, Waited, unless_interrupted},
+    waiting::{self, Waited, unless_interrupted},
 };
 
 /// How long the program waits at its end for a keeper to release its lock.
@@ -42,7 +44,7 @@ async fn acquire_and_detach(
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
-    let acquire = waiting::acquire(&store, request(args), output);
+    let acquire = acquire(args, &store, output);
     // Dropping the acquisition makes it leave the store's queue.
     let outcome = match unless_interrupted(&mut signals, acquire).await {
         Waited::Interrupted(signal) => Ok(signal.into()),
@@ -56,9 +58,15 @@ async fn acquire_and_detach(
 }
 
 /// The lease is bound to no process, because the user has named none.
-fn request(args: &AcquireArgs) -> Acquisition<'_> {
-    let (name, ttl, lock_args) = (&args.name, args.ttl, &args.lock_args);
-    Acquisition { name, ttl, lock_args, bound_to: BoundTo::Nothing }
+async fn acquire(
+    args: &AcquireArgs,
+    store: &AnyLocker,
+    output: Output,
+) -> cerrojo::Result<AnyGuard> {
+    let AcquireArgs { name, share, ttl, lock_args, .. } = args;
+    let (names, share) = (&Names::from(name), share.get());
+    let request = Acquisition { names, share, ttl: *ttl, lock_args, bound_to: BoundTo::Nothing };
+    acquisition::only(waiting::acquire(store, &request, output).await?)
 }
 
 /// Prints the grant. If that fails, the caller has no owner id to release with, so the lock is released here.

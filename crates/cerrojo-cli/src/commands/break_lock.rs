@@ -1,6 +1,6 @@
-//! `cerrojo break`: takes a lock from its holder.
+//! `cerrojo break`: takes a lock from its holders, or from one of them.
 
-use cerrojo::{AnyLocker, Break, HolderInfo};
+use cerrojo::{AnyLocker, Break, HolderInfo, LockName, Result};
 use serde_json::{Value, json};
 
 use crate::{
@@ -16,36 +16,63 @@ pub(crate) async fn run(args: &BreakArgs, store: &str, output: Output) -> Result
         return Err(unconfirmed(args));
     }
     let when = if args.now { Break::Now } else { Break::AtExpiry };
-    let take = async |store: &AnyLocker| Ok(store.break_lock(&args.name, when).await?);
-    match store::with(store, output, take).await? {
-        Some(mut holder) => {
-            // Some stores report the state before the break, others the state after it.
-            holder.broken = true;
-            output.answer(|| sentence(&holder, when), || json(&holder, when))?;
-            Ok(Exit::Success)
-        }
-        None => output.free(&args.name).map(|()| Exit::Free),
+    let take = async |store: &AnyLocker| match &args.holder {
+        Some(id) => Ok(store.break_holder(&args.name, id, when).await?.into_iter().collect()),
+        None => Ok(break_all(store, &args.name, when).await?),
+    };
+    let broken: Vec<HolderInfo> = store::with(store, output, take).await?;
+    if broken.is_empty() {
+        return nobody(args, output).map(|()| Exit::Free);
     }
+    for mut holder in broken {
+        // Some stores report the state before the break, others the state after it.
+        holder.broken = true;
+        output.answer(|| sentence(&holder, when), || json(&holder, when))?;
+    }
+    Ok(Exit::Success)
+}
+
+/// The store returns only the earliest holder. The others are those that stood behind it a moment before.
+async fn break_all(store: &AnyLocker, name: &LockName, when: Break) -> Result<Vec<HolderInfo>> {
+    // A record that cannot be read may still be broken.
+    let before = store.holders(name).await.unwrap_or_default();
+    let Some(earliest) = store.break_lock(name, when).await? else { return Ok(Vec::new()) };
+    let others = before.into_iter().skip_while(|holder| holder.owner != earliest.owner).skip(1);
+    Ok([earliest.clone()].into_iter().chain(others).collect())
+}
+
+fn nobody(args: &BreakArgs, output: Output) -> Result<(), Failure> {
+    let name = &args.name;
+    let Some(id) = &args.holder else { return output.free(name) };
+    let json = || json!({"name": name.as_str(), "holder": null});
+    output.answer(|| escape::line(&format!("{name} has no holder {id}")), json)
 }
 
 fn unconfirmed(args: &BreakArgs) -> Failure {
-    let name = &args.name;
+    let name = match &args.holder {
+        Some(id) => format!("the hold {id} of `{}`", args.name),
+        None => format!("`{}`", args.name),
+    };
     Failure::usage(if args.now {
         format!(
-            "nothing was done. Add --yes to free `{name}` at once. Its holder may still be \
+            "nothing was done. Add --yes to free {name} at once. Its holder may still be \
              working, so only a fence protects the resource"
         )
     } else {
         format!(
-            "nothing was done. Add --yes to break `{name}`. Its holder then cannot renew and \
+            "nothing was done. Add --yes to break {name}. Its holder then cannot renew and \
              has to stop. The lock is free when the current validity ends"
         )
     })
 }
 
 fn sentence(holder: &HolderInfo, when: Break) -> String {
-    let name = &holder.name;
-    let sentence = match (when, holder.ends_in) {
+    let name = match holder.share.is_exclusive() {
+        true => holder.name.to_string(),
+        false => format!("a share of {}", holder.name),
+    };
+    let (ends_in, holder) = (holder.ends_in, output::one_holder(holder));
+    let sentence = match (when, ends_in) {
         (Break::Now, _) => format!(
             "{name} is broken and free, it was {holder}. The holder may still be working: only a fence protects now"
         ),

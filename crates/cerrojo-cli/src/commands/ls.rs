@@ -2,6 +2,7 @@
 
 use cerrojo::{AnyLocker, HolderInfo, LockName};
 
+use super::show;
 use crate::{
     args::LsArgs,
     exit::{Exit, Failure},
@@ -9,7 +10,7 @@ use crate::{
     store,
 };
 
-/// Holders per request, so that memory is bounded for any number of locks.
+/// Names per request, so that memory is bounded for any number of locks.
 const PAGE: usize = 500;
 
 pub(crate) async fn run(args: &LsArgs, store: &str, output: Output) -> Result<Exit, Failure> {
@@ -22,33 +23,31 @@ async fn list(
     output: Output,
 ) -> Result<Exit, Failure> {
     // A listing starts after a name, and all names with a prefix come right after the prefix itself.
-    if let Some(prefix) = prefix
-        && let Some(holder) = store.holder(prefix).await?
-    {
-        output.holder(&holder)?;
+    if let Some(prefix) = prefix {
+        show::print(&store.holders(prefix).await?, output)?;
     }
     let mut after = prefix.cloned();
     loop {
         let page = store.list(after.as_ref(), PAGE).await?;
-        let wanted = page.iter().take_while(|holder| matches(prefix, holder));
-        let shown = print(wanted, output)?;
-        if page.is_empty() || shown < page.len() {
-            return Ok(Exit::Success);
+        for first in &page {
+            if !matches(prefix, first) {
+                return Ok(Exit::Success);
+            }
+            print(store, first, output).await?;
         }
-        after = page.last().map(|holder| holder.name.clone());
+        match page.last() {
+            Some(last) => after = Some(last.name.clone()),
+            None => return Ok(Exit::Success),
+        }
     }
 }
 
-fn print<'a>(
-    holders: impl Iterator<Item = &'a HolderInfo>,
-    output: Output,
-) -> Result<usize, Failure> {
-    let mut shown = 0;
-    for holder in holders {
-        output.holder(holder)?;
-        shown += 1;
+/// A listing has only the first holder of each name.
+async fn print(store: &AnyLocker, first: &HolderInfo, output: Output) -> Result<(), Failure> {
+    match first.share.is_exclusive() {
+        true => output.holder(first),
+        false => show::print(&store.holders(&first.name).await?, output),
     }
-    Ok(shown)
 }
 
 fn matches(prefix: Option<&LockName>, holder: &HolderInfo) -> bool {

@@ -20,8 +20,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::args::OnLost;
 
-/// The longest packet. The only text in one that may be long is a store's URL.
-const PACKET_MAX: usize = 8 * 1024;
+/// The longest packet. It has room for a store's URL and [`NAMES_MAX`](crate::names::NAMES_MAX) names of the greatest length,
+/// and fits into a socket's default buffer.
+const PACKET_MAX: usize = 126 * 1024;
 
 /// A message from the runner to the guardian.
 #[derive(Debug, Serialize, Deserialize)]
@@ -54,14 +55,16 @@ pub(crate) enum Report {
     EndedByUs,
 }
 
-/// All that the guardian needs to terminate the command and to release its lease.
+/// Each lock's name and owner id, in the order in which they were taken.
+pub(super) type Locks = Vec<(String, [u8; 16])>;
+
+/// All that the guardian needs to terminate the command and to release its locks. The validity is the earliest of theirs.
 ///
 /// This is sent over the socket, because other processes can read a command line or an environment.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub(crate) store: String,
-    pub(crate) name: String,
-    pub(crate) owner: [u8; 16],
+    pub(crate) locks: Locks,
     pub(crate) valid_until_ns: u64,
     pub(crate) ttl_ns: u64,
     pub(crate) grace_ns: u64,

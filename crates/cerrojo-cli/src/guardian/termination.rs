@@ -158,8 +158,7 @@ mod tests {
     fn termination(on_lost: OnLost) -> Termination {
         Termination::of(&Lease {
             store: String::new(),
-            name: String::new(),
-            owner: [0; 16],
+            locks: Vec::new(),
             valid_until_ns: at(132).as_nanos(),
             ttl_ns: nanos(SECOND * 32),
             grace_ns: nanos(GRACE),
@@ -269,8 +268,7 @@ mod tests {
         for (ttl_ms, margin_ms) in [(800, 50), (16_000, 1_000), (3_600_000, 1_000)] {
             let lease = Lease {
                 store: String::new(),
-                name: String::new(),
-                owner: [0; 16],
+                locks: Vec::new(),
                 valid_until_ns: 0,
                 ttl_ns: nanos(Duration::from_millis(ttl_ms)),
                 grace_ns: 0,

@@ -12,6 +12,7 @@ use crate::{
 pub(crate) struct KeeperOrder {
     pub(super) store: String,
     pub(super) name: String,
+    pub(super) share: String,
     pub(super) ttl_ms: u64,
     pub(super) lock_args: LockArgs,
     pub(super) pid: i32,
@@ -35,6 +36,7 @@ impl KeeperOrder {
         Self {
             store: store.to_owned(),
             name: args.name.to_string(),
+            share: args.share.get().to_string(),
             ttl_ms: crate::output::millis(args.ttl.get()),
             lock_args: args.lock_args,
             pid,

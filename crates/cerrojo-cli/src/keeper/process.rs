@@ -18,11 +18,12 @@ use super::{
     watch::{self, Watch},
 };
 use crate::{
+    acquisition::{self, Acquisition},
     background::close_inherited,
     exit::{Exit, Failure},
     grant::Grant,
-    stderr, store,
-    waiting::{self, Acquisition},
+    names::Names,
+    stderr, store, waiting,
 };
 
 /// Differs from the program's name, so that keepers survive a kill of `cerrojo` by name.
@@ -88,13 +89,14 @@ async fn acquire_and_keep(
     channel: &mut Channel,
     watch: &mut Watch,
 ) -> io::Result<()> {
-    let name = order.name()?;
+    let names = Names::from(&order.name()?);
+    let request = order.request(&names)?;
     // Whatever comes first: dropping the acquisition makes it leave the store's queue.
     let guard = tokio::select! {
         biased;
         () = watch.ended() => Err(watch::gone(order.pid)),
         () = channel.hung_up() => return Ok(()),
-        guard = waiting::acquire(store, order.request(&name)?, order.output) => guard.map_err(Failure::from),
+        held = waiting::acquire(store, &request, order.output) => held.and_then(acquisition::only).map_err(Failure::from),
     };
     match guard {
         Ok(guard) => hand_out_and_keep(order, guard, channel, watch).await,
@@ -139,11 +141,12 @@ impl KeeperOrder {
     }
 
     /// The lease is bound to both processes. If only the keeper dies, the lock stays held until its TTL ends.
-    fn request<'a>(&'a self, name: &'a LockName) -> io::Result<Acquisition<'a>> {
+    fn request<'a>(&'a self, names: &'a Names) -> io::Result<Acquisition<'a>> {
         let watched = u32::try_from(self.pid).map_err(io::Error::other)?;
         let processes = vec![watched, std::process::id()];
         let bound_to = BoundTo::All { processes, groups: Vec::new() };
-        Ok(Acquisition { name, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
+        let share = self.share.parse().map_err(io::Error::other)?;
+        Ok(Acquisition { names, share, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
     }
 
     fn grant(&self, guard: &AnyGuard) -> io::Result<Answer> {

@@ -6,11 +6,14 @@ use cerrojo::AnyGuard;
 use rustix::process::Pid;
 
 use crate::{
+    acquisition::Held,
     deadlock,
     guardian::Start,
+    names::{NAMES_MAX, Names},
     store::{self, LOCK, LOCK_STORE},
 };
 
+const TOKEN: &str = "CERROJO_TOKEN";
 /// The variables in which a service manager names the service's process. They name the runner, but the service is the
 /// command.
 const SERVICE: [&str; 3] = ["LISTEN_PID", "WATCHDOG_PID", "SYSTEMD_EXEC_PID"];
@@ -19,17 +22,42 @@ const SERVICE_BY_PIDFD: &str = "LISTEN_PIDFDID";
 
 /// A nested `cerrojo` should use the same store, but the command must not see a password in the store's URL. Values
 /// from an enclosing `cerrojo run` describe another lock and are replaced.
-pub(super) fn of_command(guard: &AnyGuard, url: &str, command: Pid) -> Start {
+pub(super) fn of_command(held: &Held, names: &Names, url: &str, command: Pid) -> Start {
+    let guards: Vec<_> = names.iter().filter_map(|name| held.get(name)).collect();
+    let first = guards.first().copied();
     let ours = [
-        (LOCK, Some(guard.name().to_string())),
-        ("CERROJO_TOKEN", guard.token().map(|token| token.to_string())),
-        ("CERROJO_STORE_ID", guard.store_id().map(|id| id.to_string())),
+        (LOCK, first.map(name)),
+        (TOKEN, first.and_then(token)),
+        ("CERROJO_STORE_ID", first.and_then(AnyGuard::store_id).map(|id| id.to_string())),
+        ("CERROJO_LOCK_SHARE", first.map(|guard| guard.share().to_string())),
+        ("CERROJO_LOCK_COUNT", Some(guards.len().to_string())),
         ("CERROJO_STORE", None),
         (LOCK_STORE, store::without_secret(url).map(str::to_owned)),
-        (deadlock::OWNERS, Some(deadlock::owners_with(guard.owner()))),
+        (deadlock::OWNERS, Some(deadlock::owners_with(held.iter().map(AnyGuard::owner)))),
     ];
     let environment = ours.into_iter().chain(of_service(command));
-    Start { environment: environment.map(|(name, value)| (name.to_owned(), value)).collect() }
+    let environment = environment.map(|(name, value)| (name.to_owned(), value));
+    Start { environment: environment.chain(numbered(&guards)).collect() }
+}
+
+/// Each name and its token, numbered from 1 in the user's order. An enclosing run may have set more of them.
+fn numbered(guards: &[&AnyGuard]) -> Vec<(String, Option<String>)> {
+    let mut variables = Vec::new();
+    for number in 1..=NAMES_MAX {
+        let guard = guards.get(number - 1).copied();
+        variables.push((format!("{LOCK}_{number}"), guard.map(name)));
+        variables.push((format!("{TOKEN}_{number}"), guard.and_then(token)));
+    }
+    variables.retain(|(variable, value)| value.is_some() || env::var_os(variable).is_some());
+    variables
+}
+
+fn name(guard: &AnyGuard) -> String {
+    guard.name().to_string()
+}
+
+fn token(guard: &AnyGuard) -> Option<String> {
+    guard.token().map(|token| token.to_string())
 }
 
 fn of_service(command: Pid) -> Vec<(&'static str, Option<String>)> {

@@ -1,24 +1,31 @@
 //! `cerrojo run NAME` without a command: holds the lock until a signal comes.
 
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, LockName};
+use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, LeaseState};
 
 use crate::{
+    acquisition::{Acquisition, Held},
     args::RunArgs,
     exit::{Exit, Failure},
+    names::Names,
     output::Output,
     signals::Signals,
     store,
-    waiting::{self, Acquisition, Waited, unless_interrupted},
+    waiting::{self, Waited, unless_interrupted},
 };
 
-pub(super) async fn run(args: &RunArgs, store: &str, output: Output) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    args: &RunArgs,
+    names: &Names,
+    store: &str,
+    output: Output,
+) -> Result<Exit, Failure> {
     let mut signals = Signals::catch()?;
     let connect = store::connect_to_acquire(store, &args.lock_args, output);
     let store = match unless_interrupted(&mut signals, connect).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
-    let outcome = under_lock(args, &store, &mut signals, output).await;
+    let outcome = under_lock(args, names, &store, &mut signals, output).await;
     match (outcome, store::try_close(&store).await) {
         // The lock was held, and the release has failed.
         (Ok(Exit::Success), Err(error)) => Err(error.into()),
@@ -31,27 +38,28 @@ pub(super) async fn run(args: &RunArgs, store: &str, output: Output) -> Result<E
 
 async fn under_lock(
     args: &RunArgs,
+    names: &Names,
     store: &AnyLocker,
     signals: &mut Signals,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let RunArgs { name, ttl, lock_args, .. } = args;
-    let request = Acquisition { name, ttl: *ttl, lock_args, bound_to: BoundTo::ThisProcess };
-    let acquire = waiting::acquire(store, request, output);
-    let guard = match unless_interrupted(signals, acquire).await {
-        Waited::Ready(guard) => guard?,
+    let (share, ttl, lock_args) = (args.share.get(), args.job.ttl, &args.lock_args);
+    let request = Acquisition { names, share, ttl, lock_args, bound_to: BoundTo::ThisProcess };
+    let acquire = waiting::acquire(store, &request, output);
+    let held = match unless_interrupted(signals, acquire).await {
+        Waited::Ready(held) => held?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
     if !lock_args.quiet {
-        output.only_holding(name);
+        output.only_holding(names);
     }
     // The reader may be slow. Meanwhile the lock is renewed and signals are handled.
     let kept = tokio::select! {
         biased;
-        Err(failure) = output.held(&guard) => Err(failure),
-        kept = until_interrupted(name, &guard, signals) => kept,
+        Err(failure) = print(&held, names, output) => Err(failure),
+        kept = until_interrupted(names, &held, signals) => kept,
     };
-    let released = guard.release().await;
+    let released = held.release().await;
     kept?;
     match released {
         Err(error) if error.kind() == ErrorKind::Lost => Err(error.into()),
@@ -60,15 +68,25 @@ async fn under_lock(
     }
 }
 
+/// One line for each name, in the user's order.
+async fn print(held: &Held, names: &Names, output: Output) -> Result<(), Failure> {
+    for guard in names.iter().filter_map(|name| held.get(name)) {
+        output.held(guard).await?;
+    }
+    Ok(())
+}
+
 /// A signal is the normal way to end the hold, so it is no failure.
 async fn until_interrupted(
-    name: &LockName,
-    guard: &AnyGuard,
+    names: &Names,
+    held: &Held,
     signals: &mut Signals,
 ) -> Result<(), Failure> {
-    match unless_interrupted(signals, guard.lost()).await {
+    match unless_interrupted(signals, held.lost()).await {
         Waited::Interrupted(_) => Ok(()),
         Waited::Ready(()) => {
+            let lost = held.iter().find(|guard| guard.state() == LeaseState::Lost);
+            let name = lost.map_or(names.first(), |guard| guard.name());
             let message = format!("the lease of `{name}` is lost: someone else may hold the lock");
             Err(Error::new(ErrorKind::Lost, message).into())
         }

@@ -2,10 +2,11 @@
 
 use std::{io, os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration};
 
-use cerrojo::{BoundTo, Instant, LostSignal, clock};
+use cerrojo::{BoundTo, Instant, JointSignal, clock};
 use rustix::process::{self, Pid, Signal};
 
 use crate::{
+    acquisition::Held,
     args::OnLost,
     exit::Failure,
     guardian::{Guarded, Lease, Order, Report, Start},
@@ -19,7 +20,7 @@ const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How a command ended.
 #[derive(Debug)]
-pub(super) enum Ended {
+pub(crate) enum Ended {
     ByItself(ExitStatus),
     /// The command could not be started.
     ExecFailed(io::Error),
@@ -43,10 +44,10 @@ enum Event {
 }
 
 #[derive(Debug)]
-pub(super) struct Runner<'a> {
+pub(crate) struct Runner<'a> {
     guarded: &'a Guarded,
     group: Pid,
-    signals: Signals,
+    signals: &'a mut Signals,
     children: &'a mut Children,
     terminal: Terminal,
     on_lost: OnLost,
@@ -56,14 +57,18 @@ pub(super) struct Runner<'a> {
     forwarded: Option<Signal>,
     /// The signal from the keyboard that ended the command.
     typed: Option<Signal>,
+    /// Whether a signal has asked us to end, rather than the command to reload or the like.
+    is_told_to_end: bool,
+    /// Whether the leases pause while the machine is suspended.
+    sleeps_along: bool,
     has_given_up: bool,
 }
 
 impl<'a> Runner<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         guarded: &'a Guarded,
         group: Pid,
-        signals: Signals,
+        signals: &'a mut Signals,
         children: &'a mut Children,
     ) -> Self {
         let terminal = Terminal::open();
@@ -77,6 +82,8 @@ impl<'a> Runner<'a> {
             runs: false,
             forwarded: None,
             typed: None,
+            is_told_to_end: false,
+            sleeps_along: false,
             has_given_up: false,
         }
     }
@@ -87,12 +94,12 @@ impl<'a> Runner<'a> {
     }
 
     /// Tells the guardian that there is nothing to release.
-    pub(super) fn settled(&self) {
+    pub(crate) fn settled(&self) {
         self.guarded.settled();
     }
 
     /// Leaves the release to the guardian, if the guardian is alive and can outlive us.
-    pub(super) fn give_up_on_store(&mut self) {
+    pub(crate) fn give_up_on_store(&mut self) {
         self.has_given_up = !is_first_process() && self.release_at(Instant::now());
     }
 
@@ -101,17 +108,22 @@ impl<'a> Runner<'a> {
         self.has_given_up
     }
 
+    /// Whether we got INT, TERM or QUIT, or the command was ended by a key or by another signal that we forwarded.
+    pub(crate) fn is_told_to_end(&self) -> bool {
+        self.is_told_to_end
+    }
+
     /// As [`Guarded::release_at`].
     pub(super) fn release_at(&self, at: Instant) -> bool {
         self.guarded.release_at(at)
     }
 
-    pub(super) fn bound_to(&self) -> BoundTo {
+    pub(crate) fn bound_to(&self) -> BoundTo {
         self.guarded.bound_to(self.group)
     }
 
     /// The result of `work`, unless a signal arrives first or the guardian is gone.
-    pub(super) async fn meanwhile<T>(
+    pub(crate) async fn meanwhile<T>(
         &mut self,
         work: impl Future<Output = T>,
     ) -> Result<Waited<T>, Failure> {
@@ -119,7 +131,7 @@ impl<'a> Runner<'a> {
         loop {
             tokio::select! {
                 biased;
-                signal = interrupt(&mut self.signals) => return Ok(Waited::Interrupted(signal)),
+                signal = interrupt(self.signals) => return Ok(Waited::Interrupted(signal)),
                 report = self.guarded.report() => match report {
                     Some(Report::Stopped { .. }) => {}
                     _ => return Err(nothing_to_run_under()),
@@ -138,13 +150,14 @@ impl<'a> Runner<'a> {
     }
 
     /// Ready when the command and its descendants are gone.
-    pub(super) async fn until_gone(&mut self, lost: &LostSignal, mut end: Instant) -> Ended {
-        let mut known = Some(end);
-        if lost.sleeps_along() {
-            self.send_validity(lost, known);
+    pub(super) async fn until_gone(&mut self, held: &Held, mut end: Instant) -> Ended {
+        let (lost, mut known) = (held.signal(), Some(end));
+        self.sleeps_along = held.iter().all(|guard| guard.signal().sleeps_along());
+        if self.sleeps_along {
+            self.send_validity(known);
         }
         loop {
-            match self.next(lost, known, end).await {
+            match self.next(&lost, known, end).await {
                 Event::Report(Some(report)) => {
                     if let Some(ended) = self.handle(report) {
                         return ended;
@@ -157,14 +170,14 @@ impl<'a> Runner<'a> {
                 Event::ValidUntil(valid_until) => {
                     known = valid_until;
                     end = valid_until.unwrap_or(end);
-                    self.send_validity(lost, valid_until);
+                    self.send_validity(valid_until);
                 }
             }
         }
     }
 
     /// `known` is the validity last sent to the guardian. `end` is the last validity before any loss.
-    async fn next(&mut self, lost: &LostSignal, known: Option<Instant>, end: Instant) -> Event {
+    async fn next(&mut self, lost: &JointSignal, known: Option<Instant>, end: Instant) -> Event {
         let is_terminating = known.is_none() && self.on_lost != OnLost::Ignore;
         tokio::select! {
             biased;
@@ -177,8 +190,8 @@ impl<'a> Runner<'a> {
         }
     }
 
-    fn send_validity(&self, lost: &LostSignal, valid_until: Option<Instant>) {
-        let suspended = lost.sleeps_along().then(clock::suspended);
+    fn send_validity(&self, valid_until: Option<Instant>) {
+        let suspended = self.sleeps_along.then(clock::suspended);
         let order = match valid_until {
             Some(valid_until) => Order::Renewed {
                 valid_until_ns: valid_until.as_nanos(),
@@ -209,6 +222,8 @@ impl<'a> Runner<'a> {
         match status.signal() {
             Some(signal) => {
                 self.typed = self.typed(signal);
+                let is_forwarded = self.forwarded.map(Signal::as_raw) == Some(signal);
+                self.is_told_to_end |= self.typed.is_some() || is_forwarded;
                 self.terminal.take_back_and_reset();
             }
             None => self.terminal.take_back(),
@@ -243,6 +258,7 @@ impl<'a> Runner<'a> {
     /// Like the kernel, this drops a stop signal if no shell could continue the job.
     fn forward(&mut self, signal: Signal) {
         self.forwarded = Some(signal);
+        self.is_told_to_end |= matches!(signal, Signal::INT | Signal::TERM | Signal::QUIT);
         if signal != Signal::TSTP || terminal::has_job_control() {
             self.guarded.send(&Order::Signal(signal.as_raw()));
         }

@@ -1,0 +1,153 @@
+//! `cerrojo lead`: a command that runs wherever its candidate leads.
+//!
+//! Each term is a run with a guardian of its own. The store and the signals stay from term to term.
+
+use std::time::Duration;
+
+use cerrojo::{AnyLocker, BoundTo, Identity, Options, Result, Share, clock};
+
+use super::run::{Job, Runner, is_known};
+use crate::{
+    acquisition::{Acquisition, Held},
+    args::{LeadArgs, LockArgs, OnLost, PAUSE_MIN},
+    exit::{Exit, Failure},
+    guardian::Guarded,
+    names::Names,
+    output::Output,
+    signals::{Children, Signals},
+    store,
+    waiting::{self, Waited, unless_interrupted},
+};
+
+/// Between two campaigns on a store that fails. Each has retried for 30 s by then.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
+
+struct Candidate<'a> {
+    job: Job<'a>,
+    store: &'a AnyLocker,
+    lock_args: &'a LockArgs,
+    again_after: Option<Duration>,
+}
+
+/// What follows a term.
+enum Next {
+    StandAfter(Duration),
+    End(Result<Exit, Failure>),
+}
+
+pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exit, Failure> {
+    let words = args.checked_words()?;
+    output.check_name(&args.name);
+    let (mut children, mut signals) = (Children::watch()?, Signals::catch()?);
+    let (names, lock_args) = (Names::from(&args.name), args.lock_args());
+    let connect = store::connect_as(url, &lock_args, identity(args.label), output);
+    let store = match unless_interrupted(&mut signals, connect).await {
+        Waited::Ready(store) => store?,
+        Waited::Interrupted(signal) => return Ok(signal.into()),
+    };
+    let on_lost = OnLost::Term;
+    let job = Job { names: &names, args: &args.job, words: &words, on_lost, store: url, output };
+    let candidate =
+        Candidate { job, store: &store, lock_args: &lock_args, again_after: args.again_after };
+    loop {
+        let pause = match candidate.stand(&mut signals, &mut children).await {
+            Next::StandAfter(pause) => pause,
+            Next::End(outcome) => return outcome,
+        };
+        let paused = unless_interrupted(&mut signals, clock::sleep(pause)).await;
+        if let Waited::Interrupted(signal) = paused {
+            store::close(&store, output).await;
+            return Ok(signal.into());
+        }
+    }
+}
+
+fn identity(label: Option<String>) -> Identity {
+    let identity = Options::default().identity;
+    Identity { label: label.or_else(|| identity.host.clone()), ..identity }
+}
+
+impl Candidate<'_> {
+    /// Starts a guardian, and stands for one term.
+    async fn stand(&self, signals: &mut Signals, children: &mut Children) -> Next {
+        let guarded = match Guarded::start(self.job.names.first(), self.job.words) {
+            Ok(guarded) => guarded,
+            Err(failure) => return self.end(Err(failure)).await,
+        };
+        let next = match unless_interrupted(signals, guarded.started()).await {
+            Waited::Ready(Ok(group)) => {
+                self.under_guardian(Runner::new(&guarded, group, signals, children)).await
+            }
+            Waited::Ready(Err(failure)) => self.end(Err(failure)).await,
+            Waited::Interrupted(signal) => self.end(Ok(signal.into())).await,
+        };
+        guarded.close(children).await;
+        next
+    }
+
+    async fn end(&self, outcome: Result<Exit, Failure>) -> Next {
+        store::close(self.store, self.job.output).await;
+        Next::End(outcome)
+    }
+
+    async fn under_guardian(&self, mut runner: Runner<'_>) -> Next {
+        let campaign = self.campaign(runner.bound_to());
+        let next = match runner.meanwhile(campaign).await {
+            Ok(Waited::Ready(Ok(held))) => self.term(held, &mut runner).await,
+            Ok(Waited::Ready(Err(error))) => Next::End(Err(error.into())),
+            Ok(Waited::Interrupted(signal)) => Next::End(Ok(signal.into())),
+            Err(failure) => Next::End(Err(failure)),
+        };
+        match next {
+            // This process stays, and retries a release that has failed.
+            Next::StandAfter(_) => runner.settled(),
+            Next::End(_) => self.job.close(self.store, &runner).await,
+        }
+        next
+    }
+
+    /// Waits for the lock, through outages of any length.
+    async fn campaign(&self, bound_to: BoundTo) -> Result<Held> {
+        let Self { job, store, lock_args, .. } = self;
+        let (names, ttl) = (job.names, job.args.ttl);
+        let request = Acquisition { names, share: Share::Exclusive, ttl, lock_args, bound_to };
+        loop {
+            match waiting::acquire(store, &request, job.output).await {
+                Err(error) if store::is_outage(&error) => {
+                    job.output.waiting_for_store(Some(names.first()), &error);
+                    clock::sleep(OUTAGE_PAUSE).await;
+                }
+                held => return held,
+            }
+        }
+    }
+
+    async fn term(&self, held: Held, runner: &mut Runner<'_>) -> Next {
+        let ended = self.job.run(&held, runner).await;
+        let released = held.release().await;
+        let is_settled = is_known(&released);
+        let next = self.after(self.job.conclude(ended, released), runner);
+        if matches!(next, Next::End(_)) && !is_settled {
+            runner.give_up_on_store();
+        }
+        next
+    }
+
+    fn after(&self, outcome: Result<Exit, Failure>, runner: &Runner<'_>) -> Next {
+        let (name, output) = (self.job.names.first(), self.job.output);
+        match (outcome, self.again_after) {
+            (outcome, _) if runner.is_told_to_end() => Next::End(outcome),
+            (Ok(exit), Some(pause)) => {
+                if !self.lock_args.quiet {
+                    output.standing_again(name, exit, pause);
+                }
+                Next::StandAfter(pause)
+            }
+            (Err(failure), _) if failure.exit() == Exit::LeaseLost => {
+                output.lost_term(&failure);
+                Next::StandAfter(PAUSE_MIN)
+            }
+            (outcome, _) => Next::End(outcome),
+        }
+    }
+}
