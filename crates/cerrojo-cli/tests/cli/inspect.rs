@@ -1,13 +1,8 @@
 //! `ls`, `show` and `break`.
 
 use cerrojo::{AnyLocker, Options};
-use serde_json::Value;
 
-use crate::world::World;
-
-fn objects(text: &str) -> Vec<Value> {
-    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
+use crate::world::{World, objects};
 
 fn names(text: &str) -> Vec<String> {
     objects(text).iter().map(|holder| holder["name"].as_str().unwrap().to_owned()).collect()

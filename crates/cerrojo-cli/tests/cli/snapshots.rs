@@ -64,6 +64,13 @@ fn usage_errors() {
     check(&world, "usage_owner", &["release", "x", "--owner", "57b120f3"]);
     check(&world, "usage_owner_json", &["renew", "x", "--owner", "57b120f3", "--json"]);
     check(&world, "usage_no_owner", &["renew", "x"]);
+    check(&world, "usage_permits", &["run", "x", "--permits", "4", "--", "true"]);
+    check(&world, "usage_shares", &["acquire", "x", "--shared", "--permits", "1/4"]);
+    check(&world, "usage_no_name", &["run", "--", "true"]);
+    check(&world, "usage_lead", &["lead", "x"]);
+    check(&world, "usage_lead_no_dashes", &["lead", "x", "true"]);
+    check(&world, "usage_lead_pause", &["lead", "x", "--again-after", "0", "--", "true"]);
+    check(&world, "usage_break_holder", &["break", "x", "--holder", "57b120f3"]);
     check(&world, "usage_pid", &["acquire", "x", "--pid", "0"]);
     check(&world, "usage_pid_gone", &["acquire", "x", "--pid", "2147483647"]);
     check(&world, "usage_ttl_json", &["--json", "run", "x", "--ttl", "9ms", "--", "true"]);
@@ -139,6 +146,21 @@ fn a_held_lock() {
 }
 
 #[test]
+fn a_lock_with_several_holders() {
+    let world = World::new();
+    let (_, owner) = acquire(&world, &["catalog"]);
+    show("downgraded", "downgrade catalog", &as_owner(&world, &owner, &["downgrade", "catalog"]));
+    acquire(&world, &["catalog", "--shared"]);
+    acquire(&world, &["gpu", "--permits", "2/4"]);
+    check(&world, "shared_ls", &["ls"]);
+    check(&world, "shared_show_json", &["show", "catalog", "--json"]);
+    check(&world, "shared_contended", &["run", "catalog", "-n", "--", "true"]);
+    check(&world, "shared_other_total", &["run", "gpu", "--permits", "1/5", "--", "true"]);
+    check(&world, "shared_no_holder", &["break", "catalog", "--holder", "nobody", "--yes"]);
+    check(&world, "shared_broken", &["break", "catalog", "--yes"]);
+}
+
+#[test]
 fn a_lock_broken_now() {
     let world = World::new();
     let _holder = world.hold("nightly-report");
@@ -184,10 +206,12 @@ fn mask(text: &str) -> String {
     for before in [" for ", "ends in ", "free in "] {
         text = mask_after(&text, before, decimal);
     }
-    for before in ["held by ", "\"host\":\"", "\"owner\":\"", "owner=\"", "\"store_id\":\""] {
+    for before in
+        ["held by ", "shared by ", "\"host\":\"", "\"owner\":\"", "owner=\"", "\"store_id\":\""]
+    {
         text = mask_after(&text, before, word);
     }
-    text
+    mask_after(&text, ", holder ", |c| c.is_ascii_hexdigit())
 }
 
 /// Replaces by `#` what follows `before` for as long as it is of that kind.

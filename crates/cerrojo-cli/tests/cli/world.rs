@@ -88,7 +88,8 @@ impl World {
     /// A command in this folder and with this store in its environment.
     pub(crate) fn prepare(&self, mut command: Command) -> Command {
         command.current_dir(self.folder.path()).env("CERROJO_STORE", self.store());
-        for name in ["LOG", "LOCK", "LOCK_STORE", "LOCK_HOLDERS", "TOKEN", "STORE_ID"] {
+        for name in ["LOG", "LOCK", "LOCK_STORE", "LOCK_SHARE", "LOCK_HOLDERS", "TOKEN", "STORE_ID"]
+        {
             command.env_remove(format!("CERROJO_{name}"));
         }
         command.env_remove("COLUMNS");
@@ -124,6 +125,35 @@ impl World {
         let running = self.start_script(&["--ttl", "10m", name], &script);
         self.await_file(&held);
         running
+    }
+
+    /// Starts a run whose command has the file `tag` until [`World::leave`]. The file says what the run holds.
+    pub(crate) fn queue(&self, tag: &str, options: &[&str]) -> Running {
+        self.start_script(options, &stay(tag))
+    }
+
+    /// The same, and ready once the command runs.
+    pub(crate) fn enter(&self, tag: &str, options: &[&str]) -> Running {
+        let running = self.queue(tag, options);
+        self.await_file(tag);
+        running
+    }
+
+    /// Ends the command with this tag, and waits for its run.
+    #[track_caller]
+    pub(crate) fn leave(&self, tag: &str, running: Running) {
+        fs::remove_file(self.path(tag)).unwrap();
+        running.finish().assert_code(0);
+    }
+
+    /// The exit code of a run that does not wait.
+    pub(crate) fn attempt(&self, options: &[&str]) -> i32 {
+        self.run_script(&[options, &["-n"]].concat(), "true").code()
+    }
+
+    /// The objects that a command prints with `--json`.
+    pub(crate) fn objects(&self, arguments: &[&str]) -> Vec<Value> {
+        objects(&self.run(&[&["--json"], arguments].concat()).stdout)
     }
 
     pub(crate) fn let_go(&self) {
@@ -193,6 +223,12 @@ impl Running {
         self.written("stderr")
     }
 
+    /// Ready once the process has said that it waits for a lock.
+    pub(crate) fn waiting(self) -> Self {
+        eventually("it waits", || self.said().contains("waiting for"));
+        self
+    }
+
     pub(crate) fn finish(mut self) -> Finished {
         let start = Instant::now();
         let status = loop {
@@ -242,6 +278,20 @@ impl Finished {
     pub(crate) fn assert_code(&self, code: i32) {
         assert_eq!(self.code(), code, "{self:?}");
     }
+}
+
+/// The script of [`World::queue`].
+pub(crate) fn stay(tag: &str) -> String {
+    format!(
+        "echo $CERROJO_LOCK_SHARE > {tag}.new; mv {tag}.new {tag}; \
+         while [ -e {tag} ] && [ ! -e let-go ]; do sleep 0.02; done"
+    )
+}
+
+/// The JSON objects of all complete lines.
+pub(crate) fn objects(text: &str) -> Vec<Value> {
+    let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    lines.map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// The output of a successful run.

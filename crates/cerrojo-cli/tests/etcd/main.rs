@@ -12,6 +12,7 @@
 )]
 #![cfg(target_os = "linux")]
 
+mod leaders;
 #[path = "../served/mod.rs"]
 mod served;
 mod servers;
@@ -24,5 +25,5 @@ mod world;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    served::run("etcd", &[served::fenced::TRIALS, sessions::TRIALS])
+    served::run("etcd", &[served::fenced::TRIALS, sessions::TRIALS, leaders::TRIALS])
 }

@@ -1,4 +1,5 @@
 //! A fleet that is being replaced: the program of an earlier release and today's take turns on one lock. No update is lost, and tokens rise.
+//! Then today's program takes shares of names that the earlier one uses too.
 //!
 //! `CERROJO_TEST_RELEASED` says where the earlier program is; `cargo xtask long` builds it. Without it the trials are ignored.
 #![allow(
@@ -14,6 +15,7 @@
 )]
 #![cfg(target_os = "linux")]
 
+mod shares;
 #[path = "../cli/world.rs"]
 #[allow(dead_code, reason = "each test target uses a part")]
 mod world;
@@ -52,12 +54,17 @@ fn main() -> ExitCode {
     }
     let trial = |name: &str, is_there: bool, start: fn() -> io::Result<Running>| {
         let old = released.clone().unwrap_or_default();
+        let (title, name) = (format!("{name}::old_and_new_take_turns"), name.to_owned());
         let run = move || {
-            take_turns(&old, start);
+            let (url, _servers) = start().unwrap();
+            let world = if url.is_empty() { World::new() } else { World::on(url) };
+            take_turns(&world, &old);
+            // The same trial, so that no server is started twice.
+            shares::beside(&world, &old, &name);
             Ok(())
         };
         let is_ignored = released.is_none() || !is_there;
-        Trial::test(format!("{name}::old_and_new_take_turns"), run).with_ignored_flag(is_ignored)
+        Trial::test(title, run).with_ignored_flag(is_ignored)
     };
     let served =
         STORES.map(|(name, program, start)| trial(name, !need(program).is_ignored(), start));
@@ -65,9 +72,7 @@ fn main() -> ExitCode {
     libtest_mimic::run(&arguments, served.into_iter().chain([local]).collect()).exit_code()
 }
 
-fn take_turns(old: &str, start: fn() -> io::Result<Running>) {
-    let (url, _servers) = start().unwrap();
-    let world = if url.is_empty() { World::new() } else { World::on(url) };
+fn take_turns(world: &World, old: &str) {
     let new = env!("CARGO_BIN_EXE_cerrojo");
     // The old one made the store, and nobody has brought it up to date.
     assert!(world.prepare(Command::new(old)).args(["store", "init"]).status().unwrap().success());
@@ -77,15 +82,15 @@ fn take_turns(old: &str, start: fn() -> io::Result<Running>) {
         client.args(["-c", CLIENT, program, name]).spawn().unwrap()
     };
     let clients = [start(old, "old"), start(new, "new"), start(old, "old"), start(new, "new")];
-    until(&world, HAND_OFFS / 2);
+    until(world, HAND_OFFS / 2);
     world.run(&["store", "init"]).assert_code(0);
-    until(&world, HAND_OFFS);
+    until(world, HAND_OFFS);
     world.touch("stop");
     for mut client in clients {
         let _: ExitStatus = client.wait().unwrap();
     }
 
-    let turns = turns(&world);
+    let turns = turns(world);
     assert_eq!(world.read("failures"), "");
     assert_eq!(world.read("count").trim(), turns.len().to_string(), "updates were lost");
     let tokens: Vec<u64> = turns.iter().map(|(_, token)| *token).collect();

@@ -7,6 +7,7 @@ pub(crate) mod loss;
 pub(crate) mod scripts;
 pub(crate) mod secrets;
 pub(crate) mod shared;
+pub(crate) mod shares;
 pub(crate) mod waiting;
 
 use std::{process::ExitCode, sync::Arc};
@@ -28,7 +29,14 @@ const THREADS: usize = 8;
 
 /// Runs the common trials and more; without `program` all are ignored.
 pub(crate) fn run(program: &str, more: &[Trials]) -> ExitCode {
-    let common = [scripts::TRIALS, shared::TRIALS, loss::TRIALS, secrets::TRIALS, waiting::TRIALS];
+    let common = [
+        scripts::TRIALS,
+        shared::TRIALS,
+        shares::TRIALS,
+        loss::TRIALS,
+        secrets::TRIALS,
+        waiting::TRIALS,
+    ];
     let servers = Arc::<Servers>::default();
     let is_ignored = need(program).is_ignored();
     let trial = |(name, proof): &(&'static str, Proof)| {
