@@ -7,6 +7,7 @@ pub(crate) fn page() -> Page {
         .trial(["case $code"], the_script_explains_only_failures)
         .trial(["-E 200"], a_held_lock_gets_its_own_code)
         .trial(["--fenced"], the_job_gets_a_token)
+        .trial(["cerrojo lead"], a_leader_holds_its_name)
 }
 
 fn the_script_explains_only_failures([script]: [&str; 1]) {
@@ -20,6 +21,10 @@ fn the_script_explains_only_failures([script]: [&str; 1]) {
 
 fn a_held_lock_gets_its_own_code([script]: [&str; 1]) {
     assert_eq!(Site::new().assert_excludes(script, script, 0), "still running");
+}
+
+fn a_leader_holds_its_name([script]: [&str; 1]) {
+    Site::new().assert_excludes(script, "cerrojo run indexer -n -- ./indexer", 75);
 }
 
 fn the_job_gets_a_token([script]: [&str; 1]) {
