@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use cerrojo::{StoreId, fence::PresentedToken};
+use cerrojo::{Share, StoreId, fence::PresentedToken};
 use clap::{
     Subcommand,
     builder::{PathBufValueParser, TypedValueParser},
@@ -23,6 +23,8 @@ pub(crate) enum FenceCommand {
 /// Ask a fence to admit a token; exits with 73 if a greater token was already admitted
 ///
 /// The fence is a file, created with the first token. Call this at the first access under a lock, even for a read.
+///
+/// Under a shared lock the token is admitted as a reader's: it is refused only if a newer holder has written.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct AdmitArgs {
@@ -38,13 +40,16 @@ pub(crate) struct AdmitArgs {
     pub(crate) store_id: Option<StoreId>,
 
     #[command(flatten)]
+    pub(crate) hold: FenceShareArgs,
+
+    #[command(flatten)]
     pub(crate) busy: FenceWaitArgs,
 }
 
 /// Replace a file with the contents of stdin, if the token is admitted
 ///
 /// Under `cerrojo run` the token and the store id come from the environment. All of stdin is read into memory first.
-/// The replacement is atomic, and the new file is durable when this command ends.
+/// The replacement is atomic, and the new file is durable when this command ends. A shared lock cannot write.
 ///
 /// FILE.fence stores the greatest token. FILE.fence.lock keeps other writers out during the write.
 #[derive(Debug, clap::Args)]
@@ -63,10 +68,13 @@ pub(crate) struct WriteArgs {
     pub(crate) store_id: Option<StoreId>,
 
     #[command(flatten)]
+    pub(crate) hold: FenceShareArgs,
+
+    #[command(flatten)]
     pub(crate) busy: FenceWaitArgs,
 }
 
-/// Show the greatest token that a fence has admitted, and the store that granted it
+/// Show the greatest token that a fence has admitted, the greatest that wrote, and their store
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct FenceShowArgs {
@@ -92,6 +100,20 @@ pub(crate) struct AdoptArgs {
 
     #[command(flatten)]
     pub(crate) busy: FenceWaitArgs,
+}
+
+/// Whose token it is: a reader's or a writer's.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FenceShareArgs {
+    /// How the token's lock is held: `shared` may only read; `exclusive` and permits such as `1/4` may write
+    #[arg(long, default_value = "exclusive", env = "CERROJO_LOCK_SHARE", hide_env_values = true)]
+    share: Share,
+}
+
+impl FenceShareArgs {
+    pub(crate) fn present(&self, token: PresentedToken) -> PresentedToken {
+        if self.share == Share::Shared { token.as_reader() } else { token }
+    }
 }
 
 /// How long to wait for other users of the same fence.

@@ -43,8 +43,13 @@ async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure> {
         )));
     }
     let fence = StateFile::at(args.state).wait(args.busy.wait);
-    let state = fence.admit(args.token, args.store_id).await?;
-    output.answer(|| format!("token {} is admitted", args.token), || json(state))
+    let token = args.hold.present(args.token);
+    let (state, purpose) = if token.is_reader() {
+        (fence.admit_read(token, args.store_id).await?, " for reading")
+    } else {
+        (fence.admit(token, args.store_id).await?, "")
+    };
+    output.answer(|| format!("token {token} is admitted{purpose}"), || json(state))
 }
 
 async fn write(args: WriteArgs, output: Output) -> Result<(), Failure> {
@@ -60,12 +65,14 @@ async fn write(args: WriteArgs, output: Output) -> Result<(), Failure> {
 }
 
 fn grant(args: &WriteArgs) -> Result<(PresentedToken, StoreId), Failure> {
-    args.token.zip(args.store_id).ok_or_else(|| {
+    let (token, store) = args.token.zip(args.store_id).ok_or_else(|| {
         Failure::usage(
             "nothing was written: CERROJO_TOKEN and CERROJO_STORE_ID must both be set. Run \
              this under `cerrojo run` on a fenced store, or give --token and --store-id",
         )
-    })
+    })?;
+    let read_only = |why| Failure::usage(format!("nothing was written: {why}"));
+    Ok((args.hold.present(token).for_write().map_err(read_only)?, store))
 }
 
 /// Reads all of stdin before the fence is locked, so that a slow pipe blocks no other writer.
@@ -123,21 +130,27 @@ fn fence_at(path: &Path) -> StateFile {
 
 fn sentence(path: &Path, state: State) -> String {
     let path = path.display();
-    match (state.highest(), state.store()) {
+    let greatest = match (state.highest(), state.store()) {
         (0, None) => format!("{path}: no token was admitted yet"),
         (0, Some(store)) => format!("{path}: no token of store {store} was admitted yet"),
         (highest, None) => format!("{path}: token {highest} is the greatest, of no named store"),
         (highest, Some(store)) => {
             format!("{path}: token {highest} of store {store} is the greatest")
         }
+    };
+    match state.written() {
+        written if written == state.highest() => greatest,
+        0 => format!("{greatest}; it is a reader's, and no writer was admitted yet"),
+        written => format!("{greatest}; it is a reader's, and {written} is the greatest writer's"),
     }
 }
 
 /// Tokens are strings, as everywhere.
 fn json(state: State) -> Value {
-    let highest = Some(state.highest()).filter(|highest| *highest > 0);
+    let token = |number: u64| (number > 0).then(|| number.to_string());
     json!({
-        "token": highest.map(|highest| highest.to_string()),
+        "token": token(state.highest()),
+        "written_token": token(state.written()),
         "store_id": state.store().map(|store| store.to_string()),
     })
 }

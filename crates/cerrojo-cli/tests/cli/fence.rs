@@ -83,6 +83,54 @@ fn what_is_read_after_an_admission_is_written_by_nobody_older() {
     assert_eq!(world.read("FILE"), "new");
 }
 
+/// The binary as under `run` with that share.
+fn holding(world: &World, share: &str, token: u64, arguments: &[&str]) -> Finished {
+    let mut command = granted(world, token, STORE, arguments);
+    command.env("CERROJO_LOCK_SHARE", share);
+    Running::start(command).finish()
+}
+
+#[test]
+fn readers_pass_a_fence_together_between_two_writers() {
+    let world = World::new();
+    let read = |token: u64| {
+        holding(&world, "shared", token, &["fence", "admit", "FILE.fence", &token.to_string()])
+    };
+    write(&world, 3, STORE, "old").assert_code(0);
+    assert_eq!([6, 4, 5, 3, 2].map(|token| read(token).code()), [0, 0, 0, 0, 73]);
+    write(&world, 3, STORE, "late").assert_code(73);
+    write(&world, 7, STORE, "new").assert_code(0);
+    read(6).assert_code(73);
+}
+
+#[test]
+fn a_fence_follows_the_share_of_the_run_unless_told_otherwise() {
+    let world = World::new();
+    write(&world, 1, STORE, "old").assert_code(0);
+    holding(&world, "shared", 2, &["fence", "write", "FILE"]).assert_code(64);
+    holding(&world, "both", 2, &["fence", "write", "FILE"]).assert_code(64);
+    assert_eq!(world.read("FILE"), "old");
+    assert!(world.run(&["fence", "show", "FILE"]).stdout.contains("token 1 "), "not raised");
+    holding(&world, "shared", 2, &["fence", "write", "FILE", "--share", "exclusive"])
+        .assert_code(0);
+    holding(&world, "1/4", 4, &["fence", "write", "FILE"]).assert_code(0);
+    holding(&world, "1/4", 3, &["fence", "write", "FILE"]).assert_code(73);
+}
+
+#[test]
+fn what_people_and_programs_read_of_readers_at_fences() {
+    let world = World::new();
+    let read = |token| ["fence", "admit", "STATE", token, "--share", "shared"];
+    check(&world, "fence_admit_shared", &read("4"));
+    check(&world, "fence_show_only_readers", &["fence", "show", "STATE"]);
+    world.run(&["fence", "admit", "STATE", "5"]).assert_code(0);
+    world.run(&read("7")).assert_code(0);
+    check(&world, "fence_show_readers", &["fence", "show", "STATE"]);
+    check(&world, "fence_show_readers_json", &["fence", "show", "STATE", "--json"]);
+    let write = ["fence", "write", "FILE", "--token", "7", "--store-id", STORE];
+    check(&world, "fence_write_shared", &[&write[..], &["--share", "shared"]].concat());
+}
+
 #[test]
 fn a_token_of_another_store_is_76_until_the_store_is_adopted() {
     let world = World::new();
@@ -272,14 +320,14 @@ fn what_people_and_programs_read_of_fences() {
     check(&world, "fence_no_folder", &["fence", "admit", "no-folder/STATE", "5"]);
 }
 
-/// Both scripts of docs/fences.md, with a stand-in for what the first calls.
+/// The scripts of docs/fences.md, with a stand-in for what the first calls.
 #[test]
 fn the_scripts_of_the_page_work() {
     let world = World::new();
     let page = include_str!("../../../../docs/fences.md");
     let blocks = page.split("```sh\n").skip(1).map(|rest| rest.split("```").next().unwrap());
     let scripts: Vec<_> = blocks.filter(|script| script.contains("cerrojo run")).collect();
-    assert_eq!(scripts.len(), 2);
+    assert_eq!(scripts.len(), 3);
     fs::write(world.path("report.sh"), "#!/bin/sh\necho fine\n").unwrap();
     fs::set_permissions(world.path("report.sh"), fs::Permissions::from_mode(0o755)).unwrap();
     fs::write(world.path("count"), "41").unwrap();
@@ -289,4 +337,5 @@ fn the_scripts_of_the_page_work() {
     shell.args(["-c", &script]);
     Running::start(shell).finish().assert_code(0);
     assert_eq!((world.read("report.html"), world.read("count")), ("fine\n".into(), "42\n".into()));
+    assert_eq!(world.read("copy"), "42\n");
 }
