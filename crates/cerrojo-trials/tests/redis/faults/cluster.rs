@@ -141,7 +141,7 @@ async fn moving_readers(cluster: &RedisCluster, locks: &Locks) -> Outcome {
     moving.finish()?;
     assert_eq!(locks.holders("b").await?.len(), 1);
     first.release().await?;
-    works(locks, "b").await
+    Ok(locks.try_acquire("b").await?.release().await?)
 }
 
 /// With a lock on each node.
