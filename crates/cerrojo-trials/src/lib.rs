@@ -33,4 +33,4 @@ mod library_page {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/sharing.md")]
-struct Sharing;
+mod sharing_page {}
