@@ -7,7 +7,7 @@
 //! docs/decisions/0003-local-hand-over.md says how.
 
 use std::{
-    collections::{BTreeMap, HashMap, hash_map::Entry},
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -19,8 +19,10 @@ use crate::{LockName, Share, runtime::scheduling::let_others_take_it};
 /// The names for which tasks of this locker have a turn.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    names: Mutex<HashMap<LockName, Line>>,
+    names: Mutex<Names>,
 }
+
+type Names = HashMap<LockName, Line, rapidhash::fast::RandomState>;
 
 #[derive(Debug, Default)]
 struct Line {
@@ -44,16 +46,17 @@ struct Waiters {
 /// The right to ask the store for one name. It passes to the next waiters when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Turn {
-    queue: Arc<Queue>,
+    /// `None` once a hold has taken the turn over.
+    queue: Option<Arc<Queue>>,
     name: LockName,
-    state: TurnState,
+    share: Share,
 }
 
+/// The turn of an exclusive hold. It ends when this is dropped, or earlier with a downgrade.
 #[derive(Debug)]
-enum TurnState {
-    Asking(Share),
-    /// An exclusive hold, unless it has downgraded and so ended the turn.
-    Holding(LostSignal),
+pub(super) struct HeldTurn {
+    queue: Arc<Queue>,
+    hold: LostSignal,
 }
 
 /// One task in the queue.
@@ -104,9 +107,8 @@ impl Line {
 
     /// Gives turns to the waiters at the head, and returns what wakes them.
     fn admit_waiters(&mut self) -> Vec<Arc<Notify>> {
-        let (mut woken, Some(mut waiters)) = (Vec::new(), self.waiters.take()) else {
-            return Vec::new();
-        };
+        let mut woken = Vec::new();
+        let Some(mut waiters) = self.waiters.take() else { return woken };
         while let Some(next) = waiters.by_arrival.first_entry()
             && self.admit(next.get().0)
         {
@@ -114,6 +116,10 @@ impl Line {
         }
         self.waiters = Some(waiters);
         woken
+    }
+
+    fn end_turn(&mut self, share: Share) {
+        self.units = self.units.saturating_sub(units(share));
     }
 
     /// Ends the turn of this hold, if it still has it.
@@ -155,7 +161,7 @@ impl Queue {
     }
 
     fn given_turn(self: &Arc<Self>, name: &LockName, share: Share) -> Turn {
-        Turn { queue: Arc::clone(self), name: name.clone(), state: TurnState::Asking(share) }
+        Turn { queue: Some(Arc::clone(self)), name: name.clone(), share }
     }
 
     /// None: it is our turn.
@@ -175,11 +181,11 @@ impl Queue {
     /// Changes a line. Then wakes the waiters that fit, or removes the name.
     fn change(&self, name: &LockName, change: impl FnOnce(&mut Line)) {
         let mut names = self.names();
-        let Entry::Occupied(mut line) = names.entry(name.clone()) else { return };
-        change(line.get_mut());
-        let woken = line.get_mut().admit_waiters();
-        if line.get().units == 0 {
-            line.remove();
+        let Some((name, mut line)) = names.remove_entry(name) else { return };
+        change(&mut line);
+        let woken = line.admit_waiters();
+        if line.units > 0 {
+            names.insert(name, line);
         }
         drop(names);
         if !woken.is_empty() {
@@ -188,29 +194,31 @@ impl Queue {
         }
     }
 
-    fn names(&self) -> MutexGuard<'_, HashMap<LockName, Line>> {
+    fn names(&self) -> MutexGuard<'_, Names> {
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Turn {
     /// Keeps an exclusive turn for its hold. Any other turn ends.
-    pub(super) fn held_by(mut self, hold: &LostSignal) -> Option<Self> {
-        if !matches!(self.state, TurnState::Asking(Share::Exclusive)) {
-            return None;
-        }
-        self.queue.names().get_mut(&self.name)?.holder = Some(hold.clone());
-        self.state = TurnState::Holding(hold.clone());
-        Some(self)
+    pub(super) fn held_by(mut self, hold: &LostSignal) -> Option<HeldTurn> {
+        let queue = self.queue.take_if(|_| self.share.is_exclusive())?;
+        queue.names().get_mut(&self.name)?.holder = Some(hold.clone());
+        Some(HeldTurn { queue, hold: hold.clone() })
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.queue.change(&self.name, |line| match &self.state {
-            TurnState::Asking(share) => line.units = line.units.saturating_sub(units(*share)),
-            TurnState::Holding(hold) => line.end_turn_of(hold),
-        });
+        if let Some(queue) = &self.queue {
+            queue.change(&self.name, |line| line.end_turn(self.share));
+        }
+    }
+}
+
+impl Drop for HeldTurn {
+    fn drop(&mut self) {
+        self.queue.end_turn_of(&self.hold);
     }
 }
 
@@ -223,7 +231,7 @@ impl Drop for Waiter<'_> {
         self.queue.change(self.name, |line| {
             let waiters = line.waiters.as_mut();
             if waiters.and_then(|waiters| waiters.by_arrival.remove(&self.number)).is_none() {
-                line.units = line.units.saturating_sub(units(self.share));
+                line.end_turn(self.share);
             }
         });
     }

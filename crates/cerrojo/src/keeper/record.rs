@@ -10,7 +10,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     calls::Cause,
-    queue::Turn,
+    queue::HeldTurn,
     schedule::{Due, Ticket},
     shared::Shared,
     status::Published,
@@ -98,7 +98,7 @@ pub(super) struct Kept<L> {
     pub(super) is_resumed: bool,
     pub(super) due: Option<Due>,
     /// Kept until the lease is released. Then the next task of this locker asks the store.
-    pub(super) _turn: Option<Turn>,
+    pub(super) _turn: Option<HeldTurn>,
     /// Keeps `Locker::close` waiting.
     pub(super) _open: TaskTrackerToken,
 }
@@ -209,7 +209,7 @@ impl<B: Backend> LeaseRecord<B> {
         self.shared.meters.lost(self.name(), cause.as_str());
     }
 
-    pub(super) fn count_hold(&self, kept: &Kept<B::Lease>) {
-        self.shared.meters.hold(self.name(), Instant::now().since(kept.granted_at));
+    pub(super) fn count_hold(&self, kept: &Kept<B::Lease>, now: Instant) {
+        self.shared.meters.hold(self.name(), now.since(kept.granted_at));
     }
 }

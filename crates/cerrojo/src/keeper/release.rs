@@ -68,11 +68,11 @@ async fn end_hold<B: Backend>(
     mode: EndMode,
     cleanup: &mut Cleanup<B>,
 ) -> (Result<()>, FollowUp) {
-    let is_lost = !record.published.change(|status| status.state = LeaseState::Released);
+    let (is_lost, now) = record.published.change_at(|status| status.state = LeaseState::Released);
     if is_lost {
         record.declare_lost(&kept.lease, Cause::ValidityEnded);
     }
-    record.count_hold(kept);
+    record.count_hold(kept, now);
     let is_detached = mode == EndMode::Detach || record.published.is_detached();
     if is_lost || is_detached {
         // The end of the runtime must not release such a lease.

@@ -84,7 +84,7 @@ async fn clean_up_after_loss<B: Backend>(
     mut kept: Kept<B::Lease>,
     cause: Cause,
 ) {
-    record.count_hold(&kept);
+    record.count_hold(&kept, Instant::now());
     let until = record.shared.validity(&kept.lease).until;
     match clock::until(until, record.end_request()).await {
         Ok(end_request) => {

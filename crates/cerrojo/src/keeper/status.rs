@@ -138,6 +138,11 @@ impl Published {
 
     /// Changes the status. False: the lease is lost, and stays so.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Status)) -> bool {
+        !self.change_at(change).0
+    }
+
+    /// The same. Returns whether the lease is lost, and the time by which that was judged.
+    pub(crate) fn change_at(&self, change: impl FnOnce(&mut Status)) -> (bool, Instant) {
         let (mut status, now) = self.lock();
         let lost = status.state_at(now) == LeaseState::Lost;
         if lost {
@@ -150,7 +155,7 @@ impl Published {
         }
         drop(status);
         self.changed.notify_waiters();
-        !lost
+        (lost, now)
     }
 
     pub(crate) fn is_detached(&self) -> bool {

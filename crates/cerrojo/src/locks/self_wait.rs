@@ -6,7 +6,7 @@
 
 use std::{
     cell::RefCell,
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash},
+    hash::{BuildHasher, Hash},
     task::Poll,
 };
 
@@ -84,7 +84,7 @@ impl Caller {
     }
 
     fn named(name: impl Hash) -> Self {
-        let task = BuildHasherDefault::<DefaultHasher>::default().hash_one(name) | 1;
+        let task = rapidhash::quality::SeedableState::fixed().hash_one(name).max(1);
         let running = RUNNING.try_with(|running| running.borrow().clone()).unwrap_or_default();
         Self { task, running }
     }

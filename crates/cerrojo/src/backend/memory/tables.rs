@@ -82,6 +82,9 @@ impl Tables {
         now: Instant,
     ) -> Result<Result<Granted, Box<Blocked>>> {
         let (name, owner, share) = (request.name(), request.owner(), request.share());
+        if !self.held.contains_key(name) && !self.waiting.contains_key(name) {
+            return Ok(Ok(self.grant(store, request, now)));
+        }
         if let Some(again) = self.prolong(name, owner, request.ttl(), now) {
             return Ok(Ok(again));
         }
@@ -171,12 +174,12 @@ impl Tables {
         now: Instant,
         is_chosen: impl Fn(&LeaseRow) -> bool,
     ) -> bool {
-        let Some(rows) = self.held.get_mut(name) else { return false };
+        let Some((key, mut rows)) = self.held.remove_entry(name) else { return false };
         let before = rows.len();
         rows.retain(|row| now >= row.expires_at || !is_chosen(row));
         let is_freed = rows.len() < before;
-        if rows.is_empty() {
-            self.held.remove(name);
+        if !rows.is_empty() {
+            self.held.insert(key, rows);
         }
         self.wake(name, now);
         is_freed
