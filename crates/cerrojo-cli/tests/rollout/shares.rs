@@ -69,6 +69,8 @@ impl Fleet<'_> {
         assert!(share == "--shared" || world.attempt(&[name, share]) == 75, "{name}");
         assert_eq!(self.old(&["break", name, "--yes", "--now"]), 0, "{name}");
         assert!(is_taken() || renewable() == 0, "{name}");
+        // On PostgreSQL its `init` has put the old functions back, which let waiters in one by one.
+        world.run(&["store", "init"]).assert_code(0);
     }
 
     /// The exit code of the old program.
