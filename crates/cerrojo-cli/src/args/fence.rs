@@ -1,6 +1,6 @@
 //! The arguments of `cerrojo fence`.
 
-use std::{path::PathBuf, time::Duration};
+use std::{env, path::PathBuf, time::Duration};
 
 use cerrojo::{Share, StoreId, fence::PresentedToken};
 use clap::{
@@ -9,7 +9,7 @@ use clap::{
 };
 
 use super::duration::duration;
-use crate::exit;
+use crate::exit::{self, Failure};
 
 /// Protect files from stale holders by checking the fencing token
 #[derive(Debug, Subcommand)]
@@ -106,13 +106,29 @@ pub(crate) struct AdoptArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct FenceShareArgs {
     /// How the token's lock is held: `shared` may only read; `exclusive` and permits such as `1/4` may write
-    #[arg(long, default_value = "exclusive", env = "CERROJO_LOCK_SHARE", hide_env_values = true)]
-    share: Share,
+    /// [default: CERROJO_LOCK_SHARE for a token of the enclosing run, otherwise exclusive]
+    #[arg(long)]
+    share: Option<Share>,
 }
 
 impl FenceShareArgs {
-    pub(crate) fn present(&self, token: PresentedToken) -> PresentedToken {
-        if self.share == Share::Shared { token.as_reader() } else { token }
+    pub(crate) fn present(&self, token: PresentedToken) -> Result<PresentedToken, Failure> {
+        let share = self.share.map_or_else(|| share_in_run(token), Ok)?;
+        Ok(if share == Share::Shared { token.as_reader() } else { token })
+    }
+}
+
+/// The run's share says nothing about the token of another lock. Scripts set `CERROJO_TOKEN` themselves, so it proves nothing.
+fn share_in_run(token: PresentedToken) -> Result<Share, Failure> {
+    let tokens = (1..).map_while(|number| env::var(format!("CERROJO_TOKEN_{number}")).ok());
+    let is_of_run = tokens
+        .filter_map(|text| text.parse::<PresentedToken>().ok())
+        .any(|own| own.get() == token.get());
+    match env::var("CERROJO_LOCK_SHARE") {
+        Ok(text) if is_of_run => {
+            text.parse().map_err(|why| Failure::usage(format!("CERROJO_LOCK_SHARE: {why}")))
+        }
+        _ => Ok(Share::Exclusive),
     }
 }
 

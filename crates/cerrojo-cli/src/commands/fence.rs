@@ -43,7 +43,7 @@ async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure> {
         )));
     }
     let fence = StateFile::at(args.state).wait(args.busy.wait);
-    let token = args.hold.present(args.token);
+    let token = args.hold.present(args.token)?;
     let (state, purpose) = if token.is_reader() {
         (fence.admit_read(token, args.store_id).await?, " for reading")
     } else {
@@ -72,7 +72,7 @@ fn grant(args: &WriteArgs) -> Result<(PresentedToken, StoreId), Failure> {
         )
     })?;
     let read_only = |why| Failure::usage(format!("nothing was written: {why}"));
-    Ok((args.hold.present(token).for_write().map_err(read_only)?, store))
+    Ok((args.hold.present(token)?.for_write().map_err(read_only)?, store))
 }
 
 /// Reads all of stdin before the fence is locked, so that a slow pipe blocks no other writer.

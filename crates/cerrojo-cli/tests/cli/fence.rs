@@ -86,7 +86,7 @@ fn what_is_read_after_an_admission_is_written_by_nobody_older() {
 /// The binary as under `run` with that share.
 fn holding(world: &World, share: &str, token: u64, arguments: &[&str]) -> Finished {
     let mut command = granted(world, token, STORE, arguments);
-    command.env("CERROJO_LOCK_SHARE", share);
+    command.env("CERROJO_LOCK_SHARE", share).env("CERROJO_TOKEN_1", token.to_string());
     Running::start(command).finish()
 }
 
@@ -115,6 +115,13 @@ fn a_fence_follows_the_share_of_the_run_unless_told_otherwise() {
         .assert_code(0);
     holding(&world, "1/4", 4, &["fence", "write", "FILE"]).assert_code(0);
     holding(&world, "1/4", 3, &["fence", "write", "FILE"]).assert_code(73);
+}
+
+#[test]
+fn the_token_of_another_lock_is_a_writers_also_under_a_shared_run() {
+    let world = World::new();
+    let admit = |token| holding(&world, "shared", 9, &["fence", "admit", "STATE", token]).code();
+    assert_eq!(["5", "4"].map(admit), [0, 73]);
 }
 
 #[test]

@@ -116,11 +116,15 @@ fn a_retry_finds_its_own_share_and_gets_no_other() {
     let (_server, client) = serve(IN_MEMORY);
     let ours = |share| json!({"name": "x", "ttl": "10m", "share": share, "owner": OWNER});
     attempt(&client, "shared").ok();
-    let grant = client.post("acquire", &ours("shared")).ok();
+    let (mut hold, grant) =
+        client.hold(&json!({"name": "x", "ttl": "3s", "share": "shared", "owner": OWNER}));
     let _writer = client.queue("acquire", &asking("exclusive"));
     for request in ["acquire", "hold"] {
         client.post(request, &ours("exclusive")).invalid(422, "holds `x` as shared");
     }
+    // A refusal neither ends the hold nor lengthens its lease.
+    hold.expect("held");
+    assert!(client.look("x")["holders"][1]["ends_in_ms"].as_u64().unwrap() < 60_000);
     assert_eq!(client.post("acquire", &ours("shared")).ok()["token"], grant["token"]);
     assert_eq!(column(&client.look("x")["holders"], "share"), ["shared"; 2]);
 }

@@ -89,6 +89,9 @@ impl Acquisition {
     async fn obtain<T>(&mut self, answer: &mut Answer<T>) -> Result<Box<Acquired>, Problem> {
         let (caller, name) = (self.caller.clone(), self.request.name().clone());
         let (state, owner) = (&caller.state, self.request.owner());
+        if state.owners.is_open(&name, owner) || state.grants.has(&name, owner) {
+            Box::pin(self.check_share()).await?;
+        }
         let turn = state.owners.turn(&name, owner, self.request.identity().clone()).await?;
         if self.room.is_none() && !state.grants.has(&name, owner) {
             // The request that this one replaces has just left its room.
@@ -163,6 +166,16 @@ impl Acquisition {
             return Problem::new(Kind::Contended, format!("`{name}` is taken"));
         }
         error.into()
+    }
+
+    /// Refuses another share before the request replaces the owner's hold. The acquisition reports a store that fails.
+    async fn check_share(&self) -> Result<(), Problem> {
+        let (locker, owner) = (self.caller.state.store.locker(), self.request.owner().short());
+        let holders = locker.holders(self.request.name()).await.unwrap_or_default();
+        match holders.iter().find(|holder| holder.owner == owner) {
+            Some(own) if own.share != self.request.share() => Err(self.other_share(own.share)),
+            _ => Ok(()),
+        }
     }
 
     /// A retry finds the owner's lease, whatever its share. A reader that asks to write must not take that for a yes.

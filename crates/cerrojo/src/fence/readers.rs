@@ -38,8 +38,12 @@ impl Readers {
         Ok(replace::contents(&path_of(state))?.and_then(|line| Self::from_line(&line)))
     }
 
+    /// With the state's mode and owner, so that a reader of another user locks nobody out.
     pub(super) fn save(self, state: &Path) -> Result<(), FileError> {
-        replace::replace(&path_of(state), self.to_line().as_bytes())
+        let path = path_of(state);
+        let own = replace::regular(&path)?;
+        let model = replace::regular(state)?.or(own);
+        replace::replace_as(&path, model.as_ref(), self.to_line().as_bytes())
     }
 
     /// The caller syncs the folder.
@@ -102,6 +106,17 @@ mod tests {
     async fn numbers(fence: &StateFile) -> (u64, u64) {
         let state = fence.state().await.unwrap();
         (state.written(), state.highest())
+    }
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn the_file_gets_the_mode_of_the_state() {
+        use std::os::unix::fs::PermissionsExt;
+        let (folder, fence) = read_fence().await;
+        let state = folder.path().join("state");
+        fs::set_permissions(&state, fs::Permissions::from_mode(0o604)).unwrap();
+        fence.admit_read(token(7), store()).await.unwrap();
+        assert_eq!(fs::metadata(path_of(&state)).unwrap().permissions().mode() & 0o777, 0o604);
     }
 
     /// The only form that the first release reads, and all that it writes.

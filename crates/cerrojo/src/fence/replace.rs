@@ -88,9 +88,17 @@ pub(super) fn contents(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
 ///
 /// The caller holds the fence's file lock. The draft always has the same name, so crashes leave at most one.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
-    let old = regular(path)?;
+    replace_as(path, regular(path)?.as_ref(), bytes)
+}
+
+/// [`replace`] with the mode and owner of `model`.
+pub(super) fn replace_as(
+    path: &Path,
+    model: Option<&Metadata>,
+    bytes: &[u8],
+) -> Result<(), FileError> {
     let draft = beside(path, DRAFT);
-    let written = write_draft(&draft, old.as_ref(), bytes)
+    let written = write_draft(&draft, model, bytes)
         .and_then(|()| fs::rename(&draft, path).map_err(FileError::io("replace", path)));
     if written.is_err() {
         // Whatever was in the way is in the way here too; the next writer tries again.

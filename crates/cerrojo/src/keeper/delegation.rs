@@ -56,6 +56,7 @@ pub(crate) async fn obtain_for<B: Backend>(
 /// wait behind itself.
 async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
     let refusal = match Box::pin(own_hold(shared, request)).await? {
+        Some(own) if own.share != request.share() => return Err(other_share(request, &own)),
         Some(own) => Refusal::by(Some(own)),
         None => match acquire(shared, request).await {
             Ok(Acquired::Granted(lease)) => return Ok(lease),
@@ -72,6 +73,15 @@ async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Resu
         Err(error) if error.kind() == ErrorKind::Lost => Err(contended(request.name(), refusal)),
         resumed => resumed,
     }
+}
+
+fn other_share(request: &Request, own: &HolderInfo) -> Error {
+    let (name, held, asked) = (request.name(), own.share, request.share());
+    let message = format!(
+        "this owner holds `{name}` as {held}, but this request says {asked}; \
+         for another share, release and acquire with a new owner id"
+    );
+    Error::new(ErrorKind::Invalid, message)
 }
 
 fn is_own(request: &Request, holder: &HolderInfo) -> bool {

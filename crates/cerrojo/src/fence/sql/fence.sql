@@ -56,6 +56,10 @@ DO $$
 BEGIN
     IF to_regclass('"cerrojo"."fence_id_key"') IS NULL THEN
         ALTER TABLE "cerrojo"."fence" ADD COLUMN id uuid NOT NULL DEFAULT gen_random_uuid() CONSTRAINT "fence_id_key" UNIQUE;
+        -- Left over if the fence table was dropped alone.
+        IF to_regclass('"cerrojo"."fence_read_mark"') IS NOT NULL THEN
+            DROP TABLE "cerrojo"."fence_read_mark";
+        END IF;
         -- The readers since the last writer. Each transaction adds a row of its own, since on a common row they would wait for each other.
         CREATE TABLE "cerrojo"."fence_read_mark" (
             fence_id uuid NOT NULL REFERENCES "cerrojo"."fence" (id) ON UPDATE CASCADE ON DELETE CASCADE,
