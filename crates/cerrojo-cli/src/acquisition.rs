@@ -30,7 +30,7 @@ impl Acquisition<'_> {
     pub(crate) async fn with_full_ttl(&self, store: &AnyLocker) -> Result<Held> {
         let held = match deadlock::check(store, self.names, self.share).await?.as_slice() {
             [] => self.ask(store, self.lock_args.waiting()).await?,
-            readers => self.inside_of(readers, store).await?,
+            outer_holds => self.inside_of(outer_holds, store).await?,
         };
         for guard in &held {
             let (signal, enough) = (guard.signal(), guard.ttl().max(self.ttl).get() / 2);
@@ -42,15 +42,15 @@ impl Acquisition<'_> {
         Ok(held)
     }
 
-    /// A name that an enclosing run reads may refuse only once. The other names are polled until the wait is over.
-    async fn inside_of(&self, readers: &[HolderInfo], store: &AnyLocker) -> Result<Held> {
+    /// A name that an enclosing run holds may refuse only once. The other names are polled until the wait is over.
+    async fn inside_of(&self, outer_holds: &[HolderInfo], store: &AnyLocker) -> Result<Held> {
         let wait = self.lock_args.waiting();
         loop {
             let refusal = match self.ask(store, Wait::No).await {
                 Err(error) if error.kind() == ErrorKind::Contended => error,
                 answer => return answer,
             };
-            if let Some(outer) = readers.iter().find(|outer| is_about(&refusal, outer)) {
+            if let Some(outer) = outer_holds.iter().find(|outer| is_about(&refusal, outer)) {
                 return Err(deadlock::behind(outer.clone()));
             }
             if wait.is_over() {

@@ -3,7 +3,7 @@
 use std::{env, time::Duration};
 
 use cerrojo::{
-    AnyLocker, Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, clock,
+    AnyLocker, Error, ErrorKind, HolderInfo, OwnerId, Result, Share, clock,
     spi::{Admission, Load},
 };
 
@@ -25,16 +25,16 @@ pub(crate) fn owners_with(ours: impl Iterator<Item = OwnerId>) -> String {
 
 /// Refuses a request that would wait for an enclosing run. Store errors are ignored here: the acquisition reports them.
 ///
-/// Returns the enclosing readers of these names. A reader inside of them must not queue up: it could only stand behind
-/// someone who waits for them.
+/// Returns the enclosing holds beside which the request fits. It must not queue up for their names: whoever keeps it out
+/// may be waiting for them.
 pub(crate) async fn check(
     store: &AnyLocker,
     names: &Names,
     asked: Share,
 ) -> Result<Vec<HolderInfo>> {
-    let (owners, mut readers) = (owners(), Vec::new());
+    let (owners, mut beside) = (owners(), Vec::new());
     if owners.is_empty() {
-        return Ok(readers);
+        return Ok(beside);
     }
     for name in names.distinct() {
         let Ok(Ok(mut enclosing)) = clock::within(LIMIT, store.holders(name)).await else { break };
@@ -43,18 +43,11 @@ pub(crate) async fn check(
         let Some(outer) = enclosing.pop() else { continue };
         match load.admits(asked) {
             Admission::Wait => return Err(waits_for(outer, asked)),
-            Admission::Enter if asked == Share::Shared => readers.push(outer),
-            Admission::Enter if is_awaited(store, name, load).await => return Err(behind(outer)),
-            Admission::Enter | Admission::OtherTotal(_) => {}
+            Admission::Enter => beside.push(outer),
+            Admission::OtherTotal(_) => {}
         }
     }
-    Ok(readers)
-}
-
-/// Whether the queue has a waiter that cannot enter before the enclosing runs have ended.
-async fn is_awaited(store: &AnyLocker, name: &LockName, enclosing: Load) -> bool {
-    let Ok(Ok(waiters)) = clock::within(LIMIT, store.waiters(name)).await else { return false };
-    waiters.iter().any(|waiter| enclosing.admits(waiter.share) == Admission::Wait)
+    Ok(beside)
 }
 
 fn waits_for(outer: HolderInfo, asked: Share) -> Error {
@@ -73,13 +66,19 @@ fn waits_for(outer: HolderInfo, asked: Share) -> Error {
     Error::new(ErrorKind::Contended, message).with_holder(Some(outer))
 }
 
-/// The error for a request that fits beside an enclosing run, but stands behind a waiter that does not.
+/// The error for a request that fits beside an enclosing run, but is refused.
 pub(crate) fn behind(outer: HolderInfo) -> Error {
-    let message = format!(
-        "someone waits for `{}` until the `cerrojo run` that started this command has ended, so \
-         waiting behind them would be a deadlock",
-        outer.name
-    );
+    let name = &outer.name;
+    let message = match outer.share {
+        Share::Shared => format!(
+            "someone waits for `{name}` until the `cerrojo run` that started this command has \
+             ended, so waiting behind them would be a deadlock"
+        ),
+        _ => format!(
+            "the `cerrojo run` that started this command has permits of `{name}`, and no more are \
+             free: waiting for them can be a deadlock (ask for all permits in one request)"
+        ),
+    };
     Error::new(ErrorKind::Contended, message).with_holder(Some(outer))
 }
 

@@ -50,6 +50,15 @@ fn a_request_that_fits_enters_unless_a_writer_waits() {
 }
 
 #[test]
+fn permits_inside_of_permits_do_not_wait_for_another_holder() {
+    let (world, options) = (World::new(), "x --permits=1/2");
+    let _other = world.enter("in", &["x", "--permits=1/2"]);
+    let outer = nested(&world, options, "", options).finish();
+    outer.assert_code(75);
+    assert!(outer.stderr.contains("all permits in one request"), "{}", outer.stderr);
+}
+
+#[test]
 fn a_reader_inside_of_a_reader_still_waits_for_its_other_names() {
     let world = World::new();
     let other = world.enter("in", &["y"]);

@@ -45,10 +45,13 @@ pub(super) async fn lead<G: LockGuard, A: AfterTerm>(
 ) -> Result<A::Output> {
     loop {
         let term = campaign(locker, &name, &arguments).await?;
-        let ended = run_until_lost(&term.lost_signal(), work(&term)).await;
+        let mut after = ControlFlow::Continue(());
+        // A resignation counts also if the lease is lost in the same moment.
+        let until_end = async { after = work(&term).await.into_control_flow() };
+        drop(run_until_lost(&term.lost_signal(), until_end).await);
         // The keeper retries a release that has failed.
         drop(term.without_token().release().await);
-        if let Ok(ControlFlow::Break(output)) = ended.map(A::into_control_flow) {
+        if let ControlFlow::Break(output) = after {
             return Ok(output);
         }
     }

@@ -62,7 +62,7 @@ pub(super) enum OfTask {
 pub(super) enum Outlook {
     /// Nothing.
     MayWait,
-    /// It reads already. Whoever stops it from reading again waits for that hold, so it must not wait.
+    /// It fits beside its own holds. Whoever keeps it out may be waiting for those, so it must not wait.
     OnlyAtOnce(Error),
     WaitsForItself(Error),
 }
@@ -106,8 +106,8 @@ impl Caller {
         let error = || self.error(first, share);
         match own.iter().map(LostSignal::share).collect::<Load>().admits(share) {
             Admission::Wait => Outlook::WaitsForItself(error()),
-            Admission::Enter if share == Share::Shared => Outlook::OnlyAtOnce(error()),
-            Admission::Enter | Admission::OtherTotal(_) => Outlook::MayWait,
+            Admission::Enter => Outlook::OnlyAtOnce(error()),
+            Admission::OtherTotal(_) => Outlook::MayWait,
         }
     }
 

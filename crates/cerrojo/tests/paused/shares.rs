@@ -63,6 +63,10 @@ async fn the_work_of_a_guard_never_waits_for_that_guard() -> Result<()> {
     drop(permits.run(locks.acquire("x").permits(1, 3).into_future()).await??);
     let error = permits.run(refusal(locks.acquire("x").permits(2, 3))).await?;
     assert_waits_for_itself(&error, "all permits in one request");
+    // The other holder may be waiting for a second permit too.
+    let _last = locks.acquire("x").permits(1, 3).await?;
+    let error = permits.run(refusal(locks.acquire("x").permits(1, 3))).await?;
+    assert_waits_for_itself(&error, "all permits in one request");
     Ok(())
 }
 
@@ -175,5 +179,23 @@ async fn a_candidate_stands_through_a_long_outage_until_its_locker_closes() -> R
     assert!(terms.recv().await.unwrap() < terms.recv().await.unwrap());
     locks.close(Deadline::after(Duration::from_secs(60))).await?;
     assert_eq!(standing.await.unwrap().unwrap_err().kind(), ErrorKind::Unavailable);
+    Ok(())
+}
+
+// Proves: leaders
+#[tokio::test(start_paused = true)]
+async fn a_resignation_counts_also_in_a_term_that_was_just_lost() -> Result<()> {
+    let (locks, mut terms) = (locks(), 0);
+    let work = async |term: &cerrojo::FencedGuard| {
+        terms += 1;
+        if terms == 1 {
+            // Goes on past the end of the validity within one poll.
+            let mut jump = std::pin::pin!(tokio::time::advance(term.ttl().get() * 2));
+            let _ = futures_util::FutureExt::now_or_never(&mut jump);
+            assert_eq!(term.valid_until(), None);
+        }
+        ControlFlow::Break(terms)
+    };
+    assert_eq!(locks.lead("x", "node", work).await?, 1);
     Ok(())
 }

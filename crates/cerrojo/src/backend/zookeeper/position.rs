@@ -66,7 +66,8 @@ impl ZooKeeperSession {
         let (connection, paths) = (self.connection()?, entry.blockers());
         let watched = try_join_all(paths.iter().map(|path| connection.watch(path))).await?;
         drop((connection, paths));
-        let awaits_downgrade = entry.share == Share::Shared && entry.is_next();
+        // Also if the writer was not first at the last read: it may have been granted and downgraded since.
+        let awaits_downgrade = entry.share == Share::Shared;
         let mut events = Vec::new();
         for watched in watched {
             match watched {

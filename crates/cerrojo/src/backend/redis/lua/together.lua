@@ -21,6 +21,7 @@ end
 
 for i = given + 1, all do
   local held = value_of(i)
-  if held and is_of(held .. ' ', ARGV[3 * i + 1]) then lengthen(i) end
+  -- As in renew.lua: an earlier release hands the lock's key itself to a share.
+  if held and is_of(held .. ' ', ARGV[3 * i + 1]) and not string.find(held, '^%x+ %d+ [%w/]+ ') then lengthen(i) end
 end
 return answers
