@@ -76,7 +76,8 @@ pub(crate) fn behind(outer: HolderInfo) -> Error {
         ),
         _ => format!(
             "the `cerrojo run` that started this command has permits of `{name}`, and no more are \
-             free: waiting for them can be a deadlock (ask for all permits in one request)"
+             free; if the others wait for that run, waiting behind them would be a deadlock \
+             (ask for all permits in one request)"
         ),
     };
     Error::new(ErrorKind::Contended, message).with_holder(Some(outer))
