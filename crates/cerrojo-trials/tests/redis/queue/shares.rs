@@ -1,6 +1,6 @@
 //! Readers and permits: their keys, and what clients of an earlier version do to them.
 
-use cerrojo::{Break, ErrorKind, LockName, Share};
+use cerrojo::{Break, ErrorKind, LockName, OwnerId, Share};
 use cerrojo_trials::{LONG, Outcome, eventually, kind, queue::QueueSite, ttl, waiter::NAME};
 use tokio::task::JoinHandle;
 
@@ -66,6 +66,28 @@ pub(crate) async fn shares_follow_a_hand_over_by_an_earlier_version(site: Site) 
     first.release().await?;
     assert!(site.hold_silently(60_000).await.is_err(), "free beside a reader");
     Ok(second.release().await?)
+}
+
+// Proves: other-clients
+pub(crate) async fn shares_that_an_earlier_version_handed_over_stay_shares_in_a_batch(
+    site: Site,
+) -> Outcome {
+    let (locks, owner, long) = (site.locks().await?, OwnerId::random(), ttl(60_000));
+    let (other, name) = (locks.acquire("other").await?, name());
+    let value = format!("{} 1 shared [null,null,null]", owner.to_hex());
+    site.number(&[
+        "EVAL",
+        "redis.call('SET', KEYS[1], ARGV[1], 'PX', 60000) return 1",
+        "1",
+        LOCK,
+        &value,
+    ])?;
+    // The first renewals go alone, and the others follow them together.
+    let plain = (0..24).map(|_| locks.renew(other.name(), other.owner(), long));
+    let renewals = plain.chain([locks.renew(&name, owner, long)]);
+    let reader = futures_util::future::join_all(renewals).await.pop().unwrap()?;
+    assert_eq!(reader.share(), Share::Shared);
+    Ok(())
 }
 
 // Proves: other-clients
