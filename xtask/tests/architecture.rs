@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    path::PathBuf,
 };
 
 use syn::{Item, UseTree, Visibility, buffer::Cursor, visit::Visit};
@@ -308,9 +309,13 @@ fn dependencies_have_reasons_and_stay_in_their_crates() {
 /// No lint reads SQL.
 #[test]
 fn the_local_store_asks_sqlite_for_no_time_and_no_randomness() {
-    for script in fs::read_dir(format!("{WORKSPACE}/crates/cerrojo/src/backend/local/sql")).unwrap()
-    {
-        let sql = fs::read_to_string(script.unwrap().path()).unwrap().to_lowercase();
+    let mut paths = vec![PathBuf::from(WORKSPACE).join("crates/cerrojo/src/backend/local/sql")];
+    while let Some(path) = paths.pop() {
+        if let Ok(folder) = fs::read_dir(&path) {
+            paths.extend(folder.map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let sql = fs::read_to_string(path).unwrap().to_lowercase();
         let calls = ["current_time", "time(", "julianday(", "unixepoch(", "random(", "randomblob("];
         assert!(!calls.iter().any(|call| sql.contains(call)), "{sql}");
     }

@@ -21,6 +21,7 @@ mod check;
 mod error;
 pub mod file;
 mod file_lock;
+mod line;
 pub mod log;
 #[cfg(feature = "postgres")]
 pub mod postgres;

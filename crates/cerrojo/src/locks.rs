@@ -11,6 +11,7 @@ pub(crate) mod connect;
 pub(crate) mod delegated;
 pub(crate) mod fenced_locker;
 mod forward;
+mod grants;
 pub(crate) mod guard;
 pub(crate) mod guards;
 pub(crate) mod lead;

@@ -29,6 +29,7 @@ mod node;
 mod position;
 mod queue;
 mod removal;
+mod room;
 mod session;
 mod shared_connection;
 #[cfg(feature = "zookeeper-tls")]

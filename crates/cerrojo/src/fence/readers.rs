@@ -11,28 +11,23 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    FileError, replace,
-    state::{State, line_of, values_of},
+    FileError,
+    line::{line_of, values_of},
+    replace,
 };
 use crate::StoreId;
 
 /// The greatest token that wrote, as long as the state's token is `before` or `highest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Readers {
-    store: Option<StoreId>,
-    written: u64,
+    pub(super) store: Option<StoreId>,
+    pub(super) written: u64,
     /// Where the state stays if the reader dies before it has replaced that too.
-    before: u64,
-    highest: u64,
+    pub(super) before: u64,
+    pub(super) highest: u64,
 }
 
 impl Readers {
-    /// For a reader that changes the state from `old` to `new`.
-    pub(super) fn between(old: State, new: State) -> Self {
-        let (store, written) = (new.store(), new.written());
-        Self { store, written, before: old.highest(), highest: new.highest() }
-    }
-
     /// A damaged file counts as none, which only refuses more. The next holder that raises the fence replaces or removes it.
     pub(super) fn load(state: &Path) -> Result<Option<Self>, FileError> {
         Ok(replace::contents(&path_of(state))?.and_then(|line| Self::from_line(&line)))
@@ -54,9 +49,9 @@ impl Readers {
     }
 
     /// `None` if a program that knows no readers has changed the state since.
-    pub(super) fn written_at(self, state: State) -> Option<u64> {
-        let is_named = [self.before, self.highest].contains(&state.highest());
-        (is_named && self.store == state.store()).then(|| self.written.min(state.highest()))
+    pub(super) fn written_at(self, store: Option<StoreId>, highest: u64) -> Option<u64> {
+        let is_named = [self.before, self.highest].contains(&highest);
+        (is_named && self.store == store).then(|| self.written.min(highest))
     }
 
     fn to_line(self) -> String {

@@ -23,6 +23,7 @@ use std::{
 use super::{
     Fence, FileError, PresentedToken,
     file_lock::{self, FileLock},
+    line::{MAGIC, line_of, values_of},
     readers::Readers,
     replace,
 };
@@ -30,9 +31,6 @@ use crate::StoreId;
 
 /// How long an access waits for others at the same fence, unless told otherwise: 10 s.
 pub const DEFAULT_WAIT: Duration = Duration::from_secs(10);
-
-/// How the state of a fence begins; what follows is the version of its form.
-const MAGIC: &str = "cerrojo-fence ";
 
 /// A fence's state: the greatest token that it has admitted, the greatest that may have written, and their store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -127,23 +125,6 @@ impl State {
         let state = Self::of_writer(store, numbers.next()?);
         (state.to_line() == line).then_some(state)
     }
-}
-
-/// A line of a fence's file, with its checksum.
-pub(super) fn line_of(store: Option<StoreId>, numbers: &str) -> String {
-    let store = store.map_or_else(|| "none".to_owned(), |store| store.to_string());
-    let line = format!("{MAGIC}1 store {store} {numbers}");
-    format!("{line} crc32 {:08x}\n", crc32fast::hash(line.as_bytes()))
-}
-
-/// The store and the numbers of such a line, unchecked.
-pub(super) fn values_of(line: &str) -> Option<(Option<StoreId>, impl Iterator<Item = u64>)> {
-    let mut words = line.split(' ').skip(3).step_by(2);
-    let store = match words.next()? {
-        "none" => None,
-        id => Some(id.parse().ok()?),
-    };
-    Some((store, words.map_while(|word| word.parse().ok())))
 }
 
 /// Whether this is the state of a fence, whole or damaged.
@@ -292,7 +273,8 @@ impl StateFile {
     pub(super) fn load(&self) -> Result<State, FileError> {
         let Some(line) = replace::contents(&self.path)? else { return Ok(State::default()) };
         let state = State::from_line(&line).ok_or_else(|| self.unreadable(&line))?;
-        let written = Readers::load(&self.path)?.and_then(|readers| readers.written_at(state));
+        let written = Readers::load(&self.path)?
+            .and_then(|readers| readers.written_at(state.store, state.highest));
         Ok(State { written: written.unwrap_or(state.highest), ..state })
     }
 
@@ -316,7 +298,8 @@ impl StateFile {
         if new.written == new.highest {
             Readers::remove(&self.path)?;
         } else if old != new {
-            Readers::between(old, new).save(&self.path)?;
+            let State { store, written, highest } = new;
+            Readers { store, written, before: old.highest, highest }.save(&self.path)?;
         }
         if (old.store, old.highest) == (new.store, new.highest) {
             // The last writer may have died before the state was durable.

@@ -8,8 +8,8 @@ use super::{
     acquire_all::ordered,
     any_guard::run_and_release,
     arguments::{Arguments, IntoLockName, IntoTtl, share_setters},
+    grants::Grants,
     lead::lead,
-    request::Grants,
 };
 use crate::{
     AcquireAll, AfterTerm, BoundTo, Error, Guard, Leaders, LockName, Locker, Result, Ttl, Wait,

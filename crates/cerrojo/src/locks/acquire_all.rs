@@ -7,9 +7,9 @@ use futures_util::future::BoxFuture;
 use super::{
     any_guard::unless_lost,
     arguments::{Arguments, setters},
+    grants::Grants,
     guards::release_all,
     locker::late,
-    request::Grants,
 };
 use crate::{
     Error, ErrorKind, Guards, IntoLockName, LeaseState, LockGuard, LockName, LostSignal, Result,

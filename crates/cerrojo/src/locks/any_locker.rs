@@ -4,7 +4,7 @@ use futures_util::{TryFutureExt, future::BoxFuture};
 
 use super::{
     acquire_all::ordered, any_guard::not_fenced, arguments::Arguments, forward::forward,
-    request::Grants,
+    grants::Grants,
 };
 use crate::{
     AcquireAll, AfterTerm, AnyGuard, AnyRenewed, Break, Deadline, Delegated, Erased, FencedLocker,

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use super::{arguments::Arguments, guard::run_until_lost, request::Grants};
+use super::{arguments::Arguments, grants::Grants, guard::run_until_lost};
 use crate::{
     Error, ErrorKind, LockGuard, LockName, Result, clock,
     runtime::backoff::{Backoff, Pauses},

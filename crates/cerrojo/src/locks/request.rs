@@ -1,22 +1,14 @@
 //! An acquisition from a store that was chosen at run time.
 
-use std::fmt::Debug;
-
 use futures_util::future::BoxFuture;
 
 use super::{
     any_guard::{LockGuard, run_and_release},
     arguments::{Arguments, IntoLockName, setters},
+    grants::Grants,
     lead::lead,
 };
 use crate::{AfterTerm, LockName, Result};
-
-/// A locker whose guards are of type `G`.
-pub(super) trait Grants<G>: Debug + Send + Sync {
-    fn grant(&self, name: Result<LockName>, arguments: Arguments) -> BoxFuture<'_, Result<G>>;
-
-    fn is_closed(&self) -> bool;
-}
 
 /// An acquisition of a [`FencedLocker`](crate::FencedLocker) or an [`AnyLocker`](crate::AnyLocker) that has not started yet.
 /// Await it to get the guard `G`.

@@ -15,6 +15,7 @@ mod open;
 mod order;
 mod record;
 mod shares;
+mod steps;
 mod suspends;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ mod tokens;
 mod waiters;
 
 pub(super) use batch::Tables;
-pub(super) use grants::{AcquireStep, Conflict};
-pub(super) use leases::{Ended, Granted};
+pub(super) use grants::Conflict;
 pub(super) use record::{nanos, write_identity, write_proof};
+pub(super) use steps::{AcquireStep, Ended, Granted};
 pub(super) use waiters::{Peer, WaiterState};

@@ -9,8 +9,8 @@ use crate::{
         acquire_all::{grant_all, ordered},
         any_guard::unless_lost,
         arguments::{Arguments, setters},
+        grants::Grants,
         lead::campaign,
-        request::Grants,
         self_wait::{Caller, as_work_of},
     },
 };

@@ -1,37 +1,23 @@
 //! The step of an acquire: a grant, or a refusal and a place in the queue.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use rusqlite::params;
 
 use super::{
     Tables,
-    leases::{Granted, Held},
     record::{LeaseRow, signed},
-    shares::Group,
-    waiters::Peer,
+    shares::{Group, Held},
+    steps::{AcquireStep, Granted},
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Share,
+    HolderInfo, Share,
     backend::local::{
         error::{LocalError, Outcome},
         process::Proof,
     },
     spi::Admission,
 };
-
-/// The parameters of an acquire.
-#[derive(Clone, Debug)]
-pub(crate) struct AcquireStep {
-    pub(crate) name: LockName,
-    pub(crate) owner: OwnerId,
-    pub(crate) share: Share,
-    pub(crate) ttl_ns: u64,
-    pub(crate) identity: Arc<str>,
-    pub(crate) proof: Option<Arc<str>>,
-    /// The waiting process, if the request waits.
-    pub(crate) queued: Option<Peer>,
-}
 
 /// Why an acquire was refused.
 #[derive(Clone, Debug)]

@@ -6,9 +6,8 @@ use rusqlite::params;
 
 use super::{
     Tables,
-    leases::Held,
     record::{LeaseRow, signed, unsigned},
-    shares::Group,
+    shares::{Group, Held},
 };
 use crate::{HolderInfo, LockName, backend::local::error::Outcome, spi::Break};
 

@@ -1,58 +1,18 @@
 //! The steps of a holder on its lease, and who holds a name.
 
-use std::num::NonZeroU64;
-
 use rusqlite::{OptionalExtension, params};
 
 use super::{
     Tables,
     record::{LeaseRow, read_proof, signed, unsigned, write_proof},
-    shares::Group,
+    shares::{Group, Held},
+    steps::{Ended, Granted},
 };
 use crate::{
     LockName, OwnerId, Share,
-    backend::local::{
-        error::{LocalError, Outcome},
-        machine::Machine,
-        process::Proof,
-    },
+    backend::local::{error::Outcome, machine::Machine, process::Proof},
     spi::Load,
 };
-
-/// Who holds a name.
-pub(super) enum Held {
-    Free,
-    Alone(LeaseRow),
-    /// Some of its shares may belong to dead processes.
-    Shared(Group),
-}
-
-/// A granted lease.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Granted {
-    pub(crate) token: NonZeroU64,
-    /// When it ends. Each renewal raises it, so it tells one state of the lease from another.
-    pub(crate) ends: u64,
-    pub(crate) share: Share,
-}
-
-/// The result of a release that names the end that it has read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Ended {
-    Done,
-    /// The lease was renewed since, and now has this end.
-    Renewed(u64),
-    /// The lease that was meant has gone.
-    Gone,
-}
-
-impl Granted {
-    pub(super) fn read(token: i64, ends: u64, share: Share) -> Outcome<Self> {
-        let number = u64::try_from(token).ok().and_then(NonZeroU64::new);
-        let token = number.ok_or_else(|| LocalError::LeaseRow(format!("token {token}")))?;
-        Ok(Self { token, ends, share })
-    }
-}
 
 /// This process as a keeper, from its own proof if it has one.
 fn keeper(own_proof: Option<&str>) -> Outcome<Proof> {

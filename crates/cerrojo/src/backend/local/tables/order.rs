@@ -5,10 +5,9 @@
 
 use super::{
     Tables,
-    grants::AcquireStep,
-    leases::Held,
     record::{read_name, read_proof},
-    shares::Group,
+    shares::{Group, Held},
+    steps::AcquireStep,
     waiters::{Peer, QueueRow},
 };
 use crate::{

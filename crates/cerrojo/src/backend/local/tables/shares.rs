@@ -10,15 +10,22 @@ use rusqlite::{Row, params};
 
 use super::{
     Tables,
-    grants::AcquireStep,
-    leases::{Ended, Granted, Held},
     record::{LeaseRow, read_proof, signed, unsigned, write_proof},
+    steps::{AcquireStep, Ended, Granted},
 };
 use crate::{
     LockName, OwnerId, Share,
     backend::local::{error::Outcome, process::Proof},
     spi::Load,
 };
+
+/// Who holds a name.
+pub(super) enum Held {
+    Free,
+    Alone(LeaseRow),
+    /// Some of its shares may belong to dead processes.
+    Shared(Group),
+}
 
 /// The shares of one name. There may be none.
 pub(super) struct Group {
