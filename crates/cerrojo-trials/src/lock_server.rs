@@ -74,7 +74,9 @@ impl Launch {
         let limits: String =
             self.limits.iter().map(|limit| format!("ulimit {limit} && ")).collect();
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", &format!("{limits}exec \"$@\""), "lock-server"]).arg(&self.program);
+        // Tests that run in the background of a shell would pass on an ignored INT.
+        let script = format!("{limits}exec env --default-signal=INT \"$@\"");
+        command.args(["-c", &script, "lock-server"]).arg(&self.program);
         command.args(self.is_json.then_some("--json")).arg("serve").args(&self.arguments);
         for (name, _) in env::vars_os() {
             if name.to_string_lossy().starts_with("CERROJO_") {

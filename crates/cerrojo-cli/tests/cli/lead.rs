@@ -79,7 +79,9 @@ fn a_command_that_handles_a_signal_keeps_its_term_and_term_is_final() {
     let world = World::new();
     let script = "trap 'touch reloaded' HUP; trap 'exit 0' TERM; touch ready; \
                   while [ -e ready ]; do sleep 0.02; done";
-    let leader = world.start(&["lead", "x", "--again-after", "100ms", "-c", script]);
+    let mut command = world.command_with_signals("--default-signal=TERM,HUP");
+    command.args(["lead", "x", "--again-after", "100ms", "-c", script]);
+    let leader = Running::start(command);
     world.await_file("ready");
     let waiter = world.start(&["lead", "x", "--", "true"]).waiting();
     leader.signal(Signal::HUP);
