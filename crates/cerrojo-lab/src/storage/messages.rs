@@ -11,6 +11,7 @@ pub(crate) struct Counter {
     /// Without a token, the access skips the fence.
     pub(crate) token: Option<u64>,
     /// Whether the holder only reads, and has others beside it.
+    #[serde(default)]
     pub(crate) is_shared: bool,
 }
 
