@@ -47,7 +47,7 @@ mod lease;
 mod load;
 mod request;
 
-pub(crate) use self::backend::TokenOf;
+pub(crate) use self::backend::{TokenOf, only_exclusive};
 pub use self::{
     backend::{Acquired, Backend, CALL_LIMIT, Refusal},
     inspect::{Break, Inspect},

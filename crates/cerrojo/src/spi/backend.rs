@@ -193,7 +193,7 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
     }
 }
 
-fn only_exclusive(kind: &str) -> Error {
+pub(crate) fn only_exclusive(kind: &str) -> Error {
     let message = format!("the store `{kind}` has exclusive locks only: no readers and no permits");
     Error::new(ErrorKind::Invalid, message)
 }

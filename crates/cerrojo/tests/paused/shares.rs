@@ -199,3 +199,52 @@ async fn a_resignation_counts_also_in_a_term_that_was_just_lost() -> Result<()> 
     assert_eq!(locks.lead("x", "node", work).await?, 1);
     Ok(())
 }
+
+// Proves: leaders
+#[tokio::test(start_paused = true)]
+async fn dropping_a_campaign_resigns_or_withdraws() -> Result<()> {
+    let locks = locks();
+    let stand =
+        |candidate| locks.lead("x", candidate, async |_| std::future::pending::<()>().await);
+    let both = async { tokio::join!(stand("one"), stand("two")) };
+    let leader = async {
+        let mut leaders = locks.leaders("x");
+        while leaders.next().await.unwrap().is_none() {}
+    };
+    tokio::select! {
+        ended = both => panic!("{ended:?}"),
+        () = leader => {}
+    }
+    // Less than the TTL.
+    locks.acquire("x").wait(Duration::from_secs(1)).await?.release().await
+}
+
+// Proves: several-names
+#[tokio::test(start_paused = true)]
+async fn the_share_and_ttl_of_a_set_apply_to_each_name() -> Result<()> {
+    let (locks, ttl) = (locks(), Duration::from_secs(7));
+    let request = locks.acquire_all(["a", "b"]).shared().ttl(ttl);
+    let terms = |guard: &cerrojo::FencedGuard| (guard.share(), guard.ttl().get());
+    let seen: Vec<_> = request.with(async |set| set.iter().map(terms).collect()).await?;
+    assert_eq!(seen, [(Share::Shared, ttl); 2]);
+    assert_eq!(locks.list(None, 9).await?, []);
+    Ok(())
+}
+
+// Proves: shares
+#[tokio::test(start_paused = true)]
+async fn an_exclusive_request_awaits_all_permits_and_keeps_them() -> Result<()> {
+    let (locks, one) = (locks(), Share::permits(1, 2)?);
+    let (first, second) =
+        (locks.acquire("x").share(one).await?, locks.acquire("x").share(one).await?);
+    let other = locks.clone();
+    let writer = tokio::spawn(async move { other.acquire("x").await });
+    until_queued(&locks, "x").await;
+    first.release().await?;
+    assert_eq!(refusal(locks.try_acquire("x").share(one)).await.kind(), ErrorKind::Contended);
+    assert!(!writer.is_finished());
+    second.release().await?;
+    let writer = writer.await.unwrap()?;
+    assert_eq!(refusal(locks.try_acquire("x").share(one)).await.kind(), ErrorKind::Contended);
+    writer.release().await
+}

@@ -12,10 +12,11 @@ use super::{
     waiting::{Entered, Outcome},
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
+    HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
     kit::{lease::lost_unless, mutex::Mutex},
     spi::{
-        Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
+        Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held,
+        only_exclusive, other_total,
     },
 };
 
@@ -73,10 +74,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
         if share.is_exclusive() || self.client.store.has_shares() {
             return Ok(());
         }
-        let kind = self.kind();
-        let message =
-            format!("the store `{kind}` has exclusive locks only: no readers and no permits");
-        Err(Error::new(ErrorKind::Invalid, message))
+        Err(only_exclusive(self.kind()))
     }
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<SessionLease<S>>> {
