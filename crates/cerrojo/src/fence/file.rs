@@ -30,6 +30,7 @@ use std::{path::PathBuf, time::Duration};
 use super::{
     FileError, PresentedToken, replace,
     state::{self, Access, State, StateFile},
+    under::{Under, takes_a_grant},
 };
 use crate::StoreId;
 
@@ -160,5 +161,22 @@ impl FencedFile {
                 work(old)
             })
             .await
+    }
+}
+
+takes_a_grant!(FencedFile);
+
+impl Under<'_, FencedFile> {
+    /// See [`FencedFile::read`].
+    pub async fn read(self) -> Result<Option<Vec<u8>>, FileError> {
+        self.fence.read(self.grant.token, self.grant.store).await
+    }
+
+    /// See [`FencedFile::update`].
+    pub async fn update<B: Into<Vec<u8>>>(
+        self,
+        change: impl FnOnce(Option<&[u8]>) -> B + Send + 'static,
+    ) -> Result<(), FileError> {
+        self.fence.update(self.grant.token, self.grant.store, change).await
     }
 }

@@ -25,6 +25,7 @@ use std::{
 use super::{
     FileError, PresentedToken, replace,
     state::{Access, State, StateFile, is_state},
+    under::{Under, takes_a_grant},
 };
 use crate::StoreId;
 
@@ -252,6 +253,20 @@ impl FencedLog {
     fn open_records(&self, end: u64) -> Result<Records, FileError> {
         let reader = (end > 0).then(|| open_at(&self.path, 0)).transpose()?;
         Ok(Records { path: self.path.clone(), reader, at: 0, end })
+    }
+}
+
+takes_a_grant!(FencedLog);
+
+impl Under<'_, FencedLog> {
+    /// See [`FencedLog::read`].
+    pub async fn read(self) -> Result<Records, FileError> {
+        self.fence.read(self.grant.token, self.grant.store).await
+    }
+
+    /// See [`FencedLog::append`].
+    pub async fn append(self, bytes: impl Into<Vec<u8>>) -> Result<(), FileError> {
+        self.fence.append(self.grant.token, self.grant.store, bytes).await
     }
 }
 

@@ -26,7 +26,10 @@ use tokio_postgres::{
     types::{ToSql, Type},
 };
 
-use super::{PresentedGrant, PresentedToken, ReadOnly, Stale};
+use super::{
+    PresentedGrant, PresentedToken, ReadOnly, Stale,
+    under::{Under, takes_a_grant},
+};
 use crate::{
     Error, ErrorKind, Result, StoreId,
     kit::sql::{Names, quoted_role},
@@ -247,6 +250,28 @@ impl FenceTable {
             [(&store.to_string(), Type::TEXT), (&resource, Type::TEXT)];
         let adopted = client.query_typed(&self.names.fill_in(ADOPT), &parameters).await;
         adopted.map(drop).map_err(|error| not_done("adopt a store", error, resource))
+    }
+}
+
+takes_a_grant!(FenceTable);
+
+impl Under<'_, FenceTable> {
+    /// See [`FenceTable::admit`].
+    pub async fn admit(
+        self,
+        transaction: &Transaction<'_>,
+        resource: &str,
+    ) -> Result<(), TableError> {
+        self.fence.admit(transaction, self.grant.store, resource, self.grant.token).await
+    }
+
+    /// See [`FenceTable::admit_read`].
+    pub async fn admit_read(
+        self,
+        transaction: &Transaction<'_>,
+        resource: &str,
+    ) -> Result<(), TableError> {
+        self.fence.admit_read(transaction, self.grant.store, resource, self.grant.token).await
     }
 }
 

@@ -26,6 +26,7 @@ use super::{
     line::{MAGIC, line_of, values_of},
     readers::Readers,
     replace,
+    under::{Under, takes_a_grant},
 };
 use crate::StoreId;
 
@@ -308,6 +309,20 @@ impl StateFile {
             replace::replace(&self.path, new.to_line().as_bytes())?;
         }
         Ok(new)
+    }
+}
+
+takes_a_grant!(StateFile);
+
+impl Under<'_, StateFile> {
+    /// See [`StateFile::admit`].
+    pub async fn admit(self) -> Result<State, FileError> {
+        self.fence.admit(self.grant.token, self.grant.store).await
+    }
+
+    /// See [`StateFile::admit_read`].
+    pub async fn admit_read(self) -> Result<State, FileError> {
+        self.fence.admit_read(self.grant.token, self.grant.store).await
     }
 }
 
