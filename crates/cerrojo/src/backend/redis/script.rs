@@ -17,7 +17,7 @@ pub(crate) struct Script {
 macro_rules! script {
     ($name:ident, $($file:literal),+) => {
         pub(crate) static $name: LazyLock<Script> =
-            LazyLock::new(|| Script::new(concat!($(include_str!(concat!("lua/", $file, ".lua"))),+)));
+            LazyLock::new(|| Script::joined(&[$(include_str!(concat!("lua/", $file, ".lua"))),+]));
     };
 }
 
@@ -36,6 +36,11 @@ pub(super) static BATCH: LazyLock<Script> =
 impl Script {
     pub(crate) fn new(text: &str) -> Self {
         Self { text: text.to_owned(), hash: redis::Script::new(text).get_hash().to_owned() }
+    }
+
+    /// Joined at run time, so that the program has each part once.
+    pub(crate) fn joined(parts: &[&str]) -> Self {
+        Self::new(&parts.concat())
     }
 
     /// A batch script, which includes the release script as a function.

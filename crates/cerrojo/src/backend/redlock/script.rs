@@ -21,7 +21,7 @@ pub(super) fn call(script: &Script, keys: &Keys, owner: &[u8]) -> Cmd {
 macro_rules! script {
     ($name:ident, [$($before:literal),*], $file:literal) => {
         pub(super) static $name: LazyLock<Script> = LazyLock::new(|| {
-            Script::new(concat!(
+            Script::joined(&[
                 include_str!("../redis/lua/value.lua"),
                 include_str!("lua/version.lua"),
                 $(include_str!($before),)*
@@ -29,7 +29,7 @@ macro_rules! script {
                 include_str!("../redis/lua/shares.lua"),
                 include_str!("lua/calling.lua"),
                 include_str!($file),
-            ))
+            ])
         });
     };
 }
@@ -42,11 +42,11 @@ script!(DOWNGRADE, [], "lua/downgrade.lua");
 script!(BREAK, [], "../redis/lua/break.lua");
 
 pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
-    Script::new(concat!(
+    Script::joined(&[
         include_str!("../redis/lua/value.lua"),
         include_str!("lua/version.lua"),
         include_str!("lua/renew.lua"),
-    ))
+    ])
 });
 
 pub(super) static BATCH: LazyLock<Script> =
