@@ -8,6 +8,8 @@ mod checks;
 pub mod child;
 pub mod consensus;
 pub mod faults;
+#[cfg(feature = "fenced-value")]
+pub mod fenced_value;
 #[cfg(feature = "guides")]
 pub mod guides;
 pub mod lock_server;
@@ -34,3 +36,7 @@ mod library_page {}
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/sharing.md")]
 mod sharing_page {}
+
+#[cfg(all(doctest, feature = "fenced-value", feature = "guides"))]
+#[doc = include_str!("../../../docs/fences.md")]
+mod fences_page {}

@@ -14,18 +14,22 @@
 //! for itself a fence of its own. No fence counts permits.
 //!
 //! [`Fence`] is the check itself. Ready for use are [a file](mod@file), [a log](mod@log), [a bare fence](mod@state) whose state
-//! is a file, and with the feature `postgres` a table for data in PostgreSQL. Each takes the grant
-//! [in the same way](Under): `file.under(&guard).read()`.
+//! is a file. The features `postgres` and `redis` add fences for data in these servers. Each takes the grant
+//! [in the same way](Under): `file.under(&guard).read()`. The feature `tower` adds a fence for HTTP services.
 
 mod check;
 mod error;
 pub mod file;
 mod file_lock;
+#[cfg(feature = "tower")]
+pub mod http;
 mod line;
 pub mod log;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod readers;
+#[cfg(feature = "redis")]
+pub mod redis;
 mod replace;
 pub mod state;
 mod under;

@@ -209,8 +209,9 @@
 //! | `etcd` | the etcd store, with TLS |
 //! | `zookeeper` | the ZooKeeper store, without TLS |
 //! | `zookeeper-tls` | the same with TLS; its driver also builds `aws-lc`, which is slow to compile |
-//! | `redis` | the Redis and Redlock stores, with TLS, Sentinel and Cluster |
+//! | `redis` | the Redis and Redlock stores, with TLS, Sentinel and Cluster, and fences for keys |
 //! | `http` | the locks of a `cerrojo serve`, with TLS |
+//! | `tower` | [the fence for HTTP services](fence::http), and the layer for their clients |
 //! | `blocking` | lockers for programs without async code |
 //! | `record` | a [recorder](record) that writes a history for the judge of `cerrojo-lab`; for tests |
 //! | `conformance` | the test suite for a store of your own |

@@ -17,7 +17,7 @@ const GUARD_SHARE: &str = "SELECT \"cerrojo\".\"lock_guard_share\"($1, $2::text:
 /// The statement that makes a transaction a [guarded](Postgres::transaction) one, and its three parameters.
 ///
 /// Send it first in the transaction, outside of any savepoint, to the lock's own database. Without a transaction around it, it
-/// guards nothing. If it fails, roll back. Time limits and the commit are your driver's: see `docs/fences.md`. Like
+/// guards nothing. If it fails, roll back. Time limits and the commit are your driver's: see `docs/operations/postgres.md`. Like
 /// [`Postgres::enter`], it leaves a reader's transaction writable.
 #[derive(Clone)]
 pub struct GuardStatement {

@@ -1,0 +1,198 @@
+//! The HTTP layer, with its state in a folder, in Redis and in PostgreSQL.
+
+mod site;
+
+use std::{sync::Arc, time::Duration};
+
+use cerrojo::fence::{
+    PresentedGrant,
+    http::{FenceLayer, GrantLayer, headers},
+};
+use cerrojo_testbed::{Direction, need};
+use cerrojo_trials::{LONG, Outcome, Theme, bounded, millis, runtime, soon};
+use futures_util::future::LocalBoxFuture;
+use hyper::Request;
+use libtest_mimic::Trial;
+use tower_layer::Layer;
+use tower_service::Service;
+
+use self::site::{KINDS, Site, answer_of, put, reply};
+use crate::servers::{STORE, grant, of_new_store};
+
+type Proof = fn(Arc<Site>) -> LocalBoxFuture<'static, Outcome>;
+
+pub(crate) fn theme() -> Theme {
+    let everywhere: [(&str, Proof); 5] = [
+        ("each_refusal_has_its_status_and_reaches_no_service", |site| Box::pin(refusals(site))),
+        // Proves: turns
+        ("a_request_keeps_its_turn_after_its_client_has_left", |site| {
+            Box::pin(client_leaves(site))
+        }),
+        // Proves: turns
+        ("a_write_without_an_answer_closes_its_resource", |site| Box::pin(unanswered(site))),
+        ("reopen_after_ends_the_turn_of_any_instance", |site| Box::pin(reopen_after(site))),
+        ("what_is_not_fenced_passes_and_the_rest_is_named", |site| Box::pin(naming(site))),
+    ];
+    let on_servers: [(&str, Proof); 1] =
+        [("a_lost_answer_of_the_state_leaves_no_turn", |site| Box::pin(lost_answer(site)))];
+    let trials = KINDS.into_iter().flat_map(|(kind, program)| {
+        let proofs =
+            everywhere.into_iter().chain(on_servers.into_iter().filter(move |_| kind != "folder"));
+        proofs.map(move |(name, proof)| {
+            let run =
+                move || runtime().block_on(bounded(async { proof(Site::on(kind).await?).await }));
+            Trial::test(format!("{kind}::{name}"), run)
+                .with_ignored_flag(need(program).is_ignored())
+        })
+    });
+    Theme::new("http", trials, 4)
+}
+
+/// Never waits for a turn.
+fn impatient(layer: FenceLayer) -> FenceLayer {
+    layer.wait(Duration::ZERO)
+}
+
+async fn refusals(site: Arc<Site>) -> Outcome {
+    let layer = site.layer().await?.body_bytes_max(8);
+    assert_eq!(site.ask(&layer, put("/a", grant(34), "first")).await, "200 first");
+    let raw = |pairs: &[(&str, &str)]| {
+        let add = |request: hyper::http::request::Builder, (name, value): &(&str, &str)| {
+            request.header(*name, *value)
+        };
+        pairs.iter().fold(Request::put("/a"), add).body(String::new()).unwrap()
+    };
+    let (token, store) = (("Fencing-Token", "35"), ("Fencing-Store", STORE));
+    for (request, wanted) in [
+        (put("//%61/", grant(33), ""), "412 stale"),
+        (put("/a", of_new_store(35), ""), "412 other_store"),
+        (put("/a", grant(35).as_reader(), ""), "403 read_only"),
+        (put("/a", grant(35), "123456789"), "413 too_large"),
+        (put(&"/a".repeat(513), grant(35), ""), "414 too_large"),
+        (raw(&[]), "428 missing"),
+        (raw(&[token]), "428 missing"),
+        (raw(&[store]), "428 missing"),
+        (raw(&[("Fencing-Token", "-1"), store]), "400 malformed"),
+        (raw(&[("Fencing-Token", ""), store]), "400 malformed"),
+        (raw(&[token, ("Fencing-Store", "store")]), "400 malformed"),
+        (raw(&[token, token, store]), "400 malformed"),
+        (raw(&[token, store, ("Fencing-Share", "read")]), "400 malformed"),
+    ] {
+        let shown = format!("{request:?}");
+        assert_eq!(site.ask(&layer, request).await, wanted, "{shown}");
+    }
+    assert_eq!(site.ask(&layer, raw(&[("fencing-token", "\"34\""), store])).await, "200 ");
+    assert_eq!(site.ask(&layer, put(&"/}".repeat(512), grant(1), "other")).await, "200 other");
+    assert_eq!(site.done(), ["first", "", "other"]);
+
+    let stale = layer.layer(site.service()).call(put("/a", grant(33), "")).await?;
+    assert_eq!(reply(stale).await.1["highest"], "34");
+    Ok(())
+}
+
+async fn client_leaves(site: Arc<Site>) -> Outcome {
+    let (here, there) = (site.layer().await?, site.layer().await?);
+    tokio::select! {
+        answer = site.ask(&here, put("/a", grant(33), "slow")) => panic!("{answer}"),
+        () = site.await_slow() => {}
+    }
+    for layer in [&here, &there] {
+        assert_eq!(
+            site.ask(&impatient(layer.clone()), put("/a", grant(34), "early")).await,
+            "503 busy"
+        );
+    }
+    assert_eq!(
+        site.ask(&impatient(here.clone()), put("/a", grant(33), "stale")).await,
+        "412 stale"
+    );
+    assert_eq!(site.ask(&here, put("/b", grant(1), "elsewhere")).await, "200 elsewhere");
+    let there = there.wait(LONG);
+    let (newer, ()) =
+        tokio::join!(site.ask(&there, put("/a", grant(34), "newer")), async { site.end_slow() });
+    soon("the layer is idle", here.idle()).await?;
+    assert_eq!(
+        (&*newer, site.done()),
+        ("200 newer", ["elsewhere", "slow", "newer"].map(String::from).into())
+    );
+    Ok(())
+}
+
+async fn unanswered(site: Arc<Site>) -> Outcome {
+    let layer = impatient(site.layer().await?.body_bytes_max(10));
+    let mut read = put("/a", grant(33), "error");
+    *read.method_mut() = hyper::Method::GET;
+    for (request, wanted) in [
+        (put("/a", grant(33), "not sent"), "503 unavailable"),
+        (put("/a", grant(33), "panic"), "500 indeterminate"),
+        (put("/a", grant(33), "long"), "502 indeterminate"),
+        (read, "502 indeterminate"),
+    ] {
+        assert_eq!(site.ask(&layer, request).await, wanted);
+        assert!(!site.turns().await?.reopen("/a").await?, "{wanted}");
+    }
+    for (failure, token) in [("error", 34), ("torn", 36)] {
+        assert_eq!(site.ask(&layer, put("/a", grant(token), failure)).await, "502 indeterminate");
+        for layer in [&layer, &impatient(site.layer().await?)] {
+            assert_eq!(site.ask(layer, put("/a", grant(token + 1), "early")).await, "503 busy");
+        }
+        assert!(site.turns().await?.reopen("/a").await?);
+        assert_eq!(site.ask(&layer, put("/a", grant(token), "stale")).await, "412 stale");
+        assert_eq!(site.ask(&layer, put("/a", grant(token + 1), "newer")).await, "200 newer");
+    }
+    assert_eq!(site.done(), ["newer", "newer"]);
+    Ok(())
+}
+
+async fn reopen_after(site: Arc<Site>) -> Outcome {
+    let limited = async || Outcome::Ok(site.layer().await?.reopen_after(millis(1_500)).wait(LONG));
+    let (here, there) = (limited().await?, limited().await?);
+    assert_eq!(site.ask(&here, put("/a", grant(33), "slow")).await, "504 indeterminate");
+    assert_eq!(
+        site.ask(&impatient(there.clone()), put("/a", grant(34), "early")).await,
+        "503 busy"
+    );
+    assert_eq!(site.ask(&there, put("/a", grant(34), "newer")).await, "200 newer");
+    site.end_slow();
+    soon("the layer is idle", here.idle()).await?;
+    assert_eq!(site.done(), ["newer"]);
+    Ok(())
+}
+
+async fn naming(site: Arc<Site>) -> Outcome {
+    let all_in_one =
+        |head: &hyper::http::request::Parts| (head.uri != "/health").then(|| "all".to_owned());
+    let layer = site.layer().await?.resource(all_in_one).open_reads();
+    let bare =
+        |method, path| Request::builder().method(method).uri(path).body("bare".to_owned()).unwrap();
+    assert_eq!(site.ask(&layer, bare("POST", "/health")).await, "200 bare");
+    assert_eq!(site.ask(&layer, bare("GET", "/a")).await, "200 bare");
+    assert_eq!(site.ask(&layer, bare("POST", "/a")).await, "428 missing");
+
+    // The client's layer replaces all that an earlier grant has left, and the service learns the grant.
+    let mut client = GrantLayer::new(grant(34)).layer(layer.layer(site.service()));
+    let mut request = bare("PUT", "/a");
+    *request.headers_mut() = headers(grant(1).as_reader());
+    let response = client.call(request).await?;
+    assert_eq!(response.extensions().get::<PresentedGrant>(), Some(&grant(34)));
+    assert_eq!(answer_of(response).await, "200 bare");
+    let mut read = bare("GET", "/b");
+    *read.headers_mut() = headers(grant(33));
+    assert_eq!(site.ask(&layer, read).await, "412 stale");
+    Ok(())
+}
+
+async fn lost_answer(site: Arc<Site>) -> Outcome {
+    let (layer, network) = site.layer_behind_network().await?;
+    assert_eq!(site.ask(&layer, put("/a", grant(33), "first")).await, "200 first");
+    network.cut_after(Direction::ToClient, 0)?;
+    assert_eq!(site.ask(&layer, put("/a", grant(34), "unknown")).await, "503 unavailable");
+    network.heal()?;
+    soon("the turn is given back", layer.idle()).await?;
+    assert_eq!(
+        site.ask(&impatient(site.layer().await?), put("/a", grant(34), "next")).await,
+        "200 next"
+    );
+    assert_eq!(site.done(), ["first", "next"]);
+    Ok(())
+}

@@ -1,0 +1,265 @@
+//! No way of writing passes a trigger without a token.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, Ordering},
+};
+
+use cerrojo::fence::postgres::{FenceTable, Trigger};
+use cerrojo_testbed::{PostgresServer, Shared};
+use cerrojo_trials::{Outcome, Theme, trial_on, until};
+use libtest_mimic::Trial;
+use tokio_postgres::Client;
+
+use crate::servers::{STORE, grant, postgres, postgres_client};
+
+const OK: &str = "ok";
+const STALE: &str = "CR002";
+const MISSING: &str = "CR007";
+const TABLE: &str =
+    "CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 0), (2, 0)";
+const ADD: &str = "UPDATE t SET n = n + 1";
+
+pub(crate) fn theme() -> Theme {
+    let server = Arc::default();
+    let trials = [
+        // Proves: fence
+        on(&server, "no_kind_of_write_passes_a_trigger_without_a_fresh_token", writes),
+        on(&server, "a_malformed_setting_is_named_and_a_local_one_ends", settings),
+        on(&server, "a_rollback_to_a_savepoint_undoes_write_and_fence_together", savepoints),
+        on(&server, "each_value_of_a_column_has_a_fence_of_its_own", rows),
+        on(&server, "partitions_and_children_are_fenced_by_any_name", families),
+        on(&server, "a_newer_writer_waits_for_an_older_one_at_any_isolation_level", overlap),
+        on(&server, "a_writer_needs_no_right_and_a_missing_state_refuses_it", rights),
+        on(&server, "the_sql_can_be_repeated_and_a_failure_changes_nothing", applying),
+    ];
+    Theme::new("trigger", trials, 4).needs("postgres")
+}
+
+fn on<F: Future<Output = Outcome> + 'static>(
+    server: &Arc<Shared<PostgresServer>>,
+    name: &str,
+    proof: fn(Database) -> F,
+) -> Trial {
+    trial_on(server, name, postgres, async move |server| proof(Database::on(server).await?).await)
+}
+
+/// A database of one trial.
+struct Database {
+    server: Arc<PostgresServer>,
+    name: String,
+    client: Client,
+}
+
+impl Database {
+    async fn on(server: Arc<PostgresServer>) -> Outcome<Self> {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let name = format!("trial_{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        server.superuser_sql(&format!("CREATE DATABASE {name} OWNER app"))?;
+        let client = postgres_client(&server.url("app", &name)).await?;
+        client.batch_execute(TABLE).await?;
+        Ok(Self { server, name, client })
+    }
+
+    async fn connect(&self, role: &str) -> Outcome<Client> {
+        Ok(postgres_client(&self.server.url(role, &self.name)).await?)
+    }
+
+    async fn protect(&self, trigger: Trigger) -> String {
+        self.run(&FenceTable::default().trigger_sql(&trigger, &[]).unwrap()).await
+    }
+
+    /// In one transaction.
+    async fn run(&self, sql: &str) -> String {
+        let code = code_of(&self.client, sql).await;
+        self.client.batch_execute("ROLLBACK").await.unwrap();
+        code
+    }
+
+    async fn under(&self, token: u64, sql: &str) -> String {
+        self.run(&format!("SET LOCAL cerrojo.token = {token}; {sql}")).await
+    }
+
+    async fn text(&self, query: &str) -> String {
+        self.client.query_one(&format!("SELECT ({query})::text"), &[]).await.unwrap().get(0)
+    }
+
+    async fn fences(&self) -> String {
+        self.text("SELECT string_agg(resource || '=' || highest, ' ' ORDER BY resource) FROM cerrojo.fence").await
+    }
+}
+
+/// The SQLSTATE, or [`OK`].
+async fn code_of(client: &Client, sql: &str) -> String {
+    let code = |error: tokio_postgres::Error| error.code().unwrap().code().to_owned();
+    client.batch_execute(sql).await.map_or_else(code, |()| OK.to_owned())
+}
+
+async fn writes(db: Database) -> Outcome {
+    db.run("CREATE VIEW v AS TABLE t; CREATE TABLE p AS SELECT id FROM t; ALTER TABLE p ADD UNIQUE (id)").await;
+    db.run("ALTER TABLE t ADD parent int DEFAULT 1 REFERENCES p (id) ON DELETE CASCADE").await;
+    assert_eq!((&*db.protect(Trigger::on("t")).await, &*db.under(34, ADD).await), (OK, OK));
+    for write in [
+        ADD,
+        "INSERT INTO t VALUES (1, 0) ON CONFLICT (id) DO UPDATE SET n = 9",
+        "DELETE FROM t",
+        "TRUNCATE t",
+        "UPDATE v SET n = 9",
+        "WITH gone AS (DELETE FROM t RETURNING id) SELECT 1",
+        "DELETE FROM p",
+        "TRUNCATE p CASCADE",
+    ] {
+        assert_eq!([db.run(write).await, db.under(33, write).await], [MISSING, STALE], "{write}");
+    }
+    assert_eq!(code_of(&db.connect("postgres").await?, "COPY t FROM '/dev/null'").await, MISSING);
+    assert_eq!([db.text("SELECT sum(n) FROM t").await, db.fences().await], ["2", "public.t=34"]);
+    Ok(())
+}
+
+async fn settings(db: Database) -> Outcome {
+    db.protect(Trigger::on("t")).await;
+    let with = async |token: &str, store: &str, share: &str| {
+        let set =
+            format!("SET LOCAL cerrojo.store_id = '{store}'; SET LOCAL cerrojo.share = '{share}'");
+        db.run(&format!("SET LOCAL cerrojo.token = E'{token}'; {set}; {ADD}")).await
+    };
+    for token in ["0", "07", "-7", "7.0", "7 7", "x", "9223372036854775808", &"1".repeat(30)] {
+        assert_eq!(with(token, STORE, "").await, "22023", "{token}");
+    }
+    assert_eq!([with("7", "abc", "").await, with("7", STORE, "read").await], ["22023"; 2]);
+    assert_eq!([with("", STORE, "").await, with("7", STORE, "shared").await], [MISSING, "CR008"]);
+    assert_eq!(with(" \"9223372036854775807\"\\r\\n", &STORE.to_uppercase(), "1/4").await, OK);
+    assert_eq!([with("9223372036854775807", "", "").await, db.run(ADD).await], ["CR005", MISSING]);
+    Ok(())
+}
+
+async fn savepoints(db: Database) -> Outcome {
+    db.protect(Trigger::on("t")).await;
+    let undone = format!("BEGIN; SAVEPOINT s; {ADD}; ROLLBACK TO s");
+    assert_eq!(db.under(33, &format!("{undone}; {ADD}; COMMIT")).await, OK);
+    assert_eq!(db.under(34, &format!("{undone}; COMMIT")).await, OK);
+    assert_eq!([db.text("SELECT sum(n) FROM t").await, db.fences().await], ["2", "public.t=33"]);
+    assert_eq!(db.under(35, &format!("BEGIN; SAVEPOINT s; {ADD}; RELEASE s; COMMIT")).await, OK);
+    assert_eq!(db.under(36, &format!("{ADD}; SET LOCAL cerrojo.token = 35; {ADD}")).await, STALE);
+    assert_eq!(db.fences().await, "public.t=35");
+    Ok(())
+}
+
+async fn rows(mut db: Database) -> Outcome {
+    assert_eq!(db.protect(Trigger::on("t").by("ID").resource("account")).await, OK);
+    assert_eq!(db.under(34, "DELETE FROM t WHERE id = 1").await, OK);
+    assert_eq!(db.under(20, ADD).await, OK);
+    for write in ["INSERT INTO t VALUES (1, 0)", "UPDATE t SET id = 1"] {
+        assert_eq!(db.under(33, write).await, STALE, "{write}");
+    }
+    assert_eq!(db.under(19, "UPDATE t SET id = 3").await, STALE);
+    assert_eq!([db.under(99, "TRUNCATE t").await, db.run(ADD).await], ["0A000", MISSING]);
+    assert_eq!(db.under(99, "SELECT cerrojo.fence_check('t')").await, "22023");
+    assert_eq!(db.fences().await, "account/1=34 account/2=20");
+
+    // `admit` raises the same fence.
+    let transaction = db.client.transaction().await?;
+    FenceTable::default().under(grant(50)).admit(&transaction, "account/5").await?;
+    transaction.commit().await?;
+    let insert = format!("SET LOCAL cerrojo.store_id = '{STORE}'; INSERT INTO t VALUES (5, 0)");
+    assert_eq!(db.under(49, &insert).await, STALE);
+
+    // Each fence is written once, however many rows it has.
+    db.run("CREATE TABLE many (kind text, stamp timestamptz)").await;
+    assert_eq!(db.protect(Trigger::on("many").by("stamp")).await, "42703");
+    db.protect(Trigger::on("many").by("kind")).await;
+    let insert = "INSERT INTO many SELECT nullif(n % 3, 0) FROM generate_series(1, 300) n";
+    assert_eq!(
+        code_of(&db.client, &format!("BEGIN; SET LOCAL cerrojo.token = 7; SAVEPOINT s; {insert}"))
+            .await,
+        OK
+    );
+    let last = "SELECT max((ctid::text::point)[1]) < 20 FROM cerrojo.fence";
+    assert_eq!(db.text(last).await, "true");
+    Ok(())
+}
+
+async fn families(db: Database) -> Outcome {
+    let tables = "CREATE TABLE whole (id int) PARTITION BY LIST (id); CREATE TABLE early PARTITION OF whole FOR VALUES IN (1);
+        CREATE TABLE child () INHERITS (t); INSERT INTO child VALUES (3, 0);
+        CREATE TABLE open (id int) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF open DEFAULT";
+    assert_eq!(db.run(tables).await, OK);
+    for table in ["whole", "whole", "t", "part"] {
+        assert_eq!(db.protect(Trigger::on(table).resource("all")).await, OK);
+    }
+    db.run("CREATE TABLE late PARTITION OF whole FOR VALUES IN (2)").await;
+    assert_eq!(db.under(34, "INSERT INTO whole VALUES (1), (2)").await, OK);
+    for write in [
+        "DELETE FROM early",
+        "TRUNCATE early",
+        "DELETE FROM late",
+        "DELETE FROM child",
+        "INSERT INTO open VALUES (1)",
+    ] {
+        assert_eq!([db.run(write).await, db.under(33, write).await], [MISSING, STALE], "{write}");
+    }
+    assert_eq!(
+        db.run("SELECT cerrojo.fence_unprotect('whole'); DELETE FROM late; TRUNCATE early").await,
+        OK
+    );
+    Ok(())
+}
+
+async fn overlap(db: Database) -> Outcome {
+    db.protect(Trigger::on("t")).await;
+    let (older, newer) = (db.connect("app").await?, db.connect("app").await?);
+    let levels = [("READ COMMITTED", OK), ("REPEATABLE READ", "40001"), ("SERIALIZABLE", "40001")];
+    for ((level, wanted), token) in levels.into_iter().zip([10, 20, 30]) {
+        let begin =
+            |token| format!("BEGIN ISOLATION LEVEL {level}; SET LOCAL cerrojo.token = {token}");
+        older.batch_execute(&format!("{}; {ADD} WHERE id = 1", begin(token))).await?;
+        let second = format!("{}; {ADD} WHERE id = 2", begin(token + 1));
+        let waiters = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";
+        let commit_when_awaited = async {
+            until("the newer one waits", async || Ok(db.text(waiters).await == "1")).await?;
+            Outcome::Ok(older.batch_execute("COMMIT").await?)
+        };
+        let (code, committed) = tokio::join!(code_of(&newer, &second), commit_when_awaited);
+        committed?;
+        assert_eq!(code, wanted, "{level}");
+        newer.batch_execute("COMMIT").await?;
+    }
+    Ok(())
+}
+
+async fn rights(db: Database) -> Outcome {
+    db.server.create_role("clerk", "")?;
+    db.run("GRANT SELECT, UPDATE ON t TO clerk").await;
+    db.protect(Trigger::on("t")).await;
+    let clerk = db.connect("clerk").await?;
+    let (write, check) =
+        (format!("SET cerrojo.token = 34; {ADD}"), "SELECT cerrojo.fence_check('t')");
+    assert_eq!([code_of(&clerk, &write).await, code_of(&clerk, check).await], [OK, "42501"]);
+    db.run(&FenceTable::default().trigger_sql(&Trigger::on("t"), &["clerk"])?).await;
+    assert_eq!(code_of(&clerk, check).await, OK);
+    assert_eq!(code_of(&clerk, "DELETE FROM cerrojo.fence").await, "42501");
+    assert_eq!(code_of(&clerk, "SELECT cerrojo.fence_unprotect('t')").await, "42501");
+    assert_eq!(db.run("DROP TABLE cerrojo.fence, cerrojo.fence_read_mark").await, OK);
+    assert_eq!(code_of(&clerk, &write).await, "42P01");
+    Ok(())
+}
+
+async fn applying(db: Database) -> Outcome {
+    assert_eq!(db.protect(Trigger::on("none")).await, "42P01");
+    assert_eq!(db.text("to_regnamespace('cerrojo') IS NULL").await, "true");
+    let odd = r#""O'dd $$ \ ""%s é""#;
+    db.run(&format!("CREATE TABLE {odd} ({odd} text); CREATE VIEW v AS TABLE t")).await;
+    assert_eq!(db.protect(Trigger::on(odd).by(odd)).await, OK);
+    assert_eq!(db.under(5, &format!("INSERT INTO {odd} VALUES ('x')")).await, OK);
+    let check = format!("SELECT cerrojo.fence_check('{}', 'x')", odd.replace('\'', "''"));
+    assert_eq!(db.under(4, &check).await, STALE);
+    for table in ["v", "cerrojo.fence"] {
+        assert_eq!(db.protect(Trigger::on(table)).await, "42809");
+    }
+    db.protect(Trigger::on("t")).await;
+    db.under(34, ADD).await;
+    assert_eq!(db.protect(Trigger::on("public.T")).await, OK);
+    assert_eq!(db.protect(Trigger::on("t").by("none")).await, "42703");
+    assert_eq!(db.under(33, ADD).await, STALE);
+    Ok(())
+}

@@ -1,0 +1,51 @@
+//! A grant as the headers of a request.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+
+use super::problem::Problem;
+use crate::{Share, fence::PresentedGrant};
+
+/// `Fencing-Token`: the token, in decimal digits.
+pub const FENCING_TOKEN: HeaderName = HeaderName::from_static("fencing-token");
+/// `Fencing-Store`: the id of the store that granted the token.
+pub const FENCING_STORE: HeaderName = HeaderName::from_static("fencing-store");
+/// `Fencing-Share`: `shared` for a reader. Without it, the token is a writer's.
+pub const FENCING_SHARE: HeaderName = HeaderName::from_static("fencing-share");
+
+/// The headers that present a grant, for a client without layers: `request.headers(headers(&guard))`.
+#[must_use]
+pub fn headers(grant: impl Into<PresentedGrant>) -> HeaderMap {
+    let PresentedGrant { token, store } = grant.into();
+    let share = if token.is_reader() { "shared" } else { "exclusive" };
+    let mut headers = HeaderMap::new();
+    headers.insert(FENCING_TOKEN, token.get().into());
+    // Hexadecimal digits are always a valid value.
+    headers.extend(HeaderValue::try_from(store.to_string()).map(|store| (FENCING_STORE, store)));
+    headers.insert(FENCING_SHARE, HeaderValue::from_static(share));
+    headers
+}
+
+pub(super) fn has_none(headers: &HeaderMap) -> bool {
+    !headers.contains_key(FENCING_TOKEN) && !headers.contains_key(FENCING_STORE)
+}
+
+pub(super) fn grant_in(headers: &HeaderMap) -> Result<PresentedGrant, Problem> {
+    let required = |name| text(headers, name)?.ok_or_else(|| Problem::missing(name));
+    let (token, store) = (required("Fencing-Token")?, required("Fencing-Store")?);
+    let grant = PresentedGrant::parse(&token, &store)
+        .map_err(|why| Problem::malformed(format!("Fencing-Token and Fencing-Store: {why}")))?;
+    let share = text(headers, "Fencing-Share")?.map(|share| share.trim_matches('"').parse());
+    match share {
+        Some(Ok(Share::Shared)) => Ok(grant.as_reader()),
+        Some(Err(why)) => Err(Problem::malformed(format!("Fencing-Share: {why}"))),
+        _ => Ok(grant),
+    }
+}
+
+fn text(headers: &HeaderMap, name: &str) -> Result<Option<String>, Problem> {
+    let mut values = headers.get_all(name).iter();
+    match (values.next(), values.next()) {
+        (Some(_), Some(_)) => Err(Problem::malformed(format!("{name} is given more than once"))),
+        (value, _) => Ok(value.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())),
+    }
+}

@@ -1,0 +1,235 @@
+//! The table of fences, and the calls of its functions.
+
+use tokio_postgres::{
+    Client, GenericClient, Transaction,
+    types::{ToSql, Type},
+};
+
+use super::error::{TableError, not_done, refused};
+use crate::{
+    Error, ErrorKind, Result, StoreId,
+    fence::{
+        PresentedGrant, PresentedToken,
+        under::{Under, takes_a_grant},
+    },
+    kit::sql::{Names, quoted_role},
+};
+
+const TABLE: &str = include_str!("../sql/fence.sql");
+const GRANT: &str = include_str!("../sql/grant.sql");
+const ADMIT: &str = "SELECT \"cerrojo\".\"fence_admit\"($1::uuid, $2, $3)";
+const ADMIT_READ: &str = "SELECT \"cerrojo\".\"fence_admit_read\"($1::uuid, $2, $3)";
+const ADOPT: &str = "SELECT \"cerrojo\".\"fence_adopt\"($1::uuid, $2)";
+
+/// Fences in a table, `cerrojo.fence` unless named otherwise: a row for each resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FenceTable {
+    pub(in crate::fence) names: Names,
+}
+
+impl Default for FenceTable {
+    fn default() -> Self {
+        Self { names: Names::of("fence") }
+    }
+}
+
+impl FenceTable {
+    /// A table of this name in this schema: each 1 to 40 characters of a-z, 0-9 and _.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] for other names.
+    pub fn named(schema: impl Into<String>, table: impl Into<String>) -> Result<Self> {
+        let names = Names::of("fence").with_schema(schema.into());
+        let names = names.and_then(|names| names.with_table(table.into()));
+        Ok(Self { names: names.map_err(|why| Error::new(ErrorKind::Invalid, why))? })
+    }
+
+    /// Creates the table and its functions, and lets `roles` use them, in one transaction. It is safe to repeat, also
+    /// from many processes at once.
+    ///
+    /// A table of the first release gets what readers need. That rewrites the table once, after the open transactions at it have ended.
+    ///
+    /// The role needs CREATE on the database, or on the schema where that exists; it owns the fences from then on.
+    ///
+    /// # Errors
+    ///
+    /// [`TableError::Failed`]. A failure leaves no partial change.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it takes effect wholly or not at all.
+    pub async fn init(&self, client: &mut Client, roles: &[&str]) -> Result<(), TableError> {
+        apply(client, "create the fence table", self.text(roles)).await
+    }
+
+    /// The SQL that [`FenceTable::init`] would run, for an administrator to read and apply.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] for a role without a name.
+    pub fn init_sql(&self, roles: &[&str]) -> Result<String> {
+        Ok(format!("BEGIN;\n{}COMMIT;\n", self.text(roles)?))
+    }
+
+    pub(in crate::fence) fn text(&self, roles: &[&str]) -> Result<String> {
+        self.with_grants((TABLE, GRANT), roles)
+    }
+
+    /// A file of SQL with this table's names, and then its grants for each role.
+    pub(in crate::fence) fn with_grants(
+        &self,
+        (objects, grant): (&str, &str),
+        roles: &[&str],
+    ) -> Result<String> {
+        let roles: Result<Vec<_>> = roles.iter().map(|role| quoted_role(role)).collect();
+        let grants =
+            roles?.into_iter().map(|role| self.names.fill_in(grant).replace("\"a_role\"", &role));
+        Ok(self.names.fill_in(objects) + &grants.collect::<String>())
+    }
+
+    /// Admits a token that is not smaller than the greatest seen of this resource, and remembers it when the transaction commits.
+    ///
+    /// Under an exclusive grant, call it before anything else in every transaction that touches the resource, also in one that only reads, and commit that too: a rolled
+    /// back transaction raises nothing, so what was read in it may be overwritten by an older holder. At any isolation level, but not in a READ
+    /// ONLY transaction, nor inside of a savepoint: to roll back to that would lower the fence again.
+    ///
+    /// It waits for the end of any transaction that was admitted before, for at most the session's `lock_timeout`. Pass the
+    /// fences of several resources in the same order everywhere, as with any rows. A resource's name has 1 to 1024 bytes without
+    /// a NUL. The first token sets the fence's store.
+    ///
+    /// # Errors
+    ///
+    /// [`TableError::Stale`] and [`TableError::OtherStore`]: do nothing for this holder. [`TableError::Busy`]: retry.
+    /// [`TableError::ReadOnly`]: the token is a reader's. In any case, roll the transaction back.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, roll the transaction back.
+    pub async fn admit(
+        &self,
+        transaction: &Transaction<'_>,
+        store: StoreId,
+        resource: &str,
+        token: impl Into<PresentedToken>,
+    ) -> Result<(), TableError> {
+        self.call(ADMIT, transaction, resource, (token.into().for_write()?, store).into()).await
+    }
+
+    /// Admits any token for a transaction that only reads the resource, unless a greater token has written. Once the transaction has
+    /// committed, no smaller token writes.
+    ///
+    /// Readers neither refuse nor wait for each other, except for the transaction that is the first ever at a resource. A reader waits for
+    /// a writer's open transaction, and a writer for those of all readers. All else is as with [`FenceTable::admit`]: call it first, and commit.
+    /// The fence does not see what the transaction does afterwards, and so cannot keep it from writing.
+    ///
+    /// # Errors
+    ///
+    /// As [`FenceTable::admit`], but never [`TableError::ReadOnly`]. A table of the first release needs [`FenceTable::init`] once more.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, roll the transaction back.
+    pub async fn admit_read(
+        &self,
+        transaction: &Transaction<'_>,
+        store: StoreId,
+        resource: &str,
+        token: impl Into<PresentedToken>,
+    ) -> Result<(), TableError> {
+        self.call(ADMIT_READ, transaction, resource, (token, store).into()).await
+    }
+
+    async fn call(
+        &self,
+        statement: &str,
+        transaction: &Transaction<'_>,
+        resource: &str,
+        grant: PresentedGrant,
+    ) -> Result<(), TableError> {
+        let (token, store) = (grant.token.get(), grant.store);
+        let number = i64::try_from(token).unwrap_or(i64::MAX);
+        let parameters: [(&(dyn ToSql + Sync), Type); 3] =
+            [(&store.to_string(), Type::TEXT), (&resource, Type::TEXT), (&number, Type::INT8)];
+        let admitted = transaction.query_typed(&self.names.fill_in(statement), &parameters).await;
+        admitted.map(drop).map_err(|error| refused(error, store, resource, token))
+    }
+
+    /// From now on the resource's fence accepts tokens of `store`. Call this after the store was replaced.
+    ///
+    /// The fence forgets the greatest token of the old store, so make sure that no holder of its tokens is still at work.
+    /// To adopt the store that it knows changes nothing. Only the role that owns the fences may.
+    ///
+    /// # Errors
+    ///
+    /// [`TableError::Busy`], [`TableError::Failed`].
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn adopt(
+        &self,
+        client: &impl GenericClient,
+        store: StoreId,
+        resource: &str,
+    ) -> Result<(), TableError> {
+        let parameters: [(&(dyn ToSql + Sync), Type); 2] =
+            [(&store.to_string(), Type::TEXT), (&resource, Type::TEXT)];
+        let adopted = client.query_typed(&self.names.fill_in(ADOPT), &parameters).await;
+        adopted.map(drop).map_err(|error| not_done("adopt a store", error, resource))
+    }
+}
+
+takes_a_grant!(FenceTable);
+
+impl Under<'_, FenceTable> {
+    /// See [`FenceTable::admit`].
+    pub async fn admit(
+        self,
+        transaction: &Transaction<'_>,
+        resource: &str,
+    ) -> Result<(), TableError> {
+        self.fence.admit(transaction, self.grant.store, resource, self.grant.token).await
+    }
+
+    /// See [`FenceTable::admit_read`].
+    pub async fn admit_read(
+        self,
+        transaction: &Transaction<'_>,
+        resource: &str,
+    ) -> Result<(), TableError> {
+        self.fence.admit_read(transaction, self.grant.store, resource, self.grant.token).await
+    }
+}
+
+/// Runs the SQL in one transaction.
+pub(in crate::fence) async fn apply(
+    client: &mut Client,
+    what: &'static str,
+    text: Result<String>,
+) -> Result<(), TableError> {
+    let failed = |error: tokio_postgres::Error| TableError::failed(what, error);
+    let text = text.map_err(|error| TableError::failed(what, error))?;
+    let transaction = client.transaction().await.map_err(failed)?;
+    transaction.batch_execute(&text).await.map_err(failed)?;
+    transaction.commit().await.map_err(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_roles_of_ones_own_are_put_in_everywhere() {
+        let text = FenceTable::named("app", "gate").unwrap().init_sql(&["a\"b", "c"]).unwrap();
+        for word in ["\"cerrojo\"", "\"fence", "a_role"] {
+            assert!(!text.contains(word), "{word}");
+        }
+        for word in ["\"app\".\"gate_admit\"", "TO \"a\"\"b\"", "TO \"c\"", "BEGIN;\n", "COMMIT;\n"]
+        {
+            assert!(text.contains(word), "{word}");
+        }
+        assert!(FenceTable::named("app", "ga te").is_err());
+        assert!(FenceTable::default().init_sql(&[""]).is_err());
+    }
+}

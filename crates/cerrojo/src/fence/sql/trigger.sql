@@ -1,0 +1,188 @@
+
+-- Triggers that let nobody write to a table without a token. They need the objects of fence.sql. A program presents its grant in settings:
+--
+--     SET LOCAL cerrojo.token = 34;
+--     SET LOCAL cerrojo.store_id = '0a1b...';  -- Tokens without one count as one unnamed store.
+--     SET LOCAL cerrojo.share = 'shared';      -- Only for a reader, who may then not write.
+
+-- The grant in the settings. Fails with SQLSTATE CR007 if there is none, with 22023 if it is malformed, and with CR008 if a reader is to write.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_presented"(of_resource text, is_write boolean, OUT store uuid, OUT token bigint, OUT is_reader boolean)
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    -- A setting that has ended is empty, not NULL.
+    around constant text := E' \t\r\n"''';
+    token_text text := nullif(btrim(current_setting('cerrojo.token', true), around), '');
+    store_text text := nullif(btrim(current_setting('cerrojo.store_id', true), around), '');
+    share_text text := nullif(btrim(current_setting('cerrojo.share', true), around), '');
+BEGIN
+    IF token_text IS NULL THEN
+        RAISE EXCEPTION '% is fenced, and this transaction has no fencing token', of_resource
+            USING ERRCODE = 'CR007', HINT = 'Take the lock, and run SET LOCAL cerrojo.token = TOKEN after BEGIN.';
+    ELSIF translate(token_text, '0123456789', '') <> '' OR left(token_text, 1) = '0'
+        OR lpad(token_text, 20, '0') COLLATE "C" > '09223372036854775807' THEN
+        RAISE EXCEPTION 'cerrojo.token is a number from 1 to 9223372036854775807, not "%"', token_text USING ERRCODE = '22023';
+    ELSIF length(replace(store_text, '-', '')) <> 32 OR translate(store_text, '0123456789abcdefABCDEF-', '') <> '' THEN
+        RAISE EXCEPTION 'cerrojo.store_id is 32 hexadecimal digits, not "%"', store_text USING ERRCODE = '22023';
+    ELSIF share_text NOT IN ('exclusive', 'shared') AND share_text !~ '^[0-9]+/[0-9]+$' THEN
+        RAISE EXCEPTION 'cerrojo.share is exclusive, shared, or permits such as 1/4, not "%"', share_text USING ERRCODE = '22023';
+    ELSIF is_write AND share_text = 'shared' THEN
+        RAISE EXCEPTION 'token % is a reader''s and cannot write', token_text USING ERRCODE = 'CR008', HINT = 'Acquire the lock exclusively.';
+    END IF;
+    token := token_text::bigint;
+    store := coalesce(store_text, '00000000000000000000000000000000')::uuid;
+    is_reader := share_text IS NOT DISTINCT FROM 'shared';
+END
+$$;
+
+-- As "fence_admit", but also inside of a savepoint: a rollback to it undoes the write together with the rise of the fence.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_pass"(of_store uuid, of_resource text, with_token bigint) RETURNS void
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    -- The id under which this transaction, or its savepoint, has last written a fence.
+    writer text := current_setting('cerrojo.fence_writer', true);
+    known uuid;
+BEGIN
+    -- Such a row is locked already. A further version for each row of a large statement would take quadratic time.
+    IF writer <> '' THEN
+        PERFORM FROM "cerrojo"."fence" f
+        WHERE f.resource = of_resource AND f.xmin::text = writer AND f.store = of_store AND f.highest = with_token;
+        IF FOUND THEN
+            RETURN;
+        END IF;
+    END IF;
+    INSERT INTO "cerrojo"."fence" AS f (resource, store, highest) VALUES (of_resource, of_store, with_token)
+    ON CONFLICT (resource) DO UPDATE SET highest = excluded.highest
+    WHERE f.store = excluded.store AND f.highest <= excluded.highest
+    RETURNING set_config('cerrojo.fence_writer', f.xmin::text, true) INTO writer;
+    IF FOUND THEN
+        RETURN;
+    END IF;
+    SELECT f.store INTO known FROM "cerrojo"."fence" f WHERE f.resource = of_resource;
+    IF known <> of_store AND of_store = '00000000000000000000000000000000' THEN
+        RAISE EXCEPTION 'the fence of % counts tokens of store %, and this transaction names no store', of_resource, known
+            USING ERRCODE = 'CR005', DETAIL = known::text, HINT = 'Set cerrojo.store_id beside cerrojo.token.';
+    END IF;
+    -- The row is locked, so this fails too, and says why.
+    PERFORM "cerrojo"."fence_admit"(of_store, of_resource, with_token);
+END
+$$;
+
+-- Its arguments: the resource, and the column whose values have a fence each, or ''.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_trigger"() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    presented record := "cerrojo"."fence_presented"(TG_ARGV[0], true);
+    old_value text;
+    new_value text;
+BEGIN
+    IF TG_ARGV[1] = '' THEN
+        PERFORM "cerrojo"."fence_pass"(presented.store, TG_ARGV[0], presented.token);
+    ELSIF TG_OP = 'TRUNCATE' THEN
+        RAISE EXCEPTION '% has a fence for each %, which TRUNCATE would skip', TG_ARGV[0], TG_ARGV[1]
+            USING ERRCODE = 'feature_not_supported', HINT = 'Use DELETE.';
+    ELSIF TG_LEVEL = 'ROW' THEN
+        EXECUTE format('SELECT ($1).%1$I::text, ($2).%1$I::text', TG_ARGV[1]) INTO old_value, new_value USING OLD, NEW;
+        IF TG_OP <> 'INSERT' THEN
+            PERFORM "cerrojo"."fence_pass"(presented.store, concat(TG_ARGV[0], '/', old_value), presented.token);
+        END IF;
+        IF TG_OP = 'INSERT' OR (TG_OP = 'UPDATE' AND new_value COLLATE "C" IS DISTINCT FROM old_value) THEN
+            PERFORM "cerrojo"."fence_pass"(presented.store, concat(TG_ARGV[0], '/', new_value), presented.token);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+-- Admits the token of the settings at the fence of a table, or of one value of its column. A trigger sees no reads, so call this before
+-- the first read under a grant, and commit. Fails as "fence_admit" and "fence_presented" do.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_check"(of_table regclass, of_value text DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    arguments bytea := (SELECT t.tgargs FROM pg_trigger t WHERE t.tgrelid = of_table AND t.tgname = 'cerrojo_fence');
+    cut integer := position(decode('00', 'hex') IN arguments);
+    resource text := convert_from(substr(arguments, 1, cut - 1), getdatabaseencoding());
+    has_column boolean := length(arguments) > cut + 1;
+    presented record;
+BEGIN
+    IF arguments IS NULL THEN
+        RAISE EXCEPTION '% has no fence', of_table USING ERRCODE = '42704', HINT = 'Apply what `cerrojo fence sql` prints.';
+    ELSIF has_column AND of_value IS NULL THEN
+        RAISE EXCEPTION '% has a fence for each value of a column: give that value too', of_table USING ERRCODE = '22023';
+    ELSIF has_column THEN
+        resource := concat(resource, '/', of_value);
+    END IF;
+    presented := "cerrojo"."fence_presented"(resource, false);
+    IF presented.is_reader THEN
+        PERFORM "cerrojo"."fence_admit_read"(presented.store, resource, presented.token);
+    ELSE
+        PERFORM "cerrojo"."fence_admit"(presented.store, resource, presented.token);
+    END IF;
+END
+$$;
+
+-- A table with its partitions and the tables that inherit from it, parents first.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_family"(of_table regclass) RETURNS SETOF regclass
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    WITH RECURSIVE family(member, depth) AS (
+        SELECT of_table, 0
+        UNION SELECT i.inhrelid::regclass, f.depth + 1 FROM pg_inherits i JOIN family f ON i.inhparent = f.member
+    )
+    SELECT member FROM family GROUP BY member ORDER BY max(depth)
+$$;
+
+-- Removes the triggers. The fences stay.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_unprotect"(of_table regclass) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_min_messages = warning
+AS $$
+DECLARE
+    member regclass;
+BEGIN
+    FOR member IN SELECT "cerrojo"."fence_family"(of_table) LOOP
+        EXECUTE format('DROP TRIGGER IF EXISTS cerrojo_fence ON %1$s; DROP TRIGGER IF EXISTS cerrojo_fence_row ON %1$s', member);
+    END LOOP;
+END
+$$;
+
+-- Creates the triggers, in place of earlier ones.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_protect"(of_table regclass, by_column text, as_resource text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    column_name text := coalesce(array_to_string(parse_ident(by_column), '.'), '');
+    action text := format('EXECUTE FUNCTION "cerrojo"."fence_trigger"(%L, %L)', coalesce(as_resource, of_table::text), column_name);
+    member pg_class;
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_class c WHERE c.oid = of_table AND c.relkind IN ('r', 'p')) THEN
+        RAISE EXCEPTION '% is not a table', of_table USING ERRCODE = '42809';
+    ELSIF of_table IN ('"cerrojo"."fence"'::regclass, '"cerrojo"."fence_read_mark"'::regclass) THEN
+        RAISE EXCEPTION '% holds the fences, and cannot be fenced itself', of_table USING ERRCODE = '42809';
+    -- Equal values of other types can have different texts, and so different fences.
+    ELSIF by_column IS NOT NULL AND NOT EXISTS (
+        SELECT FROM pg_attribute a LEFT JOIN pg_collation c ON c.oid = a.attcollation
+        WHERE a.attrelid = of_table AND a.attname = column_name AND c.collisdeterministic IS NOT FALSE
+            AND a.atttypid = ANY ('{int2,int4,int8,text,varchar,uuid}'::regtype[])
+    ) THEN
+        RAISE EXCEPTION '% has no column "%" of an integer type, text, varchar or uuid', of_table, column_name USING ERRCODE = '42703';
+    END IF;
+    PERFORM "cerrojo"."fence_unprotect"(of_table);
+    FOR member IN SELECT c.* FROM "cerrojo"."fence_family"(of_table) f(id) JOIN pg_class c ON c.oid = f.id LOOP
+        EXECUTE format('CREATE TRIGGER cerrojo_fence BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s FOR EACH STATEMENT %s',
+            member.oid::regclass, action);
+        -- A partition gets its parent's row trigger, also a later one.
+        CONTINUE WHEN member.relispartition AND member.oid <> of_table;
+        -- A statement on a parent fires only the row triggers of its children. AFTER sees the row as other triggers have left it.
+        IF by_column IS NOT NULL OR member.relkind = 'p' OR EXISTS (SELECT FROM pg_inherits i WHERE i.inhrelid = member.oid) THEN
+            EXECUTE format('CREATE TRIGGER cerrojo_fence_row AFTER INSERT OR UPDATE OR DELETE ON %s FOR EACH ROW %s',
+                member.oid::regclass, action);
+        END IF;
+    END LOOP;
+END
+$$;
+
+REVOKE ALL ON FUNCTION "cerrojo"."fence_presented", "cerrojo"."fence_pass", "cerrojo"."fence_trigger", "cerrojo"."fence_check",
+    "cerrojo"."fence_family", "cerrojo"."fence_unprotect", "cerrojo"."fence_protect" FROM PUBLIC;

@@ -1,0 +1,1 @@
+GRANT EXECUTE ON FUNCTION "cerrojo"."fence_check" TO "a_role";

@@ -1,0 +1,39 @@
+
+-- The turns of the HTTP fence. They need the objects of fence.sql. A resource has a row while a request for it is unanswered.
+CREATE TABLE IF NOT EXISTS "cerrojo"."fence_turn" (
+    resource text COLLATE "C" PRIMARY KEY,
+    turn     text NOT NULL,
+    -- For people only.
+    since    timestamptz NOT NULL DEFAULT now()
+);
+
+-- Admits the token, and gives the resource's turn to this request if it is free. Returns who has it. Fails as "fence_admit" does.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_enter"(of_store uuid, of_resource text, with_token bigint, is_reader boolean, for_turn text) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    holder text;
+BEGIN
+    IF is_reader THEN
+        PERFORM "cerrojo"."fence_admit_read"(of_store, of_resource, with_token);
+    ELSE
+        PERFORM "cerrojo"."fence_admit"(of_store, of_resource, with_token);
+    END IF;
+    INSERT INTO "cerrojo"."fence_turn" AS t (resource, turn) VALUES (of_resource, for_turn)
+    ON CONFLICT (resource) DO UPDATE SET turn = t.turn
+    RETURNING t.turn INTO holder;
+    RETURN holder;
+END
+$$;
+
+-- Frees the turn if this request has it; with NULL, whoever has it. Returns whether it did.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_leave"(of_resource text, of_turn text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    DELETE FROM "cerrojo"."fence_turn" t WHERE t.resource = of_resource AND t.turn = coalesce(of_turn, t.turn);
+    RETURN FOUND;
+END
+$$;
+
+REVOKE ALL ON FUNCTION "cerrojo"."fence_enter", "cerrojo"."fence_leave" FROM PUBLIC;

@@ -1,0 +1,1 @@
+GRANT EXECUTE ON FUNCTION "cerrojo"."fence_enter", "cerrojo"."fence_leave" TO "a_role";
