@@ -16,7 +16,8 @@ use crate::process;
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub(crate) const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 
-pub(crate) const PUBLIC_CRATES: [&str; 3] = ["cerrojo", "cerrojo-server", "cerrojo-cli"];
+pub(crate) const PUBLIC_CRATES: [&str; 5] =
+    ["cerrojo", "cerrojo-server", "cerrojo-cli", "cerrojo-judge", "cerrojo-fence-suite"];
 
 /// The folder of the finished files.
 pub(crate) fn output() -> PathBuf {

@@ -70,7 +70,9 @@ fn item<'a>(mut lines: impl Iterator<Item = &'a str>) -> Option<Item<'a>> {
 }
 
 fn has_trials(file: &str) -> bool {
-    ["/tests/", "/cerrojo-trials/", "/conformance/cases/"].iter().any(|part| file.contains(part))
+    ["/tests/", "/cerrojo-trials/", "/conformance/cases/", "/cerrojo-fence-suite/src/cases/"]
+        .iter()
+        .any(|part| file.contains(part))
 }
 
 /// Three words or more in snake case. `{}` is a word of a name that `format!` makes.

@@ -23,10 +23,12 @@ const FIRST: &[&str] = &[
     "cerrojo-lab/torture",
     "cerrojo-lab/scenarios",
 ];
-/// The fleets, the compilers of the examples and the browser keep all cores busy. They run last, beside programs that
+/// The fleets, the crowds at fences, the compilers of the examples and the browser keep all cores busy. They run last, beside programs that
 /// hardly depend on time. These are the beginnings of names.
 const LAST: &[&str] = &[
     "cerrojo-bench/fleets",
+    "cerrojo-cli/fence_proxy",
+    "cerrojo-trials/fences",
     "cerrojo-cli/serve_files",
     "cerrojo-cli/serve_page",
     "cerrojo-trials/versions",

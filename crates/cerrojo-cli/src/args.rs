@@ -19,7 +19,13 @@ use std::{ffi::OsString, str::FromStr};
 use cerrojo::{LockName, OwnerId};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource};
 
-pub(crate) use self::fence::{AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, WriteArgs};
+#[cfg(feature = "serve")]
+pub(crate) use self::fence::proxy::{ProxyArgs, ReopenArgs};
+#[cfg(feature = "postgres")]
+pub(crate) use self::fence::sql::SqlArgs;
+pub(crate) use self::fence::{
+    AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, RecordsArgs, WriteArgs,
+};
 pub(crate) use self::job::JobArgs;
 pub(crate) use self::lead::{LeadArgs, PAUSE_MIN};
 pub(crate) use self::lock::LockArgs;
@@ -170,7 +176,7 @@ impl Command {
     pub(crate) fn is_server(&self) -> bool {
         match self {
             #[cfg(feature = "serve")]
-            Self::Serve(_) => true,
+            Self::Serve(_) | Self::Fence(FenceCommand::Proxy(_)) => true,
             _ => false,
         }
     }
@@ -180,6 +186,7 @@ impl Command {
         match self {
             Self::Run(_) | Self::Lead(_) | Self::Acquire(_) => true,
             Self::Store(StoreCommand::Init(init)) => !init.print,
+            Self::Fence(_) => false,
             _ => self.is_server(),
         }
     }

@@ -81,7 +81,9 @@ fn execute(args: Args) -> Exit {
 fn start(args: &Args) -> Result<tokio::runtime::Runtime, Failure> {
     let runtime = match args.command {
         #[cfg(feature = "serve")]
-        Command::Serve(_) => log::start_for_server(args.json).map(|()| runtime::start_for_server()),
+        _ if args.command.is_server() => {
+            log::start_for_server(args.json).map(|()| runtime::start_for_server())
+        }
         _ => log::start().map(|()| runtime::start()),
     };
     runtime?.map_err(|error| Failure::system("cannot start", error))

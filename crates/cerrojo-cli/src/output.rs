@@ -172,7 +172,12 @@ impl Output {
 
 /// Writes to stdout. A reader that has gone away, as in `cerrojo ls | head -1`, has what it wanted.
 pub(crate) fn text(text: &str) -> Result<(), Failure> {
-    ignore_broken_pipe(to_stdout(text))
+    bytes(text.as_bytes())
+}
+
+/// The same for data of any kind.
+pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
+    ignore_broken_pipe(to_stdout(bytes))
 }
 
 fn ignore_broken_pipe(written: io::Result<()>) -> Result<(), Failure> {
@@ -190,7 +195,7 @@ pub(crate) async fn deliver(line: &str) -> Result<(), Failure> {
 /// Writes on a thread, so that locks are renewed and signals handled meanwhile.
 async fn write(text: String) -> io::Result<()> {
     let (done, written) = oneshot::channel();
-    let work = move || drop(done.send(to_stdout(&text)));
+    let work = move || drop(done.send(to_stdout(text.as_bytes())));
     thread::Builder::new().name("stdout".to_owned()).spawn(work)?;
     written.await.unwrap_or_else(|gone| Err(io::Error::other(gone)))
 }
@@ -204,9 +209,9 @@ pub(crate) fn was_closed(stream: impl AsFd) -> io::Result<bool> {
         && device(rustix::fs::fstat(&stream)?) == device(rustix::fs::stat("/dev/null")?))
 }
 
-fn to_stdout(text: &str) -> io::Result<()> {
+fn to_stdout(bytes: &[u8]) -> io::Result<()> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(text.as_bytes())?;
+    stdout.write_all(bytes)?;
     stdout.flush()
 }
 

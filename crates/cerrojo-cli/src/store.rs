@@ -1,6 +1,6 @@
 //! Chooses the store and connects to it.
 
-mod default_folder;
+pub(crate) mod default_folder;
 
 use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
 

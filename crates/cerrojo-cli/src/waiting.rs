@@ -211,3 +211,21 @@ impl Drop for StatusLine {
         }
     }
 }
+
+/// The first signal stops a server in order, and the second at once.
+#[cfg(feature = "serve")]
+pub(crate) async fn stop_in_order<F: Future<Output = ()>>(
+    signals: &mut Signals,
+    run_until: impl FnOnce(std::pin::Pin<Box<dyn Future<Output = ()>>>) -> F,
+) -> crate::exit::Exit {
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let second_signal = async {
+        interrupt(signals).await;
+        drop(stop);
+        interrupt(signals).await
+    };
+    tokio::select! {
+        () = run_until(Box::pin(async { drop(stopped.await) })) => crate::exit::Exit::Success,
+        signal = second_signal => signal.into(),
+    }
+}

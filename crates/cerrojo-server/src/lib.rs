@@ -28,6 +28,7 @@ mod owners;
 mod page;
 mod peer;
 mod protocol;
+pub mod proxy;
 mod server;
 mod settings;
 mod state;

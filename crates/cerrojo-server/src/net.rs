@@ -2,6 +2,7 @@
 
 mod connection;
 mod listener;
+pub(crate) mod socket;
 mod tls;
 
 pub(crate) use self::listener::Listener;

@@ -9,7 +9,7 @@ use crate::{
 
 /// Builds the comparisons for speed and runs them. Peers that cannot be installed or built are left out.
 pub(crate) fn run(args: &[String]) -> Outcome {
-    if !is_only_about_the_server(args) {
+    if !needs_no_peer(args) {
         prepare_peers();
     }
     // Both go to target/release. The command line is built as users install it.
@@ -21,10 +21,10 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     process::run(bench.args(args).current_dir(process::root()))
 }
 
-/// Those questions need no peer.
-fn is_only_about_the_server(args: &[String]) -> bool {
+fn needs_no_peer(args: &[String]) -> bool {
     let mut questions = args.iter().take_while(|arg| !arg.starts_with('-')).peekable();
-    questions.peek().is_some() && questions.all(|name| name.starts_with("serve"))
+    questions.peek().is_some()
+        && questions.all(|name| name.starts_with("serve") || name.starts_with("fence"))
 }
 
 fn prepare_peers() {

@@ -11,12 +11,14 @@ const LONG: &str = "CERROJO_TEST_LONG";
 
 /// The tests that have a long form: package and target.
 const TARGETS: &[(&str, &str)] = &[
+    ("cerrojo-cli", "fence_proxy"),
     ("cerrojo-cli", "serve"),
     ("cerrojo-cli", "serve_store"),
     ("cerrojo-lab", "scenarios"),
     ("cerrojo-lab", "torture"),
     ("cerrojo-trials", "etcd"),
     ("cerrojo-trials", "fenced_file"),
+    ("cerrojo-trials", "fences"),
     ("cerrojo-trials", "local"),
     ("cerrojo-trials", "postgres"),
     ("cerrojo-trials", "redis"),

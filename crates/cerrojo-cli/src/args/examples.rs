@@ -33,6 +33,24 @@ pub(super) const SERVE: Examples = &[
     ),
 ];
 
+#[cfg(feature = "serve")]
+pub(super) const PROXY: Examples = &[
+    (
+        "Fence each path of a service, on 127.0.0.1:7421",
+        "cerrojo fence proxy --to http://127.0.0.1:8080",
+    ),
+    (
+        "One fence for all paths below /accounts/7",
+        "cerrojo fence proxy --to http://127.0.0.1:8080 --state /var/lib/fences --segments 2",
+    ),
+];
+
+#[cfg(feature = "postgres")]
+pub(super) const SQL: Examples = &[
+    ("One fence for the table; pipe the output into psql", "cerrojo fence sql account"),
+    ("One fence for each row", "cerrojo fence sql account --by id"),
+];
+
 /// The examples for the command with this name. Most commands have none.
 pub(crate) fn of(command: &str) -> Examples {
     match command {
@@ -41,6 +59,10 @@ pub(crate) fn of(command: &str) -> Examples {
         "lead" => LEAD,
         #[cfg(feature = "serve")]
         "serve" => SERVE,
+        #[cfg(feature = "serve")]
+        "proxy" => PROXY,
+        #[cfg(feature = "postgres")]
+        "sql" => SQL,
         _ => &[],
     }
 }
@@ -61,7 +83,9 @@ mod tests {
 
     #[test]
     fn every_example_is_a_valid_command_line() {
-        for (_, line) in PROGRAM.iter().chain(RUN).chain(LEAD).chain(of("serve")) {
+        for (_, line) in
+            ["cerrojo", "run", "lead", "serve", "proxy", "sql"].into_iter().flat_map(of)
+        {
             assert!(Args::try_parse_from(line.split(' ')).is_ok(), "{line}");
         }
     }

@@ -1,23 +1,44 @@
 //! The arguments of `cerrojo fence`.
 
+mod path;
+#[cfg(feature = "serve")]
+pub(super) mod proxy;
+#[cfg(feature = "postgres")]
+pub(super) mod sql;
+
 use std::{env, path::PathBuf, time::Duration};
 
 use cerrojo::{Share, StoreId, fence::PresentedToken};
-use clap::{
-    Subcommand,
-    builder::{PathBufValueParser, TypedValueParser},
-};
+use clap::Subcommand;
 
+use self::path::file;
 use super::duration::duration;
 use crate::exit::{self, Failure};
 
-/// Protect files from stale holders by checking the fencing token
+/// Protect files, tables, keys and services from stale holders by checking the fencing token
 #[derive(Debug, Subcommand)]
 pub(crate) enum FenceCommand {
     Admit(AdmitArgs),
     Write(WriteArgs),
+    /// Add stdin to a log as one record, if the token is admitted
+    ///
+    /// Under `cerrojo run` the token and the store id come from the environment. The record is durable when this command
+    /// ends. A shared lock cannot append.
+    #[command(after_help = exit::table())]
+    Append(WriteArgs),
+    Records(RecordsArgs),
     Show(FenceShowArgs),
     Adopt(AdoptArgs),
+    #[cfg(feature = "postgres")]
+    Sql(sql::SqlArgs),
+    /// Print the Lua that fences a Redis script; its first lines say how to call it
+    #[cfg(feature = "redis")]
+    #[command(after_help = exit::table())]
+    Lua,
+    #[cfg(feature = "serve")]
+    Proxy(proxy::ProxyArgs),
+    #[cfg(feature = "serve")]
+    Reopen(proxy::ReopenArgs),
 }
 
 /// Ask a fence to admit a token; exits with 73 if a greater token was already admitted
@@ -72,6 +93,15 @@ pub(crate) struct WriteArgs {
 
     #[command(flatten)]
     pub(crate) busy: FenceWaitArgs,
+}
+
+/// Print the records of a log, each with a line end; this needs no token, and leaves the fence as it is
+#[derive(Debug, clap::Args)]
+#[command(after_help = exit::table())]
+pub(crate) struct RecordsArgs {
+    /// A log written by `fence append`
+    #[arg(value_parser = file())]
+    pub(crate) log: PathBuf,
 }
 
 /// Show the greatest token that a fence has admitted, the greatest that wrote, and their store
@@ -138,17 +168,4 @@ pub(crate) struct FenceWaitArgs {
     /// Wait at most this long while another process uses the fence, then exit with 75
     #[arg(short, long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(crate) wait: Duration,
-}
-
-/// Refuses a path that ends in CR or LF. A script with Windows line ends would otherwise name another file, with
-/// another fence.
-fn file() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path: PathBuf| {
-        match path.as_os_str().as_encoded_bytes().last() {
-            Some(b'\r' | b'\n') => {
-                Err("the path ends with a line break: check the script for Windows line endings")
-            }
-            _ => Ok(path),
-        }
-    })
 }

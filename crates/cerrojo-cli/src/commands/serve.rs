@@ -2,14 +2,13 @@
 
 use cerrojo_server::{Server, StoreSource};
 use serde_json::json;
-use tokio::sync::oneshot;
 
 use crate::{
     args::ServeArgs,
     exit::{Exit, Failure},
     output::Output,
     signals::Signals,
-    waiting::{Waited, interrupt, unless_interrupted},
+    waiting::{Waited, stop_in_order, unless_interrupted},
 };
 
 /// `url` is awaited only without `--store-file`, since it may create the default store.
@@ -33,19 +32,5 @@ pub(crate) async fn run(
     };
     let url = server.url();
     output.answer(|| format!("listening on {url}"), || json!({"url": url}))?;
-    Ok(serve(server, &mut signals).await)
-}
-
-/// The first signal stops the server in order, and the second at once.
-async fn serve(server: Server, signals: &mut Signals) -> Exit {
-    let (stop, stopped) = oneshot::channel::<()>();
-    let second_signal = async {
-        interrupt(signals).await;
-        drop(stop);
-        interrupt(signals).await
-    };
-    tokio::select! {
-        () = server.run(async { drop(stopped.await) }) => Exit::Success,
-        signal = second_signal => signal.into(),
-    }
+    Ok(stop_in_order(&mut signals, |stop| server.run(stop)).await)
 }

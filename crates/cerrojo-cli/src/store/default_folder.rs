@@ -27,7 +27,7 @@ struct Candidates {
 }
 
 /// The folder of the default store.
-pub(super) fn find(output: Output) -> Result<String, Failure> {
+pub(crate) fn find(output: Output) -> Result<String, Failure> {
     let candidates = Candidates::of(|name| env::var_os(name));
     if let Some([xdg, home]) = candidates.two_stores() {
         output.warning(&Error::new(ErrorKind::Invalid, two_stores(xdg, home)));

@@ -1,4 +1,4 @@
-//! The code blocks of docs/guides and docs/runner.md run on real servers, and do what their pages say.
+//! The code blocks of docs/guides, docs/runner.md and docs/fences.md run on real servers, and do what their pages say.
 //!
 //! cron, systemd and Kubernetes do not run here. The trials start the commands that they would start.
 #![allow(clippy::disallowed_methods, reason = "a test that watches other processes polls")]
@@ -6,6 +6,7 @@
 #![cfg(target_os = "linux")]
 
 mod cron;
+mod fences;
 mod from_etcdctl;
 mod from_flock;
 mod from_redlock;
@@ -30,6 +31,7 @@ fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(4);
     let pages = vec![
+        fences::page(),
         worker::page(),
         web_service::page(),
         migrations::page(),

@@ -12,6 +12,7 @@ use libtest_mimic::Trial;
 pub(crate) struct Page {
     path: PathBuf,
     is_ignored: bool,
+    skips_rust: bool,
     marks: Vec<&'static str>,
     trials: Vec<Trial>,
 }
@@ -19,7 +20,18 @@ pub(crate) struct Page {
 impl Page {
     pub(crate) fn new(path: &str, programs: &[&str]) -> Self {
         let is_ignored = programs.iter().any(|program| need(program).is_ignored());
-        Self { path: repository(path), is_ignored, marks: Vec::new(), trials: Vec::new() }
+        Self {
+            path: repository(path),
+            is_ignored,
+            skips_rust: false,
+            marks: Vec::new(),
+            trials: Vec::new(),
+        }
+    }
+
+    /// The page's Rust is compiled as doctests, and needs no trial.
+    pub(crate) fn with_rust_in_doctests(self) -> Self {
+        Self { skips_rust: true, ..self }
     }
 
     /// Adds a trial that gets one block for each mark. A mark is a text that only this block contains.
@@ -63,23 +75,30 @@ pub(crate) fn table<const N: usize>(path: &str, heading: &str) -> Vec<[String; N
 }
 
 pub(crate) fn trials(pages: Vec<Page>) -> Vec<Trial> {
-    let marked: Vec<_> = pages.iter().map(|page| (page.path.clone(), page.marks.clone())).collect();
+    let marked: Vec<_> =
+        pages.iter().map(|page| (page.path.clone(), page.marks.clone(), page.skips_rust)).collect();
     let complete = Trial::test("every_block_has_a_trial", move || {
         for guide in fs::read_dir(repository("docs/guides"))? {
             let guide = guide?.path();
-            assert!(marked.iter().any(|(path, _)| *path == guide), "{guide:?} has no trials");
+            assert!(marked.iter().any(|(path, ..)| *path == guide), "{guide:?} has no trials");
         }
-        marked.iter().for_each(|(path, marks)| assert_all_marked(path, marks));
+        marked
+            .iter()
+            .for_each(|(path, marks, skips_rust)| assert_all_marked(path, marks, *skips_rust));
         Ok(())
     });
     pages.into_iter().flat_map(|page| page.trials).chain([complete]).collect()
 }
 
-fn assert_all_marked(path: &Path, marks: &[&str]) {
+fn assert_all_marked(path: &Path, marks: &[&str], skips_rust: bool) {
     let text = fs::read_to_string(path).unwrap();
     let run: Vec<_> = marks.iter().map(|mark| block(&text, mark)).collect();
     for block in blocks(&text) {
-        assert!(run.contains(&block), "no trial runs this block of {path:?}:\n{block}");
+        let is_skipped = skips_rust && text.contains(&format!("```rust\n{block}"));
+        assert!(
+            is_skipped || run.contains(&block),
+            "no trial runs this block of {path:?}:\n{block}"
+        );
     }
 }
 

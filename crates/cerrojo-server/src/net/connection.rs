@@ -10,12 +10,10 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto::Builder,
 };
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
+use super::socket::Stream;
 use crate::{
     access::certificate,
     api::Door,
@@ -108,7 +106,3 @@ impl Connection {
         while clock::within(CLOSE_LIMIT, connection.as_mut()).await.is_err() && peer.is_in_use() {}
     }
 }
-
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}

@@ -3,15 +3,14 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use cerrojo::{Result, clock};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::AsyncWriteExt,
-    net::{TcpListener, TcpSocket, TcpStream},
+    net::{TcpListener, TcpStream},
 };
 
 use super::{
     connection::{Connection, Http},
+    socket::{accept, bind, configure, raise_open_files},
     tls::Tls,
 };
 use crate::{
@@ -19,18 +18,14 @@ use crate::{
     limits::{Count, Counted},
     meters,
     protocol::Problem,
-    settings::{Settings, invalid},
+    settings::Settings,
 };
 
-const BACKLOG: u32 = 4_096;
 /// Open files that connections leave to the store, to changed files, and to refusals.
 const FILES_KEPT: u32 = 128;
 /// How many refused connections get an answer at a time.
 const REFUSALS_MAX: u32 = 32;
 const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
-/// A connection ends when the other machine has not answered for so long. A hold promises less than this.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Listener {
@@ -44,10 +39,7 @@ pub(crate) struct Listener {
 impl Listener {
     pub(crate) fn bind(settings: &Settings) -> Result<Self> {
         let tls = settings.tls.clone().map(Tls::load).transpose()?;
-        let (socket, address) = listen(settings.listen).map_err(|error| {
-            let listen = settings.listen;
-            invalid(format!("cannot listen on {listen}: {error}; choose another with --listen"))
-        })?;
+        let (socket, address) = bind(settings.listen)?;
         let files = raise_open_files();
         let connections_max = files.saturating_sub(FILES_KEPT).max(files / 2);
         let connections_max = settings.limits.connections_max.get().min(connections_max);
@@ -70,15 +62,7 @@ impl Listener {
     async fn accept_forever(&self, http: &Arc<Http>) {
         let state = http.state();
         loop {
-            let (stream, peer) = match self.socket.accept().await {
-                Ok(accepted) => accepted,
-                Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => continue,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a connection");
-                    clock::sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
+            let (stream, peer) = accept(&self.socket).await;
             match state.limiter.connections.take(self.connections_max) {
                 Some(counted) if configure(&stream).is_ok() => {
                     let connection = Connection { http: Arc::clone(http), peer, _counted: counted };
@@ -112,29 +96,4 @@ async fn answer_refusal(mut stream: TcpStream, max: u32, _counted: Counted) -> i
     stream.shutdown().await?;
     // Closing with unread data would reset the connection, and the answer could be lost.
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop)
-}
-
-fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    let address = socket.local_addr()?;
-    Ok((socket.listen(BACKLOG)?, address))
-}
-
-/// Lets the kernel detect a dead machine, and a client that does not read.
-fn configure(stream: &TcpStream) -> io::Result<()> {
-    let (socket, third) = (SockRef::from(stream), SILENCE_MAX / 3);
-    socket.set_tcp_nodelay(true)?;
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(SILENCE_MAX))?;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(third).with_interval(third))
-}
-
-/// Returns the limit that applies.
-fn raise_open_files() -> u32 {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let is_raised = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok();
-    let files = if is_raised { maximum } else { current };
-    files.and_then(|files| u32::try_from(files).ok()).unwrap_or(u32::MAX)
 }

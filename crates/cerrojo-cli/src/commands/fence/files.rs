@@ -1,4 +1,4 @@
-//! `cerrojo fence`: the resource's side, for files.
+//! The commands of `cerrojo fence` for files, logs and state files.
 
 use std::{
     fs,
@@ -12,6 +12,7 @@ use cerrojo::{
     fence::{
         FileError, PresentedToken,
         file::FencedFile,
+        log::FencedLog,
         state::{State, StateFile},
     },
 };
@@ -19,22 +20,12 @@ use rustix::fs::OFlags;
 use serde_json::{Value, json};
 
 use crate::{
-    args::{AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, WriteArgs},
-    exit::{Exit, Failure},
+    args::{AdmitArgs, AdoptArgs, FenceShowArgs, RecordsArgs, WriteArgs},
+    exit::Failure,
     output::{self, Output},
 };
 
-pub(crate) async fn run(command: FenceCommand, output: Output) -> Result<Exit, Failure> {
-    match command {
-        FenceCommand::Admit(args) => admit(args, output).await,
-        FenceCommand::Write(args) => write(args, output).await,
-        FenceCommand::Show(args) => show(&args, output).await,
-        FenceCommand::Adopt(args) => adopt(&args, output).await,
-    }
-    .map(|()| Exit::Success)
-}
-
-async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure> {
+pub(super) async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure> {
     let of_file = StateFile::of(&args.state);
     if of_file.path().exists() && !args.state.exists() {
         let (file, fence) = (args.state.display(), of_file.path().display());
@@ -52,16 +43,53 @@ async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure> {
     output.answer(|| format!("token {token} is admitted{purpose}"), || json(state))
 }
 
-async fn write(args: WriteArgs, output: Output) -> Result<(), Failure> {
+pub(super) async fn write(args: WriteArgs, output: Output) -> Result<(), Failure> {
     let (token, store) = grant(&args)?;
     let bytes = stdin()?;
     let length_bytes = bytes.len();
     let file = FencedFile::at(&args.file).wait(args.busy.wait);
     file.under((token, store)).update(|_| bytes).await?;
-    let sentence = || format!("{} is written with token {token}", args.file.display());
+    written("is written", &args, length_bytes, output)
+}
+
+pub(super) async fn append(args: WriteArgs, output: Output) -> Result<(), Failure> {
+    let (grant, bytes) = (grant(&args)?, stdin()?);
+    let length_bytes = bytes.len();
+    FencedLog::at(&args.file).wait(args.busy.wait).under(grant).append(bytes).await?;
+    written("has a new record", &args, length_bytes, output)
+}
+
+fn written(
+    what: &str,
+    args: &WriteArgs,
+    length_bytes: usize,
+    output: Output,
+) -> Result<(), Failure> {
+    let (token, store) = grant(args)?;
+    let sentence = || format!("{} {what} with token {token}", args.file.display());
     output.answer(sentence, || {
         json!({"token": token.to_string(), "store_id": store.to_string(), "length_bytes": length_bytes})
     })
+}
+
+pub(super) async fn records(args: &RecordsArgs, output: Output) -> Result<(), Failure> {
+    if !args.log.exists() {
+        return Err(Failure::usage(format!("there is no log at {}", args.log.display())));
+    }
+    for record in FencedLog::at(&args.log).records().await? {
+        let record = record?;
+        let (token, store) = (record.token.to_string(), record.store.to_string());
+        let text = String::from_utf8_lossy(&record.bytes);
+        if output.is_json() {
+            output
+                .answer(String::new, || json!({"token": token, "store_id": store, "text": text}))?;
+        } else {
+            output::bytes(
+                &[record.bytes.strip_suffix(b"\n").unwrap_or(&record.bytes), b"\n"].concat(),
+            )?;
+        }
+    }
+    Ok(())
 }
 
 fn grant(args: &WriteArgs) -> Result<(PresentedToken, StoreId), Failure> {
@@ -94,7 +122,7 @@ fn is_readable(stdin: impl AsFd) -> io::Result<bool> {
     Ok(mode != OFlags::WRONLY && !output::was_closed(stdin)?)
 }
 
-async fn show(args: &FenceShowArgs, output: Output) -> Result<(), Failure> {
+pub(super) async fn show(args: &FenceShowArgs, output: Output) -> Result<(), Failure> {
     let state = match fence_at(&args.path).state().await {
         // A file that nobody has fenced yet.
         Err(FileError::NotAState { path }) if path == args.path && !is_emptied(&path) => {
@@ -105,7 +133,7 @@ async fn show(args: &FenceShowArgs, output: Output) -> Result<(), Failure> {
     output.answer(|| sentence(&args.path, state), || json(state))
 }
 
-async fn adopt(args: &AdoptArgs, output: Output) -> Result<(), Failure> {
+pub(super) async fn adopt(args: &AdoptArgs, output: Output) -> Result<(), Failure> {
     let fence = fence_at(&args.path).wait(args.busy.wait);
     if !fence.path().exists() {
         let path = args.path.display();

@@ -1,0 +1,34 @@
+//! `cerrojo fence proxy` passes the public suite of fences, and keeps its turns through every way a request can end.
+#![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+#![cfg(target_os = "linux")]
+
+mod forwarding;
+mod site;
+mod suite;
+mod turns;
+
+use std::process::ExitCode;
+
+use cerrojo_fence_suite::Suite;
+use cerrojo_trials::{Theme, named, rounds};
+use libtest_mimic::Trial;
+
+fn main() -> ExitCode {
+    if let Some(code) = suite::child_main() {
+        return code;
+    }
+    let own = named! {
+        |name, proof| Trial::test(name, proof);
+        forwarding::a_request_and_its_answer_pass_unchanged,
+        forwarding::the_options_name_the_resource_and_open_reads,
+        forwarding::https_needs_a_trusted_service,
+        forwarding::wrong_arguments_are_named_and_show_no_password,
+        turns::a_newer_request_waits_for_the_answer_to_one_whose_client_has_left,
+        turns::a_killed_proxy_leaves_the_resource_closed_until_it_is_reopened,
+        turns::only_a_request_that_was_sent_can_close_its_resource,
+        turns::term_waits_for_open_answers,
+        turns::a_client_that_stalls_in_its_body_has_no_turn,
+    };
+    let suite = Suite::of(suite::BehindProxy).repeating_faults(rounds(1, 20)).trials();
+    cerrojo_trials::run([Theme::new("proxy", own, 4), Theme::new("suite", suite, 3)])
+}

@@ -1,0 +1,142 @@
+//! Sends a request on to the service.
+//!
+//! Each request gets a new connection. If the service closed an idle one just as a request left, nobody could tell whether the
+//! request had arrived, and its resource would stay closed.
+
+use std::{
+    error::Error as StdError,
+    io,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use cerrojo::{
+    Result, clock,
+    fence::http::{Body, NotSent},
+};
+use futures_util::{FutureExt, future::BoxFuture};
+use hyper::{
+    HeaderMap, Request, Response, Version,
+    body::Incoming,
+    client::conn::http1,
+    header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING},
+};
+use hyper_util::rt::TokioIo;
+use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tower_service::Service;
+
+use super::target::Target;
+use crate::{
+    net::socket::{Stream, configure},
+    settings::invalid,
+};
+
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+/// These headers are about one connection (RFC 9110, 7.6.1). The proxy has answered `Expect` itself.
+const HOP_BY_HOP: [&str; 7] = [
+    "connection",
+    "expect",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "transfer-encoding",
+    "upgrade",
+];
+const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+
+type BoxError = Box<dyn StdError + Send + Sync>;
+
+#[derive(Clone)]
+pub(super) struct Forward {
+    target: Arc<Target>,
+    tls: Option<TlsConnector>,
+}
+
+impl Forward {
+    pub(super) fn new(target: Target) -> Result<Self> {
+        let tls = target.is_tls.then(tls_connector).transpose()?;
+        Ok(Self { target: Arc::new(target), tls })
+    }
+
+    async fn send(self, mut request: Request<Body>) -> Result<Response<Incoming>, BoxError> {
+        self.readdress(&mut request).map_err(NotSent)?;
+        let connected = clock::within(CONNECT_LIMIT, self.connect()).await;
+        let stream =
+            connected.map_err(BoxError::from).and_then(|made| Ok(made?)).map_err(NotSent)?;
+        let (mut sender, connection) =
+            http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
+        // It ends with the answer's body, or when that is dropped. The answer has its errors.
+        tokio::spawn(connection);
+        let mut response = match sender.try_send_request(request).await {
+            Ok(response) => response,
+            Err(unsent) if unsent.message().is_some() => Err(NotSent(unsent.into_error().into()))?,
+            Err(error) => Err(error.into_error())?,
+        };
+        *response.version_mut() = Version::HTTP_11;
+        drop_hop_by_hop(response.headers_mut());
+        Ok(response)
+    }
+
+    fn readdress(&self, request: &mut Request<Body>) -> Result<(), BoxError> {
+        let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
+        *request.uri_mut() = format!("{}{path}", self.target.prefix).parse()?;
+        *request.version_mut() = Version::HTTP_11;
+        let headers = request.headers_mut();
+        drop_hop_by_hop(headers);
+        if let Some(host) = headers.insert(HOST, self.target.authority.as_str().parse()?) {
+            headers.entry(FORWARDED_HOST).or_insert(host);
+        }
+        headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        Ok(())
+    }
+
+    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+        let stream = TcpStream::connect((self.target.host(), self.target.port())).await?;
+        configure(&stream)?;
+        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let name = ServerName::try_from(self.target.host().to_owned()).map_err(io::Error::other)?;
+        Ok(Box::new(tls.connect(name, stream).await?))
+    }
+}
+
+impl Service<Request<Body>> for Forward {
+    type Response = Response<Incoming>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Result<Response<Incoming>, BoxError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        self.clone().send(request).boxed()
+    }
+}
+
+fn drop_hop_by_hop(headers: &mut HeaderMap) {
+    // With both, the length is not that of the body.
+    if headers.contains_key(TRANSFER_ENCODING) {
+        headers.remove(CONTENT_LENGTH);
+    }
+    let listed: Vec<_> = headers.get_all(CONNECTION).iter().cloned().collect();
+    let listed =
+        listed.iter().filter_map(|list| list.to_str().ok()).flat_map(|list| list.split(','));
+    for name in listed.map(str::trim).chain(HOP_BY_HOP) {
+        headers.remove(name);
+    }
+}
+
+fn tls_connector() -> Result<TlsConnector> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if roots.is_empty() {
+        return Err(invalid("no trusted certificate was found: name a file in SSL_CERT_FILE"));
+    }
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| invalid(format!("cannot set up TLS: {error}")))?;
+    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
+}
