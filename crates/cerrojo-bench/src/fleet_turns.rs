@@ -1,6 +1,6 @@
 //! The worker for the Rust libraries. It follows the protocol of [`cerrojo_bench::fleet`].
 
-mod etcd;
+pub(crate) mod etcd;
 mod job;
 mod locks;
 mod ours;

@@ -3,6 +3,7 @@
 mod choice;
 mod cycles;
 mod etcd;
+mod fences;
 mod figures;
 mod handoff;
 mod memory;
@@ -22,7 +23,7 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 51] = [
+const ALL: [(&str, SetUp); 60] = [
     ("choice", choice::question),
     ("cycles", cycles::question),
     ("etcd-cycles-1", etcd::of_1_task),
@@ -30,6 +31,15 @@ const ALL: [(&str, SetUp); 51] = [
     ("etcd-cycles-64", etcd::of_64_tasks),
     ("etcd-handoff-2", etcd::between_2),
     ("etcd-handoff-16", etcd::among_16),
+    ("fence-etcd", fences::etcd),
+    ("fence-file", fences::file),
+    ("fence-http-empty", fences::empty_service),
+    ("fence-http-synced", fences::syncing_service),
+    ("fence-log", fences::log),
+    ("fence-postgres", fences::postgres),
+    ("fence-redis", fences::redis),
+    ("fence-redis-synced", fences::syncing_redis),
+    ("fence-zookeeper", fences::zookeeper),
     ("handoff", handoff::question),
     ("idle", handoff::idle_question),
     ("memory", memory::question),

@@ -69,6 +69,20 @@ struct Granted {
     id: i64,
 }
 
+/// `etcdserverpb.PutRequest`.
+#[derive(Message)]
+struct ToPut {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    value: String,
+}
+
+/// A write without a lock.
+pub(crate) async fn put(connection: &Channel, key: &str, value: &str) -> Result<()> {
+    call(connection, "/etcdserverpb.KV/Put", ToPut { key: key.into(), value: value.into() }).await
+}
+
 impl LockRpc {
     /// One lease for each task, on one connection. Two tasks with one lease would share an entry.
     pub(super) async fn connect(url: &str, tasks: u32) -> Result<Vec<Self>> {
