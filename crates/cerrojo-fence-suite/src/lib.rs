@@ -19,7 +19,8 @@
 //! # }
 //! ```
 //!
-//! A case is left out only for a named [`Capability`]. No case knows any fence. Linux only.
+//! A case is left out only for a named [`Capability`]. No case knows any fence. Its tokens stay below 2^53, so test
+//! larger ones yourself. Linux only.
 #![cfg(target_os = "linux")]
 
 mod cases;

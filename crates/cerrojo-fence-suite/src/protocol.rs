@@ -9,10 +9,12 @@ pub(crate) const TAKE_OVER: &str = "take over";
 pub(crate) const TAKE_SHARED: &str = "take shared";
 /// Takes the lock beside the readers who have it.
 pub(crate) const JOIN_READERS: &str = "join readers";
-/// Takes a lock in a new store, whose token is small.
+/// Takes a lock in a store of this client alone, whose tokens count from 1.
 pub(crate) const TAKE_ELSEWHERE: &str = "take elsewhere";
 pub(crate) const READ: &str = "read";
 pub(crate) const WRITE: &str = "write";
+/// Writes under the guard before the newest.
+pub(crate) const WRITE_LATE: &str = "write late";
 /// Writes, but says [`CHECKED`] and freezes between the check and the act.
 pub(crate) const WRITE_FROZEN: &str = "write frozen";
 /// Takes over, reads and writes until it is killed, and answers each write. A seed follows.

@@ -47,14 +47,9 @@ impl Site {
         Ok(command)
     }
 
-    /// A client without a guard.
-    pub(crate) fn actor(&mut self) -> Result<Actor, Failure> {
-        Actor::start(self.command()?)
-    }
-
     /// A client that has got the lock by this order.
     pub(crate) fn holder(&mut self, order: &str) -> Result<Actor, Failure> {
-        let mut actor = self.actor()?;
+        let mut actor = Actor::start(self.command()?)?;
         actor.expect(order, OK).map(|()| actor)
     }
 

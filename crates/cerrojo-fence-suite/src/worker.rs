@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{Break, Deadline, FencedGuard, FencedLocker, LockName, Share, clock};
+use cerrojo::{
+    Break, Deadline, FencedGuard, FencedLocker, LockName, Share, backend::memory::Memory, clock,
+};
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus, seq::IndexedRandom};
 use rustix::process::{Signal, getpid, kill_process};
 
@@ -33,6 +35,7 @@ struct Worker<'a, H: Harness> {
     lock_url: &'a str,
     journal: Journal,
     locks: Option<FencedLocker>,
+    elsewhere: FencedLocker,
     client: Option<H::Client>,
     /// The newest is the last.
     guards: Vec<Rc<FencedGuard>>,
@@ -61,8 +64,16 @@ fn work<H: Harness>(
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let (journal, guards) = (Journal::open(history)?, Vec::new());
-    let mut worker =
-        Worker { harness, address, lock_url, journal, locks: None, client: None, guards };
+    let mut worker = Worker {
+        harness,
+        address,
+        lock_url,
+        journal,
+        locks: None,
+        elsewhere: FencedLocker::new(Memory::new()),
+        client: None,
+        guards,
+    };
     for order in orders() {
         say(&told(&runtime.block_on(worker.obey(&order))));
     }
@@ -86,13 +97,14 @@ impl<H: Harness> Worker<'_, H> {
             TAKE_OVER => self.insist(Share::Exclusive, Some(Break::Now)).await,
             TAKE_SHARED => self.insist(Share::Shared, Some(Break::Now)).await,
             JOIN_READERS => self.insist(Share::Shared, None).await,
-            TAKE_ELSEWHERE => {
-                self.guards
-                    .push(FencedLocker::connect("memory:").await?.acquire(LOCK).await?.into());
-                Ok(())
-            }
+            TAKE_ELSEWHERE => Ok(self.take_elsewhere().await?),
             READ => self.read(&*newest?).await.map(drop),
             WRITE => self.write(&*newest?, None, || ()).await,
+            WRITE_LATE => {
+                let older =
+                    self.guards.iter().nth_back(1).cloned().ok_or("there is no older guard")?;
+                self.write(&older, None, || ()).await
+            }
             WRITE_FROZEN => self.write(&*newest?, None, freeze).await,
             _ => self.crowd(order.strip_prefix(CROWD).ok_or("no such order")?.parse()?).await,
         }
@@ -117,6 +129,12 @@ impl<H: Harness> Worker<'_, H> {
             locks.break_lock(&LOCK.parse::<LockName>()?, when).await?;
         }
         self.guards.push(locks.try_acquire(LOCK).share(share).await?.into());
+        Ok(())
+    }
+
+    async fn take_elsewhere(&mut self) -> Result<(), Failure> {
+        self.elsewhere.break_lock(&LOCK.parse::<LockName>()?, Break::Now).await?;
+        self.guards.push(self.elsewhere.try_acquire(LOCK).await?.into());
         Ok(())
     }
 

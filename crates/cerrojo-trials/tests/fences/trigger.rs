@@ -155,7 +155,8 @@ async fn rows(mut db: Database) -> Outcome {
     assert_eq!(db.under(19, "UPDATE t SET id = 3").await, STALE);
     assert_eq!([db.under(99, "TRUNCATE t").await, db.run(ADD).await], ["0A000", MISSING]);
     assert_eq!(db.under(99, "SELECT cerrojo.fence_check('t')").await, "22023");
-    assert_eq!(db.fences().await, "account/1=34 account/2=20");
+    assert_eq!(db.under(21, "SELECT cerrojo.fence_check('t', ' 02')").await, OK);
+    assert_eq!(db.fences().await, "account/1=34 account/2=21");
 
     // `admit` raises the same fence.
     let transaction = db.client.transaction().await?;
@@ -205,15 +206,27 @@ async fn families(db: Database) -> Outcome {
     Ok(())
 }
 
+/// A newer statement that has waited must not work on a snapshot without the older holder's write.
 async fn overlap(db: Database) -> Outcome {
+    db.run("CREATE TABLE by_row AS TABLE t; ALTER TABLE by_row ADD kind int DEFAULT 1").await;
     db.protect(Trigger::on("t")).await;
+    db.protect(Trigger::on("by_row").by("kind")).await;
     let (older, newer) = (db.connect("app").await?, db.connect("app").await?);
-    let levels = [("READ COMMITTED", OK), ("REPEATABLE READ", "40001"), ("SERIALIZABLE", "40001")];
-    for ((level, wanted), token) in levels.into_iter().zip([10, 20, 30]) {
+    let check = "SELECT cerrojo.fence_check('t');";
+    for (table, level, first, tokens, wanted) in [
+        ("t", "READ COMMITTED", "", (1, 2), "40001"),
+        ("t", "READ COMMITTED", "", (3, 4), "40001"),
+        ("t", "READ COMMITTED", check, (5, 6), OK),
+        ("t", "READ COMMITTED", "", (6, 6), OK),
+        ("t", "REPEATABLE READ", "", (7, 8), "40001"),
+        ("t", "SERIALIZABLE", "", (9, 10), "40001"),
+        ("by_row", "READ COMMITTED", "", (1, 2), "40001"),
+    ] {
         let begin =
             |token| format!("BEGIN ISOLATION LEVEL {level}; SET LOCAL cerrojo.token = {token}");
-        older.batch_execute(&format!("{}; {ADD} WHERE id = 1", begin(token))).await?;
-        let second = format!("{}; {ADD} WHERE id = 2", begin(token + 1));
+        let update = format!("UPDATE {table} SET n = n + 1");
+        older.batch_execute(&format!("{}; {update} WHERE id = 1", begin(tokens.0))).await?;
+        let second = format!("{}; {first} {update} WHERE id = 2", begin(tokens.1));
         let waiters = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";
         let commit_when_awaited = async {
             until("the newer one waits", async || Ok(db.text(waiters).await == "1")).await?;
@@ -221,7 +234,7 @@ async fn overlap(db: Database) -> Outcome {
         };
         let (code, committed) = tokio::join!(code_of(&newer, &second), commit_when_awaited);
         committed?;
-        assert_eq!(code, wanted, "{level}");
+        assert_eq!(code, wanted, "{table} {level} {tokens:?}");
         newer.batch_execute("COMMIT").await?;
     }
     Ok(())
@@ -260,6 +273,9 @@ async fn applying(db: Database) -> Outcome {
     db.under(34, ADD).await;
     assert_eq!(db.protect(Trigger::on("public.T")).await, OK);
     assert_eq!(db.protect(Trigger::on("t").by("none")).await, "42703");
+    for other in [Trigger::on("t").by("id"), Trigger::on("t").resource("other")] {
+        assert_eq!(db.protect(other).await, "42710");
+    }
     assert_eq!(db.under(33, ADD).await, STALE);
     Ok(())
 }

@@ -12,7 +12,7 @@
 //!
 //! Each append is synced before it answers. A crash or a power loss in the middle of one leaves the records before it, and
 //! perhaps a torn end, which the next append cuts off. A bad record in the middle, with whole records after it, is damage: it is
-//! never cut off, and nothing is appended to it.
+//! never cut off, and nothing is appended to it. The same holds for an end that no append can have written.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -221,7 +221,23 @@ impl FencedLog {
         if known.end == 0 && replace::contents(&self.path)?.as_deref().is_some_and(is_state) {
             return Err(FileError::IsAState { path: self.path.clone() });
         }
+        if known.end < file_bytes && !self.is_torn_at(known.end)? {
+            let why = "it is not a fenced log, or another program has changed it. Name a new file, or restore this one";
+            return Err(FileError::Damaged { path: self.path.clone(), why });
+        }
         Ok(*known)
+    }
+
+    /// Whether an append can have left what follows `at`: the start of a header, or zeros.
+    fn is_torn_at(&self, at: u64) -> Result<bool, FileError> {
+        let mut line = Vec::new();
+        let read = open_at(&self.path, at)?.take(HEAD_MAX_BYTES).read_until(b'\n', &mut line);
+        read.map_err(FileError::io("read", &self.path))?;
+        let head = line.split(|byte| *byte == 0).next().unwrap_or_default();
+        let is_header = head.iter().zip(MAGIC.as_bytes()).all(|(seen, ours)| seen == ours);
+        // The first append has made the state before it wrote.
+        let may_be_first = at > 0 || !head.is_empty() || self.fence.path().exists();
+        Ok(is_header && !head.contains(&b'\r') && may_be_first)
     }
 
     fn write(&self, record: &Record, end: u64) -> Result<(), FileError> {
@@ -432,6 +448,21 @@ mod tests {
         let refused = log.append(token(3), store(), *b"late").await;
         assert!(matches!(refused, Err(FileError::IsAState { .. })), "{refused:?}");
         assert_eq!(StateFile::at(&log.path).state().await.unwrap().highest(), 7);
+    }
+
+    #[tokio::test]
+    async fn what_no_append_has_written_is_not_cut_off() {
+        let (_folder, log) = log_of(&[b"one", b"two"]).await;
+        let whole = fs::read_to_string(&log.path).unwrap();
+        fs::remove_file(log.fence.path()).unwrap();
+        for text in ["plain\n", "\0binary", &whole.replace('\n', "\r\n"), &format!("{whole}more\n")]
+        {
+            fs::write(&log.path, text).unwrap();
+            let refused = log.append(token(3), store(), *b"three").await;
+            assert!(matches!(refused, Err(FileError::Damaged { .. })), "{text:?}: {refused:?}");
+            assert!(log.records().await.is_err());
+            assert_eq!(fs::read_to_string(&log.path).unwrap(), text);
+        }
     }
 
     #[tokio::test]

@@ -7,7 +7,8 @@ use crate::args::examples;
 /// A program presents its token with `SET LOCAL cerrojo.token = TOKEN`, and its store with `cerrojo.store_id`. One that
 /// cannot be changed gets both from PGOPTIONS. A stale token fails with SQLSTATE CR002, and a missing one with CR007.
 ///
-/// Apply the SQL as the table's owner. It is safe to repeat. `SELECT cerrojo.fence_unprotect('TABLE')` removes the trigger.
+/// Apply the SQL as the table's owner. It is safe to repeat with the same options.
+/// `SELECT cerrojo.fence_unprotect('TABLE')` removes the trigger.
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples::help(examples::SQL))]
 pub(crate) struct SqlArgs {

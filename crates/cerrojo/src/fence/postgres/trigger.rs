@@ -16,7 +16,7 @@ const PRESENT: &str = "SELECT set_config('cerrojo.token', $1, true), \
 /// Which table a trigger protects, and which fence its rows have. [`FenceTable::trigger_sql`] makes the SQL.
 ///
 /// The trigger refuses each `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE` unless the fence admits the token in the setting
-/// `cerrojo.token`. It cannot see reads: before one, call the SQL function `cerrojo.fence_check`, or [`FenceTable::admit`].
+/// `cerrojo.token`. It sees no reads, and with [`by`](Self::by) no missing rows. So first call the SQL function `cerrojo.fence_check`, or [`FenceTable::admit`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trigger {
     table: String,
@@ -47,8 +47,8 @@ impl Trigger {
 }
 
 impl FenceTable {
-    /// The SQL that creates this fence table and the trigger, in one transaction. It is safe to repeat, and replaces an
-    /// earlier trigger on that table.
+    /// The SQL that creates this fence table and the trigger, in one transaction. It is safe to repeat. It fails
+    /// if the table has a trigger with another column or resource.
     ///
     /// Writers need no further right. `roles` may also raise the fence before a read.
     ///

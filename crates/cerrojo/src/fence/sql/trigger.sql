@@ -36,13 +36,16 @@ END
 $$;
 
 -- As "fence_admit", but also inside of a savepoint: a rollback to it undoes the write together with the rise of the fence.
-CREATE OR REPLACE FUNCTION "cerrojo"."fence_pass"(of_store uuid, of_resource text, with_token bigint) RETURNS void
+--
+-- A statement takes its snapshot before its triggers run. If an older holder has committed since, the statement would miss that write, so it fails
+-- with 40001. The last two arguments are the fence's row in that snapshot.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_pass"(of_store uuid, of_resource text, with_token bigint, seen_highest bigint, seen_xmin xid) RETURNS void
 LANGUAGE plpgsql
 AS $$
 DECLARE
     -- The id under which this transaction, or its savepoint, has last written a fence.
     writer text := current_setting('cerrojo.fence_writer', true);
-    known uuid;
+    known "cerrojo"."fence";
 BEGIN
     -- Such a row is locked already. A further version for each row of a large statement would take quadratic time.
     IF writer <> '' THEN
@@ -54,15 +57,18 @@ BEGIN
     END IF;
     INSERT INTO "cerrojo"."fence" AS f (resource, store, highest) VALUES (of_resource, of_store, with_token)
     ON CONFLICT (resource) DO UPDATE SET highest = excluded.highest
-    WHERE f.store = excluded.store AND f.highest <= excluded.highest
+    WHERE f.store = excluded.store AND f.highest <= excluded.highest AND (seen_highest = with_token OR f.xmin = seen_xmin)
     RETURNING set_config('cerrojo.fence_writer', f.xmin::text, true) INTO writer;
     IF FOUND THEN
         RETURN;
     END IF;
-    SELECT f.store INTO known FROM "cerrojo"."fence" f WHERE f.resource = of_resource;
-    IF known <> of_store AND of_store = '00000000000000000000000000000000' THEN
-        RAISE EXCEPTION 'the fence of % counts tokens of store %, and this transaction names no store', of_resource, known
-            USING ERRCODE = 'CR005', DETAIL = known::text, HINT = 'Set cerrojo.store_id beside cerrojo.token.';
+    SELECT f.* INTO known FROM "cerrojo"."fence" f WHERE f.resource = of_resource;
+    IF known.store = of_store AND known.highest <= with_token THEN
+        RAISE EXCEPTION 'another transaction has used the fence of % since this statement began', of_resource
+            USING ERRCODE = 'serialization_failure', HINT = 'Begin again. A call of fence_check before the first statement under a grant prevents this.';
+    ELSIF known.store <> of_store AND of_store = '00000000000000000000000000000000' THEN
+        RAISE EXCEPTION 'the fence of % counts tokens of store %, and this transaction names no store', of_resource, known.store
+            USING ERRCODE = 'CR005', DETAIL = known.store::text, HINT = 'Set cerrojo.store_id beside cerrojo.token.';
     END IF;
     -- The row is locked, so this fails too, and says why.
     PERFORM "cerrojo"."fence_admit"(of_store, of_resource, with_token);
@@ -70,30 +76,47 @@ END
 $$;
 
 -- Its arguments: the resource, and the column whose values have a fence each, or ''.
+--
+-- STABLE, so that it reads the fence in the statement's snapshot. A plan that was made for a small fence table must not scan a large one.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_trigger"() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off
 AS $$
 DECLARE
     presented record := "cerrojo"."fence_presented"(TG_ARGV[0], true);
-    old_value text;
-    new_value text;
+    resources text[] := ARRAY[TG_ARGV[0]];
+    one text;
+    seen_highest bigint;
+    seen_xmin xid;
 BEGIN
-    IF TG_ARGV[1] = '' THEN
-        PERFORM "cerrojo"."fence_pass"(presented.store, TG_ARGV[0], presented.token);
-    ELSIF TG_OP = 'TRUNCATE' THEN
-        RAISE EXCEPTION '% has a fence for each %, which TRUNCATE would skip', TG_ARGV[0], TG_ARGV[1]
-            USING ERRCODE = 'feature_not_supported', HINT = 'Use DELETE.';
-    ELSIF TG_LEVEL = 'ROW' THEN
-        EXECUTE format('SELECT ($1).%1$I::text, ($2).%1$I::text', TG_ARGV[1]) INTO old_value, new_value USING OLD, NEW;
-        IF TG_OP <> 'INSERT' THEN
-            PERFORM "cerrojo"."fence_pass"(presented.store, concat(TG_ARGV[0], '/', old_value), presented.token);
+    IF TG_ARGV[1] <> '' THEN
+        IF TG_OP = 'TRUNCATE' THEN
+            RAISE EXCEPTION '% has a fence for each %, which TRUNCATE would skip', TG_ARGV[0], TG_ARGV[1]
+                USING ERRCODE = 'feature_not_supported', HINT = 'Use DELETE.';
+        ELSIF TG_LEVEL = 'STATEMENT' THEN
+            RETURN NULL;
         END IF;
-        IF TG_OP = 'INSERT' OR (TG_OP = 'UPDATE' AND new_value COLLATE "C" IS DISTINCT FROM old_value) THEN
-            PERFORM "cerrojo"."fence_pass"(presented.store, concat(TG_ARGV[0], '/', new_value), presented.token);
-        END IF;
+        EXECUTE format('SELECT ARRAY[concat($3, ($1).%1$I), concat($3, ($2).%1$I)]', TG_ARGV[1]) INTO resources USING OLD, NEW, TG_ARGV[0] || '/';
+        resources := CASE WHEN TG_OP = 'INSERT' THEN resources[2:2] WHEN TG_OP = 'DELETE' OR resources[1] = resources[2] THEN resources[1:1] ELSE resources END;
     END IF;
+    FOREACH one IN ARRAY resources LOOP
+        IF octet_length(one) > 1024 THEN
+            RAISE EXCEPTION 'the name of a fence has at most 1024 bytes, and "%..." has more', left(one, 60) USING ERRCODE = '22001';
+        END IF;
+        SELECT f.highest, f.xmin INTO seen_highest, seen_xmin FROM "cerrojo"."fence" f WHERE f.resource = one;
+        PERFORM "cerrojo"."fence_pass"(presented.store, one, presented.token, seen_highest, seen_xmin);
+    END LOOP;
     RETURN NULL;
 END
+$$;
+
+-- The arguments of a table's trigger; NULL if it has none.
+CREATE OR REPLACE FUNCTION "cerrojo"."fence_arguments"(of_table regclass) RETURNS text[]
+LANGUAGE sql STABLE
+AS $$
+    SELECT ARRAY[convert_from(substr(t.tgargs, 1, cut - 1), getdatabaseencoding()),
+                 convert_from(substr(t.tgargs, cut + 1, length(t.tgargs) - cut - 1), getdatabaseencoding())]
+    FROM pg_trigger t, position(decode('00', 'hex') IN t.tgargs) cut
+    WHERE t.tgrelid = of_table AND t.tgname = 'cerrojo_fence'
 $$;
 
 -- Admits the token of the settings at the fence of a table, or of one value of its column. A trigger sees no reads, so call this before
@@ -102,18 +125,18 @@ CREATE OR REPLACE FUNCTION "cerrojo"."fence_check"(of_table regclass, of_value t
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    arguments bytea := (SELECT t.tgargs FROM pg_trigger t WHERE t.tgrelid = of_table AND t.tgname = 'cerrojo_fence');
-    cut integer := position(decode('00', 'hex') IN arguments);
-    resource text := convert_from(substr(arguments, 1, cut - 1), getdatabaseencoding());
-    has_column boolean := length(arguments) > cut + 1;
+    arguments text[] := "cerrojo"."fence_arguments"(of_table);
+    resource text := arguments[1];
     presented record;
 BEGIN
     IF arguments IS NULL THEN
         RAISE EXCEPTION '% has no fence', of_table USING ERRCODE = '42704', HINT = 'Apply what `cerrojo fence sql` prints.';
-    ELSIF has_column AND of_value IS NULL THEN
+    ELSIF arguments[2] <> '' AND of_value IS NULL THEN
         RAISE EXCEPTION '% has a fence for each value of a column: give that value too', of_table USING ERRCODE = '22023';
-    ELSIF has_column THEN
-        resource := concat(resource, '/', of_value);
+    ELSIF arguments[2] <> '' THEN
+        -- Through the column's type, so that 07 is 7.
+        EXECUTE format('SELECT concat($1, $2::%s)', (SELECT a.atttypid::regtype FROM pg_attribute a WHERE a.attrelid = of_table AND a.attname = arguments[2]))
+        INTO resource USING resource || '/', of_value;
     END IF;
     presented := "cerrojo"."fence_presented"(resource, false);
     IF presented.is_reader THEN
@@ -148,16 +171,20 @@ BEGIN
 END
 $$;
 
--- Creates the triggers, in place of earlier ones.
+-- Creates the triggers. It refuses to replace those of other fences, because the new fences would admit any token.
 CREATE OR REPLACE FUNCTION "cerrojo"."fence_protect"(of_table regclass, by_column text, as_resource text) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     column_name text := coalesce(array_to_string(parse_ident(by_column), '.'), '');
-    action text := format('EXECUTE FUNCTION "cerrojo"."fence_trigger"(%L, %L)', coalesce(as_resource, of_table::text), column_name);
+    resource text := coalesce(as_resource, of_table::text);
+    action text := format('EXECUTE FUNCTION "cerrojo"."fence_trigger"(%L, %L)', resource, column_name);
+    other record;
     member pg_class;
 BEGIN
-    IF NOT EXISTS (SELECT FROM pg_class c WHERE c.oid = of_table AND c.relkind IN ('r', 'p')) THEN
+    IF octet_length(resource) > 1000 THEN
+        RAISE EXCEPTION 'the name of the resource has more than 1000 bytes' USING ERRCODE = '22001';
+    ELSIF NOT EXISTS (SELECT FROM pg_class c WHERE c.oid = of_table AND c.relkind IN ('r', 'p')) THEN
         RAISE EXCEPTION '% is not a table', of_table USING ERRCODE = '42809';
     ELSIF of_table IN ('"cerrojo"."fence"'::regclass, '"cerrojo"."fence_read_mark"'::regclass) THEN
         RAISE EXCEPTION '% holds the fences, and cannot be fenced itself', of_table USING ERRCODE = '42809';
@@ -168,6 +195,12 @@ BEGIN
             AND a.atttypid = ANY ('{int2,int4,int8,text,varchar,uuid}'::regtype[])
     ) THEN
         RAISE EXCEPTION '% has no column "%" of an integer type, text, varchar or uuid', of_table, column_name USING ERRCODE = '42703';
+    END IF;
+    SELECT f.id, arguments INTO other FROM "cerrojo"."fence_family"(of_table) f(id), "cerrojo"."fence_arguments"(f.id) arguments
+    WHERE arguments <> ARRAY[resource, column_name];
+    IF FOUND THEN
+        RAISE EXCEPTION '% is fenced already, as the resource "%"%', other.id, other.arguments[1], coalesce(' by ' || nullif(other.arguments[2], ''), '')
+            USING ERRCODE = '42710', HINT = 'Give the same options. To start with new fences, stop all holders and call fence_unprotect first.';
     END IF;
     PERFORM "cerrojo"."fence_unprotect"(of_table);
     FOR member IN SELECT c.* FROM "cerrojo"."fence_family"(of_table) f(id) JOIN pg_class c ON c.oid = f.id LOOP
@@ -185,4 +218,4 @@ END
 $$;
 
 REVOKE ALL ON FUNCTION "cerrojo"."fence_presented", "cerrojo"."fence_pass", "cerrojo"."fence_trigger", "cerrojo"."fence_check",
-    "cerrojo"."fence_family", "cerrojo"."fence_unprotect", "cerrojo"."fence_protect" FROM PUBLIC;
+    "cerrojo"."fence_arguments", "cerrojo"."fence_family", "cerrojo"."fence_unprotect", "cerrojo"."fence_protect" FROM PUBLIC;
