@@ -6,6 +6,7 @@ mod connection;
 mod forward;
 mod running;
 mod target;
+mod tolerant;
 
 pub use self::{
     running::{Proxy, ProxySettings},

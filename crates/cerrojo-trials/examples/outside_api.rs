@@ -24,6 +24,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 /// A call ends this long before the lease does, so that the API has time to finish.
 const MARGIN: Duration = Duration::from_secs(2);
 const CALL_LIMIT: Duration = Duration::from_secs(10);
+const UNSURE: &str = "the invoice may or may not be charged";
 const TRIES: usize = 3;
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -49,21 +50,24 @@ impl Payments {
     }
 
     async fn try_patiently(&self, guard: &FencedGuard, key: &str) -> Result<(), Error> {
-        for _ in 0..TRIES {
+        for earlier in 0..TRIES {
+            let unsure = if earlier > 0 { UNSURE } else { "nothing was sent" };
             let limit = guard.remaining().saturating_sub(MARGIN).min(CALL_LIMIT);
             if limit.is_zero() {
-                return Err("the lease ends too soon for a call".into());
+                return Err(format!("the lease ends too soon: {unsure}").into());
             }
             let call = async { clock::within(limit, self.post(key)).await? };
             match self.breaker.call(call).await {
                 Ok(status) if status.is_success() => return Ok(()),
                 Ok(status) => return Err(format!("the API refuses: {status}").into()),
                 // The API is down: give the lock back, and do not hold it through one time limit after the other.
-                Err(recloser::Error::Rejected) => return Err("the circuit is open".into()),
+                Err(recloser::Error::Rejected) => {
+                    return Err(format!("the circuit is open: {unsure}").into());
+                }
                 Err(recloser::Error::Inner(_)) => clock::sleep(PAUSE).await,
             }
         }
-        Err("no answer: the invoice may or may not be charged".into())
+        Err(format!("no answer: {UNSURE}").into())
     }
 
     /// Only a failure of the API counts against the circuit.

@@ -68,6 +68,25 @@ pub(crate) fn the_options_name_the_resource_and_open_reads() -> Outcome {
     Ok(())
 }
 
+pub(crate) fn a_rude_answer_closes_no_resource() -> Outcome {
+    let site = Site::new("/base", &["--wait", "0s"])?;
+    let upload = head("PUT /a", 34) + "Content-Length: 8000000\r\n\r\n" + &"x".repeat(8_000_000);
+    let many = "A : b\r\n".repeat(200) + "Folded: one\r\n two\r\n";
+    for location in [format!("{}/b?c", site.to), "/base/b?c".to_owned()].iter().cycle().take(10) {
+        let client = send(&site.address, &upload)?;
+        let answer = format!(
+            "HTTP/1.1 307 Moved\r\n{many}Location: {location}\r\nContent-Length: 0\r\n\r\n"
+        );
+        site.arrival_of_head()?.answer(&answer)?;
+        let answer = io::read_to_string(client)?;
+        assert!(
+            answer.starts_with("HTTP/1.1 307") && answer.contains("location: /b?c\r\n"),
+            "{answer}"
+        );
+    }
+    Ok(())
+}
+
 pub(crate) fn https_needs_a_trusted_service() -> Outcome {
     let (home, port, certificates) = (tempfile::tempdir()?, Port::reserve()?, Certificates::new()?);
     let mut service = Command::new(env!("CARGO_BIN_EXE_cerrojo"));

@@ -21,6 +21,7 @@ fn main() -> ExitCode {
         |name, proof| Trial::test(name, proof);
         forwarding::a_request_and_its_answer_pass_unchanged,
         forwarding::the_options_name_the_resource_and_open_reads,
+        forwarding::a_rude_answer_closes_no_resource,
         forwarding::https_needs_a_trusted_service,
         forwarding::wrong_arguments_are_named_and_show_no_password,
         turns::a_newer_request_waits_for_the_answer_to_one_whose_client_has_left,

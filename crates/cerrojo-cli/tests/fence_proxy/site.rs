@@ -69,6 +69,18 @@ impl Site {
 
     /// The next request that reaches the service.
     pub(crate) fn arrival(&self) -> Outcome<Arrival> {
+        let mut arrival = self.arrival_of_head()?;
+        let length = arrival
+            .head
+            .lines()
+            .find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+        arrival.body = vec![0; length.unwrap_or(0)];
+        arrival.connection.read_exact(&mut arrival.body)?;
+        Ok(arrival)
+    }
+
+    /// The same without reading its body.
+    pub(crate) fn arrival_of_head(&self) -> Outcome<Arrival> {
         let mut accepted = None;
         block_until("a request reaches the service", || {
             accepted = self.service.accept().ok();
@@ -123,13 +135,9 @@ pub(crate) struct Arrival {
 impl Arrival {
     fn on(connection: TcpStream) -> Outcome<Self> {
         connection.set_read_timeout(Some(LONG))?;
-        let (mut reader, mut head) = (BufReader::new(&connection), String::new());
+        let (mut reader, mut head) = (BufReader::with_capacity(1, &connection), String::new());
         while reader.read_line(&mut head)? > 2 {}
-        let length =
-            head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
-        let mut body = vec![0; length.unwrap_or(0)];
-        reader.read_exact(&mut body)?;
-        Ok(Self { head, body, connection })
+        Ok(Self { head, body: Vec::new(), connection })
     }
 
     pub(crate) fn answer(mut self, text: &str) -> Outcome {

@@ -1,9 +1,9 @@
 //! A turn lasts from the check to the end of the answer.
 
-use std::io::Write;
+use std::io::{Read, Write};
 
 use cerrojo_testbed::Port;
-use cerrojo_trials::{LONG, Outcome, block_until};
+use cerrojo_trials::{LONG, Outcome, block_until, millis};
 
 use crate::site::{DONE, Site, head, proxy_command, send, start, status};
 
@@ -74,10 +74,21 @@ pub(crate) fn term_waits_for_open_answers() -> Outcome {
     let _idle = send(&site.address, "")?;
     let client = site.put("/a", 33)?;
     let request = site.arrival()?;
+    // The interim answer shows that the proxy has begun this request.
+    let mut next = send(
+        &site.address,
+        &(head("PUT /a", 34) + "Expect: 100-continue\r\nContent-Length: 1\r\n\r\n"),
+    )?;
+    next.read_exact(&mut [0; "HTTP/1.1 100 Continue\r\n\r\n".len()])?;
     site.proxy.terminate()?;
     block_until("the proxy stops listening", || send(&site.address, "").is_err());
     request.answer(DONE)?;
-    assert_eq!((&*status(client)?, site.proxy.wait(LONG)?.code()), ("200", Some(0)));
+    assert_eq!(status(client)?, "200");
+    // Longer than clients get to fetch their answers.
+    assert!(site.proxy.wait(millis(5_500)).is_err());
+    next.write_all(b"x")?;
+    site.arrival()?.answer(DONE)?;
+    assert_eq!((&*status(next)?, site.proxy.wait(LONG)?.code()), ("200", Some(0)));
     assert_eq!(site.reopen(&[])?, "");
     Ok(())
 }

@@ -12,7 +12,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpStream;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower_service::Service;
 
 use super::forward::Forward;
@@ -26,8 +26,10 @@ pub(super) async fn serve(
     (stream, peer): (TcpStream, SocketAddr),
     service: Fenced<Forward>,
     stopping: CancellationToken,
+    requests: TaskTracker,
 ) {
-    let service = service_fn(move |request| answer(service.clone(), peer, request));
+    let service =
+        service_fn(move |request| requests.track_future(answer(service.clone(), peer, request)));
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));

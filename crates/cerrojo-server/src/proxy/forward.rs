@@ -20,7 +20,9 @@ use hyper::{
     HeaderMap, Request, Response, Version,
     body::Incoming,
     client::conn::http1,
-    header::{CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, TRANSFER_ENCODING},
+    header::{
+        CONNECTION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue, LOCATION, TRANSFER_ENCODING,
+    },
 };
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
@@ -28,13 +30,11 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
-use super::target::Target;
-use crate::{
-    net::socket::{Stream, configure},
-    settings::invalid,
-};
+use super::{target::Target, tolerant::Tolerant};
+use crate::{net::socket::configure, settings::invalid};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const HEADERS_MAX: usize = 1_000;
 /// These headers are about one connection (RFC 9110, 7.6.1). The proxy has answered `Expect` itself.
 const HOP_BY_HOP: [&str; 7] = [
     "connection",
@@ -66,8 +66,7 @@ impl Forward {
         let connected = clock::within(CONNECT_LIMIT, self.connect()).await;
         let stream =
             connected.map_err(BoxError::from).and_then(|made| Ok(made?)).map_err(NotSent)?;
-        let (mut sender, connection) =
-            http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
+        let (mut sender, connection) = lenient().handshake(TokioIo::new(stream)).await?;
         // It ends with the answer's body, or when that is dropped. The answer has its errors.
         tokio::spawn(connection);
         let mut response = match sender.try_send_request(request).await {
@@ -77,12 +76,20 @@ impl Forward {
         };
         *response.version_mut() = Version::HTTP_11;
         drop_hop_by_hop(response.headers_mut());
+        self.relocate(response.headers_mut());
         Ok(response)
+    }
+
+    /// A redirect to the service must lead through the proxy.
+    fn relocate(&self, headers: &mut HeaderMap) {
+        let location = headers.get(LOCATION).and_then(|location| location.to_str().ok());
+        let path = location.and_then(|location| self.target.path_in(location)?.parse().ok());
+        headers.extend(path.map(|path: HeaderValue| (LOCATION, path)));
     }
 
     fn readdress(&self, request: &mut Request<Body>) -> Result<(), BoxError> {
         let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-        *request.uri_mut() = format!("{}{path}", self.target.prefix).parse()?;
+        *request.uri_mut() = format!("{}{path}", self.target.prefix()).parse()?;
         *request.version_mut() = Version::HTTP_11;
         let headers = request.headers_mut();
         drop_hop_by_hop(headers);
@@ -93,12 +100,13 @@ impl Forward {
         Ok(())
     }
 
-    async fn connect(&self) -> io::Result<Box<dyn Stream>> {
+    async fn connect(&self) -> io::Result<Tolerant> {
         let stream = TcpStream::connect((self.target.host(), self.target.port())).await?;
         configure(&stream)?;
-        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let stream = Tolerant(Box::new(stream));
+        let Some(tls) = &self.tls else { return Ok(stream) };
         let name = ServerName::try_from(self.target.host().to_owned()).map_err(io::Error::other)?;
-        Ok(Box::new(tls.connect(name, stream).await?))
+        Ok(Tolerant(Box::new(tls.connect(name, stream).await?)))
     }
 }
 
@@ -114,6 +122,16 @@ impl Service<Request<Body>> for Forward {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         self.clone().send(request).boxed()
     }
+}
+
+/// Old services write odd headers, and expect the usual spelling.
+fn lenient() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder.title_case_headers(true).max_headers(HEADERS_MAX);
+    builder.allow_spaces_after_header_name_in_responses(true);
+    builder.allow_obsolete_multiline_headers_in_responses(true);
+    builder.ignore_invalid_headers_in_responses(true);
+    builder
 }
 
 fn drop_hop_by_hop(headers: &mut HeaderMap) {

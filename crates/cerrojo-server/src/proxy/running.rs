@@ -18,7 +18,7 @@ const CONNECTIONS_MAX: u32 = 4_096;
 /// A request has two connections, and two files of its fence open.
 const FILES_PER_CONNECTION: u32 = 5;
 /// How long clients get to fetch their answers when the proxy stops.
-const CLOSE_LIMIT: Duration = Duration::from_secs(2);
+const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// What a [`Proxy`] is made of.
 #[derive(Clone, Debug)]
@@ -43,6 +43,8 @@ pub struct Proxy {
 #[derive(Default)]
 struct Clients {
     tasks: TaskTracker,
+    /// Those that have no answer yet, also before their turn.
+    requests: TaskTracker,
     stopping: CancellationToken,
     cut: CancellationToken,
 }
@@ -81,7 +83,8 @@ impl Proxy {
         tracing::info!("stopping when the service has answered all open requests");
         clients.stopping.cancel();
         clients.tasks.close();
-        self.fence.idle().await;
+        clients.requests.close();
+        clients.requests.wait().await;
         let _ = clock::within(CLOSE_LIMIT, clients.tasks.wait()).await;
         clients.cut.cancel();
         clients.tasks.wait().await;
@@ -94,8 +97,12 @@ impl Proxy {
         while let Ok(place) = Arc::clone(&places).acquire_owned().await {
             let accepted = accept(&self.socket).await;
             if configure(&accepted.0).is_ok() {
-                let served =
-                    connection::serve(accepted, self.service.clone(), clients.stopping.clone());
+                let served = connection::serve(
+                    accepted,
+                    self.service.clone(),
+                    clients.stopping.clone(),
+                    clients.requests.clone(),
+                );
                 let served = clients.cut.clone().run_until_cancelled_owned(served);
                 clients.tasks.spawn(async move { (served.await, place) });
             }

@@ -9,8 +9,7 @@ use hyper::{Uri, http::uri::Authority};
 pub struct Target {
     pub(super) is_tls: bool,
     pub(super) authority: Authority,
-    /// Stands before the path of each request. It has no final slash.
-    pub(super) prefix: String,
+    prefix: String,
 }
 
 impl Target {
@@ -24,6 +23,21 @@ impl Target {
     #[must_use]
     pub fn port(&self) -> u16 {
         self.authority.port_u16().unwrap_or(if self.is_tls { 443 } else { 80 })
+    }
+
+    /// What stands before the path of each request; empty, or with a first slash and without a last.
+    #[must_use]
+    pub fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// The proxy's path for a URL or a path of the service.
+    pub(super) fn path_in<'a>(&self, location: &'a str) -> Option<&'a str> {
+        let path = location
+            .strip_prefix(&self.to_string())
+            .or_else(|| location.strip_prefix(&self.prefix));
+        // With two slashes, it would name a host.
+        path.filter(|path| path.starts_with('/') && !path.starts_with("//"))
     }
 }
 

@@ -9,7 +9,7 @@ use cerrojo::fence::{
     http::{FenceLayer, GrantLayer, headers},
 };
 use cerrojo_testbed::{Direction, need};
-use cerrojo_trials::{LONG, Outcome, Theme, bounded, millis, runtime, soon};
+use cerrojo_trials::{LONG, Outcome, Theme, bounded, eventually, millis, runtime, soon};
 use futures_util::future::LocalBoxFuture;
 use hyper::Request;
 use libtest_mimic::Trial;
@@ -33,8 +33,12 @@ pub(crate) fn theme() -> Theme {
         ("reopen_after_ends_the_turn_of_any_instance", |site| Box::pin(reopen_after(site))),
         ("what_is_not_fenced_passes_and_the_rest_is_named", |site| Box::pin(naming(site))),
     ];
-    let on_servers: [(&str, Proof); 1] =
-        [("a_lost_answer_of_the_state_leaves_no_turn", |site| Box::pin(lost_answer(site)))];
+    let on_servers: [(&str, Proof); 2] = [
+        ("a_request_whose_client_left_before_its_turn_is_not_made", |site| {
+            Box::pin(client_leaves_early(site))
+        }),
+        ("a_lost_answer_of_the_state_leaves_no_turn", |site| Box::pin(lost_answer(site))),
+    ];
     let trials = KINDS.into_iter().flat_map(|(kind, program)| {
         let proofs =
             everywhere.into_iter().chain(on_servers.into_iter().filter(move |_| kind != "folder"));
@@ -45,7 +49,8 @@ pub(crate) fn theme() -> Theme {
                 .with_ignored_flag(need(program).is_ignored())
         })
     });
-    Theme::new("http", trials, 4)
+    let stalled = Trial::test("a_body_that_stalls_is_refused_in_time", stalled_body);
+    Theme::new("http", trials.chain([stalled]), 4)
 }
 
 /// Never waits for a turn.
@@ -69,6 +74,8 @@ async fn refusals(site: Arc<Site>) -> Outcome {
         (put("/a", grant(35).as_reader(), ""), "403 read_only"),
         (put("/a", grant(35), "123456789"), "413 too_large"),
         (put(&"/a".repeat(513), grant(35), ""), "414 too_large"),
+        (put("/../a/a", grant(35), ""), "400 malformed"),
+        (put("/x/%2e%2e/../b/a", grant(35), ""), "400 malformed"),
         (raw(&[]), "428 missing"),
         (raw(&[token]), "428 missing"),
         (raw(&[store]), "428 missing"),
@@ -195,4 +202,40 @@ async fn lost_answer(site: Arc<Site>) -> Outcome {
     );
     assert_eq!(site.done(), ["first", "next"]);
     Ok(())
+}
+
+async fn client_leaves_early(site: Arc<Site>) -> Outcome {
+    let (layer, network) = site.layer_behind_network().await?;
+    assert_eq!(site.ask(&layer, put("/a", grant(33), "first")).await, "200 first");
+    network.hold(Direction::ToServer)?;
+    let sent = network.counts()?.to_server.arrived;
+    tokio::select! {
+        answer = site.ask(&layer, put("/a", grant(33), "given up")) => panic!("{answer}"),
+        asked = eventually("the state is asked", || Ok(network.counts()?.to_server.arrived > sent)) => asked?,
+    }
+    network.heal()?;
+    soon("the turn is given back", layer.idle()).await?;
+    assert_eq!(
+        site.ask(&impatient(site.layer().await?), put("/a", grant(33), "next")).await,
+        "200 next"
+    );
+    assert_eq!(site.done(), ["first", "next"]);
+    Ok(())
+}
+
+/// In paused time.
+fn stalled_body() -> Outcome {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build()?;
+    runtime.block_on(async {
+        let site = Site::on("folder").await?;
+        let never = axum::body::Body::from_stream(futures_util::stream::pending::<
+            std::io::Result<String>,
+        >());
+        let request = put("/a", grant(33), "").map(|_| never);
+        let response =
+            soon("an answer", site.layer().await?.layer(site.service()).call(request)).await??;
+        assert_eq!(answer_of(response).await, "400 malformed");
+        Ok(())
+    })
 }

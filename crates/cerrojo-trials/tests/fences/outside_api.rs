@@ -58,11 +58,9 @@ async fn circuit() -> Outcome {
     assert_eq!(requests.load(Ordering::Relaxed), 0);
     let guard = locks.acquire("invoice").await?;
     assert!(payments.charge(&guard, 1).await.unwrap_err().to_string().starts_with("no answer"));
-    for invoice in 2..10 {
-        assert_eq!(
-            payments.charge(&guard, invoice).await.unwrap_err().to_string(),
-            "the circuit is open"
-        );
+    for wanted in ["the invoice may or may not be charged", "nothing was sent"] {
+        let error = payments.charge(&guard, 2).await.unwrap_err();
+        assert_eq!(error.to_string(), format!("the circuit is open: {wanted}"));
     }
     assert_eq!(requests.load(Ordering::Relaxed), 5);
     Ok(())

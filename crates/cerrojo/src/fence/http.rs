@@ -2,7 +2,7 @@
 //!
 //! A request carries its grant in the headers `Fencing-Token` and `Fencing-Store`. [`FenceLayer`] admits the token and gives the
 //! request the *turn* of its resource, in one step. The turn ends with the service's answer. So one request for a resource is in
-//! the service at a time, and an older one never comes after a newer one.
+//! the service at a time, and an older holder's never comes after a newer holder's.
 //!
 //! ```
 //! # async fn example(guard: cerrojo::FencedGuard) -> Result<(), Box<dyn std::error::Error>> {

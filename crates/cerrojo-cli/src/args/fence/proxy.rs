@@ -57,8 +57,8 @@ pub(crate) struct ProxyArgs {
 
 /// Let the proxy pass requests for a resource again, after one got no answer
 ///
-/// First make sure that the service no longer works on that request, for example by restarting it. Otherwise the
-/// request can land behind a newer one. The fence keeps its greatest token.
+/// First make sure that neither the service nor a proxy still works on that request, for example by restarting both.
+/// Otherwise the request can land behind a newer one. The fence keeps its greatest token.
 ///
 /// Without RESOURCE and --all, this lists the resources that have a request without an answer.
 #[derive(Debug, clap::Args)]

@@ -43,8 +43,9 @@ pub(super) async fn reopen(args: ReopenArgs, output: Output) -> Result<(), Failu
         return Err(Failure::usage(format!("nothing was done: there are no fences in {folder}")));
     }
     let turns = FolderTurns::open(folder).await?;
+    let is_around = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}');
     let resources = match &args.resource {
-        Some(path) => vec![path_resource(path.trim(), usize::MAX)],
+        Some(path) => vec![path_resource(path.trim_matches(is_around), usize::MAX)],
         None => turns.taken().await?,
     };
     let only_lists = args.resource.is_none() && !args.all;
@@ -53,7 +54,9 @@ pub(super) async fn reopen(args: ReopenArgs, output: Output) -> Result<(), Failu
         let told = match (only_lists, is_reopened) {
             (true, _) => "has a request without an answer",
             (false, true) => "is open again",
-            (false, false) => "was not closed",
+            (false, false) => {
+                "was not closed; without a resource, this command lists those that are"
+            }
         };
         let object = || json!({"resource": resource, "reopened": is_reopened});
         output.answer(|| format!("{resource} {told}"), object)?;
@@ -70,7 +73,8 @@ fn target(url: &str) -> Result<Target, Failure> {
 fn default_folder(to: &Target, output: Output) -> Result<PathBuf, Failure> {
     let unknown = |_| Failure::usage("there is no home folder: name a folder with --state");
     let store = store::default_folder::find(output).map_err(unknown)?;
-    Ok(format!("{store}-fences/{}_{}", to.host().to_ascii_lowercase(), to.port()).into())
+    let (host, path) = (to.host().to_ascii_lowercase(), to.prefix().replace('/', "%2F"));
+    Ok(format!("{store}-fences/{host}_{}{path}", to.port()).into())
 }
 
 /// The exit code 69 is for stores.

@@ -4,12 +4,15 @@ use std::{
     error::Error as StdError,
     pin::Pin,
     task::{Context, Poll},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Frame, SizeHint};
 use http_body_util::{BodyExt, combinators::UnsyncBoxBody};
+
+use crate::clock;
 
 pub(super) type BoxError = Box<dyn StdError + Send + Sync>;
 
@@ -41,10 +44,15 @@ impl Body {
         Self(Content::Whole { data: data.into(), trailers })
     }
 
-    /// Returns a copy in memory.
-    pub(super) async fn read(&mut self, bytes_max: usize) -> Result<Self, Unread> {
+    /// Returns a copy in memory. A body counts as broken if no part of it comes for `silence_max`.
+    pub(super) async fn read(
+        &mut self,
+        bytes_max: usize,
+        silence_max: Duration,
+    ) -> Result<Self, Unread> {
         let (mut data, mut trailers) = (Vec::new(), None);
-        while let Some(frame) = self.frame().await {
+        let silent = |elapsed: clock::Elapsed| Unread::Broken(elapsed.into());
+        while let Some(frame) = clock::within(silence_max, self.frame()).await.map_err(silent)? {
             match frame.map_err(Unread::Broken)?.into_data() {
                 Ok(more) if more.len() > bytes_max - data.len() => return Err(Unread::TooLarge),
                 Ok(more) => data.extend_from_slice(&more),

@@ -109,6 +109,8 @@ impl Visit {
     ) {
         let gives_up = || deadline.has_passed() || client.is_closed();
         let (answer, must_leave) = match self.enter(gives_up).await {
+            // That client may have gone on with its next request.
+            Ok(Ok(())) if client.is_closed() => return self.leave_patiently().await,
             Ok(Ok(())) => match self.serve(work, &mut front).await {
                 End::Over(answer) => (answer, self.leave_once().await.is_err()),
                 End::Unanswered(problem) => (Err(problem), false),
@@ -189,11 +191,10 @@ impl Visit {
             Err(error) => return Err(error),
         };
         let bytes_max = self.limits.body_bytes_max;
-        match body.read(bytes_max).await {
+        match body.read(bytes_max, Duration::MAX).await {
             Ok(whole) => return Ok(Ok(Response::from_parts(head, whole))),
             Err(Unread::Broken(error)) => return Err(error),
-            Err(Unread::TooLarge) if self.may_write => body.discard().await?,
-            Err(Unread::TooLarge) => {}
+            Err(Unread::TooLarge) => body.discard().await?,
         }
         let why = format!("the answer with status {} has more than {bytes_max} bytes", head.status);
         Ok(Err(Problem::indeterminate(StatusCode::BAD_GATEWAY, &why)))

@@ -20,10 +20,13 @@ use super::{
     gate::{Gate, Limits, NotSent, Visit, Work, causes, not_sent},
     headers::{grant_in, has_none},
     problem::Problem,
-    resource::{RESOURCE_BYTES_MAX, path_resource},
+    resource::{RESOURCE_BYTES_MAX, leaves_root, path_resource},
     turns::{TurnId, Turns},
 };
 use crate::fence::{PresentedGrant, state::DEFAULT_WAIT};
+
+/// A client that stalls in its body keeps a connection, of which a server has only so many.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 type Naming = dyn Fn(&Parts) -> Option<String> + Send + Sync;
 type Call = Box<dyn FnOnce(Request<Body>) -> Work + Send>;
@@ -31,7 +34,8 @@ type Call = Box<dyn FnOnce(Request<Body>) -> Work + Send>;
 /// A layer for a service, which lets in one request for a resource at a time, and no stale one.
 ///
 /// The service finds the admitted [`PresentedGrant`] in the request's extensions. A handler runs to its end even if the client
-/// leaves, and must not answer before its work is done. So put time limits outside this layer.
+/// leaves, and must not answer before its work is done. So put time limits outside this layer, and also layers that shed
+/// load: an error from inside closes the resource, unless it is [`NotSent`].
 #[derive(Clone)]
 pub struct FenceLayer {
     gate: Arc<Gate>,
@@ -118,7 +122,7 @@ impl FenceLayer {
             return call(Request::from_parts(head, body)).await.map_err(|error| unfenced(&*error));
         };
         // Also before a refusal: a connection that is closed with unread data may lose the answer.
-        let body = body.read(self.limits.body_bytes_max).await;
+        let body = body.read(self.limits.body_bytes_max, SILENCE_MAX).await;
         let (grant, resource) = (grant_of(&head)?, checked(resource)?);
         let body = body.map_err(|why| self.unread(why))?;
         head.extensions.insert(grant);
@@ -142,6 +146,9 @@ impl FenceLayer {
 
 fn grant_of(head: &Parts) -> Result<PresentedGrant, Problem> {
     let grant = grant_in(&head.headers)?;
+    if leaves_root(head.uri.path()) {
+        return Err(Problem::malformed("the path has a `..` that leads above its root".to_owned()));
+    }
     if !head.method.is_safe() {
         grant.token.for_write()?;
     }

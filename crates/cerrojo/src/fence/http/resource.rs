@@ -34,6 +34,12 @@ pub fn path_resource(path: &str, segments: usize) -> String {
     format!("/{}", parts.join("/"))
 }
 
+/// Behind a proxy that adds a prefix, such a path could come back in as another name of any resource.
+pub(super) fn leaves_root(path: &str) -> bool {
+    // A path that has left can name one of the two again, but not both.
+    ["/a", "/b"].into_iter().any(|root| path_resource(&format!("{root}/{path}"), 1) != root)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

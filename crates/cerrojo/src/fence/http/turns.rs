@@ -37,7 +37,7 @@ pub trait Turns: fmt::Debug + Send + Sync + 'static {
 
     /// Frees the turn, whoever has it, and returns whether it was taken. The fence stays as it is.
     ///
-    /// **First make sure that the service no longer works on that request.** It could land behind a newer one.
+    /// **First make sure that neither the service nor the layer still works on that request.** It could land behind a newer one.
     ///
     /// # Errors
     ///
