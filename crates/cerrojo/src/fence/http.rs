@@ -46,6 +46,7 @@ mod redis_turns;
 mod resource;
 #[cfg(feature = "postgres")]
 mod table_turns;
+mod turn_file;
 mod turns;
 
 #[cfg(feature = "redis")]

@@ -9,7 +9,10 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::turns::{Entry, TurnId, Turns, failed};
+use super::{
+    turn_file::TurnFile,
+    turns::{Entry, TurnId, Turns, failed},
+};
 use crate::{
     Error, ErrorKind, Result,
     fence::{
@@ -23,13 +26,12 @@ use crate::{
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 /// With the checksum and the longest suffix, a file's name stays below 255 bytes.
 const STEM_BYTES_MAX: usize = 180;
-const TURN: &str = ".turn";
 /// Shorter than the layer's time limit for a call.
 const WAIT: Duration = Duration::from_secs(5);
 
 /// Keeps the state in a folder on a local filesystem, for all processes of one machine.
 ///
-/// A resource has a [state file](Self::fence), `NAME.fence`. While its turn is taken, it also has `NAME.fence.turn`.
+/// A resource has a [state file](Self::fence), `NAME.fence`, and its turn is in `NAME.fence.turn`.
 #[derive(Clone, Debug)]
 pub struct FolderTurns {
     folder: PathBuf,
@@ -78,8 +80,8 @@ impl FolderTurns {
             let mut resources = Vec::new();
             for entry in fs::read_dir(&folder).map_err(FileError::io("read", &folder))? {
                 let path = entry.map_err(FileError::io("read", &folder))?.path();
-                if path.as_os_str().as_encoded_bytes().ends_with(TURN.as_bytes()) {
-                    resources.extend(read_turn(&path)?.map(|(_, resource)| resource));
+                if let Some(file) = TurnFile::at(path) {
+                    resources.extend(file.read()?.map(|taken| taken.resource));
                 }
             }
             resources.sort();
@@ -88,16 +90,9 @@ impl FolderTurns {
         .await
     }
 
-    /// Without a sync: a turn that returns after a power loss only keeps its resource closed.
     async fn free(&self, resource: &str, only: Option<TurnId>) -> Result<bool> {
-        let freed = self.fence(resource);
-        let freed = freed.locked(move |fence| {
-            let path = replace::beside(fence.path(), TURN);
-            let is_meant = |(holder, _)| only.is_none_or(|turn| turn == holder);
-            let is_taken = read_turn(&path)?.is_some_and(is_meant);
-            if is_taken { replace::remove(&path).map(|()| true) } else { Ok(false) }
-        });
-        freed.await.map_err(not_done)
+        let free = move |fence: &StateFile| TurnFile::of(fence).free(only.as_ref());
+        self.fence(resource).locked(free).await.map_err(not_done)
     }
 }
 
@@ -111,7 +106,7 @@ impl Turns for FolderTurns {
         let (fence, resource, turn) = (self.fence(resource), resource.to_owned(), turn.clone());
         let enter = move |fence: &StateFile| {
             fence.pass(Access::new(grant.token, grant.store), State::default())?;
-            take_turn(&replace::beside(fence.path(), TURN), turn, &resource)
+            TurnFile::of(fence).take(turn, &resource)
         };
         async move {
             match fence.locked(enter).await {
@@ -133,33 +128,6 @@ impl Turns for FolderTurns {
     }
 }
 
-/// Returns who has the turn.
-fn take_turn(path: &Path, turn: TurnId, resource: &str) -> Result<TurnId, FileError> {
-    if let Some((holder, _)) = read_turn(path)? {
-        return Ok(holder);
-    }
-    let line = format!("{} {resource}\n", turn.as_str());
-    // If only the last sync has failed, the file is there.
-    replace::replace(path, line.as_bytes()).inspect_err(|_| drop(replace::remove(path)))?;
-    Ok(turn)
-}
-
-/// The request and the resource. A damaged file still means that the turn is taken.
-fn read_turn(path: &Path) -> Result<Option<(TurnId, String)>, FileError> {
-    let bytes = match replace::contents(path) {
-        // Only `taken` reads without the lock.
-        Err(FileError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => None,
-        read => read?,
-    };
-    Ok(bytes.map(|bytes| {
-        let line = String::from_utf8_lossy(&bytes);
-        let whole = line.strip_suffix('\n').and_then(|line| line.split_once(' '));
-        let by_name = || (String::new(), resource_in(path));
-        let (turn, resource) = whole.map_or_else(by_name, |(a, b)| (a.to_owned(), b.to_owned()));
-        (turn.into(), resource)
-    }))
-}
-
 /// A long name is cut, and gets a checksum. Two names that still meet share a fence, which is safe.
 fn stem(resource: &str) -> String {
     let mut stem = utf8_percent_encode(resource, ENCODED).to_string();
@@ -168,13 +136,6 @@ fn stem(resource: &str) -> String {
         stem += &format!(".{:08x}", crc32fast::hash(resource.as_bytes()));
     }
     stem
-}
-
-/// The reverse of [`stem`], for a name that was not cut.
-fn resource_in(path: &Path) -> String {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let stem = name.split('.').next().unwrap_or_default();
-    percent_encoding::percent_decode_str(stem).decode_utf8_lossy().into_owned()
 }
 
 fn not_done(error: FileError) -> Error {
@@ -191,6 +152,5 @@ mod tests {
         assert_eq!(stem("/a/../b.fence"), "%2Fa%2F%2E%2E%2Fb%2Efence");
         let [first, second] = ["a", "b"].map(|end| stem(&("é".repeat(500) + end)));
         assert!(first != second && first.len() < 200);
-        assert_eq!(resource_in(Path::new("f/%2Fa%2E.fence.turn")), "/a.");
     }
 }
