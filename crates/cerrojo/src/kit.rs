@@ -22,6 +22,8 @@ pub(crate) mod certificates;
 pub(crate) mod connector;
 #[cfg(any(feature = "redis", feature = "zookeeper-tls"))]
 pub(crate) mod cryptography;
+#[cfg(feature = "http")]
+pub(crate) mod dial;
 pub(crate) mod error;
 pub(crate) mod lease;
 pub(crate) mod mutex;

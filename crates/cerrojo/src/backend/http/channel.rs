@@ -1,38 +1,25 @@
 //! The connections to one server, with the credentials as they were when it was made.
 
-use std::{
-    error::Error as StdError,
-    io,
-    pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
-    Method, Request, StatusCode, Uri,
+    Method, Request, StatusCode,
     body::Bytes,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
 };
 use hyper_util::{
-    client::legacy::{
-        Client,
-        connect::{Connected, Connection, HttpConnector},
-    },
-    rt::{TokioExecutor, TokioIo, TokioTimer},
+    client::legacy::Client,
+    rt::{TokioExecutor, TokioTimer},
 };
-use rustls::{crypto::ring, pki_types::ServerName};
-use tokio::io::{AsyncRead, AsyncWrite};
+use rustls::crypto::ring;
 use tokio_rustls::TlsConnector;
-use tower_service::Service;
 
 use super::{
     config::{Bearer, Config},
     error::HttpError,
 };
-use crate::kit::{certificates, connector::connector, url::Tls};
+use crate::kit::{certificates, connector::connector, dial::Dial, url::Tls};
 
 /// A page of 1,000 locks fits, with the longest texts and with 10,000 holders of the last one.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -78,7 +65,7 @@ impl Channel {
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_keep_alive_timeout(config.call_limit)
             .http2_max_concurrent_reset_streams(CANCELLED_MAX)
-            .build(Dial { tcp: connector(config.call_limit), tls });
+            .build(Dial { tcp: connector(config.call_limit), tunnel: None, tls });
         let authorization = config.bearer.as_ref().map(Bearer::header).transpose()?;
         Ok(Self { server: server.to_owned(), client, authorization })
     }
@@ -112,47 +99,4 @@ fn tls_connector(tls: &Tls, version: Version) -> Result<TlsConnector, HttpError>
         Version::Http1 => b"http/1.1".to_vec(),
     });
     Ok(Arc::new(config).into())
-}
-
-/// Makes a connection, with or without TLS.
-#[derive(Clone)]
-struct Dial {
-    tcp: HttpConnector,
-    tls: Option<TlsConnector>,
-}
-
-impl Service<Uri> for Dial {
-    type Response = TokioIo<Pin<Box<dyn Stream>>>;
-    type Error = Box<dyn StdError + Send + Sync>;
-    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let (tcp, tls) = (self.tcp.call(uri), self.tls.clone());
-        Box::pin(async move {
-            let tcp = tcp.await?.into_inner();
-            let stream: Pin<Box<dyn Stream>> = match tls {
-                Some(tls) => {
-                    let name = ServerName::try_from(host).map_err(io::Error::other)?;
-                    Box::pin(tls.connect(name, tcp).await?)
-                }
-                None => Box::pin(tcp),
-            };
-            Ok(TokioIo::new(stream))
-        })
-    }
-}
-
-trait Stream: AsyncRead + AsyncWrite + Send {}
-
-impl<S: AsyncRead + AsyncWrite + Send> Stream for S {}
-
-impl Connection for Pin<Box<dyn Stream>> {
-    fn connected(&self) -> Connected {
-        Connected::new()
-    }
 }

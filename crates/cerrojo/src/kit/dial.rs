@@ -1,0 +1,66 @@
+//! Connections for hyper's client, with or without TLS.
+
+use std::{
+    error::Error as StdError,
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures_util::future::BoxFuture;
+use hyper::Uri;
+use hyper_util::{
+    client::legacy::connect::{Connected, Connection, HttpConnector, proxy::Tunnel},
+    rt::TokioIo,
+};
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tower_service::Service;
+
+#[derive(Clone)]
+pub(crate) struct Dial {
+    pub(crate) tcp: HttpConnector,
+    /// A proxy to go through, by `CONNECT`.
+    pub(crate) tunnel: Option<Tunnel<HttpConnector>>,
+    pub(crate) tls: Option<TlsConnector>,
+}
+
+impl Service<Uri> for Dial {
+    type Response = TokioIo<Pin<Box<dyn Stream>>>;
+    type Error = Box<dyn StdError + Send + Sync>;
+    type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let Self { mut tcp, tunnel, tls } = self.clone();
+        Box::pin(async move {
+            let tcp = match tunnel {
+                Some(mut tunnel) => tunnel.call(uri).await?.into_inner(),
+                None => tcp.call(uri).await?.into_inner(),
+            };
+            let stream: Pin<Box<dyn Stream>> = match tls {
+                Some(tls) => {
+                    let name = ServerName::try_from(host).map_err(io::Error::other)?;
+                    Box::pin(tls.connect(name, tcp).await?)
+                }
+                None => Box::pin(tcp),
+            };
+            Ok(TokioIo::new(stream))
+        })
+    }
+}
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Send> Stream for S {}
+
+impl Connection for Pin<Box<dyn Stream>> {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
