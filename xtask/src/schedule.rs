@@ -13,6 +13,7 @@ const JOBS: &str = "CERROJO_TEST_JOBS";
 /// The long programs start first, so that none is left alone at the end. Neighbours run together, so heavy and light ones alternate.
 const FIRST: &[&str] = &[
     "cerrojo-trials/zookeeper",
+    "cerrojo-trials/bucket",
     "cerrojo-trials/redis",
     "cerrojo-trials/redlock",
     "cerrojo-trials/postgres",

@@ -24,7 +24,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kit", &["spi", "values", "runtime"]),
     ("backend", &["kit", "spi", "values", "runtime"]),
     ("backend::redlock", &["backend::redis"]),
-    ("fence", &["kit::mutex", "kit::sql", "values", "runtime"]),
+    ("fence", &["kit::mutex", "kit::objects", "kit::sql", "values", "runtime"]),
     ("record", &["locks", "keeper::status", "spi", "values", "runtime"]),
     // Only by public paths, as a suite in another crate would.
     ("conformance", &["fence", "locks", "keeper", "spi", "values", "runtime"]),

@@ -1,5 +1,6 @@
 //! The benchmarks. Each question has one function that sets it up.
 
+mod bucket;
 mod choice;
 mod cycles;
 mod etcd;
@@ -23,7 +24,10 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 60] = [
+const ALL: [(&str, SetUp); 63] = [
+    ("bucket-cycles-gs", bucket::on_google),
+    ("bucket-cycles-s3", bucket::on_s3),
+    ("bucket-waiting", bucket::waiting),
     ("choice", choice::question),
     ("cycles", cycles::question),
     ("etcd-cycles-1", etcd::of_1_task),

@@ -24,7 +24,13 @@ pub(crate) use self::fence::proxy::{ProxyArgs, ReopenArgs};
 #[cfg(feature = "postgres")]
 pub(crate) use self::fence::sql::SqlArgs;
 pub(crate) use self::fence::{
-    AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, RecordsArgs, WriteArgs,
+    AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, RecordsArgs, ReplaceArgs, WriteArgs,
+    grant::FenceGrantArgs,
+};
+#[cfg(feature = "object-store")]
+pub(crate) use self::fence::{
+    grant::FenceWaitArgs,
+    object::{DeleteArgs, ReadArgs},
 };
 pub(crate) use self::job::JobArgs;
 pub(crate) use self::lead::{LeadArgs, PAUSE_MIN};
@@ -45,7 +51,8 @@ pub(crate) use self::store::{InitArgs, StoreCommand};
 #[command(name = "cerrojo", version, after_help = examples::help(examples::PROGRAM), max_term_width = 100)]
 pub(crate) struct Args {
     /// The store that keeps the locks. Fenced: `local:` (this machine, default folder), `local:FOLDER`,
-    /// `postgres://USER@HOST/DATABASE`, `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`. Approximate:
+    /// `postgres://USER@HOST/DATABASE`, `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`,
+    /// `s3://BUCKET/PREFIX` (also `gs:`, `az:`, `file:`). Approximate:
     /// `redis://HOST:PORT`, `redlock://HOST:PORT,HOST:PORT,HOST:PORT`. The store of a `cerrojo serve`:
     /// `https://HOST:PORT`. If the URL has a password, use CERROJO_STORE instead
     #[arg(long, global = true, env = "CERROJO_STORE", hide_env_values = true)]

@@ -81,7 +81,7 @@ impl Exit {
                 "done (for `run`: the command's own code, whatever it is)"
             }
             Self::Signal(_) => "the command was ended by signal N, or signal N ended the wait",
-            Self::Free => "`show`, `break`: the lock is free",
+            Self::Free => "`show`, `break`: the lock is free; `fence read`: there is no data",
             Self::Usage => "usage error",
             Self::Damaged => "`fence`: a file of the fence is damaged, or is not a fence file",
             Self::Store => {
@@ -229,6 +229,21 @@ impl From<FileError> for Failure {
             FileError::Io { source, .. } => Self::of_io(exit, kind, message, source),
             _ => Self { exit, kind, message, source: None },
         }
+    }
+}
+
+#[cfg(feature = "object-store")]
+impl From<cerrojo::fence::object::ObjectError> for Failure {
+    fn from(error: cerrojo::fence::object::ObjectError) -> Self {
+        use cerrojo::fence::object::ObjectError::*;
+        let (exit, kind) = match error {
+            Store(error) => return error.into(),
+            Stale(_) => (Exit::Stale, "stale"),
+            OtherStore { .. } => (Exit::OtherStore, "other_store"),
+            Damaged { .. } => (Exit::Damaged, "damaged"),
+            _ => (Exit::Usage, "usage"),
+        };
+        Self { exit, kind, message: error.to_string(), source: None }
     }
 }
 

@@ -18,8 +18,10 @@
 //! | [`EtcdServer`] | a private `etcd`: frozen, killed, restarted, with TLS and users |
 //! | [`EtcdCluster`] | three of that kind that agree on a leader: cut off from each other, restored |
 //! | [`EtcdGrpcProxy`] | etcd's own proxy in front of a server |
+//! | [`BucketServer`] | a private S3, Google or Azure with one bucket: with a wrong clock, or a rate limit |
 //! | [`Certificates`] | a throw-away authority, a server's and a client's certificate |
 //! | [`Proxy`] | a TCP proxy in front of a server: delays, holds, drops, cuts, resets, refuses, while it runs |
+//! | [`Relay`] | an HTTP proxy in front of a server: refuses, repeats or withholds single requests, or loses their answers |
 //! | [`Port`] | a free port that stays one's own while nobody listens on it |
 //! | [`Shared`] | a server that several tests use: started by the first, stopped with the last |
 //! | [`sweep_at_exit`] | no server, child or folder outlives a process that is killed |
@@ -29,10 +31,12 @@
 #![cfg(target_os = "linux")]
 
 mod backup;
+mod bucket;
 mod certificates;
 mod daemon;
 mod disk;
 mod etcd;
+mod http;
 mod links;
 mod need;
 mod port;
@@ -47,9 +51,11 @@ mod time;
 mod zookeeper;
 
 pub use backup::Backup;
+pub use bucket::{BucketServer, Cloud};
 pub use certificates::{Certificates, Recipe};
 pub use disk::Disk;
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdGrpcProxy, EtcdServer};
+pub use http::{Fault, HttpServer, Relay, Request, Response};
 pub use links::Traffic;
 pub use need::{Need, need};
 pub use port::Port;

@@ -29,6 +29,7 @@ impl Harness for MemoryHarness {
             .with(Capability::Sever)
             .with(Capability::NamesHolder)
             .with(Capability::ListsWaiters)
+            .with(Capability::Push)
             .with(Capability::Readers)
             .with(Capability::Permits)
             .with(Capability::PromisesStand)

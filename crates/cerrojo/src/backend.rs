@@ -1,5 +1,7 @@
 //! The stores.
 
+#[cfg(feature = "object-store")]
+pub mod bucket;
 #[cfg(feature = "etcd")]
 pub mod etcd;
 #[cfg(feature = "http")]

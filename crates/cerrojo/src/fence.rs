@@ -14,7 +14,7 @@
 //! for itself a fence of its own. No fence counts permits.
 //!
 //! [`Fence`] is the check itself. Ready for use are [a file](mod@file), [a log](mod@log), [a bare fence](mod@state) whose state
-//! is a file. The features `postgres` and `redis` add fences for data in these servers. Each takes the grant
+//! is a file. The features `postgres`, `redis` and `object-store` add fences for data in these servers. Each takes the grant
 //! [in the same way](Under): `file.under(&guard).read()`. The feature `tower` adds a fence for HTTP services.
 
 mod check;
@@ -25,6 +25,8 @@ mod file_lock;
 pub mod http;
 mod line;
 pub mod log;
+#[cfg(feature = "object-store")]
+pub mod object;
 #[cfg(feature = "postgres")]
 pub mod postgres;
 mod readers;

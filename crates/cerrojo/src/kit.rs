@@ -13,16 +13,17 @@
 #[cfg(any(
     feature = "etcd",
     feature = "http",
+    feature = "object-store",
     feature = "postgres",
     feature = "redis",
     feature = "zookeeper-tls"
 ))]
 pub(crate) mod certificates;
-#[cfg(any(feature = "etcd", feature = "http"))]
+#[cfg(any(feature = "etcd", feature = "http", feature = "object-store"))]
 pub(crate) mod connector;
 #[cfg(any(feature = "redis", feature = "zookeeper-tls"))]
 pub(crate) mod cryptography;
-#[cfg(feature = "http")]
+#[cfg(any(feature = "http", feature = "object-store"))]
 pub(crate) mod dial;
 pub(crate) mod error;
 pub(crate) mod lease;
@@ -35,6 +36,8 @@ pub(crate) mod mutex;
     feature = "zookeeper"
 ))]
 pub(crate) mod note;
+#[cfg(feature = "object-store")]
+pub(crate) mod objects;
 pub(crate) mod on_drop;
 pub(crate) mod polling;
 pub(crate) mod reconnect;
@@ -45,6 +48,7 @@ pub(crate) mod unread;
 #[cfg(any(
     feature = "etcd",
     feature = "http",
+    feature = "object-store",
     feature = "postgres",
     feature = "redis",
     feature = "zookeeper"

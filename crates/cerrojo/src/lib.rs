@@ -5,7 +5,7 @@
 //!
 //! | Kind | Use it when | Stores | Guard | A second holder |
 //! |---|---|---|---|---|
-//! | **fenced** | a double run corrupts data | [`local`], [`postgres`], [`etcd`], [`zookeeper`], [`memory`] | [`FencedGuard`], with a [`FencingToken`] | the resource refuses the older one |
+//! | **fenced** | a double run corrupts data | [`local`], [`postgres`], [`etcd`], [`zookeeper`], [`bucket`], [`memory`] | [`FencedGuard`], with a [`FencingToken`] | the resource refuses the older one |
 //! | **approximate** | a double run costs money | [`redis`], [`redlock`] | [`ApproximateGuard`] | rare, but possible |
 //!
 //! Code that needs a token does not compile against an approximate lock. All async calls need a Tokio runtime with its
@@ -40,6 +40,7 @@
 //! | `postgres://app@db.example/app` | all clients of a database; call [`init_store`] once |
 //! | `etcd://a:2379,b:2379,c:2379` | all clients of an etcd cluster |
 //! | `zookeeper://a:2181,b:2181,c:2181` | all clients of a ZooKeeper ensemble |
+//! | `s3://jobs/locks`, `gs://…`, `az://…` | all clients of a bucket; call [`init_store`] once |
 //! | `redis://cache.example` | all clients of one Redis; approximate |
 //! | `redlock://a,b,c` | all clients of these Redis servers; approximate |
 //! | `https://locks.example:7420` | all clients of the store behind a `cerrojo serve`; fenced if that store is |
@@ -210,6 +211,7 @@
 //! | `zookeeper` | the ZooKeeper store, without TLS |
 //! | `zookeeper-tls` | the same with TLS; its driver also builds `aws-lc`, which is slow to compile |
 //! | `redis` | the Redis and Redlock stores, with TLS, Sentinel and Cluster, and fences for keys |
+//! | `object-store` | the store in a bucket of S3, Google or Azure, with TLS, and [the fence for objects](fence::object) |
 //! | `http` | the locks of a `cerrojo serve`, with TLS |
 //! | `tower` | [the fence for HTTP services](fence::http), and the layer for their clients |
 //! | `blocking` | lockers for programs without async code |
@@ -225,6 +227,7 @@
 //! [`postgres`]: backend::postgres
 //! [`etcd`]: backend::etcd
 //! [`zookeeper`]: backend::zookeeper
+//! [`bucket`]: backend::bucket
 //! [`redis`]: backend::redis
 //! [`redlock`]: backend::redlock
 //! [`Postgres::transaction`]: backend::postgres::Postgres::transaction

@@ -16,6 +16,7 @@ const TARGETS: &[(&str, &str)] = &[
     ("cerrojo-cli", "serve_store"),
     ("cerrojo-lab", "scenarios"),
     ("cerrojo-lab", "torture"),
+    ("cerrojo-trials", "bucket"),
     ("cerrojo-trials", "etcd"),
     ("cerrojo-trials", "fenced_file"),
     ("cerrojo-trials", "fences"),

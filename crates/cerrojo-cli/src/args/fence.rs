@@ -1,25 +1,34 @@
 //! The arguments of `cerrojo fence`.
 
+pub(super) mod grant;
+#[cfg(feature = "object-store")]
+pub(super) mod object;
 mod path;
 #[cfg(feature = "serve")]
 pub(super) mod proxy;
 #[cfg(feature = "postgres")]
 pub(super) mod sql;
 
-use std::{env, path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
-use cerrojo::{Share, StoreId, fence::PresentedToken};
+use cerrojo::{StoreId, fence::PresentedToken};
 use clap::Subcommand;
 
-use self::path::file;
-use super::duration::duration;
-use crate::exit::{self, Failure};
+use self::{
+    grant::{FenceGrantArgs, FenceShareArgs, FenceWaitArgs},
+    path::file,
+};
+use crate::exit;
 
-/// Protect files, tables, keys and services from stale holders by checking the fencing token
+/// Protect files, objects, tables, keys and services from stale holders by checking the fencing token
 #[derive(Debug, Subcommand)]
 pub(crate) enum FenceCommand {
     Admit(AdmitArgs),
-    Write(WriteArgs),
+    Write(ReplaceArgs),
+    #[cfg(feature = "object-store")]
+    Read(object::ReadArgs),
+    #[cfg(feature = "object-store")]
+    Delete(object::DeleteArgs),
     /// Add stdin to a log as one record, if the token is admitted
     ///
     /// Under `cerrojo run` the token and the store id come from the environment. The record is durable when this command
@@ -67,29 +76,34 @@ pub(crate) struct AdmitArgs {
     pub(crate) busy: FenceWaitArgs,
 }
 
-/// Replace a file with the contents of stdin, if the token is admitted
+/// Replace a file or an object with the contents of stdin, if the token is admitted
 ///
 /// Under `cerrojo run` the token and the store id come from the environment. All of stdin is read into memory first.
 /// The replacement is atomic, and the new file is durable when this command ends. A shared lock cannot write.
 ///
 /// FILE.fence stores the greatest token. FILE.fence.lock keeps other writers out during the write.
+///
+/// FILE may be an object: s3://BUCKET/KEY, gs://BUCKET/KEY, az://CONTAINER/KEY or file:///PATH. Its first line stores
+/// the token, so read it with `fence read`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
+pub(crate) struct ReplaceArgs {
+    #[command(flatten)]
+    pub(crate) write: WriteArgs,
+
+    /// For an object: write the data unchanged to KEY.data/ID, and only the fence to KEY
+    #[arg(long)]
+    pub(crate) head: bool,
+}
+
+#[derive(Debug, clap::Args)]
 pub(crate) struct WriteArgs {
     /// The file; a symbolic link is refused
     #[arg(value_parser = file())]
     pub(crate) file: PathBuf,
 
-    /// The token
-    #[arg(long, env = "CERROJO_TOKEN", hide_env_values = true)]
-    pub(crate) token: Option<PresentedToken>,
-
-    /// The store that granted the token: tokens of other stores are refused
-    #[arg(long, value_name = "ID", env = "CERROJO_STORE_ID", hide_env_values = true)]
-    pub(crate) store_id: Option<StoreId>,
-
     #[command(flatten)]
-    pub(crate) hold: FenceShareArgs,
+    pub(crate) grant: FenceGrantArgs,
 
     #[command(flatten)]
     pub(crate) busy: FenceWaitArgs,
@@ -108,7 +122,7 @@ pub(crate) struct RecordsArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct FenceShowArgs {
-    /// A fenced file, or a fence's state file
+    /// A fenced file, a fence's state file, or the URL of a fenced object
     #[arg(value_parser = file())]
     pub(crate) path: PathBuf,
 }
@@ -120,7 +134,7 @@ pub(crate) struct FenceShowArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct AdoptArgs {
-    /// A fenced file, or a fence's state file
+    /// A fenced file, a fence's state file, or the URL of a fenced object
     #[arg(value_parser = file())]
     pub(crate) path: PathBuf,
 
@@ -130,42 +144,4 @@ pub(crate) struct AdoptArgs {
 
     #[command(flatten)]
     pub(crate) busy: FenceWaitArgs,
-}
-
-/// Whose token it is: a reader's or a writer's.
-#[derive(Debug, clap::Args)]
-pub(crate) struct FenceShareArgs {
-    /// How the token's lock is held: `shared` may only read; `exclusive` and permits such as `1/4` may write
-    /// [default: CERROJO_LOCK_SHARE for a token of the enclosing run, otherwise exclusive]
-    #[arg(long)]
-    share: Option<Share>,
-}
-
-impl FenceShareArgs {
-    pub(crate) fn present(&self, token: PresentedToken) -> Result<PresentedToken, Failure> {
-        let share = self.share.map_or_else(|| share_in_run(token), Ok)?;
-        Ok(if share == Share::Shared { token.as_reader() } else { token })
-    }
-}
-
-/// The run's share says nothing about the token of another lock. Scripts set `CERROJO_TOKEN` themselves, so it proves nothing.
-fn share_in_run(token: PresentedToken) -> Result<Share, Failure> {
-    let tokens = (1..).map_while(|number| env::var(format!("CERROJO_TOKEN_{number}")).ok());
-    let is_of_run = tokens
-        .filter_map(|text| text.parse::<PresentedToken>().ok())
-        .any(|own| own.get() == token.get());
-    match env::var("CERROJO_LOCK_SHARE") {
-        Ok(text) if is_of_run => {
-            text.parse().map_err(|why| Failure::usage(format!("CERROJO_LOCK_SHARE: {why}")))
-        }
-        _ => Ok(Share::Exclusive),
-    }
-}
-
-/// How long to wait for other users of the same fence.
-#[derive(Debug, clap::Args)]
-pub(crate) struct FenceWaitArgs {
-    /// Wait at most this long while another process uses the fence, then exit with 75
-    #[arg(short, long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
-    pub(crate) wait: Duration,
 }

@@ -10,11 +10,13 @@ pub(crate) enum StoreCommand {
     Init(InitArgs),
 }
 
-/// Create the tables of a store, or bring them up to date
+/// Create a store, or bring its tables up to date
 ///
 /// For `postgres://`: the role in the URL creates the schema, its tables and functions in one transaction, and owns
-/// them. This is safe to run again at any time, also while the store is in use. Other stores need no set-up: they are
-/// only opened, which creates the folder of `local:`.
+/// them. For `s3://`, `gs://`, `az://` and `file://`: tries conditional writes, refuses a server that ignores them, and
+/// writes the store's id. Other stores need no set-up: they are only opened, which creates the folder of `local:`.
+///
+/// This is safe to run again at any time, also while the store is in use.
 #[derive(Debug, clap::Args)]
 #[command(after_help = exit::table())]
 pub(crate) struct InitArgs {

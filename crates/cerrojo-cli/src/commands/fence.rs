@@ -1,10 +1,16 @@
 //! `cerrojo fence`: the resource's side.
 
 mod files;
+mod input;
+#[cfg(feature = "object-store")]
+mod objects;
 #[cfg(feature = "serve")]
 mod proxy;
 #[cfg(any(feature = "postgres", feature = "redis"))]
 mod script;
+mod state;
+
+use std::path::Path;
 
 use crate::{
     args::FenceCommand,
@@ -13,9 +19,16 @@ use crate::{
 };
 
 pub(crate) async fn run(command: FenceCommand, output: Output) -> Result<Exit, Failure> {
+    if let Some(url) = path_of(&command).and_then(as_url) {
+        return on_object(url, &command, output).await.map(|()| Exit::Success);
+    }
     match command {
         FenceCommand::Admit(args) => files::admit(args, output).await,
-        FenceCommand::Write(args) => files::write(args, output).await,
+        FenceCommand::Write(args) => files::write(&args, output).await,
+        #[cfg(feature = "object-store")]
+        FenceCommand::Read(args) => return objects::read(&args, output).await,
+        #[cfg(feature = "object-store")]
+        FenceCommand::Delete(args) => objects::delete(&args, output).await,
         FenceCommand::Append(args) => files::append(args, output).await,
         FenceCommand::Records(args) => files::records(&args, output).await,
         FenceCommand::Show(args) => files::show(&args, output).await,
@@ -30,4 +43,42 @@ pub(crate) async fn run(command: FenceCommand, output: Output) -> Result<Exit, F
         FenceCommand::Reopen(args) => proxy::reopen(args, output).await,
     }
     .map(|()| Exit::Success)
+}
+
+fn path_of(command: &FenceCommand) -> Option<&Path> {
+    match command {
+        FenceCommand::Admit(args) => Some(&args.state),
+        FenceCommand::Write(args) => Some(&args.write.file),
+        FenceCommand::Append(args) => Some(&args.file),
+        FenceCommand::Records(args) => Some(&args.log),
+        FenceCommand::Show(args) => Some(&args.path),
+        FenceCommand::Adopt(args) => Some(&args.path),
+        _ => None,
+    }
+}
+
+fn as_url(path: &Path) -> Option<&str> {
+    let is_url = |text: &&str| {
+        ["s3://", "gs://", "az://", "file://"].iter().any(|start| text.starts_with(start))
+    };
+    path.to_str().filter(is_url)
+}
+
+#[cfg(feature = "object-store")]
+async fn on_object(url: &str, command: &FenceCommand, output: Output) -> Result<(), Failure> {
+    match command {
+        FenceCommand::Write(args) => objects::write(url, args, output).await,
+        FenceCommand::Show(_) => objects::show(url, output).await,
+        FenceCommand::Adopt(args) => objects::adopt(url, args.store_id, &args.busy, output).await,
+        _ => Err(Failure::usage(
+            "this command takes a file. For an object, use `fence read`, `write`, `delete`, `show` or `adopt`",
+        )),
+    }
+}
+
+#[cfg(not(feature = "object-store"))]
+async fn on_object(_: &str, _: &FenceCommand, _: Output) -> Result<(), Failure> {
+    Err(Failure::usage(
+        "a fenced object needs the feature `object-store`, which this build does not have",
+    ))
 }

@@ -39,6 +39,7 @@ async fn init(url: &str, args: &InitArgs, output: Output) -> Result<(), Failure>
             "the tables are there and up to date; `public` means that every role of the server may use and break these locks".to_owned()
         }
         Initialized::Tables => "the tables are there and up to date".to_owned(),
+        Initialized::Bucket => "ready: the store is there, and the server obeys conditional writes".to_owned(),
         _ => "ready: there is nothing to set up in this store".to_owned(),
     }
     };

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt};
 
-use cerrojo_testbed::{EtcdServer, Port, PostgresServer, RedisServer, ZooKeeperServer};
+use cerrojo_testbed::{Cloud, EtcdServer, Port, PostgresServer, RedisServer, ZooKeeperServer};
 use cerrojo_trials::LONG;
 
 use crate::{
@@ -27,10 +27,11 @@ shop.serve_forever()
 pub(crate) fn page() -> Page {
     let programs =
         ["curl", "etcd", "etcdctl", "jq", "pip3", "postgres", "redis-server", "zkServer.sh"];
-    Page::new("docs/fences.md", &programs)
+    Page::new("docs/fences.md", &[&programs[..], &Cloud::ALL.map(Cloud::program)].concat())
         .with_rust_in_doctests()
         .trial(["fence write count", "run --shared"], a_file_is_counted_up_and_read)
         .trial(["fence append"], a_log_gets_a_record)
+        .trial(["fence read", "--head"], crate::bucket::an_object_is_counted_up_and_deleted)
         .trial(["fence.lua"], python_fences_a_key)
         .trial(["psycopg"], python_passes_a_fence_table)
         .trial(["fence sql", "PGOPTIONS"], an_unchanged_program_passes_a_trigger)

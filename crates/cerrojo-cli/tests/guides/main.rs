@@ -1,10 +1,11 @@
-//! The code blocks of docs/guides, docs/runner.md and docs/fences.md run on real servers, and do what their pages say.
+//! The code blocks of docs/guides, docs/runner.md, docs/fences.md and docs/backends/bucket.md run on real servers, and do what their pages say.
 //!
 //! cron, systemd and Kubernetes do not run here. The trials start the commands that they would start.
 #![allow(clippy::disallowed_methods, reason = "a test that watches other processes polls")]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 #![cfg(target_os = "linux")]
 
+mod bucket;
 mod cron;
 mod fences;
 mod from_etcdctl;
@@ -32,6 +33,7 @@ fn main() -> ExitCode {
     arguments.test_threads.get_or_insert(4);
     let pages = vec![
         fences::page(),
+        bucket::page(),
         worker::page(),
         web_service::page(),
         migrations::page(),

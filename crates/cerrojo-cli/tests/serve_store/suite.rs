@@ -139,6 +139,7 @@ impl Harness for HttpHarness {
             .with(Capability::Processes)
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
+            .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with(Capability::NamesHolder)

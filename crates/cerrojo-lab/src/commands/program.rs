@@ -44,7 +44,7 @@ enum Command {
     All(All),
     Torture(Torture),
     Check(Check),
-    /// Explore every state of two small models: Redlock, and a lease with a fence
+    /// Explore every state of three small models: Redlock, a lease with a fence, and a lock in a bucket
     Models,
     #[command(hide = true)]
     Worker,

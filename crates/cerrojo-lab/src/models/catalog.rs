@@ -1,6 +1,7 @@
-//! The variants of both models, each with what it should show.
+//! The variants of all models, each with what it should show.
 
 use super::{
+    bucket::Bucket,
     exploration::{
         Expected::{Fails, Holds},
         Exploration, explore,
@@ -29,6 +30,20 @@ pub fn explore_all() -> Vec<Exploration> {
         explore("A lease with a fence", &Fence::Whole, Holds),
         explore("A lease without a fence", &Fence::Missing, Fails),
         explore("A lease with a fence that only writes raise", &Fence::RaisedByWrites, Fails),
+        explore("A lock in a bucket", &Bucket::Whole, Holds),
+        explore("A bucket whose clocks differ by more than the margin", &Bucket::NoMargin, Fails),
+        explore("A bucket, with validity from the answer", &Bucket::ValidityFromAnswer, Fails),
+        explore("A bucket, with renewals that start no new term", &Bucket::RenewalKeepsTerm, Fails),
+        explore(
+            "A bucket, with renewals that drop a longer term",
+            &Bucket::RenewalDropsLongerTerm,
+            Fails,
+        ),
+        explore(
+            "A bucket, with releases without a condition",
+            &Bucket::ReleaseWithoutCondition,
+            Fails,
+        ),
     ]
 }
 

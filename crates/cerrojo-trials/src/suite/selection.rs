@@ -16,6 +16,8 @@ pub enum Difference {
     Tls,
     /// Other servers answer: a cluster, a pooler, another number of nodes.
     Topology,
+    /// The same objects lie in another kind of bucket.
+    Provider,
 }
 
 /// The cases that prove something about one part of the system.
@@ -52,25 +54,34 @@ const SUBJECTS: &[Subject] = &[
             "leaders_take_turns",
         ],
     },
-    // A connection is cut, or carries many calls at once.
     Subject {
-        name: "connections",
+        name: "cut connections",
+        differs_by: &[Difference::Tls, Difference::Topology, Difference::Provider],
+        words: &["severed", "_outage"],
+    },
+    // An emulator of a cloud answers too slowly for these while other tests run.
+    Subject {
+        name: "a thousand locks",
         differs_by: &[Difference::Tls, Difference::Topology],
-        words: &["severed", "_outage", "a_thousand_held_locks"],
+        words: &["a_thousand_held_locks"],
+    },
+    Subject {
+        name: "a thousand waiters",
+        differs_by: &[Difference::Topology],
+        words: &["a_thousand_waiters_on_a_thousand"],
     },
     // A call is dropped at each of its awaits. TLS adds none: the connection has a task of its own.
     Subject {
         name: "cancellation",
-        differs_by: &[Difference::Topology],
+        differs_by: &[Difference::Topology, Difference::Provider],
         words: &["dropped_at_any_poll"],
     },
     // The servers order many clients, and notice those that have died.
     Subject {
         name: "contention and crashes",
-        differs_by: &[Difference::Topology],
+        differs_by: &[Difference::Topology, Difference::Provider],
         words: &[
             "a_counter_of_8_tasks",
-            "a_thousand_waiters_on_a_thousand",
             "a_killed_",
             "a_frozen_",
             "under_kills_and_stops",
@@ -82,7 +93,7 @@ const SUBJECTS: &[Subject] = &[
     // The case waits until the servers end a lease.
     Subject {
         name: "expiry",
-        differs_by: &[Difference::Format, Difference::Topology],
+        differs_by: &[Difference::Format, Difference::Topology, Difference::Provider],
         words: &[
             "a_retry_near_the_end",
             "a_retry_after_the_end",

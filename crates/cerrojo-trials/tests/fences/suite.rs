@@ -3,6 +3,7 @@
 mod files;
 mod keys;
 mod layer;
+mod objects;
 mod own_store;
 mod planted;
 mod set_up;
@@ -11,7 +12,7 @@ mod tables;
 use std::process::ExitCode;
 
 use cerrojo_fence_suite::{Harness, Suite};
-use cerrojo_testbed::need;
+use cerrojo_testbed::{Cloud, need};
 use cerrojo_trials::{Theme, rounds};
 use libtest_mimic::Trial;
 
@@ -25,6 +26,9 @@ macro_rules! set_ups {
             $each(files::STATE_FILE, "sh"),
             $each(keys::ONE_SERVER, "redis-server"),
             $each(keys::CLUSTER, "redis-server"),
+            $each(objects::IN_FOLDER, "sh"),
+            $each(objects::ON_S3, Cloud::S3.program()),
+            $each(objects::BEHIND_HEAD, "sh"),
             $each(own_store::ETCD, "etcd"),
             $each(tables::TABLE, "postgres"),
             $each(tables::TRIGGER, "postgres"),

@@ -115,6 +115,7 @@ impl Harness for RedlockHarness {
             .with(Capability::Processes)
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
+            .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)
             .with(Capability::Readers)

@@ -32,6 +32,8 @@ pub enum Capability {
     Readers,
     /// A name has N permits.
     Permits,
+    /// A release wakes the waiters of other connections. They need not poll.
+    Push,
 }
 
 impl Capability {
@@ -50,6 +52,7 @@ impl Capability {
             Self::ListsWaiters => "lists-waiters",
             Self::Readers => "readers",
             Self::Permits => "permits",
+            Self::Push => "push",
         }
     }
 }

@@ -63,6 +63,7 @@ fn users_side<H: Harness>() -> Vec<Case<H>> {
         case!(refusal::an_owner_is_never_shown_whole),
         case!(waiting::a_waiter_enters_after_the_release),
         case!(waiting::a_waiter_enters_after_the_ttl_of_a_silent_holder_and_not_before),
+        case!(waiting::a_release_wakes_those_who_have_waited_long, Push),
         case!(waiting::a_deadline_that_has_passed_is_one_try),
         case!(waiting::a_deadline_ends_the_wait_and_not_before),
         case!(waiting::a_deadline_ends_the_wait_in_the_line_of_this_process),

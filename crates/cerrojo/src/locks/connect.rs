@@ -62,6 +62,11 @@ const SCHEMES: &[Scheme] = &[
         feature: Some(("redis", cfg!(feature = "redis"))),
     },
     Scheme {
+        names: &["s3", "gs", "az", "file"],
+        example: "s3://bucket/prefix (or gs:, az:, file:)",
+        feature: Some(("object-store", cfg!(feature = "object-store"))),
+    },
+    Scheme {
         names: &["zookeeper", "zookeepers"],
         example: "zookeeper://host:port,host:port,host:port",
         feature: Some(("zookeeper", cfg!(feature = "zookeeper"))),
@@ -78,6 +83,8 @@ const SCHEMES: &[Scheme] = &[
 ///   values behind the colon, as `postgres:host=db dbname=app`. [`init_store`] makes the tables;
 /// * `redis:` and its kin, as [`Redis::connect`](crate::backend::redis::Redis::connect) reads them: approximate;
 /// * `redlock:` and `redlocks:`, as [`Redlock::connect`](crate::backend::redlock::Redlock::connect) reads them: approximate;
+/// * `s3:`, `gs:`, `az:` and `file:`, as [`Bucket::connect`](crate::backend::bucket::Bucket::connect) reads them. [`init_store`] makes
+///   the store;
 /// * `zookeeper:` and `zookeepers:`, as [`ZooKeeper::connect`](crate::backend::zookeeper::ZooKeeper::connect) reads them.
 ///
 /// A store that cannot be reached now is asked again for as long as [`Options::connect_patience`] says.
@@ -145,6 +152,10 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
         _ if knows("redlock", scheme) => {
             Ok(approximate(crate::backend::redlock::Redlock::connect(url).await?, options))
         }
+        #[cfg(feature = "object-store")]
+        _ if knows("s3", scheme) => {
+            Ok(fenced(crate::backend::bucket::Bucket::connect(url).await?, options))
+        }
         #[cfg(feature = "zookeeper")]
         _ if knows("zookeeper", scheme) => {
             Ok(fenced(crate::backend::zookeeper::ZooKeeper::connect(url).await?, options))
@@ -155,7 +166,7 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
 
 /// Whether a store exists at a URL: false if [`connect`] would create one.
 ///
-/// That is so of `local:` alone. Whether a server has a store, [`connect`] says. Does no I/O but to look at a folder.
+/// That is so of `local:` and `file:` alone. Whether a server has a store, [`connect`] says. Does no I/O but to look at a folder.
 ///
 /// # Errors
 ///
@@ -165,6 +176,10 @@ pub fn store_exists(url: &str) -> Result<bool> {
     #[cfg(all(feature = "local", target_os = "linux"))]
     if let Some(folder) = url.strip_prefix("local:") {
         return crate::backend::local::Local::is_at_url(folder);
+    }
+    #[cfg(feature = "object-store")]
+    if knows("s3", scheme_of(url)) {
+        return crate::backend::bucket::Bucket::is_at_url(url);
     }
     Ok(true)
 }
@@ -177,18 +192,22 @@ pub enum Initialized {
     Tables,
     /// A store of this kind has none: it was opened, and is ready.
     Nothing,
+    /// The bucket obeys conditional writes, and has a store.
+    Bucket,
 }
 
 /// Makes what a store needs before it can be connected to, or brings it up to date; as often as one likes, also when many start at once.
 ///
 /// * `postgres:`: tables and functions, as [`Builder::init`](crate::backend::postgres::Builder::init) makes them, and the
 ///   right to use them for each role of `grant_to`. The role in the URL owns them from then on;
+/// * `s3:`, `gs:`, `az:` and `file:`: the object with the store's id, once [`Builder::init`](crate::backend::bucket::Builder::init) has
+///   seen that the server obeys conditional writes;
 /// * all others need nothing: they are opened, which makes the folder of `local:`.
 ///
 /// # Errors
 ///
-/// [`ErrorKind::Invalid`] when the role may not make tables, a role of `grant_to` does not exist, or the store has no roles;
-/// else as [`connect`]. Nothing is half done.
+/// [`ErrorKind::Invalid`] when the role may not make tables, a role of `grant_to` does not exist, the store has no roles,
+/// or a bucket ignores conditions; else as [`connect`]. Nothing is half done.
 ///
 /// # Cancel safety
 ///
@@ -199,6 +218,11 @@ pub async fn init_store(url: &str, grant_to: &[&str]) -> Result<Initialized> {
         return postgres(url, grant_to).init().await.map(|()| Initialized::Tables);
     }
     without_roles(url, grant_to)?;
+    #[cfg(feature = "object-store")]
+    if knows("s3", scheme_of(url)) {
+        let init = Box::pin(crate::backend::bucket::Bucket::builder(url).init());
+        return init.await.map(|_| Initialized::Bucket);
+    }
     connect(url, Options::default()).await.map(|_| Initialized::Nothing)
 }
 
@@ -242,6 +266,7 @@ fn scheme_of(url: &str) -> &str {
 #[cfg(any(
     feature = "etcd",
     feature = "http",
+    feature = "object-store",
     feature = "postgres",
     feature = "redis",
     feature = "zookeeper"

@@ -49,6 +49,30 @@ pub(super) async fn a_waiter_enters_after_the_ttl_of_a_silent_holder_and_not_bef
     Ok(())
 }
 
+/// A waiter that polls has long pauses by then. One quick round is enough: a busy machine may spoil the others.
+// Proves: progress
+pub(super) async fn a_release_wakes_those_who_have_waited_long<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
+    let (holder, waiter, ttl) = (site.locker().await?, site.locker().await?, site.long_ttl());
+    for round in 0..10 {
+        let (mut guards, mut waiters) = (Vec::new(), JoinSet::new());
+        for number in 0..8 {
+            let (name, waiter) = (format!("job/{round}/{number}").parse()?, waiter.clone());
+            guards.push(holder.acquire(&name).ttl(ttl).await?);
+            waiters.spawn(async move { enter(&waiter, &name, ttl).await });
+        }
+        clock::sleep(Duration::from_secs(3)).await;
+        for guard in guards {
+            guard.release().await?;
+        }
+        if let Ok(entered) = clock::within(Duration::from_secs(1), waiters.join_all()).await {
+            return entered.into_iter().try_for_each(|waiter| waiter.map(drop));
+        }
+    }
+    Err(Failure::new("in no round did the releases wake all waiters"))
+}
+
 pub(super) async fn a_deadline_that_has_passed_is_one_try<H: Harness>(site: Site<H>) -> Verdict {
     let (locker, faults) = site.faulty().await?;
     let passed = Deadline::at(Instant::now() - Duration::from_secs(1));

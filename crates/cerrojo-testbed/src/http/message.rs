@@ -1,0 +1,124 @@
+//! Requests and responses whose length is in `Content-Length`.
+
+use std::{
+    io::{self, BufRead, Read, Write},
+    net::{Ipv4Addr, TcpStream},
+};
+
+use crate::daemon::LIMIT;
+
+/// A request to an [`HttpServer`](super::HttpServer).
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// Such as `PUT`.
+    pub method: String,
+    /// The path and the query, as they were sent.
+    pub target: String,
+    /// With names in lower case.
+    pub headers: Vec<(String, String)>,
+    /// Empty if there is none.
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    /// One without a body, for 127.0.0.1.
+    #[must_use]
+    pub fn new(method: &str, target: &str) -> Self {
+        let request = Self {
+            method: method.into(),
+            target: target.into(),
+            headers: Vec::new(),
+            body: Vec::new(),
+        };
+        request.with_header("host", "127.0.0.1")
+    }
+
+    /// With one more header, whose name is in lower case.
+    #[must_use]
+    pub fn with_header(mut self, name: &str, value: &str) -> Self {
+        self.headers.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// The value of the header with this name in lower case.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn read(from: &mut impl BufRead) -> io::Result<Self> {
+        let mut lines = from.by_ref().lines();
+        let first = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
+        let mut words = first.split(' ');
+        let (method, target) = words.next().zip(words.next()).ok_or(io::ErrorKind::InvalidData)?;
+        let mut request = Self { headers: Vec::new(), ..Self::new(method, target) };
+        while let Some((name, value)) =
+            lines.next().ok_or(io::ErrorKind::UnexpectedEof)??.split_once(':')
+        {
+            request = request.with_header(&name.to_ascii_lowercase(), value.trim());
+        }
+        let length = request.header("content-length").map_or(Ok(0), str::parse);
+        request.body = vec![0; length.map_err(io::Error::other)?];
+        from.read_exact(&mut request.body).map(|()| request)
+    }
+
+    /// Sends it to this port of 127.0.0.1, on a connection of its own.
+    ///
+    /// # Errors
+    ///
+    /// When no whole answer comes.
+    pub fn send(&self, port: u16) -> io::Result<Response> {
+        let mut head = format!("{} {} HTTP/1.1\r\nconnection: close\r\n", self.method, self.target);
+        let own = ["connection", "content-length"];
+        for (name, value) in self.headers.iter().filter(|(name, _)| !own.contains(&name.as_str())) {
+            head += &format!("{name}: {value}\r\n");
+        }
+        head += &format!("content-length: {}\r\n\r\n", self.body.len());
+        let (mut stream, mut bytes) =
+            (TcpStream::connect((Ipv4Addr::LOCALHOST, port))?, Vec::new());
+        stream.set_read_timeout(Some(LIMIT))?;
+        stream.write_all(&[head.as_bytes(), &self.body].concat())?;
+        stream.read_to_end(&mut bytes)?;
+        Ok(Response { bytes, is_last: true })
+    }
+}
+
+/// A whole response, as it is sent.
+#[derive(Clone, Debug)]
+pub struct Response {
+    pub(super) bytes: Vec<u8>,
+    /// It says that its connection is closed.
+    pub(super) is_last: bool,
+}
+
+impl Response {
+    /// One with these headers, and its length.
+    #[must_use]
+    pub fn new(status: u16, headers: &[(&str, String)], body: impl AsRef<[u8]>) -> Self {
+        let lines: String =
+            headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let head =
+            format!("HTTP/1.1 {status} \r\n{lines}content-length: {}\r\n\r\n", body.as_ref().len());
+        Self { bytes: [head.as_bytes(), body.as_ref()].concat(), is_last: false }
+    }
+
+    /// An error as object stores send it.
+    #[must_use]
+    pub fn error(status: u16, code: &str) -> Self {
+        Self::new(status, &[], format!("<Error><Code>{code}</Code></Error>"))
+    }
+
+    /// What follows the headers.
+    #[must_use]
+    pub fn body(&self) -> &[u8] {
+        let end = self.bytes.windows(4).position(|four| four == b"\r\n\r\n");
+        end.and_then(|end| self.bytes.get(end + 4..)).unwrap_or_default()
+    }
+
+    /// Its status code, or 0 if it has none.
+    #[must_use]
+    pub fn status(&self) -> u16 {
+        let digits = self.bytes.get(9..12).and_then(|digits| str::from_utf8(digits).ok());
+        digits.and_then(|digits| digits.parse().ok()).unwrap_or(0)
+    }
+}

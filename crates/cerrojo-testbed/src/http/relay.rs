@@ -1,0 +1,140 @@
+//! Passes whole requests on to a server, and does to each what a rule says.
+
+use std::{
+    io,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use super::{
+    message::{Request, Response},
+    server::HttpServer,
+};
+
+/// What happens to one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// It is passed on, and so is its answer.
+    None,
+    /// It is answered with this status, and not passed on.
+    Refused(u16),
+    /// It is passed on, but answered with this status.
+    Disowned(u16),
+    /// It is passed on, and its connection is closed without an answer.
+    ReplyLost,
+    /// It is passed on, and its answer comes so much later.
+    ReplyLate(Duration),
+    /// It is passed on twice, and gets the second answer.
+    Twice,
+    /// Its connection is closed. It is passed on by [`Relay::deliver_withheld`].
+    Withheld,
+    /// It is passed on without its conditions. Only a server that checks no signature takes that.
+    Unconditional,
+}
+
+type Rule = dyn FnMut(&Request) -> Fault + Send;
+
+struct State {
+    rule: Box<Rule>,
+    seen: Vec<Request>,
+    withheld: Vec<Request>,
+}
+
+/// An HTTP proxy in front of one server on 127.0.0.1.
+pub struct Relay {
+    server: HttpServer,
+    to: u16,
+    state: Arc<Mutex<State>>,
+}
+
+impl Relay {
+    /// Starts one in front of this port, without faults.
+    ///
+    /// # Errors
+    ///
+    /// When there is no free port.
+    pub fn start(to: u16) -> io::Result<Self> {
+        let state =
+            State { rule: Box::new(|_| Fault::None), seen: Vec::new(), withheld: Vec::new() };
+        let state = Arc::new(Mutex::new(state));
+        let shared = Arc::clone(&state);
+        Ok(Self {
+            server: HttpServer::start(move |request| pass_on(request, to, &shared))?,
+            to,
+            state,
+        })
+    }
+
+    /// Its own port.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.server.port()
+    }
+
+    /// From now on `rule` decides about each request. No other request is decided while it runs.
+    pub fn follow(&self, rule: impl FnMut(&Request) -> Fault + Send + 'static) {
+        lock(&self.state).rule = Box::new(rule);
+    }
+
+    /// The next requests with this method get these faults, one each. All others get none.
+    pub fn plan(&self, method: &'static str, faults: &[Fault]) {
+        let mut faults = Vec::from(faults).into_iter();
+        self.follow(move |request| {
+            (request.method == method).then(|| faults.next()).flatten().unwrap_or(Fault::None)
+        });
+    }
+
+    /// The requests since the last call.
+    #[must_use]
+    pub fn take_requests(&self) -> Vec<Request> {
+        std::mem::take(&mut lock(&self.state).seen)
+    }
+
+    /// Passes on what was withheld, the oldest first, and returns the status of each answer.
+    ///
+    /// # Errors
+    ///
+    /// When the server does not answer.
+    pub fn deliver_withheld(&self) -> io::Result<Vec<u16>> {
+        let withheld = std::mem::take(&mut lock(&self.state).withheld);
+        withheld.iter().map(|request| Ok(request.send(self.to)?.status())).collect()
+    }
+}
+
+fn pass_on(mut request: Request, to: u16, state: &Mutex<State>) -> Option<Response> {
+    let fault = {
+        let mut state = lock(state);
+        let fault = (state.rule)(&request);
+        state.seen.push(request.clone());
+        state.withheld.extend((fault == Fault::Withheld).then(|| request.clone()));
+        fault
+    };
+    match fault {
+        Fault::Refused(status) => return Some(Response::error(status, "Planted")),
+        Fault::Withheld => return None,
+        Fault::Twice => drop(request.send(to)),
+        Fault::Unconditional => request.headers.retain(|(name, _)| !name.ends_with("-match")),
+        _ => {}
+    }
+    let response = request.send(to).ok()?;
+    match fault {
+        Fault::Disowned(status) => Some(Response::error(status, "Planted")),
+        Fault::ReplyLost => None,
+        Fault::ReplyLate(delay) => {
+            #[expect(clippy::disallowed_methods, reason = "the delay is the fault")]
+            std::thread::sleep(delay);
+            Some(response)
+        }
+        _ => Some(response),
+    }
+}
+
+fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl std::fmt::Debug for Relay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Relay({} to {})", self.port(), self.to)
+    }
+}

@@ -1,0 +1,167 @@
+//! What is peculiar to the fence for objects. The program `fences` runs the public suite on it.
+
+use std::{fs, sync::Arc};
+
+use cerrojo::{
+    ErrorKind, StoreId,
+    fence::{
+        PresentedGrant,
+        object::{FencedObject, ObjectError},
+    },
+};
+use cerrojo_testbed::{Cloud, Fault};
+use cerrojo_trials::{Outcome, trial, until};
+use libtest_mimic::Trial;
+use object_store::{ObjectStoreExt, memory::InMemory};
+
+use crate::{
+    faults::after_a_lost_reply,
+    site::{Servers, Site, grant, on},
+};
+
+pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
+    let all = on!(
+        servers,
+        Cloud::ALL,
+        a_late_write_is_refused_although_the_data_is_the_same,
+        a_deletion_keeps_the_fence,
+        a_change_is_made_once_whatever_its_answer_says,
+        a_change_that_was_made_is_not_called_stale,
+    );
+    let others = [
+        trial("file::data_behind_a_head_stays_as_it_is", data_behind_a_head_stays_as_it_is),
+        trial("in-memory::a_plain_object_is_left_alone", a_plain_object_is_left_alone),
+        trial("in-memory::a_fence_adopts_another_store_once", a_fence_adopts_another_store_once),
+    ];
+    all.chain(others).collect()
+}
+
+fn is_stale<T>(answer: &Result<T, ObjectError>) -> bool {
+    matches!(answer, Err(ObjectError::Stale(_)))
+}
+
+fn add_one(old: Option<&[u8]>) -> Vec<u8> {
+    [old.unwrap_or_default(), b"I"].concat()
+}
+
+/// The newer holder only reads. With the token in metadata, S3 would keep the ETag and take the write.
+// Proves: fence
+async fn a_late_write_is_refused_although_the_data_is_the_same(site: Site) -> Outcome {
+    let [relayed, direct] = site.object()?;
+    direct.under(grant(33)).write("old").await?;
+    site.relay.plan("PUT", &[Fault::Withheld, Fault::Refused(403)]);
+    let unknown = relayed.under(grant(33)).write("late").await.unwrap_err();
+    assert!(
+        matches!(unknown, ObjectError::Store(error) if error.kind() == ErrorKind::Indeterminate)
+    );
+    assert_eq!(direct.under(grant(34)).read().await?.unwrap(), b"old");
+    assert_eq!(site.relay.deliver_withheld()?, [412]);
+    assert_eq!(direct.peek().await?.unwrap(), b"old");
+    Ok(())
+}
+
+// Proves: fence
+async fn a_deletion_keeps_the_fence(site: Site) -> Outcome {
+    let [relayed, direct] = site.object()?;
+    let mut is_first = true;
+    site.relay.follow(move |request| {
+        let is_of_value = request.method == "PUT" && request.target.ends_with("value");
+        if is_of_value && std::mem::take(&mut is_first) { Fault::Withheld } else { Fault::None }
+    });
+    relayed.under(grant(33)).write("old").await?;
+    direct.under(grant(34)).delete().await?;
+    assert!(matches!(site.relay.deliver_withheld()?[..], [409 | 412]), "a late copy made it again");
+    assert!(is_stale(&relayed.under(grant(33)).write("late").await));
+    assert_eq!(
+        (direct.under(grant(34)).read().await?, direct.state().await?.has_data),
+        (None, false)
+    );
+    direct.under(grant(35)).write("").await?;
+    assert_eq!(direct.peek().await?, Some(Vec::new()));
+    Ok(())
+}
+
+// Proves: unknown-outcome
+async fn a_change_is_made_once_whatever_its_answer_says(site: Site) -> Outcome {
+    let [relayed, direct] = site.object()?;
+    direct.under(grant(1)).write("").await?;
+    let faults = [
+        Fault::Twice,
+        Fault::ReplyLost,
+        Fault::Disowned(429),
+        Fault::Refused(409),
+        Fault::Withheld,
+    ];
+    for object in [relayed.clone(), relayed.behind_head()] {
+        for fault in faults {
+            site.relay.plan("PUT", &[fault; 3]);
+            object.under(grant(1)).update(add_one).await?;
+            site.relay.deliver_withheld()?;
+        }
+    }
+    assert_eq!(direct.peek().await?.unwrap().len(), 2 * faults.len());
+    Ok(())
+}
+
+/// The newer holder has built on it before the writer looks.
+// Proves: unknown-outcome
+async fn a_change_that_was_made_is_not_called_stale(site: Site) -> Outcome {
+    let [relayed, direct] = site.object()?;
+    direct.under(grant(33)).write("").await?;
+    let (has_written, written) = std::sync::mpsc::channel::<()>();
+    site.relay.follow(after_a_lost_reply(written));
+    let newer = async {
+        until("it is written", async || Ok(direct.peek().await?.unwrap() == b"I")).await?;
+        direct.under(grant(34)).update(add_one).await?;
+        drop(has_written);
+        Outcome::Ok(())
+    };
+    let (older, newer) = tokio::join!(relayed.under(grant(33)).update(add_one), newer);
+    assert!(older.is_ok() && newer.is_ok(), "{older:?} {newer:?}");
+    assert_eq!(direct.peek().await?.unwrap(), b"II");
+    Ok(())
+}
+
+async fn data_behind_a_head_stays_as_it_is() -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let plain = FencedObject::at(&format!("file://{}/report", folder.path().display()))?;
+    let files = || fs::read_dir(folder.path().join("report.data")).map(Iterator::count);
+    plain.clone().behind_head().under(grant(1)).write(b"\x00PAR1\n".to_vec()).await?;
+    plain.under(grant(2)).update(add_one).await?;
+    assert!(is_stale(&plain.under(grant(1)).write("late").await));
+    let path = format!("/{}", plain.state().await?.data_key.unwrap());
+    assert_eq!((fs::read(&path)?, files()?), (b"\x00PAR1\nI".to_vec(), 1));
+    fs::remove_file(path)?;
+    assert!(matches!(plain.peek().await, Err(ObjectError::Damaged { .. })));
+    plain.under(grant(2)).write("new").await?;
+    plain.under(grant(2)).delete().await?;
+    assert_eq!((files()?, plain.state().await?.highest), (0, 2));
+    assert_eq!(fs::read_dir(folder.path())?.count(), 2, "a probe or a draft is left");
+    Ok(())
+}
+
+async fn a_plain_object_is_left_alone() -> Outcome {
+    let (memory, key) = (Arc::new(InMemory::new()), "plain".into());
+    memory.put(&key, "a,b\n".into()).await?;
+    let object = FencedObject::from_client(Arc::<InMemory>::clone(&memory), "plain")?;
+    let fenced = object.under(grant(1));
+    for answer in [fenced.read().await.map(drop), fenced.write("").await, fenced.delete().await] {
+        assert!(answer.unwrap_err().to_string().contains("does not begin with a fence"));
+    }
+    assert_eq!(memory.get(&key).await?.bytes().await?, "a,b\n");
+    assert!(["", "a//b", "../a"].iter().all(|key| object.with_key(key).is_err()));
+    Ok(())
+}
+
+// Proves: store-id
+async fn a_fence_adopts_another_store_once() -> Outcome {
+    let object = FencedObject::from_client(Arc::new(InMemory::new()), "value")?;
+    let new = |token| PresentedGrant { store: StoreId::from_bytes([8; 16]), ..grant(token) };
+    object.under(grant(9)).write("kept").await?;
+    assert!(matches!(object.under(new(2)).read().await, Err(ObjectError::OtherStore { .. })));
+    assert_eq!(object.adopt(new(2).store).await?.highest, 0);
+    assert_eq!(object.under(new(2)).read().await?.unwrap(), b"kept");
+    assert_eq!(object.adopt(new(2).store).await?.highest, 2);
+    assert!(is_stale(&object.under(new(1)).read().await));
+    Ok(())
+}

@@ -1,0 +1,191 @@
+//! `init`, and stores that are missing, unsuitable, damaged or replaced.
+
+use std::{fs, sync::Arc};
+
+use cerrojo::{
+    ErrorKind::{Corrupt, Invalid, Unavailable},
+    Initialized, Locker,
+    backend::bucket::Bucket,
+    spi::{Backend, Inspect, Lease},
+};
+use cerrojo_testbed::{Cloud, Fault, Port};
+use cerrojo_trials::{Outcome, check_error, kind, trial, ttl, until};
+use futures_util::future::try_join_all;
+use libtest_mimic::Trial;
+use object_store::memory::InMemory;
+
+use crate::site::{
+    JOB, Servers, Site, builder, grant, granted, is_refused, on, patient, request, request_for,
+};
+
+pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
+    let all = on!(
+        servers,
+        Cloud::ALL,
+        nothing_is_granted_before_init_and_init_keeps_the_store,
+        a_wrong_bucket_or_server_is_named,
+        a_prefix_may_have_any_character,
+    );
+    // Azurite checks that the conditions are as they were signed.
+    let unsigned =
+        on!(servers, [Cloud::S3, Cloud::Google], a_server_that_ignores_conditions_is_refused);
+    let in_folders = [
+        trial(
+            "file::a_removed_or_replaced_store_grants_nothing",
+            a_removed_or_replaced_store_grants_nothing,
+        ),
+        trial(
+            "file::a_damaged_lock_is_never_taken_for_free",
+            a_damaged_lock_is_never_taken_for_free,
+        ),
+        trial("wrong_options_say_what_is_allowed", wrong_options_say_what_is_allowed),
+        trial(
+            "in-memory::newcomers_read_the_clock_by_a_write",
+            newcomers_read_the_clock_by_a_write,
+        ),
+    ];
+    all.chain(unsigned).chain(in_folders).collect()
+}
+
+// Proves: store-id
+async fn nothing_is_granted_before_init_and_init_keeps_the_store(site: Site) -> Outcome {
+    let url = site.relayed_url("/new");
+    check_error(
+        &patient(&url).connect().await.unwrap_err(),
+        &[Invalid],
+        &["/new", "cerrojo store init"],
+    )?;
+    site.relay.plan("PUT", &[Fault::Twice, Fault::ReplyLost, Fault::Refused(503)]);
+    let all = try_join_all((0..3).map(|_| patient(&url).init())).await?;
+    let _held = granted(&all[0], &request()).await?;
+    let again = patient(&url).init().await?;
+    assert!(all.iter().all(|one| one.store_id() == again.store_id()) && is_refused(&again).await?);
+    assert_ne!(again.store_id(), site.direct().await?.store_id());
+    Ok(())
+}
+
+// Proves: safe-setup
+async fn a_server_that_ignores_conditions_is_refused(site: Site) -> Outcome {
+    let url = site.relayed_url("/new");
+    for (is_create, said) in
+        [(true, "creates an object that exists"), (false, "replaces an object")]
+    {
+        site.relay.follow(move |request| {
+            let creates = request
+                .headers
+                .iter()
+                .any(|(name, value)| name.ends_with("-match") && value.len() == 1);
+            if creates == is_create { Fault::Unconditional } else { Fault::None }
+        });
+        check_error(
+            &patient(&url).init().await.unwrap_err(),
+            &[Invalid],
+            &["conditional writes", said],
+        )?;
+        check_error(&patient(&url).connect().await.unwrap_err(), &[Invalid], &["no store"])?;
+        let [relayed, direct] = site.object()?;
+        assert!(relayed.under(grant(1)).write("1").await.unwrap_err().to_string().contains(said));
+        assert_eq!(direct.state().await?.highest, 0);
+    }
+    // It obeys a condition, unless writes come at once.
+    let mut writes = 0;
+    site.relay.follow(move |request| {
+        writes += usize::from(request.method == "PUT");
+        if writes > 4 { Fault::Unconditional } else { Fault::None }
+    });
+    check_error(&patient(&url).init().await.unwrap_err(), &[Invalid], &["several writes"])
+}
+
+// Proves: safe-setup
+async fn a_wrong_bucket_or_server_is_named(site: Site) -> Outcome {
+    let elsewhere = site.relayed_url("").replace("//jobs/", "//other/");
+    check_error(
+        &patient(&elsewhere).init().await.unwrap_err(),
+        &[Invalid],
+        &["other", "create the bucket"],
+    )?;
+    let nobody = Port::reserve()?;
+    let error =
+        patient(&site.server.cloud().url(nobody.number(), "x")).connect().await.unwrap_err();
+    check_error(&error, &[Unavailable], &[&nobody.address(), "refused"])?;
+    let client = site.relayed().await?;
+    site.relay.plan("PUT", &[Fault::Refused(403)]);
+    let error = client.acquire(&request()).await.unwrap_err();
+    assert!(!format!("{error:?} {client:?}").contains(Cloud::secret()));
+    check_error(&error, &[Invalid], &["403", "rights"])
+}
+
+async fn a_prefix_may_have_any_character(site: Site) -> Outcome {
+    let client = patient(&site.relayed_url("/a b+c%25%3F%23&é=")).init().await?;
+    granted(&client, &request()).await?;
+    assert_eq!(client.list(None, 9).await?.len(), 1);
+    Ok(())
+}
+
+// Proves: store-id
+async fn a_removed_or_replaced_store_grants_nothing() -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let url = format!("file://{}/app", folder.path().display());
+    assert!(!cerrojo::store_exists(&url)?);
+    let old = Bucket::connect(&url).await?;
+    let mut kept = granted(&old, &request()).await?;
+    fs::remove_file(folder.path().join("app/store"))?;
+    let other = Locker::new(old.clone());
+    check_error(&other.try_acquire("other").await.unwrap_err(), &[Corrupt], &["removed"])?;
+    assert_eq!(cerrojo::init_store(&url, &[]).await?, Initialized::Bucket);
+    // The old holder still counts, and so do its tokens.
+    let new = Bucket::connect(&url).await?;
+    assert!(new.store_id() != old.store_id() && is_refused(&new).await?);
+    kept.release().await?;
+    assert!(granted(&new, &request()).await?.grant().number > kept.grant().number);
+    check_error(&old.acquire(&request()).await.unwrap_err(), &[Corrupt], &["another store"])
+}
+
+async fn a_damaged_lock_is_never_taken_for_free() -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let client = Bucket::connect(&format!("file://{}", folder.path().display())).await?;
+    let mut lease = granted(&client, &request()).await?;
+    let file = folder.path().join("locks/d9nm4.json");
+    let whole = fs::read(&file)?;
+    for length in [0, whole.len() / 2] {
+        fs::write(&file, &whole[..length])?;
+        check_error(
+            &client.acquire(&request()).await.unwrap_err(),
+            &[Corrupt],
+            &["`job`", "d9nm4.json"],
+        )?;
+    }
+    assert_eq!(kind(lease.renew().await), Some(Corrupt));
+    Ok(())
+}
+
+async fn wrong_options_say_what_is_allowed() -> Outcome {
+    let long = format!("/{}?", "p".repeat(181));
+    for (rest, said) in [
+        ("?pol_ms=1&", "endpoint, region, profile, ca, poll_ms"),
+        ("?poll_ms=0&", "from 5 ms"),
+        ("?poll_ms=&", "must be a number"),
+        ("?clock_margin_ms=no&", "or `off`"),
+        ("?clock_margin_ms=99999999999&", "at most a day"),
+        ("?region=&", "`region` is empty"),
+        ("?region=a/b&", "name of a region"),
+        ("?profile=none&", "no profile"),
+        (&long, "180 bytes"),
+    ] {
+        let url = format!("s3://jobs{rest}endpoint=http://{}", Port::reserve()?.address());
+        check_error(&builder(&url).connect().await.unwrap_err(), &[Invalid], &[said])?;
+    }
+    Ok(())
+}
+
+/// Each try is by a new client, so no watch can end the lease.
+// Proves: progress
+async fn newcomers_read_the_clock_by_a_write() -> Outcome {
+    let client =
+        Bucket::from_client(Arc::new(InMemory::new()), "").clock_margin(Some(Default::default()));
+    granted(&client.clone().init().await?, &request_for(ttl(500))).await?;
+    until("it is free", async || {
+        Ok(client.clone().connect().await?.holder(&JOB.parse()?).await?.is_none())
+    })
+    .await
+}

@@ -1,0 +1,143 @@
+//! A store on each cloud, with one client behind a relay and others beside it.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use cerrojo::{
+    Locker, StoreId, Ttl,
+    backend::bucket::{Bucket, BucketLease, Builder},
+    fence::{PresentedGrant, object::FencedObject},
+    spi::{Acquired, Backend, Request},
+};
+use cerrojo_testbed::{BucketServer, Cloud, Relay, Shared, need};
+use cerrojo_trials::{Outcome, bounded, connected, millis, runtime, ttl};
+use libtest_mimic::Trial;
+
+pub(crate) const JOB: &str = "job";
+
+/// One server of each cloud, started by the first trial that needs it.
+#[derive(Default)]
+pub(crate) struct Servers([Arc<Shared<BucketServer>>; 3]);
+
+impl Servers {
+    /// The proof on each of these clouds, in a store of its own.
+    pub(crate) fn on<W: Future<Output = Outcome> + 'static>(
+        &self,
+        clouds: &[Cloud],
+        name: &str,
+        proof: fn(Site) -> W,
+    ) -> Vec<Trial> {
+        let trial = |(cloud, shared): (Cloud, &Arc<Shared<BucketServer>>)| {
+            let shared = Arc::clone(shared);
+            let run = move || {
+                let server = shared.get_or_start(|| BucketServer::start(cloud))?;
+                runtime().block_on(bounded(async { proof(Site::on(server).await?).await }))
+            };
+            Trial::test(format!("{cloud}::{name}"), run)
+                .with_ignored_flag(need(cloud.program()).is_ignored())
+        };
+        Cloud::ALL
+            .into_iter()
+            .zip(&self.0)
+            .filter(|(cloud, _)| clouds.contains(cloud))
+            .map(trial)
+            .collect()
+    }
+}
+
+/// The trials of these proofs, each named as its function.
+macro_rules! on {
+    ($servers:expr, $clouds:expr, $($proof:ident),+ $(,)?) => {
+        [$($servers.on(&$clouds, stringify!($proof), $proof)),+].into_iter().flatten()
+    };
+}
+pub(crate) use on;
+
+pub(crate) struct Site {
+    pub(crate) server: Arc<BucketServer>,
+    pub(crate) relay: Arc<Relay>,
+    pub(crate) prefix: String,
+}
+
+impl Site {
+    pub(crate) async fn on(server: Arc<BucketServer>) -> Outcome<Self> {
+        static NUMBER: AtomicUsize = AtomicUsize::new(0);
+        let prefix = format!("trial-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        let site = Self { relay: Relay::start(server.port())?.into(), server, prefix };
+        connected(|| builder(&site.server.url(&site.prefix)).init()).await?;
+        Ok(site)
+    }
+
+    /// Of a path below the prefix, through the relay.
+    pub(crate) fn relayed_url(&self, below: &str) -> String {
+        self.server.cloud().url(self.relay.port(), &format!("{}{below}", self.prefix))
+    }
+
+    /// A client whose requests the relay sees. Its calls have time for any busy machine.
+    pub(crate) async fn relayed(&self) -> Outcome<Bucket> {
+        let client = patient(&self.relayed_url("")).connect().await?;
+        self.methods();
+        Ok(client)
+    }
+
+    pub(crate) async fn direct(&self) -> Outcome<Bucket> {
+        Ok(patient(&self.server.url(&self.prefix)).connect().await?)
+    }
+
+    pub(crate) async fn locker(&self) -> Outcome<Locker<Bucket>> {
+        Ok(Locker::new(self.direct().await?))
+    }
+
+    /// One fenced object: through the relay, and past it.
+    pub(crate) fn object(&self) -> Outcome<[FencedObject; 2]> {
+        let direct = self.server.url(&format!("{}/value", self.prefix));
+        let [relayed, direct] = [self.relayed_url("/value"), direct]
+            .map(|url| FencedObject::at_with(&url, Cloud::variables()));
+        Ok([relayed?, direct?])
+    }
+
+    /// The methods of the relay's requests since the last call.
+    pub(crate) fn methods(&self) -> String {
+        self.relay
+            .take_requests()
+            .into_iter()
+            .map(|request| request.method)
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+}
+
+/// With the testbed's credentials, and never this machine's.
+pub(crate) fn builder(url: &str) -> Builder {
+    Bucket::builder(url).variables(Cloud::variables())
+}
+
+pub(crate) fn patient(url: &str) -> Builder {
+    builder(&format!("{url}&call_limit_ms=40000")).poll(millis(100))
+}
+
+/// One try, with a TTL that does not end during a trial.
+pub(crate) fn request() -> Request {
+    request_for(ttl(600_000))
+}
+
+pub(crate) fn request_for(ttl: Ttl) -> Request {
+    Request::new(JOB.parse().unwrap(), ttl)
+}
+
+pub(crate) async fn granted(client: &Bucket, request: &Request) -> Outcome<BucketLease> {
+    match client.acquire(request).await? {
+        Acquired::Granted(lease) => Ok(lease),
+        Acquired::Refused(refusal) => Err(format!("refused: {refusal:?}").into()),
+    }
+}
+
+pub(crate) async fn is_refused(client: &Bucket) -> Outcome<bool> {
+    Ok(matches!(client.acquire(&request()).await?, Acquired::Refused(_)))
+}
+
+pub(crate) fn grant(token: u64) -> PresentedGrant {
+    PresentedGrant { token: token.try_into().unwrap(), store: StoreId::from_bytes([7; 16]) }
+}

@@ -1,0 +1,35 @@
+//! Fenced locks in S3, Google Cloud Storage, Azure Blob Storage or a folder: one object for each name, changed by conditional writes.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let folder = tempfile::tempdir()?;
+//! # let url = format!("file://{}", folder.path().display());
+//! use cerrojo::{Locker, backend::bucket::Bucket};
+//!
+//! Bucket::builder(&url).init().await?; // Once, for a URL such as s3://jobs/locks.
+//! let locks = Locker::new(Bucket::connect(&url).await?);
+//! let guard = locks.acquire("nightly-report").await?;
+//! println!("token {}", guard.token());
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A bucket has no queue and sends no notifications. Waiters poll, and enter in no order.
+//! `docs/backends/bucket.md` has the URL, the credentials and the costs. `docs/decisions/0016-buckets.md` has the algorithm.
+
+mod backend;
+mod builder;
+mod change;
+mod config;
+mod draft;
+mod inspect;
+mod keys;
+mod lease;
+mod record;
+mod slot;
+mod store;
+mod waiting;
+mod watch;
+
+pub use self::{backend::Bucket, builder::Builder, lease::BucketLease};

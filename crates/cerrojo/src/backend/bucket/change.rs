@@ -1,0 +1,223 @@
+//! The one way in which a lock's object changes: decide on a version, and write on the condition that it is still there.
+//!
+//! Only a plain success is a success. After any other answer, 412 too, the call looks for its own write in the object.
+
+use std::time::Duration;
+
+use super::{
+    draft::{Decision, Draft},
+    record::{Holder, Record},
+    slot::{Known, Slot},
+    store::{Lane, Store},
+    watch::Sighting,
+};
+use crate::{
+    Error, OwnerId, Result,
+    clock::{self, Instant},
+    kit::objects::{
+        error::{Answer, Cause, RequestError},
+        patience::Patience,
+        values::{Condition, WriteId},
+    },
+};
+
+/// How a call may use what its client knows already.
+#[derive(Clone, Copy)]
+pub(super) struct Call {
+    pub(super) lane: Lane,
+    /// A version that was current after this needs no look.
+    pub(super) fresh_after: Instant,
+    /// On a version that is not older, it may write without a look. The condition checks it.
+    pub(super) guess_within: Duration,
+}
+
+impl Call {
+    /// A holder's object has seldom changed since its last write.
+    pub(super) fn of_holder() -> Self {
+        Self { lane: Lane::Holders, fresh_after: Instant::now(), guess_within: Duration::MAX }
+    }
+
+    /// A write in vain costs more than a look.
+    pub(super) fn of_newcomer(fresh_after: Instant) -> Self {
+        Self { lane: Lane::Others, fresh_after, guess_within: Duration::from_secs(1) }
+    }
+
+    pub(super) fn with_a_look() -> Self {
+        Self { guess_within: Duration::ZERO, ..Self::of_newcomer(Instant::now()) }
+    }
+}
+
+/// A step's result, with the write that has made it true.
+pub(super) struct Changed<T> {
+    pub(super) value: T,
+    pub(super) written: Option<Written>,
+}
+
+pub(super) struct Written {
+    pub(super) write: WriteId,
+    /// Just before that write left.
+    pub(super) sent: Instant,
+    /// The holder whose term it has started.
+    pub(super) holder: Option<Holder>,
+}
+
+impl Written {
+    pub(super) fn holder_of(&self, owner: OwnerId) -> Option<&Holder> {
+        self.holder.as_ref().filter(|holder| holder.owner == owner)
+    }
+}
+
+/// A write whose outcome only a look can show.
+struct Attempt<T> {
+    write: WriteId,
+    sent: Instant,
+    value: T,
+}
+
+/// One call under way.
+struct Change<'a, T> {
+    store: &'a Store,
+    slot: &'a Slot,
+    key: String,
+    call: Call,
+    patience: Patience,
+    attempts: Vec<Attempt<T>>,
+    /// The last write has had no look after it.
+    must_look: bool,
+    may_have_written: bool,
+}
+
+impl Store {
+    /// Runs `step` on the current version until it leaves the object as it is, or its draft is written.
+    pub(super) async fn change<T>(
+        &self,
+        slot: &Slot,
+        call: Call,
+        mut step: impl FnMut(&mut Draft<'_>) -> Decision<T>,
+    ) -> Result<Changed<T>> {
+        let key = self.place.keys.lock(&slot.name);
+        let turn = async { (self.lane(call.lane).acquire().await, slot.known.lock().await) };
+        let Ok((_permit, mut known)) = clock::within(self.place.config.call_limit, turn).await
+        else {
+            let busy =
+                RequestError::new(Cause::Unreachable, "earlier calls still wait for their answers");
+            return Err(busy.at(&self.place.url()));
+        };
+        let (patience, attempts) = (self.place.patience(), Vec::new());
+        let mut change = Change {
+            store: self,
+            slot,
+            key,
+            call,
+            patience,
+            attempts,
+            must_look: false,
+            may_have_written: false,
+        };
+        loop {
+            let error = match change.go_on(&mut known, &mut step).await {
+                Ok(Some(changed)) => return Ok(changed),
+                Ok(None) => continue,
+                Err(error) => error,
+            };
+            if let Err(error) = change.patience.after(error).await {
+                return Err(change.failure(error));
+            }
+        }
+    }
+}
+
+impl<T> Change<'_, T> {
+    /// A look if it is needed, a decision, and its write. `None`: look now.
+    async fn go_on(
+        &mut self,
+        known: &mut Known,
+        step: &mut impl FnMut(&mut Draft<'_>) -> Decision<T>,
+    ) -> Answer<Option<Changed<T>>> {
+        let is_fresh = |known: &Known| known.asked_at.is_some_and(|at| at >= self.call.fresh_after);
+        let may_guess =
+            known.asked_at.is_some_and(|at| Instant::now().since(at) < self.call.guess_within);
+        if self.must_look || !(may_guess || is_fresh(known)) {
+            self.patience.bound(self.store.look(&self.key, known)).await?;
+            self.must_look = false;
+            if let Some(changed) =
+                known.record().and_then(|record| own_write(&mut self.attempts, record))
+            {
+                return Ok(Some(changed));
+            }
+        }
+        let mut draft = Draft::new(&self.slot.name, known, self.store.id);
+        draft.may_have_written = self.may_have_written;
+        match step(&mut draft) {
+            Decision::Leave(value) if is_fresh(known) => Ok(Some(Changed { value, written: None })),
+            Decision::Leave(_) => {
+                self.must_look = true;
+                Ok(None)
+            }
+            Decision::Write(value) => {
+                let record = draft.into_record();
+                self.write(known, record, value).await
+            }
+        }
+    }
+
+    async fn write(
+        &mut self,
+        known: &mut Known,
+        mut record: Record,
+        value: T,
+    ) -> Answer<Option<Changed<T>>> {
+        let is_first = known.current.is_none();
+        if is_first {
+            // Where the store is gone, nothing is granted.
+            let time = self.patience.bound(self.store.confirm()).await?;
+            record.holders.iter_mut().for_each(|holder| holder.since = time);
+        }
+        let (bytes, condition) = (record.to_bytes().into(), Condition::as_read(known.version()));
+        // Set before, since this future may be dropped.
+        let was_under_way = std::mem::replace(&mut known.has_write_under_way, true);
+        let sent = Instant::now();
+        self.attempts.push(Attempt { write: record.write.clone(), sent, value });
+        let answer =
+            self.patience.bound(self.store.place.objects.put(&self.key, bytes, condition)).await;
+        self.must_look = true;
+        let version = answer.inspect_err(|error| {
+            known.has_write_under_way = was_under_way || error.is_unclear();
+            self.may_have_written |= error.is_unclear();
+            // Refused or never sent: a look would fail in the same way.
+            self.must_look = !matches!(error.cause, Cause::Invalid | Cause::Unreachable);
+        })?;
+        if is_first {
+            // Only a look shows the first token.
+            (self.may_have_written, known.asked_at) = (true, None);
+            return Ok(None);
+        }
+        let changed = own_write(&mut self.attempts, &record);
+        let sighting = Sighting { asked_at: sent, answered_at: Instant::now(), trusted_time: None };
+        known.learn(Some((record, version)), sighting);
+        Ok(changed)
+    }
+
+    fn failure(&self, error: RequestError) -> Error {
+        let place = match error.cause {
+            Cause::Corrupt => self.store.place.objects.url_of(&self.key),
+            _ => self.store.place.url(),
+        };
+        let is_unknown = self.may_have_written || self.must_look && !self.attempts.is_empty();
+        let place = format!("`{}` in {place}", self.slot.name);
+        if is_unknown && error.cause != Cause::Corrupt {
+            error.unknown_at(&place)
+        } else {
+            error.at(&place)
+        }
+    }
+}
+
+/// The latest of this call's writes that the record shows.
+fn own_write<T>(attempts: &mut Vec<Attempt<T>>, record: &Record) -> Option<Changed<T>> {
+    let index = attempts.iter().rposition(|attempt| record.shows(&attempt.write))?;
+    let Attempt { write, sent, value } = attempts.swap_remove(index);
+    let mut holders = record.holders.iter();
+    let holder = holders.find(|holder| holder.terms().any(|term| term.write == write)).cloned();
+    Some(Changed { value, written: Some(Written { write, sent, holder }) })
+}

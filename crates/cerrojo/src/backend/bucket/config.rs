@@ -1,0 +1,63 @@
+//! The options of a store in a bucket.
+
+use std::time::Duration;
+
+use crate::{
+    kit::{objects::address::Address, url::Parsed},
+    spi::CALL_LIMIT,
+};
+
+pub(super) const OPTIONS: &[&str] = &["poll_ms", "clock_margin_ms", "call_limit_ms"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Config {
+    /// The longest pause of a waiter, before jitter.
+    pub(super) poll: Duration,
+    /// By how much the clocks of the store's servers may differ. `None`: they are not trusted at all.
+    pub(super) clock_margin: Option<Duration>,
+    pub(super) call_limit: Duration,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        let (poll, margin) = (Duration::from_secs(5), Duration::from_secs(10));
+        Self { poll, clock_margin: Some(margin), call_limit: CALL_LIMIT }
+    }
+}
+
+impl Config {
+    /// Takes its options from the address.
+    pub(super) fn of(address: &mut Address) -> Parsed<Self> {
+        let mut config = Self::default();
+        // A look at a file costs nothing.
+        let poll = if address.is_folder() { Duration::from_millis(250) } else { config.poll };
+        let options = &mut address.options;
+        config.poll = options.number("poll_ms")?.map_or(poll, Duration::from_millis);
+        config.call_limit = options.call_limit(config.call_limit)?;
+        config.clock_margin = match options.take("clock_margin_ms").as_deref() {
+            None => config.clock_margin,
+            Some("off") => None,
+            Some(text) => {
+                let millis =
+                    text.parse().map_err(|_| "`clock_margin_ms` must be a number or `off`")?;
+                Some(Duration::from_millis(millis))
+            }
+        };
+        Ok(config)
+    }
+
+    pub(super) fn checked(self) -> Parsed<Self> {
+        let (poll, day) = (self.poll, Duration::from_secs(86_400));
+        if !(Duration::from_millis(5)..=Duration::from_secs(3_600)).contains(&poll) {
+            return Err(format!(
+                "the pause between polls must be from 5 ms to 1 hour, not {poll:?}"
+            ));
+        }
+        match self.clock_margin {
+            Some(margin) if margin > day => {
+                Err(format!("the clock margin must be at most a day, not {margin:?}"))
+            }
+            _ => Ok(self),
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! The next version of a lock's object, and each step that makes one. No I/O.
+
+use std::{num::NonZeroU64, time::Duration};
+
+use super::{
+    record::{Holder, Record, Term},
+    slot::Known,
+};
+use crate::{
+    HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    clock::Instant,
+    kit::objects::values::WriteId,
+    spi::{Admission, Load, Request, no_downgrade, not_held, other_total},
+};
+
+/// A step's result, and whether it holds only once the draft is written.
+pub(super) enum Decision<T> {
+    Write(T),
+    Leave(T),
+}
+
+/// Whose lease a call means.
+#[derive(Clone, Copy)]
+pub(super) struct Whose {
+    pub(super) owner: OwnerId,
+    /// A late copy of the owner's first write can create a deleted object again. That is another grant, with another token.
+    pub(super) token: Option<NonZeroU64>,
+}
+
+impl Whose {
+    pub(super) fn owner(owner: OwnerId) -> Self {
+        Self { owner, token: None }
+    }
+
+    fn is(self, holder: &Holder) -> bool {
+        holder.owner == self.owner && self.token.is_none_or(|token| holder.token == Some(token))
+    }
+}
+
+/// Why a request has to wait.
+pub(super) struct Blocked {
+    pub(super) holder: Option<HolderInfo>,
+    /// The earliest end of a lease, unless it is renewed.
+    pub(super) ends_at: Instant,
+    /// The shortest TTL of a holder.
+    pub(super) ttl: Duration,
+}
+
+pub(super) struct Draft<'a> {
+    name: &'a LockName,
+    known: &'a Known,
+    /// Without the holders whose leases have ended.
+    record: Record,
+    ended: Vec<Holder>,
+    now: Instant,
+    /// An earlier write of this call may have been made, although the object does not show it.
+    pub(super) may_have_written: bool,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn new(name: &'a LockName, known: &'a Known, store: StoreId) -> Self {
+        let (now, mut record) = (Instant::now(), Record::new(store));
+        let all = known.record().iter().flat_map(|old| old.holders.clone()).collect::<Vec<_>>();
+        let (live, ended) = all.into_iter().partition(|holder| now < known.watch.end_of(holder));
+        (record.token, record.holders) = (known.record().and_then(|old| old.token), live);
+        Self { name, known, record, ended, now, may_have_written: false }
+    }
+
+    pub(super) fn into_record(self) -> Record {
+        let name = (!self.record.holders.is_empty()).then(|| self.name.to_string());
+        Record { name, ..self.record }
+    }
+
+    /// Grants, or renews what the owner has.
+    pub(super) fn acquire(&mut self, request: &Request) -> Decision<Result<Option<Blocked>>> {
+        let (owner, share) = (request.owner(), request.share());
+        if let Decision::Write(_) = self.renew(Whose::owner(owner), request.ttl()) {
+            return Decision::Write(Ok(None));
+        }
+        // A broken lease of the same owner must end first.
+        let held =
+            |holder: &Holder| if holder.owner == owner { Share::Exclusive } else { holder.share };
+        match self.record.holders.iter().map(held).collect::<Load>().admits(share) {
+            Admission::Enter => {
+                self.grant(request);
+                Decision::Write(Ok(None))
+            }
+            Admission::Wait => Decision::Leave(Ok(Some(self.blocked()))),
+            Admission::OtherTotal(total) => {
+                Decision::Leave(Err(other_total(self.name, share, total)))
+            }
+        }
+    }
+
+    fn grant(&mut self, request: &Request) {
+        self.record.token = self.record.token.map(|token| token.saturating_add(1));
+        self.record.holders.push(Holder {
+            owner: request.owner(),
+            token: self.record.token,
+            share: request.share(),
+            closing: false,
+            term: self.new_term(request.ttl()),
+            longer: None,
+            since: self.known.store_secs(),
+            who: request.identity().as_ref().into(),
+        });
+    }
+
+    fn new_term(&self, ttl: Ttl) -> Term {
+        let ttl_ms = ttl.get().as_millis().try_into().unwrap_or(u32::MAX);
+        Term { write: self.record.write.clone(), ttl_ms, at: None }
+    }
+
+    fn blocked(&self) -> Blocked {
+        let holders = || self.record.holders.iter();
+        Blocked {
+            holder: self.holders().next(),
+            ends_at: holders()
+                .map(|holder| self.known.watch.end_of(holder))
+                .min()
+                .unwrap_or(self.now),
+            ttl: holders().map(|holder| holder.term.ttl()).min().unwrap_or_default(),
+        }
+    }
+
+    /// Starts a new term. What is left of a longer one stays.
+    pub(super) fn renew(&mut self, whose: Whose, ttl: Ttl) -> Decision<Result<()>> {
+        let (term, now, watch) = (self.new_term(ttl), self.now, &self.known.watch);
+        let Some(own) = self.unbroken(whose) else { return self.lost() };
+        let outlasts = |old: &&Term| old.ttl_ms > term.ttl_ms && now < watch.end_of_term(old);
+        // Of two, the later start with the longer TTL covers both.
+        let cover =
+            |later: Term, earlier: Term| Term { ttl_ms: later.ttl_ms.max(earlier.ttl_ms), ..later };
+        own.longer = own.terms().filter(outlasts).cloned().reduce(cover);
+        own.term = term;
+        Decision::Write(Ok(()))
+    }
+
+    pub(super) fn downgrade(&mut self, owner: OwnerId) -> Decision<Result<()>> {
+        let name = self.name;
+        let Some(own) = self.unbroken(Whose::owner(owner)) else { return self.lost() };
+        match std::mem::replace(&mut own.share, Share::Shared) {
+            Share::Exclusive => Decision::Write(Ok(())),
+            Share::Shared => Decision::Leave(Ok(())),
+            Share::Permits(_) => Decision::Leave(Err(no_downgrade(name))),
+        }
+    }
+
+    /// Says whether the lease was held. One that has ended is removed too, so that nobody else has to watch it.
+    pub(super) fn release(&mut self, whose: Whose) -> Decision<bool> {
+        let before = self.record.holders.len();
+        self.record.holders.retain(|holder| !whose.is(holder));
+        match self.record.holders.len() < before {
+            true => Decision::Write(true),
+            false if self.ended.iter().any(|holder| whose.is(holder)) => Decision::Write(false),
+            false => Decision::Leave(false),
+        }
+    }
+
+    /// Releases, and makes sure that an acquire which is still on its way finds another version.
+    pub(super) fn give_back(&mut self, owner: OwnerId) -> Decision<bool> {
+        match self.release(Whose::owner(owner)) {
+            Decision::Leave(was_held) if self.known.has_write_under_way => {
+                Decision::Write(was_held)
+            }
+            decision => decision,
+        }
+    }
+
+    /// Releases, unless another write than `last` has started a term that still runs.
+    pub(super) fn abandon(&mut self, whose: Whose, last: &WriteId) -> Decision<bool> {
+        let is_anothers =
+            |term: &Term| term.write != *last && self.now < self.known.watch.end_of_term(term);
+        match self.record.holders.iter().any(|own| whose.is(own) && own.terms().any(is_anothers)) {
+            true => Decision::Leave(false),
+            false => self.release(whose),
+        }
+    }
+
+    /// Forbids the renewals of these holders. Says whether that changes anything.
+    pub(super) fn close(&mut self, victims: &[Whose]) -> bool {
+        let open = self.record.holders.iter_mut().filter(|holder| !holder.closing);
+        let hit = open.filter(|holder| victims.iter().any(|victim| victim.is(holder)));
+        hit.map(|holder| holder.closing = true).count() > 0
+    }
+
+    pub(super) fn has_ended_holders(&self) -> bool {
+        !self.ended.is_empty()
+    }
+
+    fn unbroken(&mut self, whose: Whose) -> Option<&mut Holder> {
+        self.record.holders.iter_mut().find(|holder| whose.is(holder) && !holder.closing)
+    }
+
+    fn lost(&self) -> Decision<Result<()>> {
+        Decision::Leave(Err(not_held(self.name)))
+    }
+
+    /// In the order of [`Draft::holders`].
+    pub(super) fn grants(&self) -> impl Iterator<Item = Whose> {
+        self.record.holders.iter().map(|holder| Whose { owner: holder.owner, token: holder.token })
+    }
+
+    pub(super) fn holders(&self) -> impl Iterator<Item = HolderInfo> {
+        self.record.holders.iter().map(|holder| HolderInfo {
+            token: holder.token.map(NonZeroU64::get),
+            identity: holder.who.clone().into(),
+            held_for: holder.since.and_then(|since| self.age(since)),
+            ends_in: holder.terms().map(|term| self.left_of(term)).max(),
+            broken: holder.closing,
+            share: holder.share,
+            ..HolderInfo::new(self.name.clone(), &holder.owner)
+        })
+    }
+
+    /// For people: the store's clock counts without a margin.
+    fn left_of(&self, term: &Term) -> Duration {
+        let age = term.at.and_then(|at| self.age(at.saturating_add(1))).unwrap_or_default();
+        term.ttl().saturating_sub(age).min(self.known.watch.end_of_term(term).since(self.now))
+    }
+
+    fn age(&self, secs: u64) -> Option<Duration> {
+        Some(Duration::from_secs(self.known.store_secs()?.saturating_sub(secs)))
+    }
+}

@@ -1,0 +1,118 @@
+//! One grant in a bucket.
+
+use std::{fmt, num::NonZeroU64, sync::Arc};
+
+use super::{
+    change::{Call, Written},
+    draft::{Decision, Draft, Whose},
+    slot::Slot,
+    store::Store,
+};
+use crate::{
+    Error, ErrorKind, FencedGrant, FencingToken, OwnerId, Result, Ttl,
+    kit::{
+        lease::{Terms, lost_unless, methods_from_terms},
+        objects::values::WriteId,
+    },
+    spi::{Lease, not_held},
+};
+
+/// A lease in a [`Bucket`](super::Bucket).
+pub struct BucketLease {
+    store: Arc<Store>,
+    slot: Arc<Slot>,
+    terms: Terms,
+    token: NonZeroU64,
+    /// The write that has started the present TTL.
+    write: WriteId,
+}
+
+impl BucketLease {
+    /// The lease whose term a write has started.
+    pub(super) fn new(
+        store: &Arc<Store>,
+        slot: &Arc<Slot>,
+        (owner, ttl): (OwnerId, Ttl),
+        written: Option<Written>,
+    ) -> Result<Self> {
+        let written = written.ok_or_else(|| not_held(&slot.name))?;
+        let own = written.holder_of(owner).and_then(|holder| Some((holder.token?, holder.share)));
+        let (token, share) = own.ok_or_else(|| not_held(&slot.name))?;
+        let terms = Terms { share, ..Terms::new(&slot.name, owner, ttl, written.sent) };
+        Ok(Self {
+            store: Arc::clone(store),
+            slot: Arc::clone(slot),
+            terms,
+            token,
+            write: written.write,
+        })
+    }
+
+    fn whose(&self) -> Whose {
+        Whose { owner: self.terms.owner, token: Some(self.token) }
+    }
+}
+
+impl Lease for BucketLease {
+    type Token = FencingToken;
+
+    methods_from_terms!();
+
+    fn grant(&self) -> FencedGrant {
+        FencedGrant { number: self.token, store: self.store.id }
+    }
+
+    async fn renew(&mut self) -> Result<()> {
+        let (whose, ttl) = (self.whose(), self.terms.ttl);
+        let changed = self
+            .store
+            .change(&self.slot, Call::of_holder(), |draft| draft.renew(whose, ttl))
+            .await?;
+        changed.value?;
+        let written = changed.written.ok_or_else(|| not_held(&self.terms.name))?;
+        self.terms.renewed(written.sent);
+        self.write = written.write;
+        Ok(())
+    }
+
+    async fn release(&mut self) -> Result<()> {
+        let whose = self.whose();
+        free(&self.store, &self.slot, |draft| draft.release(whose)).await
+    }
+
+    async fn abandon(&mut self) -> Result<()> {
+        let (whose, last) = (self.whose(), &self.write);
+        free(&self.store, &self.slot, |draft| draft.abandon(whose, last)).await
+    }
+}
+
+/// Ends a lease by `step`, which says whether it was held.
+pub(super) async fn free(
+    store: &Store,
+    slot: &Slot,
+    step: impl Fn(&mut Draft<'_>) -> Decision<bool>,
+) -> Result<()> {
+    let step = |draft: &mut Draft<'_>| match step(draft) {
+        Decision::Write(was_held) => Decision::Write(Some(was_held)),
+        // Either that write has released it and another has followed, or it was not held.
+        Decision::Leave(_) if draft.may_have_written => Decision::Leave(None),
+        Decision::Leave(was_held) => Decision::Leave(Some(was_held)),
+    };
+    let was_held = store.change(slot, Call::of_holder(), step).await?.value;
+    slot.freed.notify_waiters();
+    let unknown = || {
+        let message = format!(
+            "`{}` is not held by this owner now, but the answer to its release was lost",
+            slot.name
+        );
+        Error::new(ErrorKind::Indeterminate, message)
+    };
+    lost_unless(was_held.ok_or_else(unknown)?, &slot.name)
+}
+
+impl fmt::Debug for BucketLease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut shown = f.debug_struct("BucketLease");
+        shown.field("terms", &self.terms).field("token", &self.token).finish_non_exhaustive()
+    }
+}

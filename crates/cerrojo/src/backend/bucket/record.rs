@@ -1,0 +1,212 @@
+//! The JSON in the object of one lock.
+
+use std::{num::NonZeroU64, time::Duration};
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::{
+    FencingToken, Identity, OwnerId, Share, StoreId,
+    kit::objects::{
+        error::{Answer, Cause, RequestError},
+        values::{Object, WriteId, as_text},
+    },
+};
+
+pub(super) const FORMAT: u32 = 1;
+/// A record without holders is never longer, and one with a holder always is. So a list shows which names may be held.
+pub(super) const FREE_BYTES_MAX: u64 = 160;
+/// The first token of a name is the second of its creation, shifted by this. So a name that was deleted begins higher than it ended.
+const TOKEN_SHIFT: u32 = 20;
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) v: u32,
+    #[serde(with = "as_text")]
+    pub(super) store: StoreId,
+    pub(super) write: WriteId,
+    /// The last token. The first version has none, and neither has its holder.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) token: Option<NonZeroU64>,
+    /// For people who read the object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) name: Option<String>,
+    /// The earliest first.
+    pub(super) holders: Vec<Holder>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Holder {
+    #[serde(serialize_with = "whole", deserialize_with = "as_text::deserialize")]
+    pub(super) owner: OwnerId,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) token: Option<NonZeroU64>,
+    #[serde(with = "as_text")]
+    pub(super) share: Share,
+    /// The lock was broken: no more renewals.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) closing: bool,
+    /// Of the grant or the last renewal.
+    pub(super) term: Term,
+    /// An earlier term with a longer TTL. The lease lasts until both have ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) longer: Option<Term>,
+    /// The store's time at the grant, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) since: Option<u64>,
+    pub(super) who: Who,
+}
+
+/// The TTL that one write has started.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Term {
+    pub(super) write: WriteId,
+    pub(super) ttl_ms: u32,
+    /// The `Last-Modified` of that write, or of a later one. Only a reader can know it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) at: Option<u64>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Who {
+    host: Option<String>,
+    pid: Option<u32>,
+    label: Option<String>,
+}
+
+impl Record {
+    pub(super) fn new(store: StoreId) -> Self {
+        Self {
+            v: FORMAT,
+            store,
+            write: WriteId::random(),
+            token: None,
+            name: None,
+            holders: Vec::new(),
+        }
+    }
+
+    /// Fills in what only the object's `Last-Modified` says. The next write spells it out.
+    pub(super) fn read(object: &Object) -> Answer<Self> {
+        let mut record: Self = parse(&object.bytes)?;
+        let first = object.modified_secs.checked_mul(1 << TOKEN_SHIFT).and_then(NonZeroU64::new);
+        let token = record.token.or(first).filter(|token| token.get() < FencingToken::MAX);
+        record.token = Some(token.ok_or_else(|| damaged("has no valid token"))?);
+        for holder in &mut record.holders {
+            holder.token = holder.token.or(record.token);
+            for term in std::iter::once(&mut holder.term).chain(&mut holder.longer) {
+                term.at = term.at.or(Some(object.modified_secs));
+            }
+        }
+        Ok(record)
+    }
+
+    pub(super) fn to_bytes(&self) -> Vec<u8> {
+        // Texts and numbers always have a JSON form.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Whether this version was made by that write, or has a term of it.
+    pub(super) fn shows(&self, write: &WriteId) -> bool {
+        self.write == *write || self.terms().any(|term| term.write == *write)
+    }
+
+    pub(super) fn terms(&self) -> impl Iterator<Item = &Term> {
+        self.holders.iter().flat_map(Holder::terms)
+    }
+
+    /// From this second of the store's clock on, a new object begins above all tokens of this one.
+    pub(super) fn outgrown_at_secs(&self) -> u64 {
+        self.token.map_or(u64::MAX, |token| (token.get() >> TOKEN_SHIFT) + 1)
+    }
+}
+
+impl Holder {
+    pub(super) fn terms(&self) -> impl Iterator<Item = &Term> {
+        std::iter::once(&self.term).chain(&self.longer)
+    }
+}
+
+impl Term {
+    pub(super) fn ttl(&self) -> Duration {
+        Duration::from_millis(self.ttl_ms.into())
+    }
+}
+
+impl From<&Identity> for Who {
+    fn from(identity: &Identity) -> Self {
+        let Identity { host, pid, label } = identity.clone();
+        Self { host, pid, label }
+    }
+}
+
+impl From<Who> for Identity {
+    fn from(Who { host, pid, label }: Who) -> Self {
+        Self { host, pid, label }
+    }
+}
+
+/// Reads an object of this format. The parser's own message is not shown: it may repeat an owner id.
+pub(super) fn parse<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Answer<T> {
+    #[derive(Deserialize)]
+    struct Format {
+        v: u32,
+    }
+    let foreign = |_| damaged("was not written by Cerrojo, or is damaged");
+    match serde_json::from_slice::<Format>(bytes).map_err(foreign)?.v {
+        FORMAT => serde_json::from_slice(bytes).map_err(foreign),
+        other => {
+            Err(RequestError::invalid(format!("the object has format {other}: upgrade Cerrojo")))
+        }
+    }
+}
+
+fn damaged(what: &str) -> RequestError {
+    let text = format!("the object {what}: use another prefix, or delete it once nobody uses it");
+    RequestError::new(Cause::Corrupt, text)
+}
+
+fn whole<S: Serializer>(owner: &OwnerId, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_str(&owner.to_hex())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kit::objects::values::Version;
+
+    const FIRST: &str = r#"{"v":1,"store":"0a1b2c3d4e5f60718293a4b5c6d7e8f9","write":"","holders":[{"owner":"ffffffffffffffffffffffffffffffff","share":"1/4","term":{"write":"","ttl_ms":10},"who":{}}]}"#;
+
+    fn read(text: &str) -> Answer<Record> {
+        let version = Version { e_tag: None, version: None };
+        Record::read(&Object {
+            bytes: text.to_owned().into(),
+            version,
+            modified_secs: 7,
+            now_secs: None,
+        })
+    }
+
+    #[test]
+    fn the_first_version_has_its_token_and_time_from_the_store() {
+        let record = read(FIRST).unwrap();
+        let holder = &record.holders[0];
+        assert_eq!((record.token, holder.token), (NonZeroU64::new(7 << 20), record.token));
+        assert_eq!((holder.term.at, record.outgrown_at_secs()), (Some(7), 8));
+    }
+
+    #[test]
+    fn the_size_tells_a_free_record_from_a_held_one() {
+        let free = Record { token: NonZeroU64::new(u64::MAX), ..Record::new(StoreId::random()) };
+        let sizes = [free.to_bytes().len(), FIRST.len()].map(|size| u64::try_from(size).unwrap());
+        assert!(sizes[0] <= FREE_BYTES_MAX && FREE_BYTES_MAX < sizes[1], "{sizes:?}");
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_never_taken_for_free() {
+        for text in ["", "{}", r#"{"v":1}"#, &FIRST[..100], &FIRST.replace("1/4", "all")] {
+            let error = read(text).err().unwrap();
+            assert!(error.cause == Cause::Corrupt && !error.to_string().contains("fff"), "{error}");
+        }
+        assert!(read(r#"{"v":2}"#).err().unwrap().to_string().contains("upgrade"));
+    }
+}

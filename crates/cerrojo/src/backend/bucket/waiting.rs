@@ -1,0 +1,64 @@
+//! A waiter polls, and wakes in between when a lease that it has watched ends.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use super::{change::Call, lease::BucketLease, store::Store};
+use crate::{
+    Result,
+    clock::{self, Instant},
+    runtime::rng,
+    spi::{Acquired, Refusal, Request},
+};
+
+pub(super) async fn acquire(
+    store: &Arc<Store>,
+    request: &Request,
+) -> Result<Acquired<BucketLease>> {
+    let slot = store.slots.of(request.name());
+    let (mut pause, mut fresh_after) = (Duration::ZERO, Instant::now());
+    loop {
+        let is_last = !request.is_waiting();
+        let freed = pin!(slot.freed.notified());
+        let call = Call::of_newcomer(if is_last { Instant::now() } else { fresh_after });
+        let changed = store.change(&slot, call, |draft| draft.acquire(request)).await?;
+        let Some(blocked) = changed.value? else {
+            let asked = (request.owner(), request.ttl());
+            return BucketLease::new(store, &slot, asked, changed.written).map(Acquired::Granted);
+        };
+        // A look that another waiter of this client makes from now on serves this one too.
+        fresh_after = Instant::now();
+        pause = next_pause(pause, store.place.config.poll.min(blocked.ttl / 6));
+        let due = blocked.ends_at.min(fresh_after + with_jitter(pause));
+        if !is_last {
+            request.while_queued(clock::until(due, freed)).await;
+        }
+        if is_last || request.is_cancelled() {
+            return Ok(Acquired::Refused(Refusal::by(blocked.holder)));
+        }
+    }
+}
+
+/// A fifth of the longest at first, and half as much again each time.
+fn next_pause(last: Duration, longest: Duration) -> Duration {
+    (last * 3 / 2).clamp(longest / 5, longest)
+}
+
+/// From 70 % to 130 %.
+fn with_jitter(pause: Duration) -> Duration {
+    pause / 10 + rng::jitter(pause * 6 / 5)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiter_polls_720_times_an_hour() {
+        let next = |last: &Duration| Some(next_pause(*last, Duration::from_secs(5)));
+        let pauses = std::iter::successors(Some(Duration::ZERO), next).skip(1);
+        let millis: Vec<_> = pauses.clone().take(6).map(|pause| pause.as_millis()).collect();
+        assert_eq!(millis, [1_000, 1_500, 2_250, 3_375, 5_000, 5_000]);
+        let secs = pauses.take(720).map(with_jitter).sum::<Duration>().as_secs();
+        assert!((3_400..3_800).contains(&secs), "{secs} s");
+    }
+}

@@ -1,0 +1,106 @@
+//! Why a request to an object store has failed.
+
+use std::{error::Error as StdError, io};
+
+use crate::{Error, ErrorKind};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The condition was not met, or another write was under way: 412 or 409. A first copy of the request may have been written.
+    Conflict,
+    /// 429: too many writes to one object.
+    RateLimited,
+    /// 503 and the like. A gateway may answer so after the write.
+    Overloaded,
+    NoAnswer,
+    /// The request was not sent.
+    Unreachable,
+    /// Wrong settings, missing rights, or an unsuitable store.
+    Invalid,
+    /// An object holds something that it must not.
+    Corrupt,
+}
+
+/// The text has no secret, and does not name the store.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{text}")]
+pub(crate) struct RequestError {
+    pub(crate) cause: Cause,
+    text: String,
+}
+
+pub(crate) type Answer<T> = Result<T, RequestError>;
+
+impl RequestError {
+    pub(crate) fn new(cause: Cause, text: impl Into<String>) -> Self {
+        Self { cause, text: text.into() }
+    }
+
+    pub(crate) fn invalid(text: impl Into<String>) -> Self {
+        Self::new(Cause::Invalid, text)
+    }
+
+    pub(crate) fn conflict() -> Self {
+        Self::new(Cause::Conflict, "other clients keep changing the object: try again")
+    }
+
+    /// Whether a write that failed so may have been made, or may still be made.
+    pub(crate) fn is_unclear(&self) -> bool {
+        matches!(self.cause, Cause::Overloaded | Cause::NoAnswer)
+    }
+
+    /// For a call that has certainly changed nothing.
+    pub(crate) fn at(self, place: &str) -> Error {
+        let kind = match self.cause {
+            Cause::Invalid => ErrorKind::Invalid,
+            Cause::Corrupt => ErrorKind::Corrupt,
+            _ => ErrorKind::Unavailable,
+        };
+        Error::new(kind, format!("{place}: {self}"))
+    }
+
+    /// For a call that may have written.
+    pub(crate) fn unknown_at(self, place: &str) -> Error {
+        let message = format!("{place}: it is unknown whether a write took effect: {self}");
+        Error::new(ErrorKind::Indeterminate, message)
+    }
+}
+
+impl From<String> for RequestError {
+    fn from(text: String) -> Self {
+        Self::invalid(text)
+    }
+}
+
+impl From<io::Error> for RequestError {
+    fn from(error: io::Error) -> Self {
+        use io::ErrorKind::*;
+        let is_lasting = matches!(
+            error.kind(),
+            PermissionDenied | ReadOnlyFilesystem | NotADirectory | InvalidFilename | Unsupported
+        );
+        Self::new(if is_lasting { Cause::Invalid } else { Cause::NoAnswer }, error.to_string())
+    }
+}
+
+impl From<object_store::Error> for RequestError {
+    fn from(error: object_store::Error) -> Self {
+        use object_store::Error::*;
+        // Our transport has judged the answer already.
+        if let Some(own) = chain(&error).find_map(|cause| cause.downcast_ref::<Self>()) {
+            return own.clone();
+        }
+        match error {
+            Precondition { .. } | AlreadyExists { .. } | NotFound { .. } => Self::conflict(),
+            Generic { .. } => Self::new(Cause::NoAnswer, error.to_string()),
+            _ => Self::invalid(error.to_string()),
+        }
+    }
+}
+
+/// The error and all its causes.
+pub(super) fn chain<'a>(
+    error: &'a (dyn StdError + 'static),
+) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |error| (*error).source())
+}

@@ -1,0 +1,163 @@
+//! Objects as the files of one machine. `object_store` cannot replace a file on a condition.
+//!
+//! A write syncs a draft beside the file. A hard link then creates the file, or a rename replaces it while the old file is locked.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+    time::UNIX_EPOCH,
+};
+
+use super::{
+    error::{Answer, Cause, RequestError},
+    values::{Condition, Listed, Object, Version, WriteId},
+};
+use crate::clock;
+
+const DRAFT: &str = ".cerrojo-draft-";
+
+fn path_of(key: &str) -> PathBuf {
+    Path::new("/").join(key)
+}
+
+pub(super) fn get(key: &str) -> Answer<Option<Object>> {
+    let Some(mut file) = open(&path_of(key))? else { return Ok(None) };
+    let bytes = contents(&mut file)?;
+    let (version, modified_secs) = (version_of(&bytes), modified_secs(&file.metadata()?)?);
+    let now_secs = Some(clock::wall_micros() / 1_000_000);
+    Ok(Some(Object { bytes: bytes.into(), version, modified_secs, now_secs }))
+}
+
+pub(super) fn put(key: &str, bytes: &[u8], condition: &Condition) -> Answer<Version> {
+    let path = path_of(key);
+    let folder = folder_of(&path);
+    create_folder(folder)?;
+    let draft = Draft::write(folder, bytes)?;
+    match condition {
+        Condition::Always => fs::rename(&draft.0, &path)?,
+        Condition::Absent => {
+            fs::hard_link(&draft.0, &path).map_err(|error| match error.kind() {
+                io::ErrorKind::AlreadyExists => RequestError::conflict(),
+                _ => error.into(),
+            })?;
+        }
+        Condition::Unchanged(version) => {
+            let _locked = lock(&path, version)?;
+            fs::rename(&draft.0, &path)?;
+        }
+    }
+    drop(draft);
+    File::open(folder)?.sync_all()?;
+    Ok(version_of(bytes))
+}
+
+pub(super) fn delete(key: &str, version: Option<&Version>) -> Answer<()> {
+    let path = path_of(key);
+    let _locked = version.map(|version| lock(&path, version)).transpose()?;
+    Ok(unless_missing(fs::remove_file(&path)).map(drop)?)
+}
+
+/// All files below the folder `prefix`, in no order.
+pub(super) fn list(prefix: &str) -> Answer<Vec<Listed>> {
+    let mut all = Vec::new();
+    for entry in unless_missing(fs::read_dir(path_of(prefix)))?.into_iter().flatten() {
+        let entry = entry?;
+        let key = format!("{prefix}/{}", entry.file_name().display());
+        match unless_missing(entry.metadata())? {
+            Some(found) if found.is_dir() => all.extend(list(&key)?),
+            Some(found) => {
+                all.push(Listed {
+                    key,
+                    size_bytes: found.len(),
+                    modified_secs: modified_secs(&found)?,
+                });
+            }
+            None => {}
+        }
+    }
+    Ok(all)
+}
+
+/// Locks the file if it has this version. Only the holder of that lock replaces or removes it.
+fn lock(path: &Path, version: &Version) -> Answer<File> {
+    let mut file = open(path)?.ok_or_else(RequestError::conflict)?;
+    file.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => RequestError::new(
+            Cause::Conflict,
+            "another process is replacing the file, or is frozen",
+        ),
+        TryLockError::Error(error) => error.into(),
+    })?;
+    // The path may have got another file before the lock was ours. No two versions have the same bytes.
+    let mut current = open(path)?.ok_or_else(RequestError::conflict)?;
+    for one in [&mut file, &mut current] {
+        if version_of(&contents(one)?) != *version {
+            return Err(RequestError::conflict());
+        }
+    }
+    Ok(file)
+}
+
+/// A write would replace a symbolic link, and give its target a second history.
+fn open(path: &Path) -> Answer<Option<File>> {
+    match unless_missing(fs::symlink_metadata(path))? {
+        Some(found) if !found.is_file() => {
+            Err(RequestError::invalid(format!("{} is not a regular file", path.display())))
+        }
+        _ => Ok(unless_missing(File::open(path))?),
+    }
+}
+
+fn contents(file: &mut File) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).map(|_| bytes)
+}
+
+fn version_of(bytes: &[u8]) -> Version {
+    Version { e_tag: Some(rapidhash::v3::rapidhash_v3(bytes).to_string()), version: None }
+}
+
+fn modified_secs(metadata: &fs::Metadata) -> io::Result<u64> {
+    Ok(metadata.modified()?.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs()))
+}
+
+fn folder_of(path: &Path) -> &Path {
+    path.parent().unwrap_or(path)
+}
+
+/// A new folder is durable only once its parent is synced.
+fn create_folder(folder: &Path) -> io::Result<()> {
+    if folder.exists() {
+        return Ok(());
+    }
+    create_folder(folder_of(folder))?;
+    fs::create_dir_all(folder)?;
+    File::open(folder_of(folder))?.sync_all()
+}
+
+fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Its name is removed when this is dropped.
+struct Draft(PathBuf);
+
+impl Draft {
+    fn write(folder: &Path, bytes: &[u8]) -> io::Result<Self> {
+        let draft = Self(folder.join(format!("{DRAFT}{}", WriteId::random())));
+        let mut file = File::create_new(&draft.0)?;
+        file.write_all(bytes)?;
+        file.sync_all().map(|()| draft)
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // After a rename there is none.
+        drop(fs::remove_file(&self.0));
+    }
+}

@@ -1,0 +1,109 @@
+//! Finds out by trying whether a store obeys conditions. Some servers ignore them, and answer with success.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use super::{
+    error::{Answer, Cause, RequestError},
+    patience::Patience,
+    requests::Objects,
+    values::{Condition, Version, WriteId},
+};
+
+/// Google takes a second for each write of a trial.
+const LIMIT: Duration = Duration::from_secs(30);
+/// A failed request spoils a trial, so another one begins.
+const TRIALS_MAX: u32 = 5;
+const RACERS: usize = 8;
+
+/// An object that only one trial uses.
+struct Probe<'a> {
+    objects: &'a Objects,
+    key: String,
+}
+
+/// Refuses a store that writes although a condition is not met. The trial's object is `PREFIX` with a random end, and is removed.
+pub(crate) async fn check_writes(objects: &Objects, prefix: &str) -> Answer<()> {
+    let (mut patience, mut trials) = (Patience::of(LIMIT), 1);
+    loop {
+        let probe = Probe::new(objects, prefix);
+        let outcome = probe.try_writes(&mut patience).await;
+        drop(patience.bound(objects.delete(&probe.key, None)).await);
+        match outcome {
+            Err(error) if trials < TRIALS_MAX => patience.after(error).await?,
+            Err(error) if error.cause == Cause::Conflict => {
+                return Err(unsuitable("refuses writes whose condition is met"));
+            }
+            outcome => return outcome,
+        }
+        trials += 1;
+    }
+}
+
+/// Whether the store refuses to delete another version than the one that is named.
+pub(crate) async fn deletes_by_version(objects: &Objects, prefix: &str) -> Answer<bool> {
+    if !objects.deletes_by_version() {
+        return Ok(false);
+    }
+    let probe = Probe::new(objects, prefix);
+    probe.write(Condition::Always).await?;
+    let other = Version { e_tag: Some(format!("\"{:032}\"", 0)), version: Some("1".to_owned()) };
+    let deleted = objects.delete(&probe.key, Some(other)).await;
+    drop(objects.delete(&probe.key, None).await);
+    Ok(deleted.is_err_and(|error| error.cause == Cause::Conflict))
+}
+
+impl<'a> Probe<'a> {
+    fn new(objects: &'a Objects, prefix: &str) -> Self {
+        Self { objects, key: format!("{prefix}{}", WriteId::random()) }
+    }
+
+    async fn try_writes(&self, patience: &mut Patience) -> Answer<()> {
+        let first = self.write_in_turn(Condition::Absent, patience).await?;
+        refused(
+            self.write_in_turn(Condition::Absent, patience).await,
+            "creates an object that exists",
+        )?;
+        let second = self.write_in_turn(Condition::Unchanged(first.clone()), patience).await?;
+        let stale = self.write_in_turn(Condition::Unchanged(first), patience).await;
+        refused(stale, "replaces an object that has changed")?;
+        let racer = |_| patience.bound(self.write(Condition::Unchanged(second.clone())));
+        match join_all((0..RACERS).map(racer)).await.iter().flatten().count() {
+            0 | 1 => Ok(()),
+            _ => Err(unsuitable("lets several writes to one version succeed")),
+        }
+    }
+
+    async fn write(&self, condition: Condition) -> Answer<Version> {
+        self.objects.put(&self.key, WriteId::random().to_string().into(), condition).await
+    }
+
+    /// A rate limit says nothing about the condition.
+    async fn write_in_turn(
+        &self,
+        condition: Condition,
+        patience: &mut Patience,
+    ) -> Answer<Version> {
+        loop {
+            match patience.bound(self.write(condition.clone())).await {
+                Err(error) if error.cause == Cause::RateLimited => patience.after(error).await?,
+                answer => return answer,
+            }
+        }
+    }
+}
+
+fn refused(answer: Answer<Version>, otherwise: &str) -> Answer<()> {
+    match answer {
+        Ok(_) => Err(unsuitable(otherwise)),
+        Err(error) if error.cause == Cause::Conflict => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn unsuitable(does: &str) -> RequestError {
+    RequestError::invalid(format!(
+        "this server does not obey conditional writes: it {does}. Use a newer version, or another store"
+    ))
+}

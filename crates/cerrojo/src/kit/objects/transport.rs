@@ -1,0 +1,235 @@
+//! The HTTP client under `object_store`. It sends each request once, and says what a failure means.
+
+use std::{
+    collections::HashMap, error::Error as StdError, fmt, path::PathBuf, sync::Arc, time::Duration,
+};
+
+use http_body_util::{BodyExt, Limited};
+use hyper::{
+    HeaderMap, Response, StatusCode, Uri,
+    body::{Bytes, Incoming},
+    header::DATE,
+};
+use hyper_util::{
+    client::{
+        legacy::{Client, connect::proxy::Tunnel},
+        proxy::matcher::Matcher,
+    },
+    rt::{TokioExecutor, TokioTimer},
+};
+use object_store::{
+    ClientOptions,
+    client::{
+        HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
+        HttpResponse, HttpResponseBody, HttpService,
+    },
+};
+use rustls::crypto::ring;
+
+use super::{
+    error::{Answer, Cause, RequestError, chain},
+    variables::Variables,
+};
+use crate::kit::{
+    certificates::{self, Unreadable},
+    connector::connector,
+    dial::Dial,
+    mutex::Mutex,
+    url::{Parsed, Tls},
+};
+
+/// How long a connection may take to be made, or stay silent while it has something to send.
+const CONNECT_LIMIT: Duration = Duration::from_secs(4);
+/// A metadata service is on the same machine, or not there.
+const METADATA_CONNECT_LIMIT: Duration = Duration::from_secs(1);
+/// Longer than the time between two renewals, by default.
+const IDLE_MAX: Duration = Duration::from_secs(15);
+const IDLE_CONNECTIONS_MAX: usize = 32;
+const ERROR_BYTES_MAX: usize = 64 << 10;
+
+/// The `Date` of an answer, in its extensions.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AnsweredAt {
+    pub(super) secs: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct Transport(Arc<Connections>);
+
+struct Connections {
+    /// The bucket's server. All others are asked for credentials.
+    server: String,
+    tls: Tls,
+    proxies: Matcher,
+    clients: Mutex<HashMap<String, Client<Dial, HttpRequestBody>>>,
+}
+
+impl Transport {
+    pub(super) fn new(
+        bucket_url: &str,
+        ca: Option<PathBuf>,
+        variables: &Variables,
+    ) -> Parsed<Self> {
+        let first = |names| variables.first(names).map(Option::unwrap_or_default);
+        let proxies = Matcher::builder()
+            .https(first(&["https_proxy", "HTTPS_PROXY"])?)
+            .no(first(&["no_proxy", "NO_PROXY"])?)
+            .build();
+        let server = server_of(&bucket_url.parse().map_err(|_| "the bucket has no valid URL")?);
+        let tls = Tls { ca, client: None };
+        Ok(Self(Arc::new(Connections { server, tls, proxies, clients: Mutex::default() })))
+    }
+
+    /// An answer that is a success, or says that an object is missing or a condition not met.
+    pub(super) async fn send(&self, request: HttpRequest) -> Answer<HttpResponse> {
+        let server = server_of(request.uri());
+        let is_for_bucket = server == self.0.server;
+        let client = self.client(request.uri(), &server)?;
+        let answer = match client.request(request).await {
+            Ok(answer) => judged(answer).await,
+            Err(error) => Err(unanswered(&error, &server)),
+        };
+        answer.map_err(|error| if is_for_bucket { error } else { no_credentials(&error, &server) })
+    }
+
+    fn client(&self, uri: &Uri, server: &str) -> Answer<Client<Dial, HttpRequestBody>> {
+        let mut clients = self.0.clients.lock();
+        if let Some(client) = clients.get(server) {
+            return Ok(client.clone());
+        }
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_MAX)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .build(self.dial(uri, server)?);
+        clients.insert(server.to_owned(), client.clone());
+        Ok(client)
+    }
+
+    fn dial(&self, uri: &Uri, server: &str) -> Answer<Dial> {
+        let is_encrypted = uri.scheme_str() == Some("https");
+        let is_metadata = !is_encrypted && server != self.0.server;
+        let tcp = connector(if is_metadata { METADATA_CONNECT_LIMIT } else { CONNECT_LIMIT });
+        let tunnel = self.0.proxies.intercept(uri).map(|proxy| {
+            let tunnel = Tunnel::new(proxy.uri().clone(), tcp.clone());
+            proxy.basic_auth().cloned().into_iter().fold(tunnel, Tunnel::with_auth)
+        });
+        let config = || {
+            let refused = |error: rustls::Error| RequestError::invalid(error.to_string());
+            certificates::client_config(&self.0.tls, Arc::new(ring::default_provider()), refused)
+        };
+        let tls = is_encrypted.then(config).transpose()?.map(|config| Arc::new(config).into());
+        Ok(Dial { tcp, tunnel, tls })
+    }
+}
+
+fn server_of(uri: &Uri) -> String {
+    let scheme = uri.scheme_str().unwrap_or_default();
+    let port = uri.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
+    format!("{scheme}://{}:{port}", uri.host().unwrap_or_default().to_ascii_lowercase())
+}
+
+fn unanswered(error: &hyper_util::client::legacy::Error, server: &str) -> RequestError {
+    let last = chain(error).last().map(ToString::to_string).unwrap_or_default();
+    if !error.is_connect() {
+        return RequestError::new(Cause::NoAnswer, format!("no answer from {server}: {last}"));
+    }
+    match chain(error).any(is_of_tls) {
+        true => RequestError::invalid(format!(
+            "TLS to {server} failed: {last}; name its certificate authority with the option `ca`, \
+             or use http:// if it has no TLS"
+        )),
+        false => RequestError::new(Cause::Unreachable, format!("cannot reach {server}: {last}")),
+    }
+}
+
+fn is_of_tls(error: &(dyn StdError + 'static)) -> bool {
+    let inner = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+    inner.is_some_and(|inner| inner.is::<rustls::Error>())
+}
+
+fn no_credentials(error: &RequestError, server: &str) -> RequestError {
+    let cause = if error.cause == Cause::Invalid { Cause::Invalid } else { Cause::Unreachable };
+    let text =
+        format!("no credentials from {server} ({error}): set them as for the cloud's own tools");
+    RequestError::new(cause, text)
+}
+
+async fn judged(answer: Response<Incoming>) -> Answer<HttpResponse> {
+    let (mut head, body) = answer.into_parts();
+    if head.status.is_success() {
+        if let Some(secs) = date_of(&head.headers) {
+            head.extensions.insert(AnsweredAt { secs });
+        }
+        let body = body.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error));
+        return Ok(Response::from_parts(head, HttpResponseBody::new(body)));
+    }
+    let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;
+    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+    match refusal(head.status, &head.headers, &code_of(&body)) {
+        Some(error) => Err(error),
+        None => Ok(Response::from_parts(head, Bytes::new().into())),
+    }
+}
+
+fn date_of(headers: &HeaderMap) -> Option<u64> {
+    let date = chrono::DateTime::parse_from_rfc2822(headers.get(DATE)?.to_str().ok()?).ok()?;
+    date.timestamp().try_into().ok()
+}
+
+/// Only the code of an error is shown: the rest may repeat the request's signature and session token.
+fn code_of(body: &[u8]) -> String {
+    let body = String::from_utf8_lossy(body);
+    let code = body.split_once("<Code>").map_or("", |(_, rest)| rest);
+    code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect()
+}
+
+fn refusal(status: StatusCode, headers: &HeaderMap, code: &str) -> Option<RequestError> {
+    let region = headers.get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
+    let elsewhere =
+        region.map(|region| format!("; the bucket is in {region}: add `?region={region}`"));
+    let (cause, advice) = match (status.as_u16(), code) {
+        (404, "NoSuchBucket" | "ContainerNotFound") => {
+            (Cause::Invalid, "; create the bucket first")
+        }
+        (404 | 409 | 412, _) => return None,
+        (429, _) => (Cause::RateLimited, ""),
+        (408, _) | (400, "RequestTimeout") => (Cause::Overloaded, ""),
+        (501, _) => (Cause::Invalid, "; the server may have no conditional writes"),
+        (500.., _) => (Cause::Overloaded, ""),
+        (403, "RequestTimeTooSkewed") => (Cause::Invalid, "; set this machine's clock"),
+        (401 | 403, _) => {
+            (Cause::Invalid, "; check the credentials, and their rights to read, write and list")
+        }
+        _ => {
+            (Cause::Invalid, elsewhere.as_deref().unwrap_or("; check the endpoint and the region"))
+        }
+    };
+    let answered = format!("the server answered {} {code}", status.as_u16());
+    Some(RequestError::new(cause, format!("{}{advice}", answered.trim_end())))
+}
+
+impl From<Unreadable> for RequestError {
+    fn from(error: Unreadable) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
+#[async_trait::async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        self.send(request).await.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))
+    }
+}
+
+impl HttpConnector for Transport {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.server)
+    }
+}

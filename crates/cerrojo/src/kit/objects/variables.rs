@@ -1,0 +1,81 @@
+//! The variables in which the clouds' own tools look for credentials. This is the library's only reader of the environment.
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use crate::kit::{typed::QUOTES, url::Parsed};
+
+/// Has no `Debug`: the values are secrets.
+#[derive(Clone)]
+pub(crate) struct Variables(BTreeMap<String, String>);
+
+impl Variables {
+    pub(crate) fn of_process() -> Self {
+        #[expect(clippy::disallowed_methods, reason = "the clouds keep their credentials there")]
+        let all = std::env::vars_os();
+        Self::of(
+            all.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())),
+        )
+    }
+
+    pub(crate) fn of(
+        pairs: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> Self {
+        Self(pairs.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+    }
+
+    /// The first of these variables that is set and not empty.
+    pub(super) fn first(&self, names: &[&str]) -> Parsed<Option<String>> {
+        for name in names {
+            if let Some(value) = cleaned(name, self.0.get(*name).map_or("", String::as_str))? {
+                return Ok(Some(value));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Parsed<Option<String>> {
+        self.first(&[name])
+    }
+
+    pub(super) fn is_true(&self, name: &str) -> Parsed<bool> {
+        Ok(self.get(name)?.is_some_and(|value| value.eq_ignore_ascii_case("true") || value == "1"))
+    }
+
+    /// The path in the variable, or else `default` below the home folder.
+    pub(super) fn path(&self, name: &str, default: &str) -> Parsed<Option<PathBuf>> {
+        let home = self.get("HOME")?.map(PathBuf::from);
+        Ok(match self.get(name)? {
+            Some(path) => match (path.strip_prefix("~/"), home) {
+                (Some(below), Some(home)) => Some(home.join(below)),
+                _ => Some(path.into()),
+            },
+            None => home.map(|home| home.join(default)),
+        })
+    }
+}
+
+/// A value without the spaces, line end, byte-order mark and quotes that a file leaves around it. `None` if that is all.
+pub(super) fn cleaned(name: &str, value: &str) -> Parsed<Option<String>> {
+    let value = value.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+    let inside = value.strip_prefix(QUOTES).and_then(|rest| rest.strip_suffix(QUOTES));
+    let value = inside.unwrap_or(value);
+    match value.contains(char::is_control) {
+        true => Err(format!("{name} contains a line break or a control character: remove it")),
+        false => Ok(Some(value.to_owned()).filter(|value| !value.is_empty())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_means_what_it_looks_like() {
+        for saved in ["key", " key ", "key\r\n", "\u{feff}key", "\"key\"\r", "'key'"] {
+            let variables = Variables::of([("EMPTY", "\"\""), ("A", saved)]);
+            assert_eq!(variables.first(&["UNSET", "EMPTY", "A"]), Ok(Some("key".to_owned())));
+        }
+        let error = Variables::of([("A", "se\ncret")]).get("A").unwrap_err();
+        assert!(error.starts_with("A contains") && !error.contains("cret"), "{error}");
+    }
+}
