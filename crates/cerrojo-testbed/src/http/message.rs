@@ -108,6 +108,13 @@ impl Response {
         Self::new(status, &[], format!("<Error><Code>{code}</Code></Error>"))
     }
 
+    pub(super) fn closing(mut self) -> Self {
+        let after_status =
+            self.bytes.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        self.bytes.splice(after_status..after_status, *b"connection: close\r\n");
+        Self { is_last: true, ..self }
+    }
+
     /// What follows the headers.
     #[must_use]
     pub fn body(&self) -> &[u8] {

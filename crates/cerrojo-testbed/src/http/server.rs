@@ -51,9 +51,11 @@ fn serve(mut stream: &TcpStream, handler: &Weak<Handler>) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
     loop {
         let request = Request::read(&mut reader)?;
+        let is_last = request.header("connection") == Some("close");
         let Some(response) = handler.upgrade().and_then(|handler| handler(request)) else {
             return Ok(());
         };
+        let response = if is_last { response.closing() } else { response };
         stream.write_all(&response.bytes)?;
         if response.is_last {
             return Ok(());

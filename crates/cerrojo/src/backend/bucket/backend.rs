@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{
     change::Call,
-    draft::Whose,
+    draft::{Decision, Whose},
     lease::{BucketLease, free},
     store::Store,
     waiting,
@@ -46,7 +46,22 @@ impl Backend for Bucket {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        free(&self.store, &self.store.slots.of(name), |draft| draft.give_back(owner)).await
+        let is_blind = self.store.is_successor;
+        free(&self.store, &self.store.slots.of(name), |draft| {
+            // Beside an exclusive holder, the other client was only waiting.
+            let may_arrive = draft.has_write_under_way() || is_blind && !draft.is_taken();
+            match draft.release(Whose::owner(owner)) {
+                // An acquire that is still on its way then finds another version.
+                Decision::Leave(was_held) if may_arrive => Decision::Write(was_held),
+                decision => decision,
+            }
+        })
+        .await
+    }
+
+    async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        free(&self.store, &self.store.slots.of(name), |draft| draft.release(Whose::owner(owner)))
+            .await
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<BucketLease> {
@@ -64,9 +79,8 @@ impl Backend for Bucket {
         Ok(())
     }
 
-    /// A connection whose runtime has ended is replaced by itself.
     async fn anew(&self) -> Result<Option<Self>> {
-        Ok(Some(self.clone()))
+        Ok(Some(Self { store: self.store.successor().into() }))
     }
 }
 

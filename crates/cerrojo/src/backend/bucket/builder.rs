@@ -125,7 +125,7 @@ impl Builder {
             Err(error) => Err(error),
         };
         let id = id.map_err(|error| error.at(&place.url()))?;
-        Ok(Bucket { store: Arc::new(Store::new(place, id)) })
+        Ok(Bucket { store: Arc::new(Store::new(place.into(), id)) })
     }
 
     /// Tries whether the server obeys conditional writes, makes the store unless it is there, and opens it.
@@ -142,7 +142,7 @@ impl Builder {
     pub async fn init(self) -> Result<Bucket> {
         let place = self.place().map_err(|why| wrong(&why))?;
         let id = place.init().await.map_err(|error| error.at(&place.url()))?;
-        Ok(Bucket { store: Arc::new(Store::new(place, id)) })
+        Ok(Bucket { store: Arc::new(Store::new(place.into(), id)) })
     }
 
     fn place(self) -> Parsed<Place> {

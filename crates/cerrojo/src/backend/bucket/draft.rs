@@ -157,16 +157,6 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Releases, and makes sure that an acquire which is still on its way finds another version.
-    pub(super) fn give_back(&mut self, owner: OwnerId) -> Decision<bool> {
-        match self.release(Whose::owner(owner)) {
-            Decision::Leave(was_held) if self.known.has_write_under_way => {
-                Decision::Write(was_held)
-            }
-            decision => decision,
-        }
-    }
-
     /// Releases, unless another write than `last` has started a term that still runs.
     pub(super) fn abandon(&mut self, whose: Whose, last: &WriteId) -> Decision<bool> {
         let is_anothers =
@@ -182,6 +172,14 @@ impl<'a> Draft<'a> {
         let open = self.record.holders.iter_mut().filter(|holder| !holder.closing);
         let hit = open.filter(|holder| victims.iter().any(|victim| victim.is(holder)));
         hit.map(|holder| holder.closing = true).count() > 0
+    }
+
+    pub(super) fn has_write_under_way(&self) -> bool {
+        self.known.has_write_under_way
+    }
+
+    pub(super) fn is_taken(&self) -> bool {
+        self.record.holders.iter().any(|holder| holder.share.is_exclusive())
     }
 
     pub(super) fn has_ended_holders(&self) -> bool {

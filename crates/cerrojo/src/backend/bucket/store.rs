@@ -1,6 +1,6 @@
 //! One client's view of a store: its id, its clock, and the look at a lock.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -116,8 +116,10 @@ impl Place {
 }
 
 pub(super) struct Store {
-    pub(super) place: Place,
+    pub(super) place: Arc<Place>,
     pub(super) id: StoreId,
+    /// It cleans up after another client, and does not know which writes that one has sent.
+    pub(super) is_successor: bool,
     pub(super) slots: Slots,
     for_holders: Semaphore,
     for_others: Semaphore,
@@ -125,10 +127,15 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn new(place: Place, id: StoreId) -> Self {
+    pub(super) fn new(place: Arc<Place>, id: StoreId) -> Self {
         let [for_holders, for_others] = [CALLS_MAX; 2].map(Semaphore::new);
         let (slots, last_clock_reading) = Default::default();
-        Self { place, id, slots, for_holders, for_others, last_clock_reading }
+        Self { place, id, is_successor: false, slots, for_holders, for_others, last_clock_reading }
+    }
+
+    /// A client that waits for no call of this one.
+    pub(super) fn successor(&self) -> Self {
+        Self { is_successor: true, ..Self::new(Arc::clone(&self.place), self.id) }
     }
 
     pub(super) fn lane(&self, lane: Lane) -> &Semaphore {

@@ -1,7 +1,12 @@
 //! The HTTP client under `object_store`. It sends each request once, and says what a failure means.
 
 use std::{
-    collections::HashMap, error::Error as StdError, fmt, path::PathBuf, sync::Arc, time::Duration,
+    collections::{HashMap, VecDeque, hash_map::Entry},
+    error::Error as StdError,
+    fmt,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
 };
 
 use http_body_util::{BodyExt, Limited};
@@ -25,6 +30,7 @@ use object_store::{
     },
 };
 use rustls::crypto::ring;
+use tokio::runtime::{self, Handle};
 
 use super::{
     error::{Answer, Cause, RequestError, chain},
@@ -45,6 +51,7 @@ const METADATA_CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// Longer than the time between two renewals, by default.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 const IDLE_CONNECTIONS_MAX: usize = 32;
+const RUNTIMES_MAX: usize = 64;
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// The `Date` of an answer, in its extensions.
@@ -61,7 +68,16 @@ struct Connections {
     server: String,
     tls: Tls,
     proxies: Matcher,
-    clients: Mutex<HashMap<String, Client<Dial, HttpRequestBody>>>,
+    routes: Mutex<HashMap<String, Route>>,
+}
+
+type Pool = Client<Dial, HttpRequestBody>;
+
+/// The way to one server.
+struct Route {
+    dial: Dial,
+    /// The newest first.
+    pools: VecDeque<(runtime::Id, Pool)>,
 }
 
 impl Transport {
@@ -77,7 +93,7 @@ impl Transport {
             .build();
         let server = server_of(&bucket_url.parse().map_err(|_| "the bucket has no valid URL")?);
         let tls = Tls { ca, client: None };
-        Ok(Self(Arc::new(Connections { server, tls, proxies, clients: Mutex::default() })))
+        Ok(Self(Arc::new(Connections { server, tls, proxies, routes: Mutex::default() })))
     }
 
     /// An answer that is a success, or says that an object is missing or a condition not met.
@@ -92,18 +108,27 @@ impl Transport {
         answer.map_err(|error| if is_for_bucket { error } else { no_credentials(&error, &server) })
     }
 
-    fn client(&self, uri: &Uri, server: &str) -> Answer<Client<Dial, HttpRequestBody>> {
-        let mut clients = self.0.clients.lock();
-        if let Some(client) = clients.get(server) {
-            return Ok(client.clone());
+    /// A connection is a task of the runtime that has made it, so each runtime has its own.
+    fn client(&self, uri: &Uri, server: &str) -> Answer<Pool> {
+        let runtime = Handle::try_current().map_err(|error| error.to_string())?.id();
+        let mut all = self.0.routes.lock();
+        let route = match all.entry(server.to_owned()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(Route { dial: self.dial(uri, server)?, pools: VecDeque::new() })
+            }
+        };
+        if let Some((_, pool)) = route.pools.iter().find(|(known, _)| *known == runtime) {
+            return Ok(pool.clone());
         }
-        let client = Client::builder(TokioExecutor::new())
+        let pool = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .build(self.dial(uri, server)?);
-        clients.insert(server.to_owned(), client.clone());
-        Ok(client)
+            .build(route.dial.clone());
+        route.pools.truncate(RUNTIMES_MAX - 1);
+        route.pools.push_front((runtime, pool.clone()));
+        Ok(pool)
     }
 
     fn dial(&self, uri: &Uri, server: &str) -> Answer<Dial> {
