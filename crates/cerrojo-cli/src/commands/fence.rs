@@ -57,11 +57,11 @@ fn path_of(command: &FenceCommand) -> Option<&Path> {
     }
 }
 
+/// A misspelt URL counts too, and gets an error. As a path it would be a file without a fence.
 fn as_url(path: &Path) -> Option<&str> {
-    let is_url = |text: &&str| {
-        ["s3://", "gs://", "az://", "file://"].iter().any(|start| text.starts_with(start))
-    };
-    path.to_str().filter(is_url)
+    let text = path.to_str()?;
+    let (scheme, rest) = text.split_once(":/")?;
+    (!scheme.contains('/') && (rest.starts_with('/') || scheme == "file")).then_some(text)
 }
 
 #[cfg(feature = "object-store")]

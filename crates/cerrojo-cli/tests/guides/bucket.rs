@@ -91,6 +91,7 @@ pub(crate) fn an_object_is_counted_up_and_deleted([count, head]: [&str; 2]) {
         let run = |script: &str, code| site.run(&format!("{exports}{script}"), code);
         let peek = "cerrojo fence read --peek s3://data/count";
         assert_eq!(run(peek, 1), "");
+        run("cerrojo fence show gcs://data/count", 64);
         run(&format!("{count}\n{count}"), 0);
         run(&count.replace(" -- ", " -- env CERROJO_TOKEN=1 "), 73);
         assert_eq!(run(peek, 0), "2");

@@ -238,7 +238,7 @@ impl Rules for Bucket {
                 next.send(client, LONG, Some(Holder { token, term, longer: None }));
             }
             Step::Renew(client, ttl) => {
-                next.send(client, ttl, state.own(client).map(|own| self.renewed(state, own, ttl)))
+                next.send(client, ttl, state.own(client).map(|own| self.renewed(state, own, ttl)));
             }
             Step::Release(client) => {
                 set(client, Client { valid_until: 0, has_released: true, ..state.client(client) });

@@ -109,6 +109,12 @@ async fn a_prune_deletes_only_the_version_that_it_saw() -> Outcome {
         |request| if request.method == "DELETE" { Fault::Unconditional } else { Fault::None },
     );
     assert_eq!(operator.prune().await?, 0, "it deletes on a server that ignores the condition");
+    site.relay.plan("PUT", &[Fault::Unconditional]);
+    assert_eq!(
+        operator.prune().await?,
+        0,
+        "it deletes where a late write would bring the object back"
+    );
     site.relay.plan("DELETE", &[Fault::None, Fault::None, Fault::Withheld]);
     assert_eq!(operator.prune().await?, 1);
     let mut next = granted(&other, &request()).await?;

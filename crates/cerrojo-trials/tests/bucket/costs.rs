@@ -18,11 +18,9 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
 
 // Proves: bounded-cost
 async fn each_operation_makes_the_requests_that_the_page_lists(site: Site) -> Outcome {
-    let (name, mut table) = (JOB.parse()?, Vec::new());
-    let mut count = |operation: &str, expected: &str| {
-        table.push(format!("{operation}: {expected}"));
-        assert_eq!(site.methods(), expected, "{operation}");
-    };
+    let name = JOB.parse()?;
+    let count =
+        |operation: &str, expected: &str| assert_eq!(site.methods(), expected, "{operation}");
     let first = builder(&site.relayed_url("")).connect().await?;
     count("connect", "GET");
     let mut lease = granted(&first, &request()).await?;
@@ -55,7 +53,6 @@ async fn each_operation_makes_the_requests_that_the_page_lists(site: Site) -> Ou
     direct.behind_head().under(grant(2)).write("3").await?;
     relayed.under(grant(2)).write("4").await?;
     count("fenced write behind a head", "GET PUT PUT DELETE");
-    println!("{}", table.join("\n"));
     Ok(())
 }
 

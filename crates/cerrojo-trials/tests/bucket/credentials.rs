@@ -25,7 +25,7 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
         servers,
         [Cloud::S3],
         aws_keys_come_from_variables_profiles_and_programs,
-        aws_keys_come_from_the_machine_or_a_web_identity,
+        aws_keys_come_from_the_machine_a_container_or_a_web_identity,
         missing_aws_keys_say_what_to_set,
     );
     let google =
@@ -92,13 +92,16 @@ async fn aws_keys_come_from_variables_profiles_and_programs(site: Site) -> Outco
     Ok(())
 }
 
-async fn aws_keys_come_from_the_machine_or_a_web_identity(site: Site) -> Outcome {
+async fn aws_keys_come_from_the_machine_a_container_or_a_web_identity(site: Site) -> Outcome {
     let service = HttpServer::start(|request| {
         let body = match request.target.as_str() {
             "/latest/api/token" => "token",
             "/latest/meta-data/iam/security-credentials/" => "role",
             "/latest/meta-data/iam/security-credentials/role" => {
                 r#"{"AccessKeyId":"MACHINE","SecretAccessKey":"s","Token":"t","Expiration":"2099-01-01T00:00:00Z"}"#
+            }
+            "/agent?id=1" if request.header("authorization") == Some("of-the-pod") => {
+                r#"{"AccessKeyId":"AGENT","SecretAccessKey":"s","Token":"t"}"#
             }
             target if target.contains("WebIdentityToken=of-the-pod") => {
                 "<R><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>WEB</AccessKeyId>\
@@ -115,6 +118,14 @@ async fn aws_keys_come_from_the_machine_or_a_web_identity(site: Site) -> Outcome
     assert!(signature(&site, "", &services).await?.contains("=MACHINE/"));
     let (_home, path) = home(&[("good", "of-the-pod"), ("bad", "hush")])?;
     let [good, bad] = ["good", "bad"].map(|name| format!("{path}/{name}"));
+    let agent = format!("{url}/agent?id=1");
+    for token in [
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "of-the-pod"),
+        ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", &good),
+    ] {
+        let variables = [NO_MACHINE, ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &agent), token];
+        assert!(signature(&site, "", &variables).await?.contains("=AGENT/"));
+    }
     let with = |file| {
         [&services[..], &[("AWS_ROLE_ARN", "arn"), ("AWS_WEB_IDENTITY_TOKEN_FILE", file)]].concat()
     };
@@ -134,6 +145,7 @@ async fn missing_aws_keys_say_what_to_set(site: Site) -> Outcome {
         (&[NO_MACHINE][..], Invalid, "AWS_PROFILE"),
         (&[NO_MACHINE, ("AWS_SECRET_ACCESS_KEY", "hush")], Invalid, "must be set together"),
         (&[NO_MACHINE, ("AWS_SECRET_ACCESS_KEY", "hush\nhush")], Invalid, "line break"),
+        (&[NO_MACHINE, ("AWS_ACCESS_KEY_ID", "hush\u{200b}")], Invalid, "not ASCII"),
         (&[NO_MACHINE, ("HOME", &path)], Invalid, "exit status: 3"),
         (&[("AWS_EC2_METADATA_SERVICE_ENDPOINT", &machine)], Unavailable, "no credentials"),
     ] {
@@ -150,10 +162,13 @@ async fn a_google_key_file_signs(site: Site) -> Outcome {
         "type": "service_account", "private_key": key, "private_key_id": "1", "client_email": "a@b.example",
     });
     let name = ".config/gcloud/application_default_credentials.json";
-    let (_home, path) = home(&[(name, &file.to_string())])?;
+    let (_home, path) = home(&[(name, &format!("\u{feff}{file}"))])?;
     let named = [("GOOGLE_APPLICATION_CREDENTIALS", &*format!("{path}/{name}"))];
     assert!(signature(&site, "", &named).await?.starts_with("Bearer eyJ"));
     assert!(signature(&site, "", &[("HOME", &path)]).await?.starts_with("Bearer eyJ"));
+    let inline =
+        connect(&site.relayed_url(""), &[("GOOGLE_APPLICATION_CREDENTIALS", "{hush}")]).await;
+    assert!(inline.is_err_and(|error| !error.to_string().contains("hush")));
     let wrong = connect(&site.relayed_url(""), &[("GOOGLE_OAUTH_ACCESS_TOKEN", "wrong")]).await;
     check_error(&wrong.unwrap_err(), &[Invalid], &["401", "credentials"])
 }
@@ -165,6 +180,13 @@ async fn azure_takes_a_key_or_a_connection_string(site: Site) -> Outcome {
     let string =
         format!("AccountName=testbed;AccountKey={};BlobEndpoint={endpoint};\r\n", Cloud::secret());
     connect(plain, &[("AZURE_STORAGE_CONNECTION_STRING", &string)]).await?;
+    let nameless = string.replace("AccountName=testbed;", "");
+    let other_key = ("AZURE_STORAGE_KEY", "guessed1");
+    connect(
+        &format!("{url}&account=testbed"),
+        &[("AZURE_STORAGE_CONNECTION_STRING", &nameless), other_key],
+    )
+    .await?;
     for (variables, said) in [
         (&[("AZURE_STORAGE_ACCOUNT", "testbed"), ("AZURE_STORAGE_KEY", "guessed1")][..], "403"),
         (

@@ -5,11 +5,13 @@ use cerrojo::{
     spi::{Backend, Inspect, Lease},
 };
 use cerrojo_testbed::{BucketServer, Cloud, Fault};
-use cerrojo_trials::{LONG, Outcome, check_error, goes_on, kind, millis, trial, ttl};
+use cerrojo_trials::{
+    LONG, Outcome, check_error, eventually, goes_on, kind, millis, trial, ttl, until,
+};
 use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
 
-use crate::site::{JOB, Servers, Site, builder, granted, is_refused, on, request};
+use crate::site::{JOB, Servers, Site, builder, granted, is_refused, on, request, request_for};
 
 pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
     let all = on!(
@@ -23,6 +25,9 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
         validity_counts_from_the_write_that_is_in_the_object,
         a_release_whose_answer_is_lost_is_never_reported_as_a_loss,
         a_server_that_keeps_refusing_ends_the_call,
+        a_look_that_hangs_does_not_stop_a_renewal,
+        what_was_reported_as_ended_is_not_renewed_elsewhere,
+        falling_ttls_do_not_prolong_the_longest,
     );
     all.chain([trial("gs::one_write_a_second_is_ridden_out", one_write_a_second_is_ridden_out)])
         .collect()
@@ -72,7 +77,7 @@ async fn a_late_acquire_finds_that_it_was_given_back(site: Site) -> Outcome {
         site.relay.plan("PUT", &[Fault::Withheld, Fault::Refused(403)]);
         assert_eq!(kind(client.acquire(&request).await), Some(ErrorKind::Indeterminate));
         assert_eq!(
-            kind(client.give_back(request.name(), request.owner()).await),
+            kind(client.release(request.name(), request.owner()).await),
             Some(ErrorKind::Lost)
         );
         assert!(matches!(site.relay.deliver_withheld()?[..], [409 | 412]));
@@ -173,8 +178,21 @@ async fn a_release_whose_answer_is_lost_is_never_reported_as_a_loss(site: Site) 
         next
     };
     let (released, next) = tokio::join!(lease.release(), next);
+    released?;
+    next?.release().await?;
+    // After the next holder's release, the object no longer shows it.
+    site.relay.follow(|_| Fault::None);
+    let mut lease = granted(&site.relayed().await?, &request()).await?;
+    let (has_left, left) = std::sync::mpsc::channel::<()>();
+    site.relay.follow(after_a_lost_reply(left));
+    let next = async {
+        granted(&other, &request().with_wait(LONG)).await?.release().await?;
+        drop(has_left);
+        Outcome::Ok(())
+    };
+    let (released, next) = tokio::join!(lease.release(), next);
     assert_eq!(kind(released), Some(ErrorKind::Indeterminate));
-    Ok(next?.renew().await?)
+    next
 }
 
 // Proves: time-limits
@@ -187,6 +205,58 @@ async fn a_server_that_keeps_refusing_ends_the_call(site: Site) -> Outcome {
         &["`job`"],
     )?;
     assert!(site.relay.take_requests().len() < 16, "it does not back off");
+    Ok(())
+}
+
+// Proves: short-outage
+async fn a_look_that_hangs_does_not_stop_a_renewal(site: Site) -> Outcome {
+    let (client, name) = (site.relayed().await?, JOB.parse()?);
+    let mut lease = granted(&client, &request()).await?;
+    site.methods();
+    site.relay.plan("GET", &[Fault::ReplyLate(LONG)]);
+    let renew = async {
+        eventually("it looks", || Ok(site.methods() == "GET")).await?;
+        Outcome::Ok(lease.renew().await?)
+    };
+    tokio::select! {
+        renewed = renew => renewed,
+        looked = client.holder(&name) => Err(format!("the look ended first: {looked:?}").into()),
+    }
+}
+
+/// A new client has not watched the lease, and the store's clock is within its margin.
+// Proves: breaking, owner-only
+async fn what_was_reported_as_ended_is_not_renewed_elsewhere(site: Site) -> Outcome {
+    let (client, name) = (site.direct().await?, JOB.parse()?);
+    for is_broken in [true, false] {
+        let mut lease = granted(&client, &request_for(ttl(10))).await?;
+        until("it ends", async || Ok(client.holder(&name).await?.is_none())).await?;
+        match is_broken {
+            true => assert_eq!(client.break_lock(&name, Break::Now).await?, None),
+            false => assert_eq!(kind(lease.renew().await), Some(ErrorKind::Lost)),
+        }
+        let resumed = site.direct().await?.resume(&name, lease.owner(), ttl(60_000)).await;
+        assert_eq!(kind(resumed), Some(ErrorKind::Lost));
+    }
+    Ok(())
+}
+
+// Proves: detached-lease
+async fn falling_ttls_do_not_prolong_the_longest(site: Site) -> Outcome {
+    let (client, name) = (site.direct().await?, JOB.parse()?);
+    let owner = granted(&client, &request()).await?.owner();
+    let ends_at = async || {
+        Outcome::Ok(Instant::now() + client.holder(&name).await?.unwrap().ends_in.unwrap())
+    };
+    until("it has aged", async || Ok(ends_at().await?.remaining() < millis(597_000))).await?;
+    for secs in [500, 400, 500, 400, 300] {
+        client.renew(&name, owner, ttl(secs * 1_000)).await?;
+    }
+    assert!((millis(500_000)..millis(599_000)).contains(&ends_at().await?.remaining()));
+    for secs in 1..20 {
+        client.renew(&name, owner, ttl(300_000 - secs * 1_000)).await?;
+    }
+    assert!(ends_at().await?.remaining() > millis(500_000), "the longest term was dropped");
     Ok(())
 }
 

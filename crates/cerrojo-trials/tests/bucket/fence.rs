@@ -1,11 +1,12 @@
 //! What is peculiar to the fence for objects. The program `fences` runs the public suite on it.
 
-use std::{fs, sync::Arc};
+use std::{fs, os::unix::fs::PermissionsExt, sync::Arc};
 
 use cerrojo::{
     ErrorKind, StoreId,
     fence::{
         PresentedGrant,
+        file::FencedFile,
         object::{FencedObject, ObjectError},
     },
 };
@@ -27,8 +28,13 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
         a_deletion_keeps_the_fence,
         a_change_is_made_once_whatever_its_answer_says,
         a_change_that_was_made_is_not_called_stale,
+        a_refusal_after_the_write_loses_no_data_and_leaves_none,
     );
     let others = [
+        trial(
+            "file::a_file_keeps_its_mode_and_is_no_fenced_file",
+            a_file_keeps_its_mode_and_is_no_fenced_file,
+        ),
         trial("file::data_behind_a_head_stays_as_it_is", data_behind_a_head_stays_as_it_is),
         trial("in-memory::a_plain_object_is_left_alone", a_plain_object_is_left_alone),
         trial("in-memory::a_fence_adopts_another_store_once", a_fence_adopts_another_store_once),
@@ -122,6 +128,37 @@ async fn a_change_that_was_made_is_not_called_stale(site: Site) -> Outcome {
     Ok(())
 }
 
+// Proves: unknown-outcome
+async fn a_refusal_after_the_write_loses_no_data_and_leaves_none(site: Site) -> Outcome {
+    let [relayed, direct] = site.object()?;
+    direct.clone().behind_head().under(grant(1)).write("old").await?;
+    for status in [400, 499] {
+        site.relay.plan("PUT", &[Fault::None, Fault::Disowned(status)]);
+        relayed.under(grant(1)).write(status.to_string()).await?;
+        assert_eq!(direct.peek().await?.unwrap(), status.to_string().as_bytes());
+    }
+    site.relay.plan("PUT", &[Fault::None, Fault::Refused(403)]);
+    let refused = relayed.under(grant(1)).write("new").await.unwrap_err();
+    assert!(matches!(refused, ObjectError::Store(error) if error.kind() == ErrorKind::Invalid));
+    assert!(site.methods().ends_with("PUT PUT GET DELETE"), "its data was left");
+    site.relay.plan("DELETE", &[Fault::Refused(503)]);
+    relayed.under(grant(1)).delete().await?;
+    assert_eq!(site.methods(), "GET PUT DELETE DELETE");
+    Ok(())
+}
+
+async fn a_file_keeps_its_mode_and_is_no_fenced_file() -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let path = folder.path().join("value");
+    let object = FencedObject::at(&format!("file://{}", path.display()))?;
+    object.under(grant(9)).write("kept").await?;
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
+    assert!(FencedFile::at(&path).under(grant(1)).update(|_| "stale").await.is_err());
+    assert_eq!(object.under(grant(10)).read().await?.unwrap(), b"kept");
+    assert_eq!(fs::metadata(&path)?.permissions().mode() & 0o777, 0o600);
+    Ok(())
+}
+
 async fn data_behind_a_head_stays_as_it_is() -> Outcome {
     let folder = tempfile::tempdir()?;
     let plain = FencedObject::at(&format!("file://{}/report", folder.path().display()))?;
@@ -149,7 +186,7 @@ async fn a_plain_object_is_left_alone() -> Outcome {
         assert!(answer.unwrap_err().to_string().contains("does not begin with a fence"));
     }
     assert_eq!(memory.get(&key).await?.bytes().await?, "a,b\n");
-    assert!(["", "a//b", "../a"].iter().all(|key| object.with_key(key).is_err()));
+    assert!(["", "a//b", "../a", &"k".repeat(986)].iter().all(|key| object.with_key(key).is_err()));
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use cerrojo::{
     backend::bucket::Bucket,
     spi::{Backend, Inspect, Lease},
 };
-use cerrojo_testbed::{Cloud, Fault, Port};
+use cerrojo_testbed::{Cloud, Fault, HttpServer, Port, Response};
 use cerrojo_trials::{Outcome, check_error, kind, trial, ttl, until};
 use futures_util::future::try_join_all;
 use libtest_mimic::Trial;
@@ -108,6 +108,9 @@ async fn a_wrong_bucket_or_server_is_named(site: Site) -> Outcome {
     let error =
         patient(&site.server.cloud().url(nobody.number(), "x")).connect().await.unwrap_err();
     check_error(&error, &[Unavailable], &[&nobody.address(), "refused"])?;
+    let website = HttpServer::start(|_| Some(Response::new(404, &[], "<html>")))?;
+    let error = patient(&site.server.cloud().url(website.port(), "x")).connect().await.unwrap_err();
+    check_error(&error, &[Invalid], &["not as an object store"])?;
     let client = site.relayed().await?;
     site.relay.plan("PUT", &[Fault::Refused(403)]);
     let error = client.acquire(&request()).await.unwrap_err();
@@ -155,6 +158,8 @@ async fn a_damaged_lock_is_never_taken_for_free() -> Outcome {
             &["`job`", "d9nm4.json"],
         )?;
     }
+    fs::write(&file, "junk")?;
+    assert_eq!(kind(client.list(None, 9).await), Some(Corrupt));
     assert_eq!(kind(lease.renew().await), Some(Corrupt));
     Ok(())
 }

@@ -28,7 +28,9 @@
 use std::{path::PathBuf, time::Duration};
 
 use super::{
-    FileError, PresentedToken, replace,
+    FileError, PresentedToken,
+    line::OBJECT_MAGIC,
+    replace,
     state::{self, Access, State, StateFile},
     under::{Under, takes_a_grant},
 };
@@ -156,6 +158,10 @@ impl FencedFile {
                 let old = replace::contents(&path)?;
                 if old.as_deref().is_some_and(state::is_state) {
                     return Err(FileError::IsAState { path });
+                }
+                if old.as_deref().is_some_and(|old| old.starts_with(OBJECT_MAGIC)) {
+                    let what = "a fenced object, whose name is its file:// URL";
+                    return Err(FileError::NotAFile { path, what });
                 }
                 fence.pass(access, State::default())?;
                 work(old)

@@ -5,6 +5,9 @@ use crate::StoreId;
 /// How the state of a fence begins; what follows is the version of its form.
 pub(super) const MAGIC: &str = "cerrojo-fence ";
 
+/// How a fenced object begins.
+pub(super) const OBJECT_MAGIC: &[u8] = b"{\"cerrojo_fence\":";
+
 /// A line of a fence's file, with its checksum.
 pub(super) fn line_of(store: Option<StoreId>, numbers: &str) -> String {
     let store = store.map_or_else(|| "none".to_owned(), |store| store.to_string());

@@ -59,11 +59,6 @@ impl Backend for Bucket {
         .await
     }
 
-    async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        free(&self.store, &self.store.slots.of(name), |draft| draft.release(Whose::owner(owner)))
-            .await
-    }
-
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<BucketLease> {
         let (slot, whose) = (self.store.slots.of(name), Whose::owner(owner));
         let changed =

@@ -92,8 +92,7 @@ impl Builder {
         Self { variables: Some(Variables::of(pairs)), ..self }
     }
 
-    /// The longest pause between a waiter's looks: from 5 ms to 1 hour, and 5 s by default. A sixth of the holder's TTL counts if
-    /// that is less.
+    /// The longest pause between a waiter's looks: from 5 ms to 1 hour. By default it is a sixth of the holder's TTL, and at most 5 s.
     pub fn poll(self, longest: Duration) -> Self {
         Self { poll: Some(longest), ..self }
     }
@@ -166,8 +165,7 @@ impl Builder {
             _ => place.keys.check_length()?,
         }
         let Config { poll, clock_margin, .. } = &mut place.config;
-        (*poll, *clock_margin) =
-            (self.poll.unwrap_or(*poll), self.clock_margin.unwrap_or(*clock_margin));
+        (*poll, *clock_margin) = (self.poll.or(*poll), self.clock_margin.unwrap_or(*clock_margin));
         place.config = place.config.checked()?;
         Ok(place)
     }

@@ -21,6 +21,9 @@ use crate::{
     },
 };
 
+/// So long a holder waits for another call on its name. Then it goes on without what the client knows.
+const HOLDERS_WAIT: Duration = Duration::from_secs(1);
+
 /// How a call may use what its client knows already.
 #[derive(Clone, Copy)]
 pub(super) struct Call {
@@ -96,13 +99,21 @@ impl Store {
         mut step: impl FnMut(&mut Draft<'_>) -> Decision<T>,
     ) -> Result<Changed<T>> {
         let key = self.place.keys.lock(&slot.name);
-        let turn = async { (self.lane(call.lane).acquire().await, slot.known.lock().await) };
-        let Ok((_permit, mut known)) = clock::within(self.place.config.call_limit, turn).await
-        else {
-            let busy =
-                RequestError::new(Cause::Unreachable, "earlier calls still wait for their answers");
-            return Err(busy.at(&self.place.url()));
+        let (mut shared, mut own) = (None, Known::default());
+        let turn = async {
+            shared = match call.lane {
+                Lane::Holders => clock::within(HOLDERS_WAIT, slot.known.lock()).await.ok(),
+                Lane::Others => Some(slot.known.lock().await),
+            };
+            self.lane(call.lane).acquire().await
         };
+        let Ok(_permit) = clock::within(self.place.config.call_limit, turn).await else {
+            let busy = "earlier calls still wait for their answers";
+            return Err(RequestError::new(Cause::Unreachable, busy).at(&self.place.url()));
+        };
+        // The call that has the name may be writing.
+        own.has_write_under_way = true;
+        let known = shared.as_deref_mut().unwrap_or(&mut own);
         let (patience, attempts) = (self.place.patience(), Vec::new());
         let mut change = Change {
             store: self,
@@ -115,7 +126,7 @@ impl Store {
             may_have_written: false,
         };
         loop {
-            let error = match change.go_on(&mut known, &mut step).await {
+            let error = match change.go_on(known, &mut step).await {
                 Ok(Some(changed)) => return Ok(changed),
                 Ok(None) => continue,
                 Err(error) => error,
@@ -189,7 +200,8 @@ impl<T> Change<'_, T> {
         })?;
         if is_first {
             // Only a look shows the first token.
-            (self.may_have_written, known.asked_at) = (true, None);
+            (self.may_have_written, known.asked_at, known.has_write_under_way) =
+                (true, None, false);
             return Ok(None);
         }
         let changed = own_write(&mut self.attempts, &record);

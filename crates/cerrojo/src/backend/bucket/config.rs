@@ -11,8 +11,8 @@ pub(super) const OPTIONS: &[&str] = &["poll_ms", "clock_margin_ms", "call_limit_
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Config {
-    /// The longest pause of a waiter, before jitter.
-    pub(super) poll: Duration,
+    /// The longest pause of a waiter, before jitter. `None`: it depends on the holder's TTL.
+    pub(super) poll: Option<Duration>,
     /// By how much the clocks of the store's servers may differ. `None`: they are not trusted at all.
     pub(super) clock_margin: Option<Duration>,
     pub(super) call_limit: Duration,
@@ -20,8 +20,7 @@ pub(super) struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        let (poll, margin) = (Duration::from_secs(5), Duration::from_secs(10));
-        Self { poll, clock_margin: Some(margin), call_limit: CALL_LIMIT }
+        Self { poll: None, clock_margin: Some(Duration::from_secs(10)), call_limit: CALL_LIMIT }
     }
 }
 
@@ -30,9 +29,9 @@ impl Config {
     pub(super) fn of(address: &mut Address) -> Parsed<Self> {
         let mut config = Self::default();
         // A look at a file costs nothing.
-        let poll = if address.is_folder() { Duration::from_millis(250) } else { config.poll };
+        let poll = address.is_folder().then_some(Duration::from_millis(250));
         let options = &mut address.options;
-        config.poll = options.number("poll_ms")?.map_or(poll, Duration::from_millis);
+        config.poll = options.number("poll_ms")?.map(Duration::from_millis).or(poll);
         config.call_limit = options.call_limit(config.call_limit)?;
         config.clock_margin = match options.take("clock_margin_ms").as_deref() {
             None => config.clock_margin,
@@ -46,8 +45,12 @@ impl Config {
         Ok(config)
     }
 
+    pub(super) fn longest_pause(&self, holders_ttl: Duration) -> Duration {
+        self.poll.unwrap_or((holders_ttl / 6).min(Duration::from_secs(5)))
+    }
+
     pub(super) fn checked(self) -> Parsed<Self> {
-        let (poll, day) = (self.poll, Duration::from_secs(86_400));
+        let (poll, day) = (self.longest_pause(Duration::MAX), Duration::from_secs(86_400));
         if !(Duration::from_millis(5)..=Duration::from_secs(3_600)).contains(&poll) {
             return Err(format!(
                 "the pause between polls must be from 5 ms to 1 hour, not {poll:?}"

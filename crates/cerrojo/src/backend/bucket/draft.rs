@@ -13,10 +13,18 @@ use crate::{
     spi::{Admission, Load, Request, no_downgrade, not_held, other_total},
 };
 
+const LONGER_TERMS_MAX: usize = 8;
+
 /// A step's result, and whether it holds only once the draft is written.
 pub(super) enum Decision<T> {
     Write(T),
     Leave(T),
+}
+
+impl<T> Decision<T> {
+    pub(super) fn write_if(is_changed: bool, value: T) -> Self {
+        if is_changed { Self::Write(value) } else { Self::Leave(value) }
+    }
 }
 
 /// Whose lease a call means.
@@ -63,6 +71,7 @@ impl<'a> Draft<'a> {
         let all = known.record().iter().flat_map(|old| old.holders.clone()).collect::<Vec<_>>();
         let (live, ended) = all.into_iter().partition(|holder| now < known.watch.end_of(holder));
         (record.token, record.holders) = (known.record().and_then(|old| old.token), live);
+        record.released = known.record().and_then(|old| old.released.clone());
         Self { name, known, record, ended, now, may_have_written: false }
     }
 
@@ -74,7 +83,7 @@ impl<'a> Draft<'a> {
     /// Grants, or renews what the owner has.
     pub(super) fn acquire(&mut self, request: &Request) -> Decision<Result<Option<Blocked>>> {
         let (owner, share) = (request.owner(), request.share());
-        if let Decision::Write(_) = self.renew(Whose::owner(owner), request.ttl()) {
+        if let Decision::Write(Ok(())) = self.renew(Whose::owner(owner), request.ttl()) {
             return Decision::Write(Ok(None));
         }
         // A broken lease of the same owner must end first.
@@ -100,7 +109,7 @@ impl<'a> Draft<'a> {
             share: request.share(),
             closing: false,
             term: self.new_term(request.ttl()),
-            longer: None,
+            longer: Vec::new(),
             since: self.known.store_secs(),
             who: request.identity().as_ref().into(),
         });
@@ -126,19 +135,26 @@ impl<'a> Draft<'a> {
     /// Starts a new term. What is left of a longer one stays.
     pub(super) fn renew(&mut self, whose: Whose, ttl: Ttl) -> Decision<Result<()>> {
         let (term, now, watch) = (self.new_term(ttl), self.now, &self.known.watch);
-        let Some(own) = self.unbroken(whose) else { return self.lost() };
+        let Some(own) = self.unbroken(whose) else { return self.lost(whose) };
         let outlasts = |old: &&Term| old.ttl_ms > term.ttl_ms && now < watch.end_of_term(old);
-        // Of two, the later start with the longer TTL covers both.
-        let cover =
-            |later: Term, earlier: Term| Term { ttl_ms: later.ttl_ms.max(earlier.ttl_ms), ..later };
-        own.longer = own.terms().filter(outlasts).cloned().reduce(cover);
+        own.longer = own.terms().filter(outlasts).cloned().collect();
+        if own.longer.len() > LONGER_TERMS_MAX {
+            // The later start with the longer TTL covers both of the earliest.
+            let earliest = own.longer.pop().map_or(0, |term| term.ttl_ms);
+            own.longer
+                .last_mut()
+                .into_iter()
+                .for_each(|term| term.ttl_ms = term.ttl_ms.max(earliest));
+        }
         own.term = term;
         Decision::Write(Ok(()))
     }
 
     pub(super) fn downgrade(&mut self, owner: OwnerId) -> Decision<Result<()>> {
         let name = self.name;
-        let Some(own) = self.unbroken(Whose::owner(owner)) else { return self.lost() };
+        let Some(own) = self.unbroken(Whose::owner(owner)) else {
+            return self.lost(Whose::owner(owner));
+        };
         match std::mem::replace(&mut own.share, Share::Shared) {
             Share::Exclusive => Decision::Write(Ok(())),
             Share::Shared => Decision::Leave(Ok(())),
@@ -151,9 +167,11 @@ impl<'a> Draft<'a> {
         let before = self.record.holders.len();
         self.record.holders.retain(|holder| !whose.is(holder));
         match self.record.holders.len() < before {
-            true => Decision::Write(true),
-            false if self.ended.iter().any(|holder| whose.is(holder)) => Decision::Write(false),
-            false => Decision::Leave(false),
+            true => {
+                self.record.released = Some(self.record.write.clone());
+                Decision::Write(true)
+            }
+            false => Decision::write_if(self.ended.iter().any(|holder| whose.is(holder)), false),
         }
     }
 
@@ -190,8 +208,10 @@ impl<'a> Draft<'a> {
         self.record.holders.iter_mut().find(|holder| whose.is(holder) && !holder.closing)
     }
 
-    fn lost(&self) -> Decision<Result<()>> {
-        Decision::Leave(Err(not_held(self.name)))
+    /// A lease that has ended is removed, so that no client with another view of the time renews it afterwards.
+    fn lost(&self, whose: Whose) -> Decision<Result<()>> {
+        let has_ended = self.ended.iter().any(|holder| whose.is(holder));
+        Decision::write_if(has_ended, Err(not_held(self.name)))
     }
 
     /// In the order of [`Draft::holders`].

@@ -8,7 +8,7 @@ use tokio::sync::OnceCell;
 use super::{
     change::Call,
     draft::{Decision, Draft, Whose},
-    record::{FREE_BYTES_MAX, Record},
+    record::{FREE_BYTES, Record},
     store::Store,
 };
 use crate::{
@@ -80,7 +80,7 @@ impl<'a> Names<'a> {
 }
 
 fn may_be_held(object: &Listed) -> bool {
-    object.size_bytes > FREE_BYTES_MAX
+    !FREE_BYTES.contains(&object.size_bytes)
 }
 
 impl Store {
@@ -126,7 +126,8 @@ impl Store {
                     released.filter(|decision| matches!(decision, Decision::Write(_))).count() > 0
                 }
             };
-            if is_changed { Decision::Write(first) } else { Decision::Leave(first) }
+            // What is reported as free must not be renewed by a client that has not seen it end.
+            Decision::write_if(is_changed || draft.has_ended_holders(), first)
         };
         let slot = self.slots.of(name);
         let first = self.change(&slot, Call::with_a_look(), step).await?.value;
@@ -145,20 +146,27 @@ impl Store {
             true => self.clear(&name).await,
             false => self.delete(&object.key, old_secs, &may_delete).await.map_err(failed),
         };
+        let margin_secs = self.place.config.clock_margin.unwrap_or_default().as_secs();
+        let is_due = |object: &Listed| match may_be_held(object) {
+            // A holder that renews would use up the time of every prune.
+            true => now.is_none_or(|now| object.modified_secs.saturating_add(margin_secs) < now),
+            false => object.modified_secs < old_secs,
+        };
         while !names.has_ended && Instant::now() < end {
-            let is_due = |object: &Listed| may_be_held(object) || object.modified_secs < old_secs;
             let batch = names.next(BATCH, is_due).await?;
             let pruned: Vec<_> =
                 batch.into_iter().map(|(name, object)| prune_one(name, object)).collect();
             count += try_join_all(pruned).await?.into_iter().map(u64::from).sum::<u64>();
         }
+        if !names.has_ended {
+            tell!(warn, store = self.place.url(), "the prune ran out of time before the last name");
+        }
         Ok(count)
     }
 
     async fn clear(&self, name: &LockName) -> Result<bool> {
-        let step = |draft: &mut Draft<'_>| match draft.has_ended_holders() {
-            true => Decision::Write(true),
-            false => Decision::Leave(false),
+        let step = |draft: &mut Draft<'_>| {
+            Decision::write_if(draft.has_ended_holders(), draft.has_ended_holders())
         };
         Ok(self.change(&self.slots.of(name), Call::with_a_look(), step).await?.value)
     }
@@ -167,7 +175,7 @@ impl Store {
     async fn delete(&self, key: &str, old_secs: u64, may_delete: &OnceCell<bool>) -> Answer<bool> {
         let (objects, probes) = (&self.place.objects, self.place.keys.probes());
         let attempt = async || {
-            if !*may_delete.get_or_try_init(|| probe::deletes_by_version(objects, &probes)).await? {
+            if !*may_delete.get_or_try_init(|| probe::deletes_safely(objects, &probes)).await? {
                 return Ok(false);
             }
             let Some(object) = objects.get(key).await? else { return Ok(false) };

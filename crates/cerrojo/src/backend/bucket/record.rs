@@ -1,6 +1,6 @@
 //! The JSON in the object of one lock.
 
-use std::{num::NonZeroU64, time::Duration};
+use std::{num::NonZeroU64, ops::RangeInclusive, time::Duration};
 
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -13,8 +13,8 @@ use crate::{
 };
 
 pub(super) const FORMAT: u32 = 1;
-/// A record without holders is never longer, and one with a holder always is. So a list shows which names may be held.
-pub(super) const FREE_BYTES_MAX: u64 = 160;
+/// The size of a record without holders. One with a holder is longer, so a list shows which names may be held.
+pub(super) const FREE_BYTES: RangeInclusive<u64> = 100..=200;
 /// The first token of a name is the second of its creation, shifted by this. So a name that was deleted begins higher than it ended.
 const TOKEN_SHIFT: u32 = 20;
 
@@ -27,6 +27,9 @@ pub(super) struct Record {
     /// The last token. The first version has none, and neither has its holder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) token: Option<NonZeroU64>,
+    /// The last write that has removed a holder. Its client finds it also after the next holder has entered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) released: Option<WriteId>,
     /// For people who read the object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) name: Option<String>,
@@ -47,9 +50,9 @@ pub(super) struct Holder {
     pub(super) closing: bool,
     /// Of the grant or the last renewal.
     pub(super) term: Term,
-    /// An earlier term with a longer TTL. The lease lasts until both have ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) longer: Option<Term>,
+    /// Earlier terms with longer TTLs, the latest first. The lease lasts until all have ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) longer: Vec<Term>,
     /// The store's time at the grant, for people.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) since: Option<u64>,
@@ -80,6 +83,7 @@ impl Record {
             store,
             write: WriteId::random(),
             token: None,
+            released: None,
             name: None,
             holders: Vec::new(),
         }
@@ -105,9 +109,11 @@ impl Record {
         serde_json::to_vec(self).unwrap_or_default()
     }
 
-    /// Whether this version was made by that write, or has a term of it.
+    /// Whether this version was made by that write, or has a trace of it.
     pub(super) fn shows(&self, write: &WriteId) -> bool {
-        self.write == *write || self.terms().any(|term| term.write == *write)
+        self.write == *write
+            || self.released.as_ref() == Some(write)
+            || self.terms().any(|term| term.write == *write)
     }
 
     pub(super) fn terms(&self) -> impl Iterator<Item = &Term> {
@@ -196,9 +202,13 @@ mod tests {
 
     #[test]
     fn the_size_tells_a_free_record_from_a_held_one() {
-        let free = Record { token: NonZeroU64::new(u64::MAX), ..Record::new(StoreId::random()) };
-        let sizes = [free.to_bytes().len(), FIRST.len()].map(|size| u64::try_from(size).unwrap());
-        assert!(sizes[0] <= FREE_BYTES_MAX && FREE_BYTES_MAX < sizes[1], "{sizes:?}");
+        let least = Record::new(StoreId::random());
+        let (token, released) = (NonZeroU64::new(u64::MAX), Some(WriteId::random()));
+        let most = Record { token, released, ..least.clone() };
+        let held = Record { holders: read(FIRST).unwrap().holders, ..least.clone() };
+        let is_free =
+            |record: Record| FREE_BYTES.contains(&record.to_bytes().len().try_into().unwrap());
+        assert_eq!([least, most, held].map(is_free), [true, true, false]);
     }
 
     #[test]

@@ -19,7 +19,7 @@ const REMEMBERED_MAX: usize = 10_000;
 
 pub(super) struct Slot {
     pub(super) name: LockName,
-    /// Locked for a whole call, so the calls of one client never conflict with each other.
+    /// Locked for a whole call, so the calls of one client do not conflict with each other.
     pub(super) known: tokio::sync::Mutex<Known>,
     /// Wakes this client's waiters when it has made room itself.
     pub(super) freed: Notify,
@@ -33,7 +33,7 @@ pub(super) struct Known {
     pub(super) asked_at: Option<Instant>,
     /// The store's time at the last look, and ours.
     pub(super) store_time: Option<(u64, Instant)>,
-    /// A write on `current` has had no clear answer, and may still arrive.
+    /// A write on `current`, or on any version if nothing is known, has had no clear answer, and may still arrive.
     pub(super) has_write_under_way: bool,
     pub(super) watch: Watch,
 }
@@ -53,7 +53,8 @@ impl Known {
     }
 
     pub(super) fn learn(&mut self, current: Option<(Record, Version)>, sighting: Sighting) {
-        self.has_write_under_way &= self.version() == current.as_ref().map(|(_, version)| version);
+        let is_same = self.version() == current.as_ref().map(|(_, version)| version);
+        self.has_write_under_way &= is_same || self.asked_at.is_none();
         match &current {
             Some((record, _)) => self.watch.see(record, sighting),
             None => self.watch = Watch::default(),

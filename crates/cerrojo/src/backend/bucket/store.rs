@@ -77,6 +77,14 @@ impl Place {
         self.patience().repeat(|| self.marker()).await?;
         probe::check_writes(&self.objects, &self.keys.probes()).await?;
         self.check_clock().await?;
+        let probes = self.keys.probes();
+        if self.patience().repeat(|| probe::recreates(&self.objects, &probes)).await? {
+            tell!(
+                warn,
+                store = self.url(),
+                "this server lets a late write bring a deleted object back: never delete a lock's object, or tokens can go back"
+            );
+        }
         let marker = Marker { v: FORMAT, id: StoreId::random() };
         let create = async || match self.marker().await? {
             Some((id, _)) => Ok(id),

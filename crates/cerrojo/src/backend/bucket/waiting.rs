@@ -27,7 +27,7 @@ pub(super) async fn acquire(
         };
         // A look that another waiter of this client makes from now on serves this one too.
         fresh_after = Instant::now();
-        pause = next_pause(pause, store.place.config.poll.min(blocked.ttl / 6));
+        pause = next_pause(pause, store.place.config.longest_pause(blocked.ttl));
         let due = blocked.ends_at.min(fresh_after + with_jitter(pause));
         if !is_last {
             request.while_queued(clock::until(due, freed)).await;

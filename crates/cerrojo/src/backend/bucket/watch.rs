@@ -94,7 +94,7 @@ mod tests {
             share: Share::Exclusive,
             closing: false,
             term: Term { write: WriteId::random(), ttl_ms: 30_000, at: Some(1_000) },
-            longer: None,
+            longer: Vec::new(),
             since: None,
             who: (&Identity::default()).into(),
         };

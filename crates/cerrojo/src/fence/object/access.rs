@@ -168,11 +168,22 @@ impl Access<'_> {
         let inline = self.new_contents(change, &current, &mut head).await?;
         head.count_change(&change.id);
         let before = change.unsettled.replace(current.head.clone());
-        self.put(head.join(&inline), &current).await.inspect_err(|error| {
-            if matches!(error.cause, Cause::Invalid | Cause::Unreachable) {
-                change.unsettled = before;
+        match self.put(head.join(&inline), &current).await {
+            Ok(_) => {}
+            // No other round follows, and a gateway may refuse what it has passed on.
+            Err(error) if error.cause == Cause::Invalid => {
+                head = self.load().await?.head;
+                if !self.is_made(change, &head)? {
+                    change.unsettled = change.unsettled.take().and(before);
+                    return Err(error.into());
+                }
             }
-        })?;
+            Err(error) if error.cause == Cause::Unreachable => {
+                change.unsettled = before;
+                return Err(error.into());
+            }
+            Err(error) => return Err(error.into()),
+        }
         self.clean_up(change, &head).await;
         Ok(())
     }
@@ -278,7 +289,7 @@ impl Access<'_> {
     async fn remove(&self, all: &[WriteId], except: Option<&WriteId>) {
         for id in all.iter().filter(|id| Some(*id) != except) {
             let key = data_key(self.key, id);
-            if let Err(error) = self.patience.bound(self.site.objects.delete(&key, None)).await {
+            if let Err(error) = self.site.objects.discard(&key).await {
                 tell!(warn, object = self.site.objects.url_of(&key), %error, "unused data was not removed");
             }
         }

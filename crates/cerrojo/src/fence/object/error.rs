@@ -38,7 +38,7 @@ pub enum ObjectError {
         why: &'static str,
     },
     /// The object store was not opened or did not answer. Only with [`ErrorKind::Indeterminate`](crate::ErrorKind::Indeterminate) may
-    /// the data have changed. That change may still be made, but not after a newer holder's access.
+    /// the data have changed. That change may still be made later, until the first access under a newer grant.
     #[error(transparent)]
     Store(#[from] crate::Error),
 }

@@ -26,7 +26,7 @@ type NoClosure = fn(Option<&[u8]>) -> Vec<u8>;
 
 /// An object that is replaced whole, under a fence. Clones share their connections.
 ///
-/// No client blocks another one, even if it is frozen in the middle of an access. The data is held in memory, and is sent in one
+/// In a cloud no client blocks another one, even if it is frozen in the middle of an access. The data is held in memory, and is sent in one
 /// request.
 ///
 /// # Cancel safety
@@ -106,7 +106,7 @@ impl FencedObject {
     /// Writes the data unchanged to an object of its own, `KEY.data/ID`. The object `KEY` is then only the fence, and names the data.
     ///
     /// Use this if other programs read the data, or if it is large: a read that raises the fence then writes only the head. Data that
-    /// was replaced is deleted. Data that is behind a head stays there, whoever changes it.
+    /// was replaced is deleted. Data that is behind a head stays there, whoever changes it, until it is deleted.
     #[must_use]
     pub fn behind_head(self) -> Self {
         Self { is_behind_head: true, ..self }

@@ -8,11 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::error::ObjectError;
 use crate::{
     StoreId,
-    fence::{Fence, PresentedGrant},
+    fence::{Fence, PresentedGrant, line::OBJECT_MAGIC},
     kit::objects::values::{WriteId, as_text},
 };
 
-const MAGIC: &[u8] = b"{\"cerrojo_fence\":";
 const FORMAT: u32 = 1;
 /// How many changes back a writer can find its own.
 const RECENT_MAX: usize = 16;
@@ -74,7 +73,7 @@ impl Head {
 
     /// The head and the bytes after it. The error goes on from the object's name.
     pub(super) fn split(mut bytes: Bytes) -> Result<(Self, Bytes), &'static str> {
-        if !bytes.starts_with(MAGIC) {
+        if !bytes.starts_with(OBJECT_MAGIC) {
             return Err(NOT_FENCED);
         }
         let end = bytes.iter().position(|byte| *byte == b'\n').ok_or(DAMAGED)?;

@@ -53,7 +53,10 @@ impl Address {
             ));
         }
         let path = decoded(url.path.trim_end_matches('/'))?;
-        checked_key(&path).map_err(|why| url.options.wrong_path(&path, &why))?;
+        checked_key(&path).map_err(|why| match path.len() > KEY_BYTES_MAX {
+            true => format!("the path {why}"),
+            false => url.options.wrong_path(&path, &why),
+        })?;
         let (bucket, ends_in_slash) = (url.hosts.to_owned(), url.path.ends_with('/'));
         Ok(Self { provider, scheme, bucket, path, ends_in_slash, options: url.options })
     }
@@ -81,12 +84,15 @@ impl Address {
     }
 }
 
+/// The clouds allow 1,024, and a fence adds 39 for its other objects.
+const KEY_BYTES_MAX: usize = 985;
 const NO_LOGIN: &str =
     "the URL takes no `@` and no credentials: set them as for the cloud's own tools";
 
 /// A key has one spelling. The error goes on from "the key".
 pub(crate) fn checked_key(key: &str) -> Parsed<()> {
     match Path::parse(key) {
+        _ if key.len() > KEY_BYTES_MAX => Err(format!("is longer than {KEY_BYTES_MAX} bytes")),
         Ok(path) if path.as_ref() == key => Ok(()),
         _ => Err("has an empty part, `.`, `..` or a control character".to_owned()),
     }

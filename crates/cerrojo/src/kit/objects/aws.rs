@@ -2,34 +2,19 @@
 
 use std::sync::Arc;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 
 use super::{
     address::{Address, checked_endpoint},
     cloud::{Cloud, Deleter, Signer, no_retries, unbuilt},
     profile::Profile,
-    program::CredentialProgram,
+    temporary::{Agent, Source, Temporary},
     transport::Transport,
-    variables::Variables,
+    variables::{Variables, ascii},
 };
-use crate::kit::url::Parsed;
+use crate::kit::url::{Parsed, choose};
 
-/// These mean the same to `object_store`.
-const PASSED_ON: &[&str] = &[
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_ROLE_ARN",
-    "AWS_ROLE_SESSION_NAME",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-    "AWS_SERVER_SIDE_ENCRYPTION",
-    "AWS_SSE_KMS_KEY_ID",
-];
-/// Servers that give credentials.
-const SERVICES: &[(&str, AmazonS3ConfigKey)] = &[
-    ("AWS_ENDPOINT_URL_STS", AmazonS3ConfigKey::StsEndpoint),
-    ("AWS_CONTAINER_CREDENTIALS_FULL_URI", AmazonS3ConfigKey::ContainerCredentialsFullUri),
-    ("AWS_EC2_METADATA_SERVICE_ENDPOINT", AmazonS3ConfigKey::MetadataEndpoint),
-];
+const ENCRYPTIONS: &[(&str, ())] = &[("AES256", ()), ("aws:kms", ()), ("aws:kms:dsse", ())];
 const NO_CREDENTIALS: &str = "no credentials were found: set AWS_ACCESS_KEY_ID and \
      AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or run `aws configure`";
 
@@ -60,8 +45,10 @@ pub(super) fn open(address: &mut Address, variables: &Variables) -> Parsed<Cloud
         .with_s3_express(is_directory)
         .with_retry(no_retries())
         .with_http_connector(transport.clone());
-    let builder = with_variables(builder, variables)?;
-    let client = with_credentials(builder, &profile, is_named, variables)?.build();
+    let search = Search { profile: &profile, variables, transport: &transport, region: &region };
+    let builder = with_encryption(builder, variables)?;
+    let client =
+        if is_named { search.in_profile(builder) } else { search.everywhere(builder) }?.build();
     let client = client.map_err(|error| unbuilt(&error))?;
     let signer = Signer::S3 { credentials: Arc::clone(client.credentials()), region };
     // A directory bucket signs with a session, which the crate keeps to itself.
@@ -81,8 +68,12 @@ fn zone_of(bucket: &str) -> Option<&str> {
     Some(bucket.strip_suffix("--x-s3")?.rsplit_once("--")?.1)
 }
 
+fn domain_of(region: &str) -> &str {
+    if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
+}
+
 fn amazons_url(bucket: &str, region: &str) -> String {
-    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+    let domain = domain_of(region);
     match zone_of(bucket) {
         Some(zone) => format!("https://{bucket}.s3express-{zone}.{region}.{domain}"),
         // Amazon's certificate fits no name with more dots.
@@ -91,53 +82,77 @@ fn amazons_url(bucket: &str, region: &str) -> String {
     }
 }
 
-fn with_variables(mut builder: AmazonS3Builder, variables: &Variables) -> Parsed<AmazonS3Builder> {
-    for name in PASSED_ON {
-        if let (Some(value), Ok(key)) = (variables.get(name)?, name.to_ascii_lowercase().parse()) {
-            builder = builder.with_config(key, value);
-        }
-    }
-    for (name, key) in SERVICES {
-        if let Some(url) = variables.get(name)? {
-            let url = checked_endpoint(&url).map_err(|why| format!("{name}: {why}"))?;
-            builder = builder.with_config(*key, url);
-        }
-    }
-    Ok(builder)
+fn with_encryption(builder: AmazonS3Builder, variables: &Variables) -> Parsed<AmazonS3Builder> {
+    let Some(kind) = variables.get("AWS_SERVER_SIDE_ENCRYPTION")? else { return Ok(builder) };
+    choose("AWS_SERVER_SIDE_ENCRYPTION", &kind, ENCRYPTIONS)?;
+    let key = ascii("AWS_SSE_KMS_KEY_ID", variables.get("AWS_SSE_KMS_KEY_ID")?)?;
+    let settings = [("server_side_encryption", Some(kind)), ("sse_kms_key_id", key)].into_iter();
+    let given = settings.filter_map(|(name, value)| name.parse().ok().zip(value));
+    Ok(given.fold(builder, |builder, (name, value)| builder.with_config(name, value)))
 }
 
-/// Keys in variables, a web identity, the profile, the container, the machine. A profile that the URL names comes first.
-fn with_credentials(
-    builder: AmazonS3Builder,
-    profile: &Profile,
-    is_named: bool,
-    variables: &Variables,
-) -> Parsed<AmazonS3Builder> {
-    let has = |name| variables.get(name).map(|value| value.is_some());
-    if !is_named {
-        if let Some(keys) = Keys::find(|name| variables.get(&name.to_ascii_uppercase()))? {
+/// Looks for credentials. Each step goes on to the next if it finds none.
+struct Search<'a> {
+    profile: &'a Profile,
+    variables: &'a Variables,
+    transport: &'a Transport,
+    region: &'a str,
+}
+
+impl Search<'_> {
+    fn everywhere(&self, builder: AmazonS3Builder) -> Parsed<AmazonS3Builder> {
+        let get = |name: &str| self.variables.get(name);
+        if let Some(keys) = Keys::find(|name| get(&name.to_ascii_uppercase()))? {
             return Ok(keys.give_to(builder));
         }
-        if has("AWS_WEB_IDENTITY_TOKEN_FILE")? && has("AWS_ROLE_ARN")? {
-            return Ok(builder);
+        let Some((file, role)) = get("AWS_WEB_IDENTITY_TOKEN_FILE")?.zip(get("AWS_ROLE_ARN")?)
+        else {
+            return self.in_profile(builder);
+        };
+        let amazons = || format!("https://sts.{}.{}", self.region, domain_of(self.region));
+        let service = self.variables.first(&["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"])?;
+        Ok(builder
+            .with_config(Key::WebIdentityTokenFile, file)
+            .with_config(Key::RoleArn, role)
+            .with_config(
+                Key::RoleSessionName,
+                get("AWS_ROLE_SESSION_NAME")?.as_deref().unwrap_or("cerrojo"),
+            )
+            .with_config(Key::StsEndpoint, checked_endpoint(&service.unwrap_or_else(amazons))?))
+    }
+
+    fn in_profile(&self, builder: AmazonS3Builder) -> Parsed<AmazonS3Builder> {
+        let (login, process) = (self.profile.export_command(), self.profile.credential_process());
+        let keys = if login.is_none() { Keys::find(|name| self.profile.get(name))? } else { None };
+        match (keys, login.or(process)) {
+            (Some(keys), _) => Ok(keys.give_to(builder)),
+            (None, Some(words)) => {
+                Ok(builder.with_credentials(Arc::new(Temporary::from(Source::Program(words)))))
+            }
+            (None, None) => self.in_container(builder),
         }
     }
-    let program = |program| Arc::new(CredentialProgram::new(program));
-    if let Some(command) = profile.export_command() {
-        return Ok(builder.with_credentials(program(command)));
+
+    fn in_container(&self, builder: AmazonS3Builder) -> Parsed<AmazonS3Builder> {
+        let get = |name: &str| self.variables.get(&format!("AWS_CONTAINER_{name}"));
+        let of_ecs =
+            get("CREDENTIALS_RELATIVE_URI")?.map(|path| format!("http://169.254.170.2{path}"));
+        let Some(url) = of_ecs.or(get("CREDENTIALS_FULL_URI")?) else {
+            return self.on_machine(builder);
+        };
+        let (token_file, token) = (get("AUTHORIZATION_TOKEN_FILE")?, get("AUTHORIZATION_TOKEN")?);
+        let agent = Agent { transport: self.transport.clone(), url, token_file, token };
+        Ok(builder.with_credentials(Arc::new(Temporary::from(Source::Agent(agent)))))
     }
-    if let Some(keys) = Keys::find(|name| profile.get(name))? {
-        return Ok(keys.give_to(builder));
-    }
-    if let Some(command) = profile.credential_process() {
-        return Ok(builder.with_credentials(program(command)));
-    }
-    let is_in_container = has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")?
-        || has("AWS_CONTAINER_CREDENTIALS_FULL_URI")?
-            && has("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")?;
-    match variables.is_true("AWS_EC2_METADATA_DISABLED")? && !is_in_container {
-        true => Err(NO_CREDENTIALS.to_owned()),
-        false => Ok(builder),
+
+    fn on_machine(&self, builder: AmazonS3Builder) -> Parsed<AmazonS3Builder> {
+        if self.variables.is_true("AWS_EC2_METADATA_DISABLED")? {
+            return Err(NO_CREDENTIALS.to_owned());
+        }
+        match self.variables.get("AWS_EC2_METADATA_SERVICE_ENDPOINT")? {
+            Some(url) => Ok(builder.with_metadata_endpoint(checked_endpoint(&url)?)),
+            None => Ok(builder),
+        }
     }
 }
 
@@ -149,8 +164,11 @@ struct Keys {
 
 impl Keys {
     fn find(get: impl Fn(&str) -> Parsed<Option<String>>) -> Parsed<Option<Self>> {
-        let session = get("aws_session_token")?;
-        match (get("aws_access_key_id")?, get("aws_secret_access_key")?) {
+        let session = ascii("AWS_SESSION_TOKEN", get("aws_session_token")?)?;
+        match (
+            ascii("AWS_ACCESS_KEY_ID", get("aws_access_key_id")?)?,
+            get("aws_secret_access_key")?,
+        ) {
             (Some(id), Some(secret)) => Ok(Some(Self { id, secret, session })),
             (None, None) => Ok(None),
             _ => Err("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY must be set together".to_owned()),

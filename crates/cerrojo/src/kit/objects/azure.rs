@@ -18,10 +18,10 @@ const CREDENTIALS: &[(Key, &str, &[&str])] = &[
     (Key::SasKey, "SharedAccessSignature", &["AZURE_STORAGE_SAS_TOKEN"]),
     (Key::ClientSecret, "", &["AZURE_CLIENT_SECRET"]),
     (Key::FederatedTokenFile, "", &["AZURE_FEDERATED_TOKEN_FILE"]),
-    (Key::MsiEndpoint, "", &["IDENTITY_ENDPOINT"]),
 ];
 /// What some credentials need beside themselves.
 const DETAILS: &[(Key, &str)] = &[
+    (Key::MsiEndpoint, "IDENTITY_ENDPOINT"),
     (Key::ClientId, "AZURE_CLIENT_ID"),
     (Key::AuthorityId, "AZURE_TENANT_ID"),
     (Key::AuthorityHost, "AZURE_AUTHORITY_HOST"),
@@ -53,8 +53,16 @@ pub(super) fn open(address: &mut Address, variables: &Variables) -> Parsed<Cloud
     let named = address.option("account")?;
     let string = variables.get("AZURE_STORAGE_CONNECTION_STRING")?.map(ConnectionString);
     // The string of another account must not lead there.
-    let string = string.filter(|string| named.is_none() || named == string.account());
+    let string = string.filter(|string| {
+        named.as_ref().zip(string.account()).is_none_or(|(one, other)| *one == other)
+    });
     let string = string.unwrap_or(ConnectionString(String::new()));
+    if string.field("UseDevelopmentStorage").is_some() {
+        return Err(
+            "write out the emulator's connection string: AccountName, AccountKey and BlobEndpoint"
+                .to_owned(),
+        );
+    }
     let in_variable = variables.first(&["AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_ACCOUNT_NAME"])?;
     let account = named.or(string.account()).or(in_variable).ok_or(NO_ACCOUNT)?;
     if !account.chars().all(|c| c.is_ascii_alphanumeric()) {

@@ -72,6 +72,7 @@ impl From<String> for RequestError {
     }
 }
 
+/// For a step on a file that has changed nothing.
 impl From<io::Error> for RequestError {
     fn from(error: io::Error) -> Self {
         use io::ErrorKind::*;
@@ -79,7 +80,7 @@ impl From<io::Error> for RequestError {
             error.kind(),
             PermissionDenied | ReadOnlyFilesystem | NotADirectory | InvalidFilename | Unsupported
         );
-        Self::new(if is_lasting { Cause::Invalid } else { Cause::NoAnswer }, error.to_string())
+        Self::new(if is_lasting { Cause::Invalid } else { Cause::Unreachable }, error.to_string())
     }
 }
 

@@ -33,7 +33,8 @@ pub(super) fn put(key: &str, bytes: &[u8], condition: &Condition) -> Answer<Vers
     let path = path_of(key);
     let folder = folder_of(&path);
     create_folder(folder)?;
-    let draft = Draft::write(folder, bytes)?;
+    let to_sync = File::open(folder)?;
+    let draft = Draft::write(&path, bytes)?;
     match condition {
         Condition::Always => fs::rename(&draft.0, &path)?,
         Condition::Absent => {
@@ -48,7 +49,7 @@ pub(super) fn put(key: &str, bytes: &[u8], condition: &Condition) -> Answer<Vers
         }
     }
     drop(draft);
-    File::open(folder)?.sync_all()?;
+    to_sync.sync_all().map_err(|error| RequestError::new(Cause::NoAnswer, error.to_string()))?;
     Ok(version_of(bytes))
 }
 
@@ -147,9 +148,19 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 struct Draft(PathBuf);
 
 impl Draft {
-    fn write(folder: &Path, bytes: &[u8]) -> io::Result<Self> {
-        let draft = Self(folder.join(format!("{DRAFT}{}", WriteId::random())));
+    fn write(of: &Path, bytes: &[u8]) -> io::Result<Self> {
+        let draft = Self(folder_of(of).join(format!("{DRAFT}{}", WriteId::random())));
         let mut file = File::create_new(&draft.0)?;
+        if let Some(old) = unless_missing(fs::metadata(of))? {
+            #[cfg(unix)]
+            {
+                use std::os::unix::fs::{MetadataExt, fchown};
+                // Only root may give a file away. Others may still keep its group.
+                let group = |_| fchown(&file, None, Some(old.gid()));
+                drop(fchown(&file, Some(old.uid()), Some(old.gid())).or_else(group));
+            }
+            file.set_permissions(old.permissions())?;
+        }
         file.write_all(bytes)?;
         file.sync_all().map(|()| draft)
     }

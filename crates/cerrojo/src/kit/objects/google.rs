@@ -8,9 +8,11 @@ use super::{
     address::{Address, checked_endpoint},
     cloud::{Cloud, Deleter, Signer, no_retries, unbuilt},
     transport::Transport,
-    variables::Variables,
+    variables::{Variables, ascii},
 };
 use crate::kit::url::Parsed;
+
+const KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 
 pub(super) fn open(address: &mut Address, variables: &Variables) -> Parsed<Cloud> {
     let with_scheme =
@@ -44,14 +46,30 @@ fn with_credentials(
     builder: GoogleCloudStorageBuilder,
     variables: &Variables,
 ) -> Parsed<GoogleCloudStorageBuilder> {
-    if let Some(token) =
-        variables.first(&["CLOUDSDK_AUTH_ACCESS_TOKEN", "GOOGLE_OAUTH_ACCESS_TOKEN"])?
-    {
+    let token = variables.first(&["CLOUDSDK_AUTH_ACCESS_TOKEN", "GOOGLE_OAUTH_ACCESS_TOKEN"])?;
+    if let Some(token) = ascii("the access token", token)? {
         return Ok(builder.with_bearer_token(token));
     }
     let login = variables.path("CLOUDSDK_CONFIG", ".config/gcloud")?;
     let login = login.map(|folder| folder.join("application_default_credentials.json"));
     let login = login.filter(|file| file.exists()).map(|file| file.display().to_string());
-    let file = variables.get("GOOGLE_APPLICATION_CREDENTIALS")?.or(login);
-    Ok(file.into_iter().fold(builder, GoogleCloudStorageBuilder::with_application_credentials))
+    match (variables.get(KEY_FILE)?, login) {
+        (Some(path), _) => {
+            with_file(builder, &path).map_err(|why| format!("the file that {KEY_FILE} names {why}"))
+        }
+        (None, Some(path)) => with_file(builder, &path).map_err(|why| format!("{path} {why}")),
+        (None, None) => Ok(builder),
+    }
+}
+
+/// The error shows neither the contents nor the path: people put the key itself into the variable.
+fn with_file(builder: GoogleCloudStorageBuilder, path: &str) -> Parsed<GoogleCloudStorageBuilder> {
+    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
+    let text = text.trim_start_matches('\u{feff}');
+    let file = serde_json::from_str::<serde_json::Value>(text).unwrap_or_default();
+    match file.get("type").and_then(|kind| kind.as_str()) {
+        Some("service_account") => Ok(builder.with_service_account_key(text)),
+        Some("authorized_user") => Ok(builder.with_application_credentials(path)),
+        _ => Err("is neither the key of a service account nor the login of a user".to_owned()),
+    }
 }

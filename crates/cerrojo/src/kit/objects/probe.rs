@@ -29,7 +29,7 @@ pub(crate) async fn check_writes(objects: &Objects, prefix: &str) -> Answer<()> 
     loop {
         let probe = Probe::new(objects, prefix);
         let outcome = probe.try_writes(&mut patience).await;
-        drop(patience.bound(objects.delete(&probe.key, None)).await);
+        drop(objects.discard(&probe.key).await);
         match outcome {
             Err(error) if trials < TRIALS_MAX => patience.after(error).await?,
             Err(error) if error.cause == Cause::Conflict => {
@@ -41,17 +41,36 @@ pub(crate) async fn check_writes(objects: &Objects, prefix: &str) -> Answer<()> 
     }
 }
 
-/// Whether the store refuses to delete another version than the one that is named.
-pub(crate) async fn deletes_by_version(objects: &Objects, prefix: &str) -> Answer<bool> {
-    if !objects.deletes_by_version() {
+/// Whether the store takes a write on a version although the object is missing, as MinIO does.
+pub(crate) async fn recreates(objects: &Objects, prefix: &str) -> Answer<bool> {
+    let probe = Probe::new(objects, prefix);
+    match probe.write(Condition::Unchanged(made_up_version())).await {
+        Ok(_) => {
+            drop(objects.discard(&probe.key).await);
+            Ok(true)
+        }
+        Err(error) if error.cause == Cause::Conflict => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether the store deletes only the version that is named, and no late write brings that back.
+pub(crate) async fn deletes_safely(objects: &Objects, prefix: &str) -> Answer<bool> {
+    if !objects.deletes_by_version() || recreates(objects, prefix).await? {
         return Ok(false);
     }
     let probe = Probe::new(objects, prefix);
     probe.write(Condition::Always).await?;
-    let other = Version { e_tag: Some(format!("\"{:032}\"", 0)), version: Some("1".to_owned()) };
-    let deleted = objects.delete(&probe.key, Some(other)).await;
-    drop(objects.delete(&probe.key, None).await);
-    Ok(deleted.is_err_and(|error| error.cause == Cause::Conflict))
+    let deleted = objects.delete(&probe.key, Some(made_up_version())).await;
+    drop(objects.discard(&probe.key).await);
+    match deleted {
+        Err(error) if error.is_unclear() => Err(error),
+        deleted => Ok(deleted.is_err_and(|error| error.cause == Cause::Conflict)),
+    }
+}
+
+fn made_up_version() -> Version {
+    Version { e_tag: Some(format!("\"{:032}\"", 0)), version: Some("1".to_owned()) }
 }
 
 impl<'a> Probe<'a> {

@@ -72,10 +72,11 @@ fn section(text: &str, words: &[&str]) -> Option<Settings> {
     for line in text.trim_start_matches('\u{feff}').lines() {
         let (indent, line) = (line.len() - line.trim_start().len(), line.trim());
         if let Some((title, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            let title = title.replace('"', "").split_whitespace().collect::<Vec<_>>().join(" ");
+            let title =
+                title.replace(['"', '\''], "").split_whitespace().collect::<Vec<_>>().join(" ");
             (is_inside, parent_indent) = (title == wanted, None);
             found = found.or(is_inside.then(Settings::new));
-        } else if let (true, Some((key, value))) = (is_inside, line.split_once('='))
+        } else if let (true, Some((key, value))) = (is_inside, line.split_once(['=', ':']))
             && !line.starts_with(['#', ';'])
             && parent_indent.is_none_or(|parent| indent <= parent)
         {
@@ -95,7 +96,7 @@ mod tests {
     #[test]
     fn a_section_is_read_as_people_save_it() {
         let text = "\u{feff}[profile a]\r\nregion = one\r\n# region = no\r\ns3 =\r\n  region = no\r\n\
-                    KEY=x=y\r\n[ profile  \"b\" ] # the second\r\n  region=two\r\n[empty]";
+                    KEY=x=y\r\n[ profile  \"b\" ] # the second\r\n  region: two\r\n[empty]";
         let of = |words: &[&str]| section(text, words).map(|found| format!("{found:?}"));
         assert_eq!(of(&["profile", "a"]).unwrap(), r#"{"key": "x=y", "region": "one", "s3": ""}"#);
         assert_eq!(of(&["profile", "b"]).unwrap(), r#"{"region": "two"}"#);

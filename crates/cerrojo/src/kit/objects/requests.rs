@@ -1,4 +1,4 @@
-//! Read, write, delete and list, on any provider. The caller sets the time limit.
+//! Read, write, delete and list, on any provider. Unless a method says otherwise, the caller sets the time limit.
 
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -11,9 +11,11 @@ use super::{
     cloud::Cloud,
     error::{Answer, Cause, RequestError},
     folder,
+    patience::Patience,
     transport::AnsweredAt,
     values::{Condition, Listed, Object, Version},
 };
+use crate::spi::CALL_LIMIT;
 
 pub(crate) struct Objects {
     /// `None`: the files of this machine.
@@ -73,6 +75,11 @@ impl Objects {
             Some(_) if version.is_some() => Err(RequestError::conflict()),
             Some(cloud) => Ok(cloud.client.delete(&path_of(key)?).await?),
         }
+    }
+
+    /// Deletes an object that nobody writes any more, with retries and a time limit of its own.
+    pub(crate) async fn discard(&self, key: &str) -> Answer<()> {
+        Patience::of(CALL_LIMIT).repeat(|| self.delete(key, None)).await
     }
 
     /// The objects below `prefix` whose keys are greater than `after`, in the order of their keys.

@@ -174,7 +174,8 @@ fn is_of_tls(error: &(dyn StdError + 'static)) -> bool {
 }
 
 fn no_credentials(error: &RequestError, server: &str) -> RequestError {
-    let cause = if error.cause == Cause::Invalid { Cause::Invalid } else { Cause::Unreachable };
+    // The bucket was not asked, so nothing is unclear. A service that is busy is asked again after a pause.
+    let cause = if error.is_unclear() { Cause::RateLimited } else { error.cause };
     let text =
         format!("no credentials from {server} ({error}): set them as for the cloud's own tools");
     RequestError::new(cause, text)
@@ -191,7 +192,12 @@ async fn judged(answer: Response<Incoming>) -> Answer<HttpResponse> {
     }
     let body = Limited::new(body, ERROR_BYTES_MAX).collect().await;
     let body = body.map(|body| body.to_bytes()).unwrap_or_default();
-    match refusal(head.status, &head.headers, &code_of(&body)) {
+    let code = code_of(&body);
+    if head.status == StatusCode::NOT_FOUND && code.is_empty() && !body.is_empty() {
+        let text = "the server answered 404, but not as an object store: check the endpoint";
+        return Err(RequestError::invalid(text));
+    }
+    match refusal(head.status, &head.headers, &code) {
         Some(error) => Err(error),
         None => Ok(Response::from_parts(head, Bytes::new().into())),
     }
@@ -217,9 +223,14 @@ fn refusal(status: StatusCode, headers: &HeaderMap, code: &str) -> Option<Reques
         (404, "NoSuchBucket" | "ContainerNotFound") => {
             (Cause::Invalid, "; create the bucket first")
         }
+        (409 | 412, _)
+            if ["Lease", "Immutable", "Archived"].iter().any(|word| code.contains(word)) =>
+        {
+            (Cause::Invalid, "; a lease, a policy or its tier keeps the object from changing")
+        }
         (404 | 409 | 412, _) => return None,
         (429, _) => (Cause::RateLimited, ""),
-        (408, _) | (400, "RequestTimeout") => (Cause::Overloaded, ""),
+        (408 | 430..500, _) | (400, "RequestTimeout") => (Cause::Overloaded, ""),
         (501, _) => (Cause::Invalid, "; the server may have no conditional writes"),
         (500.., _) => (Cause::Overloaded, ""),
         (403, "RequestTimeTooSkewed") => (Cause::Invalid, "; set this machine's clock"),

@@ -65,6 +65,16 @@ pub(super) fn cleaned(name: &str, value: &str) -> Parsed<Option<String>> {
     }
 }
 
+/// Checks a value that goes into a request's header. `object_store` would panic on any other character.
+pub(super) fn ascii(name: &str, value: Option<String>) -> Parsed<Option<String>> {
+    match value.as_ref().is_none_or(|value| value.bytes().all(|byte| byte.is_ascii_graphic())) {
+        true => Ok(value),
+        false => {
+            Err(format!("{name} contains a space, or a character that is not ASCII: remove it"))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
