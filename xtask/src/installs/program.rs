@@ -36,7 +36,7 @@ pub(super) fn install(sites: &Sites, site: &Site, script: &str) -> Outcome {
     check_release(site)
 }
 
-/// The site's program is small, and has all stores.
+/// The site's program is small, and has the default stores.
 pub(super) fn check_release(site: &Site) -> Outcome {
     let size = files::size_bytes(&site.path(INSTALLED))?;
     println!("the program has {size} bytes");

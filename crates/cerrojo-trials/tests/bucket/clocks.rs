@@ -25,8 +25,10 @@ pub(crate) fn trials() -> Vec<Trial> {
                 a_prune_deletes_old_names_and_their_tokens_rise(&site).await
             }))
         };
-        let name = format!("{cloud}::the_stores_clock_ends_old_leases_and_old_names");
-        Trial::test(name, run).with_ignored_flag(need(cloud.program()).is_ignored())
+        // Proves: progress, rising-tokens, clean-up
+        let name = "the_stores_clock_ends_old_leases_and_old_names";
+        Trial::test(format!("{cloud}::{name}"), run)
+            .with_ignored_flag(need(cloud.program()).is_ignored())
     };
     let others = [
         trial(
@@ -46,7 +48,6 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// As cron runs a job: each try is a new process, and none waits. The TTL is 10 minutes.
-// Proves: progress
 async fn a_newcomer_takes_over_what_ended_long_ago(site: &Site) -> Outcome {
     let mut dead = granted(&site.direct().await?, &request()).await?;
     site.server.set_clock(MINUTE * 8)?;
@@ -62,7 +63,6 @@ async fn a_newcomer_takes_over_what_ended_long_ago(site: &Site) -> Outcome {
     Ok(next.release().await?)
 }
 
-// Proves: rising-tokens, clean-up
 async fn a_prune_deletes_old_names_and_their_tokens_rise(site: &Site) -> Outcome {
     let before = granted(&site.direct().await?, &request()).await?.grant().number;
     let prune = async || Outcome::Ok(site.direct().await?.prune().await?);

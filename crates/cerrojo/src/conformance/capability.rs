@@ -70,13 +70,20 @@ pub struct Capabilities {
     pub(crate) ttl_min: Ttl,
     pub(crate) ttl_max: Ttl,
     pub(crate) descriptors_max: usize,
+    pub(crate) releases_max: usize,
 }
 
 impl Capabilities {
     /// No optional capability, all TTLs, and no extra file descriptors for more locks.
     #[must_use]
     pub fn none() -> Self {
-        Self { has: Vec::new(), ttl_min: Ttl::MIN, ttl_max: Ttl::MAX, descriptors_max: 0 }
+        Self {
+            has: Vec::new(),
+            ttl_min: Ttl::MIN,
+            ttl_max: Ttl::MAX,
+            descriptors_max: 0,
+            releases_max: usize::MAX,
+        }
     }
 
     /// Adds a capability.
@@ -98,6 +105,13 @@ impl Capabilities {
     #[must_use]
     pub fn with_descriptors_max(mut self, descriptors_max: usize) -> Self {
         self.descriptors_max = descriptors_max;
+        self
+    }
+
+    /// How many releases the store answers within the time limit of one call. A crowd sends no more at once. Default: any number.
+    #[must_use]
+    pub fn with_releases_max(mut self, releases_max: usize) -> Self {
+        self.releases_max = releases_max;
         self
     }
 

@@ -4,7 +4,7 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use super::{change::Call, lease::BucketLease, store::Store};
 use crate::{
-    Result,
+    ErrorKind, Result,
     clock::{self, Instant},
     runtime::rng,
     spi::{Acquired, Refusal, Request},
@@ -20,7 +20,12 @@ pub(super) async fn acquire(
         let is_last = !request.is_waiting();
         let freed = pin!(slot.freed.notified());
         let call = Call::of_newcomer(if is_last { Instant::now() } else { fresh_after });
-        let changed = store.change(&slot, call, |draft| draft.acquire(request)).await?;
+        let changed = store.change(&slot, call, |draft| draft.acquire(request)).await;
+        if changed.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unavailable) {
+            // The keeper asks again within a second. A store in trouble must not be polled faster than before.
+            request.while_waiting(clock::sleep(pause * 2)).await;
+        }
+        let changed = changed?;
         let Some(blocked) = changed.value? else {
             let asked = (request.owner(), request.ttl());
             return BucketLease::new(store, &slot, asked, changed.written).map(Acquired::Granted);

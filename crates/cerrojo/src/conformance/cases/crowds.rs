@@ -48,9 +48,12 @@ async fn hold_all<B: Backend>(
     Ok(guards)
 }
 
-async fn release_all<H: Harness>(guards: Vec<GuardOf<H>>) -> Verdict {
-    let mut tasks = JoinSet::new();
+async fn release_all<H: Harness>(site: &Site<H>, guards: Vec<GuardOf<H>>) -> Verdict {
+    let mut tasks = JoinSet::<crate::Result<()>>::new();
     for guard in guards {
+        if tasks.len() >= site.can().releases_max {
+            tasks.join_next().await.transpose()?.transpose()?;
+        }
         tasks.spawn(guard.release());
     }
     while let Some(released) = tasks.join_next().await {
@@ -77,7 +80,7 @@ pub(super) async fn a_thousand_held_locks_use_few_descriptors<H: Harness>(
     check!(guards.len() == CROWD, "{} are held", guards.len());
     let held = guards.iter().filter(|guard| guard.state() == LeaseState::Held).count();
     check!(held == CROWD, "{held} read held");
-    release_all::<H>(guards).await?;
+    release_all(&site, guards).await?;
     first.release().await?;
     few_more(&site, before)?;
     locker.close(Deadline::after(CROWD_LIMIT)).await?;
@@ -119,9 +122,9 @@ pub(super) async fn a_thousand_waiters_on_a_thousand_names_all_enter<H: Harness>
     clock::sleep(Duration::from_millis(300)).await;
     few_more(&site, before)?;
     check!(!waiters.is_finished(), "entered while all was held");
-    release_all::<H>(held).await?;
+    release_all(&site, held).await?;
     let entered = waiters.await??;
     check!(entered.len() == CROWD, "{} entered", entered.len());
-    release_all::<H>(entered).await?;
+    release_all(&site, entered).await?;
     nothing_is_left(&site).await
 }

@@ -23,7 +23,7 @@ use super::super::super::{
 use crate::{Instant, Locker, OwnerId, Share, Ttl, clock, spi::Backend};
 
 const PERMITS: u32 = 3;
-/// How long a process keeps its permit.
+/// How long a process keeps its permit at least.
 const HOLD: Duration = Duration::from_millis(40);
 
 /// Two numbers that are equal whenever no writer is at work.
@@ -87,6 +87,7 @@ struct Span {
 /// A puppet's side: takes a permit again and again, and writes each span to `log`.
 pub(crate) async fn use_permits<B: Backend>(locker: &Locker<B>, ttl: Ttl, log: &Path) -> Verdict {
     let mut log = OpenOptions::new().append(true).open(log)?;
+    let mut hold = HOLD;
     loop {
         // A call that was frozen half way may fail.
         let Ok(guard) = locker.acquire(job()?).permits(1, PERMITS).ttl(ttl).await else {
@@ -94,11 +95,13 @@ pub(crate) async fn use_permits<B: Backend>(locker: &Locker<B>, ttl: Ttl, log: &
             continue;
         };
         let from = Instant::now();
-        let to = guard.valid_until().map_or(from, |until| until.min(from + HOLD));
+        let to = guard.valid_until().map_or(from, |until| until.min(from + hold));
         let line = format!("{} {} {}\n", std::process::id(), from.as_nanos(), to.as_nanos());
         log.write_all(line.as_bytes())?;
         clock::sleep_until(to).await;
         drop(guard.release().await);
+        // On a slow store, the others need longer to get in beside it.
+        hold = (Instant::now().since(to) * 8).clamp(HOLD, HOLD * 20);
     }
 }
 
