@@ -24,6 +24,7 @@ const FOLDER: &str = "crates/cerrojo";
 struct Checked {
     /// Cargo's id of its package, which ends in `NAME@VERSION`.
     package: String,
+    /// For a procedural macro, its shared library.
     metadata: PathBuf,
     /// More than one if it was built for a macro or a build script.
     file_count: usize,
@@ -89,7 +90,8 @@ fn tree(feature: &str) -> Result<String, String> {
 /// The compiler's options for one line of the tree.
 fn dependency(line: &str, checked: &[Checked]) -> Option<[String; 2]> {
     let mut parts = line.split('|');
-    let (package, name) = (format!("#{}", parts.next()?.replace(" v", "@")), parts.next()?);
+    let package = parts.next()?.trim_end_matches(" (proc-macro)").replace(" v", "@");
+    let (package, name) = (format!("#{package}"), parts.next()?);
     let same = checked.iter().filter(|library| library.package.ends_with(&package));
     let metadata = &same.min_by_key(|library| library.file_count)?.metadata;
     Some([
@@ -121,10 +123,12 @@ impl Checked {
     fn of(message: &str) -> Option<Self> {
         let message: Value = serde_json::from_str(message).ok()?;
         let files = message.get("filenames")?.as_array()?;
-        let mut paths = files.iter().filter_map(Value::as_str).map(Path::new);
+        let paths = || files.iter().filter_map(Value::as_str).map(Path::new);
+        let with =
+            |extension: &str| paths().find(|path| path.extension() == Some(extension.as_ref()));
         Some(Self {
             package: message.get("package_id")?.as_str()?.to_owned(),
-            metadata: paths.find(|path| path.extension() == Some("rmeta".as_ref()))?.to_owned(),
+            metadata: with("rmeta").or_else(|| with("so"))?.to_owned(),
             file_count: files.len(),
         })
     }
