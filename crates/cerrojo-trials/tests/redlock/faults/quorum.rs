@@ -99,6 +99,8 @@ async fn expired() -> Outcome {
         connect(&fleet.url("operation_time_ms=29000&node_limit_ms=5000&call_limit_ms=5000"))
             .await?;
     works_once(&locks).await?;
+    // The release has waited for a majority only.
+    fleet.held_nowhere("a").await?;
     for node in &fleet.nodes {
         node.proxy.delay(Direction::ToClient, millis(800))?;
     }
