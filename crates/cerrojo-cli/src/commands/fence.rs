@@ -53,6 +53,7 @@ fn path_of(command: &FenceCommand) -> Option<&Path> {
         FenceCommand::Records(args) => Some(&args.log),
         FenceCommand::Show(args) => Some(&args.path),
         FenceCommand::Adopt(args) => Some(&args.path),
+        #[allow(unreachable_patterns, reason = "the other commands need features")]
         _ => None,
     }
 }
