@@ -76,6 +76,7 @@ async fn play(site: &Site, seed: u64) -> Outcome<Vec<Hold>> {
     };
     let deliver = async {
         while !is_over.load(Ordering::Relaxed) {
+            // This delay is the fault: it makes the withheld requests late.
             clock::sleep(millis(70)).await;
             tokio::task::block_in_place(|| site.relay.deliver_withheld())?;
         }
