@@ -57,7 +57,7 @@ pub use disk::Disk;
 pub use etcd::{EtcdBuilder, EtcdCluster, EtcdGrpcProxy, EtcdServer};
 pub use http::{Fault, HttpServer, Relay, Request, Response};
 pub use links::Traffic;
-pub use need::{Need, need};
+pub use need::{Need, need, need_namespaces};
 pub use port::Port;
 pub use postgres::{PgBouncer, PgBouncerBuilder, PostgresBackup, PostgresBuilder, PostgresServer};
 pub use process::Process;

@@ -5,6 +5,7 @@ use std::{
     ffi::OsStr,
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 /// Whether tests that need a program can run.
@@ -35,7 +36,19 @@ const SERVERS: [&str; 2] = ["/usr/sbin", "/usr/share/zookeeper/bin"];
 /// Looks for `program` on the `PATH`, and where Debian has servers that are on nobody's.
 #[must_use]
 pub fn need(program: &str) -> Need {
-    decide(find(program).is_some(), env::var_os("CERROJO_TEST_REQUIRE").is_some())
+    decide(find(program).is_some(), is_required())
+}
+
+/// Tries to make user, mount and process namespaces, which some distributions and containers forbid.
+#[must_use]
+pub fn need_namespaces() -> Need {
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--map-root-user", "--pid", "--fork", "--mount-proc", "true"]);
+    decide(unshare.output().is_ok_and(|output| output.status.success()), is_required())
+}
+
+fn is_required() -> bool {
+    env::var_os("CERROJO_TEST_REQUIRE").is_some()
 }
 
 /// Where `program` is: of several the first on the `PATH`, or else of the newest version.

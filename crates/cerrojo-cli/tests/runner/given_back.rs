@@ -23,8 +23,6 @@ pub(crate) const TRIALS: &[(&str, Proof)] = &[
     // Proves: runner
     ("a_lock_that_the_store_did_not_take_back_is_free_when_it_is_there_again", store_is_away),
     // Proves: runner
-    ("the_first_process_of_a_container_gives_back_itself", first_process),
-    // Proves: runner
     ("a_lock_whose_runner_is_killed_while_the_store_is_away_is_free_later", killed_while_away),
     ("a_lock_stands_for_as_long_as_asked_after_a_success", stands_after_success),
     ("a_lock_stands_for_longer_than_its_ttl_if_asked", stands_longer_than_its_ttl),
@@ -93,18 +91,10 @@ fn store_is_away() {
     is_free_soon(&world);
 }
 
-/// Where no namespace may be made it proves nothing.
-fn first_process() {
+pub(crate) fn first_process() {
     let (server, world) = on_redis();
-    let alone = || {
-        let mut command = world.prepare(Command::new("unshare"));
-        command.args(["--map-root-user", "--pid", "--fork", "--mount-proc"]);
-        command
-    };
-    if !alone().arg("true").stderr(Stdio::null()).status().is_ok_and(|status| status.success()) {
-        return;
-    }
-    let mut command = alone();
+    let mut command = world.prepare(Command::new("unshare"));
+    command.args(["--map-root-user", "--pid", "--fork", "--mount-proc"]);
     command.args([env!("CARGO_BIN_EXE_cerrojo"), "run"]).args(LONG);
     command.args(["--", "sh", "-c", &format!("{STAYS}; kill -TERM $$")]);
     let runner = Running::start(command);

@@ -28,13 +28,13 @@ mod world;
 
 use std::process::ExitCode;
 
-use cerrojo_testbed::need;
+use cerrojo_testbed::{need, need_namespaces};
 use libtest_mimic::{Arguments, Failed, Trial};
 
 /// A trial's work: it panics when it proves wrong.
 type Proof = fn();
 
-const THREADS: usize = 8;
+const THREADS: usize = 12;
 
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
@@ -44,6 +44,13 @@ fn main() -> ExitCode {
     let no_redis = need("redis-server").is_ignored();
     let on_redis = given_back::TRIALS.iter().map(|(name, proof)| trial(name, *proof));
     trials.extend(on_redis.map(|trial| trial.with_kind("redis").with_ignored_flag(no_redis)));
+    let no_namespaces = need_namespaces().is_ignored();
+    trials.extend([
+        trial("a_machine_without_proc_is_told_so", start::no_proc).with_ignored_flag(no_namespaces),
+        // Proves: runner
+        trial("the_first_process_of_a_container_gives_back_itself", given_back::first_process)
+            .with_ignored_flag(no_namespaces || no_redis),
+    ]);
     trials.extend(matrix::rows().map(|row| trial(&row.name(), move || row.prove())));
     let missing = terminal::is_missing();
     let on_terminals = terminal::TRIALS.iter().map(|(name, proof)| trial(name, *proof));

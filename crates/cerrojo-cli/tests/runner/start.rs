@@ -25,7 +25,6 @@ pub(crate) const TRIALS: &[(&str, Proof)] = &[
     ("a_signal_ends_a_run_at_any_moment", signal_at_any_moment),
     ("a_command_that_is_not_there_is_a_usage_error", no_command),
     ("a_script_with_carriage_returns_is_told_so", carriage_return),
-    ("a_machine_without_proc_is_told_so", no_proc),
     ("a_lock_that_is_held_around_the_command_is_refused_at_once", held_around),
     ("a_service_with_sockets_gets_them", sockets),
 ];
@@ -99,8 +98,7 @@ fn carriage_return() {
     world.run(&["run", "x", "--", JOB]).assert_code(0);
 }
 
-/// In a namespace of its own, where that may be made.
-fn no_proc() {
+pub(crate) fn no_proc() {
     let world = World::new();
     let alone = |script: &str| {
         let mut command = world.prepare(Command::new("unshare"));
@@ -108,9 +106,6 @@ fn no_proc() {
         Running::start(command).finish()
     };
     const WITHOUT: &str = "mount -t tmpfs none /proc || exit 9";
-    if alone(WITHOUT).code() != 0 {
-        return;
-    }
     for arguments in ["run x -- true", "acquire x --pid $$"] {
         let run = alone(&format!("{WITHOUT}; \"$CERROJO\" {arguments}"));
         run.assert_code(71);
