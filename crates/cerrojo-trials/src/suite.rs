@@ -1,66 +1,79 @@
 //! Runs the conformance suite on the set-ups of one store.
 
+mod erased;
 mod namespace;
 mod selection;
 mod set_up;
-mod twin;
 
 use std::process::ExitCode;
 
 use cerrojo::{
-    conformance::Harness,
+    conformance::{ErasedTwin, Harness},
     spi::{Backend, Lease},
 };
-use libtest_mimic::Arguments;
+use libtest_mimic::{Arguments, Trial};
 
-pub use self::{
-    namespace::{Namespace, broken},
-    selection::Difference,
-};
+pub use self::namespace::{Namespace, broken};
 use self::{
+    erased::{ErasedHarness, SuiteToken},
     set_up::SetUp,
-    twin::{Twin, TwinToken},
 };
 use crate::{
     theme::{self, Theme, needing},
     trial::is_long,
 };
 
-/// The set-ups of one store. The main one passes every case, and a variant the cases that its [`Difference`] can affect.
+/// Parts of the names of cases with a thousand tasks or 16 processes. One of them keeps a small machine busy.
+const CROWDS: &[&str] = &["::a_thousand_", "_16_processes_"];
+/// Parts of the names of the cases that wait longest. They start before all other trials.
+const LONGEST: &[&str] = &["_20_ttls"];
+
+/// The set-ups of one store.
+///
+/// Each runs behind [`cerrojo::Erased`], as it does for `FencedLocker`, the command and the server. The stores' own trials
+/// use the typed backends.
 #[must_use]
 pub struct Suite {
     parts: Vec<Part>,
     needs: Vec<&'static str>,
-    at_once: usize,
 }
 
 struct Part {
     set_up: Box<dyn SetUp>,
-    /// `None` runs every case.
-    difference: Option<Difference>,
+    is_variant: bool,
     needs: Vec<&'static str>,
 }
 
 impl Suite {
-    /// The main set-up and its erased twin. Their cases are ignored if a program of `needs` is not installed.
-    pub fn new<H: Harness<Backend: Backend<Lease: Lease<Token: TwinToken>>>>(
+    /// The main set-up, which runs every case. The cases are ignored if a program of `needs` is not installed.
+    pub fn new<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
         main: &H,
         needs: &[&'static str],
     ) -> Self {
-        let suite = Self { parts: Vec::new(), needs: needs.to_vec(), at_once: 12 };
-        suite.add(Box::new(main.clone()), None).add(Twin::of(main), Some(Difference::Erased))
+        Self { parts: Vec::new(), needs: needs.to_vec() }.whole(main)
     }
 
-    /// The reference model. Its twin passes every case too. Without a server, many more cases can run at once.
-    pub fn reference<H: Harness<Backend: Backend<Lease: Lease<Token: TwinToken>>>>(
+    /// The reference model runs every case twice: on its typed backend, and erased.
+    pub fn reference<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
         main: &H,
     ) -> Self {
-        let suite = Self { parts: Vec::new(), needs: Vec::new(), at_once: 32 };
-        suite.add(Box::new(main.clone()), None).add(Twin::of(main), None)
+        Self::new(&ErasedTwin(main.clone()), &[]).add(Box::new(main.clone()), false)
     }
 
-    pub fn variant(self, harness: &impl Harness, difference: Difference) -> Self {
-        self.add(Box::new(harness.clone()), Some(difference))
+    /// One more set-up that runs every case, because much of its code is its own.
+    pub fn whole<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
+        self,
+        harness: &H,
+    ) -> Self {
+        self.add(ErasedHarness::of(harness), false)
+    }
+
+    /// A set-up that runs the cases of `selection.rs`, and every case in `cargo xtask long variants`.
+    pub fn variant<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
+        self,
+        harness: &H,
+    ) -> Self {
+        self.add(ErasedHarness::of(harness), true)
     }
 
     pub fn further_variants_need(mut self, program: &'static str) -> Self {
@@ -68,38 +81,49 @@ impl Suite {
         self
     }
 
-    fn add(mut self, set_up: Box<dyn SetUp>, difference: Option<Difference>) -> Self {
-        self.parts.push(Part { set_up, difference, needs: self.needs.clone() });
+    fn add(mut self, set_up: Box<dyn SetUp>, is_variant: bool) -> Self {
+        self.parts.push(Part { set_up, is_variant, needs: self.needs.clone() });
         self
     }
 
-    /// Runs the suite and then the other themes. In a child process of a case it plays that child instead.
+    /// Runs the suite beside the other themes. In a child process of a case it plays that child instead.
     pub fn run_with(self, others: fn() -> Vec<Theme>) -> ExitCode {
         if let Some(code) = self.parts.iter().find_map(|part| part.set_up.child_main()) {
             return code;
         }
-        theme::run(self.themes().into_iter().chain(others()))
+        let (mut first, mut last) = (Vec::new(), Vec::new());
+        for (name, is_variant) in [("suite", false), ("variants", true)] {
+            let (crowds, rest) = split(self.trials(is_variant), CROWDS);
+            let (longest, rest) = split(rest, LONGEST);
+            first.push(Theme::waiting(name, longest));
+            last.extend([Theme::waiting(name, rest), Theme::busy(name, crowds, 1)]);
+        }
+        // A trial that is still to start keeps its servers. The suite must not keep them for longer.
+        drop(self);
+        theme::run(first.into_iter().chain(others()).chain(last))
     }
 
-    fn themes(self) -> [Theme; 2] {
-        let arguments = Arguments::from_args();
+    /// The cases of the variants, or of the other set-ups. Unless a filter is given, it prints what is left out.
+    fn trials(&self, is_variant: bool) -> Vec<Trial> {
         let (mut all, mut left_out) = (Vec::new(), String::new());
-        for Part { set_up, difference, needs } in self.parts {
+        let parts = self.parts.iter().filter(|part| part.is_variant == is_variant);
+        for Part { set_up, needs, .. } in parts {
             let mut trials = set_up.trials();
-            selection::check_words(&trials, &set_up.left_out());
+            selection::check_names(&trials, &set_up.left_out());
             left_out += &set_up.left_out();
-            if let Some(difference) = difference.filter(|_| !is_long()) {
-                left_out += &difference.select(&set_up.name(), &mut trials);
+            if is_variant && !is_long() {
+                left_out += &selection::select(&set_up.name(), &mut trials);
             }
-            all.extend(needing(&needs, trials));
+            all.extend(needing(needs, trials));
         }
-        if arguments.filter.is_none_or(|filter| filter == "[suite]") {
+        if Arguments::from_args().filter.is_none() {
             eprint!("{left_out}");
         }
-        // One case with a thousand tasks or 16 processes keeps a small machine busy.
-        let (crowds, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|trial| {
-            ["::a_thousand_", "_16_processes_"].iter().any(|word| trial.name().contains(word))
-        });
-        [Theme::new("suite", others, self.at_once), Theme::new("crowds", crowds, 1)]
+        all
     }
+}
+
+/// The trials with one of the words in their names, and the others.
+fn split(trials: Vec<Trial>, words: &[&str]) -> (Vec<Trial>, Vec<Trial>) {
+    trials.into_iter().partition(|trial| words.iter().any(|word| trial.name().contains(word)))
 }

@@ -5,16 +5,26 @@ use std::process::ExitCode;
 use cerrojo_testbed::need;
 use libtest_mimic::{Arguments, Trial};
 
-/// Trials that run side by side. They are listed as `[theme] name`, and the filter `[theme]` selects them.
+/// How many trials that mostly wait run at once. While the machine is overloaded, `admission.rs` holds further ones back.
+const WAITING_AT_ONCE: usize = 24;
+
+/// A group of trials. They are listed as `[theme] name`, and the filter `[theme]` selects them.
 pub struct Theme {
     trials: Vec<Trial>,
-    at_once: usize,
+    /// `None` for trials that mostly wait.
+    at_once: Option<usize>,
 }
 
 impl Theme {
-    /// Most of a trial is waiting, so `at_once` may be well above the number of cores.
-    pub fn new(name: &str, trials: impl IntoIterator<Item = Trial>, at_once: usize) -> Self {
-        Self { trials: trials.into_iter().map(|trial| trial.with_kind(name)).collect(), at_once }
+    /// Trials that mostly wait. All such themes of a program share one pool of threads, so none waits for another's slowest trial.
+    pub fn waiting(name: &str, trials: impl IntoIterator<Item = Trial>) -> Self {
+        let trials = trials.into_iter().map(|trial| trial.with_kind(name)).collect();
+        Self { trials, at_once: None }
+    }
+
+    /// Trials that keep the processor busy. Nothing else of the program runs beside them.
+    pub fn busy(name: &str, trials: impl IntoIterator<Item = Trial>, at_once: usize) -> Self {
+        Self { at_once: Some(at_once), ..Self::waiting(name, trials) }
     }
 
     /// Marks all trials as ignored if `program` is not installed.
@@ -32,17 +42,22 @@ pub(crate) fn needing(programs: &[&str], trials: Vec<Trial>) -> Vec<Trial> {
     trials.into_iter().map(|trial| trial.with_ignored_flag(true)).collect()
 }
 
-/// Runs the selected trials, one theme after the other. The servers of a theme stop before the next theme starts.
+/// Runs the selected trials: those that wait start in the given order, and then the busy themes follow one by one.
 pub fn run(themes: impl IntoIterator<Item = Theme>) -> ExitCode {
     let arguments = Arguments::from_args();
-    let is_selected =
-        |theme: &Theme| theme.trials.iter().any(|trial| !arguments.is_filtered_out(trial));
-    let selected: Vec<_> = themes.into_iter().filter(is_selected).collect();
-    if selected.is_empty() {
+    let mut batches = vec![(Vec::new(), WAITING_AT_ONCE)];
+    for Theme { trials, at_once } in themes {
+        match at_once {
+            None => batches[0].0.extend(trials),
+            Some(at_once) => batches.push((trials, at_once)),
+        }
+    }
+    batches.retain(|(trials, _)| trials.iter().any(|trial| !arguments.is_filtered_out(trial)));
+    if batches.is_empty() {
         return libtest_mimic::run(&arguments, Vec::new()).exit_code();
     }
     let mut code = ExitCode::SUCCESS;
-    for Theme { trials, at_once } in selected {
+    for (trials, at_once) in batches {
         let test_threads = arguments.test_threads.or(Some(at_once));
         let conclusion =
             libtest_mimic::run(&Arguments { test_threads, ..arguments.clone() }, trials);

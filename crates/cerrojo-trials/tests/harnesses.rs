@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 #[test]
-fn every_backend_in_the_source_is_tested_with_its_twin() {
+fn every_backend_in_the_source_runs_the_suite() {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let read = |file: &str| fs::read_to_string(own.join(file)).unwrap_or_default();
     let entries = fs::read_dir(own.join("../cerrojo/src/backend")).unwrap();
@@ -23,7 +23,6 @@ fn every_backend_in_the_source_is_tested_with_its_twin() {
         assert!(read("Cargo.toml").contains(&target), "{name} has no test program");
         let files = [".rs", "/main.rs", "/suite.rs"];
         let source = files.map(|file| read(&format!("tests/{program}{file}"))).concat();
-        // A `Suite` always has the twin of its main set-up.
         for part in [&format!("backend::{name}::"), "impl Harness for", "Suite::", ".run_with("] {
             assert!(source.contains(part), "the program of {name} lacks `{part}`");
         }

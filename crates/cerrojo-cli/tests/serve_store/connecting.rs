@@ -20,7 +20,7 @@ pub(crate) fn theme() -> Theme {
         self::a_proxy_without_http2_carries_locks,
         self::the_command_line_takes_turns_with_the_store_itself,
     };
-    Theme::new("connecting", trials, 5).needs("redis-server")
+    Theme::waiting("connecting", trials).needs("redis-server")
 }
 
 // Proves: token-types

@@ -22,7 +22,7 @@ pub(crate) fn theme() -> Theme {
         self::a_late_break_leaves_the_next_holder_alone,
         self::a_server_on_another_store_is_a_loss,
     };
-    Theme::new("faults", trials, 9)
+    Theme::waiting("faults", trials)
 }
 
 fn both(first: &LockServer, second: &LockServer) -> String {

@@ -16,7 +16,7 @@ pub(crate) fn theme() -> Theme {
     let trials = named! { |name, proof| trial(name, proof);
         self::a_server_without_shares_grants_plain_locks_and_nothing_in_place_of_a_share,
     };
-    Theme::new("older", trials, 1)
+    Theme::waiting("older", trials)
 }
 
 /// For the name `careless` it ignores a field that it does not know, as no real server does.

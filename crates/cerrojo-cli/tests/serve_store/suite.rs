@@ -16,7 +16,7 @@ use cerrojo_trials::{
     connected,
     lock_server::LockServer,
     rounds,
-    suite::{Difference, Namespace, Suite, broken},
+    suite::{Namespace, Suite, broken},
 };
 
 use crate::site;
@@ -47,17 +47,17 @@ struct HttpInstance {
     _certificates: Option<Certificates>,
 }
 
-/// etcd stands for the stores with sessions. `cargo xtask long` adds the other fenced stores.
+/// etcd stands for the stores with sessions. `cargo xtask long variants` adds the other fenced stores.
 pub(crate) fn set_ups() -> Suite {
     let on = |set_up| HttpHarness { set_up, store: Arc::default() };
     let suite = Suite::new(&on(SetUp::Local), &[])
-        .variant(&on(SetUp::Tls), Difference::Tls)
+        .variant(&on(SetUp::Tls))
         .further_variants_need("etcd")
-        .variant(&on(SetUp::Etcd), Difference::Format);
+        .variant(&on(SetUp::Etcd));
     let more =
         rounds(vec![], vec![(SetUp::Postgres, "postgres"), (SetUp::ZooKeeper, "zkServer.sh")]);
     more.into_iter().fold(suite, |suite, (set_up, program)| {
-        suite.further_variants_need(program).variant(&on(set_up), Difference::Topology)
+        suite.further_variants_need(program).variant(&on(set_up))
     })
 }
 

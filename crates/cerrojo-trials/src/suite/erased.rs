@@ -1,6 +1,6 @@
-//! One harness type for the erased twins of all stores.
+//! One harness type for the set-ups of all stores.
 //!
-//! The suite is compiled once for each type of harness. So the twins cost two copies, one for each kind of token, instead of one for each store.
+//! The suite is compiled once for each type of harness. So all stores together cost two copies, one for each kind of token.
 
 use std::sync::Arc;
 
@@ -14,52 +14,51 @@ use futures_util::future::BoxFuture;
 use super::set_up;
 
 #[derive(Clone)]
-pub struct Twin<T: Token> {
+pub struct ErasedHarness<T: Token> {
     name: String,
     capabilities: Capabilities,
     harness: Arc<dyn DynHarness<T>>,
 }
 
-pub struct TwinInstance<T: Token>(Box<dyn DynInstance<T>>);
+pub struct ErasedInstance<T: Token>(Box<dyn DynInstance<T>>);
 
-impl<T: TwinToken> Twin<T> {
+impl<T: SuiteToken> ErasedHarness<T> {
     pub(super) fn of<H: Harness<Backend: Backend<Lease: Lease<Token = T>>>>(
-        main: &H,
+        harness: &H,
     ) -> Box<dyn set_up::SetUp> {
-        let twin = ErasedTwin(main.clone());
         T::boxed(Self {
-            name: twin.name(),
-            capabilities: twin.capabilities(),
-            harness: Arc::new(twin),
+            name: harness.name(),
+            capabilities: harness.capabilities(),
+            harness: Arc::new(ErasedTwin(harness.clone())),
         })
     }
 }
 
 /// Its implementations are not generic, so the suite is compiled here and not in each program.
-pub trait TwinToken: Token {
-    fn boxed(twin: Twin<Self>) -> Box<dyn set_up::SetUp>;
+pub trait SuiteToken: Token {
+    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn set_up::SetUp>;
 }
 
-impl TwinToken for FencingToken {
-    fn boxed(twin: Twin<Self>) -> Box<dyn set_up::SetUp> {
-        Box::new(twin)
+impl SuiteToken for FencingToken {
+    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn set_up::SetUp> {
+        Box::new(harness)
     }
 }
 
-impl TwinToken for NoToken {
-    fn boxed(twin: Twin<Self>) -> Box<dyn set_up::SetUp> {
-        Box::new(twin)
+impl SuiteToken for NoToken {
+    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn set_up::SetUp> {
+        Box::new(harness)
     }
 }
 
 trait DynHarness<T: Token>: Send + Sync {
-    fn dyn_fresh(&self) -> BoxFuture<'_, Result<TwinInstance<T>>>;
+    fn dyn_fresh(&self) -> BoxFuture<'_, Result<ErasedInstance<T>>>;
     fn dyn_open<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<Erased<T>>>;
 }
 
 impl<T: Token, H: Harness<Backend = Erased<T>>> DynHarness<T> for H {
-    fn dyn_fresh(&self) -> BoxFuture<'_, Result<TwinInstance<T>>> {
-        Box::pin(async { Ok(TwinInstance(Box::new(self.fresh().await?))) })
+    fn dyn_fresh(&self) -> BoxFuture<'_, Result<ErasedInstance<T>>> {
+        Box::pin(async { Ok(ErasedInstance(Box::new(self.fresh().await?))) })
     }
 
     fn dyn_open<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<Erased<T>>> {
@@ -87,9 +86,9 @@ impl<T: Token, I: Instance<Backend = Erased<T>>> DynInstance<T> for I {
     }
 }
 
-impl<T: Token> Harness for Twin<T> {
+impl<T: Token> Harness for ErasedHarness<T> {
     type Backend = Erased<T>;
-    type Instance = TwinInstance<T>;
+    type Instance = ErasedInstance<T>;
 
     fn name(&self) -> String {
         self.name.clone()
@@ -99,7 +98,7 @@ impl<T: Token> Harness for Twin<T> {
         self.capabilities.clone()
     }
 
-    async fn fresh(&self) -> Result<TwinInstance<T>> {
+    async fn fresh(&self) -> Result<ErasedInstance<T>> {
         self.harness.dyn_fresh().await
     }
 
@@ -108,7 +107,7 @@ impl<T: Token> Harness for Twin<T> {
     }
 }
 
-impl<T: Token> Instance for TwinInstance<T> {
+impl<T: Token> Instance for ErasedInstance<T> {
     type Backend = Erased<T>;
 
     async fn connect(&self) -> Result<Erased<T>> {

@@ -19,6 +19,6 @@ fn main() -> ExitCode {
             [faults::trials, fence::trials, setting_up::trials, costs::trials, credentials::trials];
         let quick = all.into_iter().flat_map(|trials| trials(&servers));
         let slow = clocks::trials().into_iter().chain(property::trials(&servers));
-        vec![cerrojo_trials::Theme::new("requests", slow.chain(quick), 8)]
+        vec![cerrojo_trials::Theme::waiting("requests", slow.chain(quick))]
     })
 }

@@ -17,7 +17,7 @@ use cerrojo::{
 use cerrojo_testbed::{BucketServer, Cloud, Proxy, Shared, temporary_folder};
 use cerrojo_trials::{
     connected, millis,
-    suite::{Difference, Namespace, Suite, broken},
+    suite::{Namespace, Suite, broken},
 };
 use object_store::{
     memory::InMemory,
@@ -33,12 +33,12 @@ const POLL: Duration = Duration::from_millis(400);
 pub(crate) fn set_ups() -> Suite {
     let on = |place| BucketHarness { place, server: Arc::default() };
     Suite::new(&on(Place::Cloud(Cloud::Google)), &[])
-        .variant(&on(Place::Memory), Difference::Provider)
-        .variant(&on(Place::Folder), Difference::Provider)
+        .whole(&on(Place::Folder))
+        .variant(&on(Place::Memory))
         .further_variants_need(Cloud::S3.program())
-        .variant(&on(Place::Cloud(Cloud::S3)), Difference::Provider)
+        .variant(&on(Place::Cloud(Cloud::S3)))
         .further_variants_need(Cloud::Azure.program())
-        .variant(&on(Place::Cloud(Cloud::Azure)), Difference::Provider)
+        .variant(&on(Place::Cloud(Cloud::Azure)))
 }
 
 #[derive(Clone, Copy, PartialEq)]

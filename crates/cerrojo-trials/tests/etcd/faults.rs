@@ -18,5 +18,5 @@ pub(crate) fn theme() -> Theme {
     all.extend(users::trials(&sites));
     all.extend(room::trials(&sites));
     all.extend(writes::trials(&sites));
-    Theme::new("faults", all, 6).needs("etcd")
+    Theme::waiting("faults", all).needs("etcd")
 }

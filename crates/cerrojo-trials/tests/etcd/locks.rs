@@ -56,5 +56,5 @@ fn all(shared: &Shared) -> Vec<Trial> {
 }
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("locks", all(&Shared::default()), 8).needs("etcd")
+    Theme::waiting("locks", all(&Shared::default())).needs("etcd")
 }

@@ -8,7 +8,7 @@ use cerrojo::{
     conformance::{Capabilities, Capability, Harness},
 };
 use cerrojo_testbed::{Certificates, EtcdCluster, EtcdServer, Proxy, Shared};
-use cerrojo_trials::suite::{Difference, Namespace, Suite, broken};
+use cerrojo_trials::suite::{Namespace, Suite, broken};
 
 /// What all keys begin with that the user of the locks may read and write.
 const SPACE: &str = "locks/";
@@ -43,8 +43,8 @@ struct EtcdHarness {
 pub(crate) fn set_ups() -> Suite {
     let on = |set_up| EtcdHarness { set_up, servers: Arc::default() };
     Suite::new(&on(SetUp::Plain), &["etcd", "etcdctl"])
-        .variant(&on(SetUp::Three), Difference::Topology)
-        .variant(&on(SetUp::Tls), Difference::Tls)
+        .variant(&on(SetUp::Three))
+        .variant(&on(SetUp::Tls))
 }
 
 impl Servers {

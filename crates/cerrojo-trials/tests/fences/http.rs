@@ -50,7 +50,7 @@ pub(crate) fn theme() -> Theme {
         })
     });
     let stalled = Trial::test("a_body_that_stalls_is_refused_in_time", stalled_body);
-    Theme::new("http", trials.chain([stalled]), 4)
+    Theme::waiting("http", trials.chain([stalled]))
 }
 
 /// Never waits for a turn.

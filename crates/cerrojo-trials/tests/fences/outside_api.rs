@@ -22,7 +22,7 @@ pub(crate) fn theme() -> Theme {
         trial("an_open_circuit_and_a_short_lease_send_nothing", circuit),
         trial("a_lost_lease_ends_a_call_that_hangs", loss),
     ];
-    Theme::new("outside_api", trials, 3)
+    Theme::waiting("outside_api", trials)
 }
 
 /// An API that counts its requests, and answers each with this.

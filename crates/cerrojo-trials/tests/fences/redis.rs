@@ -31,7 +31,7 @@ pub(crate) fn theme() -> Theme {
         trial("a_power_loss_takes_back_the_fence_together_with_the_data", power_loss),
         trial("only_a_policy_for_all_keys_evicts_a_fence", eviction),
     ];
-    Theme::new("redis", trials, 4).needs("redis-server")
+    Theme::waiting("redis", trials).needs("redis-server")
 }
 
 async fn start() -> Outcome<(RedisServer, MultiplexedConnection, RedisFence)> {

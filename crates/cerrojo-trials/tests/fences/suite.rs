@@ -54,7 +54,7 @@ pub(crate) fn themes() -> [Theme; 3] {
     let all = set_ups!(trials).into_iter().flatten();
     let (crowds, others): (Vec<_>, Vec<_>) =
         all.partition(|trial| trial.name().contains("sixteen"));
-    [Theme::new("suite", others, 4), Theme::new("crowds", crowds, 1), planted::theme()]
+    [Theme::busy("suite", others, 4), Theme::busy("crowds", crowds, 1), planted::theme()]
 }
 
 fn trials(harness: impl Harness, program: &str) -> Vec<Trial> {

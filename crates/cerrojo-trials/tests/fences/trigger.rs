@@ -33,7 +33,7 @@ pub(crate) fn theme() -> Theme {
         on(&server, "a_writer_needs_no_right_and_a_missing_state_refuses_it", rights),
         on(&server, "the_sql_can_be_repeated_and_a_failure_changes_nothing", applying),
     ];
-    Theme::new("trigger", trials, 4).needs("postgres")
+    Theme::waiting("trigger", trials).needs("postgres")
 }
 
 fn on<F: Future<Output = Outcome> + 'static>(

@@ -22,13 +22,13 @@ fn main() -> ExitCode {
     }
     Suite::new(&suite::LocalHarness, &[]).run_with(|| {
         vec![
-            Theme::new("faults", faults::trials(), 4),
-            Theme::new("kills", kills::trials(), 2),
-            Theme::new("leases", leases::trials(), 4),
-            Theme::new("lives", lives::trials(), 4),
-            Theme::new("power_loss", power_loss::trials(), 2),
-            Theme::new("races", races::trials(), 2),
-            Theme::new("shares", shares::trials(), 4),
+            Theme::waiting("faults", faults::trials()),
+            Theme::waiting("leases", leases::trials()),
+            Theme::waiting("lives", lives::trials()),
+            Theme::waiting("shares", shares::trials()),
+            Theme::waiting("kills", kills::trials()),
+            Theme::waiting("power_loss", power_loss::trials()),
+            Theme::busy("races", races::trials(), 2),
         ]
     })
 }

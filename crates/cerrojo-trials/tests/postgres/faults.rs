@@ -28,7 +28,7 @@ use libtest_mimic::Trial;
 use crate::server::Shared;
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("faults", trials(), 12).needs("postgres")
+    Theme::waiting("faults", trials()).needs("postgres")
 }
 
 fn trials() -> Vec<Trial> {

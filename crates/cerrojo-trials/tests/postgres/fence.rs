@@ -48,5 +48,5 @@ fn all(shared: &Shared) -> Vec<Trial> {
 }
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("fence", all(&Shared::default()), 4).needs("postgres")
+    Theme::waiting("fence", all(&Shared::default())).needs("postgres")
 }

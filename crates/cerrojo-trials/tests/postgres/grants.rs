@@ -99,5 +99,5 @@ fn all(shared: &Shared) -> Vec<Trial> {
 }
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("grants", all(&Shared::default()), 6).needs("postgres")
+    Theme::waiting("grants", all(&Shared::default())).needs("postgres")
 }

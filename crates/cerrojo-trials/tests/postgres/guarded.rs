@@ -69,7 +69,7 @@ pub(crate) fn theme() -> Theme {
     let shared = Shared::default();
     let mut trials = all(&shared);
     trials.extend(pooled(&shared));
-    Theme::new("guarded", trials, 8).needs("postgres")
+    Theme::waiting("guarded", trials).needs("postgres")
 }
 
 fn pooled(shared: &Shared) -> impl Iterator<Item = Trial> {

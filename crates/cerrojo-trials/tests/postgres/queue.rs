@@ -64,7 +64,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
 }
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("queue", all(&Shared::default()), 12).needs("postgres")
+    Theme::waiting("queue", all(&Shared::default())).needs("postgres")
 }
 
 /// The role of a child process that waits in the queue.

@@ -8,7 +8,7 @@ use cerrojo::{
     conformance::{Capabilities, Capability, Harness},
 };
 use cerrojo_testbed::{Certificates, PgBouncer, PostgresServer, Proxy, Shared};
-use cerrojo_trials::suite::{Difference, Namespace, Suite, broken};
+use cerrojo_trials::suite::{Namespace, Suite, broken};
 
 /// The role that uses the locks: it has no rights but those that `init` gives it.
 const ROLE: &str = "client";
@@ -40,9 +40,9 @@ struct PostgresHarness {
 pub(crate) fn set_ups() -> Suite {
     let on = |set_up| PostgresHarness { set_up, servers: Arc::default() };
     Suite::new(&on(SetUp::Plain), &["postgres"])
-        .variant(&on(SetUp::Tls), Difference::Tls)
+        .variant(&on(SetUp::Tls))
         .further_variants_need("pgbouncer")
-        .variant(&on(SetUp::PgBouncer), Difference::Topology)
+        .variant(&on(SetUp::PgBouncer))
 }
 
 impl Servers {

@@ -21,7 +21,7 @@ use cerrojo_trials::Theme;
 use libtest_mimic::Trial;
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("faults", trials(), 12).needs("redis-server")
+    Theme::waiting("faults", trials()).needs("redis-server")
 }
 
 fn trials() -> impl Iterator<Item = Trial> {

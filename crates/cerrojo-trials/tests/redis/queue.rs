@@ -70,7 +70,7 @@ fn all() -> Vec<Trial> {
 }
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("queue", all(), 12).needs("redis-server")
+    Theme::waiting("queue", all()).needs("redis-server")
 }
 
 /// The role of a child process that waits in the queue.

@@ -8,7 +8,7 @@ use cerrojo::{
     conformance::{Capabilities, Capability, Harness},
 };
 use cerrojo_testbed::{Certificates, Proxy, RedisCluster, RedisServer, Sentinels, Shared};
-use cerrojo_trials::suite::{Difference, Namespace, Suite, broken};
+use cerrojo_trials::suite::{Namespace, Suite, broken};
 
 /// All that docs/backends/redis.md asks for.
 const RIGHTS: &str = "on >p%40ss ~c* &c* +@connection +eval +evalsha +subscribe +publish +get +set +del +exists +pexpire \
@@ -49,9 +49,9 @@ struct RedisHarness {
 pub(crate) fn set_ups() -> Suite {
     let on = |set_up| RedisHarness { set_up, servers: Arc::default() };
     Suite::new(&on(SetUp::Plain), &["redis-server"])
-        .variant(&on(SetUp::Tls), Difference::Tls)
-        .variant(&on(SetUp::Cluster), Difference::Topology)
-        .variant(&on(SetUp::Sentinel), Difference::Topology)
+        .whole(&on(SetUp::Cluster))
+        .variant(&on(SetUp::Tls))
+        .variant(&on(SetUp::Sentinel))
 }
 
 impl Servers {

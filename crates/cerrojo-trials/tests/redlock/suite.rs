@@ -12,7 +12,7 @@ use cerrojo::{
     conformance::{Capabilities, Capability, Harness},
 };
 use cerrojo_testbed::{Certificates, Proxy, RedisServer, Shared};
-use cerrojo_trials::suite::{Difference, Namespace, Suite, broken};
+use cerrojo_trials::suite::{Namespace, Suite, broken};
 
 /// How many nodes, and what they are like.
 #[derive(Clone, Debug)]
@@ -54,14 +54,7 @@ struct RedlockHarness {
 pub(crate) fn set_ups() -> Suite {
     let on = |set_up| RedlockHarness { set_up, servers: Arc::default() };
     let [main, variants @ ..] = SET_UPS.map(on);
-    variants.iter().fold(Suite::new(&main, &["redis-server"]), |suite, variant| {
-        let difference = match variant.set_up {
-            SetUp { has_tls: true, .. } => Difference::Tls,
-            SetUp { format: Some(_), .. } => Difference::Format,
-            _ => Difference::Topology,
-        };
-        suite.variant(variant, difference)
-    })
+    variants.iter().fold(Suite::new(&main, &["redis-server"]), Suite::variant)
 }
 
 impl Servers {

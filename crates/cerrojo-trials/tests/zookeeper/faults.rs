@@ -29,5 +29,5 @@ pub(crate) fn theme() -> Theme {
     all.push(consensus::many_faults(&sites, rounds(2, 60)));
     all.extend(owners(&sites));
     all.extend(users::trials(&sites));
-    Theme::new("faults", all, 6).needs("zkServer.sh")
+    Theme::waiting("faults", all).needs("zkServer.sh")
 }

@@ -68,5 +68,5 @@ fn all(shared: &Shared) -> Vec<Trial> {
 }
 
 pub(crate) fn theme() -> Theme {
-    Theme::new("locks", all(&Shared::default()), 8).needs("zkServer.sh")
+    Theme::waiting("locks", all(&Shared::default())).needs("zkServer.sh")
 }

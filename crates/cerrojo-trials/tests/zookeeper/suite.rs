@@ -8,7 +8,7 @@ use cerrojo::{
     conformance::{Capabilities, Capability, Harness},
 };
 use cerrojo_testbed::{Certificates, Proxy, Shared, ZooKeeperEnsemble, ZooKeeperServer};
-use cerrojo_trials::suite::{Difference, Namespace, Suite, broken};
+use cerrojo_trials::suite::{Namespace, Suite, broken};
 use tokio::sync::OnceCell;
 
 /// Two thirds of it are certain: as long as the shortest that trials want of others, which a busy machine can renew in time.
@@ -41,8 +41,8 @@ struct ZooKeeperHarness {
 pub(crate) fn set_ups() -> Suite {
     let on = |set_up| ZooKeeperHarness { set_up, servers: Arc::default() };
     Suite::new(&on(SetUp::Plain), &["zkServer.sh"])
-        .variant(&on(SetUp::Three), Difference::Topology)
-        .variant(&on(SetUp::Tls), Difference::Tls)
+        .variant(&on(SetUp::Three))
+        .variant(&on(SetUp::Tls))
 }
 
 impl Servers {

@@ -57,7 +57,7 @@ pub(super) fn theme() -> Theme {
         }),
         Trial::test("a_write_that_a_restart_loses_is_found", || judge_finds(FORGETS_VALUE, CROWD)),
     ];
-    Theme::new("planted", trials, 4)
+    Theme::waiting("planted", trials)
 }
 
 /// On a busy machine, a run can miss the moment at which the fault shows.
