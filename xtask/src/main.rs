@@ -1,23 +1,21 @@
 //! The chores of this repository, as `cargo xtask COMMAND`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a program for people at a terminal")]
 
+mod beside;
 mod commands {
     pub(crate) mod bench;
-    pub(crate) mod beside;
     pub(crate) mod ci;
     pub(crate) mod dist;
-    pub(crate) mod installs;
-    pub(crate) mod licenses;
     pub(crate) mod long;
     pub(crate) mod proofs;
     pub(crate) mod stall;
     pub(crate) mod test;
-    pub(crate) mod versions;
     pub(crate) mod wire;
 }
 mod dist;
 mod files;
 mod installs;
+mod licenses;
 mod markers;
 mod needs;
 mod peers;
@@ -47,7 +45,7 @@ const COMMANDS: &[Command] = &[
     Command {
         name: "test",
         takes: "[PROGRAM ...] [-- ARGS]",
-        does: "installs what the tests need, then runs them all; what fails is tried again, alone",
+        does: "installs what the tests need, then runs them; what fails is tried again, alone",
         run: commands::test::run,
     },
     Command {
@@ -58,8 +56,8 @@ const COMMANDS: &[Command] = &[
     },
     Command {
         name: "long",
-        takes: "[ARGS of the tests]",
-        does: "runs every case on every set-up, the long forms of races, kills and power losses, and the first release beside today's",
+        takes: "[PART ...]",
+        does: "runs what is too slow for `ci`, in parts; CONTRIBUTING.md lists them",
         run: commands::long::run,
     },
     Command {
@@ -67,12 +65,6 @@ const COMMANDS: &[Command] = &[
         takes: "[PROGRAM ...] [-- ARGS]",
         does: "runs the tests while the machine stands still now and then",
         run: commands::stall::run,
-    },
-    Command {
-        name: "versions",
-        takes: "[--short] [STORE or STORE-VERSION ...]",
-        does: "runs the suite and the fault tests on other versions of the servers",
-        run: commands::versions::run,
     },
     Command {
         name: "bench",
@@ -85,12 +77,6 @@ const COMMANDS: &[Command] = &[
         takes: "",
         does: "builds the .deb, the static program and the crates in target/dist",
         run: commands::dist::run,
-    },
-    Command {
-        name: "installs",
-        takes: "[--short]",
-        does: "tries each way to install in an empty folder, and prints times and sizes",
-        run: commands::installs::run,
     },
     Command {
         name: "proofs",

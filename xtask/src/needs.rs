@@ -11,7 +11,10 @@ use std::{
     process::Command,
 };
 
-use crate::process::{self, Outcome};
+use crate::{
+    peers,
+    process::{self, Outcome},
+};
 
 /// Debian packages, the program that proves that they are there, and the tests that use it.
 struct Need {
@@ -76,7 +79,8 @@ const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/share/zookeeper/bin", "/usr/share
 /// Installs what is missing where that is possible: as root on Debian. Elsewhere says how.
 pub(crate) fn install() -> Outcome {
     install_packages()?;
-    promtool::provide(is_debian())
+    promtool::provide(is_debian())?;
+    peers::install()
 }
 
 fn install_packages() -> Outcome {

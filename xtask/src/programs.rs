@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::process;
 
 /// Always the whole workspace: another selection has other features, and would be built again.
-const TEST: &str = "test --workspace --all-features";
+const TEST: &str = "test --locked --workspace --all-features";
 
 /// One run of a test program.
 #[derive(Clone, Debug, Default)]
@@ -50,8 +50,11 @@ impl Program {
             _ => text("/target/name")?,
         };
         let name = format!("{}/{target}", folder.file_name()?.display());
+        // It is never edited, and would run one case for each core. Most of a case is waiting.
+        let args = (target == "released_backend").then(|| "--test-threads=32".to_owned());
         Some(Self {
             name,
+            args: Vec::from_iter(args),
             executable: Some(text("/executable")?.into()),
             folder,
             ..Self::default()
@@ -76,6 +79,13 @@ pub(crate) fn build() -> Result<Vec<Program>, String> {
 pub(crate) fn find(programs: &[Program], name: &str) -> Result<Program, String> {
     let found = programs.iter().find(|program| program.name == name);
     found.cloned().ok_or_else(|| format!("there is no test program {name}"))
+}
+
+/// A program of the workspace that is no test. Cargo has built it for the tests, and put it one folder above them.
+pub(crate) fn binary(programs: &[Program], package: &str) -> Result<Program, String> {
+    let tests = find(programs, &format!("{package}/bin"))?;
+    let folder = tests.executable.as_ref().and_then(|file| file.ancestors().nth(2));
+    Ok(Program { executable: folder.map(|folder| folder.join(package)), ..tests })
 }
 
 #[cfg(test)]

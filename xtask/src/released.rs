@@ -1,67 +1,93 @@
-//! The first release: its program runs beside today's, and today's library has its whole public API.
+//! The earlier releases: their programs run beside today's, and today's libraries have their whole public API.
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use crate::process::{self, Outcome};
+use crate::{
+    commands::test,
+    files,
+    process::{self, Outcome},
+    programs::{self, Program},
+    trials,
+};
 
-/// The commit of the first release.
-const COMMIT: &str = "9c80fe4";
+/// The test program in which another `cerrojo` and today's share locks.
+pub(crate) const ROLLOUT: &str = "cerrojo-cli/rollout";
 
-/// Its program and today's take turns on one lock, on every store.
-pub(crate) fn takes_turns_with_todays() -> Outcome {
-    takes_turns(&build()?, "--profile bench -p cerrojo-cli")
+struct Release {
+    commit: &'static str,
+    libraries: &'static [&'static str],
 }
 
-/// Another program and that of `cargo xtask test` do the same.
+const RELEASES: &[Release] = &[
+    Release { commit: "9c80fe4", libraries: &["cerrojo"] },
+    Release {
+        commit: "ddb1128",
+        libraries: &["cerrojo", "cerrojo-server", "cerrojo-judge", "cerrojo-fence-suite"],
+    },
+];
+
+/// The program of each release and today's take turns on one lock, on every store.
+pub(crate) fn take_turns_with_todays() -> Outcome {
+    let built = test::build()?;
+    let runs = RELEASES.iter().map(|release| rollout(&built, release.commit, &release.program()?));
+    trials::run(&runs.collect::<Result<Vec<_>, _>>()?)
+}
+
+/// This program and that of the tests take turns on one lock, on every store.
 pub(crate) fn takes_turns_in_tests(program: &Path) -> Outcome {
-    takes_turns(program, "--workspace")
+    trials::run(&[rollout(&test::build()?, "installed", program)?])
 }
 
-fn takes_turns(program: &Path, build: &str) -> Outcome {
-    let mut command = process::cargo(&format!("test {build} --all-features --test rollout"));
-    process::run(command.env("CERROJO_TEST_RELEASED", program).env("CERROJO_TEST_REQUIRE", "1"))
+fn rollout(built: &[Program], label: &str, other: &Path) -> Result<Program, String> {
+    let variables = vec![("CERROJO_TEST_RELEASED".into(), other.into())];
+    Ok(Program { name: format!("{ROLLOUT}@{label}"), variables, ..programs::find(built, ROLLOUT)? })
 }
 
 /// Nothing public was taken away or changed.
-pub(crate) fn api_is_kept() -> Outcome {
+pub(crate) fn apis_are_kept() -> Outcome {
     let tools = process::root().join("target/tools");
-    let program = tools.join("bin/cargo-semver-checks");
-    if !program.exists() {
-        let mut install = process::cargo("install --locked cargo-semver-checks --root");
-        process::run(install.arg(&tools))?;
+    let checker = tools.join("bin/cargo-semver-checks");
+    if !checker.exists() {
+        // A debug build takes a fraction of the time.
+        let mut install = process::cargo("install --locked --debug cargo-semver-checks --root");
+        process::run(install.arg(&tools).env("CARGO_PROFILE_DEV_DEBUG", "false"))?;
     }
-    let mut check = Command::new(program);
-    check.args([
-        "semver-checks",
-        "--package",
-        "cerrojo",
-        "--all-features",
-        "--baseline-rev",
-        COMMIT,
-    ]);
-    // Whatever the next version is called: what was written keeps working.
-    process::run(check.args(["--release-type", "minor"]).current_dir(process::root()))
+    RELEASES.iter().try_for_each(|release| {
+        let mut check = process::without_cargo_variables(&checker);
+        check.args(["semver-checks", "--all-features", "--baseline-rev", release.commit]);
+        check.args(release.libraries.iter().map(|name| format!("--package={name}")));
+        // Whatever the next version is called: what was written keeps working.
+        process::run(check.args(["--release-type", "minor"]).current_dir(process::root()))
+    })
 }
 
-/// Answers where its program is.
-fn build() -> Result<PathBuf, String> {
-    let folder = process::root().join("target/released").join(COMMIT);
-    let program = folder.join("target/release/cerrojo");
-    if program.exists() {
-        return Ok(program);
+impl Release {
+    /// Builds its program with all stores, unless that is done.
+    fn program(&self) -> Result<PathBuf, String> {
+        let folder = process::root().join("target/released");
+        let program = folder.join(format!("cerrojo-{}", self.commit));
+        if program.exists() {
+            return Ok(program);
+        }
+        let (sources, target) = (folder.join(self.commit), folder.join("target"));
+        self.unpack(&sources)?;
+        let mut build = process::cargo("build --locked --all-features -p cerrojo-cli");
+        process::run(build.arg("--target-dir").arg(&target).current_dir(&sources))?;
+        files::copy(&target.join("debug/cerrojo"), &program)?;
+        Ok(program)
     }
-    fs::create_dir_all(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
-    let sources = folder.join("sources.tar");
-    let mut archive = Command::new("git");
-    archive.args(["archive", "--output"]).arg(&sources).arg(COMMIT).current_dir(process::root());
-    process::run(&mut archive)
-        .map_err(|e| format!("{e}; a shallow clone lacks it: git fetch --unshallow"))?;
-    process::run(Command::new("tar").arg("-xf").arg(&sources).arg("-C").arg(&folder))?;
-    let mut build = process::cargo("build --release --locked -p cerrojo-cli");
-    process::run(build.arg("--target-dir").arg(folder.join("target")).current_dir(&folder))?;
-    Ok(program)
+
+    fn unpack(&self, folder: &Path) -> Outcome {
+        files::clear(folder)?;
+        let tar = folder.join("sources.tar");
+        let mut archive = Command::new("git");
+        archive.args(["archive", "--output"]).arg(&tar).arg(self.commit);
+        process::run(archive.current_dir(process::root()))
+            .map_err(|e| format!("{e}; a shallow clone lacks it: git fetch --unshallow"))?;
+        // The releases share a build folder. With their commits' dates, cargo would take one's build for the other's.
+        process::run(Command::new("tar").args(["--touch", "-xf"]).arg(&tar).arg("-C").arg(folder))
+    }
 }

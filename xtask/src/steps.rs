@@ -1,6 +1,10 @@
-//! Steps with their times, up to the first that fails.
+//! Steps with their times.
 
-use std::time::{Duration, Instant};
+use std::{
+    panic::resume_unwind,
+    thread,
+    time::{Duration, Instant},
+};
 
 use crate::process::Outcome;
 
@@ -21,9 +25,15 @@ impl Steps {
         what: impl Into<String>,
         work: impl FnOnce() -> Outcome,
     ) -> &mut Self {
-        if self.failed() {
-            return self;
-        }
+        if self.failed().next().is_some() { self } else { self.step_anyway(what, work) }
+    }
+
+    /// Does one step whether or not another has failed, and says how long it took.
+    pub(crate) fn step_anyway(
+        &mut self,
+        what: impl Into<String>,
+        work: impl FnOnce() -> Outcome,
+    ) -> &mut Self {
         let what = what.into();
         println!("\n== {what}");
         let start = now();
@@ -34,14 +44,16 @@ impl Steps {
         self
     }
 
-    /// Prints the table of all steps; the error is the failed step's.
+    /// Prints the table of all steps; the error names those that failed.
     pub(crate) fn finish(&mut self) -> Outcome {
         println!("\n{}", self.table());
-        self.0.pop().map_or(Ok(()), |last| last.outcome.map_err(|e| format!("{}: {e}", last.what)))
+        let failures: Vec<_> = self.failed().collect();
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
     }
 
-    fn failed(&self) -> bool {
-        self.0.last().is_some_and(|last| last.outcome.is_err())
+    fn failed(&self) -> impl Iterator<Item = String> {
+        let why = |done: &Done| Some(format!("{}: {}", done.what, done.outcome.as_ref().err()?));
+        self.0.iter().filter_map(why)
     }
 
     fn table(&self) -> String {
@@ -54,6 +66,17 @@ impl Done {
         let outcome = if self.outcome.is_ok() { "ok" } else { "FAILED" };
         format!("{:<44} {:>8.1} s  {outcome}", self.what, self.took.as_secs_f64())
     }
+}
+
+/// Does `aside`, which mostly waits for downloads, during `work`. It fails if either does.
+pub(crate) fn side_by_side<T>(
+    aside: impl FnOnce() -> Outcome + Send,
+    work: impl FnOnce() -> Result<T, String>,
+) -> Result<T, String> {
+    thread::scope(|scope| {
+        let (aside, result) = (scope.spawn(aside), work());
+        aside.join().unwrap_or_else(|panic| resume_unwind(panic)).and(result)
+    })
 }
 
 #[allow(clippy::disallowed_methods, reason = "shown to people; nothing is decided by it")]
@@ -76,6 +99,20 @@ mod tests {
         assert!(steps.table().contains("FAILED"));
         assert_eq!(steps.finish(), Err("two: broken".to_owned()));
         assert!(!third);
+    }
+
+    #[test]
+    fn a_later_good_step_hides_no_failure() {
+        let mut steps = Steps::default();
+        steps.step_anyway("one", || Err("broken".to_owned())).step_anyway("two", || Ok(()));
+        assert_eq!(steps.table().lines().count(), 2);
+        assert_eq!(steps.finish(), Err("one: broken".to_owned()));
+    }
+
+    #[test]
+    fn work_fails_with_what_is_done_beside_it() {
+        assert_eq!(side_by_side(|| Ok(()), || Ok(1)), Ok(1));
+        assert_eq!(side_by_side(|| Err("aside".to_owned()), || Ok(1)), Err("aside".to_owned()));
     }
 
     #[test]

@@ -32,9 +32,16 @@ struct Run<'a> {
 
 /// Runs the programs and prints the time of each.
 pub(crate) fn run(programs: &[Program]) -> Outcome {
-    let runs = schedule::side_by_side(programs, schedule::jobs()?, |program| {
-        Run::of(program, &program.args)
-    });
+    run_some_at_once(programs, schedule::jobs()?)
+}
+
+/// As [`run`], for programs that mostly wait: all start at once.
+pub(crate) fn run_at_once(programs: &[Program]) -> Outcome {
+    run_some_at_once(programs, programs.len())
+}
+
+fn run_some_at_once(programs: &[Program], jobs: usize) -> Outcome {
+    let runs = schedule::side_by_side(programs, jobs, |program| Run::of(program, &program.args));
     let mut runs = runs.into_iter().collect::<Result<Vec<_>, _>>()?;
     runs.sort_by_key(|run| run.took);
     let (outcome, summary) = retry(&runs)?;

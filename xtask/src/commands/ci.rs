@@ -1,61 +1,34 @@
 //! `cargo xtask ci`
 
-mod features;
-
-use std::process::Command;
-
-use super::{beside, installs, licenses, wire};
+use super::wire;
 use crate::{
-    dist::idle::IdleBuild,
-    installs::readme,
-    needs,
-    process::{Outcome, cargo, output, run as run_command},
-    steps::Steps,
+    installs::{self, readme},
+    licenses, needs,
+    process::{Outcome, cargo, run as run_command},
+    steps::{Steps, side_by_side},
 };
 
-const EVERYTHING: &str = "--workspace --all-features";
-const LIBRARY: &str = "-p cerrojo --no-default-features";
+const EVERYTHING: &str = "--locked --workspace --all-features";
 
-/// Every gate, the quick ones first.
+/// Every check, the quick ones first. None of them resolves a dependency anew or fetches another version of a server.
 pub(crate) fn run(_: &[String]) -> Outcome {
-    needs::install()?;
-    let mut release = IdleBuild::start();
     Steps::default()
         .step("formatting", || run_command(&mut cargo("fmt --all --check")))
         .step("README names the test command", || readme::names("cargo xtask test"))
         .step("generated code", wire::is_unchanged_or_up_to_date)
         .step("licenses of dependencies", licenses::are_allowed)
-        .step("versions beside other crates", beside::resolves)
-        .step("clippy, all features", || clippy(EVERYTHING))
-        .step("clippy, each feature alone", each_feature_on_shared_dependencies)
-        .step("clippy, no feature", || clippy(LIBRARY))
-        .step("the oldest SQLite", beside::compiles)
+        .step("clippy, and what the tests need", || {
+            side_by_side(needs::install, || clippy(EVERYTHING))
+        })
         .step("documentation", documentation)
         .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")))
-        .step("the rest of the release build", || release.finish())
-        .step("the ways to install", || installs::run(&["--short".to_owned()]))
+        .step("README: the first command", installs::first_command)
         .finish()
 }
 
-/// The gates of which [`run`] has only a short form.
-pub(crate) fn long_forms() -> Outcome {
-    wire::is_up_to_date()?;
-    let alone = |feature: &String| clippy(&format!("{LIBRARY} --features {feature}"));
-    features::names()?.iter().try_for_each(alone)
-}
-
-/// Cargo finds everything linted already, and only says where its files are.
-fn each_feature_on_shared_dependencies() -> Outcome {
-    let mut listing = clippy_command(&format!("{EVERYTHING} --message-format json"));
-    features::lint_each(&output(&mut listing)?)
-}
-
-fn clippy(what: &str) -> Outcome {
-    run_command(&mut clippy_command(what))
-}
-
-fn clippy_command(what: &str) -> Command {
-    cargo(&format!("clippy --all-targets {what} -- -D warnings"))
+/// Fails at a warning, in the tests too.
+pub(super) fn clippy(what: &str) -> Outcome {
+    run_command(&mut cargo(&format!("clippy --all-targets {what} -- -D warnings")))
 }
 
 /// With an example, cargo gives the dependencies the features that clippy has checked them with, and reuses them.

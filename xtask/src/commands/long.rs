@@ -1,101 +1,236 @@
-//! `cargo xtask long`
+//! `cargo xtask long`: all that is too slow for `cargo xtask ci`, or that can change without a commit.
 
+use super::{ci::clippy, test, wire};
 use crate::{
-    needs, peers,
+    beside, files, installs, needs,
     process::{self, Outcome},
-    released,
+    programs::{self, Program},
+    released, servers,
+    steps::Steps,
+    trials,
 };
 
 /// The variable by which a test takes its long form.
 const LONG: &str = "CERROJO_TEST_LONG";
 
-/// The tests that have a long form: package and target.
-const TARGETS: &[(&str, &str)] = &[
-    ("cerrojo-cli", "fence_proxy"),
-    ("cerrojo-cli", "serve"),
-    ("cerrojo-cli", "serve_store"),
-    ("cerrojo-lab", "scenarios"),
-    ("cerrojo-lab", "torture"),
-    ("cerrojo-trials", "bucket"),
-    ("cerrojo-trials", "etcd"),
-    ("cerrojo-trials", "fenced_file"),
-    ("cerrojo-trials", "fences"),
-    ("cerrojo-trials", "local"),
-    ("cerrojo-trials", "postgres"),
-    ("cerrojo-trials", "redis"),
-    ("cerrojo-trials", "redlock"),
-    ("cerrojo-trials", "zookeeper"),
+/// How long a store is tortured. A verdict needs 20 faults of each kind.
+const TORTURE_MINUTES: &str = "12";
+
+/// A piece of work of at most 15 minutes on 2 cores. CONTRIBUTING.md describes each.
+struct Part {
+    name: &'static str,
+    work: Work,
+}
+
+enum Work {
+    /// These test programs in their long form, with these arguments.
+    Tests(&'static [&'static str], &'static [&'static str]),
+    /// The tests of a store on the other versions of this server.
+    Versions(&'static str),
+    /// The lab tortures these stores side by side.
+    Torture(&'static [&'static str]),
+    Other(fn() -> Outcome),
+}
+
+const fn part(name: &'static str, work: Work) -> Part {
+    Part { name, work }
+}
+
+const VARIANTS: &[&str] = &["[variants]"];
+const WITHOUT_THE_SUITE: &[&str] = &["--skip=[suite]", "--skip=[variants]"];
+
+const REDIS: &[&str] = &["cerrojo-trials/redis", "cerrojo-trials/redlock"];
+const CONSENSUS: &[&str] = &["cerrojo-trials/etcd", "cerrojo-trials/zookeeper"];
+const OTHER_VARIANTS: &[&str] =
+    &["cerrojo-trials/bucket", "cerrojo-trials/postgres", "cerrojo-cli/serve_store"];
+const OTHER_STORES: &[&str] =
+    &["cerrojo-trials/bucket", "cerrojo-trials/postgres", "cerrojo-trials/local"];
+const FENCES: &[&str] =
+    &["cerrojo-trials/fences", "cerrojo-trials/fenced_file", "cerrojo-cli/fence_proxy"];
+const TESTBED: &[&str] = &[
+    "cerrojo-testbed/etcd",
+    "cerrojo-testbed/postgres",
+    "cerrojo-testbed/redis",
+    "cerrojo-testbed/zookeeper",
+];
+const LAB: &[&str] = &["cerrojo-lab/scenarios", "cerrojo-lab/lib", "cerrojo-lab/check"];
+const FLEETS: &[&str] = &["cerrojo-bench/fleets"];
+const TORTURE: &[&str] = &["cerrojo-lab/torture"];
+
+const PARTS: &[Part] = &[
+    part("variants-redis", Work::Tests(REDIS, VARIANTS)),
+    part("variants-consensus", Work::Tests(CONSENSUS, VARIANTS)),
+    part("variants-others", Work::Tests(OTHER_VARIANTS, VARIANTS)),
+    part("faults-redis", Work::Tests(REDIS, WITHOUT_THE_SUITE)),
+    part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),
+    part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
+    part("fences", Work::Tests(FENCES, &[])),
+    part("server", Work::Tests(&["cerrojo-cli/serve"], &[])),
+    part("fleets", Work::Tests(FLEETS, &[])),
+    part("testbed", Work::Tests(TESTBED, &[])),
+    part("lab", Work::Tests(LAB, &["--include-ignored"])),
+    part("torture-tests", Work::Tests(TORTURE, &[])),
+    part("torture-zookeeper", Work::Torture(&["zookeeper"])),
+    part("torture-others", Work::Torture(&["local", "postgres", "etcd", "redis", "redlock"])),
+    part("versions-redis", Work::Versions("redis")),
+    part("versions-valkey", Work::Versions("valkey")),
+    part("versions-postgres", Work::Versions("postgres")),
+    part("versions-etcd", Work::Versions("etcd")),
+    part("versions-zookeeper", Work::Versions("zookeeper")),
+    part("rollout", Work::Other(released::take_turns_with_todays)),
+    part("api", Work::Other(released::apis_are_kept)),
+    part("features", Work::Other(each_feature_alone)),
+    part("dependencies", Work::Other(dependencies)),
+    part("packages", Work::Other(installs::packages)),
+    part("install", Work::Other(installs::from_source)),
 ];
 
-/// Runs the long forms, minutes each, one after the other, then each way to install, and then what compares with the first release, up to the first that fails.
+/// Whether `cargo xtask test` leaves this test program to a part.
+pub(super) fn takes_over(program: &str) -> bool {
+    [TESTBED, FLEETS, TORTURE, &[released::ROLLOUT]].concat().contains(&program)
+}
+
+/// Runs the named parts, or all. One that fails does not stop the others.
 pub(crate) fn run(args: &[String]) -> Outcome {
+    let parts = select(args)?;
     needs::install()?;
-    peers::install()?;
-    TARGETS.iter().try_for_each(|(package, target)| {
-        let words = format!("test --profile bench --all-features -p {package} --test {target} --");
-        let mut command = process::cargo(&words);
-        process::run(command.args(args).env(LONG, "1").env("CERROJO_TEST_REQUIRE", "1"))
-    })?;
-    super::ci::long_forms()?;
-    super::installs::run(&[])?;
-    released::takes_turns_with_todays()?;
-    released::api_is_kept()
+    let mut steps = Steps::default();
+    for part in parts {
+        steps.step_anyway(part.name, || part.work.run());
+    }
+    steps.finish()
+}
+
+/// `versions` selects all parts whose names begin with `versions-`.
+fn select(words: &[String]) -> Result<Vec<&'static Part>, String> {
+    let means = |word: &str, part: &Part| {
+        part.name == word || part.name.split_once('-').is_some_and(|(group, _)| group == word)
+    };
+    if let Some(word) = words.iter().find(|word| !PARTS.iter().any(|part| means(word, part))) {
+        let names: Vec<_> = PARTS.iter().map(|part| part.name).collect();
+        return Err(format!("there is no part `{word}`; the parts are {}", names.join(", ")));
+    }
+    let is_meant = |part: &&Part| words.is_empty() || words.iter().any(|word| means(word, part));
+    Ok(PARTS.iter().filter(is_meant).collect())
+}
+
+impl Work {
+    fn run(&self) -> Outcome {
+        match self {
+            Self::Tests(names, args) => long_forms(names, args),
+            Self::Versions(server) => trials::run(&servers::tests_on(server, &test::build()?)?),
+            Self::Torture(stores) => torture(stores),
+            Self::Other(work) => work(),
+        }
+    }
+}
+
+fn long_forms(names: &[&str], args: &[&str]) -> Outcome {
+    let built = test::build()?;
+    let long_form = |name: &&str| {
+        let mut program = programs::find(&built, name)?;
+        program.args.extend(args.iter().map(ToString::to_string));
+        program.variables.push((LONG.into(), "1".into()));
+        Ok(program)
+    };
+    trials::run(&names.iter().map(long_form).collect::<Result<Vec<_>, String>>()?)
+}
+
+/// The lab exits with 0 only for the verdict "holds".
+fn torture(stores: &[&str]) -> Outcome {
+    let lab = programs::binary(&test::build()?, "cerrojo-lab")?;
+    let on = |store: &&str| Program {
+        name: format!("torture/{store}"),
+        args: ["torture", "--store", store, "--minutes", TORTURE_MINUTES].map(String::from).into(),
+        ..lab.clone()
+    };
+    trials::run_at_once(&stores.iter().map(on).collect::<Vec<_>>())
+}
+
+/// Finds code that only another feature makes compile, and a missing feature of a dependency, such as `tokio/net`.
+fn each_feature_alone() -> Outcome {
+    for package in ["cerrojo", "cerrojo-cli"] {
+        let manifest = files::read(&process::root().join(format!("crates/{package}/Cargo.toml")))?;
+        let bare = format!("--locked -p {package} --no-default-features");
+        // The command's tests need all stores.
+        let lint = |features: &str| match package {
+            "cerrojo" => clippy(&format!("{bare} {features}")),
+            _ => process::run(&mut process::cargo(&format!(
+                "clippy {bare} {features} -- -D warnings"
+            ))),
+        };
+        lint("")?;
+        features(&manifest).try_for_each(|feature| lint(&format!("--features {feature}")))?;
+    }
+    Ok(())
+}
+
+fn features(manifest: &str) -> impl Iterator<Item = &str> {
+    let table = manifest.lines().skip_while(|line| *line != "[features]").skip(1);
+    let lines = table.take_while(|line| !line.starts_with('['));
+    let names = lines.filter_map(|line| Some(line.split_once(" = [")?.0));
+    names.filter(|name| *name != "default" && !name.starts_with('#'))
+}
+
+fn dependencies() -> Outcome {
+    beside::resolves()?;
+    beside::compiles()?;
+    wire::is_up_to_date()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        collections::BTreeSet,
-        fs,
-        path::{Path, PathBuf},
-    };
+    use std::collections::BTreeSet;
 
     use super::*;
-
-    #[test]
-    fn every_test_with_a_long_form_is_listed() {
-        let listed = TARGETS.iter().map(|(package, target)| format!("{package}/{target}"));
-        assert_eq!(listed.collect::<BTreeSet<_>>(), with_a_long_form());
-    }
+    use crate::tree;
 
     /// The marks of a source with a long form: the variable, or a call that reads it.
-    const MARKS: &[&str] = &[LONG, "rounds(", "Suite::new("];
+    const MARKS: &[&str] = &[LONG, "rounds(", ".variant(", "Suite::variant"];
 
-    /// Every `PACKAGE/TARGET` that has a long form.
-    fn with_a_long_form() -> BTreeSet<String> {
-        let packages = fs::read_dir(process::root().join("crates")).unwrap();
-        packages.flat_map(|package| long_targets(&package.unwrap().path())).collect()
+    #[test]
+    fn every_test_with_a_long_form_is_in_a_part() {
+        let listed = PARTS.iter().flat_map(|part| match part.work {
+            Work::Tests(names, _) => names,
+            _ => &[],
+        });
+        let listed: BTreeSet<_> = listed.map(ToString::to_string).collect();
+        let sources = tree::texts(&process::root().join("crates"), &["rs"]).unwrap();
+        let long = sources.iter().filter(|(_, text)| MARKS.iter().any(|mark| text.contains(mark)));
+        let programs = long.filter_map(|(file, _)| match *file.split('/').collect::<Vec<_>>() {
+            [package, "tests", target, ..] => {
+                Some(format!("{package}/{}", target.trim_end_matches(".rs")))
+            }
+            _ => None,
+        });
+        let programs: BTreeSet<_> = programs.collect();
+        assert!(programs.contains("cerrojo-trials/redlock"), "{programs:?}");
+        assert_eq!(&programs - &listed, BTreeSet::new());
     }
 
-    fn long_targets(package: &Path) -> Vec<String> {
-        let targets = entries(&package.join("tests")).into_iter();
-        let long = targets.filter(|target| sources(target).iter().any(|file| has_long_form(file)));
-        let stem = |path: &Path| path.file_stem().unwrap().to_str().unwrap().to_owned();
-        long.map(|target| format!("{}/{}", stem(package), stem(&target))).collect()
-    }
-
-    /// The files of a test target: itself, or those beside and below its `main.rs`.
-    fn sources(target: &Path) -> Vec<PathBuf> {
-        if target.is_file() {
-            return vec![target.to_owned()];
+    #[test]
+    fn contributing_describes_every_part() {
+        let page = files::read(&process::root().join("CONTRIBUTING.md")).unwrap();
+        for Part { name, .. } in PARTS {
+            assert!(page.contains(&format!("| `{name}` |")), "CONTRIBUTING.md lacks `{name}`");
         }
-        if target.join("main.rs").exists() { files_below(target) } else { Vec::new() }
     }
 
-    fn files_below(path: &Path) -> Vec<PathBuf> {
-        if path.is_file() {
-            return vec![path.to_owned()];
-        }
-        entries(path).iter().flat_map(|entry| files_below(entry)).collect()
+    #[test]
+    fn parts_are_selected_by_their_name_or_by_their_group() {
+        let names = |words: &[&str]| {
+            let words: Vec<_> = words.iter().map(ToString::to_string).collect();
+            select(&words).map(|parts| parts.iter().map(|part| part.name).collect::<Vec<_>>())
+        };
+        assert_eq!(names(&[]).unwrap().len(), PARTS.len());
+        assert_eq!(names(&["lab", "faults-redis"]).unwrap(), ["faults-redis", "lab"]);
+        assert_eq!(names(&["torture"]).unwrap().len(), 3);
+        assert!(names(&["redis"]).unwrap_err().contains("versions-redis"));
     }
 
-    fn entries(folder: &Path) -> Vec<PathBuf> {
-        let entries = fs::read_dir(folder).into_iter().flatten();
-        entries.map(|entry| entry.unwrap().path()).collect()
-    }
-
-    fn has_long_form(file: &Path) -> bool {
-        let text = fs::read_to_string(file).unwrap_or_default();
-        MARKS.iter().any(|mark| text.contains(mark))
+    #[test]
+    fn features_are_read_from_their_table_only() {
+        let manifest = "a = [1]\n[features]\ndefault = []\n# b = [2]\nc = []\n\n[x]\nd = []\n";
+        assert!(features(manifest).eq(["c"]));
     }
 }

@@ -1,16 +1,15 @@
 //! `cargo xtask test`
 
-use super::versions;
+use super::long;
 use crate::{
-    needs, peers,
+    needs,
     process::Outcome,
     programs::{self, Program},
-    servers::SERVERS,
-    steps::now,
+    steps::{now, side_by_side},
     trials,
 };
 
-/// Installs what the tests need and runs them all: doctests, examples, and an old and a new version of each server included.
+/// Installs what the tests need and runs them, with the doctests and the examples.
 pub(crate) fn run(args: &[String]) -> Outcome {
     let start = now();
     let programs = prepare(args)?;
@@ -21,16 +20,14 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     outcome
 }
 
+/// Installs what the tests need while it builds them, and returns all test programs.
+pub(crate) fn build() -> Result<Vec<Program>, String> {
+    side_by_side(needs::install, programs::build)
+}
+
 /// Installs and builds. The arguments before `--` select programs by a part of their names, and the others go to each program.
 pub(super) fn prepare(args: &[String]) -> Result<Vec<Program>, String> {
-    needs::install()?;
-    peers::install()?;
-    let mut programs = programs::build()?;
-    if args.is_empty() {
-        programs.extend(versions::short(&programs, SERVERS)?);
-        return Ok(programs);
-    }
-    select(programs, args)
+    select(build()?, args)
 }
 
 fn select(mut programs: Vec<Program>, args: &[String]) -> Result<Vec<Program>, String> {
@@ -40,13 +37,16 @@ fn select(mut programs: Vec<Program>, args: &[String]) -> Result<Vec<Program>, S
     if let Some(word) = wanted.iter().find(|word| !names.iter().any(|name| name.contains(*word))) {
         return Err(format!("no program has `{word}` in its name; there are {}", names.join(", ")));
     }
-    programs.retain(|program| {
-        wanted.is_empty() || wanted.iter().any(|word| program.name.contains(word))
+    programs.retain(|program| match wanted {
+        [] if long::takes_over(&program.name) => {
+            println!("left to `cargo xtask long`: {}", program.name);
+            false
+        }
+        [] => true,
+        _ => wanted.iter().any(|word| program.name.contains(word)),
     });
-    Ok(programs
-        .into_iter()
-        .map(|program| Program { args: passed_on.to_vec(), ..program })
-        .collect())
+    programs.iter_mut().for_each(|program| program.args.extend_from_slice(passed_on));
+    Ok(programs)
 }
 
 #[cfg(test)]
@@ -55,13 +55,14 @@ mod tests {
 
     #[test]
     fn programs_are_selected_by_a_part_of_their_names() {
-        let all = ["a/redis", "b/redis", "b/etcd"]
+        let all = ["a/redis", "b/redis", "b/etcd", "cerrojo-bench/fleets"]
             .map(|name| Program { name: name.to_owned(), ..Program::default() });
         let selected = |args: &str| {
             select(all.to_vec(), &args.split(' ').map(String::from).collect::<Vec<_>>())
         };
         assert_eq!(selected("redis").unwrap().len(), 2);
         assert_eq!(selected("-- tokens").unwrap().len(), 3);
+        assert_eq!(selected("fleets").unwrap().len(), 1);
         assert_eq!(selected("etcd -- tokens").unwrap()[0].args, ["tokens"]);
         assert!(selected("oracle").unwrap_err().contains("b/etcd"));
     }

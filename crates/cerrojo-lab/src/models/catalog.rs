@@ -52,6 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "it explores all models: `cargo xtask long lab` runs it"]
     fn each_variant_shows_what_it_should() {
         for exploration in explore_all() {
             assert!(exploration.is_expected, "{exploration:#?}");

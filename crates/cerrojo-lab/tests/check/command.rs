@@ -120,6 +120,7 @@ fn the_page_is_written_but_never_over_the_history() {
 }
 
 #[test]
+#[ignore = "it explores all models: `cargo xtask long lab` runs it"]
 fn the_models_print_the_way_to_two_holders() {
     let Ended { code, text } = lab(Path::new("/"), &["models"]);
     assert!(code == 0 && text.contains("   1. ") && text.contains("holds, as expected"), "{text}");
