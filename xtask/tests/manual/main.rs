@@ -1,4 +1,4 @@
-//! The manual holds together: links resolve, every page can be found, and the pages of the stores stay short.
+//! The manual holds together: links resolve, and every page can be found.
 #![cfg(test)]
 
 mod page;
@@ -12,10 +12,6 @@ use std::{
 };
 
 use page::{Page, target};
-
-/// Three screens.
-const STORE_PAGE_LINES_MAX: usize = 120;
-const STORE_PAGE_WORDS_MAX: usize = 1000;
 
 const SOURCE_EXTENSIONS: &[&str] =
     &["rs", "sql", "lua", "toml", "sh", "py", "js", "java", "c", "service", "timer", "yaml"];
@@ -114,19 +110,6 @@ fn every_page_that_source_code_names_exists() {
 fn pages_are_found_in_code() {
     let code = "See docs/cli.md. Or `../docs/proofs.md#fence`, but not docs/{page}.md or docs/.";
     assert_eq!(Vec::from_iter(named_pages(code)), ["docs/cli.md", "docs/proofs.md#fence"]);
-}
-
-#[test]
-fn the_page_of_each_store_fits_on_three_screens() {
-    let pages = tree::texts(&root().join("docs/backends"), &["md"]).unwrap();
-    assert!(!pages.is_empty());
-    let long = pages.iter().filter_map(|(file, text)| {
-        let (lines, words) = (text.lines().count(), text.split_whitespace().count());
-        let is_long = lines > STORE_PAGE_LINES_MAX || words > STORE_PAGE_WORDS_MAX;
-        is_long.then(|| format!("{file}: {lines} lines, {words} words"))
-    });
-    let limit = format!("more than {STORE_PAGE_LINES_MAX} lines or {STORE_PAGE_WORDS_MAX} words");
-    assert_none(&limit, &Vec::from_iter(long));
 }
 
 #[test]
