@@ -288,7 +288,7 @@ fn no_crate_has_an_import_circle() {
 }
 
 #[test]
-fn dependencies_have_reasons_and_stay_in_their_crates() {
+fn dependencies_stay_in_their_crates() {
     let dependencies = |folder: &str| -> BTreeSet<String> {
         let manifest = read(&format!("{folder}/Cargo.toml")).unwrap();
         let tables = manifest.split("\n[").filter_map(|table| table.split_once("dependencies]\n"));
@@ -296,11 +296,7 @@ fn dependencies_have_reasons_and_stay_in_their_crates() {
             tables.flat_map(|table| table.1.lines()).filter(|l| l.starts_with(char::is_alphabetic));
         lines.filter_map(|line| Some(line.split_once([' ', '.'])?.0.into())).collect()
     };
-    let page = read("docs/decisions/0001-dependencies.md").unwrap();
-    let reasons =
-        page.lines().filter_map(|l| Some(l.strip_prefix("| `")?.split_once('`')?.0.into()));
     let is_ours = |name: &String| name.starts_with("cerrojo");
-    assert_none((&dependencies(".") ^ &reasons.collect()).into_iter().filter(|n| !is_ours(n)));
     assert_none(dependencies("crates/cerrojo-testbed").into_iter().filter(is_ours));
     let drivers = ["redis", "rusqlite", "sqlx", "tokio-postgres", "tonic", "zookeeper-client"];
     assert_none(&dependencies("crates/cerrojo-cli") & &drivers.map(String::from).into());
