@@ -52,7 +52,7 @@ pub(crate) use self::store::{InitArgs, StoreCommand};
 pub(crate) struct Args {
     /// The store that keeps the locks. Fenced: `local:` (this machine, default folder), `local:FOLDER`,
     /// `postgres://USER@HOST/DATABASE`, `etcd://HOST:PORT,HOST:PORT`, `zookeeper://HOST:PORT,HOST:PORT`,
-    /// `s3://BUCKET/PREFIX` (also `gs:`, `az:`, `file:`; feature `object-store`). Approximate:
+    /// `s3://BUCKET/PREFIX` (also `gs:`, `az:`, `file:`). Approximate:
     /// `redis://HOST:PORT`, `redlock://HOST:PORT,HOST:PORT,HOST:PORT`. The store of a `cerrojo serve`:
     /// `https://HOST:PORT`. If the URL has a password, use CERROJO_STORE instead
     #[arg(long, global = true, env = "CERROJO_STORE", hide_env_values = true)]
