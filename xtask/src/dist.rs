@@ -4,7 +4,6 @@ pub(crate) mod build;
 pub(crate) mod contents;
 pub(crate) mod crates;
 pub(crate) mod deb;
-pub(crate) mod idle;
 pub(crate) mod notices;
 pub(crate) mod tar;
 
@@ -12,9 +11,8 @@ use std::path::PathBuf;
 
 use crate::process;
 
-/// All crates of the workspace have this version and this repository.
+/// All crates of the workspace have this version.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
-pub(crate) const REPOSITORY: &str = env!("CARGO_PKG_REPOSITORY");
 
 pub(crate) const PUBLIC_CRATES: [&str; 5] =
     ["cerrojo", "cerrojo-server", "cerrojo-cli", "cerrojo-judge", "cerrojo-fence-suite"];

@@ -1,23 +1,38 @@
-//! Each way to install Cerrojo, typed from its page into an empty folder outside the checkout.
+//! Each way to install Cerrojo, typed unchanged from its page into an empty folder outside the checkout.
 
-pub(crate) mod crates;
-pub(crate) mod packages;
+mod crates;
+mod packages;
 mod page;
-pub(crate) mod program;
+mod program;
 pub(crate) mod readme;
-pub(crate) mod site;
+mod site;
 
-use crate::process::Outcome;
+use crate::{
+    process::{self, Outcome},
+    steps::Steps,
+};
 
-/// How much is built.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
-    /// For CI. `cargo install` makes a debug build with the embedded store, and nothing is downloaded twice.
-    Short,
-    /// All commands as they stand. The first command starts with no download, and it and `cargo install --git` with no build.
-    Long,
+/// The README's first command, in a clone of the working tree. Cargo's downloads are shared.
+pub(crate) fn first_command() -> Outcome {
+    readme::first_command()
 }
 
-fn ensure(holds: bool, fault: impl Into<String>) -> Outcome {
-    if holds { Ok(()) } else { Err(fault.into()) }
+/// Builds the files of a release, and installs from them. The dependencies get one release build.
+pub(crate) fn packages() -> Outcome {
+    Steps::default()
+        .step("cargo xtask dist", || process::run(&mut process::cargo("xtask dist")))
+        .step("the checksums", packages::checksums)
+        .step("the Debian package", packages::deb)
+        .step("the static program", packages::archive)
+        .step("README: cargo add, main.rs, the shell", readme::first_program)
+        .finish()
+}
+
+/// Installs with cargo, from a clone and from the packages for a registry. Only the first step is a release build.
+pub(crate) fn from_source() -> Outcome {
+    Steps::default()
+        .step("cargo install, from cold", program::from_clone)
+        .step("cargo add, another store", crates::library_from_clone)
+        .step("the packages for a registry", crates::from_packages)
+        .finish()
 }

@@ -22,7 +22,7 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     deb::pack(&Contents { program: &dynamic.program, notices: &notices })?;
     let notices = notices + &notices::of_glibc()?;
     tar::pack(&Contents { program: &build::statically()?.program, notices: &notices })?;
-    crates::pack()?;
+    crates::pack(&dist::output())?;
     write_checksums()?;
     print_sizes()
 }

@@ -16,7 +16,7 @@ use crate::{
 
 const RELEASE: &str = "--release --locked -p cerrojo-cli --message-format json-render-diagnostics";
 
-/// The release program with the default stores. The next build replaces its file.
+/// The release program with every store. The next build replaces its file.
 pub(crate) struct Built {
     pub(crate) program: PathBuf,
     /// The folders of other people's crates that it was built from.

@@ -3,7 +3,7 @@
 use std::{path::Path, process::Command};
 
 use super::{
-    REPOSITORY, VERSION,
+    VERSION,
     contents::{Contents, DOCS, set_modes},
 };
 use crate::{
@@ -56,8 +56,7 @@ fn control(root: &Path) -> Result<String, String> {
         .replace("@VERSION@", &version())
         .replace("@ARCHITECTURE@", architecture.trim())
         .replace("@SIZE_KIB@", usage.split_whitespace().next().unwrap_or_default())
-        .replace("@DEPENDS@", &depends(&root.join("usr/bin/cerrojo"))?)
-        .replace("@REPOSITORY@", REPOSITORY))
+        .replace("@DEPENDS@", &depends(&root.join("usr/bin/cerrojo"))?))
 }
 
 /// The packages of the libraries that the program loads, each in the oldest version that will do.

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::REPOSITORY;
+use super::VERSION;
 use crate::{files, process};
 
 /// How the names of such files begin, in upper case.
@@ -14,7 +14,7 @@ const NAMES: [&str; 6] = ["LICENSE", "LICENCE", "UNLICENSE", "COPYING", "COPYRIG
 /// Cerrojo's licences, then those of the crates in these folders. Each text stands once, below the crates that have it.
 pub(crate) fn of(crates: &BTreeSet<PathBuf>) -> Result<String, String> {
     let mut notices = format!(
-        "Cerrojo, {REPOSITORY}\n\nCerrojo and Rust's standard library are under the MIT licence or the Apache \
+        "Cerrojo {VERSION}\n\nCerrojo and Rust's standard library are under the MIT licence or the Apache \
          licence 2.0, at your choice.\nThe licences of the crates that the program was built from follow below.\n"
     );
     for text in texts(&process::root())? {

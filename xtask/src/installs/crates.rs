@@ -1,13 +1,12 @@
-//! The public crates, from Git and from the packages for a registry.
+//! The public crates, from a clone and from the packages for a registry.
 
 use super::{
-    Form, ensure,
     page::Page,
     program,
-    site::{Site, Sites},
+    site::{Site, ensure},
 };
 use crate::{
-    dist::{PUBLIC_CRATES, VERSION},
+    dist::{self, PUBLIC_CRATES, VERSION},
     files,
     process::Outcome,
 };
@@ -25,26 +24,30 @@ const MODULES: [&str; 9] = [
     "conformance",
 ];
 
-/// The short form only resolves the dependencies.
-pub(crate) fn library_from_git(sites: &Sites) -> Outcome {
-    let site = sites.empty()?;
-    site.run(&format!("cargo new --lib app && cd app\n{}", Page::install()?.line("cargo add")?))?;
+pub(super) fn library_from_clone() -> Outcome {
+    let site = Site::empty()?.with_clone()?;
+    site.run(&format!("cd cerrojo\n{}", Page::install()?.block("cargo add")?))?;
     let tree = site.output("cd app && cargo tree")?;
     let is_right = tree.contains("tokio-postgres") && !tree.contains("sqlite");
     ensure(is_right && !tree.contains("aws-lc"), format!("other dependencies:\n{tree}"))?;
-    files::write(&site.path("app/src/lib.rs"), "pub use cerrojo::backend::postgres::Postgres;\n")?;
-    if sites.form == Form::Long { site.run("cd app && cargo check") } else { Ok(()) }
+    let program = "pub use cerrojo::backend::postgres::Postgres;\nfn main() {}\n";
+    files::write(&site.path("app/src/main.rs"), program)?;
+    site.run("cd app && cargo check")
 }
 
 /// Builds the program from the packages, without the workspace. A patch stands in for the registry.
-pub(crate) fn from_packages(sites: &Sites) -> Outcome {
-    let site = sites.with_dist()?;
+///
+/// A debug build is enough to show that the packages are complete.
+pub(super) fn from_packages() -> Outcome {
+    let site = Site::empty()?;
+    dist::crates::pack(&site.path("."))?;
     PUBLIC_CRATES.iter().try_for_each(|name| unpack(&site, &format!("{name}-{VERSION}")))?;
-    site.run(&format!("grep -Fx '[profile.release]' cerrojo-cli-{VERSION}/Cargo.toml"))?;
     let patch = |name| format!("--config 'patch.crates-io.{name}.path=\"{name}-{VERSION}\"'");
     let patch = ["cerrojo", "cerrojo-server"].map(patch).join(" ");
-    program::install(sites, &site, &format!("cargo install --path cerrojo-cli-{VERSION} {patch}"))?;
-    if sites.form == Form::Long { documents_every_feature(&site) } else { Ok(()) }
+    let quick = "--debug --config profile.dev.debug=false";
+    site.run(&format!("cargo install {quick} --path cerrojo-cli-{VERSION} {patch}"))?;
+    program::check(&site)?;
+    documents_every_feature(&site)
 }
 
 fn unpack(site: &Site, package: &str) -> Outcome {

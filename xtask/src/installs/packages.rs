@@ -3,10 +3,9 @@
 use std::net::TcpListener;
 
 use super::{
-    ensure,
     page::Page,
     program::{self, INSTALLED},
-    site::{Site, Sites},
+    site::{Site, ensure},
 };
 use crate::{files, process::Outcome, released};
 
@@ -21,13 +20,13 @@ const IN_EMPTY_IMAGE: &str = r#"
     }
 "#;
 
-pub(crate) fn checksums(sites: &Sites) -> Outcome {
-    sites.with_dist()?.run("sha256sum --strict -c SHA256SUMS")
+pub(super) fn checksums() -> Outcome {
+    Site::empty()?.with_dist()?.run("sha256sum --strict -c SHA256SUMS")
 }
 
 /// The machine stays as it is: apt only plans the installation, and the files are unpacked in the site.
-pub(crate) fn deb(sites: &Sites) -> Outcome {
-    let (page, site) = (Page::install()?, sites.with_dist()?);
+pub(super) fn deb() -> Outcome {
+    let (page, site) = (Page::install()?, Site::empty()?.with_dist()?);
     site.run(&format!("{} --simulate", page.line("apt-get install")?))?;
     site.run("dpkg-deb --raw-extract cerrojo_*.deb root && ln -s root/usr .local")?;
     site.run("cd root && md5sum --quiet -c DEBIAN/md5sums")?;
@@ -39,8 +38,8 @@ pub(crate) fn deb(sites: &Sites) -> Outcome {
     program::check_release(&site)
 }
 
-pub(crate) fn archive(sites: &Sites) -> Outcome {
-    let site = sites.with_dist()?;
+pub(super) fn archive() -> Outcome {
+    let site = Site::empty()?.with_dist()?;
     unpack_archive(&site)?;
     let libraries = program::libraries(&site)?;
     ensure(libraries.is_empty(), format!("the static program needs {libraries:?}"))?;

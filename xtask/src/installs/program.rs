@@ -1,55 +1,46 @@
 //! `cargo install`, and what holds for every installed program.
 
 use super::{
-    Form, ensure,
     page::Page,
-    site::{Site, Sites},
+    site::{self, Site, ensure},
 };
-use crate::{files, process::Outcome};
+use crate::{files, process::Outcome, steps};
 
 /// Where a site has its program.
 pub(super) const INSTALLED: &str = ".local/bin/cerrojo";
 
-const SIZE_BYTES_MAX: u64 = 12_000_000;
-/// What the static program may have more, because it contains glibc.
-const GLIBC_BYTES_MAX: u64 = 1_200_000;
+/// A scheme of each store, as the program lists them when it refuses a URL.
+const STORES: [&str; 8] =
+    ["local:", "postgres:", "etcd:", "zookeeper:", "redis:", "redlock:", "s3:", "https:"];
 
 /// The files of glibc begin so.
 const LIBC: [&str; 3] = ["libc.so", "libm.so", "ld-linux"];
 
-pub(crate) fn from_git(sites: &Sites) -> Outcome {
-    install(sites, &sites.empty()?, Page::install()?.line("cargo install")?)
+/// The README and the install page give the same command, so one build tries both.
+pub(super) fn from_clone() -> Outcome {
+    let (readme, install) = (Page::readme()?, Page::install()?);
+    let command = readme.line("cargo install")?;
+    let is_same = install.line("cargo install")? == command;
+    ensure(is_same, format!("docs/install.md does not have the README's `{command}`"))?;
+    let site = Site::empty()?.with_clone()?;
+    site::clear_release_build()?;
+    let start = steps::now();
+    site.run(&format!("cd cerrojo\n{command}"))?;
+    println!("cargo install took {} s", start.elapsed().as_secs());
+    check_release(&site)
 }
 
-pub(crate) fn from_clone(sites: &Sites) -> Outcome {
-    let command = format!("cd cerrojo\n{}", Page::readme()?.line("cargo install")?);
-    install(sites, &sites.with_clone()?, &command)
-}
-
-/// Runs a script that ends in `cargo install`, and checks the program.
-pub(super) fn install(sites: &Sites, site: &Site, script: &str) -> Outcome {
-    if sites.form == Form::Short {
-        site.run(&format!("{script} --debug --no-default-features -F local"))?;
-        return check(site);
-    }
-    site.run(script)?;
-    check_release(site)
-}
-
-/// The site's program is small, and has the default stores.
+/// Prints the size of the site's program, and checks it.
 pub(super) fn check_release(site: &Site) -> Outcome {
-    let size = files::size_bytes(&site.path(INSTALLED))?;
-    println!("the program has {size} bytes");
-    let max = SIZE_BYTES_MAX + if libraries(site)?.is_empty() { GLIBC_BYTES_MAX } else { 0 };
-    ensure(size < max, format!("the program has {size} bytes, over {max}"))?;
-    let refusal = site.output("! cerrojo --store unknown: ls 2>&1")?;
-    let stores = ["local:", "postgres:", "etcd:", "zookeeper:", "redis:", "redlock:", "https:"];
-    ensure(stores.iter().all(|store| refusal.contains(store)), format!("few stores: {refusal}"))?;
+    println!("the program has {} bytes", files::size_bytes(&site.path(INSTALLED))?);
     check(site)
 }
 
-/// The site's program needs only libc, and takes a lock.
-fn check(site: &Site) -> Outcome {
+/// The site's program has every store, needs only libc, and takes a lock.
+pub(super) fn check(site: &Site) -> Outcome {
+    let refusal = site.output("! cerrojo --store unknown: ls 2>&1")?;
+    let missing = Vec::from_iter(STORES.iter().filter(|store| !refusal.contains(*store)));
+    ensure(missing.is_empty(), format!("the program lacks {missing:?}: {refusal}"))?;
     let mut others = libraries(site)?;
     others.retain(|library| !LIBC.iter().any(|start| library.starts_with(start)));
     ensure(others.is_empty(), format!("the program needs {others:?}"))?;

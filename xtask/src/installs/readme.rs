@@ -1,32 +1,28 @@
 //! The README's first command, and its first program in Rust and in the shell.
 
-use super::{Form, ensure, packages, page::Page, program, site::Sites};
+use super::{
+    packages,
+    page::Page,
+    program,
+    site::{Site, ensure},
+};
 use crate::{files, process::Outcome};
-
-/// No download and no build is there yet. Cargo keeps its settings, which may name a mirror.
-const FRESH_MACHINE: &str = r#"
-    mkdir .cargo
-    [ ! -e "$CARGO_HOME/config.toml" ] || cp "$CARGO_HOME/config.toml" .cargo
-    export CARGO_HOME="$HOME/.cargo"
-    unset CARGO_TARGET_DIR CARGO_INCREMENTAL
-"#;
 
 /// The README has the command that CI runs the tests with.
 pub(crate) fn names(command: &str) -> Outcome {
     ensure(Page::readme()?.line(command)? == command, format!("the README adds to `{command}`"))
 }
 
-pub(crate) fn first_command(sites: &Sites) -> Outcome {
-    let machine = if sites.form == Form::Long { FRESH_MACHINE } else { "" };
-    let script = format!("{machine}cd cerrojo\n{}", Page::readme()?.line("cargo run")?);
-    program::prints_its_line(&sites.with_clone()?, &script)
+pub(super) fn first_command() -> Outcome {
+    let script = format!("cd cerrojo\n{}", Page::readme()?.line("cargo run")?);
+    program::prints_its_line(&Site::empty()?.with_clone()?, &script)
 }
 
 /// Both programs use the same lock and the same fence, so the tokens rise from one to the other.
-pub(crate) fn first_program(sites: &Sites) -> Outcome {
-    let (page, site) = (Page::readme()?, sites.with_dist()?);
+pub(super) fn first_program() -> Outcome {
+    let (page, site) = (Page::readme()?, Site::empty()?.with_dist()?.with_clone()?);
     packages::unpack_archive(&site)?;
-    site.run(page.block("cargo add")?)?;
+    site.run(&format!("cd cerrojo\n{}", page.block("cargo add")?))?;
     files::write(&site.path("invoices/src/main.rs"), page.block("fn main")?)?;
     let mut last = 0;
     for script in ["cargo run", page.block("fence write")?, "cargo run"] {

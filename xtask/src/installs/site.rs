@@ -1,4 +1,4 @@
-//! A new user's empty home folder, and a Git repository to install from.
+//! A new user's empty home folder, with a clone or the packages to install from.
 
 use std::{
     env,
@@ -8,7 +8,6 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::Form;
 use crate::{
     dist, files,
     process::{self, Outcome},
@@ -17,61 +16,40 @@ use crate::{
 /// Commits the working tree, with its uncommitted changes, into the repository `$1`.
 const SNAPSHOT: &str = r#"
     git init --quiet --bare "$1"
-    git() { command git -c user.name=test -c user.email=test@example.invalid -c commit.gpgsign=false "$@"; }
+    git() { command git -c user.name=test -c user.email=test@localhost -c commit.gpgsign=false "$@"; }
     export GIT_DIR="$1" GIT_WORK_TREE=.
     git add --all
     git commit --quiet --no-verify --message snapshot
 "#;
 
-/// What all sites share.
-pub(crate) struct Sites {
-    pub(super) form: Form,
-    /// Stands in for the public repository.
-    url: String,
-}
-
 /// An empty folder outside the checkout, which is also `HOME`. Removed on drop.
-pub(super) struct Site<'a> {
-    sites: &'a Sites,
+pub(super) struct Site {
     folder: TempDir,
 }
 
-impl Sites {
-    pub(crate) fn new(form: Form) -> Result<Self, String> {
-        if form == Form::Long {
-            files::clear(&build_folder())?;
-        }
-        let repository = build_folder().join("cerrojo.git");
-        files::clear(&repository)?;
-        let mut snapshot = Command::new("sh");
-        snapshot.args(["-ec", SNAPSHOT, "sh"]).arg(&repository).current_dir(process::root());
-        process::run(&mut snapshot)?;
-        Ok(Self { form, url: format!("file://{}", repository.display()) })
-    }
-
-    pub(super) fn empty(&self) -> Result<Site<'_>, String> {
+impl Site {
+    pub(super) fn empty() -> Result<Self, String> {
         let folder = TempDir::with_prefix("cerrojo-install-").map_err(|error| error.to_string())?;
-        Ok(Site { sites: self, folder })
+        Ok(Self { folder })
     }
 
-    /// A site with the files of `cargo xtask dist`.
-    pub(super) fn with_dist(&self) -> Result<Site<'_>, String> {
-        let site = self.empty()?;
+    /// Adds the files of `cargo xtask dist`.
+    pub(super) fn with_dist(self) -> Result<Self, String> {
         for file in files::list(&dist::output())? {
-            files::copy(&file, &site.path(&files::name(&file)))?;
+            files::copy(&file, &self.path(&files::name(&file)))?;
         }
-        Ok(site)
+        Ok(self)
     }
 
-    /// A site with the folder `cerrojo`, a clone.
-    pub(super) fn with_clone(&self) -> Result<Site<'_>, String> {
-        let site = self.empty()?;
-        site.run(&format!("git clone --quiet {}", dist::REPOSITORY))?;
-        Ok(site)
+    /// Adds the folder `cerrojo`, a clone of the working tree.
+    pub(super) fn with_clone(self) -> Result<Self, String> {
+        let mut snapshot = Command::new("sh");
+        snapshot.args(["-ec", SNAPSHOT, "sh"]).arg(self.path("cerrojo.git"));
+        process::run(snapshot.current_dir(process::root()))?;
+        self.run("git clone --quiet cerrojo.git")?;
+        Ok(self)
     }
-}
 
-impl Site<'_> {
     pub(super) fn path(&self, relative: &str) -> PathBuf {
         self.folder.path().join(relative)
     }
@@ -82,8 +60,7 @@ impl Site<'_> {
 
     /// Runs a script up to its first failure, and returns what it printed.
     pub(super) fn output(&self, script: &str) -> Result<String, String> {
-        let script = script.replace(dist::REPOSITORY, &format!("'{}'", self.sites.url));
-        process::output_of_script(&mut self.shell()?, &script)
+        process::output_of_script(&mut self.shell()?, script)
     }
 
     /// Programs are installed in the site. Rust, its downloads and a build folder are shared.
@@ -108,6 +85,15 @@ impl Site<'_> {
         let folders = [self.path(".local/bin")].into_iter().chain(env::split_paths(&inherited));
         env::join_paths(folders).map_err(|error| error.to_string())
     }
+}
+
+pub(super) fn ensure(holds: bool, fault: impl Into<String>) -> Outcome {
+    if holds { Ok(()) } else { Err(fault.into()) }
+}
+
+/// Makes the next release build in a site start from nothing. The debug builds stay.
+pub(super) fn clear_release_build() -> Outcome {
+    files::clear(&build_folder().join("release"))
 }
 
 /// Not the usual one: these builds would replace the program that the tests run.
