@@ -39,7 +39,7 @@ spec:
       containers:
         - name: cerrojo
           # Your build of deploy/docker/Dockerfile.
-          image: example.invalid/cerrojo:0.1.0
+          image: localhost/cerrojo:0.2.0
           args:
             - --json
             - serve

@@ -113,6 +113,17 @@ fn pages_are_found_in_code() {
 }
 
 #[test]
+fn no_page_names_an_address_that_cannot_exist() {
+    let mut pages = markdown();
+    pages.extend(tree::texts(&root().join("deploy"), &["yaml", "yml", "service"]).unwrap());
+    pages.retain(|_, text| text.contains("example.invalid"));
+    assert_none(
+        "a command with example.invalid fails as typed",
+        &Vec::from_iter(pages.into_keys()),
+    );
+}
+
+#[test]
 fn the_crate_page_and_the_install_page_explain_every_feature() {
     let read = |file| fs::read_to_string(root().join(file)).unwrap();
     let manifest = read("crates/cerrojo/Cargo.toml");

@@ -31,8 +31,12 @@ fn assert_dependencies(manifest: &str, source: &str) {
         assert_eq!(first_text(manifest, name).is_some(), is_used, "{name}");
     }
     for (name, _) in manifest.lines().filter_map(|line| line.split_once(" = ")) {
-        let ours = first_text(&workspace, if name == "cerrojo" { "repository" } else { name });
-        let (ours, listed) = (ours.unwrap(), first_text(manifest, name).unwrap());
+        let ours = first_text(&workspace, name).unwrap();
+        let listed = first_text(manifest, name).unwrap();
+        if name == "cerrojo" {
+            assert_eq!(listed, format!("../cerrojo/{ours}"), "the path into a clone");
+            continue;
+        }
         assert!(format!("{ours}.").starts_with(&format!("{listed}.")), "{name}: {ours}, {listed}");
     }
 }
