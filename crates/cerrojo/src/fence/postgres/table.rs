@@ -48,7 +48,7 @@ impl FenceTable {
     /// Creates the table and its functions, and lets `roles` use them, in one transaction. It is safe to repeat, also
     /// from many processes at once.
     ///
-    /// A table of the first release gets what readers need. That rewrites the table once, after the open transactions at it have ended.
+    /// A table of 0.1.0 (9c80fe4) gets what readers need. That rewrites the table once, after the open transactions at it have ended.
     ///
     /// The role needs CREATE on the database, or on the schema where that exists; it owns the fences from then on.
     ///
@@ -125,7 +125,7 @@ impl FenceTable {
     ///
     /// # Errors
     ///
-    /// As [`FenceTable::admit`], but never [`TableError::ReadOnly`]. A table of the first release needs [`FenceTable::init`] once more.
+    /// As [`FenceTable::admit`], but never [`TableError::ReadOnly`]. A table of 0.1.0 (9c80fe4) needs [`FenceTable::init`] once more.
     ///
     /// # Cancel safety
     ///
