@@ -45,7 +45,7 @@ const NEEDS: &[Need] = &[
     Need { packages: &["jq"], program: "jq", trials: "a script of the manual" },
     Need { packages: &["iproute2"], program: "ip", trials: "the server in a network of its own" },
     Need { packages: &["openssl"], program: "openssl", trials: "certificates and bearer tokens" },
-    Need { packages: &["git"], program: "git", trials: "installing from Git" },
+    Need { packages: &["git"], program: "git", trials: "the README in a clone" },
     Need { packages: &["dpkg-dev"], program: "dpkg-shlibdeps", trials: "the Debian package" },
     Need { packages: &["man-db"], program: "mandb", trials: "the installed man pages" },
     Need { packages: &["less"], program: "less", trials: "a pager under `cerrojo run`" },

@@ -31,5 +31,5 @@ fn main() -> ExitCode {
         turns::a_client_that_stalls_in_its_body_has_no_turn,
     };
     let suite = Suite::of(suite::BehindProxy).repeating_faults(rounds(1, 20)).trials();
-    cerrojo_trials::run([Theme::waiting("proxy", own, 4), Theme::busy("suite", suite)])
+    cerrojo_trials::run([Theme::waiting("proxy", own), Theme::busy("suite", suite, 3)])
 }
