@@ -7,6 +7,7 @@ use std::{
 
 /// How long to wait between two looks at something that cannot call us.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 #[allow(clippy::disallowed_methods, reason = "bounds a test's wait; nothing under test uses it")]
 pub(crate) fn now() -> Instant {
@@ -23,6 +24,7 @@ pub(crate) fn await_that<T>(
 ) -> io::Result<T> {
     let start = now();
     loop {
+        let looked = now();
         let last = match look() {
             Ok(Some(found)) => return Ok(found),
             Ok(None) => None,
@@ -31,7 +33,8 @@ pub(crate) fn await_that<T>(
         if start.elapsed() > limit {
             return Err(late(what, limit, last.as_ref()));
         }
-        pause();
+        // A look may start a process, such as psql. Looks must not keep the machine busy.
+        pause((looked.elapsed() * 2).clamp(LOOK_EVERY, PAUSE_MAX));
     }
 }
 
@@ -41,6 +44,6 @@ fn late(what: &str, limit: Duration, last: Option<&io::Error>) -> io::Error {
 }
 
 #[allow(clippy::disallowed_methods, reason = "what is waited for cannot call us; bounded")]
-fn pause() {
-    std::thread::sleep(LOOK_EVERY);
+fn pause(length: Duration) {
+    std::thread::sleep(length);
 }

@@ -23,11 +23,6 @@ use crate::{
     trial::is_long,
 };
 
-/// Parts of the names of cases with a thousand tasks or 16 processes. One of them keeps a small machine busy.
-const CROWDS: &[&str] = &["::a_thousand_", "_16_processes_"];
-/// Parts of the names of the cases that wait longest. They start before all other trials.
-const LONGEST: &[&str] = &["_20_ttls"];
-
 /// The set-ups of one store.
 ///
 /// Each runs behind [`cerrojo::Erased`], as it does for `FencedLocker`, the command and the server. The stores' own trials
@@ -91,16 +86,12 @@ impl Suite {
         if let Some(code) = self.parts.iter().find_map(|part| part.set_up.child_main()) {
             return code;
         }
-        let (mut first, mut last) = (Vec::new(), Vec::new());
-        for (name, is_variant) in [("suite", false), ("variants", true)] {
-            let (crowds, rest) = split(self.trials(is_variant), CROWDS);
-            let (longest, rest) = split(rest, LONGEST);
-            first.push(Theme::waiting(name, longest));
-            last.extend([Theme::waiting(name, rest), Theme::busy(name, crowds, 1)]);
-        }
+        let suite = Theme::waiting("suite", self.trials(false));
+        let variants = Theme::waiting("variants", self.trials(true));
         // A trial that is still to start keeps its servers. The suite must not keep them for longer.
         drop(self);
-        theme::run(first.into_iter().chain(others()).chain(last))
+        // Most cases are short, so they fill the time beside the last of the store's own trials.
+        theme::run(others().into_iter().chain([suite, variants]))
     }
 
     /// The cases of the variants, or of the other set-ups. Unless a filter is given, it prints what is left out.
@@ -121,9 +112,4 @@ impl Suite {
         }
         all
     }
-}
-
-/// The trials with one of the words in their names, and the others.
-fn split(trials: Vec<Trial>, words: &[&str]) -> (Vec<Trial>, Vec<Trial>) {
-    trials.into_iter().partition(|trial| words.iter().any(|word| trial.name().contains(word)))
 }

@@ -6,7 +6,11 @@ use cerrojo_testbed::need;
 use libtest_mimic::{Arguments, Trial};
 
 /// How many trials that mostly wait run at once. While the machine is overloaded, `admission.rs` holds further ones back.
-const WAITING_AT_ONCE: usize = 24;
+const WAITING_AT_ONCE: usize = 16;
+/// Parts of the names of trials with a thousand tasks or 16 processes. In any theme, each of them runs alone.
+const CROWDS: &[&str] = &["a_thousand_", "_16_processes_"];
+/// Part of the name of the conformance case that waits longest. It starts first.
+const LONGEST: &str = "_20_ttls";
 
 /// A group of trials. They are listed as `[theme] name`, and the filter `[theme]` selects them.
 pub struct Theme {
@@ -45,13 +49,7 @@ pub(crate) fn needing(programs: &[&str], trials: Vec<Trial>) -> Vec<Trial> {
 /// Runs the selected trials: those that wait start in the given order, and then the busy themes follow one by one.
 pub fn run(themes: impl IntoIterator<Item = Theme>) -> ExitCode {
     let arguments = Arguments::from_args();
-    let mut batches = vec![(Vec::new(), WAITING_AT_ONCE)];
-    for Theme { trials, at_once } in themes {
-        match at_once {
-            None => batches[0].0.extend(trials),
-            Some(at_once) => batches.push((trials, at_once)),
-        }
-    }
+    let mut batches = batches(themes);
     batches.retain(|(trials, _)| trials.iter().any(|trial| !arguments.is_filtered_out(trial)));
     if batches.is_empty() {
         return libtest_mimic::run(&arguments, Vec::new()).exit_code();
@@ -66,4 +64,19 @@ pub fn run(themes: impl IntoIterator<Item = Theme>) -> ExitCode {
         }
     }
     code
+}
+
+/// The trials that run together, and how many of them at once.
+fn batches(themes: impl IntoIterator<Item = Theme>) -> Vec<(Vec<Trial>, usize)> {
+    let (mut waiting, mut busy) = (Vec::new(), Vec::new());
+    for Theme { trials, at_once } in themes {
+        match at_once {
+            None => waiting.extend(trials),
+            Some(at_once) => busy.push((trials, at_once)),
+        }
+    }
+    let is_crowd = |trial: &Trial| CROWDS.iter().any(|word| trial.name().contains(word));
+    let (crowds, mut waiting): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_crowd);
+    waiting.sort_by_key(|trial| !trial.name().contains(LONGEST));
+    [(waiting, WAITING_AT_ONCE), (crowds, 1)].into_iter().chain(busy).collect()
 }

@@ -24,20 +24,20 @@ pub async fn soon<T>(what: &str, work: impl Future<Output = T>) -> Outcome<T> {
 
 /// Comes true within [`LONG`]; what fails meanwhile is not true yet.
 pub async fn eventually(what: &str, mut is_so: impl FnMut() -> Outcome<bool>) -> Outcome {
-    let end = Instant::now() + LONG;
-    while !is_true(is_so(), what, end)? {
-        clock::sleep(millis(10)).await;
-    }
-    Ok(())
+    until(what, async || is_so()).await
 }
 
 /// The same, for what takes an await to see.
 pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> Outcome<bool>) -> Outcome {
     let end = Instant::now() + LONG;
-    while !is_true(is_so().await, what, end)? {
-        clock::sleep(millis(10)).await;
+    loop {
+        let start = Instant::now();
+        if is_true(is_so().await, what, end)? {
+            return Ok(());
+        }
+        // A look may start a process, such as psql. Looks must not keep the machine busy.
+        clock::sleep((Instant::now().since(start) * 2).clamp(millis(10), millis(200))).await;
     }
-    Ok(())
 }
 
 /// The same for a trial without a runtime. Its looks may start a process, so they get rarer.

@@ -52,6 +52,7 @@ impl<S: Store> Sites<S> {
         let turn = Arc::clone(&self.turn);
         Trial::test(name, move || {
             let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            let _admission = Admission::wait();
             prove(Arc::new(Servers::Three(Box::new(S::start_cluster()?))), proof)
         })
     }
