@@ -1,5 +1,6 @@
 //! A fleet that is being replaced: the program of an earlier release and today's take turns on one lock. No update is lost, and tokens rise.
-//! Then today's program takes shares of names that the earlier one uses too.
+//! Then today's program takes shares of names that the earlier one uses too. If the earlier one has them, the same happens in a bucket, and
+//! through the server of each of the two. Otherwise those trials are ignored.
 //!
 //! `CERROJO_TEST_RELEASED` says where the earlier program is; `cargo xtask long` builds it. Without it the trials are ignored.
 #![allow(
@@ -26,7 +27,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cerrojo_testbed::need;
+use cerrojo_testbed::{Port, Request, need};
 use cerrojo_trials::stores::{Running, STORES};
 use libtest_mimic::{Arguments, Trial};
 use world::World;
@@ -48,17 +49,18 @@ done"#;
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(2);
-    let released = env::var(RELEASED).ok();
+    let released = env::var(RELEASED).ok().map(Release::ask);
     if released.is_none() {
         eprintln!("ignored: {RELEASED} names no earlier program; `cargo xtask long` builds one");
     }
-    let trial = |name: &str, is_there: bool, start: fn() -> io::Result<Running>| {
-        let old = released.clone().unwrap_or_default();
+    let old = released.clone().unwrap_or_default();
+    let trial = |name: &str, is_there: bool, start: Start| {
         let (title, name) = (format!("{name}::old_and_new_take_turns"), name.to_owned());
+        let old = old.clone();
         let run = move || {
-            let (url, _servers) = start().unwrap();
+            let (url, _servers) = start(&old).unwrap();
             let world = if url.is_empty() { World::new() } else { World::on(url) };
-            take_turns(&world, &old);
+            take_turns(&world, &old.program);
             // The same trial, so that no server is started twice.
             shares::beside(&world, &old, &name);
             Ok(())
@@ -66,10 +68,66 @@ fn main() -> ExitCode {
         let is_ignored = released.is_none() || !is_there;
         Trial::test(title, run).with_ignored_flag(is_ignored)
     };
-    let served =
-        STORES.map(|(name, program, start)| trial(name, !need(program).is_ignored(), start));
-    let local = trial("local", true, || Ok((String::new(), Box::new(()))));
-    libtest_mimic::run(&arguments, served.into_iter().chain([local]).collect()).exit_code()
+    let served = STORES.map(|(name, program, start)| {
+        trial(name, !need(program).is_ignored(), Box::new(move |_| start()))
+    });
+    let new = env!("CARGO_BIN_EXE_cerrojo");
+    let others = [
+        trial("local", true, Box::new(|_| Ok((String::new(), Box::new(()))))),
+        trial("bucket", old.has_buckets, Box::new(|_| bucket())),
+        trial("new_server", old.has_server, Box::new(|_| Ok(serve(new)))),
+        trial("old_server", old.has_server, Box::new(|old| Ok(serve(&old.program)))),
+    ];
+    libtest_mimic::run(&arguments, served.into_iter().chain(others).collect()).exit_code()
+}
+
+/// Starts a store. An empty URL stands for the embedded one.
+type Start = Box<dyn FnOnce(&Release) -> io::Result<Running> + Send>;
+
+/// An earlier program, and what it can do.
+#[derive(Clone, Default)]
+struct Release {
+    program: String,
+    has_shares: bool,
+    has_buckets: bool,
+    /// Both `serve` and the store `http:`.
+    has_server: bool,
+}
+
+impl Release {
+    /// Asks the program itself, because two releases print the same version.
+    fn ask(program: String) -> Self {
+        let (url, _folder) = bucket().unwrap();
+        let world = World::on(url);
+        let run = |arguments: &[&str]| {
+            world.prepare(Command::new(&program)).args(arguments).output().unwrap()
+        };
+        Self {
+            has_shares: String::from_utf8_lossy(&run(&["run", "--help"]).stdout)
+                .contains("--shared"),
+            has_buckets: run(&["store", "init"]).status.success(),
+            has_server: run(&["serve", "--help"]).status.success(),
+            program,
+        }
+    }
+}
+
+/// A bucket in a folder. Its waiters poll, so they do that often.
+fn bucket() -> io::Result<Running> {
+    let folder = tempfile::tempdir()?;
+    Ok((format!("file://{}?poll_ms=10", folder.path().display()), Box::new(folder)))
+}
+
+/// The `cerrojo serve` of this program, on an embedded store of its own.
+fn serve(program: &str) -> Running {
+    let (world, port) = (World::new(), Port::reserve().unwrap());
+    let mut command = world.prepare(Command::new(program));
+    command.args(["serve", "--listen", &port.address()]);
+    let server = world::Running::start(command);
+    world::eventually("the server is ready", || {
+        Request::new("GET", "/readyz").send(port.number()).is_ok_and(|it| it.status() == 200)
+    });
+    (format!("http://{}", port.address()), Box::new((server, world, port)))
 }
 
 fn take_turns(world: &World, old: &str) {
