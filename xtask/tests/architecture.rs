@@ -289,17 +289,21 @@ fn no_crate_has_an_import_circle() {
 
 #[test]
 fn dependencies_stay_in_their_crates() {
-    let dependencies = |folder: &str| -> BTreeSet<String> {
+    let dependencies = |folder: &str, heading: &str| -> BTreeSet<String> {
         let manifest = read(&format!("{folder}/Cargo.toml")).unwrap();
-        let tables = manifest.split("\n[").filter_map(|table| table.split_once("dependencies]\n"));
+        let tables = manifest.split("\n[").filter(|table| table.starts_with(heading));
+        let tables = tables.filter_map(|table| table.split_once("dependencies]\n"));
         let lines =
             tables.flat_map(|table| table.1.lines()).filter(|l| l.starts_with(char::is_alphabetic));
         lines.filter_map(|line| Some(line.split_once([' ', '.'])?.0.into())).collect()
     };
     let is_ours = |name: &String| name.starts_with("cerrojo");
-    assert_none(dependencies("crates/cerrojo-testbed").into_iter().filter(is_ours));
+    assert_none(dependencies("crates/cerrojo-testbed", "").into_iter().filter(is_ours));
     let drivers = ["redis", "rusqlite", "sqlx", "tokio-postgres", "tonic", "zookeeper-client"];
-    assert_none(&dependencies("crates/cerrojo-cli") & &drivers.map(String::from).into());
+    // Its tests may use a driver: the pinned program of a release passes clients to the library.
+    assert_none(
+        &dependencies("crates/cerrojo-cli", "dependencies") & &drivers.map(String::from).into(),
+    );
 }
 
 /// No lint reads SQL.
