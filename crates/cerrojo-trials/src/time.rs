@@ -24,7 +24,14 @@ pub async fn soon<T>(what: &str, work: impl Future<Output = T>) -> Outcome<T> {
 
 /// Comes true within [`LONG`]; what fails meanwhile is not true yet.
 pub async fn eventually(what: &str, mut is_so: impl FnMut() -> Outcome<bool>) -> Outcome {
-    until(what, async || is_so()).await
+    let end = Instant::now() + LONG;
+    loop {
+        let start = Instant::now();
+        if is_true(is_so(), what, end)? {
+            return Ok(());
+        }
+        pause_after_look(start).await;
+    }
 }
 
 /// The same, for what takes an await to see.
@@ -35,9 +42,13 @@ pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> Outcome<bool>) ->
         if is_true(is_so().await, what, end)? {
             return Ok(());
         }
-        // A look may start a process, such as psql. Looks must not keep the machine busy.
-        clock::sleep((Instant::now().since(start) * 2).clamp(millis(10), millis(200))).await;
+        pause_after_look(start).await;
     }
+}
+
+/// A look may start a process, such as psql. Looks must not keep the machine busy.
+async fn pause_after_look(start: Instant) {
+    clock::sleep((Instant::now().since(start) * 2).clamp(millis(10), millis(200))).await;
 }
 
 /// The same for a trial without a runtime. Its looks may start a process, so they get rarer.
