@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 
-use crate::process;
+use crate::{needs, process, steps::side_by_side};
 
 /// Always the whole workspace: another selection has other features, and would be built again.
 const TEST: &str = "test --locked --workspace --all-features";
@@ -62,10 +62,10 @@ impl Program {
     }
 }
 
-/// Builds all that `cargo test` would build, examples too, and returns all that it would run.
+/// Builds the tests and the examples, installs what they need meanwhile, and returns all test programs.
 pub(crate) fn build() -> Result<Vec<Program>, String> {
     let words = format!("{TEST} --no-run --message-format json-render-diagnostics");
-    let messages = process::output(&mut process::cargo(&words))?;
+    let messages = side_by_side(needs::install, || process::output(&mut process::cargo(&words)))?;
     let mut programs: Vec<_> = messages.lines().filter_map(Program::of).collect();
     programs.push(Program {
         name: "doctests".to_owned(),

@@ -6,7 +6,6 @@ use std::{
 };
 
 use crate::{
-    commands::test,
     files,
     process::{self, Outcome},
     programs::{self, Program},
@@ -31,14 +30,14 @@ const RELEASES: &[Release] = &[
 
 /// The program of each release and today's take turns on one lock, on every store.
 pub(crate) fn take_turns_with_todays() -> Outcome {
-    let built = test::build()?;
+    let built = programs::build()?;
     let runs = RELEASES.iter().map(|release| rollout(&built, release.commit, &release.program()?));
     trials::run(&runs.collect::<Result<Vec<_>, _>>()?)
 }
 
 /// This program and that of the tests take turns on one lock, on every store.
 pub(crate) fn takes_turns_in_tests(program: &Path) -> Outcome {
-    trials::run(&[rollout(&test::build()?, "installed", program)?])
+    trials::run(&[rollout(&programs::build()?, "installed", program)?])
 }
 
 fn rollout(built: &[Program], label: &str, other: &Path) -> Result<Program, String> {

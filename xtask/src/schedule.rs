@@ -12,12 +12,13 @@ const JOBS: &str = "CERROJO_TEST_JOBS";
 
 /// The long programs start first, so that none is left alone at the end. Neighbours run together, so heavy and light ones alternate.
 const FIRST: &[&str] = &[
-    "cerrojo-trials/zookeeper",
-    "cerrojo-trials/bucket",
+    "cerrojo-trials/postgres",
     "cerrojo-trials/redis",
     "cerrojo-trials/redlock",
-    "cerrojo-trials/postgres",
+    "cerrojo-trials/bucket",
+    "cerrojo-trials/zookeeper",
     "cerrojo-trials/etcd",
+    "cerrojo-trials/local",
     "cerrojo-cli/serve_store",
     "cerrojo-cli/cli",
     "cerrojo-cli/serve",

@@ -1,6 +1,6 @@
 //! `cargo xtask long`: all that is too slow for `cargo xtask ci`, or that can change without a commit.
 
-use super::{ci::clippy, test, wire};
+use super::{ci::clippy, wire};
 use crate::{
     beside, files, installs, needs,
     process::{self, Outcome},
@@ -118,7 +118,7 @@ impl Work {
     fn run(&self) -> Outcome {
         match self {
             Self::Tests(names, args) => long_forms(names, args),
-            Self::Versions(server) => trials::run(&servers::tests_on(server, &test::build()?)?),
+            Self::Versions(server) => trials::run(&servers::tests_on(server, &programs::build()?)?),
             Self::Torture(stores) => torture(stores),
             Self::Other(work) => work(),
         }
@@ -126,7 +126,7 @@ impl Work {
 }
 
 fn long_forms(names: &[&str], args: &[&str]) -> Outcome {
-    let built = test::build()?;
+    let built = programs::build()?;
     let long_form = |name: &&str| {
         let mut program = programs::find(&built, name)?;
         program.args.extend(args.iter().map(ToString::to_string));
@@ -138,7 +138,7 @@ fn long_forms(names: &[&str], args: &[&str]) -> Outcome {
 
 /// The lab exits with 0 only for the verdict "holds".
 fn torture(stores: &[&str]) -> Outcome {
-    let lab = programs::binary(&test::build()?, "cerrojo-lab")?;
+    let lab = programs::binary(&programs::build()?, "cerrojo-lab")?;
     let on = |store: &&str| Program {
         name: format!("torture/{store}"),
         args: ["torture", "--store", store, "--minutes", TORTURE_MINUTES].map(String::from).into(),

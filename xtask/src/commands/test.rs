@@ -2,10 +2,9 @@
 
 use super::long;
 use crate::{
-    needs,
     process::Outcome,
     programs::{self, Program},
-    steps::{now, side_by_side},
+    steps::now,
     trials,
 };
 
@@ -20,14 +19,9 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     outcome
 }
 
-/// Installs what the tests need while it builds them, and returns all test programs.
-pub(crate) fn build() -> Result<Vec<Program>, String> {
-    side_by_side(needs::install, programs::build)
-}
-
 /// Installs and builds. The arguments before `--` select programs by a part of their names, and the others go to each program.
 pub(super) fn prepare(args: &[String]) -> Result<Vec<Program>, String> {
-    select(build()?, args)
+    select(programs::build()?, args)
 }
 
 fn select(mut programs: Vec<Program>, args: &[String]) -> Result<Vec<Program>, String> {
