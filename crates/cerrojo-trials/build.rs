@@ -1,4 +1,4 @@
-//! Joins the Rust blocks of docs/writing-a-store.md into the source of the test `writing_a_store`.
+//! Joins the Rust blocks of docs/writing-a-store.md into the source of `tests/local/toy.rs`.
 
 use std::{env, error::Error, fs, path::Path};
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::{needs, process, steps::side_by_side};
 
 /// Always the whole workspace: another selection has other features, and would be built again.
-const TEST: &str = "test --locked --workspace --all-features";
+const TEST: &str = "test --locked --workspace --all-features --profile all-tests";
 
 /// One run of a test program.
 #[derive(Clone, Debug, Default)]
@@ -64,14 +64,37 @@ impl Program {
 
 /// Builds the tests and the examples, installs what they need meanwhile, and returns all test programs.
 pub(crate) fn build() -> Result<Vec<Program>, String> {
-    let words = format!("{TEST} --no-run --message-format json-render-diagnostics");
-    let messages = side_by_side(needs::install, || process::output(&mut process::cargo(&words)))?;
-    let mut programs: Vec<_> = messages.lines().filter_map(Program::of).collect();
+    Ok(side_by_side(needs::install, || build_all(process::cargo("")))?.1)
+}
+
+/// As [`build`], for the test programs with these names in any package.
+pub(crate) fn build_only(targets: &[&str]) -> Result<Vec<Program>, String> {
+    let mut cargo = process::cargo(TEST);
+    cargo.args(targets.iter().map(|target| format!("--test={target}")));
+    Ok(side_by_side(needs::install, || built_by(&mut cargo))?.1)
+}
+
+/// Builds all of them in the time that other processes leave. It installs nothing.
+pub(crate) fn build_in_idle_time() -> Result<Vec<Program>, String> {
+    let mut nice = process::without_cargo_variables("nice");
+    nice.args(["-n", "19"]).arg(process::cargo("").get_program()).current_dir(process::root());
+    build_all(nice)
+}
+
+fn build_all(mut cargo: Command) -> Result<Vec<Program>, String> {
+    let mut programs = built_by(cargo.args(TEST.split(' ')))?;
     programs.push(Program {
         name: "doctests".to_owned(),
         folder: process::root(),
         ..Program::default()
     });
+    Ok(programs)
+}
+
+fn built_by(cargo: &mut Command) -> Result<Vec<Program>, String> {
+    let messages =
+        process::output(cargo.args(["--no-run", "--message-format=json-render-diagnostics"]))?;
+    let mut programs: Vec<_> = messages.lines().filter_map(Program::of).collect();
     programs.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(programs)
 }

@@ -68,14 +68,14 @@ impl Done {
     }
 }
 
-/// Does `aside`, which mostly waits for downloads, during `work`. It fails if either does.
-pub(crate) fn side_by_side<T>(
-    aside: impl FnOnce() -> Outcome + Send,
+/// Does `aside` during `work`, and returns the results of both. It fails if either does.
+pub(crate) fn side_by_side<A: Send, T>(
+    aside: impl FnOnce() -> Result<A, String> + Send,
     work: impl FnOnce() -> Result<T, String>,
-) -> Result<T, String> {
+) -> Result<(A, T), String> {
     thread::scope(|scope| {
         let (aside, result) = (scope.spawn(aside), work());
-        aside.join().unwrap_or_else(|panic| resume_unwind(panic)).and(result)
+        Ok((aside.join().unwrap_or_else(|panic| resume_unwind(panic))?, result?))
     })
 }
 
@@ -111,8 +111,8 @@ mod tests {
 
     #[test]
     fn work_fails_with_what_is_done_beside_it() {
-        assert_eq!(side_by_side(|| Ok(()), || Ok(1)), Ok(1));
-        assert_eq!(side_by_side(|| Err("aside".to_owned()), || Ok(1)), Err("aside".to_owned()));
+        assert_eq!(side_by_side(|| Ok(()), || Ok(1)), Ok(((), 1)));
+        assert_eq!(side_by_side::<(), _>(|| Err("aside".into()), || Ok(1)), Err("aside".into()));
     }
 
     #[test]

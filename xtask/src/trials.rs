@@ -23,34 +23,43 @@ const RETRIES_MAX: usize = 20;
 const TRIALS_FAILED: i32 = 101;
 
 /// A program that has ended.
-struct Run<'a> {
-    program: &'a Program,
+struct Run {
+    program: Program,
     status: ExitStatus,
     report: Report,
     took: Duration,
 }
 
+/// Programs that have ended, before any retry.
+pub(crate) struct Runs(Vec<Run>);
+
 /// Runs the programs and prints the time of each.
 pub(crate) fn run(programs: &[Program]) -> Outcome {
-    run_some_at_once(programs, schedule::jobs()?)
+    Runs::of(programs, schedule::jobs()?)?.conclude()
 }
 
-/// As [`run`], for programs that mostly wait: all start at once.
-pub(crate) fn run_at_once(programs: &[Program]) -> Outcome {
-    run_some_at_once(programs, programs.len())
-}
+impl Runs {
+    /// Runs the programs, `jobs` at a time.
+    pub(crate) fn of(programs: &[Program], jobs: usize) -> Result<Self, String> {
+        let runs = schedule::side_by_side(programs, jobs, |each| Run::of(each, &each.args));
+        runs.into_iter().collect::<Result<_, _>>().map(Self)
+    }
 
-fn run_some_at_once(programs: &[Program], jobs: usize) -> Outcome {
-    let runs = schedule::side_by_side(programs, jobs, |program| Run::of(program, &program.args));
-    let mut runs = runs.into_iter().collect::<Result<Vec<_>, _>>()?;
-    runs.sort_by_key(|run| run.took);
-    let (outcome, summary) = retry(&runs)?;
-    println!("\n{}\n{summary}", runs.iter().map(Run::row).collect::<String>());
-    outcome
+    pub(crate) fn add(&mut self, others: Self) {
+        self.0.extend(others.0);
+    }
+
+    /// Retries what failed, and prints the time of each program.
+    pub(crate) fn conclude(mut self) -> Outcome {
+        self.0.sort_by_key(|run| run.took);
+        let (outcome, summary) = retry(&self.0)?;
+        println!("\n{}\n{summary}", self.0.iter().map(Run::row).collect::<String>());
+        outcome
+    }
 }
 
 /// Returns the outcome of all runs, and a summary of their failures.
-fn retry(runs: &[Run<'_>]) -> Result<(Outcome, String), String> {
+fn retry(runs: &[Run]) -> Result<(Outcome, String), String> {
     let failed = || runs.iter().filter(|run| !run.status.success());
     let count: usize = failed().map(|run| run.report.failures.len()).sum();
     let mut outcome = match failed().find(|run| !run.names_its_failures()) {
@@ -81,16 +90,16 @@ fn passes_alone(program: &Program, trial: &str) -> Result<bool, String> {
     Ok(run.status.success() && run.report.passed > 0)
 }
 
-impl<'a> Run<'a> {
+impl Run {
     /// Runs the program, and prints each line of its output behind its name.
-    fn of(program: &'a Program, args: &[String]) -> Result<Self, String> {
+    fn of(program: &Program, args: &[String]) -> Result<Self, String> {
         let (name, mut command, began) = (&program.name, program.command(), now());
         println!("{name} | $ {}", process::spelled(command.args(args)));
         let failed = |error: io::Error| format!("{name}: {error}");
         let (mut child, output) = start(&mut command).map_err(failed)?;
         let report = report::read(output, |line| println!("{name} | {line}")).map_err(failed)?;
         let status = child.wait().map_err(failed)?;
-        Ok(Self { program, status, report, took: began.elapsed() })
+        Ok(Self { program: program.clone(), status, report, took: began.elapsed() })
     }
 
     /// False if the program was killed or ended early: then some trials have not run.

@@ -1,6 +1,6 @@
 //! A guarded transaction with sqlx: only the holder of the lock can make it.
 //!
-//! `cargo run -p cerrojo-trials --example sqlx -- postgres://app:secret@localhost/app`
+//! `cargo run -p cerrojo-trials -F guides --example sqlx -- postgres://app:secret@localhost/app`
 //!
 //! It makes the store's tables and a table `example_visit`, and adds one row to that.
 

@@ -27,7 +27,7 @@ pub mod warnings;
 pub use checks::{check_error, goes_on, is_lost, kind, kind_of, let_go, works};
 pub use theme::{Theme, run};
 pub use time::{LONG, block_until, connected, eventually, millis, soon, ttl, until};
-pub use trial::{Outcome, bounded, rounds, runtime, trial, trial_on};
+pub use trial::{Outcome, bounded, is_long, rounds, runtime, trial, trial_on};
 
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/library.md")]

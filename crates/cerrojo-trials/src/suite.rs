@@ -8,7 +8,7 @@ mod set_up;
 use std::process::ExitCode;
 
 use cerrojo::{
-    conformance::{ErasedTwin, Harness},
+    conformance::Harness,
     spi::{Backend, Lease},
 };
 use libtest_mimic::{Arguments, Trial};
@@ -25,7 +25,7 @@ use crate::{
 
 /// The set-ups of one store.
 ///
-/// Each runs behind [`cerrojo::Erased`], as it does for `FencedLocker`, the command and the server. The stores' own trials
+/// Each set-up runs behind [`cerrojo::Erased`], as it does for `FencedLocker`, the command and the server. The stores' own trials
 /// use the typed backends.
 #[must_use]
 pub struct Suite {
@@ -45,22 +45,12 @@ impl Suite {
         main: &H,
         needs: &[&'static str],
     ) -> Self {
-        Self { parts: Vec::new(), needs: needs.to_vec() }.whole(main)
+        Self { parts: Vec::new(), needs: needs.to_vec() }.add(ErasedHarness::of(main), false)
     }
 
-    /// The reference model runs every case twice: on its typed backend, and erased.
-    pub fn reference<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
-        main: &H,
-    ) -> Self {
-        Self::new(&ErasedTwin(main.clone()), &[]).add(Box::new(main.clone()), false)
-    }
-
-    /// One more set-up that runs every case, because much of its code is its own.
-    pub fn whole<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
-        self,
-        harness: &H,
-    ) -> Self {
-        self.add(ErasedHarness::of(harness), false)
+    /// A further store, which runs every case on its typed backend.
+    pub fn other_store(self, harness: impl Harness) -> Self {
+        self.add(Box::new(harness), false)
     }
 
     /// A set-up that runs the cases of `selection.rs`, and every case in `cargo xtask long variants`.

@@ -45,7 +45,7 @@ pub fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// Whether `cargo xtask long` runs this program.
-pub(crate) fn is_long() -> bool {
+pub fn is_long() -> bool {
     std::env::var_os("CERROJO_TEST_LONG").is_some()
 }
 

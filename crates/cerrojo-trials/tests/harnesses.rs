@@ -16,13 +16,14 @@ fn every_backend_in_the_source_runs_the_suite() {
         // The suite of `http` needs the program `cerrojo`, and is beside it.
         let (package, program) = match name.as_str() {
             "http" => ("../cerrojo-cli", "serve_store"),
+            "memory" => (".", "local"),
             name => (".", name),
         };
         let read = |file: &str| read(&format!("{package}/{file}"));
         let target = format!("name = \"{program}\"\nharness = false");
         assert!(read("Cargo.toml").contains(&target), "{name} has no test program");
-        let files = [".rs", "/main.rs", "/suite.rs"];
-        let source = files.map(|file| read(&format!("tests/{program}{file}"))).concat();
+        let files = ["main", "suite", &name];
+        let source = files.map(|file| read(&format!("tests/{program}/{file}.rs"))).concat();
         for part in [&format!("backend::{name}::"), "impl Harness for", "Suite::", ".run_with("] {
             assert!(source.contains(part), "the program of {name} lacks `{part}`");
         }

@@ -8,7 +8,8 @@ use crate::{
     steps::{Steps, side_by_side},
 };
 
-const EVERYTHING: &str = "--locked --workspace --all-features";
+/// In the profile of the tests, so that build scripts and macros are built once.
+const EVERYTHING: &str = "--locked --workspace --all-features --profile all-tests";
 
 /// Every check, the quick ones first. None of them resolves a dependency anew or fetches another version of a server.
 pub(crate) fn run(_: &[String]) -> Outcome {
@@ -18,7 +19,7 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .step("generated code", wire::is_unchanged_or_up_to_date)
         .step("licenses of dependencies", licenses::are_allowed)
         .step("clippy, and what the tests need", || {
-            side_by_side(needs::install, || clippy(EVERYTHING))
+            side_by_side(needs::install, || clippy(EVERYTHING)).map(drop)
         })
         .step("documentation", documentation)
         .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")))

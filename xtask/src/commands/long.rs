@@ -7,14 +7,14 @@ use crate::{
     programs::{self, Program},
     released, servers,
     steps::Steps,
-    trials,
+    trials::{self, Runs},
 };
 
 /// The variable by which a test takes its long form.
 const LONG: &str = "CERROJO_TEST_LONG";
 
-/// How long a store is tortured. A verdict needs 20 faults of each kind.
-const TORTURE_MINUTES: &str = "12";
+/// How long a store is tortured. A verdict needs 20 faults of each kind, and on a busy machine ZooKeeper gets them in 13.
+const TORTURE_MINUTES: &str = "14";
 
 /// A piece of work of at most 15 minutes on 2 cores. CONTRIBUTING.md describes each.
 struct Part {
@@ -53,7 +53,8 @@ const TESTBED: &[&str] = &[
     "cerrojo-testbed/redis",
     "cerrojo-testbed/zookeeper",
 ];
-const LAB: &[&str] = &["cerrojo-lab/scenarios", "cerrojo-lab/lib", "cerrojo-lab/check"];
+const LAB: &[&str] = &["cerrojo-lab/scenarios", "cerrojo-lab/lib", "cerrojo-lab/check", REPORTS];
+const REPORTS: &str = "cerrojo-lab/report";
 const FLEETS: &[&str] = &["cerrojo-bench/fleets"];
 const TORTURE: &[&str] = &["cerrojo-lab/torture"];
 
@@ -87,7 +88,7 @@ const PARTS: &[Part] = &[
 
 /// Whether `cargo xtask test` leaves this test program to a part.
 pub(super) fn takes_over(program: &str) -> bool {
-    [TESTBED, FLEETS, TORTURE, &[released::ROLLOUT]].concat().contains(&program)
+    [TESTBED, FLEETS, TORTURE, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
 }
 
 /// Runs the named parts, or all. One that fails does not stop the others.
@@ -144,7 +145,7 @@ fn torture(stores: &[&str]) -> Outcome {
         args: ["torture", "--store", store, "--minutes", TORTURE_MINUTES].map(String::from).into(),
         ..lab.clone()
     };
-    trials::run_at_once(&stores.iter().map(on).collect::<Vec<_>>())
+    Runs::of(&stores.iter().map(on).collect::<Vec<_>>(), stores.len())?.conclude()
 }
 
 /// Finds code that only another feature makes compile, and a missing feature of a dependency, such as `tokio/net`.

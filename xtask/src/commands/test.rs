@@ -4,18 +4,31 @@ use super::long;
 use crate::{
     process::Outcome,
     programs::{self, Program},
-    steps::now,
-    trials,
+    schedule,
+    steps::{now, side_by_side},
+    trials::{self, Runs},
 };
 
 /// Installs what the tests need and runs them, with the doctests and the examples.
 pub(crate) fn run(args: &[String]) -> Outcome {
-    let start = now();
-    let programs = prepare(args)?;
+    if !args.is_empty() {
+        return trials::run(&prepare(args)?);
+    }
+    let (start, jobs) = (now(), schedule::jobs()?);
+    let mut stores = programs::build_only(schedule::STORES)?;
+    stores.retain(|program| schedule::is_store(&program.name));
     let built = start.elapsed().as_secs();
-    let outcome = trials::run(&programs);
-    let total = start.elapsed().as_secs();
-    println!("{total} s in all: {built} s to install and build, {} s to test", total - built);
+    // The stores' tests wait for a fifth of the time. The other programs are built in it.
+    let (mut others, mut runs) =
+        side_by_side(programs::build_in_idle_time, || Runs::of(&stores, jobs))?;
+    let stores_ended = start.elapsed().as_secs();
+    others.retain(|program| !schedule::is_store(&program.name));
+    runs.add(Runs::of(&select(others, &[])?, jobs + schedule::JOBS_FOR_WAITING)?);
+    let (outcome, total) = (runs.conclude(), start.elapsed().as_secs());
+    let (in_stores, in_others) = (stores_ended - built, total - stores_ended);
+    println!(
+        "{total} s in all: {built} s to install and build, {in_stores} s for the stores, {in_others} s for the others"
+    );
     outcome
 }
 

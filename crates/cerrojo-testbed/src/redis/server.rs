@@ -299,6 +299,8 @@ impl RedisServer {
     fn invocation(&self) -> io::Result<Command> {
         let mut command = Command::new("redis-server");
         command.arg(self.path("redis.conf")).stderr(self.log_file()?);
+        // Cargo sets it for the compiler, and Redis has the same allocator.
+        command.env_remove("MALLOC_CONF");
         if self.role == Role::Sentinel {
             command.arg("--sentinel");
         }

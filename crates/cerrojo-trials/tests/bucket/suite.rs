@@ -33,7 +33,7 @@ const POLL: Duration = Duration::from_millis(400);
 pub(crate) fn set_ups() -> Suite {
     let on = |place| BucketHarness { place, server: Arc::default() };
     Suite::new(&on(Place::Cloud(Cloud::Google)), &[])
-        .whole(&on(Place::Folder))
+        .variant(&on(Place::Folder))
         .variant(&on(Place::Memory))
         .further_variants_need(Cloud::S3.program())
         .variant(&on(Place::Cloud(Cloud::S3)))

@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 use cerrojo_fence_suite::{Harness, Suite};
 use cerrojo_testbed::{Cloud, need};
-use cerrojo_trials::{Theme, rounds};
+use cerrojo_trials::{Theme, is_long, rounds};
 use libtest_mimic::Trial;
 
 /// Applies `$each` to every set-up, with the program that it needs.
@@ -49,11 +49,21 @@ pub(crate) fn child_main() -> Option<ExitCode> {
     code.or_else(planted::child_main).or_else(layer::child_main)
 }
 
-/// A crowd keeps two cores busy by itself.
+/// A crowd keeps two cores busy by itself. Outside `cargo xtask long` it runs on one set-up of each fence.
+const CROWDED: &[&str] =
+    &["file", "log", "state-file", "redis", "object+file", "table", "trigger", "layer+folder"];
+
 pub(crate) fn themes() -> [Theme; 3] {
     let all = set_ups!(trials).into_iter().flatten();
-    let (crowds, others): (Vec<_>, Vec<_>) =
+    let (mut crowds, others): (Vec<_>, Vec<_>) =
         all.partition(|trial| trial.name().contains("sixteen"));
+    if !is_long() {
+        crowds.retain(|trial| {
+            CROWDED.iter().any(|name| trial.name().starts_with(&format!("{name}::")))
+        });
+        assert_eq!(crowds.len(), CROWDED.len(), "a set-up was renamed");
+        eprintln!("left to `cargo xtask long fences`: the crowds of the other set-ups");
+    }
     [Theme::busy("suite", others, 4), Theme::busy("crowds", crowds, 1), planted::theme()]
 }
 

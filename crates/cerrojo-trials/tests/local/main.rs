@@ -1,4 +1,6 @@
-//! The embedded store with real processes and disks: the conformance suite, and the trials that are peculiar to this store.
+//! The stores that need no server: the conformance suite on each, and the embedded store's own tests, with real processes and disks.
+//!
+//! They are one program, because `cargo test` runs one program at a time and the suite waits for 40 s.
 
 mod child;
 mod faults;
@@ -6,13 +8,16 @@ mod kills;
 mod leases;
 mod list;
 mod lives;
+mod memory;
 mod power_loss;
 mod races;
 mod shares;
 mod suite;
+mod toy;
 
 use std::process::ExitCode;
 
+use cerrojo::conformance::ErasedTwin;
 use cerrojo_trials::{Theme, suite::Suite};
 
 fn main() -> ExitCode {
@@ -20,7 +25,11 @@ fn main() -> ExitCode {
     if arguments.get(1).is_some_and(|first| first == "--child") {
         return child::role(&arguments[2..]);
     }
-    Suite::new(&suite::LocalHarness, &[]).run_with(|| {
+    let stores = Suite::new(&suite::LocalHarness, &[])
+        .other_store(memory::MemoryHarness)
+        .other_store(ErasedTwin(memory::MemoryHarness))
+        .other_store(toy::harness());
+    stores.run_with(|| {
         vec![
             Theme::waiting("faults", faults::trials()),
             Theme::waiting("leases", leases::trials()),

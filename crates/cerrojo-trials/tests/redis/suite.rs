@@ -49,7 +49,7 @@ struct RedisHarness {
 pub(crate) fn set_ups() -> Suite {
     let on = |set_up| RedisHarness { set_up, servers: Arc::default() };
     Suite::new(&on(SetUp::Plain), &["redis-server"])
-        .whole(&on(SetUp::Cluster))
+        .variant(&on(SetUp::Cluster))
         .variant(&on(SetUp::Tls))
         .variant(&on(SetUp::Sentinel))
 }

@@ -1,18 +1,15 @@
-//! The memory store, the reference model, passes the conformance suite.
-
-use std::process::ExitCode;
+//! The memory store, which is the reference model.
 
 use cerrojo::{
     Error, ErrorKind, Result,
     backend::memory::Memory,
     conformance::{Capabilities, Capability, Harness, Instance, Severed},
 };
-use cerrojo_trials::suite::Suite;
 
 #[derive(Clone, Debug)]
-struct MemoryHarness;
+pub(crate) struct MemoryHarness;
 
-struct MemoryInstance(Memory);
+pub(crate) struct MemoryInstance(Memory);
 
 impl Harness for MemoryHarness {
     type Backend = Memory;
@@ -55,8 +52,4 @@ impl Instance for MemoryInstance {
     fn sever(&self) -> Option<Severed> {
         Some(Severed::new(self.0.interrupt()))
     }
-}
-
-fn main() -> ExitCode {
-    Suite::reference(&MemoryHarness).run_with(Vec::new)
 }
