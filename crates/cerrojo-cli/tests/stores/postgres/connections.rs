@@ -2,13 +2,10 @@
 
 use std::process::Command;
 
-use crate::{
-    served::Trials,
-    servers::{Servers, Site},
-    world::Running,
-};
+use super::{Servers, Site};
+use crate::{common::Trials, world::Running};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TRIALS: Trials<Servers> = &[
     ("more_jobs_than_there_are_connections_all_run", more_jobs_than_there_are_connections),
     ("a_user_without_a_name_is_asked_for_one_in_the_url", user_without_a_name),
 ];

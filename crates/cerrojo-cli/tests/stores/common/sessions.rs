@@ -2,11 +2,8 @@
 
 use rustix::process::Signal;
 
-use crate::{
-    served::Trials,
-    servers::{Servers, Site},
-    world::{answer, eventually},
-};
+use super::{Store, Trials};
+use crate::world::{answer, eventually};
 
 pub(crate) const TRIALS: Trials = &[
     ("nothing_is_left_when_a_program_has_ended", nothing_is_left_when_a_program_has_ended),
@@ -14,9 +11,9 @@ pub(crate) const TRIALS: Trials = &[
 ];
 
 /// With this TTL a leftover would be visible for an hour.
-fn nothing_is_left_when_a_program_has_ended(_: &Servers) {
-    let site = Site::alone();
-    let world = &site.world;
+fn nothing_is_left_when_a_program_has_ended(store: &dyn Store) {
+    let site = store.alone();
+    let world = site.world();
     let before = site.sessions();
     let check = |what: &str| assert_eq!(site.sessions(), before, "after {what}");
     world.run(&["run", "x", "--ttl", "1h", "--", "true"]).assert_code(0);
@@ -36,10 +33,10 @@ fn nothing_is_left_when_a_program_has_ended(_: &Servers) {
     check("a holder, and those who waited for it");
 }
 
-fn the_ttl_that_is_told(servers: &Servers) {
-    let site = servers.store();
+fn the_ttl_that_is_told(store: &dyn Store) {
+    let site = store.site();
     // A busy machine may lose such a short one before it has it.
-    let mut tries = (0..20).map(|_| site.world.run(&["acquire", "x", "--ttl", "10ms"]));
+    let mut tries = (0..20).map(|_| site.world().run(&["acquire", "x", "--ttl", "10ms"]));
     let told = answer(&tries.find(|run| run.code() == 0).unwrap());
     let ttl_ms = told["ttl_ms"].as_u64().unwrap();
     assert!(ttl_ms >= 1_000, "no server grants less: {told}");

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use cerrojo_testbed::{EtcdCluster, EtcdServer};
 
+use super::Servers;
 use crate::{
-    served::Trials,
-    servers::Servers,
+    common::Trials,
     world::{World, eventually},
 };
 
-pub(crate) const TRIALS: Trials =
+pub(crate) const TRIALS: Trials<Servers> =
     &[("candidates_lead_in_turn_through_the_kill_of_the_servers_leader", lead_in_turn)];
 
 /// A term lasts until it takes the file `pass`. `sentinel` is locked until all its processes are gone.

@@ -2,11 +2,8 @@
 
 use rustix::process::Signal;
 
-use super::{Trials, as_owner};
-use crate::{
-    servers::{Servers, Site},
-    world::{answer, eventually},
-};
+use super::{Store, Trials, as_owner};
+use crate::world::{answer, eventually};
 
 pub(crate) const TRIALS: Trials = &[
     ("shares_are_taken_listed_and_broken", shares_are_taken_listed_and_broken),
@@ -14,9 +11,9 @@ pub(crate) const TRIALS: Trials = &[
     ("a_candidate_outlasts_an_outage", a_candidate_outlasts_an_outage),
 ];
 
-fn shares_are_taken_listed_and_broken(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn shares_are_taken_listed_and_broken(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let writer = answer(&world.run(&["acquire", "x"]));
     as_owner(world, &writer, &["downgrade", "x"]).assert_code(0);
     let reader = answer(&world.run(&["acquire", "x", "--shared", "-n"]));
@@ -34,23 +31,23 @@ fn shares_are_taken_listed_and_broken(servers: &Servers) {
 }
 
 /// Nobody enters by the end of such a TTL.
-fn a_killed_runner_of_several_names(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn a_killed_runner_of_several_names(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let runner = world.enter("in", &["--shared", "-a", "x", "-a", "y", "--ttl", "10m"]);
     runner.signal(Signal::KILL);
     world.run_script(&["-a", "y", "-a", "x"], "true").assert_code(0);
 }
 
-fn a_candidate_outlasts_an_outage(_: &Servers) {
-    let site = Site::alone();
-    let world = &site.world;
+fn a_candidate_outlasts_an_outage(store: &dyn Store) {
+    let site = store.alone();
+    let world = site.world();
     let script = "trap 'touch ended; exit' TERM; if [ -e ended ]; then exit 7; fi; touch leads; \
                   while [ -e leads ]; do sleep 0.02; done";
     let candidate = world.start(&["lead", "x", "--ttl", "4s", "-c", script]);
     world.await_file("leads");
-    site.server.freeze().unwrap();
+    site.server().freeze().unwrap();
     eventually("the term ends", || world.path("ended").exists());
-    site.server.thaw().unwrap();
+    site.server().thaw().unwrap();
     candidate.finish().assert_code(7);
 }

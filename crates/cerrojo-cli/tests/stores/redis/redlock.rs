@@ -2,13 +2,13 @@
 
 use cerrojo_testbed::RedisServer;
 
+use super::{PASSWORD, Servers};
 use crate::{
-    served::{Trials, as_owner},
-    servers::{PASSWORD, Servers},
+    common::{Trials, as_owner},
     world::{World, answer},
 };
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TRIALS: Trials<Servers> = &[
     ("redlock_runs_and_excludes", redlock_runs_and_excludes),
     ("redlock_serves_every_command", redlock_serves_every_command),
     ("redlock_goes_on_without_one_of_three", redlock_goes_on_without_one_of_three),
@@ -24,8 +24,10 @@ const AT_ONCE: &str = "restart_grace_ms=0&node_limit_ms=1000";
 
 /// Servers whose user has exactly the documented permissions.
 fn started(options: &str) -> (Vec<RedisServer>, World) {
-    let rights =
-        format!("on >{PASSWORD} ~cerrojo:* &cerrojo:* {} +config|get +script|load", rights());
+    let rights = format!(
+        "on >{PASSWORD} resetchannels ~cerrojo:* &cerrojo:* {} +config|get +script|load",
+        rights()
+    );
     let builder = RedisServer::builder().user("locker", &rights);
     let servers: Vec<_> = (0..3).map(|_| builder.start().unwrap()).collect();
     let hosts: Vec<_> = servers.iter().map(RedisServer::address).collect();
@@ -35,7 +37,7 @@ fn started(options: &str) -> (Vec<RedisServer>, World) {
 
 /// Those of a single server, but for the one that is for replicas.
 fn rights() -> String {
-    let page = include_str!("../../../../docs/backends/redis.md");
+    let page = include_str!("../../../../../docs/backends/redis.md");
     let (_, rule) = page.split_once("\nuser locker ").unwrap();
     let (rule, _) = rule.split_once("```").unwrap();
     let words = rule.split_whitespace().filter(|word| word.starts_with('+') && *word != "+wait");

@@ -1,12 +1,12 @@
 //! The password in a URL that cannot be used.
 
+use super::Servers;
 use crate::{
-    served::{Trials, traced},
-    servers::Servers,
+    common::{Trials, traced},
     world::World,
 };
 
-pub(crate) const TRIALS: Trials =
+pub(crate) const TRIALS: Trials<Servers> =
     &[("a_url_that_is_wrong_is_not_repeated", a_url_that_is_wrong_is_not_repeated)];
 
 fn a_url_that_is_wrong_is_not_repeated(_: &Servers) {

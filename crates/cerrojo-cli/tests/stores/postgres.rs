@@ -1,14 +1,23 @@
 //! The server that trials share, those that they have for themselves, and how each gets a store of its own there.
 
+mod connections;
+mod init;
+mod scripts;
+mod secrets;
+
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
 use cerrojo_testbed::{PostgresBuilder, PostgresServer, Shared};
-use serde_json::Value;
+use cerrojo_trials::faults::Breakable;
+use libtest_mimic::Trial;
 
-use crate::world::World;
+use crate::{
+    common::{self, Facts, Place, Store},
+    world::World,
+};
 
 /// May make a schema, and so a store.
 const OWNER: &str = "owner";
@@ -16,13 +25,6 @@ const OWNER: &str = "owner";
 pub(crate) const CLIENT: &str = "client";
 /// Has no rights at all.
 pub(crate) const STRANGER: &str = "stranger";
-
-/// The message for a wrong password.
-pub(crate) const WRONG_PASSWORD: &str = "password or pg_hba.conf is wrong";
-/// The message for a missing server.
-pub(crate) const NOT_THERE: &str = "refused";
-/// Whether the store knows when a lease ends.
-pub(crate) const TELLS_END: bool = true;
 
 /// The shared server, started on first use.
 #[derive(Default)]
@@ -71,15 +73,6 @@ impl Site {
         self
     }
 
-    pub(crate) fn password(&self) -> &str {
-        self.server.password()
-    }
-
-    /// How many wait.
-    pub(crate) fn in_line(&self) -> String {
-        self.sql("SELECT count(*) FROM SCHEMA.lock_waiter")
-    }
-
     /// The same store for another role.
     pub(crate) fn url(&self, role: &str) -> String {
         url(&self.server, role, &self.schema)
@@ -115,7 +108,51 @@ fn url(server: &PostgresServer, role: &str, schema: &str) -> String {
     format!("{}?schema={schema}&call_limit_ms=10000", server.url(role, "app"))
 }
 
-/// There is one.
-pub(crate) fn check_token(answer: &Value) {
-    assert!(answer["token"].as_str().is_some_and(|token| token.parse::<u64>().is_ok()), "{answer}");
+impl Store for Servers {
+    fn facts(&self) -> Facts {
+        Facts {
+            name: "postgres",
+            program: "postgres",
+            wrong_password: "password or pg_hba.conf is wrong",
+            not_there: "refused",
+            tells_end: true,
+            is_fenced: true,
+            has_sessions: false,
+        }
+    }
+
+    fn site(&self) -> Box<dyn Place> {
+        Box::new(self.store())
+    }
+
+    fn alone(&self) -> Box<dyn Place> {
+        Box::new(Site::alone())
+    }
+}
+
+impl Place for Site {
+    fn world(&self) -> &World {
+        &self.world
+    }
+
+    fn server(&self) -> &dyn Breakable {
+        &*self.server
+    }
+
+    fn password(&self) -> &str {
+        self.server.password()
+    }
+
+    fn in_line(&self) -> String {
+        self.sql("SELECT count(*) FROM SCHEMA.lock_waiter")
+    }
+}
+
+pub(crate) fn trials() -> Vec<Trial> {
+    common::trials::<Servers>(&[
+        connections::TRIALS,
+        init::TRIALS,
+        scripts::TRIALS,
+        secrets::TRIALS,
+    ])
 }

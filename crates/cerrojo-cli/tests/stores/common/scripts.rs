@@ -2,11 +2,8 @@
 
 use serde_json::Value;
 
-use super::{Trials, as_owner};
-use crate::{
-    servers::{Servers, TELLS_END, check_token},
-    world::{answer, eventually, is_gone},
-};
+use super::{Store, Trials, as_owner, check_token};
+use crate::world::{answer, eventually, is_gone};
 
 pub(crate) const TRIALS: Trials = &[
     ("a_script_acquires_renews_and_releases", a_script_acquires_renews_and_releases),
@@ -15,11 +12,11 @@ pub(crate) const TRIALS: Trials = &[
     ("every_command_works", every_command_works),
 ];
 
-fn a_script_acquires_renews_and_releases(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn a_script_acquires_renews_and_releases(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let first = answer(&world.run(&["acquire", "x", "--ttl", "1m"]));
-    check_token(&first);
+    check_token(store, &first);
     assert_eq!(first["ttl_ms"], 60_000);
     assert!(first["valid_for_ms"].as_u64().is_some_and(|valid| valid < 60_000), "{first}");
     world.run(&["acquire", "x", "-n"]).assert_code(75);
@@ -33,9 +30,9 @@ fn a_script_acquires_renews_and_releases(servers: &Servers) {
     as_owner(world, &first, &["renew", "x"]).assert_code(79);
 }
 
-fn a_lock_is_listed_shown_and_broken(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn a_lock_is_listed_shown_and_broken(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let names = ["a {b} 'c' \"d\"", "x", "x/1"];
     let holders = names.map(|name| answer(&world.run(&["acquire", name])));
     let listed = world.run(&["ls", "--json"]).stdout;
@@ -43,11 +40,11 @@ fn a_lock_is_listed_shown_and_broken(servers: &Servers) {
         listed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(listed.iter().map(|lock| &lock["name"]).collect::<Vec<_>>(), names);
     let shown = answer(&world.run(&["show", "x", "--json"]));
-    check_token(&shown);
+    check_token(store, &shown);
     assert_eq!(shown["token"], holders[1]["token"]);
     assert_eq!(shown["pid"], std::process::id());
     assert_eq!(shown["owner"].as_str().unwrap(), &holders[1]["owner"].as_str().unwrap()[..8]);
-    assert_eq!(shown["ends_in_ms"].is_u64(), TELLS_END, "{shown}");
+    assert_eq!(shown["ends_in_ms"].is_u64(), store.facts().tells_end, "{shown}");
     assert!(shown["ends_in_ms"].as_u64().unwrap_or_default() <= 30_000, "{shown}");
     assert_eq!(world.run(&["ls", "x/"]).stdout.lines().count(), 1);
     let broken = answer(&world.run(&["break", "x", "--yes", "--json"]));
@@ -59,9 +56,9 @@ fn a_lock_is_listed_shown_and_broken(servers: &Servers) {
     world.run(&["show", "x/1"]).assert_code(1);
 }
 
-fn a_lock_is_kept_for_a_process(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn a_lock_is_kept_for_a_process(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let own = std::process::id().to_string();
     let kept = answer(&world.run(&["acquire", "x", "--pid", &own, "--ttl", "3s"]));
     // It is renewed: nobody else enters for as long as two TTLs.
@@ -71,9 +68,9 @@ fn a_lock_is_kept_for_a_process(servers: &Servers) {
     eventually("the keeper ends", || is_gone(keeper));
 }
 
-fn every_command_works(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn every_command_works(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let owner = "0".repeat(32);
     let cases: &[(&[&str], i32)] = &[
         (&["run", "x", "--", "true"], 0),

@@ -2,13 +2,13 @@
 
 use serde_json::Value;
 
+use super::Servers;
 use crate::{
-    served::Trials,
-    servers::{Servers, check_token},
+    common::{Trials, check_token},
     world::{World, eventually},
 };
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TRIALS: Trials<Servers> = &[
     ("a_command_gets_no_token_and_no_store_id", a_command_gets_no_token_and_no_store_id),
     ("holding_without_a_command_tells_no_token", holding_without_a_command_tells_no_token),
     ("fenced_refuses_it", fenced_refuses_it),
@@ -30,7 +30,7 @@ fn holding_without_a_command_tells_no_token(servers: &Servers) {
     let holder = site.world.start(&["run", "x", "--json"]);
     eventually("it says that it holds", || holder.told().ends_with('\n'));
     let held: Value = serde_json::from_str(&holder.told()).unwrap();
-    check_token(&held);
+    check_token(servers, &held);
     holder.signal(rustix::process::Signal::TERM);
     holder.finish().assert_code(0);
 }

@@ -4,11 +4,8 @@ use std::os::unix::process::ExitStatusExt;
 
 use rustix::process::Signal;
 
-use super::Trials;
-use crate::{
-    servers::{NOT_THERE, Servers, Site},
-    world::{Running, eventually, full},
-};
+use super::{Store, Trials};
+use crate::world::{Running, eventually, full};
 
 pub(crate) const TRIALS: Trials = &[
     ("a_killed_runners_lock_is_given_back_by_its_guardian", a_killed_runner),
@@ -22,9 +19,9 @@ pub(crate) const TRIALS: Trials = &[
 pub(crate) const STAYS: &str = "touch ready; while [ ! -e end ]; do sleep 0.05; done";
 
 /// Nobody enters by the end of such a TTL.
-fn a_killed_runner(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn a_killed_runner(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let runner = world.start_script(&["x", "--ttl", "10m", "--grace", "1s"], STAYS);
     world.await_file("ready");
     let next = world.start_script(&["x"], "true");
@@ -33,9 +30,9 @@ fn a_killed_runner(servers: &Servers) {
     next.finish().assert_code(0);
 }
 
-fn a_killed_runner_unread(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn a_killed_runner_unread(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let (_reader, stderr) = full();
     let mut command = world.command();
     command.args(["run", "x", "--ttl", "10m", "--grace", "1s", "-c", STAYS]).stderr(stderr);
@@ -46,9 +43,9 @@ fn a_killed_runner_unread(servers: &Servers) {
     eventually("given back", || world.run(&["show", "x"]).code() == 1);
 }
 
-fn a_lock_broken_now(servers: &Servers) {
-    let site = servers.store();
-    let world = &site.world;
+fn a_lock_broken_now(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
     let holder = world.start_script(&["x", "--ttl", "4s"], STAYS);
     world.await_file("ready");
     world.run(&["break", "x", "--yes", "--now"]).assert_code(0);
@@ -56,30 +53,30 @@ fn a_lock_broken_now(servers: &Servers) {
     holder.finish().assert_code(79);
 }
 
-fn a_server_that_is_away(_: &Servers) {
-    let site = Site::alone();
-    let holder = site.world.start_script(&["x", "--ttl", "4s"], STAYS);
-    site.world.await_file("ready");
-    site.server.freeze().unwrap();
+fn a_server_that_is_away(store: &dyn Store) {
+    let site = store.alone();
+    let holder = site.world().start_script(&["x", "--ttl", "4s"], STAYS);
+    site.world().await_file("ready");
+    site.server().freeze().unwrap();
     holder.finish().assert_code(79);
-    site.server.thaw().unwrap();
+    site.server().thaw().unwrap();
     // Given back by then, or ended by its TTL.
-    eventually("free", || site.world.run(&["show", "x"]).status.code() == Some(1));
+    eventually("free", || site.world().run(&["show", "x"]).status.code() == Some(1));
 }
 
-fn a_server_that_is_not_there(_: &Servers) {
-    let site = Site::alone();
-    site.server.kill().unwrap();
+fn a_server_that_is_not_there(store: &dyn Store) {
+    let site = store.alone();
+    site.server().kill().unwrap();
     for arguments in [
         &["ls"][..],
         &["run", "x", "-n", "--", "true"],
         &["acquire", "x", "-n"],
         &["store", "init"],
     ] {
-        let run = site.world.run(arguments);
+        let run = site.world().run(arguments);
         run.assert_code(69);
-        assert!(run.stderr.contains(&site.server.address()), "{run:?}");
-        assert_eq!(run.stderr.matches(NOT_THERE).count(), 1, "said once: {run:?}");
+        assert!(run.stderr.contains(&format!("127.0.0.1:{}", site.server().port())), "{run:?}");
+        assert_eq!(run.stderr.matches(store.facts().not_there).count(), 1, "said once: {run:?}");
         assert_eq!(run.stderr.lines().count(), 1, "{run:?}");
         assert!(!run.stderr.contains(site.password()), "{run:?}");
     }

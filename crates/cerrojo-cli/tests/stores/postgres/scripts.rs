@@ -1,12 +1,12 @@
 //! Script tests that are specific to PostgreSQL.
 
+use super::Servers;
 use crate::{
-    served::Trials,
-    servers::Servers,
+    common::Trials,
     world::{World, answer},
 };
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TRIALS: Trials<Servers> = &[
     ("keywords_and_values_name_the_same_store", keywords_and_values_name_the_same_store),
     ("prune_removes_free_rows_and_no_held_ones", prune_removes_free_rows_and_no_held_ones),
 ];

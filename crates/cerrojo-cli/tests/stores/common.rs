@@ -1,0 +1,115 @@
+//! The tests for all stores on servers, and what they need to know of a store.
+
+mod fenced;
+mod loss;
+mod scripts;
+mod secrets;
+mod sessions;
+mod shared;
+mod shares;
+mod waiting;
+
+use std::sync::Arc;
+
+use cerrojo_testbed::need;
+use cerrojo_trials::faults::Breakable;
+use libtest_mimic::Trial;
+use serde_json::Value;
+
+use crate::world::{self, Finished, World};
+
+/// Tests with their names. A test panics when it fails.
+pub(crate) type Trials<S = dyn Store> = &'static [(&'static str, fn(&S))];
+
+/// How one store differs from the others.
+pub(crate) struct Facts {
+    pub(crate) name: &'static str,
+    /// Without this program, the store's tests are ignored.
+    pub(crate) program: &'static str,
+    /// The message for a wrong password.
+    pub(crate) wrong_password: &'static str,
+    /// The message for a missing server.
+    pub(crate) not_there: &'static str,
+    /// Whether the store knows when a lease ends.
+    pub(crate) tells_end: bool,
+    pub(crate) is_fenced: bool,
+    pub(crate) has_sessions: bool,
+}
+
+/// Gives each test a place of its own.
+pub(crate) trait Store: Send + Sync {
+    fn facts(&self) -> Facts;
+    /// On a server that other tests may use too.
+    fn site(&self) -> Box<dyn Place>;
+    /// On a server of its own, which may be broken.
+    fn alone(&self) -> Box<dyn Place>;
+}
+
+/// A store behind a password, and a folder in which it is the command's store.
+pub(crate) trait Place {
+    fn world(&self) -> &World;
+    fn server(&self) -> &dyn Breakable;
+    fn password(&self) -> &str;
+    /// How many wait for `x`.
+    fn in_line(&self) -> String;
+
+    /// How many sessions the server has, also of other clients.
+    fn sessions(&self) -> usize {
+        panic!("the store has no sessions")
+    }
+}
+
+/// The common tests that fit the store, and its own.
+pub(crate) fn trials<S: Store + Default + 'static>(own: &[Trials<S>]) -> Vec<Trial> {
+    let servers = Arc::<S>::default();
+    let facts = servers.facts();
+    let mut common = vec![
+        scripts::TRIALS,
+        shared::TRIALS,
+        shares::TRIALS,
+        loss::TRIALS,
+        secrets::TRIALS,
+        waiting::TRIALS,
+    ];
+    common.extend(facts.is_fenced.then_some(fenced::TRIALS));
+    common.extend(facts.has_sessions.then_some(sessions::TRIALS));
+    let mut all = named::<dyn Store>(&(servers.clone() as _), &common);
+    all.extend(named(&servers, own));
+    all
+}
+
+fn named<S: Store + ?Sized>(servers: &Arc<S>, lists: &[Trials<S>]) -> Vec<Trial> {
+    let Facts { name: store, program, .. } = servers.facts();
+    let is_ignored = need(program).is_ignored();
+    let trial = |&(name, proof): &(&str, fn(&S))| {
+        let servers = Arc::clone(servers);
+        let run = move || {
+            proof(&servers);
+            Ok(())
+        };
+        Trial::test(format!("{store}::{name}"), run).with_ignored_flag(is_ignored)
+    };
+    lists.iter().copied().flatten().map(trial).collect()
+}
+
+/// The answer has a token if the store is fenced, and otherwise none.
+pub(crate) fn check_token(store: &dyn Store, answer: &Value) {
+    if store.facts().is_fenced {
+        let token = answer["token"].as_str();
+        assert!(token.is_some_and(|token| token.parse::<u64>().is_ok()), "{answer}");
+    } else {
+        assert_eq!((&answer["token"], &answer["store_id"]), (&Value::Null, &Value::Null));
+    }
+}
+
+/// A subcommand by the owner of whom an answer told.
+pub(crate) fn as_owner(world: &World, told: &Value, arguments: &[&str]) -> Finished {
+    world::as_owner(world, told["owner"].as_str().unwrap(), arguments)
+}
+
+/// With everything logged.
+pub(crate) fn traced(world: &World, arguments: &[&str]) -> Finished {
+    let mut command = world.command();
+    command.args(arguments).env("CERROJO_LOG", "trace");
+    world::Running::start(command).finish()
+}

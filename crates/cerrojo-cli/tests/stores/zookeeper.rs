@@ -1,0 +1,97 @@
+//! The server that trials share, those that they have for themselves, and a node for each.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use cerrojo_testbed::{Shared, ZooKeeperServer};
+use cerrojo_trials::faults::Breakable;
+use libtest_mimic::Trial;
+
+use crate::{
+    common::{self, Facts, Place, Store},
+    world::World,
+};
+
+const PASSWORD: &str = "hush-hush";
+
+/// The shared server, started on first use.
+#[derive(Default)]
+pub(crate) struct Servers(Shared<ZooKeeperServer>);
+
+/// A place on a server, and a folder in which that is the store.
+pub(crate) struct Site {
+    pub(crate) server: Arc<ZooKeeperServer>,
+    root: String,
+    pub(crate) world: World,
+}
+
+impl Site {
+    fn on(server: Arc<ZooKeeperServer>) -> Self {
+        static NUMBER: AtomicUsize = AtomicUsize::new(0);
+        let root = format!("/trial-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        let world = World::on(format!("zookeeper://client:{PASSWORD}@{}{root}", server.address()));
+        // From now on the path belongs to this user.
+        world.run(&["store", "init"]).assert_code(0);
+        Self { server, root, world }
+    }
+}
+
+/// Sessions may last for as long as any TTL of the trials.
+fn start() -> ZooKeeperServer {
+    ZooKeeperServer::builder().fast().option("maxSessionTimeout", "3600000").start().unwrap()
+}
+
+impl Store for Servers {
+    fn facts(&self) -> Facts {
+        Facts {
+            name: "zookeeper",
+            program: "zkServer.sh",
+            wrong_password: "password",
+            not_there: "no available hosts",
+            tells_end: false,
+            is_fenced: true,
+            has_sessions: true,
+        }
+    }
+
+    fn site(&self) -> Box<dyn Place> {
+        Box::new(Site::on(self.0.get_or_start(|| Ok(start())).unwrap()))
+    }
+
+    fn alone(&self) -> Box<dyn Place> {
+        Box::new(Site::on(Arc::new(start())))
+    }
+}
+
+impl Place for Site {
+    fn world(&self) -> &World {
+        &self.world
+    }
+
+    fn server(&self) -> &dyn Breakable {
+        &*self.server
+    }
+
+    fn password(&self) -> &str {
+        PASSWORD
+    }
+
+    fn in_line(&self) -> String {
+        let line = format!("{}/x/", self.root);
+        let entries = self.server.ephemerals().unwrap();
+        let entries = entries.iter().filter(|(_, path)| path.starts_with(&line)).count();
+        entries.saturating_sub(1).to_string()
+    }
+
+    fn sessions(&self) -> usize {
+        let told = self.server.command("dump").unwrap();
+        let (sessions, _) = told.split_once("ephemeral nodes").unwrap();
+        sessions.lines().filter(|line| line.trim_start().starts_with("0x")).count()
+    }
+}
+
+pub(crate) fn trials() -> Vec<Trial> {
+    common::trials::<Servers>(&[])
+}
