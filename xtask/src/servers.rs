@@ -69,6 +69,7 @@ const REDIS_6_LACKS: &[&str] = &[
     "announces_what_cannot_be_reached",
     "could_not_give_a_lock_back",
     "replica_that_is_away",
+    "refused_together_each_hear_why",
     "older_state_than_it_had",
 ];
 

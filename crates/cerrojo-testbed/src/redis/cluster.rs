@@ -50,7 +50,7 @@ impl RedisCluster {
         let nodes = [clustered(node)?, clustered(node)?, clustered(node)?];
         assign(&nodes)?;
         introduce(&nodes)?;
-        nodes.iter().try_for_each(await_ok)?;
+        nodes.iter().try_for_each(|node| await_ok(node, 3))?;
         Ok(Self { nodes })
     }
 
@@ -80,6 +80,8 @@ impl RedisCluster {
             let known = self.nodes.iter().map(knows).collect::<io::Result<Vec<_>>>()?;
             Ok(known.iter().all(|knows| *knows).then_some(()))
         })?;
+        // It can ask only those masters for their votes that it knows.
+        await_ok(&server, 4)?;
         Ok(ClusterReplica { server })
     }
 
@@ -197,10 +199,11 @@ fn introduce([first, others @ ..]: &[RedisServer; 3]) -> io::Result<()> {
     Ok(())
 }
 
-fn await_ok(node: &RedisServer) -> io::Result<()> {
+fn await_ok(node: &RedisServer, known: usize) -> io::Result<()> {
     await_that("a cluster in order", LIMIT, || {
         let said = node.command(&["CLUSTER", "INFO"])?.to_string();
-        let wanted = ["cluster_state:ok", "cluster_slots_ok:16384", "cluster_known_nodes:3"];
+        let known = format!("cluster_known_nodes:{known}");
+        let wanted = ["cluster_state:ok", "cluster_slots_ok:16384", &known];
         Ok(wanted.iter().all(|line| said.lines().any(|it| it == *line)).then_some(()))
     })
 }

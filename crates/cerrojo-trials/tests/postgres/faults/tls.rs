@@ -6,6 +6,7 @@ use cerrojo::ErrorKind;
 use cerrojo_testbed::{Certificates, PostgresServer, Recipe, need};
 use cerrojo_trials::{LONG, Outcome, check_error, faults::SECRET, trial};
 use libtest_mimic::Trial;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::{
     refused::refused,
@@ -169,8 +170,13 @@ async fn by_manual() -> Outcome {
         assert!(!as_libpq(&site, "localhost", &by_stranger).await?);
         // What a server shows is trusted for itself only if nobody else has certified it.
         let by_itself = format!("sslmode=verify-ca {} {client}", root(&ours.server()));
-        let is_let_in = as_libpq(&site, "localhost", &by_itself).await?;
-        assert_eq!(is_let_in, recipe == Recipe::SelfSigned, "{recipe:?}");
+        if recipe == Recipe::Intermediate && has_version(&ours.server())? {
+            // Unlike libpq, we trust the intermediate in that file as the issuer of such a certificate.
+            connect(&url(&site, "localhost", &by_itself)).await?;
+        } else {
+            let is_let_in = as_libpq(&site, "localhost", &by_itself).await?;
+            assert_eq!(is_let_in, recipe == Recipe::SelfSigned, "{recipe:?}");
+        }
         let another = format!("sslmode=verify-full {} {client}", root(&ours.authority()));
         let another = url(&site, "db.example.org", &another);
         refused(&another, ErrorKind::Invalid, &[word_of(recipe)]).await?;
@@ -258,4 +264,9 @@ async fn files() -> Outcome {
         refused(&format!("{url} {options}"), ErrorKind::Invalid, &[word]).await?;
     }
     Ok(())
+}
+
+/// The manual's commands make certificates of version 3 since OpenSSL 3.2. Those of version 1 lack that first field.
+fn has_version(certificate: &Path) -> Outcome<bool> {
+    Ok(CertificateDer::from_pem_file(certificate)?[8] == 0xa0)
 }
