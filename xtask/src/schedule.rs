@@ -18,6 +18,7 @@ pub(crate) const STORES: &[&str] = &["postgres", "redis", "redlock", "bucket", "
 
 /// The long programs come next, so that none is left alone at the end.
 const LONG: &[&str] = &[
+    "cerrojo-cli/stores",
     "cerrojo-trials/local",
     "cerrojo-trials/released_backend",
     "cerrojo-cli/serve_store",
@@ -89,7 +90,7 @@ mod tests {
         let mut names = [
             "cerrojo-lab/check",
             LAST[0],
-            "cerrojo-cli/postgres",
+            "cerrojo-testbed/postgres",
             LONG[1],
             LONG[0],
             "cerrojo-trials/etcd",

@@ -4,6 +4,7 @@
 pub mod clocks;
 pub mod costs;
 pub mod count;
+pub mod guarded;
 pub mod late;
 pub mod loss;
 pub mod members;
@@ -26,7 +27,7 @@ use libtest_mimic::Trial;
 use crate::{named, waiter_process};
 
 pub use site::{Site, Sites};
-pub use store::{Entry, Fenced, Member, Servers, Store};
+pub use store::{Entry, Fenced, Servers, Store};
 pub use timing::ENDLESS_MS;
 
 /// The roles of child processes.
@@ -67,6 +68,13 @@ pub fn trials<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         loss::the_next_enters_a_second_after_the_ttl_of_a_killed_holder,
         loss::a_frozen_holder_is_taken_over_reads_lost_and_its_write_is_refused,
         loss::a_holder_frozen_for_a_moment_holds_on,
+        loss::locks_may_have_a_session_each,
+        late::a_lost_request_never_comes_back,
+        shares::shares_stay_when_the_first_release_breaks_the_earliest,
+        guarded::whoever_was_overtaken_is_told_both_tokens_and_writes_nothing,
+        guarded::nobody_writes_after_the_release,
+        guarded::a_claim_of_another_store_is_refused,
+        guarded::shares_of_permits_may_write_and_readers_may_not,
         clocks::a_holder_whose_wall_clock_jumps_holds_on,
     ]);
     all.extend(named![|name, proof| sites.apart(name, proof);

@@ -1,4 +1,12 @@
-//! Faults of a server or of the network, and the behaviour that every store must show then.
+//! Faults of a server or of the network, and the behaviour that every store must show then. The tests in the modules run on each store
+//! that keeps leases by TTL. Its program implements [`FaultSite`].
+
+pub mod hang;
+pub mod outage;
+pub mod overtaken;
+pub mod redis;
+mod server;
+mod site;
 
 use std::{
     error::Error,
@@ -7,17 +15,14 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{
-    ErrorKind, Guard, Instant, LeaseState, Locker, Token, clock,
-    spi::{Backend, Break},
-};
+use cerrojo::{ErrorKind, Guard, Instant, Locker, Token, clock, spi::Backend};
 use cerrojo_testbed::{Direction, Proxy};
 
-use crate::{
-    checks::{goes_on, is_lost, works},
-    time::{LONG, millis, ttl},
-    trial::Outcome,
+pub use self::{
+    server::Breakable,
+    site::{FaultSite, OneServer, until_free},
 };
+use crate::{checks::is_lost, time::millis, trial::Outcome};
 
 /// The limit of a call in trials of servers that hang.
 pub const LIMIT: Duration = Duration::from_millis(700);
@@ -37,34 +42,6 @@ pub fn hold(proxy: &Proxy) -> io::Result<()> {
 pub fn refuse(proxy: &Proxy) -> io::Result<()> {
     proxy.refuse()?;
     proxy.reset()
-}
-
-/// Every call ends in time while the server is broken, and all works again once it is mended.
-pub async fn all_end<B: Backend>(
-    locks: &Locker<B>,
-    breaks: impl FnOnce() -> io::Result<()>,
-    mends: impl AsyncFnOnce() -> Outcome,
-) -> Outcome {
-    let held = locks.acquire("held").ttl(ttl(60_000)).wait(LONG).await?;
-    let given_up = locks.acquire("given-up").ttl(ttl(60_000)).wait(LONG).await?;
-    let renewed = locks.acquire("renewed").ttl(ttl(3_000)).wait(LONG).await?;
-    breaks()?;
-    let (name, owner) = (held.name().clone(), held.owner());
-    fails_in_time("acquire", millis(0), locks.try_acquire("new")).await?;
-    fails_in_time("acquire", millis(1_000), locks.acquire("new").wait(millis(1_000))).await?;
-    fails_in_time("renew", millis(0), locks.resume(&name, owner, ttl(60_000))).await?;
-    fails_in_time("holder", millis(0), locks.holder(&name)).await?;
-    fails_in_time("list", millis(0), locks.list(None, 10)).await?;
-    fails_in_time("break", millis(0), locks.break_lock(&"other".parse()?, Break::Now)).await?;
-    let released = fails_in_time("release", millis(0), given_up.release()).await?;
-    assert_eq!(released, ErrorKind::Indeterminate);
-    is_lost(&renewed).await?;
-    assert_eq!(held.state(), LeaseState::Held);
-    mends().await?;
-    for name in ["new", "given-up", "renewed"] {
-        works(locks, name).await?;
-    }
-    Ok(held.release().await?)
 }
 
 /// Fails, and not later than a call takes at most after `wait`; the kind says that nothing, or nobody knows what, was done.
@@ -151,31 +128,6 @@ pub async fn lost_on_time<T: Token>(guard: &Guard<T>) -> Outcome<Instant> {
     let late = Instant::now().since(until);
     assert!(late < millis(1_000), "{late:?} after the end of validity");
     Ok(until)
-}
-
-/// Each way to fail loses one request or its answer; the lock is still held some TTLs later.
-pub async fn one_failed_renewal<B: Backend>(
-    locks: &Locker<B>,
-    proxy: &Proxy,
-    ttl_ms: u64,
-) -> Outcome {
-    let guard = locks.acquire("a").ttl(ttl(ttl_ms)).wait(LONG).await?;
-    for direction in [Direction::ToServer, Direction::ToClient] {
-        let before = proxy.counts()?;
-        proxy.hold(direction)?;
-        proxy.await_counts(LONG, move |now| match direction {
-            Direction::ToServer => now.to_server.arrived > before.to_server.arrived,
-            Direction::ToClient => now.to_client.arrived > before.to_client.arrived,
-        })?;
-        // The delayed bytes are lost with the connection.
-        proxy.cut()?;
-        proxy.heal()?;
-        goes_on(&guard).await?;
-    }
-    let end = Instant::now() + millis(15_000);
-    clock::until(end, guard.lost()).await.unwrap_err();
-    goes_on(&guard).await?;
-    Ok(guard.release().await?)
 }
 
 /// Serves every connection with `answer` to whatever comes, until the process ends; its address.

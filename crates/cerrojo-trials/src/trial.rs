@@ -13,7 +13,10 @@ const TRIAL_LIMIT: Duration = Duration::from_secs(600);
 
 pub type Outcome<T = ()> = std::result::Result<T, Failed>;
 
-pub fn trial<F: Future<Output = Outcome> + 'static>(name: &str, proof: fn() -> F) -> Trial {
+pub fn trial<F: Future<Output = Outcome>>(
+    name: &str,
+    proof: impl FnOnce() -> F + Send + 'static,
+) -> Trial {
     Trial::test(name, move || {
         let _admission = Admission::wait();
         runtime().block_on(bounded(proof()))

@@ -167,8 +167,21 @@ impl RedisServer {
     ///
     /// When it does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
-        self.shut_down()?;
+        self.stop()?;
         self.start_process()
+    }
+
+    /// Saves all, and ends in order.
+    ///
+    /// # Errors
+    ///
+    /// When it does not end.
+    pub fn stop(&self) -> io::Result<()> {
+        self.daemon.end(|_| {
+            // It ends instead of answering.
+            drop(self.command(&["SHUTDOWN", "SAVE"]));
+            Ok(())
+        })
     }
 
     /// Starts it again on the same port with nothing in it; one that runs is killed first.
@@ -280,14 +293,6 @@ impl RedisServer {
         fs::remove_dir_all(self.data())?;
         fs::create_dir(self.data())?;
         self.power.as_ref().map_or(Ok(()), PowerLoss::forget)
-    }
-
-    fn shut_down(&self) -> io::Result<()> {
-        self.daemon.end(|_| {
-            // It ends instead of answering.
-            drop(self.command(&["SHUTDOWN", "SAVE"]));
-            Ok(())
-        })
     }
 
     fn start_process(&self) -> io::Result<()> {

@@ -12,11 +12,12 @@ use tempfile::TempDir;
 use super::{
     route::Route,
     site::Site,
-    store::{Fenced, Member, Store},
+    store::{Fenced, Store},
     timing::SLACK,
 };
 use crate::{
     child::{opened, say},
+    faults::Breakable,
     time::{LONG, millis, ttl},
     trial::{Outcome, runtime},
     waiter::NAME,

@@ -75,3 +75,21 @@ async fn passes_on<S: Store>(site: &Site<S>) -> Outcome {
     assert!(took < SLACK, "{took:?}");
     site.until_queued(0).await
 }
+
+/// Requests that were under way when the caller gave up arrive late, and leave nothing.
+// Proves: unknown-outcome
+pub async fn a_lost_request_never_comes_back<S: Store>(site: Site<S>) -> Outcome {
+    let proxy = Proxy::start(site.ports()[0])?;
+    let locks = S::open(&site.url_at(&[proxy.port()], "call_limit_ms=200")).await?;
+    let others = site.locks().await?;
+    let _beside = locks.acquire("other").ttl(ttl(60_000)).wait(LONG).await?;
+    for _ in 0..5 {
+        proxy.hold(Direction::ToServer)?;
+        let answer = locks.acquire(NAME).ttl(ttl(60_000)).wait(millis(300)).await;
+        assert!(answer.is_err(), "granted while nothing arrives");
+        proxy.heal()?;
+        // Long before the TTL ends.
+        others.acquire(NAME).wait(millis(10_000)).await?.release().await?;
+    }
+    Ok(())
+}

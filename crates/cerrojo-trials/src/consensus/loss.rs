@@ -147,3 +147,13 @@ pub async fn a_holder_frozen_for_a_moment_holds_on<S: Store>(site: Site<S>) -> O
     assert_eq!(frozen.ask("write", LONG)?, "Held wrote");
     Ok(())
 }
+
+// Proves: loss-on-time
+pub async fn locks_may_have_a_session_each<S: Store>(site: Site<S>) -> Outcome {
+    let locks = S::open(&site.url("sessions=per-lock")).await?;
+    let (first, second) = (locks.acquire(NAME).await?, locks.acquire("other").await?);
+    site.end_session(site.first(NAME)?.session)?;
+    is_lost(&first).await?;
+    assert_eq!(second.state(), LeaseState::Held);
+    Ok(second.release().await?)
+}

@@ -6,11 +6,12 @@ use cerrojo::{Break, ErrorKind, Instant, LeaseState, Locker, clock};
 
 use super::{
     site::Site,
-    store::{Fenced, Member, Store},
+    store::{Fenced, Store},
     timing::{ENDLESS_MS, SLACK, in_time},
 };
 use crate::{
     checks::{kind, works},
+    faults::Breakable,
     faults::lost_on_time,
     time::{LONG, millis, ttl, until},
     trial::Outcome,

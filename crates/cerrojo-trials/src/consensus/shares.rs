@@ -83,3 +83,19 @@ pub async fn shares_survive_moves_and_a_downgrade_by_another_process<S: Store>(
     lease.release().await?;
     site.until_queued(0).await
 }
+
+/// The first release writes its own fields back, and drops all others.
+pub async fn shares_stay_when_the_first_release_breaks_the_earliest<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (locks, others) = (site.locks().await?, site.locks().await?);
+    let _broken = locks.acquire(NAME).permits(1, 2).ttl(ttl(60_000)).await?;
+    let second = locks.acquire(NAME).permits(1, 2).ttl(ttl(60_000)).await?;
+    S::replace_first_note(&site, r#"{"host":null,"pid":null,"label":null,"broken":true}"#).await?;
+    let holders = others.holders(NAME).await?;
+    assert_eq!(holders.iter().map(|holder| holder.broken).collect::<Vec<_>>(), [true, false]);
+    assert_eq!(kind(others.try_acquire(NAME).permits(1, 2).await), Some(ErrorKind::Contended));
+    let renewed = others.renew(&NAME.parse()?, second.owner(), ttl(60_000)).await?;
+    assert_eq!(renewed.share(), Share::permits(1, 2)?);
+    Ok(second.release().await?)
+}

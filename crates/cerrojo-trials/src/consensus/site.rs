@@ -10,9 +10,10 @@ use cerrojo::{Locker, OwnerId};
 use cerrojo_testbed::Shared;
 use libtest_mimic::Trial;
 
-use super::store::{Entry, Member, Servers, Store};
+use super::store::{Entry, Servers, Store};
 use crate::{
     admission::Admission,
+    faults::Breakable,
     time::until,
     trial::{Outcome, bounded, runtime, trial_on},
     waiter::NAME,
@@ -101,7 +102,7 @@ impl<S: Store> Site<S> {
     }
 
     pub fn ports(&self) -> Vec<u16> {
-        self.servers.nodes().iter().map(Member::port).collect()
+        self.servers.nodes().iter().map(Breakable::port).collect()
     }
 
     /// Of all servers.

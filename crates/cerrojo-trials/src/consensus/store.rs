@@ -3,12 +3,12 @@
 use std::{io, time::Duration};
 
 use cerrojo::{
-    FencingToken, Locker, Result,
+    Claim, FencingToken, Locker, Result,
     spi::{Backend, Lease},
 };
-use cerrojo_testbed::{EtcdServer, ZooKeeperServer};
 
-use crate::trial::Outcome;
+use super::Site;
+use crate::{faults::Breakable, trial::Outcome};
 
 /// A backend with fencing tokens.
 pub trait Fenced: Backend<Lease: Lease<Token = FencingToken>> + Clone {}
@@ -18,8 +18,10 @@ impl<B: Backend<Lease: Lease<Token = FencingToken>> + Clone> Fenced for B {}
 /// A store that three servers keep by majority.
 pub trait Store: Sized + 'static {
     type Backend: Fenced;
-    type Server: Member + Send + Sync;
+    type Server: Breakable + Send + Sync;
     type Cluster: Send + Sync;
+    /// What guarded writes are made under.
+    type Held;
 
     /// The shortest session.
     const SHORTEST: Duration;
@@ -47,6 +49,12 @@ pub trait Store: Sized + 'static {
     fn sessions(servers: &Servers<Self>) -> Outcome<usize>;
     /// Counts the watches of all clients.
     fn watches(servers: &Servers<Self>) -> Outcome<usize>;
+    async fn held(store: &Self::Backend, claim: Claim) -> Result<Self::Held>;
+    /// A guarded write, which makes a key or node of this name below the root.
+    async fn write(held: &Self::Held, root: &str, name: &str) -> Result<()>;
+    async fn is_written(site: &Site<Self>, name: &str) -> Outcome<bool>;
+    /// Replaces the note in the first entry of the lock, as another program would.
+    async fn replace_first_note(site: &Site<Self>, note: &str) -> Outcome;
 
     /// A locker with sessions of its own.
     async fn open(url: &str) -> Result<Locker<Self::Backend>> {
@@ -85,31 +93,3 @@ impl<S: Store> Servers<S> {
         }
     }
 }
-
-/// A server that a trial can break.
-pub trait Member {
-    fn port(&self) -> u16;
-    fn kill(&self) -> io::Result<()>;
-    fn stop(&self) -> io::Result<()>;
-    fn restart(&self) -> io::Result<()>;
-    fn freeze(&self) -> io::Result<()>;
-    fn thaw(&self) -> io::Result<()>;
-}
-
-/// The testbed's servers have methods of the same names.
-macro_rules! member {
-    ($server:ty: $($fault:ident),*) => {
-        impl Member for $server {
-            fn port(&self) -> u16 {
-                <$server>::port(self)
-            }
-
-            $(fn $fault(&self) -> io::Result<()> {
-                <$server>::$fault(self)
-            })*
-        }
-    };
-}
-
-member!(EtcdServer: kill, stop, restart, freeze, thaw);
-member!(ZooKeeperServer: kill, stop, restart, freeze, thaw);

@@ -7,7 +7,6 @@ mod lists;
 mod proxied;
 mod renewals;
 mod sessions;
-mod shares;
 mod site;
 mod store;
 
@@ -23,9 +22,6 @@ fn all(shared: &Shared) -> Vec<Trial> {
         fleet::a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only,
         fleet::a_waiter_whose_lease_died_is_granted_by_the_server_and_not_by_us,
         guarded::the_holder_writes_all_or_nothing,
-        guarded::whoever_was_overtaken_is_told_both_tokens_and_writes_nothing,
-        guarded::nobody_writes_after_the_release,
-        guarded::a_claim_of_another_store_is_refused,
         guarded::another_client_can_compare_the_key,
         lists::a_list_passes_large_neighbours,
         lists::a_long_list_is_of_one_moment,
@@ -36,13 +32,9 @@ fn all(shared: &Shared) -> Vec<Trial> {
         renewals::each_of_many_renewals_has_its_own_answer,
         renewals::a_renewal_that_is_given_up_takes_no_other_along,
         sessions::the_url_alone_opens_a_fenced_store,
-        sessions::locks_may_have_a_session_each,
         sessions::a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease,
-        sessions::a_lost_request_never_comes_back,
         sessions::a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl,
         sessions::a_session_withdraws_only_what_hangs_from_it,
-        shares::shares_stay_when_the_first_release_breaks_the_earliest,
-        shares::shares_of_permits_may_write_and_readers_may_not,
     ];
     all.extend(named![|name, proof| trial(name, proof);
         store::a_restored_cluster_is_another_store,

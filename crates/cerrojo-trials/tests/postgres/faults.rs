@@ -22,9 +22,10 @@ mod tls;
 mod unknown_outcome;
 
 use cerrojo_testbed::{Disk, need};
-use cerrojo_trials::Theme;
+use cerrojo_trials::{Theme, faults};
 use libtest_mimic::Trial;
 
+use self::site::Site;
 use crate::server::Shared;
 
 pub(crate) fn theme() -> Theme {
@@ -34,6 +35,9 @@ pub(crate) fn theme() -> Theme {
 fn trials() -> Vec<Trial> {
     let shared = Shared::default();
     let themes = [
+        faults::outage::trials::<Site>(&shared),
+        faults::hang::trials::<Site>(&shared),
+        faults::overtaken::trials::<Site>(&shared),
         clocks::trials(&shared),
         unknown_outcome::trials(&shared),
         hang::trials(&shared),

@@ -17,8 +17,10 @@ mod settings;
 mod site;
 mod strangers;
 
-use cerrojo_trials::Theme;
+use cerrojo_trials::{Theme, faults};
 use libtest_mimic::Trial;
+
+use self::site::Site;
 
 pub(crate) fn theme() -> Theme {
     Theme::waiting("faults", trials()).needs("redis-server")
@@ -26,6 +28,9 @@ pub(crate) fn theme() -> Theme {
 
 fn trials() -> impl Iterator<Item = Trial> {
     let themes = [
+        faults::outage::trials::<Site>(&()),
+        faults::hang::trials::<Site>(&()),
+        faults::overtaken::trials::<Site>(&()),
         cluster::trials(),
         failover::trials(),
         hang::trials(),

@@ -14,7 +14,7 @@ mod together;
 mod users;
 mod waiters;
 
-use cerrojo_trials::Theme;
+use cerrojo_trials::{Theme, faults};
 use libtest_mimic::Trial;
 
 pub(crate) fn theme() -> Theme {
@@ -27,6 +27,7 @@ fn trials() -> impl Iterator<Item = Trial> {
         grace::trials(),
         leftovers::trials(),
         one_bad::trials(),
+        faults::overtaken::trials::<site::Fleet>(&()),
         overtaken::trials(),
         quorum::trials(),
         readers::trials(),

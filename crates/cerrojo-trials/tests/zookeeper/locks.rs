@@ -27,9 +27,6 @@ fn all(shared: &Shared) -> Vec<Trial> {
         guarded::the_holder_writes_all_or_nothing,
         guarded::what_the_servers_do_not_read_at_once_is_invalid,
         guarded::the_node_of_a_lock_that_was_waited_for_stays,
-        guarded::whoever_was_overtaken_is_told_both_tokens_and_writes_nothing,
-        guarded::nobody_writes_after_the_release,
-        guarded::a_claim_of_another_store_is_refused,
         guarded::another_client_can_check_the_node,
         guarded::a_write_that_was_given_up_does_nothing_after_the_next_one,
         guarded::a_write_on_a_connection_that_was_left_does_nothing,
@@ -42,12 +39,8 @@ fn all(shared: &Shared) -> Vec<Trial> {
         late::a_release_on_a_connection_that_was_left_leaves_the_next_holder_alone,
         renewals::each_of_many_renewals_has_its_own_answer,
         renewals::a_renewal_that_is_given_up_takes_no_other_along,
-        sessions::locks_may_have_a_session_each,
         sessions::ttls_are_as_the_servers_grant_them,
-        sessions::a_lost_request_never_comes_back,
         sessions::the_next_session_for_waiters_is_another_one,
-        shares::shares_stay_when_the_first_release_breaks_the_earliest,
-        shares::shares_of_permits_may_write_and_readers_may_not,
         store::a_user_keeps_others_out,
     ];
     let is_ignored = shares::is_kazoo_ignored();

@@ -2,12 +2,16 @@
 
 use std::{io, time::Duration};
 
-use cerrojo::{Locker, backend::etcd::Etcd};
+use cerrojo::{
+    Claim, Locker,
+    backend::etcd::{Etcd, HeldKey, Writes},
+};
 use cerrojo_testbed::{EtcdBuilder, EtcdCluster, EtcdServer};
 use cerrojo_trials::{
     Outcome, connected,
     consensus::{self, Entry, Servers, Store},
     until,
+    waiter::NAME,
 };
 
 pub(crate) type Cluster = EtcdCluster;
@@ -30,12 +34,16 @@ pub(crate) async fn open(url: &str) -> cerrojo::Result<Locks> {
     connect(url).await.map(Locker::new)
 }
 
+/// Lists the keys with a prefix in the order of their arrival.
+const IN_ORDER: [&str; 4] = ["--sort-by=CREATE", "--order=ASCEND", "--keys-only", "--prefix"];
+
 pub(crate) struct TestedEtcd;
 
 impl Store for TestedEtcd {
     type Backend = Etcd;
     type Server = Server;
     type Cluster = Cluster;
+    type Held = HeldKey;
 
     /// The shortest lease that these servers grant: one and a half election timeouts, in whole seconds.
     const SHORTEST: Duration = Duration::from_secs(2);
@@ -83,8 +91,7 @@ impl Store for TestedEtcd {
 
     fn entries(servers: &Servers<Self>, root: &str) -> Outcome<Vec<Entry>> {
         let root = format!("{root}/");
-        let order = ["--sort-by=CREATE", "--order=ASCEND", "--keys-only", "--prefix"];
-        let fields = [&["get", &root, "--write-out=fields"], &order[..]].concat();
+        let fields = [&["get", &root, "--write-out=fields"], &IN_ORDER[..]].concat();
         let fields = etcdctl(servers, &fields)?;
         // Of each key there are its name and its lease, each once and in this order.
         let of = |name: &str| {
@@ -108,6 +115,25 @@ impl Store for TestedEtcd {
         let metric = |server: &Server| server.metric("etcd_debugging_mvcc_watcher_total");
         let counts: io::Result<Vec<u64>> = servers.nodes().iter().map(metric).collect();
         Ok(usize::try_from(counts?.iter().sum::<u64>())?)
+    }
+
+    async fn held(store: &Etcd, claim: Claim) -> cerrojo::Result<HeldKey> {
+        store.held_key(claim).await
+    }
+
+    async fn write(held: &HeldKey, root: &str, name: &str) -> cerrojo::Result<()> {
+        held.write(Writes::new().put(format!("{root}/{name}"), "")).await
+    }
+
+    async fn is_written(site: &Site, name: &str) -> Outcome<bool> {
+        Ok(!etcdctl(&site.servers, &["get", &format!("{}/{name}", site.root)])?.is_empty())
+    }
+
+    async fn replace_first_note(site: &Site, note: &str) -> Outcome {
+        let queue = format!("{}/{NAME}/", site.root);
+        let keys = etcdctl(&site.servers, &[&["get", &queue], &IN_ORDER[..]].concat())?;
+        let first = keys.lines().next().ok_or("there is no entry")?;
+        Ok(etcdctl(&site.servers, &["put", "--ignore-lease", first, note]).map(drop)?)
     }
 }
 

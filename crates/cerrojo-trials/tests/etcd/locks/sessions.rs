@@ -1,6 +1,4 @@
-//! Leases that others end, and requests that got lost.
-
-use std::time::Duration;
+//! The leases that locks hang from.
 
 use cerrojo::{
     AnyLocker, Deadline, LeaseState, Locker, Options,
@@ -9,7 +7,7 @@ use cerrojo::{
     spi::{Backend, Request},
 };
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_trials::{LONG, Outcome, connected, is_lost, millis, ttl};
+use cerrojo_trials::{LONG, Outcome, connected, millis, ttl};
 
 use super::site::{NAME, Site};
 
@@ -19,17 +17,6 @@ pub(crate) async fn the_url_alone_opens_a_fenced_store(site: Site) -> Outcome {
         AnyLocker::Fenced(locks) => Ok(locks.acquire(NAME).await?.release().await?),
         _ => Err("etcd is not fenced".into()),
     }
-}
-
-// Proves: loss-on-time
-pub(crate) async fn locks_may_have_a_session_each(site: Site) -> Outcome {
-    let url = format!("{}?sessions=per-lock", site.url());
-    let locks = Locker::new(connected(|| Etcd::connect(&url)).await?);
-    let (first, second) = (locks.acquire(NAME).await?, locks.acquire("other").await?);
-    site.revoke_lease_of(&site.queue()?[0])?;
-    is_lost(&first).await?;
-    assert_eq!(second.state(), LeaseState::Held);
-    Ok(second.release().await?)
 }
 
 /// Each by a program of its own, as `cerrojo renew` and `cerrojo release` are.
@@ -56,25 +43,6 @@ pub(crate) async fn a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no
     locks.release(&name, owner).await?;
     locks.close(Deadline::after(LONG)).await?;
     assert_eq!(leases()?, 0);
-    Ok(())
-}
-
-/// Requests that were under way when the caller gave up arrive late, and do nothing.
-// Proves: unknown-outcome
-pub(crate) async fn a_lost_request_never_comes_back(site: Site) -> Outcome {
-    let proxy = Proxy::start(site.server.port())?;
-    let url = format!("etcd://{}/{}?call_limit_ms=200", proxy.address(), site.prefix);
-    let locks = Locker::new(connected(|| Etcd::connect(&url)).await?);
-    let (_, others) = site.locks().await?;
-    let _beside = locks.acquire("other").ttl(ttl(60_000)).await?;
-    for _ in 0..5 {
-        proxy.hold(Direction::ToServer)?;
-        let answer = locks.acquire(NAME).ttl(ttl(60_000)).wait(millis(300)).await;
-        assert!(answer.is_err(), "granted while nothing arrives");
-        proxy.heal()?;
-        // Long before the TTL ends.
-        others.acquire(NAME).wait(Duration::from_secs(10)).await?.release().await?;
-    }
     Ok(())
 }
 

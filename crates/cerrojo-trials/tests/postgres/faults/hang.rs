@@ -4,71 +4,27 @@ use cerrojo::ErrorKind;
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
     LONG, Outcome,
-    faults::{self, FAULTS, LIMIT, SilentRoute, fails_in_time, hold, refuse, together},
-    goes_on, kind, millis, trial, ttl, until, works,
+    faults::{self, FAULTS, LIMIT, together},
+    goes_on, kind, millis, ttl, until, works,
 };
 use libtest_mimic::Trial;
 
 use super::site::{Site, connect, waiter};
-use crate::server::{Locks, OnServer, Shared};
+use crate::server::{Locks, Shared};
 
 /// Two for requests and one to listen.
 const CONNECTIONS: u64 = 3;
 
 pub(crate) fn trials(shared: &Shared) -> Vec<Trial> {
     vec![
-        // Proves: time-limits
-        trial("a_stopped_server_ends_every_call_in_time", stopped),
-        // Proves: time-limits
-        shared.trial("a_half_open_connection_ends_every_call_in_time", half_open),
-        // Proves: time-limits
-        shared.trial("a_refusing_server_ends_every_call_in_time", refusing),
-        // Proves: time-limits
-        shared.trial("a_server_slower_than_the_limit_ends_every_call_in_time", too_slow),
         shared.trial("a_server_a_little_faster_than_the_limit_serves_all", just_in_time),
         // Proves: bounded-cost
         shared.trial("connections_stay_three_over_many_cycles_and_faults", constant_connections),
-        shared.trial(
-            "a_connection_that_went_silent_is_replaced_before_the_lock_is_lost",
-            silent_holder,
-        ),
-        shared.trial("a_waiter_whose_connections_went_silent_enters_by_others", silent_waiter),
     ]
 }
 
 async fn locks_of(site: &Site) -> cerrojo::Result<Locks> {
     connect(&site.url(&format!("call_limit_ms={}", LIMIT.as_millis()))).await
-}
-
-async fn stopped() -> Outcome {
-    let site = Site::alone().await?;
-    all_end(&site, || site.server.freeze(), || site.server.thaw()).await
-}
-
-async fn half_open(site: Site) -> Outcome {
-    all_end(&site, || hold(&site.proxy), || site.proxy.heal()).await
-}
-
-async fn refusing(site: Site) -> Outcome {
-    all_end(&site, || refuse(&site.proxy), || site.proxy.accept()).await
-}
-
-async fn too_slow(site: Site) -> Outcome {
-    let delay = || site.proxy.delay(Direction::ToClient, LIMIT * 2);
-    all_end(&site, delay, || site.proxy.heal()).await
-}
-
-async fn all_end(
-    site: &Site,
-    breaks: impl FnOnce() -> std::io::Result<()>,
-    mends: impl FnOnce() -> std::io::Result<()>,
-) -> Outcome {
-    let locks = locks_of(site).await?;
-    let mends = async || {
-        fails_in_time("prune", millis(0), locks.prune()).await?;
-        Ok(mends()?)
-    };
-    faults::all_end(&locks, breaks, mends).await
 }
 
 async fn just_in_time(site: Site) -> Outcome {
@@ -118,25 +74,4 @@ async fn break_briefly(site: &Site, locks: &Locks, round: u64) -> Outcome {
         FAULTS => Ok(site.cut_by_server().map(drop)?),
         fault => faults::break_briefly(&site.proxy, locks, fault).await,
     }
-}
-
-/// With a limit for calls that alone would be too long for this TTL.
-async fn silent_holder(site: Site) -> Outcome {
-    let way = SilentRoute::start(&site.proxy, site.server.port())?;
-    let locks = connect(&site.url("call_limit_ms=20000")).await?;
-    let guard = locks.acquire("a").ttl(ttl(12_000)).wait(LONG).await?;
-    way.go_silent()?;
-    goes_on(&guard).await?;
-    Ok(guard.release().await?)
-}
-
-async fn silent_waiter(site: Site) -> Outcome {
-    let way = SilentRoute::start(&site.proxy, site.server.port())?;
-    let (waits, locks) = (locks_of(&site).await?, site.direct().await?);
-    let holder = locks.acquire("a").ttl(ttl(60_000)).await?;
-    let waiting = waiter(waits, "a", 60_000);
-    site.until_waiting("a", 1).await?;
-    way.go_silent()?;
-    holder.release().await?;
-    Ok(waiting.await??.release().await?)
 }

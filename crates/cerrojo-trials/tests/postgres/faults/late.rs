@@ -20,8 +20,6 @@ pub(crate) fn trials(shared: &Shared) -> Vec<Trial> {
         shared.trial("a_release_whose_reply_is_lost_is_unknown_and_the_lock_is_free", lost_release),
         shared.trial("a_lock_that_is_handed_over_without_a_word_is_found_by_its_waiter", lost_word),
         // Proves: unknown-outcome
-        shared.trial("a_grant_whose_reply_is_late_is_given_back", late_reply),
-        // Proves: unknown-outcome
         shared.trial("a_request_that_comes_late_does_nothing", late_request),
         // Proves: unknown-outcome
         trial("a_request_that_a_stopped_server_did_not_read_in_time_does_nothing", unread_request),
@@ -103,17 +101,6 @@ async fn is_whole(guard: &cerrojo::FencedGuard) -> Outcome {
     eventually("the whole TTL", || Ok(guard.remaining() > millis(30_000))).await
 }
 
-async fn late_reply(site: Site) -> Outcome {
-    let (locks, others) = (warm(&site).await?, site.direct().await?);
-    site.proxy.delay(Direction::ToClient, millis(1_200))?;
-    let answer = kind(locks.try_acquire("a").ttl(ttl(60_000)).await);
-    assert_eq!(answer, Some(ErrorKind::Indeterminate));
-    until("a free lock", async || Ok(!site.is_held("a").await?)).await?;
-    site.proxy.heal()?;
-    let guard = others.acquire("a").ttl(ttl(60_000)).wait(LONG).await?;
-    Ok(guard.release().await?)
-}
-
 async fn late_request(site: Site) -> Outcome {
     let (locks, others) = (warm(&site).await?, site.direct().await?);
     let before = site.proxy.counts()?;
@@ -131,9 +118,7 @@ async fn late_request(site: Site) -> Outcome {
 /// What was sent before comes to nothing, and all that comes after works.
 async fn never_granted(site: &Site, locks: &Locks, others: &Locks) -> Outcome {
     works(locks, "b").await?;
-    let active = "state = 'active' AND application_name =";
-    let active = format!("SELECT count(*) FROM pg_stat_activity WHERE {active} '{}'", site.table);
-    until("nobody at work", async || Ok(site.number(&active).await? == 0)).await?;
+    site.until_idle().await?;
     assert!(site.token("a").await? == 0, "granted too late");
     Ok(others.try_acquire("a").await?.release().await?)
 }

@@ -1,13 +1,21 @@
 //! The environment of one trial.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
-use cerrojo::{Error, ErrorKind, FencedGuard, Instant, Locker, Result};
+use cerrojo::{
+    Error, ErrorKind, FencedGuard, Instant, Locker, Result, backend::postgres::Postgres,
+};
 use cerrojo_testbed::{PgBouncer, PgBouncerBuilder, PostgresBuilder, PostgresServer, Proxy};
-use cerrojo_trials::{LONG, Outcome, check_error, ttl, until};
+use cerrojo_trials::{
+    LONG, Outcome, check_error,
+    faults::{Breakable, FaultSite, OneServer},
+    ttl, until,
+    waiter::NAME,
+};
+use libtest_mimic::Trial;
 
 use super::looks::Looks;
-use crate::server::{Locks, OnServer, ROLE, fresh_name, make_tables, start};
+use crate::server::{Locks, OnServer, ROLE, Shared, fresh_name, make_tables, start};
 
 /// A table of its own, behind a proxy.
 pub(crate) struct Site {
@@ -130,8 +138,78 @@ impl Site {
         self.number(&format!("SELECT count(*) FROM pg_stat_activity WHERE {ours}")).await
     }
 
+    /// Waits until the server has done all that the test's clients have sent.
+    pub(crate) async fn until_idle(&self) -> Outcome {
+        let ours = format!("state = 'active' AND application_name = '{}'", self.table);
+        let active = format!("SELECT count(*) FROM pg_stat_activity WHERE {ours}");
+        until("nobody at work", async || Ok(self.number(&active).await? == 0)).await
+    }
+
     pub(crate) fn cut_by_server(&self) -> io::Result<usize> {
         self.server.terminate_backends(&format!("application_name = '{}'", self.table))
+    }
+}
+
+impl FaultSite for Site {
+    type Backend = Postgres;
+    type Shared = Shared;
+
+    const ANSWERS_BEFORE_RELEASE: usize = 0;
+    const ANSWERS_BEFORE_BREAK: usize = 0;
+
+    fn trial<W: Future<Output = Outcome>>(
+        shared: &Shared,
+        name: &str,
+        proof: impl FnOnce(Self) -> W + Send + 'static,
+    ) -> Trial {
+        shared.trial(name, proof)
+    }
+
+    fn proxies(&self) -> Vec<&Proxy> {
+        vec![&self.proxy]
+    }
+
+    async fn by_proxy(&self, limit: Duration) -> Outcome<Postgres> {
+        Ok(crate::server::connect(&self.url(&format!("call_limit_ms={}", limit.as_millis())))
+            .await?)
+    }
+
+    async fn past_proxy(&self) -> Outcome<Postgres> {
+        Ok(crate::server::connect(&self.url_of(ROLE, &self.server.address(), "")).await?)
+    }
+
+    async fn arrive(&self) -> Outcome {
+        let arrived = self.proxy.counts()?.to_server.arrived;
+        self.proxy.heal()?;
+        self.proxy.await_counts(LONG, move |now| now.to_server.passed >= arrived)?;
+        self.until_idle().await
+    }
+
+    async fn left(&self) -> Outcome<Vec<Duration>> {
+        let left_ms = "extract(epoch FROM expires_at - clock_timestamp()) * 1000";
+        let left_ms = self.row(NAME, &format!("(owner IS NOT NULL)::int * {left_ms}")).await?;
+        Ok(vec![Duration::from_millis(left_ms.try_into().unwrap_or(0))])
+    }
+}
+
+impl OneServer for Site {
+    const SHORT_TTL_MS: u64 = 6_000;
+    const PRUNES: bool = true;
+
+    async fn on_own_server() -> Outcome<Self> {
+        Self::alone().await
+    }
+
+    fn server(&self) -> &dyn Breakable {
+        &*self.server
+    }
+
+    fn token_of(guard: &FencedGuard) -> Option<u64> {
+        Some(guard.token().get())
+    }
+
+    async fn until_one_waits(&self) -> Outcome {
+        self.until_waiting(NAME, 1).await
     }
 }
 

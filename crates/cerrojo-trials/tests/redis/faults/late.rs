@@ -12,8 +12,6 @@ use super::{
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        // Proves: unknown-outcome
-        trial("a_grant_whose_answer_is_late_is_given_back", late_answer),
         trial("a_request_that_arrives_late_leaves_nothing", late_request),
         // Proves: unknown-outcome
         trial("a_client_stopped_before_it_reads_is_never_handed_what_has_expired", stopped_client),
@@ -27,17 +25,6 @@ async fn warm() -> Result<(Site, Locks, Locks), Failed> {
     let (locks, others) = (connect(&site.url("call_limit_ms=500")).await?, site.locks().await?);
     drop(others.acquire("other").await?.detach().await);
     Ok((site, locks, others))
-}
-
-async fn late_answer() -> Outcome {
-    let (site, locks, others) = warm().await?;
-    site.proxy.delay(Direction::ToClient, millis(1_200))?;
-    let answer = kind(locks.try_acquire("a").ttl(ttl(60_000)).await);
-    assert!(matches!(answer, Some(ErrorKind::Indeterminate)), "{answer:?}");
-    eventually("no key", || site.has_key("cerrojo:{a}").map(|is_there| !is_there)).await?;
-    site.proxy.heal()?;
-    let guard = others.acquire("a").ttl(ttl(60_000)).wait(LONG).await?;
-    Ok(guard.release().await?)
 }
 
 /// Request and giving back arrive in order.

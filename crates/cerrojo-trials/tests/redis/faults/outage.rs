@@ -3,9 +3,8 @@
 use cerrojo::{ErrorKind, Instant, LeaseState, clock};
 use cerrojo_testbed::{RedisBuilder, RedisServer};
 use cerrojo_trials::{
-    LONG, Outcome, bounded, check_error, eventually,
-    faults::{self, lost_on_time},
-    goes_on, is_lost, kind, millis, trial, ttl, works,
+    LONG, Outcome, bounded, check_error, eventually, faults::lost_on_time, goes_on, is_lost, kind,
+    millis, trial, ttl, works,
 };
 use libtest_mimic::Trial;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
@@ -18,7 +17,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         // Proves: loss-on-time
         trial("a_server_down_for_two_ttls_loses_the_lock_on_time", down),
         trial("a_server_back_within_the_ttl_loses_nothing_it_has_kept", back_in_time),
-        trial("one_failed_renewal_is_no_loss", one_failed_renewal),
         // Proves: one-holder
         trial("a_held_lock_outlives_a_power_loss_when_every_write_is_synced", power_loss_synced),
         // Proves: loss-on-time
@@ -84,11 +82,6 @@ async fn back_in_time() -> Outcome {
     site.server.restart()?;
     goes_on(&guard).await?;
     Ok(guard.release().await?)
-}
-
-async fn one_failed_renewal() -> Outcome {
-    let site = Site::start()?;
-    faults::one_failed_renewal(&site.locks().await?, &site.proxy, 2_000).await
 }
 
 fn with_power_loss(appendfsync: &str) -> RedisBuilder {

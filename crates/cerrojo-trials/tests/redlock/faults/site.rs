@@ -1,13 +1,18 @@
 //! The environment of one trial.
 
-use std::{error::Error as _, io};
+use std::{error::Error as _, io, time::Duration};
 
 use cerrojo::{
     ApproximateGuard, Error, Locker, OwnerId, Result,
     backend::redlock::{Redlock, Status, Summary},
 };
 use cerrojo_testbed::{Proxy, RedisBuilder, RedisServer};
-use cerrojo_trials::{Outcome, connected, eventually, ttl};
+use cerrojo_trials::{
+    Outcome, connected, eventually,
+    faults::{FaultSite, redis},
+    trial, ttl,
+};
+use libtest_mimic::Trial;
 
 pub(crate) type Locks = Locker<Redlock>;
 
@@ -93,12 +98,70 @@ impl Fleet {
 
     /// The owner has the lock everywhere: a node that was late to grant it, or had lost it, has it by now.
     pub(crate) async fn held_everywhere(&self, name: &str, guard: &ApproximateGuard) -> Outcome {
-        let all = self.nodes.len();
-        eventually("held everywhere", || Ok(self.held_at(name, guard.owner()) == all)).await
+        self.until_held_everywhere(name, guard.owner()).await
     }
 
     pub(crate) async fn held_nowhere(&self, name: &str) -> Outcome {
         eventually("held nowhere", || Ok(self.keys(name) == 0)).await
+    }
+
+    /// How many commands each node has run for locks.
+    pub(crate) fn calls(&self) -> Outcome<Vec<u64>> {
+        let count = |Node { server, .. }: &Node| {
+            Ok(redis::calls(server, "evalsha")? + redis::calls(server, "set")?)
+        };
+        self.nodes.iter().map(count).collect()
+    }
+}
+
+const LONGEST: &str = "ttl_max_ms=86400000&restart_grace_ms=0";
+
+impl FaultSite for Fleet {
+    type Backend = Redlock;
+    type Shared = ();
+
+    const ANSWERS_BEFORE_RELEASE: usize = 0;
+    /// It asks who has a majority, and then each node.
+    const ANSWERS_BEFORE_BREAK: usize = 2;
+
+    fn trial<W: Future<Output = Outcome>>(
+        (): &(),
+        name: &str,
+        proof: impl FnOnce(Self) -> W + Send + 'static,
+    ) -> Trial {
+        trial(name, async || proof(Self::start(3)?).await)
+    }
+
+    fn proxies(&self) -> Vec<&Proxy> {
+        self.nodes.iter().map(|node| &node.proxy).collect()
+    }
+
+    async fn by_proxy(&self, limit: Duration) -> Outcome<Redlock> {
+        let limit = limit.as_millis();
+        let url = self.url(&format!("{LONGEST}&node_limit_ms={limit}&call_limit_ms={limit}"));
+        Ok(connected(|| Redlock::connect(&url)).await?)
+    }
+
+    async fn past_proxy(&self) -> Outcome<Redlock> {
+        let hosts: Vec<_> = self.nodes.iter().map(|node| node.server.address()).collect();
+        let url = format!("redlock://{}?{LONGEST}&node_limit_ms=1000", hosts.join(","));
+        Ok(connected(|| Redlock::connect(&url)).await?)
+    }
+
+    async fn arrive(&self) -> Outcome {
+        let before = self.calls()?;
+        self.nodes.iter().try_for_each(|node| node.proxy.heal())?;
+        let has_more = |(now, before): (&u64, &u64)| now > before;
+        eventually("the late requests", || Ok(self.calls()?.iter().zip(&before).all(has_more)))
+            .await
+    }
+
+    async fn left(&self) -> Outcome<Vec<Duration>> {
+        self.nodes.iter().map(|node| redis::left(&node.server)).collect()
+    }
+
+    async fn until_held_everywhere(&self, name: &str, owner: OwnerId) -> Outcome {
+        eventually("held everywhere", || Ok(self.held_at(name, owner) == self.nodes.len())).await
     }
 }
 

@@ -2,12 +2,17 @@
 
 use std::{io, time::Duration};
 
-use cerrojo::{Locker, backend::zookeeper::ZooKeeper};
+use cerrojo::{
+    Claim, Locker,
+    backend::zookeeper::{HeldNode, Writes, ZooKeeper},
+};
 use cerrojo_testbed::{ZooKeeperBuilder, ZooKeeperEnsemble, ZooKeeperServer};
 use cerrojo_trials::{
     Outcome, connected,
     consensus::{self, Entry, Servers, Store},
+    waiter::NAME,
 };
+use zookeeper_client::Client;
 
 pub(crate) type Cluster = ZooKeeperEnsemble;
 pub(crate) type Server = ZooKeeperServer;
@@ -36,6 +41,7 @@ impl Store for TestedZooKeeper {
     type Backend = ZooKeeper;
     type Server = Server;
     type Cluster = Cluster;
+    type Held = HeldNode;
 
     /// The shortest session that is asked for.
     const SHORTEST: Duration = Duration::from_secs(1);
@@ -80,10 +86,6 @@ impl Store for TestedZooKeeper {
     }
 
     fn entries(servers: &Servers<Self>, root: &str) -> Outcome<Vec<Entry>> {
-        let leader = match servers {
-            Servers::One(server) => server,
-            Servers::Three(ensemble) => &ensemble.nodes()[ensemble.leader()?],
-        };
         let root = format!("/{root}/");
         let entry = |(session, path): &(u64, String)| {
             let (name, node) = path.strip_prefix(&root)?.split_once('/')?;
@@ -94,7 +96,7 @@ impl Store for TestedZooKeeper {
             let has_moved = u64::from_str_radix(between, 16).is_ok();
             Some((sequence, Entry { name: name.to_owned(), session: *session, has_moved }))
         };
-        let mut entries: Vec<_> = leader.ephemerals()?.iter().filter_map(entry).collect();
+        let mut entries: Vec<_> = leader(servers)?.ephemerals()?.iter().filter_map(entry).collect();
         entries.sort_by(|one, other| one.0.cmp(&other.0));
         Ok(entries.into_iter().map(|(_, entry)| entry).collect())
     }
@@ -118,4 +120,36 @@ impl Store for TestedZooKeeper {
         }
         Ok(watches)
     }
+
+    async fn held(store: &ZooKeeper, claim: Claim) -> cerrojo::Result<HeldNode> {
+        store.held_node(claim).await
+    }
+
+    async fn write(held: &HeldNode, root: &str, name: &str) -> cerrojo::Result<()> {
+        held.write(Writes::new().create(&format!("/{root}/!{name}"), "")).await
+    }
+
+    async fn is_written(site: &Site, name: &str) -> Outcome<bool> {
+        Ok(client(site).await?.check_stat(&format!("/{}/!{name}", site.root)).await?.is_some())
+    }
+
+    async fn replace_first_note(site: &Site, note: &str) -> Outcome {
+        let (client, lock) = (client(site).await?, format!("/{}/{NAME}", site.root));
+        let entries = client.list_children(&lock).await?;
+        let first = entries.iter().min_by_key(|entry| &entry[entry.len() - 10..]);
+        let path = format!("{lock}/{}", first.ok_or("there is no entry")?);
+        Ok(client.set_data(&path, note.as_bytes(), None).await.map(drop)?)
+    }
+}
+
+/// Another program. It asks the leader, which has all that was written.
+async fn client(site: &Site) -> Outcome<Client> {
+    Ok(Client::connect(&leader(&site.servers)?.address()).await?)
+}
+
+fn leader(servers: &Servers<TestedZooKeeper>) -> io::Result<&Server> {
+    Ok(match servers {
+        Servers::One(server) => server,
+        Servers::Three(ensemble) => &ensemble.nodes()[ensemble.leader()?],
+    })
 }

@@ -1,8 +1,8 @@
 //! Writes into the same ZooKeeper that only the holder can make.
 
-use cerrojo::{Break, ErrorKind, backend::zookeeper::Writes, fence::Stale};
+use cerrojo::{ErrorKind, backend::zookeeper::Writes};
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_trials::{LONG, Outcome, goes_on, kind, kind_of, ttl, until};
+use cerrojo_trials::{LONG, Outcome, goes_on, kind, ttl, until};
 
 use super::site::{NAME, Site, opened};
 
@@ -58,46 +58,6 @@ pub(crate) async fn the_node_of_a_lock_that_was_waited_for_stays(site: Site) -> 
     let held = store.held_node(&guard).await?;
     until("a renewal", async || Ok(guard.renewals() > 0)).await?;
     assert!(value(&site, held.path()).await?.is_some());
-    Ok(guard.release().await?)
-}
-
-// Proves: guarded-write
-pub(crate) async fn whoever_was_overtaken_is_told_both_tokens_and_writes_nothing(
-    site: Site,
-) -> Outcome {
-    let ((store, locks), (_, others)) = (site.locks().await?, site.locks().await?);
-    let data = format!("{}/!data", site.root);
-    let stale = locks.acquire(NAME).await?;
-    let held = store.held_node(&stale).await?;
-    others.break_lock(&NAME.parse()?, Break::Now).await?;
-    let next = others.acquire(NAME).await?;
-    let error = held.write(Writes::new().create(&data, "late")).await.unwrap_err();
-    let expected = Stale { presented: stale.token().get(), highest: next.token().get() };
-    let why = std::error::Error::source(&error).and_then(|why| why.downcast_ref::<Stale>());
-    assert_eq!((error.kind(), why), (ErrorKind::Lost, Some(&expected)));
-    assert_eq!(kind_of(&store.held_node(&stale).await), Some(ErrorKind::Lost));
-    assert_eq!(value(&site, &data).await?, None);
-    Ok(next.release().await?)
-}
-
-// Proves: guarded-write
-pub(crate) async fn nobody_writes_after_the_release(site: Site) -> Outcome {
-    let (store, locks) = site.locks().await?;
-    let guard = locks.acquire(NAME).await?;
-    let (claim, held) = (guard.claim(), store.held_node(&guard).await?);
-    guard.release().await?;
-    let late = held.write(Writes::new().create(&format!("{}/!data", site.root), "late")).await;
-    assert_eq!(kind(late), Some(ErrorKind::Lost));
-    assert_eq!(kind_of(&store.held_node(claim).await), Some(ErrorKind::Lost));
-    Ok(())
-}
-
-// Proves: store-id
-pub(crate) async fn a_claim_of_another_store_is_refused(site: Site) -> Outcome {
-    let (store, _) = site.locks().await?;
-    let (_, others) = opened(&format!("{}/other", site.url())).await?;
-    let guard = others.acquire(NAME).await?;
-    assert_eq!(kind_of(&store.held_node(&guard).await), Some(ErrorKind::Invalid));
     Ok(guard.release().await?)
 }
 

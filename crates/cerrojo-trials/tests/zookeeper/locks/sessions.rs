@@ -1,32 +1,13 @@
-//! Sessions that others end, what the servers grant, and requests that got lost.
-
-use std::time::Duration;
+//! The sessions that the servers grant.
 
 use cerrojo::{
-    ErrorKind, LeaseState,
+    ErrorKind,
     sessions::{Session, SessionEnd, SessionStore},
     spi::Request,
 };
-use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_trials::{Outcome, is_lost, millis, ttl};
+use cerrojo_trials::{Outcome, millis, ttl};
 
-use super::site::{NAME, Site, opened};
-
-/// Ends the session of an entry.
-fn close_session_of(site: &Site, entry: &str) -> Outcome {
-    let session = entry.split('-').nth(1).ok_or("an entry names its session")?;
-    Ok(site.server.close_session(u64::from_str_radix(session, 16)?)?)
-}
-
-// Proves: loss-on-time
-pub(crate) async fn locks_may_have_a_session_each(site: Site) -> Outcome {
-    let (_, locks) = opened(&format!("{}?sessions=per-lock", site.url())).await?;
-    let (first, second) = (locks.acquire(NAME).await?, locks.acquire("other").await?);
-    close_session_of(&site, &site.queue().await?[0])?;
-    is_lost(&first).await?;
-    assert_eq!(second.state(), LeaseState::Held);
-    Ok(second.release().await?)
-}
+use super::site::{NAME, Site};
 
 /// A TTL that is too short is rounded up. One that is too long is refused with the name of the setting.
 // Proves: safe-setup
@@ -39,24 +20,6 @@ pub(crate) async fn ttls_are_as_the_servers_grant_them(site: Site) -> Outcome {
     let error = locks.acquire(NAME).ttl(ttl(61_000)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
     assert!(error.to_string().contains("maxSessionTimeout"), "{error}");
-    Ok(())
-}
-
-/// Requests that were under way when the caller gave up arrive late, and leave nothing.
-// Proves: unknown-outcome
-pub(crate) async fn a_lost_request_never_comes_back(site: Site) -> Outcome {
-    let proxy = Proxy::start(site.server.port())?;
-    let url = format!("zookeeper://{}{}?call_limit_ms=200", proxy.address(), site.root);
-    let ((_, locks), (_, others)) = (opened(&url).await?, site.locks().await?);
-    let _beside = locks.acquire("other").ttl(ttl(60_000)).await?;
-    for _ in 0..5 {
-        proxy.hold(Direction::ToServer)?;
-        let answer = locks.acquire(NAME).ttl(ttl(60_000)).wait(millis(300)).await;
-        assert!(answer.is_err(), "granted while nothing arrives");
-        proxy.heal()?;
-        // Long before the TTL ends.
-        others.acquire(NAME).wait(Duration::from_secs(10)).await?.release().await?;
-    }
     Ok(())
 }
 

@@ -1,8 +1,8 @@
-//! Readers and permits beside kazoo and the first release, and under guarded writes.
+//! Readers and permits beside kazoo.
 
 use std::{path::Path, process::Command};
 
-use cerrojo::{ErrorKind, Share, backend::zookeeper::Writes};
+use cerrojo::ErrorKind;
 use cerrojo_testbed::Process;
 use cerrojo_trials::{LONG, Outcome, kind, millis, soon, ttl, until};
 
@@ -46,46 +46,4 @@ pub(crate) async fn shares_keep_kazoo_out_until_all_have_gone_and_wait_for_it(
     assert!(!ours.is_finished(), "entered beside kazoo");
     kazoo.say("release")?;
     Ok(soon("our turn", ours).await???.release().await?)
-}
-
-/// The first release writes its own fields back, and drops all others.
-pub(crate) async fn shares_stay_when_the_first_release_breaks_the_earliest(site: Site) -> Outcome {
-    let ((_, locks), (_, others)) = (site.locks().await?, site.locks().await?);
-    let _broken = locks.acquire(NAME).permits(1, 2).ttl(ttl(40_000)).await?;
-    let second = locks.acquire(NAME).permits(1, 2).ttl(ttl(40_000)).await?;
-    let entry = format!("{}/{}", site.lock(), site.queue().await?[0]);
-    let note = br#"{"host":null,"pid":null,"label":null,"broken":true}"#;
-    site.client().await?.set_data(&entry, note, None).await?;
-    let holders = others.holders(NAME).await?;
-    assert_eq!(holders.iter().map(|holder| holder.broken).collect::<Vec<_>>(), [true, false]);
-    assert_eq!(kind(others.try_acquire(NAME).permits(1, 2).await), Some(ErrorKind::Contended));
-    let renewed = others.renew(&NAME.parse()?, second.owner(), ttl(40_000)).await?;
-    assert_eq!(renewed.share(), Share::permits(1, 2)?);
-    Ok(second.release().await?)
-}
-
-// Proves: guarded-write
-pub(crate) async fn shares_of_permits_may_write_and_readers_may_not(site: Site) -> Outcome {
-    let (store, locks) = site.locks().await?;
-    let path = format!("{}/!data", site.root);
-    let first = locks.acquire(NAME).permits(1, 2).await?;
-    let second = locks.acquire(NAME).permits(1, 2).await?;
-    let held = store.held_node(&second).await?;
-    held.write(Writes::new().create(&path, "permit")).await?;
-    second.release().await?;
-    assert_eq!(kind(held.write(Writes::new().set(&path, "late")).await), Some(ErrorKind::Lost));
-    first.release().await?;
-
-    let writer = locks.acquire(NAME).await?;
-    let held = store.held_node(&writer).await?;
-    locks.downgrade(&NAME.parse()?, writer.owner()).await?;
-    let (_, others) = site.locks().await?;
-    let reader = others.acquire(NAME).shared().await?;
-    assert_eq!(kind(held.write(Writes::new().set(&path, "read")).await), Some(ErrorKind::Invalid));
-    for guard in [writer, reader] {
-        assert_eq!(kind(store.held_node(&guard).await), Some(ErrorKind::Invalid));
-        guard.release().await?;
-    }
-    assert_eq!(site.client().await?.get_data(&path).await?.0, b"permit");
-    Ok(())
 }

@@ -1,0 +1,116 @@
+//! Servers that do not answer, or too late: every call ends in time, and all works again afterwards on the same value.
+
+use std::io;
+
+use cerrojo::{ErrorKind, LeaseState, Locker, spi::Break};
+use cerrojo_testbed::Direction;
+use libtest_mimic::Trial;
+
+use super::{LIMIT, OneServer, SilentRoute, fails_in_time, hold, refuse, until_free};
+use crate::{
+    LONG, Outcome, goes_on, is_lost, kind, millis, trial, ttl,
+    waiter::{NAME, Waiter},
+    works,
+};
+
+pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
+    vec![
+        // Proves: time-limits
+        trial("a_stopped_server_ends_every_call_in_time", stopped::<S>),
+        // Proves: time-limits
+        S::trial(shared, "a_half_open_connection_ends_every_call_in_time", half_open),
+        // Proves: time-limits
+        S::trial(shared, "a_refusing_server_ends_every_call_in_time", refusing),
+        // Proves: time-limits
+        S::trial(shared, "a_server_slower_than_the_limit_ends_every_call_in_time", too_slow),
+        // Proves: unknown-outcome
+        S::trial(shared, "a_grant_whose_reply_is_late_is_given_back", late_reply),
+        S::trial(shared, "a_silent_connection_is_replaced_before_the_lock_is_lost", silent_holder),
+        S::trial(shared, "a_waiter_whose_connections_went_silent_enters_by_others", silent_waiter),
+    ]
+}
+
+async fn stopped<S: OneServer>() -> Outcome {
+    let site = S::on_own_server().await?;
+    all_end(&site, || site.server().freeze(), || site.server().thaw()).await
+}
+
+async fn half_open(site: impl OneServer) -> Outcome {
+    all_end(&site, || hold(site.proxy()), || site.proxy().heal()).await
+}
+
+async fn refusing(site: impl OneServer) -> Outcome {
+    all_end(&site, || refuse(site.proxy()), || site.proxy().accept()).await
+}
+
+async fn too_slow(site: impl OneServer) -> Outcome {
+    let delay = || site.proxy().delay(Direction::ToClient, LIMIT * 2);
+    all_end(&site, delay, || site.proxy().heal()).await
+}
+
+async fn all_end<S: OneServer>(
+    site: &S,
+    breaks: impl FnOnce() -> io::Result<()>,
+    heals: impl FnOnce() -> io::Result<()>,
+) -> Outcome {
+    let locks = Locker::new(site.by_proxy(LIMIT).await?);
+    let held = locks.acquire("held").ttl(ttl(60_000)).wait(LONG).await?;
+    let given_up = locks.acquire("given-up").ttl(ttl(60_000)).wait(LONG).await?;
+    let renewed = locks.acquire("renewed").ttl(ttl(3_000)).wait(LONG).await?;
+    breaks()?;
+    let (name, owner) = (held.name().clone(), held.owner());
+    fails_in_time("acquire", millis(0), locks.try_acquire("new")).await?;
+    fails_in_time("acquire", millis(1_000), locks.acquire("new").wait(millis(1_000))).await?;
+    fails_in_time("renew", millis(0), locks.resume(&name, owner, ttl(60_000))).await?;
+    fails_in_time("holder", millis(0), locks.holder(&name)).await?;
+    fails_in_time("list", millis(0), locks.list(None, 10)).await?;
+    fails_in_time("break", millis(0), locks.break_lock(&"other".parse()?, Break::Now)).await?;
+    let released = fails_in_time("release", millis(0), given_up.release()).await?;
+    assert_eq!(released, ErrorKind::Indeterminate);
+    is_lost(&renewed).await?;
+    assert_eq!(held.state(), LeaseState::Held);
+    if S::PRUNES {
+        fails_in_time("prune", millis(0), locks.prune()).await?;
+    }
+    heals()?;
+    for name in ["new", "given-up", "renewed"] {
+        works(&locks, name).await?;
+    }
+    Ok(held.release().await?)
+}
+
+async fn late_reply(site: impl OneServer) -> Outcome {
+    let (locks, others) =
+        (site.locks_with_limit(1_000).await?, Locker::new(site.past_proxy().await?));
+    // Then its connections are there, and the server knows its scripts.
+    locks.acquire("other").wait(LONG).await?.release().await?;
+    site.proxy().delay(Direction::ToClient, millis(1_200))?;
+    let answer = locks.try_acquire(NAME).ttl(ttl(60_000)).await;
+    assert_eq!(kind(answer), Some(ErrorKind::Indeterminate));
+    until_free(&site).await?;
+    site.proxy().heal()?;
+    let guard = others.acquire(NAME).ttl(ttl(60_000)).wait(LONG).await?;
+    Ok(guard.release().await?)
+}
+
+/// With a limit for calls that alone would be too long for this TTL.
+async fn silent_holder(site: impl OneServer) -> Outcome {
+    let way = SilentRoute::start(site.proxy(), site.server().port())?;
+    let locks = site.locks_with_limit(20_000).await?;
+    let guard = locks.acquire(NAME).ttl(ttl(12_000)).wait(LONG).await?;
+    way.go_silent()?;
+    goes_on(&guard).await?;
+    Ok(guard.release().await?)
+}
+
+async fn silent_waiter(site: impl OneServer) -> Outcome {
+    let way = SilentRoute::start(site.proxy(), site.server().port())?;
+    let waits = Locker::new(site.by_proxy(LIMIT).await?);
+    let locks = Locker::new(site.past_proxy().await?);
+    let holder = locks.acquire(NAME).ttl(ttl(60_000)).await?;
+    let waiter = Waiter::start(&waits, ttl(60_000));
+    site.until_one_waits().await?;
+    way.go_silent()?;
+    holder.release().await?;
+    Ok(waiter.entered().await?.0.release().await?)
+}

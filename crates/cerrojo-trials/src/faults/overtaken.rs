@@ -1,0 +1,211 @@
+//! Requests that arrive after they were made again, or after somebody else has acted on the lease: what comes late takes nothing away.
+
+use std::time::Duration;
+
+use cerrojo::{
+    ErrorKind, LockName, Locker, OwnerId,
+    spi::{Acquired, Backend, Break, Lease, Request},
+};
+use cerrojo_testbed::{Direction, Proxy};
+use libtest_mimic::Trial;
+
+use super::{FaultSite, until_free};
+use crate::{LONG, Outcome, goes_on, kind, millis, ttl, waiter::NAME};
+
+pub const HOUR_MS: u64 = 3_600_000;
+/// The limit of the slow client's calls.
+pub const SLOW_LIMIT: Duration = Duration::from_secs(3);
+/// How long each answer is on its way before a request that is held back: a machine may stand still meanwhile.
+const ANSWER: Duration = Duration::from_millis(1_500);
+
+pub fn trials<S: FaultSite>(shared: &S::Shared) -> Vec<Trial> {
+    vec![
+        // Proves: unknown-outcome
+        S::trial(shared, "a_renewal_that_comes_late_shortens_nothing", renewal),
+        // Proves: unknown-outcome
+        S::trial(shared, "a_late_release_leaves_what_was_renewed_since", release),
+        // Proves: unknown-outcome
+        S::trial(shared, "a_late_release_of_a_resumed_lease_leaves_a_later_renewal", resumed),
+        // Proves: unknown-outcome
+        S::trial(shared, "a_late_release_by_an_owner_id_leaves_what_was_renewed_since", by_owner),
+        // Proves: breaking
+        S::trial(shared, "a_late_break_leaves_the_next_holder_alone", |site| {
+            broken(site, Break::Now)
+        }),
+        // Proves: breaking
+        S::trial(shared, "a_late_break_at_expiry_leaves_the_next_holder_alone", |site| {
+            broken(site, Break::AtExpiry)
+        }),
+        S::trial(shared, "a_keeper_with_a_shorter_ttl_keeps_a_longer_promise", shorter_keeper),
+    ]
+}
+
+/// A client whose requests can be held back, and one that reaches the servers all the same.
+pub struct Two<S: FaultSite> {
+    pub site: S,
+    pub slow: Locker<S::Backend>,
+    pub others: Locker<S::Backend>,
+}
+
+impl<S: FaultSite> Two<S> {
+    pub async fn meet(site: S) -> Outcome<Self> {
+        let slow = Locker::new(site.by_proxy(SLOW_LIMIT).await?);
+        let others = Locker::new(site.past_proxy().await?);
+        // Then the connections are there, and the servers know the scripts.
+        for locks in [&slow, &others] {
+            let guard = locks.acquire("other").wait(LONG).await?;
+            site.until_held_everywhere("other", guard.owner()).await?;
+            locks.renew(guard.name(), guard.owner(), ttl(HOUR_MS)).await?;
+            locks.break_lock(guard.name(), Break::Now).await?;
+        }
+        Ok(Self { site, slow, others })
+    }
+
+    /// A lease of a minute that nobody keeps.
+    pub async fn standing(&self) -> Outcome<(LockName, OwnerId)> {
+        let guard = self.others.acquire(NAME).ttl(ttl(60_000)).await?;
+        self.site.until_held_everywhere(NAME, guard.owner()).await?;
+        let lease = (guard.name().clone(), guard.owner());
+        guard.detach().await?;
+        Ok(lease)
+    }
+
+    /// What `call` sends is held back until [`FaultSite::arrive`], and nobody knows what became of it.
+    pub async fn is_late<T>(&self, call: impl Future<Output = cerrojo::Result<T>>) -> Outcome {
+        self.site.proxies().iter().try_for_each(|proxy| proxy.strand())?;
+        assert_eq!(kind(call.await), Some(ErrorKind::Indeterminate));
+        for proxy in self.site.proxies() {
+            let counts = proxy.counts()?.to_server;
+            assert!(counts.arrived > counts.passed, "nothing is on its way");
+        }
+        Ok(())
+    }
+
+    /// The same for what `call` sends after so many answers.
+    pub async fn is_late_after<T: Send + 'static>(
+        &self,
+        answers: usize,
+        call: impl Future<Output = cerrojo::Result<T>> + Send + 'static,
+    ) -> Outcome {
+        if answers == 0 {
+            return self.is_late(call).await;
+        }
+        let mut heard = self.slow_down()?;
+        let call = tokio::spawn(call);
+        (0..answers).try_for_each(|_| self.await_answers(&mut heard))?;
+        self.is_late(async { call.await.unwrap() }).await
+    }
+
+    /// From now on each answer takes its time. Returns how much each server has said before.
+    pub fn slow_down(&self) -> Outcome<Vec<u64>> {
+        let slow_down = |proxy: &Proxy| {
+            proxy.delay(Direction::ToClient, ANSWER)?;
+            Ok(proxy.counts()?.to_client.arrived)
+        };
+        self.site.proxies().into_iter().map(slow_down).collect()
+    }
+
+    /// Each server has answered once more, and nobody has heard it yet.
+    pub fn await_answers(&self, heard: &mut [u64]) -> Outcome {
+        for (proxy, heard) in self.site.proxies().into_iter().zip(heard) {
+            let before = *heard;
+            proxy.await_counts(LONG, move |now| now.to_client.arrived > before)?;
+            *heard = proxy.counts()?.to_client.arrived;
+        }
+        Ok(())
+    }
+
+    /// The other client renews the lease for an hour, which stands when the late request has arrived.
+    pub async fn overtake(&self, owner: OwnerId) -> Outcome {
+        let renewed = self.others.renew(&NAME.parse()?, owner, ttl(HOUR_MS)).await?;
+        assert!(renewed.remaining() > millis(HOUR_MS / 2));
+        self.site.arrive().await?;
+        self.stands().await
+    }
+
+    /// The hour that was promised stands, on every server.
+    pub async fn stands(&self) -> Outcome {
+        for left in self.site.left().await? {
+            assert!(left > millis(HOUR_MS / 2), "{left:?} left of an hour");
+        }
+        Ok(())
+    }
+
+    /// A client that repeats its late release wants the lock free.
+    pub async fn releases_late(&self, mut lease: impl Lease) -> Outcome {
+        self.site.until_held_everywhere(NAME, lease.owner()).await?;
+        self.is_late(lease.release()).await?;
+        self.overtake(lease.owner()).await?;
+        lease.release().await?;
+        until_free(&self.site).await
+    }
+}
+
+/// The lease of a request that the store must grant.
+pub async fn granted<B: Backend>(store: &B, request: &Request) -> cerrojo::Result<B::Lease> {
+    match store.acquire(request).await? {
+        Acquired::Granted(lease) => Ok(lease),
+        Acquired::Refused(_) => panic!("the lock is not free"),
+    }
+}
+
+async fn renewal(site: impl FaultSite) -> Outcome {
+    let two = Two::meet(site).await?;
+    let (name, owner) = two.standing().await?;
+    two.is_late(two.slow.renew(&name, owner, ttl(2_000))).await?;
+    two.overtake(owner).await?;
+    Ok(two.others.release(&name, owner).await?)
+}
+
+async fn release(site: impl FaultSite) -> Outcome {
+    let two = Two::meet(site).await?;
+    let slow = two.site.by_proxy(SLOW_LIMIT).await?;
+    two.releases_late(granted(&slow, &Request::new(NAME.parse()?, ttl(60_000))).await?).await
+}
+
+async fn resumed(site: impl FaultSite) -> Outcome {
+    let two = Two::meet(site).await?;
+    let (name, owner) = two.standing().await?;
+    let slow = two.site.by_proxy(SLOW_LIMIT).await?;
+    two.releases_late(slow.resume(&name, owner, ttl(60_000)).await?).await
+}
+
+async fn by_owner<S: FaultSite>(site: S) -> Outcome {
+    let two = Two::meet(site).await?;
+    let (name, owner) = two.standing().await?;
+    let (slow, of) = (two.slow.clone(), name.clone());
+    let release = async move { slow.release(&of, owner).await };
+    two.is_late_after(S::ANSWERS_BEFORE_RELEASE, release).await?;
+    two.overtake(owner).await?;
+    two.others.release(&name, owner).await?;
+    until_free(&two.site).await?;
+    assert_eq!(kind(two.others.release(&name, owner).await), Some(ErrorKind::Lost));
+    Ok(())
+}
+
+async fn broken<S: FaultSite>(site: S, when: Break) -> Outcome {
+    let two = Two::meet(site).await?;
+    let (name, _) = two.standing().await?;
+    let (slow, of) = (two.slow.clone(), name.clone());
+    let breaks = async move { slow.break_lock(&of, when).await };
+    two.is_late_after(S::ANSWERS_BEFORE_BREAK, breaks).await?;
+    two.others.break_lock(&name, Break::Now).await?.ok_or("nobody held it")?;
+    let next = two.others.try_acquire(NAME).ttl(ttl(HOUR_MS)).await?;
+    two.site.until_held_everywhere(NAME, next.owner()).await?;
+    two.site.arrive().await?;
+    two.stands().await?;
+    assert!(!two.others.holder(&name).await?.ok_or("nobody holds it")?.broken);
+    two.others.renew(&name, next.owner(), ttl(HOUR_MS)).await?;
+    Ok(next.release().await?)
+}
+
+async fn shorter_keeper(site: impl FaultSite) -> Outcome {
+    let two = Two::meet(site).await?;
+    let guard = two.slow.acquire(NAME).ttl(ttl(3_000)).await?;
+    two.site.until_held_everywhere(NAME, guard.owner()).await?;
+    two.others.renew(guard.name(), guard.owner(), ttl(HOUR_MS)).await?;
+    goes_on(&guard).await?;
+    two.stands().await?;
+    guard.release().await?;
+    until_free(&two.site).await
+}
