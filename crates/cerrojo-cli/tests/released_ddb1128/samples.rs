@@ -13,6 +13,8 @@
 //! cerrojo run freed -- true           # only in the bucket
 //! ```
 //!
+//! Redlock has no permits. There `report` was also renewed by its owner id, and a last client came with a grace period of 1 h.
+//!
 //! # Fences
 //!
 //! They count the tokens of [`STORE`]. At each, token 5 wrote and then token 8 read as a reader.
@@ -38,7 +40,7 @@
 //! | `bucket`, `objects`, `files`, `turns` | the folders, without the empty `*.lock` files |
 //! | `local` | the database after a `VACUUM`, with a boot id and a time namespace that no machine has |
 //! | `postgres.sql` | `pg_dump --inserts --no-owner`, without its own comments and psql commands |
-//! | `redis.jsonl` | each key, as the command that sets it |
+//! | `redis.jsonl`, `redlock.jsonl` | each key, as the command that sets it |
 //! | `etcd.jsonl` | `etcdctl get --prefix '' -w json`, decoded |
 //! | `zookeeper.jsonl` | each node below `/cerrojo` |
 //! | `openapi.json` | the file of the crate `cerrojo-server` |
@@ -62,6 +64,7 @@ pub(crate) const OTHER_STORE: &str = "ffeeddccbbaa99887766554433221100";
 
 /// When the samples were made, in seconds since 1970.
 const MADE: u64 = 1_798_326_325;
+const REDLOCK_MADE: u64 = 1_798_348_156;
 
 pub(crate) fn writer(token: u64) -> PresentedGrant {
     PresentedGrant::parse(&token.to_string(), STORE).unwrap()
@@ -145,20 +148,39 @@ pub(crate) async fn postgres() -> (PostgresServer, String, Client) {
 /// A server with the keys, and its URL. The leases are moved to now.
 pub(crate) fn redis() -> (RedisServer, String) {
     let server = RedisServer::start().unwrap();
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
-    let moved = |word: &str| match word.parse::<u64>() {
-        Ok(ms) if word.len() == 13 => (ms + now * 1_000 - (MADE + 2) * 1_000).to_string(),
-        _ => word.to_owned(),
-    };
-    for key in objects(&text("redis.jsonl")) {
-        let parts = key["command"].as_array().unwrap().iter().map(|part| part.as_str().unwrap());
-        let parts: Vec<String> =
-            parts.map(|part| part.split(' ').map(moved).collect::<Vec<_>>().join(" ")).collect();
-        server.command(&parts.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
-        if key["expires"] == true {
-            server.command(&["EXPIRE", &parts[1], "86400"]).unwrap();
-        }
-    }
+    objects(&text("redis.jsonl")).iter().for_each(|key| restore(&server, key, MADE));
     let url = format!("redis://{}", server.address());
     (server, url)
+}
+
+/// Three new servers with the keys, as they are this long after they were made, and their URL.
+pub(crate) fn redlock(age: Duration) -> ([RedisServer; 3], String) {
+    let nodes = [(); 3].map(|()| RedisServer::start().unwrap());
+    for key in objects(&text("redlock.jsonl")) {
+        let node = usize::try_from(key["node"].as_u64().unwrap()).unwrap();
+        restore(&nodes[node], &key, REDLOCK_MADE + age.as_secs());
+    }
+    let hosts = nodes.each_ref().map(RedisServer::address).join(",");
+    (nodes, format!("redlock://{hosts}?node_limit_ms=5000&call_limit_ms=10000"))
+}
+
+/// Sets a key. Its times are moved so that it is now two seconds after `then`.
+fn restore(server: &RedisServer, key: &Value, then: u64) {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
+    let moved = |word: &str| {
+        let number = word.trim_end_matches([' ', ':']);
+        match number.parse::<u64>() {
+            Ok(ms) if number.len() == 13 => {
+                word.replace(number, &(ms + now * 1_000 - (then + 2) * 1_000).to_string())
+            }
+            _ => word.to_owned(),
+        }
+    };
+    let parts = key["command"].as_array().unwrap().iter().map(|part| part.as_str().unwrap());
+    let parts: Vec<String> =
+        parts.map(|part| part.split_inclusive([' ', ':']).map(moved).collect()).collect();
+    server.command(&parts.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+    if key["expires"] == true {
+        server.command(&["EXPIRE", &parts[1], "86400"]).unwrap();
+    }
 }

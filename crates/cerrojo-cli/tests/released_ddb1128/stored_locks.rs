@@ -18,6 +18,8 @@ tests![
     postgres_keeps_its_shares_through_an_init needs "postgres",
     etcd_keeps_its_shares needs "etcd",
     redis_keeps_its_shares needs "redis-server",
+    redlock_keeps_its_shares_and_knows_since_when needs "redis-server",
+    restarted_redlock_nodes_keep_the_stored_grace_period needs "redis-server",
     the_embedded_store_keeps_its_shares,
     a_bucket_keeps_its_shares,
 ];
@@ -52,6 +54,25 @@ async fn postgres_keeps_its_shares_through_an_init() {
 async fn redis_keeps_its_shares() {
     let (_server, url) = samples::redis();
     goes_on("redis", &url).await;
+}
+
+/// The marks get the run ids of these servers. Only they show that the data are older than the grace period.
+async fn redlock_keeps_its_shares_and_knows_since_when() {
+    let (nodes, url) = samples::redlock(Duration::from_secs(7_200));
+    for node in &nodes {
+        let mark = node.command(&["GET", "cerrojo:kept"]).unwrap().to_string();
+        let mark = format!("{} {}", node.info("run_id").unwrap(), mark.split_once(' ').unwrap().1);
+        node.command(&["SET", "cerrojo:kept", &mark]).unwrap();
+    }
+    goes_on("redlock", &format!("{url}&restart_grace_ms=3600000")).await;
+}
+
+async fn restarted_redlock_nodes_keep_the_stored_grace_period() {
+    let (_nodes, url) = samples::redlock(Duration::ZERO);
+    let locks = AnyLocker::connect(&format!("{url}&restart_grace_ms=0")).await.unwrap();
+    let refusal = locks.try_acquire("free").await.unwrap_err();
+    assert_eq!(refusal.kind(), ErrorKind::Unavailable);
+    assert!(refusal.to_string().contains("restart_grace"), "{refusal}");
 }
 
 /// Each key gets its lease id, its create revision and its version back. The store is moved to this cluster.
@@ -134,13 +155,17 @@ async fn goes_on(store: &str, url: &str) {
     let grants = samples::objects(&samples::text(&format!("grants/{store}.jsonl")));
     let grants: Vec<Grant> = grants.iter().map(grant).collect();
     let locks = cerrojo::connect(url, Default::default()).await.unwrap();
-    for name in ["report", "catalog", "pool", "ledger"] {
+    let (names, pid) = match store {
+        "redlock" => (&["report", "catalog", "ledger"][..], 7_850),
+        _ => (&["report", "catalog", "pool", "ledger"][..], 12_560),
+    };
+    for &name in names {
         let grants: Vec<&Grant> = grants.iter().filter(|it| it.name.as_str() == name).collect();
         let holders = locks.holders(name).await.unwrap();
         let seen: Vec<_> = holders.iter().map(|it| (it.share, it.token, it.broken)).collect();
         let stored: Vec<_> = grants.iter().map(|it| (it.share, it.token, false)).collect();
         assert_eq!(seen, stored, "{name}");
-        assert!(holders.iter().all(|it| it.identity.pid == Some(12_560)), "{holders:?}");
+        assert!(holders.iter().all(|it| it.identity.pid == Some(pid)), "{holders:?}");
         name_goes_on(&locks, &grants).await;
     }
     locks.close(cerrojo::Deadline::after(LIMIT)).await.unwrap();
