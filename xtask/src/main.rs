@@ -98,11 +98,15 @@ const USAGE: u8 = 64;
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
     let name = args.next().unwrap_or_default();
-    let Some(command) = find(&name) else {
+    let args: Vec<_> = args.collect();
+    // `bench` passes it on.
+    let wants_help =
+        name != "bench" && args.first().is_some_and(|arg| arg == "--help" || arg == "-h");
+    let Some(command) = find(&name).filter(|_| !wants_help) else {
         eprint!("{}", usage());
         return ExitCode::from(USAGE);
     };
-    match (command.run)(&args.collect::<Vec<_>>()) {
+    match (command.run)(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
             eprintln!("cargo xtask {name}: {why}");

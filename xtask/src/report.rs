@@ -21,6 +21,7 @@ pub(crate) struct Failure {
 pub(crate) struct Report {
     pub(crate) failures: Vec<Failure>,
     pub(crate) passed: usize,
+    pub(crate) ignored: usize,
     /// The number of failures according to the results.
     failed: usize,
     section: Section,
@@ -79,6 +80,7 @@ impl Report {
     fn conclude(&mut self, result: &str) {
         self.section = Section::BetweenThemes;
         self.passed += count(result, " passed").unwrap_or(0);
+        self.ignored += count(result, " ignored").unwrap_or(0);
         self.failed += count(result, " failed").unwrap_or(0);
         for name in self.names.drain(..) {
             let excerpt = self.excerpts.remove(&name).unwrap_or_default();

@@ -36,7 +36,6 @@ const LAST: &[&str] = &[
     "doctests",
     "cerrojo-lab/",
     "xtask/",
-    "cerrojo-trials/versions",
     "cerrojo/",
 ];
 

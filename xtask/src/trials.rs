@@ -33,9 +33,11 @@ struct Run {
 /// Programs that have ended, before any retry.
 pub(crate) struct Runs(Vec<Run>);
 
-/// Runs the programs and prints the time of each.
+/// Runs the programs and prints the time of each. One that passes no test has failed.
 pub(crate) fn run(programs: &[Program]) -> Outcome {
-    Runs::of(programs, schedule::jobs()?)?.conclude()
+    let runs = Runs::of(programs, schedule::jobs()?)?;
+    let idle = runs.0.iter().find(|run| run.report.passed == 0).map(|run| run.program.name.clone());
+    runs.conclude().and(idle.map_or(Ok(()), |name| Err(format!("{name} has passed no test"))))
 }
 
 impl Runs {
@@ -47,6 +49,10 @@ impl Runs {
 
     pub(crate) fn add(&mut self, others: Self) {
         self.0.extend(others.0);
+    }
+
+    pub(crate) fn passed(&self) -> usize {
+        self.0.iter().map(|run| run.report.passed).sum()
     }
 
     /// Retries what failed, and prints the time of each program.
@@ -113,7 +119,11 @@ impl Run {
         let (name, seconds, passed) =
             (&self.program.name, self.took.as_secs_f64(), self.report.passed);
         let rest = if self.status.success() { "" } else { ", not all: see below" };
-        format!("{name:<44} {seconds:>8.1} s  {passed} passed{rest}\n")
+        let ignored = match self.report.ignored {
+            0 => String::new(),
+            count => format!(", {count} ignored"),
+        };
+        format!("{name:<44} {seconds:>8.1} s  {passed} passed{ignored}{rest}\n")
     }
 }
 
@@ -170,6 +180,16 @@ mod tests {
             let (outcome, summary) = tried(OUTPUT, "exit 101", again);
             assert!(outcome.is_err() && summary.starts_with("failed twice: two"), "{summary}");
         }
+    }
+
+    #[test]
+    fn a_program_that_passes_no_test_has_failed() {
+        let program = Program {
+            executable: Some("true".into()),
+            folder: process::root(),
+            ..Program::default()
+        };
+        assert!(run(&[program]).unwrap_err().contains("has passed no test"));
     }
 
     #[test]

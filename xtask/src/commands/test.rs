@@ -6,13 +6,13 @@ use crate::{
     programs::{self, Program},
     schedule,
     steps::{now, side_by_side},
-    trials::{self, Runs},
+    trials::Runs,
 };
 
 /// Installs what the tests need and runs them, with the doctests and the examples.
 pub(crate) fn run(args: &[String]) -> Outcome {
     if !args.is_empty() {
-        return trials::run(&prepare(args)?);
+        return selected(args);
     }
     let (start, jobs) = (now(), schedule::jobs()?);
     let mut stores = programs::build_only(schedule::STORES)?;
@@ -30,6 +30,12 @@ pub(crate) fn run(args: &[String]) -> Outcome {
         "{total} s in all: {built} s to install and build, {in_stores} s for the stores, {in_others} s for the others"
     );
     outcome
+}
+
+fn selected(args: &[String]) -> Outcome {
+    let runs = Runs::of(&prepare(args)?, schedule::jobs()?)?;
+    let some = if runs.passed() > 0 { Ok(()) } else { Err("no test has passed".to_owned()) };
+    runs.conclude().and(some)
 }
 
 /// Installs and builds. The arguments before `--` select programs by a part of their names, and the others go to each program.
