@@ -1,8 +1,8 @@
-//! The torture on every store, with the real program: each kind of fault once, or with `CERROJO_TEST_LONG` for a minute.
+//! The torture on every store, with the real program: a minute of it, with and without shares.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use std::{
-    env, fs,
+    fs,
     path::Path,
     process::{Command, ExitCode, Output},
     time::Duration,
@@ -27,11 +27,9 @@ fn main() -> ExitCode {
     let name = "random_faults_break_no_promise";
     let on = |kind| trial(&format!("{name}::{kind}"), kind, move || drop(finds_nothing(kind, &[])));
     let mut trials = Vec::from(kinds.map(on));
-    // CI has time for one store only.
-    let with_shares = kinds.into_iter().filter(|kind| is_long() || *kind == Kind::Local);
     let name = "random_faults_break_no_promise_of_shares";
     trials.extend(
-        with_shares.map(|kind| trial(&format!("{name}::{kind}"), kind, move || shares_hold(kind))),
+        kinds.map(|kind| trial(&format!("{name}::{kind}"), kind, move || shares_hold(kind))),
     );
     trials.extend([
         trial("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
@@ -61,10 +59,6 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
 }
 
-fn is_long() -> bool {
-    env::var_os("CERROJO_TEST_LONG").is_some()
-}
-
 fn shares_hold(kind: Kind) {
     let text = finds_nothing(kind, &["--shares"]);
     let some = |what: &str| text.contains(what) && !text.contains(&format!("{what}0."));
@@ -72,14 +66,11 @@ fn shares_hold(kind: Kind) {
     assert_eq!(some("Holds of permits: "), kind != Kind::Redlock, "{text}");
 }
 
-/// The short form has a fixed seed. The long one draws a new one, and prints it. Returns the output.
+/// Each run draws a new seed, and prints it. Returns the output.
 fn finds_nothing(kind: Kind, options: &[&str]) -> String {
-    let is_long = is_long();
-    let mut command = torture(&kind.to_string(), if is_long { "1" } else { "0" });
-    command.args(options);
-    let output = command.args(if is_long { &[][..] } else { &["--seed", "1"] }).output().unwrap();
+    let output = torture(&kind.to_string(), "1").args(options).output().unwrap();
     let text = text(&output);
-    // Neither form has 20 faults of each kind.
+    // A minute has fewer than 20 faults of each kind.
     assert_eq!(output.status.code(), Some(NOT_DECIDED), "{text}");
     let resource = if kind.is_fenced() { "resource holds" } else { "resource nothing to judge" };
     for verdict in ["service  holds", "belief   holds", resource] {
@@ -88,7 +79,7 @@ fn finds_nothing(kind: Kind, options: &[&str]) -> String {
     for fault in ["client killed: ", "client stopped: ", "packet held back: ", "store restored: "] {
         assert!(text.contains(fault), "no `{fault}` in:\n{text}");
     }
-    text.lines().rev().take(2).filter(|_| is_long).for_each(|line| println!("{kind}: {line}"));
+    text.lines().rev().take(2).for_each(|line| println!("{kind}: {line}"));
     text
 }
 

@@ -20,7 +20,7 @@ use cerrojo_testbed::{Direction, Proxy};
 
 pub use self::{
     server::Breakable,
-    site::{FaultSite, OneServer, until_free},
+    site::{FaultSite, OneServer},
 };
 use crate::{checks::is_lost, time::millis, trial::Outcome};
 

@@ -1,4 +1,4 @@
-//! On a terminal, as `script` makes one.
+//! On a terminal, as `script` makes one. Not every Linux has that program, so `cargo test` leaves these to `cargo xtask test`.
 
 use std::process::{Command, Stdio};
 
@@ -17,6 +17,7 @@ fn on_a_terminal(world: &World, line: &str) -> Running {
 }
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs `script`")]
 fn the_command_reads_the_terminal_and_gives_it_back() {
     let world = World::new();
     // The shell shares the runner's group: had the terminal not come back, its own reading would fail.
@@ -32,6 +33,7 @@ fn the_command_reads_the_terminal_and_gives_it_back() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs `script`")]
 fn ctrl_c_reaches_the_command() {
     let world = World::new();
     let line = format!(

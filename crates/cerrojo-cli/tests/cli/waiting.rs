@@ -64,6 +64,7 @@ fn who_acquires_for_a_process_says_for_whom_it_waits() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs `script`")]
 fn on_a_terminal_json_is_one_object_a_line() {
     let world = World::new();
     let _holder = world.hold("x");

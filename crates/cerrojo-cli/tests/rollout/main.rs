@@ -102,13 +102,21 @@ impl Release {
         let run = |arguments: &[&str]| {
             world.prepare(Command::new(&program)).args(arguments).output().unwrap()
         };
-        Self {
+        let release = Self {
             has_shares: String::from_utf8_lossy(&run(&["run", "--help"]).stdout)
                 .contains("--shared"),
             has_buckets: run(&["store", "init"]).status.success(),
             has_server: run(&["serve", "--help"]).status.success(),
             program,
-        }
+        };
+        // They came together. A probe that fails for another reason must not leave tests out.
+        assert_eq!(
+            [release.has_buckets, release.has_server],
+            [release.has_shares; 2],
+            "{}",
+            release.program
+        );
+        release
     }
 }
 

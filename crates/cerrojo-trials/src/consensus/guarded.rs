@@ -24,7 +24,7 @@ pub async fn whoever_was_overtaken_is_told_both_tokens_and_writes_nothing<S: Sto
     let why = std::error::Error::source(&error).and_then(|why| why.downcast_ref::<Stale>());
     assert_eq!((error.kind(), why), (ErrorKind::Lost, Some(&expected)));
     assert_eq!(kind_of(&S::held(&store, stale.claim()).await), Some(ErrorKind::Lost));
-    assert!(!S::is_written(&site, "late").await?);
+    assert!(!S::is_written(&site.servers, &site.root, "late").await?);
     Ok(next.release().await?)
 }
 
@@ -69,7 +69,11 @@ pub async fn shares_of_permits_may_write_and_readers_may_not<S: Store>(site: Sit
         guard.release().await?;
     }
     for what in ["permit", "late", "read"] {
-        assert_eq!(S::is_written(&site, what).await?, what == "permit", "{what}");
+        assert_eq!(
+            S::is_written(&site.servers, &site.root, what).await?,
+            what == "permit",
+            "{what}"
+        );
     }
     Ok(())
 }

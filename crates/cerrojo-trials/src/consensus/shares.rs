@@ -91,7 +91,12 @@ pub async fn shares_stay_when_the_first_release_breaks_the_earliest<S: Store>(
     let (locks, others) = (site.locks().await?, site.locks().await?);
     let _broken = locks.acquire(NAME).permits(1, 2).ttl(ttl(60_000)).await?;
     let second = locks.acquire(NAME).permits(1, 2).ttl(ttl(60_000)).await?;
-    S::replace_first_note(&site, r#"{"host":null,"pid":null,"label":null,"broken":true}"#).await?;
+    S::replace_first_note(
+        &site.servers,
+        &site.root,
+        r#"{"host":null,"pid":null,"label":null,"broken":true}"#,
+    )
+    .await?;
     let holders = others.holders(NAME).await?;
     assert_eq!(holders.iter().map(|holder| holder.broken).collect::<Vec<_>>(), [true, false]);
     assert_eq!(kind(others.try_acquire(NAME).permits(1, 2).await), Some(ErrorKind::Contended));

@@ -7,7 +7,6 @@ use cerrojo::{
     spi::{Backend, Lease},
 };
 
-use super::Site;
 use crate::{faults::Breakable, trial::Outcome};
 
 /// A backend with fencing tokens.
@@ -52,9 +51,9 @@ pub trait Store: Sized + 'static {
     async fn held(store: &Self::Backend, claim: Claim) -> Result<Self::Held>;
     /// A guarded write, which makes a key or node of this name below the root.
     async fn write(held: &Self::Held, root: &str, name: &str) -> Result<()>;
-    async fn is_written(site: &Site<Self>, name: &str) -> Outcome<bool>;
+    async fn is_written(servers: &Servers<Self>, root: &str, name: &str) -> Outcome<bool>;
     /// Replaces the note in the first entry of the lock, as another program would.
-    async fn replace_first_note(site: &Site<Self>, note: &str) -> Outcome;
+    async fn replace_first_note(servers: &Servers<Self>, root: &str, note: &str) -> Outcome;
 
     /// A locker with sessions of its own.
     async fn open(url: &str) -> Result<Locker<Self::Backend>> {

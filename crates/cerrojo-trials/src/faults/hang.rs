@@ -6,7 +6,7 @@ use cerrojo::{ErrorKind, LeaseState, Locker, spi::Break};
 use cerrojo_testbed::Direction;
 use libtest_mimic::Trial;
 
-use super::{LIMIT, OneServer, SilentRoute, fails_in_time, hold, refuse, until_free};
+use super::{LIMIT, OneServer, SilentRoute, fails_in_time, hold, refuse, site::until_free};
 use crate::{
     LONG, Outcome, goes_on, is_lost, kind, millis, trial, ttl,
     waiter::{NAME, Waiter},
@@ -84,7 +84,7 @@ async fn late_reply(site: impl OneServer) -> Outcome {
         (site.locks_with_limit(1_000).await?, Locker::new(site.past_proxy().await?));
     // Then its connections are there, and the server knows its scripts.
     locks.acquire("other").wait(LONG).await?.release().await?;
-    site.proxy().delay(Direction::ToClient, millis(1_200))?;
+    site.proxy().delay(Direction::ToClient, millis(1_700))?;
     let answer = locks.try_acquire(NAME).ttl(ttl(60_000)).await;
     assert_eq!(kind(answer), Some(ErrorKind::Indeterminate));
     until_free(&site).await?;
@@ -94,10 +94,10 @@ async fn late_reply(site: impl OneServer) -> Outcome {
 }
 
 /// With a limit for calls that alone would be too long for this TTL.
-async fn silent_holder(site: impl OneServer) -> Outcome {
+async fn silent_holder<S: OneServer>(site: S) -> Outcome {
     let way = SilentRoute::start(site.proxy(), site.server().port())?;
     let locks = site.locks_with_limit(20_000).await?;
-    let guard = locks.acquire(NAME).ttl(ttl(12_000)).wait(LONG).await?;
+    let guard = locks.acquire(NAME).ttl(ttl(S::SILENT_TTL_MS)).wait(LONG).await?;
     way.go_silent()?;
     goes_on(&guard).await?;
     Ok(guard.release().await?)

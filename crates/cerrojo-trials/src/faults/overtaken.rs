@@ -9,7 +9,7 @@ use cerrojo::{
 use cerrojo_testbed::{Direction, Proxy};
 use libtest_mimic::Trial;
 
-use super::{FaultSite, until_free};
+use super::{FaultSite, site::is_released};
 use crate::{LONG, Outcome, goes_on, kind, millis, ttl, waiter::NAME};
 
 pub const HOUR_MS: u64 = 3_600_000;
@@ -137,7 +137,7 @@ impl<S: FaultSite> Two<S> {
         self.is_late(lease.release()).await?;
         self.overtake(lease.owner()).await?;
         lease.release().await?;
-        until_free(&self.site).await
+        is_released(&self.site).await
     }
 }
 
@@ -178,7 +178,7 @@ async fn by_owner<S: FaultSite>(site: S) -> Outcome {
     two.is_late_after(S::ANSWERS_BEFORE_RELEASE, release).await?;
     two.overtake(owner).await?;
     two.others.release(&name, owner).await?;
-    until_free(&two.site).await?;
+    is_released(&two.site).await?;
     assert_eq!(kind(two.others.release(&name, owner).await), Some(ErrorKind::Lost));
     Ok(())
 }
@@ -207,5 +207,5 @@ async fn shorter_keeper(site: impl FaultSite) -> Outcome {
     goes_on(&guard).await?;
     two.stands().await?;
     guard.release().await?;
-    until_free(&two.site).await
+    is_released(&two.site).await
 }

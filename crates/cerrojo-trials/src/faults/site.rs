@@ -51,6 +51,8 @@ pub trait FaultSite: Sized + 'static {
 pub trait OneServer: FaultSite {
     /// A TTL whose renewals a busy machine still makes in time.
     const SHORT_TTL_MS: u64;
+    /// A TTL within which a connection that went silent is replaced.
+    const SILENT_TTL_MS: u64;
     /// Whether a prune asks the server.
     const PRUNES: bool;
 
@@ -73,6 +75,14 @@ pub trait OneServer: FaultSite {
 }
 
 /// Waits until no server keeps the lock.
-pub async fn until_free(site: &impl FaultSite) -> Outcome {
+pub(super) async fn until_free(site: &impl FaultSite) -> Outcome {
     until("a free lock", async || Ok(site.left().await?.iter().all(Duration::is_zero))).await
+}
+
+/// After a release has returned. One server has freed the lock by then, but of several only a majority need have.
+pub(super) async fn is_released(site: &impl FaultSite) -> Outcome {
+    if let [left] = site.left().await?[..] {
+        assert_eq!(left, Duration::ZERO, "the lock is still held");
+    }
+    until_free(site).await
 }

@@ -125,15 +125,15 @@ impl Store for TestedEtcd {
         held.write(Writes::new().put(format!("{root}/{name}"), "")).await
     }
 
-    async fn is_written(site: &Site, name: &str) -> Outcome<bool> {
-        Ok(!etcdctl(&site.servers, &["get", &format!("{}/{name}", site.root)])?.is_empty())
+    async fn is_written(servers: &Servers<Self>, root: &str, name: &str) -> Outcome<bool> {
+        Ok(!etcdctl(servers, &["get", &format!("{root}/{name}")])?.is_empty())
     }
 
-    async fn replace_first_note(site: &Site, note: &str) -> Outcome {
-        let queue = format!("{}/{NAME}/", site.root);
-        let keys = etcdctl(&site.servers, &[&["get", &queue], &IN_ORDER[..]].concat())?;
+    async fn replace_first_note(servers: &Servers<Self>, root: &str, note: &str) -> Outcome {
+        let queue = format!("{root}/{NAME}/");
+        let keys = etcdctl(servers, &[&["get", &queue], &IN_ORDER[..]].concat())?;
         let first = keys.lines().next().ok_or("there is no entry")?;
-        Ok(etcdctl(&site.servers, &["put", "--ignore-lease", first, note]).map(drop)?)
+        Ok(etcdctl(servers, &["put", "--ignore-lease", first, note]).map(drop)?)
     }
 }
 

@@ -194,6 +194,7 @@ impl FaultSite for Site {
 
 impl OneServer for Site {
     const SHORT_TTL_MS: u64 = 6_000;
+    const SILENT_TTL_MS: u64 = 12_000;
     const PRUNES: bool = true;
 
     async fn on_own_server() -> Outcome<Self> {

@@ -87,6 +87,7 @@ impl FaultSite for Site {
 
 impl OneServer for Site {
     const SHORT_TTL_MS: u64 = 2_000;
+    const SILENT_TTL_MS: u64 = 5_000;
     const PRUNES: bool = false;
 
     async fn on_own_server() -> Outcome<Self> {

@@ -129,12 +129,12 @@ impl Store for TestedZooKeeper {
         held.write(Writes::new().create(&format!("/{root}/!{name}"), "")).await
     }
 
-    async fn is_written(site: &Site, name: &str) -> Outcome<bool> {
-        Ok(client(site).await?.check_stat(&format!("/{}/!{name}", site.root)).await?.is_some())
+    async fn is_written(servers: &Servers<Self>, root: &str, name: &str) -> Outcome<bool> {
+        Ok(client(servers).await?.check_stat(&format!("/{root}/!{name}")).await?.is_some())
     }
 
-    async fn replace_first_note(site: &Site, note: &str) -> Outcome {
-        let (client, lock) = (client(site).await?, format!("/{}/{NAME}", site.root));
+    async fn replace_first_note(servers: &Servers<Self>, root: &str, note: &str) -> Outcome {
+        let (client, lock) = (client(servers).await?, format!("/{root}/{NAME}"));
         let entries = client.list_children(&lock).await?;
         let first = entries.iter().min_by_key(|entry| &entry[entry.len() - 10..]);
         let path = format!("{lock}/{}", first.ok_or("there is no entry")?);
@@ -143,8 +143,8 @@ impl Store for TestedZooKeeper {
 }
 
 /// Another program. It asks the leader, which has all that was written.
-async fn client(site: &Site) -> Outcome<Client> {
-    Ok(Client::connect(&leader(&site.servers)?.address()).await?)
+async fn client(servers: &Servers<TestedZooKeeper>) -> Outcome<Client> {
+    Ok(Client::connect(&leader(servers)?.address()).await?)
 }
 
 fn leader(servers: &Servers<TestedZooKeeper>) -> io::Result<&Server> {
