@@ -12,12 +12,12 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     if !needs_no_peer(args) {
         prepare_peers();
     }
-    // Both go to target/release. The command line is built as users install it.
-    process::run(&mut process::cargo(
-        "build --profile bench --target-dir target -p cerrojo-bench",
-    ))?;
-    process::run(&mut process::cargo("build --release --target-dir target -p cerrojo-cli"))?;
-    let mut bench = Command::new(process::root().join("target/release/cerrojo-bench"));
+    // One at a time, so that the command gets no feature that only a benchmark wants.
+    for package in ["cerrojo-bench", "cerrojo-cli"] {
+        let build = format!("build --locked --profile fast --target-dir target -p {package}");
+        process::run(&mut process::cargo(&build))?;
+    }
+    let mut bench = Command::new(process::root().join("target/fast/cerrojo-bench"));
     process::run(bench.args(args).current_dir(process::root()))
 }
 

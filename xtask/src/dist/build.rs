@@ -14,7 +14,8 @@ use crate::{
     process::{self, Outcome},
 };
 
-const RELEASE: &str = "--release --locked -p cerrojo-cli --message-format json-render-diagnostics";
+const RELEASE: &str =
+    "--profile fast --locked -p cerrojo-cli --message-format json-render-diagnostics";
 
 /// The release program with every store. The next build replaces its file.
 pub(crate) struct Built {
