@@ -3,7 +3,7 @@
 
 use cerrojo::{
     ErrorKind, LeaseState, OwnerId, clock,
-    spi::{Backend, Break, Lease, Request},
+    spi::{Break, Lease, Request},
 };
 use cerrojo_testbed::Reply;
 use cerrojo_trials::{

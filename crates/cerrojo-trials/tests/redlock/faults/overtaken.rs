@@ -3,7 +3,7 @@
 
 use cerrojo::{
     LeaseState, OwnerId, clock,
-    spi::{Backend, Break, Lease, Request},
+    spi::{Break, Request},
 };
 use cerrojo_trials::{
     LONG, Outcome, eventually,
