@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::{needs, process, steps::side_by_side};
 
-/// Always the whole workspace: another selection has other features, and would be built again.
-const TEST: &str = "test --locked --workspace --all-features --profile all-tests";
+/// Always all default members: another selection has other features, and would be built again.
+const TEST: &str = "test --locked --all-features --profile all-tests";
 
 /// One run of a test program.
 #[derive(Clone, Debug, Default)]
@@ -71,6 +71,12 @@ pub(crate) fn build() -> Result<Vec<Program>, String> {
 pub(crate) fn build_only(targets: &[&str]) -> Result<Vec<Program>, String> {
     let mut cargo = process::cargo(TEST);
     cargo.args(targets.iter().map(|target| format!("--test={target}")));
+    Ok(side_by_side(needs::install, || built_by(&mut cargo))?.1)
+}
+
+/// As [`build`], for the package of the benchmarks. Its dependencies have other features.
+pub(crate) fn build_benchmarks() -> Result<Vec<Program>, String> {
+    let mut cargo = process::cargo(&format!("{TEST} -p cerrojo-bench"));
     Ok(side_by_side(needs::install, || built_by(&mut cargo))?.1)
 }
 

@@ -11,7 +11,7 @@ use crate::programs::Program;
 const JOBS: &str = "CERROJO_TEST_JOBS";
 
 /// The other programs wait more, so this many more of them run at once.
-pub(crate) const JOBS_FOR_WAITING: usize = 2;
+pub(crate) const JOBS_FOR_WAITING: usize = 1;
 
 /// The programs of cerrojo-trials that start servers, in their order. Neighbours run together, so heavy and light ones alternate.
 pub(crate) const STORES: &[&str] = &["postgres", "redis", "redlock", "bucket", "zookeeper", "etcd"];

@@ -78,10 +78,11 @@ impl Suite {
         }
         let suite = Theme::waiting("suite", self.trials(false));
         let variants = Theme::waiting("variants", self.trials(true));
+        let stores = self.parts.iter().filter(|part| !part.is_variant).count();
         // A trial that is still to start keeps its servers. The suite must not keep them for longer.
         drop(self);
         // Most cases are short, so they fill the time beside the last of the store's own trials.
-        theme::run(others().into_iter().chain([suite, variants]))
+        theme::run_for_stores(others().into_iter().chain([suite, variants]), stores)
     }
 
     /// The cases of the variants, or of the other set-ups. Unless a filter is given, it prints what is left out.

@@ -48,8 +48,13 @@ pub(crate) fn needing(programs: &[&str], trials: Vec<Trial>) -> Vec<Trial> {
 
 /// Runs the selected trials: those that wait start in the given order, and then the busy themes follow one by one.
 pub fn run(themes: impl IntoIterator<Item = Theme>) -> ExitCode {
+    run_for_stores(themes, 1)
+}
+
+/// As [`run`], for a program that tests so many stores. Each adds to the pool.
+pub(crate) fn run_for_stores(themes: impl IntoIterator<Item = Theme>, stores: usize) -> ExitCode {
     let arguments = Arguments::from_args();
-    let mut batches = batches(themes);
+    let mut batches = batches(themes, stores * WAITING_AT_ONCE);
     batches.retain(|(trials, _)| trials.iter().any(|trial| !arguments.is_filtered_out(trial)));
     if batches.is_empty() {
         return libtest_mimic::run(&arguments, Vec::new()).exit_code();
@@ -67,7 +72,7 @@ pub fn run(themes: impl IntoIterator<Item = Theme>) -> ExitCode {
 }
 
 /// The trials that run together, and how many of them at once.
-fn batches(themes: impl IntoIterator<Item = Theme>) -> Vec<(Vec<Trial>, usize)> {
+fn batches(themes: impl IntoIterator<Item = Theme>, pool: usize) -> Vec<(Vec<Trial>, usize)> {
     let (mut waiting, mut busy) = (Vec::new(), Vec::new());
     for Theme { trials, at_once } in themes {
         match at_once {
@@ -78,5 +83,5 @@ fn batches(themes: impl IntoIterator<Item = Theme>) -> Vec<(Vec<Trial>, usize)> 
     let is_crowd = |trial: &Trial| CROWDS.iter().any(|word| trial.name().contains(word));
     let (crowds, mut waiting): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_crowd);
     waiting.sort_by_key(|trial| !trial.name().contains(LONGEST));
-    [(waiting, WAITING_AT_ONCE), (crowds, 1)].into_iter().chain(busy).collect()
+    [(waiting, pool), (crowds, 1)].into_iter().chain(busy).collect()
 }

@@ -55,7 +55,7 @@ const TESTBED: &[&str] = &[
 ];
 const LAB: &[&str] = &["cerrojo-lab/scenarios", "cerrojo-lab/lib", "cerrojo-lab/check", REPORTS];
 const REPORTS: &str = "cerrojo-lab/report";
-const FLEETS: &[&str] = &["cerrojo-bench/fleets"];
+const FLEETS: &[&str] = &["cerrojo-bench/fleets", "cerrojo-bench/lib", "cerrojo-bench/bin"];
 const TORTURE: &[&str] = &["cerrojo-lab/torture"];
 
 const PARTS: &[Part] = &[
@@ -67,7 +67,7 @@ const PARTS: &[Part] = &[
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
     part("fences", Work::Tests(FENCES, &[])),
     part("server", Work::Tests(&["cerrojo-cli/serve"], &[])),
-    part("fleets", Work::Tests(FLEETS, &[])),
+    part("fleets", Work::Other(|| long_forms(&programs::build_benchmarks()?, FLEETS, &[]))),
     part("testbed", Work::Tests(TESTBED, &[])),
     part("lab", Work::Tests(LAB, &["--include-ignored"])),
     part("torture-tests", Work::Tests(TORTURE, &[])),
@@ -88,7 +88,7 @@ const PARTS: &[Part] = &[
 
 /// Whether `cargo xtask test` leaves this test program to a part.
 pub(super) fn takes_over(program: &str) -> bool {
-    [TESTBED, FLEETS, TORTURE, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
+    [TESTBED, TORTURE, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
 }
 
 /// Runs the named parts, or all. One that fails does not stop the others.
@@ -118,7 +118,7 @@ fn select(words: &[String]) -> Result<Vec<&'static Part>, String> {
 impl Work {
     fn run(&self) -> Outcome {
         match self {
-            Self::Tests(names, args) => long_forms(names, args),
+            Self::Tests(names, args) => long_forms(&programs::build()?, names, args),
             Self::Versions(server) => trials::run(&servers::tests_on(server, &programs::build()?)?),
             Self::Torture(stores) => torture(stores),
             Self::Other(work) => work(),
@@ -126,10 +126,9 @@ impl Work {
     }
 }
 
-fn long_forms(names: &[&str], args: &[&str]) -> Outcome {
-    let built = programs::build()?;
+fn long_forms(built: &[Program], names: &[&str], args: &[&str]) -> Outcome {
     let long_form = |name: &&str| {
-        let mut program = programs::find(&built, name)?;
+        let mut program = programs::find(built, name)?;
         program.args.extend(args.iter().map(ToString::to_string));
         program.variables.push((LONG.into(), "1".into()));
         Ok(program)
@@ -187,7 +186,7 @@ mod tests {
     use crate::tree;
 
     /// The marks of a source with a long form: the variable, or a call that reads it.
-    const MARKS: &[&str] = &[LONG, "rounds(", ".variant(", "Suite::variant"];
+    const MARKS: &[&str] = &[LONG, "rounds(", "is_long(", ".variant(", "Suite::variant"];
 
     #[test]
     fn every_test_with_a_long_form_is_in_a_part() {
@@ -195,7 +194,7 @@ mod tests {
             Work::Tests(names, _) => names,
             _ => &[],
         });
-        let listed: BTreeSet<_> = listed.map(ToString::to_string).collect();
+        let listed: BTreeSet<_> = listed.chain(FLEETS).map(ToString::to_string).collect();
         let sources = tree::texts(&process::root().join("crates"), &["rs"]).unwrap();
         let long = sources.iter().filter(|(_, text)| MARKS.iter().any(|mark| text.contains(mark)));
         let programs = long.filter_map(|(file, _)| match *file.split('/').collect::<Vec<_>>() {

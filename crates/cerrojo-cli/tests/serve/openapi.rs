@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use cerrojo_testbed::Process;
-use cerrojo_trials::rounds;
 use libtest_mimic::Trial;
 
-use crate::rig::{ALL, Files, command, entry, needing, repository, serve};
+use crate::rig::{ALL, Files, command, entry, long, needing, repository, serve};
 
 const PACKAGES: &str = "target/peers/python";
 const SETTINGS: &str = "crates/cerrojo-cli/tests/serve/openapi";
@@ -16,7 +15,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(1200);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let package = repository(PACKAGES).join("schemathesis/__init__.py");
-    vec![needing(&["python3", package.to_str().unwrap()], schemathesis_finds_nothing)]
+    long([needing(&["python3", package.to_str().unwrap()], schemathesis_finds_nothing)])
 }
 
 fn schemathesis_finds_nothing() {
@@ -30,7 +29,7 @@ fn schemathesis_finds_nothing() {
         .arg(settings.join("schemathesis.toml"));
     python.args(["run", &format!("{}/openapi.json", server.url()), "--no-color"]);
     python.args(["--header", "Authorization: Bearer app-1", "--checks", "all", "--seed", "1"]);
-    python.args(["--max-examples", rounds("5", "300")]);
+    python.args(["--max-examples", "300"]);
     let mut python = Process::spawn(&mut python).unwrap();
     let report = python.rest(SILENCE_MAX).unwrap().join("\n");
     assert!(python.wait(SILENCE_MAX).unwrap().success(), "{report}");

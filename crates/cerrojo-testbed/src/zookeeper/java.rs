@@ -19,12 +19,16 @@ const JARS: [&str; 5] = [
 /// The class path of another version, which goes before Debian's.
 const OTHER_VERSION: &str = "CERROJO_TEST_ZOOKEEPER";
 
-const FLAGS: [&str; 10] = [
+const FLAGS: [&str; 13] = [
     "-Xms96m",
     // Room for 100,000 locks.
     "-Xmx512m",
     "-XX:+UseSerialGC",
     "-XX:TieredStopAtLevel=1",
+    // Together they save a quarter of the CPU of a server that lives for one test.
+    "-XX:CompileThresholdScaling=8",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
     // A file in /tmp that would outlive a server that is killed.
     "-XX:-UsePerfData",
     "-Djava.net.preferIPv4Stack=true",

@@ -22,7 +22,7 @@ use crate::server::Shared;
 fn all(shared: &Shared) -> Vec<Trial> {
     named![|name, proof| shared.trial::<site::Site, _>(name, proof);
         prune::a_store_in_use_removes_rows_that_nobody_has_used_for_a_minute,
-        crowd::ten_thousand_short_waits_leave_nothing,
+        crowd::very_many_short_waits_leave_nothing,
         notifications::a_lost_notification_is_noticed_by_the_next_in_line_and_by_the_tick,
         notifications::a_row_freed_by_hand_is_noticed_by_the_tick,
         notifications::the_next_enters_right_after_the_ttl_of_a_silent_holder,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cerrojo::{Deadline, ErrorKind, backend::postgres::Postgres};
-use cerrojo_trials::{LONG, Outcome, kind_of, queue::QueueSite, until, waiter::NAME};
+use cerrojo_trials::{LONG, Outcome, kind_of, queue::QueueSite, rounds, until, waiter::NAME};
 use tokio::task::JoinSet;
 
 use super::site::{Site, locker, release};
@@ -12,13 +12,11 @@ use crate::server::{Locks, connect};
 /// Stores with connections of their own, and how many wait in each at a time.
 const STORES: usize = 4;
 const TASKS: usize = 16;
-/// How often each of them does.
-const WAITS: usize = 160;
 
 /// How many of its waits were granted.
 async fn wait_often(locks: Locks) -> Outcome<usize> {
     let mut granted = 0;
-    for _ in 0..WAITS {
+    for _ in 0..rounds(16, 160) {
         let answer = locks.acquire(NAME).wait(Duration::from_millis(1)).await;
         match kind_of(&answer) {
             None => {
@@ -38,8 +36,9 @@ fn remembers_nobody(store: &Postgres) -> bool {
     format!("{store:?}").contains("waiting: {}")
 }
 
+/// A thousand, or ten thousand in the long form.
 // Proves: clean-up
-pub(crate) async fn ten_thousand_short_waits_leave_nothing(site: Site) -> Outcome {
+pub(crate) async fn very_many_short_waits_leave_nothing(site: Site) -> Outcome {
     let (mut stores, mut lockers, mut crowd) = (Vec::new(), Vec::new(), JoinSet::new());
     for _ in 0..STORES {
         let store = connect(&site.url("")).await?;

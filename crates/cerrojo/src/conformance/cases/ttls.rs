@@ -5,20 +5,35 @@ use std::time::Duration;
 use super::super::{
     harness::Harness,
     patience::PATIENCE,
-    site::{Site, enter, granted, job},
-    verdict::{Verdict, check},
+    site::{Site, enter, job},
+    verdict::{Failure, Verdict, check},
 };
 use crate::{
-    Instant, Ttl,
-    spi::{Lease, Request},
+    ErrorKind, Instant, LockName, Ttl,
+    spi::{Acquired, Backend, Lease, Request},
 };
+
+/// A lease of some milliseconds may end before a store can hand it out. Then the store tries again, or says that it is unavailable.
+async fn granted_in_the_end<B: Backend>(
+    backend: &B,
+    name: &LockName,
+    ttl: Ttl,
+) -> Result<B::Lease, Failure> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        match backend.acquire(&Request::new(name.clone(), ttl).with_wait(PATIENCE)).await {
+            Ok(Acquired::Granted(lease)) => return Ok(lease),
+            Ok(Acquired::Refused(_)) => return Err(Failure::new(format!("{name:?} was refused"))),
+            Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < end => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
 
 pub(super) async fn the_edges_are_granted<H: Harness>(site: Site<H>) -> Verdict {
     let backend = site.backend().await?;
     for (name, ttl) in [("shortest", site.can().ttl_min), ("longest", site.can().ttl_max)] {
-        // A backend with several servers may need several rounds until one leaves some of the shortest.
-        let request = Request::new(name.parse()?, ttl).with_wait(PATIENCE);
-        let mut lease = granted(&backend, &request).await?;
+        let mut lease = granted_in_the_end(&backend, &name.parse()?, ttl).await?;
         check!(lease.ttl() == ttl, "{ttl:?} was asked for, {:?} granted", lease.ttl());
         // A TTL of some milliseconds may have ended by now.
         drop(lease.release().await);
@@ -50,8 +65,7 @@ pub(super) async fn what_is_beyond_the_edges_cannot_be_asked<H: Harness>(site: S
 
 pub(super) async fn the_shortest_ttl_ends<H: Harness>(site: Site<H>) -> Verdict {
     let backend = site.backend().await?;
-    let request = Request::new(job()?, site.can().ttl_min).with_wait(PATIENCE);
-    let lease = granted(&backend, &request).await?;
+    let lease = granted_in_the_end(&backend, &job()?, site.can().ttl_min).await?;
     let end = lease.counted_from() + lease.ttl().get();
     let (guard, entered) = enter(&site.locker().await?, &job()?, site.long_ttl()).await?;
     check!(entered >= end, "entered {:?} before the TTL ended", end.since(entered));
