@@ -2,14 +2,11 @@
 
 use cerrojo::{Break, LeaseState};
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_trials::{LONG, Outcome, goes_on, is_lost, kind, millis, ttl};
+use cerrojo_trials::{LONG, Outcome, goes_on, is_lost, ttl};
 
 use super::site::{NAME, Site, opened};
 
-/// The delay of the breaking client's requests: between two of them others have time to act.
-const LATE_MS: u64 = 1_000;
-
-/// The breaking client, on a slow route, and with how many bytes a look at the holder is answered.
+/// The breaking client, its proxy, and with how many bytes a look at the holder is answered.
 struct Breaking {
     proxy: Proxy,
     locks: super::site::Locks,
@@ -35,14 +32,26 @@ impl Breaking {
     ) -> Outcome<cerrojo::Result<Option<cerrojo::HolderInfo>>> {
         let Self { proxy, locks, look } = self;
         let looked = proxy.counts()?.to_client.arrived + look;
-        proxy.delay(Direction::ToServer, millis(LATE_MS))?;
+        proxy.hold(Direction::ToClient)?;
         let breaking = tokio::spawn(async move { locks.break_lock(&NAME.parse()?, when).await });
-        proxy.await_counts(LONG, move |counts| counts.to_client.arrived >= looked)?;
-        proxy.hold(Direction::ToServer)?;
+        pass_until(&proxy, looked)?;
         between().await?;
         proxy.heal()?;
         Ok(breaking.await?)
     }
+}
+
+/// Lets requests and answers pass in turn until the server has said so many bytes. Then both ways are held, so no later request passes.
+fn pass_until(proxy: &Proxy, said: u64) -> Outcome {
+    while proxy.counts()?.to_client.arrived < said {
+        proxy.flow(Direction::ToServer)?;
+        proxy.await_counts(LONG, |now| now.to_client.arrived > now.to_client.passed)?;
+        proxy.hold(Direction::ToServer)?;
+        proxy.flow(Direction::ToClient)?;
+        proxy.await_counts(LONG, |now| now.to_client.arrived == now.to_client.passed)?;
+        proxy.hold(Direction::ToClient)?;
+    }
+    Ok(proxy.hold(Direction::ToServer)?)
 }
 
 // Proves: breaking
@@ -59,7 +68,8 @@ pub(crate) async fn a_break_leaves_the_next_holder_alone_when_the_one_it_meant_r
             next = Some(locks.acquire(NAME).ttl(ttl(3_000)).await?);
             Ok(())
         });
-        assert_eq!(kind(answer.await?), None);
+        let broken = answer.await??;
+        assert!(broken.is_none(), "{when:?} has broken {broken:?}");
         let next = next.ok_or("nobody was next")?;
         goes_on(&next).await?;
         next.release().await?;

@@ -387,6 +387,8 @@ mod tests {
         check_mark(&quarantine, 0, 100, &[]);
         check(&quarantine, 0, &info("x", 1, ""));
         assert_eq!(rest(&quarantine, 0), 0);
+        // If the mark is gone at the next check, that is still a gap.
+        assert!(quarantine.known.lock().nodes[0].seen().is_some());
     }
 
     #[tokio::test(start_paused = true)]
