@@ -108,8 +108,9 @@ impl Server {
     /// Puts a version into `target/servers`, unless it is there.
     fn fetch(&self, version: &str) -> Result<PathBuf, String> {
         let folder = process::root().join(format!("target/servers/{}-{version}", self.name));
-        let stamp = folder.join("fetched");
-        if stamp.exists() {
+        // A package of conda-forge has its folder's path built in, so a clone that was moved fetches it again.
+        let (stamp, place) = (folder.join("fetched"), folder.display().to_string());
+        if files::read(&stamp).is_ok_and(|fetched_to| fetched_to == place) {
             return Ok(folder);
         }
         files::clear(&folder)?;
@@ -123,7 +124,7 @@ impl Server {
             link.args(["-sf", "valkey-server", "redis-server"]);
             process::run(link.current_dir(folder.join("bin")))?;
         }
-        files::write(&stamp, "").map(|()| folder)
+        files::write(&stamp, &place).map(|()| folder)
     }
 }
 
