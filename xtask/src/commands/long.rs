@@ -41,8 +41,9 @@ const WITHOUT_THE_SUITE: &[&str] = &["--skip=[suite]", "--skip=[variants]"];
 
 const REDIS: &[&str] = &["cerrojo-trials/redis", "cerrojo-trials/redlock"];
 const CONSENSUS: &[&str] = &["cerrojo-trials/etcd", "cerrojo-trials/zookeeper"];
-const OTHER_VARIANTS: &[&str] =
-    &["cerrojo-trials/bucket", "cerrojo-trials/postgres", "cerrojo-cli/serve_store"];
+/// The emulators of S3 and Azure answer a crowd in time only while they have a core, so no other program runs beside them.
+const BUCKETS: &[&str] = &["cerrojo-trials/bucket"];
+const OTHER_VARIANTS: &[&str] = &["cerrojo-trials/postgres", "cerrojo-cli/serve_store"];
 const OTHER_STORES: &[&str] =
     &["cerrojo-trials/bucket", "cerrojo-trials/postgres", "cerrojo-trials/local"];
 const FENCES: &[&str] =
@@ -61,6 +62,7 @@ const TORTURE: &[&str] = &["cerrojo-lab/torture"];
 const PARTS: &[Part] = &[
     part("variants-redis", Work::Tests(REDIS, VARIANTS)),
     part("variants-consensus", Work::Tests(CONSENSUS, VARIANTS)),
+    part("variants-buckets", Work::Tests(BUCKETS, VARIANTS)),
     part("variants-others", Work::Tests(OTHER_VARIANTS, VARIANTS)),
     part("faults-redis", Work::Tests(REDIS, WITHOUT_THE_SUITE)),
     part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),
