@@ -51,6 +51,11 @@ fn is_required() -> bool {
     env::var_os("CERROJO_TEST_REQUIRE").is_some()
 }
 
+/// The program `timeout`, by its whole path. To search for it in a cleared environment, Rust would fork the large test process.
+pub(crate) fn timeout() -> Command {
+    Command::new(find("timeout").unwrap_or_else(|| "timeout".into()))
+}
+
 /// Where `program` is: of several the first on the `PATH`, or else of the newest version.
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
     on(&env::var_os("PATH").unwrap_or_default(), program).or_else(|| off_path(program))

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use crate::need::find;
+use crate::need::{find, timeout};
 
 pub(super) const ROOT_PASSWORD: &str = "testbed";
 
@@ -79,7 +79,7 @@ pub(super) fn command(endpoints: &str, access: &Access, words: &[&str]) -> io::R
 
 /// Runs it to its end, within a minute; what it says, without its last line's end.
 pub(super) fn run(command: &Command) -> io::Result<String> {
-    let mut limited = Command::new("timeout");
+    let mut limited = timeout();
     limited.arg(LIMIT_S).arg(command.get_program()).args(command.get_args());
     limited.env_clear();
     limited.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));

@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::account::program;
+use crate::need::timeout;
 
 /// How long a script may take; more than any lock that a test holds on purpose.
 const LIMIT_S: &str = "60";
@@ -35,7 +36,7 @@ impl Psql<'_> {
 
     /// Nothing of our own environment or home folder takes part.
     fn command(&self) -> io::Result<Command> {
-        let mut command = Command::new("timeout");
+        let mut command = timeout();
         command.arg(LIMIT_S).arg(program("psql")?);
         command.args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--file=-"]);
         command.arg("--set=ON_ERROR_STOP=1").arg("--host").arg(self.folder);
