@@ -8,7 +8,7 @@ use libtest_mimic::Trial;
 
 use super::{LIMIT, OneServer, SilentRoute, fails_in_time, hold, refuse, site::until_free};
 use crate::{
-    LONG, Outcome, goes_on, is_lost, kind, millis, trial, ttl,
+    LONG, Outcome, goes_on, is_lost, kind, millis, trial, ttl, until,
     waiter::{NAME, Waiter},
     works,
 };
@@ -82,8 +82,10 @@ async fn all_end<S: OneServer>(
 async fn late_reply(site: impl OneServer) -> Outcome {
     let (locks, others) =
         (site.locks_with_limit(1_000).await?, Locker::new(site.past_proxy().await?));
-    // Then its connections are there, and the server knows its scripts.
-    locks.acquire("other").wait(LONG).await?.release().await?;
+    // Then its connections are there, and the server knows its scripts. A wait would also start a listener,
+    // whose first request could take up the connection that is to give the lock back.
+    until("a first cycle", async || Ok(locks.try_acquire("other").await?.release().await.is_ok()))
+        .await?;
     site.proxy().delay(Direction::ToClient, millis(1_700))?;
     let answer = locks.try_acquire(NAME).ttl(ttl(60_000)).await;
     assert_eq!(kind(answer), Some(ErrorKind::Indeterminate));

@@ -170,8 +170,9 @@ async fn by_manual() -> Outcome {
         assert!(!as_libpq(&site, "localhost", &by_stranger).await?);
         // What a server shows is trusted for itself only if nobody else has certified it.
         let by_itself = format!("sslmode=verify-ca {} {client}", root(&ours.server()));
-        if recipe == Recipe::Intermediate && has_version(&ours.server())? {
-            // Unlike libpq, we trust the intermediate in that file as the issuer of such a certificate.
+        let has_issuer = matches!(recipe, Recipe::Intermediate | Recipe::Impostor);
+        if has_issuer && has_version(&ours.server())? {
+            // Unlike libpq, we trust the second certificate of that file as the issuer of such a certificate.
             connect(&url(&site, "localhost", &by_itself)).await?;
         } else {
             let is_let_in = as_libpq(&site, "localhost", &by_itself).await?;

@@ -55,7 +55,7 @@ pub(crate) async fn sixty_four_tasks_make_few_transactions(site: Site) -> Outcom
     let locks = site.locks().await?;
     all(cycles(&locks, 64, |round| round < 25)).await?;
     drop(locks);
-    until("no connection", async || Ok(site.connections().await? == 0)).await?;
+    site.until_counted().await?;
     let calls = site.calls("acquire").await? + site.calls("release").await?;
     let requests = 2 * 64 * 25;
     assert!(calls > 0 && calls < requests / 4, "{calls} calls for {requests} requests");
@@ -75,7 +75,7 @@ pub(crate) async fn sixty_four_readers_of_one_name_make_few_transactions(site: S
     }
     all(readers).await?;
     drop(locks);
-    until("no connection", async || Ok(site.connections().await? == 0)).await?;
+    site.until_counted().await?;
     let (calls, requests) = (site.calls("sharing").await?, 2 * 64 * 10);
     assert!(calls > 0 && calls < requests / 4, "{calls} calls for {requests} requests");
     Ok(())

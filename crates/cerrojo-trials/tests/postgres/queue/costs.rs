@@ -30,11 +30,6 @@ async fn watch(start: Instant, waiters: u64) -> Outcome<i64> {
     Ok(i64::try_from(waiters * (FIRST_ASKS + ticks) + OTHERS_MAX)?)
 }
 
-/// All has been counted when all connections have ended.
-async fn until_counted(site: &Site) -> Outcome {
-    until("no connection", async || Ok(site.connections().await? == 0)).await
-}
-
 // Proves: bounded-cost
 pub(crate) async fn two_hundred_waiters_ask_seldom(site: Site) -> Outcome {
     let holder = site.locks().await?;
@@ -51,7 +46,7 @@ pub(crate) async fn two_hundred_waiters_ask_seldom(site: Site) -> Outcome {
     waiters.into_iter().for_each(Waiter::abort);
     guard.release().await?;
     drop(holder);
-    until_counted(&site).await?;
+    site.until_counted().await?;
     let asked = site.calls("join").await?;
     assert!((200..=asked_max).contains(&asked), "{asked} of {asked_max}");
     Ok(())
@@ -91,7 +86,7 @@ pub(crate) async fn a_thousand_locks_and_a_thousand_waiters_share_three_connecti
     }
     assert_eq!(site.connections().await?, 3);
     drop((holder, waiting));
-    until_counted(&site).await?;
+    site.until_counted().await?;
     let (asked, statements) = (site.calls("join").await?, site.calls("acquire").await?);
     assert!((1_000..=asked_max).contains(&asked), "{asked} of {asked_max}");
     assert!(statements < asked, "{statements} statements for {asked} requests");
@@ -123,6 +118,7 @@ async fn commits(site: &Site, apart: &mut Site) -> Outcome<i64> {
     let open = "SELECT count(*) FROM pg_stat_activity WHERE datname = ";
     let open = format!("{open}'{database}'");
     until("no connection", async || Ok(site.number(&open).await? == 0)).await?;
+    site.until_statistics_are_new().await?;
     let commits = "SELECT xact_commit FROM pg_stat_database WHERE datname = ";
     let commits = site.number(&format!("{commits}'{database}'")).await?;
     apart.open_observer().await?;
@@ -149,6 +145,7 @@ pub(crate) async fn an_uncontended_cycle_is_two_commits_and_knows_no_line(site: 
     }
     assert_eq!(apart.connections().await?, 3);
     drop(locks);
+    apart.until_counted().await?;
     let made = commits(&site, &mut apart).await? - before;
     assert!((1_000..1_000 + COMMITS_BESIDE).contains(&made), "{made} commits");
     assert_eq!(of_table(&apart, SCANS, "_waiter").await?, scans, "the line was looked at");
@@ -176,7 +173,7 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     }
     guard.release().await?;
     drop((store, lockers));
-    until_counted(&site).await?;
+    site.until_counted().await?;
     for function in OF_THE_LINE {
         assert!(site.calls(function).await? >= 20, "{function}");
     }

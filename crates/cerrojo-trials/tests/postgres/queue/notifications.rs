@@ -74,7 +74,7 @@ pub(crate) async fn who_listens_anew_asks_once_and_is_told_again(site: Site) -> 
     guard.release().await?;
     all_enter(waiters).await?;
     drop(lockers);
-    until("no connection", async || Ok(site.connections().await? == 0)).await?;
+    site.until_counted().await?;
     // Each time they had no listener they may have polled a little; else they would have asked ten times a second.
     let (asked, passed) = (site.calls("join").await?, Instant::now().since(came).as_secs());
     let each_max = i64::try_from(20 + passed / 5)?;

@@ -12,7 +12,7 @@ use cerrojo::{
     Drift, ErrorKind, FencedGuard, FencingToken, Locker, Options, backend::postgres::Postgres,
 };
 use cerrojo_testbed::PostgresServer;
-use cerrojo_trials::{Outcome, queue::QueueSite, ttl, waiter::NAME};
+use cerrojo_trials::{Outcome, queue::QueueSite, ttl, until, waiter::NAME};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use crate::server::{Locks, OnServer, ROLE, client, connect, fresh_name};
@@ -103,6 +103,20 @@ impl Site {
             self.table
         ))
         .await
+    }
+
+    /// Waits until the connections of its stores have ended, and the statistics have all that they did.
+    pub(crate) async fn until_counted(&self) -> Outcome {
+        until("no connection", async || Ok(self.connections().await? == 0)).await?;
+        self.until_statistics_are_new().await
+    }
+
+    /// Before PostgreSQL 15, a query may get statistics that are half a second old. Later versions have no such snapshot.
+    pub(crate) async fn until_statistics_are_new(&self) -> Outcome {
+        let now = self.look("SELECT clock_timestamp()").await?.concat();
+        let is_new = format!("coalesce(pg_stat_get_snapshot_timestamp() > '{now}', true)");
+        let is_new = format!("SELECT {is_new}::int");
+        until("new statistics", async || Ok(self.number(&is_new).await? == 1)).await
     }
 
     /// Connections of its stores.
