@@ -171,7 +171,8 @@ async fn by_manual() -> Outcome {
         // What a server shows is trusted for itself only if nobody else has certified it.
         let by_itself = format!("sslmode=verify-ca {} {client}", root(&ours.server()));
         let has_issuer = matches!(recipe, Recipe::Intermediate | Recipe::Impostor);
-        if has_issuer && has_version(&ours.server())? {
+        let is_version_3 = has_version(&ours.server())?;
+        if has_issuer && is_version_3 {
             // Unlike libpq, we trust the second certificate of that file as the issuer of such a certificate.
             connect(&url(&site, "localhost", &by_itself)).await?;
         } else {
@@ -180,16 +181,14 @@ async fn by_manual() -> Outcome {
         }
         let another = format!("sslmode=verify-full {} {client}", root(&ours.authority()));
         let another = url(&site, "db.example.org", &another);
-        refused(&another, ErrorKind::Invalid, &[word_of(recipe)]).await?;
+        let reason = match recipe {
+            Recipe::Impostor if is_version_3 => "EndEntityUsedAsCa",
+            Recipe::Impostor => "UnknownIssuer",
+            _ => "not valid for name \"db.example.org\"; certificate is only valid for localhost",
+        };
+        refused(&another, ErrorKind::Invalid, &[reason]).await?;
     }
     Ok(())
-}
-
-fn word_of(recipe: Recipe) -> &'static str {
-    match recipe {
-        Recipe::Impostor => "UnknownIssuer",
-        _ => "not valid for name \"db.example.org\"; certificate is only valid for localhost",
-    }
 }
 
 async fn shut_out() -> Outcome {
