@@ -17,7 +17,7 @@ pub(crate) fn first_command() -> Outcome {
     readme::first_command()
 }
 
-/// Builds the files of a release, and installs from them. The dependencies get one release build.
+/// Builds the files of a release, and installs from them. The dependencies are built once, with the profile `fast`.
 pub(crate) fn packages() -> Outcome {
     Steps::default()
         .step("cargo xtask dist", || process::run(&mut process::cargo("xtask dist")))
@@ -28,7 +28,7 @@ pub(crate) fn packages() -> Outcome {
         .finish()
 }
 
-/// Installs with cargo, from a clone and from the packages for a registry. Only the first step is a release build.
+/// Installs with cargo, from a clone and from the packages for a registry. Only the first step optimises.
 pub(crate) fn from_source() -> Outcome {
     Steps::default()
         .step("cargo install, from cold", program::from_clone)

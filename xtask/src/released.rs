@@ -45,8 +45,8 @@ fn rollout(built: &[Program], label: &str, other: &Path) -> Result<Program, Stri
     Ok(Program { name: format!("{ROLLOUT}@{label}"), variables, ..programs::find(built, ROLLOUT)? })
 }
 
-/// Nothing public was taken away or changed.
-pub(crate) fn apis_are_kept() -> Outcome {
+/// Nothing public was taken away from the chosen libraries, or changed.
+pub(crate) fn apis_are_kept(is_chosen: fn(&str) -> bool) -> Outcome {
     let tools = process::root().join("target/tools");
     let checker = tools.join("bin/cargo-semver-checks");
     if !checker.exists() {
@@ -55,9 +55,14 @@ pub(crate) fn apis_are_kept() -> Outcome {
         process::run(install.arg(&tools).env("CARGO_PROFILE_DEV_DEBUG", "false"))?;
     }
     RELEASES.iter().try_for_each(|release| {
+        let libraries = Vec::from_iter(release.libraries.iter().filter(|name| is_chosen(name)));
+        if libraries.is_empty() {
+            return Ok(());
+        }
         let mut check = process::without_cargo_variables(&checker);
+        check.env("CARGO_PROFILE_DEV_DEBUG", "false");
         check.args(["semver-checks", "--all-features", "--baseline-rev", release.commit]);
-        check.args(release.libraries.iter().map(|name| format!("--package={name}")));
+        check.args(libraries.iter().map(|name| format!("--package={name}")));
         // Whatever the next version is called: what was written keeps working.
         process::run(check.args(["--release-type", "minor"]).current_dir(process::root()))
     })
