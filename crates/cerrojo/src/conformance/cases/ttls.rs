@@ -5,35 +5,40 @@ use std::time::Duration;
 use super::super::{
     harness::Harness,
     patience::PATIENCE,
-    site::{Site, enter, job},
+    site::{Site, enter, granted, job},
     verdict::{Failure, Verdict, check},
 };
 use crate::{
-    ErrorKind, Instant, LockName, Ttl,
+    ErrorKind, Instant, LockName, Ttl, clock,
     spi::{Acquired, Backend, Lease, Request},
 };
 
-/// A lease of some milliseconds may end before a store can hand it out. Then the store tries again, or says that it is unavailable.
-async fn granted_in_the_end<B: Backend>(
-    backend: &B,
-    name: &LockName,
-    ttl: Ttl,
-) -> Result<B::Lease, Failure> {
+/// The shortest lease may end before the store has handed it out. A store with several servers then tries again by itself.
+/// A lock server answers that it is unavailable, and is asked again.
+async fn shortest_lease<H: Harness>(
+    site: &Site<H>,
+    backend: &H::Backend,
+    name: LockName,
+) -> Result<<H::Backend as Backend>::Lease, Failure> {
+    let request = Request::new(name, site.can().ttl_min).with_wait(PATIENCE);
     let end = Instant::now() + PATIENCE;
     loop {
-        match backend.acquire(&Request::new(name.clone(), ttl).with_wait(PATIENCE)).await {
+        match backend.acquire(&request).await {
             Ok(Acquired::Granted(lease)) => return Ok(lease),
-            Ok(Acquired::Refused(_)) => return Err(Failure::new(format!("{name:?} was refused"))),
+            Ok(Acquired::Refused(_)) => return Err(Failure::new("the shortest TTL was refused")),
             Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < end => {}
             Err(error) => return Err(error.into()),
         }
+        clock::sleep(Duration::from_millis(10)).await;
     }
 }
 
 pub(super) async fn the_edges_are_granted<H: Harness>(site: Site<H>) -> Verdict {
     let backend = site.backend().await?;
-    for (name, ttl) in [("shortest", site.can().ttl_min), ("longest", site.can().ttl_max)] {
-        let mut lease = granted_in_the_end(&backend, &name.parse()?, ttl).await?;
+    let shortest = shortest_lease(&site, &backend, "shortest".parse()?).await?;
+    let longest = Request::new("longest".parse()?, site.can().ttl_max).with_wait(PATIENCE);
+    let longest = granted(&backend, &longest).await?;
+    for (mut lease, ttl) in [(shortest, site.can().ttl_min), (longest, site.can().ttl_max)] {
         check!(lease.ttl() == ttl, "{ttl:?} was asked for, {:?} granted", lease.ttl());
         // A TTL of some milliseconds may have ended by now.
         drop(lease.release().await);
@@ -65,7 +70,7 @@ pub(super) async fn what_is_beyond_the_edges_cannot_be_asked<H: Harness>(site: S
 
 pub(super) async fn the_shortest_ttl_ends<H: Harness>(site: Site<H>) -> Verdict {
     let backend = site.backend().await?;
-    let lease = granted_in_the_end(&backend, &job()?, site.can().ttl_min).await?;
+    let lease = shortest_lease(&site, &backend, job()?).await?;
     let end = lease.counted_from() + lease.ttl().get();
     let (guard, entered) = enter(&site.locker().await?, &job()?, site.long_ttl()).await?;
     check!(entered >= end, "entered {:?} before the TTL ended", end.since(entered));
