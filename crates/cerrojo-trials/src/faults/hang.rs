@@ -25,6 +25,8 @@ pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
         S::trial(shared, "a_server_slower_than_the_limit_ends_every_call_in_time", too_slow),
         // Proves: unknown-outcome
         S::trial(shared, "a_grant_whose_reply_is_late_is_given_back", late_reply),
+        // Proves: unknown-outcome
+        S::trial(shared, "a_late_grant_is_given_back_by_a_client_that_has_waited", after_a_wait),
         S::trial(shared, "a_silent_connection_is_replaced_before_the_lock_is_lost", silent_holder),
         S::trial(shared, "a_waiter_whose_connections_went_silent_enters_by_others", silent_waiter),
     ]
@@ -93,6 +95,17 @@ async fn late_reply(site: impl OneServer) -> Outcome {
     site.proxy().heal()?;
     let guard = others.acquire(NAME).ttl(ttl(60_000)).wait(LONG).await?;
     Ok(guard.release().await?)
+}
+
+/// No connection may be left, and none can be made while replies are late. Then the release waits for the route to heal.
+async fn after_a_wait(site: impl OneServer) -> Outcome {
+    let locks = site.locks_with_limit(1_000).await?;
+    locks.acquire("other").wait(LONG).await?.release().await?;
+    site.proxy().delay(Direction::ToClient, millis(1_700))?;
+    let answer = locks.try_acquire(NAME).ttl(ttl(60_000)).await;
+    assert_eq!(kind(answer), Some(ErrorKind::Indeterminate));
+    site.proxy().heal()?;
+    until_free(&site).await
 }
 
 /// With a limit for calls that alone would be too long for this TTL.
