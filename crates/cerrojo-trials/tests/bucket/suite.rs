@@ -79,9 +79,9 @@ impl Harness for BucketHarness {
         let sever = (self.place != Place::Folder).then_some(Sever);
         // Two clients, each with 32 connections in use or idle and as many being made. The proxy has two ends of each, the server one.
         let none = Capabilities::none().with_descriptors_max(2 * 64 * 4);
-        // moto answers 400 requests a second, and a thousand waiters want theirs.
-        let none =
-            if self.place == Place::Cloud(Cloud::S3) { none.with_releases_max(100) } else { none };
+        // An emulator answers about 400 requests a second, and a thousand waiters want theirs.
+        let is_emulator = matches!(self.place, Place::Cloud(Cloud::S3 | Cloud::Azure));
+        let none = if is_emulator { none.with_releases_max(100) } else { none };
         always.into_iter().chain(processes).chain(sever).fold(none, Capabilities::with)
     }
 
