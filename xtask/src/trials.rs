@@ -33,11 +33,11 @@ struct Run {
 /// Programs that have ended, before any retry.
 pub(crate) struct Runs(Vec<Run>);
 
-/// Runs the programs and prints the time of each. One that passes no test has failed.
+/// Runs the programs and prints the time of each. One that runs no test has failed.
 pub(crate) fn run(programs: &[Program]) -> Outcome {
     let runs = Runs::of(programs, schedule::jobs()?)?;
-    let idle = runs.0.iter().find(|run| run.report.passed == 0).map(|run| run.program.name.clone());
-    runs.conclude().and(idle.map_or(Ok(()), |name| Err(format!("{name} has passed no test"))))
+    let idle = runs.0.iter().find(|run| !run.has_run_a_test()).map(|run| run.program.name.clone());
+    runs.conclude().and(idle.map_or(Ok(()), |name| Err(format!("{name} has run no test"))))
 }
 
 impl Runs {
@@ -51,8 +51,8 @@ impl Runs {
         self.0.extend(others.0);
     }
 
-    pub(crate) fn passed(&self) -> usize {
-        self.0.iter().map(|run| run.report.passed).sum()
+    pub(crate) fn have_run_a_test(&self) -> bool {
+        self.0.iter().any(Run::has_run_a_test)
     }
 
     /// Retries what failed, and prints the time of each program.
@@ -97,6 +97,10 @@ fn passes_alone(program: &Program, trial: &str) -> Result<bool, String> {
 }
 
 impl Run {
+    fn has_run_a_test(&self) -> bool {
+        self.report.passed > 0 || !self.report.failures.is_empty()
+    }
+
     /// Runs the program, and prints each line of its output behind its name.
     fn of(program: &Program, args: &[String]) -> Result<Self, String> {
         let (name, mut command, began) = (&program.name, program.command(), now());
@@ -189,7 +193,7 @@ mod tests {
             folder: process::root(),
             ..Program::default()
         };
-        assert!(run(&[program]).unwrap_err().contains("has passed no test"));
+        assert!(run(&[program]).unwrap_err().contains("has run no test"));
     }
 
     #[test]

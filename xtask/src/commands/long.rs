@@ -16,7 +16,7 @@ const LONG: &str = "CERROJO_TEST_LONG";
 /// How long a store is tortured. A verdict needs 20 faults of each kind, and on a busy machine ZooKeeper gets them in 13.
 const TORTURE_MINUTES: &str = "14";
 
-/// A piece of work of at most 15 minutes on 2 cores. CONTRIBUTING.md describes each.
+/// A piece of work of at most 15 minutes on 2 cores, once the tests are built. CONTRIBUTING.md describes each.
 struct Part {
     name: &'static str,
     work: Work,

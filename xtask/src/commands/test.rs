@@ -34,7 +34,7 @@ pub(crate) fn run(args: &[String]) -> Outcome {
 
 fn selected(args: &[String]) -> Outcome {
     let runs = Runs::of(&prepare(args)?, schedule::jobs()?)?;
-    let some = if runs.passed() > 0 { Ok(()) } else { Err("no test has passed".to_owned()) };
+    let some = if runs.have_run_a_test() { Ok(()) } else { Err("no test has run".to_owned()) };
     runs.conclude().and(some)
 }
 
