@@ -166,7 +166,9 @@ pub(crate) async fn a_lock_that_is_busy_to_the_end_costs_no_connection(site: Sit
     proxy.delay(Direction::ToServer, Duration::from_millis(200))?;
     is_busy(&locks.release(guard.name(), guard.owner()).await.unwrap_err());
     let left = format!("SELECT count(*) FROM pg_stat_activity WHERE pid IN ({before})");
-    assert_eq!(holder.number(&left).await?, i64::try_from(before.split(", ").count())?);
+    // Not by `holder`: a transaction keeps its first view of the sessions.
+    let left = site.session().await?.number(&left).await?;
+    assert_eq!(left, i64::try_from(before.split(", ").count())?);
     holder.ask("COMMIT").await?;
     Ok(guard.release().await?)
 }

@@ -150,10 +150,8 @@ pub(crate) async fn a_guard_that_meets_a_grant_under_way_is_refused(site: Site) 
         tokio::spawn(async move { store.transaction(claim, &mut client).await.map(drop) });
     let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%TABLE\\_guard%'";
     let waits = waits.replace("TABLE", &site.table);
-    until("a guard that waits", async || {
-        Ok(granting.query_one(&waits, &[]).await?.get::<_, i64>(0) == 1)
-    })
-    .await?;
+    // Not by `granting`: a transaction keeps its first view of the sessions.
+    until("a guard that waits", async || Ok(site.server.superuser_sql(&waits)? == "1")).await?;
     granting.batch_execute("COMMIT").await?;
     let error = soon("an answer", entering).await??.unwrap_err();
     let presented = guard.token().get();
