@@ -5,7 +5,7 @@ use cerrojo_testbed::Direction;
 use cerrojo_trials::{LONG, Outcome, check_error, goes_on, kind, millis, trial, ttl, works};
 use libtest_mimic::Trial;
 
-use super::site::{Fleet, Locks, Node, connect, refused, summary};
+use super::site::{Fleet, Node, connect, refused, summary};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -98,8 +98,10 @@ async fn expired() -> Outcome {
     let locks =
         connect(&fleet.url("operation_time_ms=29000&node_limit_ms=5000&call_limit_ms=5000"))
             .await?;
-    works_once(&locks).await?;
-    // The release has waited for a majority only.
+    // The grant and the release wait for a majority only.
+    let first = locks.acquire("a").ttl(ttl(30_000)).await?;
+    fleet.held_everywhere("a", &first).await?;
+    first.release().await?;
     fleet.held_nowhere("a").await?;
     for node in &fleet.nodes {
         node.proxy.delay(Direction::ToClient, millis(800))?;
@@ -108,10 +110,6 @@ async fn expired() -> Outcome {
     assert_eq!((summary.conflicted, summary.failures.len()), (0, 0));
     assert!(summary.acquired >= 2, "{summary}");
     fleet.held_nowhere("a").await
-}
-
-async fn works_once(locks: &Locks) -> Outcome {
-    Ok(locks.acquire("a").ttl(ttl(30_000)).await?.release().await?)
 }
 
 /// The key of a lock holds something else, a user may not do it, a node is full: the others decide.
