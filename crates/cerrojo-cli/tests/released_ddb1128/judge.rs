@@ -41,7 +41,7 @@ async fn a_recorded_run_holds() {
     begin(Access::append("log", "text")).refused();
     guard.release().await.unwrap();
     let other: AnyLocker = recorder.connect("memory:", Options::default()).await.unwrap();
-    other.acquire("b").ttl(LONG).shared().await.unwrap().release().await.unwrap();
+    other.acquire("recorded").ttl(LONG).shared().await.unwrap().release().await.unwrap();
     recorder.died("bob");
     recorder.check().unwrap();
 

@@ -45,6 +45,16 @@ impl IntoLockName for Job {
     }
 }
 
+/// A type of the user's, as any name. `memory:` is one store for all tests of this program, so each takes names of its own there.
+#[derive(Clone, Copy)]
+pub(crate) struct Named(pub(crate) &'static str);
+
+impl IntoLockName for Named {
+    fn into_lock_name(self) -> Result<LockName> {
+        self.0.into_lock_name()
+    }
+}
+
 impl IntoTtl for Job {
     fn into_ttl(self) -> Result<Ttl> {
         ttl().into_ttl()
@@ -224,14 +234,14 @@ async fn a_fenced_locker_gives_tokens() {
     fn of(store: impl FencedStore) -> FencedLocker {
         FencedLocker::with_options(store, Options::default())
     }
-    let connected = FencedLocker::connect("memory:").await.unwrap();
+    let (connected, job) = (FencedLocker::connect("memory:").await.unwrap(), Named("tokens"));
     for locks in [connected, FencedLocker::new(Memory::new()), of(Memory::new())] {
-        let request: LockRequest<'_, FencedGuard> = locks.acquire(Job);
+        let request: LockRequest<'_, FencedGuard> = locks.acquire(job);
         let guard = request.ttl(LONG).await.unwrap();
-        assert_eq!(kind(locks.try_acquire(Job).await), ErrorKind::Contended);
-        assert_eq!(locks.holder(Job).await.unwrap().unwrap().token, Some(guard.token().get()));
+        assert_eq!(kind(locks.try_acquire(job).await), ErrorKind::Contended);
+        assert_eq!(locks.holder(job).await.unwrap().unwrap().token, Some(guard.token().get()));
         let typed: &Locker<_> = &locks;
-        assert_eq!(typed.holders(Job).await.unwrap().len(), 1);
+        assert_eq!(typed.holders(job).await.unwrap().len(), 1);
         let _: FencedLocker = typed.clone().into();
         assert!(AnyLocker::from(locks.clone()).is_fenced());
     }
@@ -248,14 +258,14 @@ async fn candidates_lead() {
     assert_eq!(locks.acquire("a").lead("ann", async |_| Job).await.unwrap(), "done");
     let _ = ().into_control_flow();
 
-    let locks = AnyLocker::connect("memory:").await.unwrap();
-    assert!(locks.leaders(Job).next().await.unwrap().is_none());
-    assert_eq!(locks.lead(Job, "ann", async |_: &AnyGuard| Job).await.unwrap(), "done");
-    assert_eq!(locks.acquire(Job).lead("ann", async |_| Job).await.unwrap(), "done");
+    let (locks, chair) = (AnyLocker::connect("memory:").await.unwrap(), Named("chair"));
+    assert!(locks.leaders(chair).next().await.unwrap().is_none());
+    assert_eq!(locks.lead(chair, "ann", async |_: &AnyGuard| Job).await.unwrap(), "done");
+    assert_eq!(locks.acquire(chair).lead("ann", async |_| Job).await.unwrap(), "done");
 }
 
 async fn leases_are_taken_for_others() {
-    let (name, owner) = (name("a"), OwnerId::random());
+    let (name, owner) = (name("delegated"), OwnerId::random());
     let request = || Request::new(name.clone(), ttl()).with_owner(owner).with_share(Share::Shared);
     let locks = Locker::new(Memory::new());
     let lease: Delegated = locks.acquire_for(request(), OwnerOrigin::Named).await.unwrap();

@@ -42,7 +42,7 @@ async fn a_server_runs_until_it_is_stopped() {
     let (stop, stopped) = oneshot::channel::<()>();
     let client = async {
         let locks = FencedLocker::connect(&url).await.unwrap();
-        locks.acquire("a").await.unwrap().release().await.unwrap();
+        locks.acquire("served").await.unwrap().release().await.unwrap();
         drop(stop);
     };
     tokio::join!(server.run(async { drop(stopped.await) }), client);

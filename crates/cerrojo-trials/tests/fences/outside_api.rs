@@ -10,7 +10,7 @@ use std::sync::{
 };
 
 use axum::{Router, routing::post};
-use cerrojo::{Break, ErrorKind, FencedLocker};
+use cerrojo::{Break, ErrorKind, FencedLocker, backend::memory::Memory};
 use cerrojo_trials::{Outcome, Theme, eventually, trial, ttl};
 use hyper::StatusCode;
 
@@ -39,7 +39,7 @@ async fn counting<F: Future<Output = StatusCode> + Send + 'static>(
 }
 
 async fn retries() -> Outcome {
-    let (locks, charges) = (FencedLocker::connect("memory:").await?, Charges::default());
+    let (locks, charges) = (FencedLocker::new(Memory::new()), Charges::default());
     let payments = Payments::at(start(unreliable_api(Arc::clone(&charges))).await?);
     for holders in 1..=2 {
         let guard = locks.acquire("invoice").await?;
@@ -51,7 +51,7 @@ async fn retries() -> Outcome {
 }
 
 async fn circuit() -> Outcome {
-    let locks = FencedLocker::connect("memory:").await?;
+    let locks = FencedLocker::new(Memory::new());
     let (payments, requests) = counting(|| async { StatusCode::BAD_GATEWAY }).await?;
     let short = locks.acquire("short").ttl(ttl(2_000)).await?;
     assert!(payments.charge(&short, 1).await.is_err());
@@ -67,7 +67,7 @@ async fn circuit() -> Outcome {
 }
 
 async fn loss() -> Outcome {
-    let locks = FencedLocker::connect("memory:").await?;
+    let locks = FencedLocker::new(Memory::new());
     let (payments, requests) = counting(std::future::pending).await?;
     let guard = locks.acquire("invoice").ttl(ttl(9_000)).await?;
     let breaking = async {
