@@ -9,12 +9,12 @@ use super::super::{
     verdict::{Failure, Verdict, check},
 };
 use crate::{
-    ErrorKind, Instant, LockName, Ttl, clock,
+    Error, ErrorKind, Instant, LockName, Ttl, clock,
     spi::{Acquired, Backend, Lease, Request},
 };
 
 /// The shortest lease may end before the store has handed it out. A store with several servers then tries again by itself.
-/// A lock server answers that it is unavailable, and is asked again.
+/// A lock server says so, and is asked again.
 async fn shortest_lease<H: Harness>(
     site: &Site<H>,
     backend: &H::Backend,
@@ -26,11 +26,18 @@ async fn shortest_lease<H: Harness>(
         match backend.acquire(&request).await {
             Ok(Acquired::Granted(lease)) => return Ok(lease),
             Ok(Acquired::Refused(_)) => return Err(Failure::new("the shortest TTL was refused")),
-            Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < end => {}
+            Err(error) if came_too_late(&error) && Instant::now() < end => {}
             Err(error) => return Err(error.into()),
         }
         clock::sleep(Duration::from_millis(10)).await;
     }
+}
+
+/// Only its message tells this answer of a lock server from an outage.
+fn came_too_late(error: &Error) -> bool {
+    let reasons = ["came too late to be used", "did not get its whole TTL"];
+    error.kind() == ErrorKind::Unavailable
+        && reasons.iter().any(|reason| error.to_string().contains(reason))
 }
 
 pub(super) async fn the_edges_are_granted<H: Harness>(site: Site<H>) -> Verdict {
