@@ -142,7 +142,7 @@ fn start(command: &mut Command) -> io::Result<(Child, PipeReader)> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, path::Path};
 
     use super::*;
     use crate::report::tests::OUTPUT;
@@ -153,7 +153,11 @@ mod tests {
     /// Runs a program that prints `output` and ends by `end`; a retry runs the script `again`.
     fn tried(output: &str, end: &str, again: &str) -> (Outcome, String) {
         let folder = tempfile::tempdir().unwrap();
-        let (source, script) = (folder.path().join("source"), folder.path().join("script"));
+        retry(&[Run::of(&scripted(folder.path(), output, end, again), &[]).unwrap()]).unwrap()
+    }
+
+    fn scripted(folder: &Path, output: &str, end: &str, again: &str) -> Program {
+        let (source, script) = (folder.join("source"), folder.join("script"));
         fs::write(
             &source,
             format!(
@@ -163,13 +167,12 @@ mod tests {
         .unwrap();
         // A file that this process has written may still be open in another test's child, and then cannot be executed.
         process::run(Command::new("install").arg(source).arg(&script)).unwrap();
-        let program = Program {
+        Program {
             name: "a".to_owned(),
             executable: Some(script),
             folder: process::root(),
             ..Program::default()
-        };
-        retry(&[Run::of(&program, &[]).unwrap()]).unwrap()
+        }
     }
 
     #[test]
@@ -194,6 +197,14 @@ mod tests {
             ..Program::default()
         };
         assert!(run(&[program]).unwrap_err().contains("has run no test"));
+    }
+
+    #[test]
+    fn a_program_whose_only_test_passes_its_retry_has_passed() {
+        let (folder, output) =
+            (tempfile::tempdir().unwrap(), OUTPUT.replace("1 passed", "0 passed"));
+        assert_ne!(output, OUTPUT);
+        assert_eq!(run(&[scripted(folder.path(), &output, "exit 101", PASSES)]), Ok(()));
     }
 
     #[test]
