@@ -1,8 +1,8 @@
 //! All that the release ddb1128 added to the release 9c80fe4: its public API, its command line, the server's protocol, and samples of what it
 //! stores. `cerrojo-trials/tests/released` has the same for 9c80fe4.
 //!
-//! This program and its samples are never edited. Where it does not compile or pass any more, the product is wrong. It accepts additions, and
-//! reads no message and no version number.
+//! Where it does not compile or pass any more, the product is wrong: see CONTRIBUTING.md before you edit it or its samples. It accepts
+//! additions, and reads no message and no version number.
 #![cfg(target_os = "linux")]
 #![allow(
     deprecated,
