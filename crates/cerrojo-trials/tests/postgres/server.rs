@@ -112,3 +112,15 @@ pub(crate) async fn lose_standby(server: &PostgresServer) -> Outcome {
     })
     .await
 }
+
+/// Before PostgreSQL 15, a query may get statistics that are half a second old. Later versions have no such snapshot.
+/// `number` runs a query in the database whose statistics are wanted.
+pub(crate) async fn until_statistics_are_new(
+    number: impl AsyncFn(&str) -> Outcome<i64>,
+) -> Outcome {
+    let micros = |time: &str| format!("(extract(epoch FROM {time}) * 1e6)::bigint");
+    let now = number(&format!("SELECT {}", micros("clock_timestamp()"))).await?;
+    let taken = micros("pg_stat_get_snapshot_timestamp()");
+    let is_new = format!("SELECT coalesce({taken} > {now}, true)::int");
+    until("new statistics", async || Ok(number(&is_new).await? == 1)).await
+}

@@ -13,7 +13,7 @@ use tokio_postgres::{Client, NoTls};
 use tokio_util::sync::CancellationToken;
 
 use super::{session::Session, site::Site};
-use crate::server::Locks;
+use crate::server::{Locks, until_statistics_are_new};
 
 /// How many stores contend for one name, each with connections of its own.
 const SESSIONS: usize = 64;
@@ -175,6 +175,11 @@ pub(crate) async fn names_in_different_orders_while_all_are_broken_and_pruned(
     }
     ends.cancel();
     soon("all contenders", join(&mut all)).await??;
+    // A connection reports its counts when it ends, at the latest.
+    let open = "SELECT count(*) FROM pg_stat_activity WHERE application_name =";
+    let open = format!("{open} '{}'", site.table);
+    until("no connection", async || Ok(observer.number(&open).await? == 0)).await?;
+    until_statistics_are_new(async |query| observer.number(query).await).await?;
     let deadlocks = "SELECT deadlocks FROM pg_stat_database WHERE datname = 'app'";
     assert_eq!(observer.number(deadlocks).await?, 0);
     is_over(&site, &observer).await

@@ -14,7 +14,7 @@ use cerrojo_trials::{
 use tokio::task::JoinSet;
 
 use super::site::{PATIENT, Site, locker};
-use crate::server::{Locks, connect};
+use crate::server::{Locks, connect, until_statistics_are_new};
 
 /// How long waiters are watched.
 const WATCHED: Duration = Duration::from_secs(6);
@@ -118,7 +118,7 @@ async fn commits(site: &Site, apart: &mut Site) -> Outcome<i64> {
     let open = "SELECT count(*) FROM pg_stat_activity WHERE datname = ";
     let open = format!("{open}'{database}'");
     until("no connection", async || Ok(site.number(&open).await? == 0)).await?;
-    site.until_statistics_are_new().await?;
+    until_statistics_are_new(async |query| site.number(query).await).await?;
     let commits = "SELECT xact_commit FROM pg_stat_database WHERE datname = ";
     let commits = site.number(&format!("{commits}'{database}'")).await?;
     apart.open_observer().await?;
@@ -179,6 +179,11 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     }
     let (releases, hand_overs) = (site.calls("give_back").await?, site.calls("hand_over").await?);
     assert_eq!(hand_overs, 20);
-    assert!(releases < 25, "{releases} statements for 20 hand-offs");
+    // Whoever has waited for a third of the TTL renews at once. A release that crosses a renewal is sent again.
+    let renewals = site.calls("renew").await?;
+    assert!(
+        releases - renewals < 25,
+        "{releases} statements for 20 hand-offs, {renewals} renewals"
+    );
     Ok(())
 }

@@ -15,7 +15,7 @@ use cerrojo_testbed::PostgresServer;
 use cerrojo_trials::{Outcome, queue::QueueSite, ttl, until, waiter::NAME};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-use crate::server::{Locks, OnServer, ROLE, client, connect, fresh_name};
+use crate::server::{Locks, OnServer, ROLE, client, connect, fresh_name, until_statistics_are_new};
 
 /// For a thousand requests at once on a busy machine.
 pub(crate) const PATIENT: &str = "&call_limit_ms=20000";
@@ -108,15 +108,7 @@ impl Site {
     /// Waits until the connections of its stores have ended, and the statistics have all that they did.
     pub(crate) async fn until_counted(&self) -> Outcome {
         until("no connection", async || Ok(self.connections().await? == 0)).await?;
-        self.until_statistics_are_new().await
-    }
-
-    /// Before PostgreSQL 15, a query may get statistics that are half a second old. Later versions have no such snapshot.
-    pub(crate) async fn until_statistics_are_new(&self) -> Outcome {
-        let now = self.look("SELECT clock_timestamp()").await?.concat();
-        let is_new = format!("coalesce(pg_stat_get_snapshot_timestamp() > '{now}', true)");
-        let is_new = format!("SELECT {is_new}::int");
-        until("new statistics", async || Ok(self.number(&is_new).await? == 1)).await
+        until_statistics_are_new(async |query| self.number(query).await).await
     }
 
     /// Connections of its stores.
