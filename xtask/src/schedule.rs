@@ -18,10 +18,11 @@ pub(crate) const STORES: &[&str] = &["postgres", "redis", "redlock", "bucket", "
 
 /// The long programs come next, so that none is left alone at the end.
 const LONG: &[&str] = &[
+    // It ends with its crowds, which miss their time limits beside the programs of `LAST`.
+    "cerrojo-cli/serve_store",
     "cerrojo-cli/stores",
     "cerrojo-trials/local",
     "cerrojo-trials/released_backend",
-    "cerrojo-cli/serve_store",
     "cerrojo-cli/cli",
     "cerrojo-cli/serve",
 ];
