@@ -461,7 +461,8 @@ fn full_at_creation() -> Outcome {
             check_complaint(&said, &folder, &[ErrorKind::Unavailable], &["full"])?;
             refusals += 1;
         }
-        fs::remove_file(ballast)?;
+        // A removed file would keep its room while a child that another test is starting has it open.
+        fs::write(ballast, "")?;
         works(&folder, 0)?;
     }
     assert!((2..32).contains(&refusals), "{refusals} of 32 were refused");
