@@ -35,6 +35,8 @@ mod twin;
 mod verdict;
 
 pub use capability::{Capabilities, Capability};
+#[cfg(test)]
+pub(crate) use cases::came_too_late;
 pub use faulty::{Call, Fault, Faults, Faulty, FaultyLease, Grant};
 pub use harness::{Harness, Instance, Severed};
 pub use runner::{child_main, left_out, trials};

@@ -25,6 +25,8 @@ mod tokens;
 mod ttls;
 mod waiting;
 
+#[cfg(test)]
+pub(crate) use self::ttls::came_too_late;
 pub(super) use self::{exclusion::count_up, sets::count_in_sets, shares::crowds::use_permits};
 use super::{case::Case, harness::Harness};
 

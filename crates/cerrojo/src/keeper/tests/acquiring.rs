@@ -189,6 +189,27 @@ async fn grants_that_always_come_too_late_are_an_error_and_given_back() {
     assert_eq!(script.count(Call::Release), 3);
 }
 
+/// A lock server passes these errors on, and the suite knows them by their text.
+#[cfg(feature = "conformance")]
+#[tokio::test(start_paused = true)]
+async fn the_suite_tells_a_grant_that_came_too_late_from_an_outage() {
+    use super::script::{Scripted, name};
+    use crate::{Locker, OwnerOrigin, conformance::came_too_late, spi::Request};
+
+    for origin in [OwnerOrigin::New, OwnerOrigin::Named] {
+        for (answer, is_late) in
+            [(WorksSince(secs(31)), true), (Fails(ErrorKind::Unavailable), false)]
+        {
+            let script = Script::new();
+            script.plan(Call::Acquire, [answer]).plan(Call::Renew, [Fails(ErrorKind::Lost)]);
+            let request = Request::new(name(), script.ttl);
+            let error =
+                Locker::new(Scripted(script)).acquire_for(request, origin).await.unwrap_err();
+            assert_eq!(came_too_late(&error), is_late, "{origin:?}: {error}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_slow_answer_counts_from_its_request() {
     let script = Script::new();
