@@ -1,6 +1,6 @@
 //! A small filesystem of its own.
 
-use std::{ffi::CString, io, path::Path};
+use std::{ffi::CString, fs::File, io, path::Path};
 
 use rustix::mount::{MountFlags, UnmountFlags};
 use tempfile::TempDir;
@@ -73,18 +73,40 @@ impl Disk {
         self.remount(MountFlags::empty(), "")
     }
 
-    /// Fills all room that is left with a file of that name; returns how many bytes that took.
+    /// Fills all room that is left with the file `ballast`.
     ///
     /// # Errors
     ///
     /// When writing fails for another reason than a full disk.
-    pub fn fill(&self, name: &str) -> io::Result<u64> {
-        let mut file = std::fs::File::create(self.path().join(name))?;
-        match io::copy(&mut io::repeat(0x5a), &mut file) {
-            Err(full) if full.kind() == io::ErrorKind::StorageFull => Ok(file.metadata()?.len()),
-            Err(error) => Err(error),
-            Ok(written) => Ok(written),
+    pub fn fill(&self) -> io::Result<()> {
+        self.fill_except(0)
+    }
+
+    /// The same, but leaves `room_bytes` free, rounded down to whole pages.
+    ///
+    /// # Errors
+    ///
+    /// When writing fails for another reason than a full disk.
+    pub fn fill_except(&self, room_bytes: u64) -> io::Result<()> {
+        let mut ballast = self.empty_ballast()?;
+        match io::copy(&mut io::repeat(0x5a), &mut ballast) {
+            Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error),
+            _ => ballast.set_len(ballast.metadata()?.len().saturating_sub(room_bytes)),
         }
+    }
+
+    /// Frees the room that [`Disk::fill`] took.
+    ///
+    /// # Errors
+    ///
+    /// When the disk is read-only.
+    pub fn free(&self) -> io::Result<()> {
+        self.empty_ballast().map(drop)
+    }
+
+    /// A removed file would keep its room while it is open, as it may be in a child that another test is starting.
+    fn empty_ballast(&self) -> io::Result<File> {
+        File::create(self.path().join("ballast"))
     }
 
     fn remount(&self, flags: MountFlags, options: &str) -> io::Result<()> {

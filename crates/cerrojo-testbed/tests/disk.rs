@@ -22,6 +22,7 @@ fn main() -> ExitCode {
     let trial = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
     let trials = vec![
         trial("a_full_disk_takes_no_more_until_it_has_room", full),
+        trial("room_is_freed_even_while_the_ballast_is_open", freed),
         trial("a_read_only_disk_refuses_writes_until_it_is_writable", read_only),
         trial("nothing_stays_mounted", gone),
     ];
@@ -30,13 +31,25 @@ fn main() -> ExitCode {
 
 fn full() -> Result<(), Failed> {
     let disk = Disk::new(256 * 1024)?;
-    let filled = disk.fill("ballast")?;
+    disk.fill()?;
+    let filled = fs::metadata(disk.path().join("ballast"))?.len();
     assert!((1..=256 * 1024).contains(&filled), "{filled}");
     let more = disk.path().join("more");
     assert_eq!(fs::write(&more, [1; 4096]).unwrap_err().kind(), ErrorKind::StorageFull);
     disk.resize(512 * 1024)?;
     fs::write(&more, [1; 4096])?;
     Ok(())
+}
+
+fn freed() -> Result<(), Failed> {
+    let disk = Disk::new(256 * 1024)?;
+    disk.fill_except(64 * 1024)?;
+    let _open = fs::File::open(disk.path().join("ballast"))?;
+    let write = |kib: usize| fs::write(disk.path().join("more"), vec![1; kib * 1024]);
+    write(64)?;
+    assert_eq!(write(65).unwrap_err().kind(), ErrorKind::StorageFull);
+    disk.free()?;
+    Ok(write(256)?)
 }
 
 fn read_only() -> Result<(), Failed> {

@@ -394,11 +394,11 @@ fn full_disk() -> Result<(), Failed> {
     let disk = Disk::new(192 * 1024 * 1024)?;
     let server = PostgresServer::builder().fast().on_disk(&disk).start()?;
     server.superuser_sql("CREATE TABLE rows (a text)")?;
-    disk.fill("ballast")?;
+    disk.fill()?;
     let more = "INSERT INTO rows SELECT repeat('x', 1000) FROM generate_series(1, 100000)";
     let refused = server.superuser_sql(more).unwrap_err().to_string();
     assert!(refused.contains("No space left on device"), "{refused}");
-    fs::remove_file(disk.path().join("ballast"))?;
+    disk.free()?;
     if !server.is_running() {
         server.restart()?;
     }

@@ -671,11 +671,11 @@ fn a_full_disk_changes_nothing() -> Result<(), Failed> {
     let (path, log) = (disk.path().join("data"), FencedLog::at(disk.path().join("log")));
     block_on(FencedFile::at(&path).update(token(1), store(), |_| page(1)))?;
     block_on(log.append(token(1), store(), page(1)))?;
-    disk.fill("filler")?;
+    disk.fill()?;
     assert_refused(&path, ErrorKind::StorageFull);
     assert!(block_on(log.append(token(1), store(), vec![b'x'; 100_000])).is_err());
     assert_eq!(block_on(log.records())?.count(), 1);
-    fs::remove_file(disk.path().join("filler"))?;
+    disk.free()?;
     block_on(log.append(token(1), store(), page(2)))?;
     assert_eq!(block_on(log.records())?.count(), 2);
     block_on(FencedFile::at(&path).update(token(9), store(), |_| page(9)))?;

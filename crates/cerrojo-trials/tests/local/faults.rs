@@ -452,17 +452,15 @@ fn full_at_creation() -> Outcome {
     let mut refusals = 0;
     for room in (0..128).step_by(4) {
         let disk = Disk::new(DISK_BYTES)?;
-        let (folder, ballast) = (disk.path().join("store"), disk.path().join("ballast"));
-        let full = disk.fill("ballast")?;
-        File::options().write(true).open(&ballast)?.set_len(full - room * 1024)?;
+        let folder = disk.path().join("store");
+        disk.fill_except(room * 1024)?;
         let (child, said) = talker(&folder);
         drop(child);
         if said != "open" {
             check_complaint(&said, &folder, &[ErrorKind::Unavailable], &["full"])?;
             refusals += 1;
         }
-        // A removed file would keep its room while a child that another test is starting has it open.
-        fs::write(ballast, "")?;
+        disk.free()?;
         works(&folder, 0)?;
     }
     assert!((2..32).contains(&refusals), "{refusals} of 32 were refused");
@@ -475,11 +473,11 @@ fn full_in_use() -> Outcome {
     // In a child: a mapped file on a full disk can end a process.
     let mut user = open_talker(&folder);
     let held = token_in(&user.ask("acquire held 60000 0", LONG)?);
-    disk.fill("ballast")?;
+    disk.fill()?;
     let (mut last, refused) = until_full(&mut user, held)?;
     check_complaint(&refused, &folder, &[ErrorKind::Unavailable], &["full"])?;
     assert_eq!(user.ask("state held", LONG)?, "Held");
-    fs::remove_file(disk.path().join("ballast"))?;
+    disk.free()?;
     for name in ["again", "and-again"] {
         let token = token_in(&user.ask(&format!("acquire {name} 60000 5000"), LONG)?);
         assert!(token > last, "{token:?} after {last:?}");
@@ -513,7 +511,7 @@ fn full_while_held() -> Outcome {
         let said = holder.ask(&format!("acquire {name} 6000 0"), LONG)?;
         assert!(token_in(&said).is_some(), "{said}");
     }
-    disk.fill("ballast")?;
+    disk.fill()?;
     let mut next = open_talker(&folder);
     for name in &names {
         holder.ask(&format!("renewals {name} 4"), LONG)?;
@@ -524,7 +522,7 @@ fn full_while_held() -> Outcome {
         assert!(token_in(&said).is_some(), "{said}");
         assert_eq!(next.ask(&format!("release {name}"), LONG)?, "released");
     }
-    fs::remove_file(disk.path().join("ballast"))?;
+    disk.free()?;
     check_integrity(&folder);
     Ok(())
 }

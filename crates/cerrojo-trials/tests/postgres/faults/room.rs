@@ -1,7 +1,5 @@
 //! A disk that is full.
 
-use std::fs;
-
 use cerrojo::{ErrorKind, LeaseState};
 use cerrojo_testbed::{Disk, PostgresServer};
 use cerrojo_trials::{LONG, Outcome, check_error, goes_on, kind, trial, ttl, works};
@@ -23,12 +21,12 @@ async fn full() -> Outcome {
     let site = Site::of(&PostgresServer::builder().fast().on_disk(&disk)).await?;
     let locks = site.locks().await?;
     let held = locks.acquire("held").ttl(ttl(9_000)).await?;
-    disk.fill("ballast")?;
+    disk.fill()?;
     let refused = until_refused(&locks).await?;
     check_error(&refused, &[ErrorKind::Unavailable], &["53100", "the server's disk is full"])?;
     goes_on(&held).await?;
     assert_eq!(kind(locks.try_acquire("held").await), Some(ErrorKind::Contended));
-    fs::remove_file(disk.path().join("ballast"))?;
+    disk.free()?;
     works(&locks, "new").await?;
     assert_eq!(held.state(), LeaseState::Held);
     Ok(held.release().await?)
