@@ -36,7 +36,7 @@ async fn shortest_lease<H: Harness>(
 /// Only its message tells this answer of a lock server from an outage.
 pub(crate) fn came_too_late(error: &Error) -> bool {
     let reasons = ["came too late to be used", "did not get its whole TTL"];
-    error.kind() == ErrorKind::Unavailable
+    matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate)
         && reasons.iter().any(|reason| error.to_string().contains(reason))
 }
 

@@ -197,11 +197,13 @@ async fn the_suite_tells_a_grant_that_came_too_late_from_an_outage() {
     use crate::{Locker, OwnerOrigin, conformance::came_too_late, spi::Request};
 
     for origin in [OwnerOrigin::New, OwnerOrigin::Named] {
-        for (answer, is_late) in
-            [(WorksSince(secs(31)), true), (Fails(ErrorKind::Unavailable), false)]
-        {
+        for (acquire, renew, is_late) in [
+            (WorksSince(secs(31)), Fails(ErrorKind::Lost), true),
+            (WorksSince(secs(31)), Hangs, true),
+            (Fails(ErrorKind::Unavailable), Works, false),
+        ] {
             let script = Script::new();
-            script.plan(Call::Acquire, [answer]).plan(Call::Renew, [Fails(ErrorKind::Lost)]);
+            script.plan(Call::Acquire, [acquire]).plan(Call::Renew, [renew]);
             let request = Request::new(name(), script.ttl);
             let error =
                 Locker::new(Scripted(script)).acquire_for(request, origin).await.unwrap_err();
