@@ -56,9 +56,10 @@ pub(crate) async fn sixty_four_tasks_make_few_transactions(site: Site) -> Outcom
     all(cycles(&locks, 64, |round| round < 25)).await?;
     drop(locks);
     site.until_counted().await?;
-    let calls = site.calls("acquire").await? + site.calls("release").await?;
-    let requests = 2 * 64 * 25;
-    assert!(calls > 0 && calls < requests / 4, "{calls} calls for {requests} requests");
+    for function in ["acquire", "give_back"] {
+        let (calls, requests) = (site.calls(function).await?, 64 * 25);
+        assert!(calls > 0 && calls < requests / 4, "{function}: {calls} for {requests} requests");
+    }
     Ok(())
 }
 

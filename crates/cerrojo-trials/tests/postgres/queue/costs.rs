@@ -166,10 +166,13 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     let store = connect(&site.url("")).await?;
     let mut guard = locker(store.clone()).acquire(NAME).await?;
     let lockers: Vec<_> = (0..20).map(|_| locker(store.clone())).collect();
+    let (start, mut late) = (Instant::now(), 0);
     // With a TTL for which a hand-over need not be confirmed.
     for waiter in queued(&site, &lockers, 2_000).await? {
         guard.release().await?;
-        (guard, _) = waiter.entered().await?;
+        let waited;
+        (guard, waited) = waiter.entered_after(start).await?;
+        late += i64::from(waited >= Duration::from_millis(500));
     }
     guard.release().await?;
     drop((store, lockers));
@@ -179,11 +182,11 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     }
     let (releases, hand_overs) = (site.calls("give_back").await?, site.calls("hand_over").await?);
     assert_eq!(hand_overs, 20);
-    // Whoever has waited for a third of the TTL renews at once. A release that crosses a renewal is sent again.
+    // Whoever has waited for a quarter of the TTL may renew at once. A release that crosses a renewal is sent again.
     let renewals = site.calls("renew").await?;
     assert!(
-        releases - renewals < 25,
-        "{releases} statements for 20 hand-offs, {renewals} renewals"
+        releases - renewals.min(late) < 25,
+        "{releases} statements for 20 hand-offs, {renewals} renewals, {late} late waiters"
     );
     Ok(())
 }
