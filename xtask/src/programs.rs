@@ -50,7 +50,7 @@ impl Program {
             _ => text("/target/name")?,
         };
         let name = format!("{}/{target}", folder.file_name()?.display());
-        // It is never edited, and would run one case for each core. Most of a case is waiting.
+        // It is pinned, and would run one case for each core. Most of a case is waiting.
         let args = (target == "released_backend").then(|| "--test-threads=32".to_owned());
         Some(Self {
             name,

@@ -1,4 +1,5 @@
-//! A program against the public API as it was first released, all of it. It is never edited: where it does not compile or work any more, the library is wrong.
+//! A program against the public API as it was first released, all of it. Where it does not compile or work any more, the library is wrong: see
+//! CONTRIBUTING.md before you edit it.
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used, reason = "a failed step fails the test")]
 
