@@ -185,6 +185,8 @@ async fn a_candidate_stands_through_a_long_outage_until_its_locker_closes() -> R
 // Proves: leaders
 #[tokio::test(start_paused = true)]
 async fn a_resignation_counts_also_in_a_term_that_was_just_lost() -> Result<()> {
+    // The locks follow Tokio's clock only after a wait.
+    clock::sleep(Duration::from_secs(60)).await;
     let (locks, mut terms) = (locks(), 0);
     let work = async |term: &cerrojo::FencedGuard| {
         terms += 1;
