@@ -172,7 +172,7 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
         guard.release().await?;
         let waited;
         (guard, waited) = waiter.entered_after(start).await?;
-        late += i64::from(waited >= Duration::from_millis(500));
+        late += i64::from(waited >= Duration::from_millis(640));
     }
     guard.release().await?;
     drop((store, lockers));
@@ -182,7 +182,7 @@ pub(crate) async fn a_hand_off_is_one_statement(site: Site) -> Outcome {
     }
     let (releases, hand_overs) = (site.calls("give_back").await?, site.calls("hand_over").await?);
     assert_eq!(hand_overs, 20);
-    // Whoever has waited for a quarter of the TTL may renew at once. A release that crosses a renewal is sent again.
+    // Whoever has waited for about a third of the TTL may renew at once. A release that crosses a renewal is sent again.
     let renewals = site.calls("renew").await?;
     assert!(
         releases - renewals.min(late) < 25,
