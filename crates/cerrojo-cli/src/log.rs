@@ -1,14 +1,20 @@
 //! The log filter, from CERROJO_LOG.
 
+mod failures;
+
 use tracing_subscriber::{
-    EnvFilter,
+    EnvFilter, Layer, Registry,
     filter::{Directive, LevelFilter},
     fmt::{
-        SubscriberBuilder,
+        self,
         format::{DefaultFields, Format},
     },
+    layer::SubscriberExt,
+    registry,
+    util::SubscriberInitExt,
 };
 
+pub(crate) use self::failures::last_failure;
 use crate::{escape, exit::Failure, stderr};
 
 const VARIABLE: &str = "CERROJO_LOG";
@@ -18,43 +24,45 @@ const DRIVER: &str = "zookeeper_client";
 
 /// Logs go to stderr, so that stdout is the child's or the answer's alone.
 pub(crate) fn start() -> Result<(), Failure> {
-    subscriber("")?.without_time().init();
+    let log = lines().without_time().with_filter(wanted("")?);
+    registry().with(log).with(failures::layer()).init();
     Ok(())
 }
 
 /// A server's lines have the time, and there is one for each request that may change something.
 #[cfg(feature = "serve")]
 pub(crate) fn start_for_server(is_json: bool) -> Result<(), Failure> {
-    let subscriber = subscriber("warn,cerrojo_server=info")?;
+    let filter = wanted("warn,cerrojo_server=info")?;
     if is_json {
         stderr::IS_JSON.store(true, std::sync::atomic::Ordering::Relaxed);
-        let subscriber = subscriber.json().flatten_event(true).with_current_span(false);
-        subscriber.with_span_list(false).with_writer(|| stderr::Log(escape::json)).init();
+        let lines = lines().json().flatten_event(true).with_current_span(false);
+        let lines = lines.with_span_list(false).with_writer(|| stderr::Log(escape::json));
+        registry().with(lines).with(filter).init();
     } else {
-        subscriber.init();
+        registry().with(lines()).with(filter).init();
     }
     Ok(())
 }
 
-type Subscriber = SubscriberBuilder<DefaultFields, Format, EnvFilter, fn() -> stderr::Log>;
-
 /// `default` applies if the variable is not set, or empty.
-fn subscriber(default: &str) -> Result<Subscriber, Failure> {
+fn wanted(default: &str) -> Result<EnvFilter, Failure> {
     let wanted = std::env::var_os(VARIABLE).unwrap_or_default();
     let wanted = wanted.to_string_lossy();
-    let filter = filter(if wanted.trim().is_empty() { default } else { &wanted }).map_err(|why| {
+    filter(if wanted.trim().is_empty() { default } else { &wanted }).map_err(|why| {
         Failure::usage(format!(
             "{VARIABLE}: {why}: use error, warn, info, debug, trace or off, or a filter such as cerrojo=debug"
         ))
-    })?;
+    })
+}
+
+fn lines() -> fmt::Layer<Registry, DefaultFields, Format, fn() -> stderr::Log> {
     let writer: fn() -> stderr::Log = || stderr::Log(escape::line);
-    Ok(tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    fmt::layer()
         .with_writer(writer)
         .with_ansi(false)
         // Failed log writes are ignored: a panic here would end the task that renews.
         .log_internal_errors(false)
-        .with_target(false))
+        .with_target(false)
 }
 
 /// An empty variable counts as unset.

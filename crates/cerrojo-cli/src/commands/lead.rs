@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cerrojo::{AnyLocker, BoundTo, Identity, Options, Result, Share, clock};
 
-use super::run::{Job, Runner, is_known};
+use super::run::{Job, Runner, is_known, tokens};
 use crate::{
     acquisition::{Acquisition, Held},
     args::{LeadArgs, LockArgs, OnLost, PAUSE_MIN},
@@ -98,10 +98,10 @@ impl Candidate<'_> {
             Ok(Waited::Interrupted(signal)) => Next::End(Ok(signal.into())),
             Err(failure) => Next::End(Err(failure)),
         };
-        match next {
+        match &next {
             // This process stays, and retries a release that has failed.
             Next::StandAfter(_) => runner.settled(),
-            Next::End(_) => self.job.close(self.store, &runner).await,
+            Next::End(outcome) => self.job.close(self.store, &runner, outcome).await,
         }
         next
     }
@@ -123,10 +123,10 @@ impl Candidate<'_> {
     }
 
     async fn term(&self, held: Held, runner: &mut Runner<'_>) -> Next {
-        let ended = self.job.run(&held, runner).await;
+        let (ended, tokens) = (self.job.run(&held, runner).await, tokens(&held));
         let released = held.release().await;
         let is_settled = is_known(&released);
-        let next = self.after(self.job.conclude(ended, released), runner);
+        let next = self.after(self.job.conclude(ended, released, &tokens), runner);
         if matches!(next, Next::End(_)) && !is_settled {
             runner.give_up_on_store();
         }

@@ -5,11 +5,12 @@ mod exec_error;
 mod hold;
 mod job;
 mod release;
+mod renewals;
 mod runner;
 
 use cerrojo::{AnyLocker, BoundTo, Instant};
 
-pub(super) use self::{job::Job, release::is_known, runner::Runner};
+pub(super) use self::{job::Job, release::is_known, renewals::tokens, runner::Runner};
 use crate::{
     acquisition::Acquisition,
     args::RunArgs,
@@ -67,7 +68,7 @@ impl Run<'_> {
         };
         let mut runner = Runner::new(guarded, group, &mut signals, children);
         let outcome = self.under_lock(&store, &mut runner).await;
-        self.job.close(&store, &runner).await;
+        self.job.close(&store, &runner, &outcome).await;
         outcome
     }
 
@@ -87,7 +88,7 @@ impl Run<'_> {
             Waited::Ready(held) => held?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
-        let since = Instant::now();
+        let (since, tokens) = (Instant::now(), tokens(&held));
         let ended = job.run(&held, runner).await;
         let remaining = |ended| release::remaining_hold(args.hold_at_least, since, ended);
         // The command is gone by now, so the next holder may come.
@@ -95,6 +96,6 @@ impl Run<'_> {
             Some(rest) => release::after(store, held, ttl, rest, runner).await,
             None => release::now(held, runner).await,
         };
-        job.conclude(ended, released)
+        job.conclude(ended, released, &tokens)
     }
 }

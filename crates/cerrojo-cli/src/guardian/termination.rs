@@ -51,6 +51,14 @@ pub(super) struct Termination {
     on_lost: OnLost,
 }
 
+impl Lease {
+    /// How much validity is left when the termination begins.
+    pub(crate) fn left_at_termination(&self) -> Duration {
+        let Termination { grace, margin, .. } = Termination::of(self);
+        grace + margin
+    }
+}
+
 impl Termination {
     pub(super) fn of(lease: &Lease) -> Self {
         let grace = match lease.on_lost {

@@ -44,7 +44,8 @@ fn after_a_loss_a_leader_stands_again_behind_the_others() {
     two.signal(Signal::TERM);
     two.finish().assert_code(143);
     await_terms(&world, "one two one");
-    assert!(one.said().contains("the command was ended; standing again"), "{}", one.said());
+    let said = one.said();
+    assert!(said.contains("was ended (token ") && said.contains("); standing again"), "{said}");
     world.let_go();
     one.finish().assert_code(0);
 }

@@ -1,7 +1,10 @@
 //! `cerrojo run NAME` without a command: holds the lock until a signal comes.
 
+use std::time::Duration;
+
 use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, LeaseState};
 
+use super::{job::is_loss, renewals};
 use crate::{
     acquisition::{Acquisition, Held},
     args::RunArgs,
@@ -29,6 +32,7 @@ pub(super) async fn run(
     match (outcome, store::try_close(&store).await) {
         // The lock was held, and the release has failed.
         (Ok(Exit::Success), Err(error)) => Err(error.into()),
+        (outcome, _) if is_loss(&outcome) => outcome,
         (outcome, closed) => {
             closed.err().iter().for_each(|error| output.warning(error));
             outcome
@@ -57,6 +61,7 @@ async fn under_lock(
     let kept = tokio::select! {
         biased;
         Err(failure) = print(&held, names, output) => Err(failure),
+        never = renewals::warn_of_failures(&held, Duration::ZERO, output) => match never {},
         kept = until_interrupted(names, &held, signals) => kept,
     };
     let released = held.release().await;
@@ -87,7 +92,9 @@ async fn until_interrupted(
         Waited::Ready(()) => {
             let lost = held.iter().find(|guard| guard.state() == LeaseState::Lost);
             let name = lost.map_or(names.first(), |guard| guard.name());
-            let message = format!("the lease of `{name}` is lost: someone else may hold the lock");
+            let token = renewals::tokens(lost);
+            let message =
+                format!("the lease of `{name}` is lost{token}: someone else may hold the lock");
             Err(Error::new(ErrorKind::Lost, message).into())
         }
     }

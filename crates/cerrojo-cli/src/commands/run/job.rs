@@ -7,7 +7,7 @@ use std::{
 use cerrojo::{AnyGuard, AnyLocker, Error, ErrorKind, Result};
 
 use super::{
-    environment, exec_error,
+    environment, exec_error, renewals,
     runner::{Ended, Runner},
 };
 use crate::{
@@ -34,7 +34,7 @@ pub(crate) struct Job<'a> {
 impl Job<'_> {
     /// Ready when the command and its descendants are gone.
     pub(crate) async fn run(&self, held: &Held, runner: &mut Runner<'_>) -> Result<Ended, Failure> {
-        let valid_until = held.valid_until().ok_or_else(|| lost_at_once(self.names))?;
+        let valid_until = held.valid_until().ok_or_else(|| lost_at_once(self.names, held))?;
         let nanos = |length: Duration| u64::try_from(length.as_nanos()).unwrap_or(u64::MAX);
         let lock = |guard: &AnyGuard| (guard.name().to_string(), *guard.owner().as_bytes());
         let lease = Lease {
@@ -46,28 +46,44 @@ impl Job<'_> {
             on_lost: self.on_lost,
         };
         let environment = environment::of_command(held, self.names, self.store, runner.command());
+        let warnings = renewals::warn_of_failures(held, lease.left_at_termination(), self.output);
         runner.start_command(lease, &environment)?;
-        Ok(runner.until_gone(held, valid_until).await)
+        tokio::select! {
+            biased;
+            never = warnings => match never {},
+            ended = runner.until_gone(held, valid_until) => Ok(ended),
+        }
     }
 
     /// The last steps before the program ends.
-    pub(crate) async fn close(&self, store: &AnyLocker, runner: &Runner<'_>) {
+    pub(crate) async fn close(
+        &self,
+        store: &AnyLocker,
+        runner: &Runner<'_>,
+        outcome: &Result<Exit, Failure>,
+    ) {
         if !runner.has_given_up() {
-            store::close(store, self.output).await;
+            match store::try_close(store).await {
+                Err(error) if !is_loss(outcome) => self.output.warning(&error),
+                _ => {}
+            }
             runner.settled();
         }
         runner.signal_own_group();
     }
 
-    /// A lost lease overrides the command's exit status. A release with an unknown outcome is only a warning.
+    /// A lost lease overrides the command's exit status. A release with an unknown outcome is only a warning, and after a
+    /// loss not even that.
     pub(crate) fn conclude(
         &self,
         ended: Result<Ended, Failure>,
         released: Result<()>,
+        tokens: &str,
     ) -> Result<Exit, Failure> {
         let names = self.names;
         let lost = match released {
             Err(error) if error.kind() == ErrorKind::Lost => Some(error),
+            Err(_) if matches!(ended, Ok(Ended::ByUs)) => None,
             Err(error) => {
                 self.output.warning(&error);
                 None
@@ -75,11 +91,11 @@ impl Job<'_> {
             Ok(()) => None,
         };
         match (ended?, lost) {
-            (Ended::ByUs, lost) => Err(ended_early(names, lost)),
-            (Ended::ByItself(_), Some(error)) => Err(lost_unnoticed(names, error)),
+            (Ended::ByUs, lost) => Err(ended_early(names, tokens, lost)),
+            (Ended::ByItself(_), Some(error)) => Err(lost_unnoticed(names, tokens, error)),
             (Ended::ByItself(status), None) => Ok(exit_of(status)),
             (Ended::ExecFailed(error), _) => Err(self.exec_error(error)),
-            (Ended::WithItsGuardian, lost @ Some(_)) => Err(ended_early(names, lost)),
+            (Ended::WithItsGuardian, lost @ Some(_)) => Err(ended_early(names, tokens, lost)),
             (Ended::WithItsGuardian, None) => Err(ended_with_its_guardian()),
         }
     }
@@ -103,25 +119,31 @@ fn lost(message: String) -> Error {
     Error::new(ErrorKind::Lost, message)
 }
 
-fn lost_at_once(names: &Names) -> Failure {
-    let name = names.joined("or");
-    lost(format!("the lease of {name} was lost before the command could start")).into()
+/// After a loss, a release that fails is no news.
+pub(super) fn is_loss(outcome: &Result<Exit, Failure>) -> bool {
+    outcome.as_ref().is_err_and(|failure| failure.exit() == Exit::LeaseLost)
+}
+
+fn lost_at_once(names: &Names, held: &Held) -> Failure {
+    let (name, tokens) = (names.joined("or"), renewals::tokens(held));
+    lost(format!("the lease of {name} was lost before the command could start{tokens}")).into()
 }
 
 /// Of several names, the error of the release tells which was lost.
-fn ended_early(names: &Names, released: Option<Error>) -> Failure {
+fn ended_early(names: &Names, tokens: &str, released: Option<Error>) -> Failure {
     let name = names.joined("or");
-    let error = lost(format!("the lease of {name} could not be kept, so the command was ended"));
+    let error =
+        lost(format!("the lease of {name} could not be kept, so the command was ended{tokens}"));
     match released.filter(|_| names.are_several()) {
         Some(which) => error.with_source(which).into(),
         None => error.into(),
     }
 }
 
-fn lost_unnoticed(names: &Names, error: Error) -> Failure {
+fn lost_unnoticed(names: &Names, tokens: &str, error: Error) -> Failure {
     let name = names.joined("or");
     let message = format!(
-        "the lease of {name} was lost before the command ended: someone else may have held the lock at the same time"
+        "the lease of {name} was lost before the command ended{tokens}: someone else may have held the lock at the same time"
     );
     lost(message).with_source(error).into()
 }

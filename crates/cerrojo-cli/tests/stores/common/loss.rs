@@ -55,10 +55,19 @@ fn a_lock_broken_now(store: &dyn Store) {
 
 fn a_server_that_is_away(store: &dyn Store) {
     let site = store.alone();
-    let holder = site.world().start_script(&["x", "--ttl", "4s"], STAYS);
+    let script = format!("printf %s $CERROJO_TOKEN > token; {STAYS}");
+    let holder = site.world().start_script(&["x", "--ttl", "4s"], &script);
     site.world().await_file("ready");
     site.server().freeze().unwrap();
-    holder.finish().assert_code(79);
+    let run = holder.finish();
+    run.assert_code(79);
+    // The other lines are the library's log.
+    let lines: Vec<_> = run.stderr.lines().filter(|line| line.starts_with("cerrojo: ")).collect();
+    let [first, last] = lines[..] else { panic!("{run:?}") };
+    assert!(first.contains("renewals of `x` fail"), "{run:?}");
+    assert!(last.contains("`x` could not be kept, so the command was ended"), "{run:?}");
+    let token = format!("(token {})", site.world().read("token"));
+    assert!(lines.iter().all(|line| line.contains(&token) == store.facts().is_fenced), "{run:?}");
     site.server().thaw().unwrap();
     // Given back by then, or ended by its TTL.
     eventually("free", || site.world().run(&["show", "x"]).status.code() == Some(1));

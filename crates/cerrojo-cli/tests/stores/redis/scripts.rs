@@ -14,6 +14,7 @@ pub(crate) const TRIALS: Trials<Servers> = &[
     ("fenced_refuses_it", fenced_refuses_it),
     ("there_is_nothing_to_make", there_is_nothing_to_make),
     ("a_lock_without_an_end_is_freed_as_its_break_says", a_lock_without_an_end),
+    ("a_run_says_why_its_renewals_fail", a_run_says_why_its_renewals_fail),
 ];
 
 fn a_command_gets_no_token_and_no_store_id(servers: &Servers) {
@@ -69,4 +70,17 @@ fn a_lock_without_an_end(servers: &Servers) {
     world.run(&["show", "x"]).assert_code(0);
     world.run(&["break", "x", "--yes", "--now"]).assert_code(0);
     world.run(&["show", "x"]).assert_code(1);
+}
+
+/// The store answers each renewal, but with an error.
+fn a_run_says_why_its_renewals_fail(servers: &Servers) {
+    let site = servers.store();
+    let holder = site.world.enter("in", &["x", "--ttl", "4s", "--json"]);
+    site.server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
+    let run = holder.finish();
+    run.assert_code(79);
+    let first = run.stderr.lines().find(|line| line.starts_with('{')).unwrap();
+    let first: Value = serde_json::from_str(first).unwrap();
+    let message = first["warning"]["message"].as_str().unwrap_or_default();
+    assert!(message.contains("renewals of `x` fail") && message.contains("replica"), "{run:?}");
 }
