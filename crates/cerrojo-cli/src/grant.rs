@@ -1,7 +1,7 @@
 //! The JSON object that `acquire` and `renew` print: the only output with a whole owner id.
 
 use cerrojo::{
-    AnyGuard, AnyRenewed, FencingToken, Instant, LockName, OwnerId, Share, StoreId, Ttl,
+    AnyGuard, AnyRenewed, Delegated, FencingToken, Instant, LockName, OwnerId, Share, StoreId, Ttl,
 };
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ pub(crate) struct Grant {
     pub(crate) owner: OwnerId,
     pub(crate) ttl: Ttl,
     share: Share,
-    token: Option<FencingToken>,
+    token: Option<u64>,
     store_id: Option<StoreId>,
     valid_until: Option<Instant>,
 }
@@ -26,9 +26,21 @@ impl Grant {
             // A store grants at least the requested TTL. Only a lock that was handed over starts with less.
             ttl: guard.ttl().max(requested),
             share: guard.share(),
-            token: guard.token(),
+            token: guard.token().map(FencingToken::get),
             store_id: guard.store_id(),
             valid_until: guard.valid_until(),
+        }
+    }
+
+    pub(crate) fn delegated(name: &LockName, lease: &Delegated) -> Self {
+        Self {
+            name: name.clone(),
+            owner: lease.owner(),
+            ttl: lease.ttl(),
+            share: lease.share(),
+            token: lease.token(),
+            store_id: lease.store_id(),
+            valid_until: Some(lease.valid_until()),
         }
     }
 
@@ -38,7 +50,7 @@ impl Grant {
             owner,
             ttl: renewed.ttl(),
             share: renewed.share(),
-            token: renewed.token(),
+            token: renewed.token().map(FencingToken::get),
             store_id: renewed.store_id(),
             valid_until: Some(renewed.valid_until()),
         }

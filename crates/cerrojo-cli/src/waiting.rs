@@ -11,6 +11,7 @@ use rustix::{process::Signal, termios};
 
 use crate::{
     acquisition::{Acquisition, Held},
+    args::LockArgs,
     names::Names,
     output::{self, Output},
     process_tree,
@@ -64,11 +65,23 @@ pub(crate) async fn acquire(
     request: &Acquisition<'_>,
     output: Output,
 ) -> cerrojo::Result<Held> {
-    let waits = !request.lock_args.nonblock && !request.lock_args.quiet;
+    with_progress(store, request.names, request.lock_args, output, request.with_full_ttl(store))
+        .await
+}
+
+/// Awaits a request for these names, and reports on stderr as [`acquire`] does.
+pub(crate) async fn with_progress<T>(
+    store: &AnyLocker,
+    names: &Names,
+    lock_args: &LockArgs,
+    output: Output,
+    request: impl Future<Output = T>,
+) -> T {
+    let waits = !lock_args.nonblock && !lock_args.quiet;
     let held = tokio::select! {
         biased;
-        held = request.with_full_ttl(store) => held,
-        never = display(store, request.names, output), if waits => match never {},
+        held = request => held,
+        never = display(store, names, output), if waits => match never {},
     };
     if waits && !output.is_json() && io::stderr().is_terminal() {
         // The status line must be erased before the command writes to the terminal.

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use cerrojo::{LockName, Ttl};
 use serde::{Deserialize, Serialize};
 
-use super::{JobArgs, LockArgs, ShareArgs, duration::ttl, examples};
+use super::{JobArgs, LockArgs, ShareArgs, duration::duration, examples};
 use crate::{
     exit::Failure,
     names::{NAMES_MAX, Names},
@@ -49,7 +49,7 @@ pub(crate) struct RunArgs {
 
     /// If the command succeeds, keep the lock until this long after the grant (at most 24h). Then a short job does not run
     /// again on a machine whose clock is a little late
-    #[arg(long, value_name = "DURATION", value_parser = ttl)]
+    #[arg(long, value_name = "DURATION", value_parser = minimum_hold)]
     pub(crate) hold_at_least: Option<Ttl>,
 }
 
@@ -92,6 +92,12 @@ impl RunArgs {
         };
         Err(Failure::usage(message))
     }
+}
+
+/// It has the range of a TTL, because the lease is renewed for that long.
+fn minimum_hold(text: &str) -> Result<Ttl, String> {
+    Ttl::try_from(duration(text)?)
+        .map_err(|_| "--hold-at-least must be from 10 ms to 24 h".to_owned())
 }
 
 #[cfg(test)]

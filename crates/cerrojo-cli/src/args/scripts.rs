@@ -35,6 +35,20 @@ pub(crate) struct AcquireArgs {
     /// Keep the lock until this process has ended, as in --pid $$
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..))]
     pub(crate) pid: Option<i32>,
+
+    /// Acquire with this owner id, or `-` to read it from stdin [default: a new random id]
+    ///
+    /// If this owner holds the lock, its grant is renewed and printed again, so the call is safe to repeat. Use 32 new random
+    /// hexadecimal digits for each acquisition. CERROJO_OWNER is no default here, because each child of a script inherits it.
+    #[arg(long, conflicts_with = "pid")]
+    owner: Option<Secret>,
+}
+
+impl AcquireArgs {
+    /// The owner id, if the user has named one.
+    pub(crate) fn owner(&self) -> Result<Option<OwnerId>, Failure> {
+        self.owner.as_ref().map(Secret::read).transpose()
+    }
 }
 
 /// Renew a lock from `acquire`; exits with 79 if the lock is no longer held
@@ -93,10 +107,7 @@ pub(crate) struct OwnerArg {
 impl OwnerArg {
     /// The owner id, from stdin if the argument is `-`.
     pub(crate) fn read(&self) -> Result<OwnerId, Failure> {
-        match self.owner.0.as_str() {
-            "-" => Secret(first_line(std::io::stdin().lock())?).owner(),
-            _ => self.owner.owner(),
-        }
+        self.owner.read()
     }
 }
 
@@ -105,6 +116,13 @@ impl OwnerArg {
 struct Secret(String);
 
 impl Secret {
+    fn read(&self) -> Result<OwnerId, Failure> {
+        match self.0.as_str() {
+            "-" => Self(first_line(std::io::stdin().lock())?).owner(),
+            _ => self.owner(),
+        }
+    }
+
     /// The error does not repeat the input, which may differ from the real id in one digit only.
     fn owner(&self) -> Result<OwnerId, Failure> {
         let invalid = |error| Failure::usage(format!("--owner or CERROJO_OWNER: {error}"));

@@ -1,8 +1,10 @@
 //! `cerrojo acquire`: a lock that stays held after the program has ended.
 
+mod named;
+
 use std::time::Duration;
 
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, Ttl, clock};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, ErrorKind, Identity, Options, OwnerId, clock};
 
 use crate::{
     acquisition::{self, Acquisition},
@@ -22,11 +24,12 @@ const DISMISS_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(args: AcquireArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     output.check_name(&args.name);
+    let owner = args.owner()?;
     let signals = Signals::catch()?;
     let code = args.lock_args.conflict_exit_code;
     let outcome = match args.pid {
         Some(pid) => keep(KeeperOrder::new(args, pid, store, output), signals).await,
-        None => acquire_and_detach(&args, store, signals, output).await,
+        None => acquire_and_detach(&args, owner, store, signals, output).await,
     };
     outcome.map_err(|failure| failure.with_conflict_code(code))
 }
@@ -34,26 +37,62 @@ pub(crate) async fn run(args: AcquireArgs, store: &str, output: Output) -> Resul
 /// Acquires the lock and detaches the lease, which then lasts until its TTL ends.
 async fn acquire_and_detach(
     args: &AcquireArgs,
+    owner: Option<OwnerId>,
     store: &str,
     mut signals: Signals,
     output: Output,
 ) -> Result<Exit, Failure> {
     // This process is gone in a moment; its parent is the script that has the lock.
-    let store = store::connect_for(store, &args.lock_args, parent(), output);
+    let identity = Identity { pid: parent(), ..Options::default().identity };
+    let store = store::connect_as(store, &args.lock_args, identity.clone(), output);
     let store = match unless_interrupted(&mut signals, store).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
-    let acquire = acquire(args, &store, output);
-    // Dropping the acquisition makes it leave the store's queue.
-    let outcome = match unless_interrupted(&mut signals, acquire).await {
-        Waited::Interrupted(signal) => Ok(signal.into()),
-        Waited::Ready(Ok(guard)) => {
-            print_grant(guard, args.ttl, &store, &mut signals, output).await
-        }
-        Waited::Ready(Err(error)) => Err(error.into()),
+    let outcome = match owner {
+        Some(owner) => for_named_owner(args, (owner, identity), &store, &mut signals, output).await,
+        None => for_new_owner(args, &store, &mut signals, output).await,
     };
     store::close(&store, output).await;
+    outcome
+}
+
+async fn for_named_owner(
+    args: &AcquireArgs,
+    owner: (OwnerId, Identity),
+    store: &AnyLocker,
+    signals: &mut Signals,
+    output: Output,
+) -> Result<Exit, Failure> {
+    match named::acquire(args, owner, store, signals, output).await? {
+        Waited::Ready(grant) => deliver(&grant.json().to_string(), signals).await,
+        Waited::Interrupted(signal) => Ok(signal.into()),
+    }
+}
+
+/// Unless the grant is printed, the caller has no owner id to release with, so the lock is released here.
+async fn for_new_owner(
+    args: &AcquireArgs,
+    store: &AnyLocker,
+    signals: &mut Signals,
+    output: Output,
+) -> Result<Exit, Failure> {
+    // Dropping the acquisition makes it leave the store's queue.
+    let guard = match unless_interrupted(signals, acquire(args, store, output)).await {
+        Waited::Ready(guard) => guard.map_err(named::with_advice)?,
+        Waited::Interrupted(signal) => return Ok(signal.into()),
+    };
+    let grant = Grant::acquired(&guard, args.ttl);
+    let outcome = match guard.detach().await {
+        Ok(()) => deliver(&grant.json().to_string(), signals).await,
+        Err(error) => Err(error.into()),
+    };
+    if !matches!(outcome, Ok(Exit::Success))
+        && let Err(error) = store.release(&grant.name, grant.owner).await
+        && error.kind() != ErrorKind::Lost
+    {
+        output.warning(&error);
+    }
     outcome
 }
 
@@ -67,25 +106,6 @@ async fn acquire(
     let (names, share) = (&Names::from(name), share.get());
     let request = Acquisition { names, share, ttl: *ttl, lock_args, bound_to: BoundTo::Nothing };
     acquisition::only(waiting::acquire(store, &request, output).await?)
-}
-
-/// Prints the grant. If that fails, the caller has no owner id to release with, so the lock is released here.
-async fn print_grant(
-    guard: AnyGuard,
-    ttl: Ttl,
-    store: &AnyLocker,
-    signals: &mut Signals,
-    output: Output,
-) -> Result<Exit, Failure> {
-    let grant = Grant::acquired(&guard, ttl);
-    guard.detach().await?;
-    let outcome = deliver(&grant.json().to_string(), signals).await;
-    if !matches!(outcome, Ok(Exit::Success))
-        && let Err(error) = store.release(&grant.name, grant.owner).await
-    {
-        output.warning(&error);
-    }
-    outcome
 }
 
 /// Succeeds when the answer is written. A signal ends the wait for a slow reader.

@@ -101,3 +101,13 @@ fn what_guardian_and_gate_are_started_with_is_no_use_to_others() {
         assert_ne!(world.run(hidden).code(), 0);
     }
 }
+
+#[test]
+fn a_minimum_hold_out_of_range_is_not_called_a_ttl() {
+    for length in ["25h", "0"] {
+        let run = World::new().run_script(&["x", "--hold-at-least", length], "true");
+        run.assert_code(64);
+        assert!(run.stderr.contains("--hold-at-least must be from 10 ms to 24 h"), "{run:?}");
+        assert!(!run.stderr.contains("TTL"), "{run:?}");
+    }
+}

@@ -393,3 +393,26 @@ fn a_folder_of_man_pages_that_cannot_be_made_is_named() {
     refused.assert_code(74);
     assert!(refused.stderr.contains("file/man1"), "{refused:?}");
 }
+
+/// Each child of a script inherits the variable, and two of them must not both get the lock.
+#[test]
+fn an_inherited_owner_id_acquires_nothing_and_the_refusal_names_the_option() {
+    let world = World::new();
+    let (first, owner) = acquire(&world, &["x"]);
+    let refused = as_owner(&world, &owner, &["acquire", "x", "-n"]);
+    refused.assert_code(75);
+    assert!(refused.stderr.contains("--owner"), "{refused:?}");
+    let again = script(&world, &format!("echo {owner} | cerrojo acquire x -n --owner -"));
+    assert_eq!(token(&answer(&Running::start(again).finish())), token(&first));
+}
+
+#[test]
+fn a_signal_ends_the_wait_of_a_named_owner() {
+    let world = World::new();
+    let (_, holder) = acquire(&world, &["x"]);
+    let waiter = world.start(&["acquire", "x", "--owner", &"7".repeat(32)]).waiting();
+    waiter.signal(Signal::TERM);
+    waiter.finish().assert_code(143);
+    as_owner(&world, &holder, &["release", "x"]).assert_code(0);
+    assert_eq!(world.attempt(&["x"]), 0);
+}

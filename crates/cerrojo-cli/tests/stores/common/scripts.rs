@@ -7,6 +7,7 @@ use crate::world::{answer, eventually, is_gone};
 
 pub(crate) const TRIALS: Trials = &[
     ("a_script_acquires_renews_and_releases", a_script_acquires_renews_and_releases),
+    ("an_acquire_that_names_its_owner_finds_its_grant", an_acquire_names_its_owner),
     ("a_lock_is_listed_shown_and_broken", a_lock_is_listed_shown_and_broken),
     ("a_lock_is_kept_for_a_process", a_lock_is_kept_for_a_process),
     ("every_command_works", every_command_works),
@@ -28,6 +29,21 @@ fn a_script_acquires_renews_and_releases(store: &dyn Store) {
     as_owner(world, &first, &["release", "x"]).assert_code(0);
     as_owner(world, &first, &["release", "x"]).assert_code(79);
     as_owner(world, &first, &["renew", "x"]).assert_code(79);
+}
+
+fn an_acquire_names_its_owner(store: &dyn Store) {
+    let site = store.site();
+    let (world, owner) = (site.world(), "0123456789abcdef".repeat(2));
+    let acquire = ["acquire", "x", "-n", "--owner", &owner];
+    let (first, again) = (answer(&world.run(&acquire)), answer(&world.run(&acquire)));
+    check_token(store, &first);
+    assert_eq!(first["owner"], owner);
+    for key in ["owner", "token", "store_id", "ttl_ms"] {
+        assert_eq!(again[key], first[key]);
+    }
+    assert_eq!(answer(&world.run(&["show", "x", "--json"]))["pid"], std::process::id());
+    world.run(&["acquire", "x", "-n", "--owner", &"7".repeat(32)]).assert_code(75);
+    as_owner(world, &first, &["release", "x"]).assert_code(0);
 }
 
 fn a_lock_is_listed_shown_and_broken(store: &dyn Store) {
