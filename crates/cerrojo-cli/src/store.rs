@@ -1,10 +1,11 @@
 //! Chooses the store and connects to it.
 
 pub(crate) mod default_folder;
+mod history;
 
 use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
 
-use cerrojo::{AnyLocker, Deadline, Error, ErrorKind, Identity, Options, clock};
+use cerrojo::{AnyLocker, Deadline, Error, ErrorKind, Identity, Instant, Options, clock};
 
 use crate::{args::LockArgs, exit::Failure, output::Output};
 
@@ -12,7 +13,10 @@ use crate::{args::LockArgs, exit::Failure, output::Output};
 const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 
 /// A shorter outage of the store is not reported.
-const REPORT_DELAY: Duration = Duration::from_secs(2);
+pub(crate) const REPORT_DELAY: Duration = Duration::from_secs(2);
+
+/// The first and the longest pause of [`retry_until`].
+const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
 /// An empty variable may come from a missing secret, so it does not select the default store.
 const EMPTY_VARIABLE: &str = "the environment variable CERROJO_STORE is set, but empty: is a secret missing? Set it to the \
@@ -97,7 +101,7 @@ pub(crate) fn has_relative_paths(url: &str) -> bool {
 
 /// Opens the store that a URL names.
 pub(crate) async fn connect(url: &str) -> Result<AnyLocker, Failure> {
-    Ok(cerrojo::connect(url, Options::default()).await?)
+    Ok(history::connect(url, Options::default()).await?)
 }
 
 /// Connects, runs `work`, which acquires nothing, and closes the store.
@@ -175,14 +179,14 @@ async fn connect_with_retries(
     lock_args: &LockArgs,
     output: Output,
 ) -> cerrojo::Result<AnyLocker> {
-    let error = match cerrojo::connect(url, options.clone()).await {
+    let error = match history::connect(url, options.clone()).await {
         Err(error) if should_retry(url, &error) && !lock_args.connect_timeout().is_zero() => error,
         answer => return answer,
     };
     options.connect_patience = lock_args.connect_timeout();
     tokio::select! {
         biased;
-        answer = cerrojo::connect(url, options) => answer,
+        answer = history::connect(url, options) => answer,
         never = report(&error, output), if !lock_args.quiet => match never {},
     }
 }
@@ -195,6 +199,23 @@ fn should_retry(url: &str, error: &Error) -> bool {
 /// Whether the same call may succeed later.
 pub(crate) fn is_outage(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate)
+}
+
+/// Repeats a call through an outage. No attempt but the first begins after `end`.
+pub(crate) async fn retry_until<T>(
+    end: Instant,
+    mut call: impl AsyncFnMut() -> cerrojo::Result<T>,
+) -> cerrojo::Result<T> {
+    let mut pause = PAUSE.0;
+    loop {
+        match call().await {
+            Err(error) if is_outage(&error) && end.remaining() > PAUSE.0 => {}
+            answer => return answer,
+        }
+        // Pauses shrink towards the end, to find a store that is back by then.
+        clock::sleep(pause.min(end.remaining() / 2)).await;
+        pause = (pause * 2).min(PAUSE.1);
+    }
 }
 
 /// Reports the outage once, because the address may be wrong.

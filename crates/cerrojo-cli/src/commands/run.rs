@@ -4,12 +4,14 @@ mod environment;
 mod exec_error;
 mod hold;
 mod job;
+mod minimum_hold;
 mod release;
 mod renewals;
 mod runner;
 
-use cerrojo::{AnyLocker, BoundTo, Instant};
+use cerrojo::{AnyLocker, BoundTo, Instant, Ttl};
 
+use self::minimum_hold::MinimumHold;
 pub(super) use self::{job::Job, release::is_known, renewals::tokens, runner::Runner};
 use crate::{
     acquisition::Acquisition,
@@ -88,13 +90,20 @@ impl Run<'_> {
             Waited::Ready(held) => held?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
-        let (since, tokens) = (Instant::now(), tokens(&held));
+        let notices = (!args.lock_args.quiet).then_some(job.output);
+        let hold = |length: Ttl| MinimumHold {
+            store,
+            names,
+            ttl,
+            end: Instant::now() + length.get(),
+            notices,
+        };
+        let (hold, tokens) = (args.hold_at_least.map(hold), tokens(&held));
         let ended = job.run(&held, runner).await;
-        let remaining = |ended| release::remaining_hold(args.hold_at_least, since, ended);
         // The command is gone by now, so the next holder may come.
-        let released = match ended.as_ref().ok().and_then(remaining) {
-            Some(rest) => release::after(store, held, ttl, rest, runner).await,
-            None => release::now(held, runner).await,
+        let released = match (hold, &ended) {
+            (Some(hold), Ok(ended)) if hold.applies_after(ended) => hold.keep(held, runner).await,
+            _ => release::now(held, runner).await,
         };
         job.conclude(ended, released, &tokens)
     }

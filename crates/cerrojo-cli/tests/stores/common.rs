@@ -2,6 +2,7 @@
 
 mod fenced;
 mod loss;
+mod minimum_hold;
 mod scripts;
 mod secrets;
 mod sessions;
@@ -68,6 +69,7 @@ pub(crate) fn trials<S: Store + Default + 'static>(own: &[Trials<S>]) -> Vec<Tri
         shared::TRIALS,
         shares::TRIALS,
         loss::TRIALS,
+        minimum_hold::TRIALS,
         secrets::TRIALS,
         waiting::TRIALS,
     ];

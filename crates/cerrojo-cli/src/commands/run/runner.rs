@@ -12,7 +12,7 @@ use crate::{
     guardian::{Guarded, Lease, Order, Report, Start},
     signals::{Children, Signals, is_first_process},
     terminal::{self, Job, Terminal},
-    waiting::{Waited, interrupt},
+    waiting::{Waited, interrupt, unless_interrupted},
 };
 
 /// How long after the end of the validity the guardian may take to report that the command is gone.
@@ -140,6 +140,14 @@ impl<'a> Runner<'a> {
                 ready = &mut work => return Ok(Waited::Ready(ready)),
             }
         }
+    }
+
+    /// The result of `work`, unless a signal arrives first. This is for the time after the command, when the guardian may be gone.
+    pub(super) async fn unless_interrupted<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Waited<T> {
+        unless_interrupted(self.signals, work).await
     }
 
     /// Starts the command. The command gets the terminal before it can read.

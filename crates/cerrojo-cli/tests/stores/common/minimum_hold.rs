@@ -1,0 +1,41 @@
+//! `--hold-at-least` with a store that fails.
+
+use cerrojo_testbed::Proxy;
+
+use super::{Store, Trials, loss::STAYS};
+use crate::world::{World, answer, eventually};
+
+pub(crate) const TRIALS: Trials = &[
+    ("a_minimum_hold_survives_an_outage_at_the_end_of_the_job", outage_at_the_end_of_the_job),
+    ("a_loss_that_only_the_minimum_hold_reveals_is_79", loss_during_the_job),
+];
+
+fn outage_at_the_end_of_the_job(store: &dyn Store) {
+    let site = store.site();
+    let path = Proxy::start(site.server().port()).unwrap();
+    let address = format!("127.0.0.1:{}", site.server().port());
+    let world = World::on(site.world().store().replace(&address, &path.address()));
+    let runner = world.start_script(&["x", "--ttl", "1m", "--hold-at-least", "10m"], STAYS);
+    world.await_file("ready");
+    path.refuse().unwrap();
+    path.reset().unwrap();
+    world.touch("end");
+    eventually("the runner notices the outage", || runner.said().contains("cerrojo: "));
+    path.heal().unwrap();
+    let run = runner.finish();
+    run.assert_code(0);
+    assert!(!run.stderr.contains("warning"), "{run:?}");
+    assert!(run.stderr.contains("--hold-at-least"), "{run:?}");
+    let shown = answer(&site.world().run(&["show", "x", "--json"]));
+    assert!(shown["ends_in_ms"].as_u64().is_none_or(|ends_in_ms| ends_in_ms > 300_000), "{shown}");
+}
+
+/// The lease would last for the whole hold, and no renewal is due before the job ends.
+fn loss_during_the_job(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
+    let runner = world.enter("in", &["x", "--ttl", "1m", "--hold-at-least", "15s"]);
+    world.run(&["break", "x", "--yes", "--now"]).assert_code(0);
+    world.let_go();
+    runner.finish().assert_code(79);
+}
