@@ -1,6 +1,7 @@
 //! Chooses the store and connects to it.
 
 pub(crate) mod default_folder;
+pub(crate) mod limits;
 
 use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
 

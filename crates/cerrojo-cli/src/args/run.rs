@@ -48,7 +48,8 @@ pub(crate) struct RunArgs {
     pub(crate) on_lost: OnLost,
 
     /// If the command succeeds, keep the lock until this long after the grant (at most 24h). Then a short job does not run
-    /// again on a machine whose clock is a little late
+    /// again on a machine whose clock is a little late. A hold above the store's longest TTL is refused before the
+    /// command starts
     #[arg(long, value_name = "DURATION", value_parser = minimum_hold)]
     pub(crate) hold_at_least: Option<Ttl>,
 }

@@ -37,6 +37,9 @@ enum Next {
 
 pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exit, Failure> {
     let words = args.checked_words()?;
+    if args.label.is_some() {
+        store::limits::check_label(url)?;
+    }
     output.check_name(&args.name);
     let (mut children, mut signals) = (Children::watch()?, Signals::catch()?);
     let (names, lock_args) = (Names::from(&args.name), args.lock_args());

@@ -9,7 +9,7 @@ mod release;
 mod renewals;
 mod runner;
 
-use cerrojo::{AnyLocker, BoundTo, Instant, Ttl};
+use cerrojo::{AnyLocker, BoundTo, Instant};
 
 use self::minimum_hold::MinimumHold;
 pub(super) use self::{job::Job, release::is_known, renewals::tokens, runner::Runner};
@@ -33,6 +33,9 @@ struct Run<'a> {
 pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     args.check()?;
     let names = &args.names()?;
+    if let Some(hold) = args.hold_at_least {
+        store::limits::check_minimum_hold(store, hold, args.job.ttl, &args.lock_args)?;
+    }
     names.iter().for_each(|name| output.check_name(name));
     let outcome = match &args.job.words() {
         Some(words) => {
@@ -91,14 +94,16 @@ impl Run<'_> {
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
         let notices = (!args.lock_args.quiet).then_some(job.output);
-        let hold = |length: Ttl| MinimumHold {
-            store,
-            names,
-            ttl,
-            end: Instant::now() + length.get(),
-            notices,
-        };
+        let since = Instant::now();
+        let hold = |length| MinimumHold { store, names, ttl, length, since, notices };
         let (hold, tokens) = (args.hold_at_least.map(hold), tokens(&held));
+        // After an early return the guards are dropped, and closing the store waits for their release.
+        if let Some(hold) = &hold {
+            match runner.meanwhile(hold.check(&held)).await? {
+                Waited::Ready(checked) => checked?,
+                Waited::Interrupted(signal) => return Ok(signal.into()),
+            }
+        }
         let ended = job.run(&held, runner).await;
         // The command is gone by now, so the next holder may come.
         let released = match (hold, &ended) {

@@ -29,6 +29,7 @@ mod shares;
 mod signals;
 mod snapshots;
 mod store;
+mod store_limits;
 mod streams;
 mod terminal;
 mod waiting;

@@ -93,5 +93,18 @@ impl Place for Site {
 }
 
 pub(crate) fn trials() -> Vec<Trial> {
-    common::trials::<Servers>(&[])
+    common::trials::<Servers>(&[&[(
+        "a_minimum_hold_above_the_longest_session_is_refused_before_the_job",
+        minimum_hold_above_the_longest_session,
+    )]])
+}
+
+fn minimum_hold_above_the_longest_session(servers: &Servers) {
+    let site = servers.site();
+    let run = site.world().run_script(&["x", "--hold-at-least", "2h"], "touch ran");
+    run.assert_code(69);
+    assert!(run.stderr.contains("--hold-at-least"), "{run:?}");
+    assert!(run.stderr.contains("maxSessionTimeout"), "{run:?}");
+    assert!(!site.world().path("ran").exists());
+    site.world().run(&["show", "x"]).assert_code(1);
 }

@@ -2,7 +2,10 @@
 
 use std::convert::Infallible;
 
-use cerrojo::{AnyGuard, AnyLocker, Error, ErrorKind, Instant, LockName, Result, Ttl, clock};
+use cerrojo::{
+    AnyGuard, AnyLocker, Error, ErrorKind, Instant, LockName, OwnerOrigin, Result, Ttl, Wait,
+    clock, spi::Request,
+};
 
 use super::runner::{Ended, Runner};
 use crate::{
@@ -19,17 +22,56 @@ pub(super) struct MinimumHold<'a> {
     pub(super) names: &'a Names,
     /// The TTL of the run.
     pub(super) ttl: Ttl,
-    /// Until when the locks must stay held.
-    pub(super) end: Instant,
+    pub(super) length: Ttl,
+    /// When the locks were granted.
+    pub(super) since: Instant,
     /// For notices. `None`: the user wants none.
     pub(super) notices: Option<Output>,
 }
 
 impl MinimumHold<'_> {
+    /// Refuses a hold that is longer than the store's longest TTL. Call this before the command starts.
+    ///
+    /// ZooKeeper tells its limit only in the answer to a request, and a lock server does not know that of its store. So this
+    /// asks for a lock that we hold, with the hold as its TTL. A store that grants such a TTL answers that the lock is taken.
+    pub(super) async fn check(&self, held: &Held) -> Result<()> {
+        let Some(valid_until) = held.valid_until().filter(|_| self.length > self.ttl) else {
+            return Ok(());
+        };
+        let name = self.names.first();
+        let ask = async || {
+            let request = Request::new(name.clone(), self.length).with_wait(Wait::No);
+            self.store.acquire_for(request, OwnerOrigin::New).await
+        };
+        match self.through_outage(name, valid_until, ask).await {
+            Err(error) if error.kind() == ErrorKind::Contended => Ok(()),
+            Err(error) => {
+                let verb = if store::is_outage(&error) { "did not confirm" } else { "refuses" };
+                let message = format!(
+                    "the command was not started, because the store {verb} --hold-at-least {:?}",
+                    self.length.get()
+                );
+                Err(Error::new(error.kind(), message).with_source(error))
+            }
+            Ok(lease) => {
+                // It could only be granted because ours is gone.
+                drop(lease.release().await);
+                let message =
+                    format!("the lease of `{name}` was lost before the command could start");
+                Err(Error::new(ErrorKind::Lost, message))
+            }
+        }
+    }
+
+    /// Until when the locks must stay held.
+    fn end(&self) -> Instant {
+        self.since + self.length.get()
+    }
+
     /// Whether the locks must stay held after a command that has ended in this way.
     pub(super) fn applies_after(&self, ended: &Ended) -> bool {
         let is_success = matches!(ended, Ended::ByItself(status) if status.success());
-        is_success && Instant::now() < self.end
+        is_success && Instant::now() < self.end()
     }
 
     /// Leaves the leases in the store until the end of the hold.
@@ -38,8 +80,8 @@ impl MinimumHold<'_> {
     /// background. If the guardian is killed, the leases expire.
     pub(super) async fn keep(&self, held: Held, runner: &mut Runner<'_>) -> Result<()> {
         // First of all: a guardian that knows nothing of the hold releases the locks as soon as the runner dies.
-        if held.iter().any(|guard| self.end.remaining() <= guard.ttl().max(self.ttl).get()) {
-            runner.release_at(self.end);
+        if held.iter().any(|guard| self.end().remaining() <= guard.ttl().max(self.ttl).get()) {
+            runner.release_at(self.end());
         } else {
             runner.settled();
         }
@@ -62,19 +104,30 @@ impl MinimumHold<'_> {
         for guard in held {
             // A lease that is lost stays lost, and the detach reports it.
             let Some(valid_until) = guard.valid_until() else { continue };
-            outcome = outcome.and(tokio::select! {
-                biased;
-                renewed = store::retry_until(valid_until.min(self.end), async || self.renew(guard).await) => renewed,
-                never = self.report_outage(guard.name()) => match never {},
-            });
+            let (end, renew) = (valid_until.min(self.end()), async || self.renew(guard).await);
+            outcome = outcome.and(self.through_outage(guard.name(), end, renew).await);
         }
         outcome
     }
 
     async fn renew(&self, guard: &AnyGuard) -> Result<()> {
         // A store may refuse a very short TTL, but it has granted that of the run.
-        let ttl = Ttl::millis(millis(self.end.remaining().max(self.ttl.get())))?;
+        let ttl = Ttl::millis(millis(self.end().remaining().max(self.ttl.get())))?;
         self.store.renew(guard.name(), guard.owner(), ttl).await.map(drop)
+    }
+
+    /// Retries a call until `end`, and tells the user if that takes long.
+    async fn through_outage<T>(
+        &self,
+        name: &LockName,
+        end: Instant,
+        call: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        tokio::select! {
+            biased;
+            answer = store::retry_until(end, call) => answer,
+            never = self.report_outage(name) => match never {},
+        }
     }
 
     async fn report_outage(&self, name: &LockName) -> Infallible {
@@ -91,11 +144,11 @@ impl MinimumHold<'_> {
         // A renewal is `Corrupt` if the store was replaced by another one.
         let is_gone = matches!(error.kind(), ErrorKind::Lost | ErrorKind::Corrupt);
         // A lease that has ended on time has protected the whole command.
-        let is_early = valid_until.is_none_or(|until| Instant::now() < until.min(self.end));
+        let is_early = valid_until.is_none_or(|until| Instant::now() < until.min(self.end()));
         if is_gone && is_early {
             return Err(Error::new(ErrorKind::Lost, error.to_string()).with_source(error));
         }
-        if valid_until.is_some_and(|until| until >= self.end) {
+        if valid_until.is_some_and(|until| until >= self.end()) {
             return Ok(());
         }
         let message =

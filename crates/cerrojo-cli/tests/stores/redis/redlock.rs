@@ -17,6 +17,8 @@ pub(crate) const TRIALS: Trials<Servers> = &[
         redlock_says_that_new_servers_have_no_vote_yet,
     ),
     ("redlock_keeps_to_its_longest_ttl", redlock_keeps_to_its_longest_ttl),
+    ("redlock_refuses_a_minimum_hold_above_its_longest_ttl_before_the_job", minimum_hold),
+    ("a_label_that_the_format_cannot_store_is_refused", label_in_another_format),
 ];
 
 /// The options of servers that were started a moment ago, on a machine that may be busy.
@@ -115,4 +117,32 @@ fn redlock_keeps_to_its_longest_ttl(_: &Servers) {
     let held = answer(&world.run(&["acquire", "x", "--ttl", "1m"]));
     as_owner(&world, &held, &["renew", "x", "--ttl", "61s"]).assert_code(69);
     as_owner(&world, &held, &["renew", "x", "--ttl", "1m"]).assert_code(0);
+}
+
+fn minimum_hold(_: &Servers) {
+    let (_servers, world) = started(AT_ONCE);
+    let run = world.run_script(&["x", "-n", "-E", "0", "--hold-at-least", "5m"], "touch ran");
+    run.assert_code(69);
+    assert!(run.stderr.contains("--hold-at-least") && run.stderr.contains("ttl_max_ms"), "{run:?}");
+    assert!(!world.path("ran").exists());
+    // The cron guide's advice. The refused run has left the lock free.
+    let world = World::on(format!("{}&ttl_max_ms=300000", world.store()));
+    let run = world.run_script(&["x", "-n", "--hold-at-least", "5m"], "true");
+    assert_eq!((run.code(), run.stderr.as_str()), (0, ""));
+    let shown = answer(&world.run(&["show", "x", "--json"]));
+    assert!(shown["ends_in_ms"].as_u64().unwrap() > 60_000, "{shown}");
+}
+
+fn label_in_another_format(servers: &Servers) {
+    let site = servers.store();
+    for scheme in ["redis:", "redlock:"] {
+        let url = site.world.store().replacen("redis:", scheme, 1);
+        let grace = if scheme == "redlock:" { AT_ONCE } else { "call_limit_ms=5000" };
+        let world = World::on(format!("{url}?{grace}&format=rslock"));
+        let run = world.run(&["lead", "x", "--label", "ann", "--", "touch", "ran"]);
+        run.assert_code(69);
+        assert!(run.stderr.contains("--label") && run.stderr.contains("format"), "{run:?}");
+        assert!(!world.path("ran").exists());
+        world.run(&["lead", "x", "--", "true"]).assert_code(0);
+    }
 }
