@@ -402,6 +402,7 @@ fn an_inherited_owner_id_acquires_nothing_and_the_refusal_names_the_option() {
     let refused = as_owner(&world, &owner, &["acquire", "x", "-n"]);
     refused.assert_code(75);
     assert!(refused.stderr.contains("--owner"), "{refused:?}");
+    assert_eq!(refused.stderr.matches("held by").count(), 1, "{refused:?}");
     let again = script(&world, &format!("echo {owner} | cerrojo acquire x -n --owner -"));
     assert_eq!(token(&answer(&Running::start(again).finish())), token(&first));
 }

@@ -51,13 +51,12 @@ pub(super) async fn acquire(
 /// children of a script inherit it, and each of them would get the same lock.
 pub(super) fn with_advice(error: Error) -> Error {
     let ours = env::var("CERROJO_OWNER").ok().and_then(|id| id.trim().parse::<OwnerId>().ok());
-    let is_ours =
-        ours.zip(error.holder()).is_some_and(|(ours, holder)| holder.owner == ours.short());
-    if !is_ours {
-        return error;
-    }
+    let own_hold =
+        error.holder().filter(|holder| ours.is_some_and(|ours| ours.short() == holder.owner));
+    let Some(holder) = own_hold else { return error };
     let message = format!(
-        "{error}; that is the owner in CERROJO_OWNER: to get its grant again, pass the id with --owner"
+        "`{}` is taken by the owner in CERROJO_OWNER (to get its grant again, pass the id with --owner)",
+        holder.name
     );
-    Error::new(error.kind(), message).with_holder(error.holder().cloned())
+    Error::new(error.kind(), message).with_holder(Some(holder.clone()))
 }
