@@ -118,6 +118,17 @@ impl Output {
         }
     }
 
+    /// Tells a person on stderr why `run` does not exit with its command.
+    pub(crate) fn staying(self, names: &Names, rest: Duration) {
+        if !self.json {
+            let (names, seconds) = (names.joined("and"), rest.as_secs_f64());
+            let text = format!(
+                "the command is done; waiting {seconds:.1} s to release {names} when --hold-at-least ends"
+            );
+            stderr::print(&format!("cerrojo: {}", escape::line(&text)));
+        }
+    }
+
     /// Reports on stderr that we wait for a lock.
     pub(crate) fn waiting(self, name: &LockName, holder: Option<&HolderInfo>) {
         let json = || json!({"name": name.as_str(), "holder": holder.map(holder_json)});

@@ -2,6 +2,7 @@
 
 use std::{
     cell::Cell,
+    env,
     ffi::OsString,
     io,
     os::{fd::OwnedFd, unix::process::CommandExt},
@@ -22,7 +23,7 @@ use crate::{
     background::this_program,
     exit::Failure,
     process_tree::{self, ProcessInfo},
-    signals::Children,
+    signals::{Children, is_first_process},
 };
 
 /// How often to poll for the orphans of a dead guardian. No event covers all of them.
@@ -119,8 +120,12 @@ impl Guarded {
         self.send(&Order::Settled);
     }
 
-    /// Asks the guardian to release the lease at that instant, in the background. False: the guardian is gone.
+    /// Asks the guardian to release the lease at that instant, in the background. False: the guardian is gone,
+    /// or would be killed when we exit.
     pub(crate) fn release_at(&self, at: Instant) -> bool {
+        if our_exit_ends_all() {
+            return false;
+        }
         let sent = message::send(&self.orders, &Order::Release { at_ns: at.as_nanos() });
         self.outlives_us.set(sent.is_ok());
         sent.is_ok()
@@ -173,6 +178,12 @@ impl Guarded {
         orphans.iter().for_each(|orphan| orphan.signal(Signal::KILL));
         orphans.iter().filter(|orphan| !is_reaped_by_us(orphan.pid)).count() > 0
     }
+}
+
+/// Whether this is the first process of a container, or the main process of a systemd service.
+fn our_exit_ends_all() -> bool {
+    let is_us = |pid: String| pid == std::process::id().to_string();
+    is_first_process() || env::var("SYSTEMD_EXEC_PID").is_ok_and(is_us)
 }
 
 fn registered(socket: OwnedFd) -> io::Result<UnixStream> {

@@ -27,6 +27,7 @@ pub(crate) const TRIALS: &[(&str, Proof)] = &[
     ("a_lock_stands_for_as_long_as_asked_after_a_success", stands_after_success),
     ("a_lock_stands_for_longer_than_its_ttl_if_asked", stands_longer_than_its_ttl),
     ("a_lock_stands_for_as_long_as_asked_after_a_job_of_some_length", stands_after_a_longer_job),
+    ("a_service_ends_a_hold_that_is_shorter_than_the_ttl", service_with_a_short_hold),
     ("a_holder_whose_store_is_away_says_once_what_frees_the_lock", holder_without_store),
 ];
 
@@ -107,6 +108,38 @@ pub(crate) fn first_process() {
     run.assert_code(143);
     assert_eq!(run.stderr.lines().count(), 1, "{run:?}");
     is_free_soon(&world);
+}
+
+/// No guardian outlives the runner here, and the TTL is far longer than the hold.
+pub(crate) fn first_process_with_a_short_hold() {
+    let (_server, world) = on_redis();
+    let mut command = world.prepare(Command::new("unshare"));
+    command.args(["--map-root-user", "--pid", "--fork", "--mount-proc"]);
+    command.args([env!("CARGO_BIN_EXE_cerrojo"), "run"]).args(LONG);
+    command.args(["--hold-at-least", "1s", "--", "true"]);
+    let start = Instant::now();
+    Running::start(command).finish().assert_code(0);
+    assert_eq!(world.attempt(&["x"]), 0);
+    assert!(start.elapsed() >= Duration::from_secs(1), "free too early");
+}
+
+/// systemd kills the guardian when the runner exits, so the runner stays. A signal ends that wait, but not the hold.
+fn service_with_a_short_hold() {
+    let (_server, world) = on_redis();
+    let service = |hold: &str| {
+        let mut command = world.prepare(Command::new("sh"));
+        command.args(["-c", r#"SYSTEMD_EXEC_PID=$$ exec "$@""#, "sh"]);
+        command.args([env!("CARGO_BIN_EXE_cerrojo"), "run"]).args(LONG);
+        command.args(["--hold-at-least", hold, "--", "true"]);
+        Running::start(command)
+    };
+    service("1s").finish().assert_code(0);
+    assert_eq!(world.attempt(&["x"]), 0);
+    let runner = service("5m");
+    eventually("it says why it stays", || runner.said().contains("--hold-at-least"));
+    runner.signal(Signal::TERM);
+    runner.finish().assert_code(0);
+    assert_eq!(world.attempt(&["x"]), 75);
 }
 
 fn killed_while_away() {

@@ -50,6 +50,11 @@ fn main() -> ExitCode {
         // Proves: runner
         trial("the_first_process_of_a_container_gives_back_itself", given_back::first_process)
             .with_ignored_flag(no_namespaces || no_redis),
+        trial(
+            "the_first_process_of_a_container_ends_a_hold_that_is_shorter_than_the_ttl",
+            given_back::first_process_with_a_short_hold,
+        )
+        .with_ignored_flag(no_namespaces || no_redis),
     ]);
     trials.extend(matrix::rows().map(|row| trial(&row.name(), move || row.prove())));
     let missing = terminal::is_missing();

@@ -10,6 +10,7 @@ use cerrojo::{
 use super::runner::{Ended, Runner};
 use crate::{
     acquisition::Held,
+    grant::Grant,
     names::Names,
     output::{Output, millis},
     store,
@@ -76,26 +77,63 @@ impl MinimumHold<'_> {
 
     /// Leaves the leases in the store until the end of the hold.
     ///
-    /// No store shortens a lease. So if less than one TTL of the hold is left, the guardian releases the locks on time, in the
-    /// background. If the guardian is killed, the leases expire.
+    /// No store shortens a lease. So if less than one TTL of the hold is left, the locks are released on time: by the guardian
+    /// in the background, or by this process if the guardian cannot outlive it. If that process is killed, the leases expire.
     pub(super) async fn keep(&self, held: Held, runner: &mut Runner<'_>) -> Result<()> {
+        let grants: Vec<_> = held.iter().map(|guard| Grant::acquired(guard, self.ttl)).collect();
+        let needs_release = grants.iter().any(|grant| self.end().remaining() <= grant.ttl.get());
         // First of all: a guardian that knows nothing of the hold releases the locks as soon as the runner dies.
-        if held.iter().any(|guard| self.end().remaining() <= guard.ttl().max(self.ttl).get()) {
-            runner.release_at(self.end());
-        } else {
+        let guardian_releases = needs_release && runner.release_at(self.end());
+        if !guardian_releases {
             runner.settled();
         }
+        let Waited::Ready(()) = self.leave_in_store(held, runner).await? else { return Ok(()) };
+        if !needs_release || guardian_releases {
+            return Ok(());
+        }
+        match runner.unless_interrupted(self.release_at_end(&grants)).await {
+            Waited::Ready(released) => released,
+            Waited::Interrupted(_) => Ok(()),
+        }
+    }
+
+    /// The last name goes first, as in every release.
+    async fn release_at_end(&self, grants: &[Grant]) -> Result<()> {
+        // The renewal has just begun a whole TTL.
+        let expiry = Instant::now() + self.ttl.get();
+        if let Some(output) = self.notices {
+            output.staying(self.names, self.end().remaining());
+        }
+        clock::sleep_until(self.end()).await;
+        let mut outcome = Ok(());
+        for Grant { name, owner, .. } in grants.iter().rev() {
+            match store::retry_until(expiry, async || self.store.release(name, *owner).await).await
+            {
+                Err(error) if error.kind() != ErrorKind::Lost => {
+                    let message =
+                        format!("`{name}` could not be released, and expires with its TTL");
+                    outcome = Err(Error::new(error.kind(), message).with_source(error));
+                }
+                _ => {}
+            }
+        }
+        outcome
+    }
+
+    /// Renews and detaches the leases. A signal ends only the wait for the store: the leases are detached all the same.
+    async fn leave_in_store(&self, held: Held, runner: &mut Runner<'_>) -> Result<Waited<()>> {
         let valid_until = held.valid_until();
-        let mut outcome = match runner.unless_interrupted(self.renew_all(&held)).await {
-            Waited::Ready(renewed) => renewed,
-            Waited::Interrupted(_) => {
-                Err(Error::new(ErrorKind::Indeterminate, "a signal ended the wait for the store"))
+        let (mut outcome, waited) = match runner.unless_interrupted(self.renew_all(&held)).await {
+            Waited::Ready(renewed) => (renewed, Waited::Ready(())),
+            Waited::Interrupted(signal) => {
+                let message = "a signal ended the wait for the store";
+                (Err(Error::new(ErrorKind::Indeterminate, message)), Waited::Interrupted(signal))
             }
         };
         for guard in held {
             outcome = outcome.and(guard.detach().await);
         }
-        outcome.or_else(|error| self.judge(error, valid_until))
+        outcome.or_else(|error| self.judge(error, valid_until)).map(|()| waited)
     }
 
     /// Sets the end of each lease in the store. The guards are still kept, so an outage is survived as during the command.

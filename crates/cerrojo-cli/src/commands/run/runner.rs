@@ -10,7 +10,7 @@ use crate::{
     args::OnLost,
     exit::Failure,
     guardian::{Guarded, Lease, Order, Report, Start},
-    signals::{Children, Signals, is_first_process},
+    signals::{Children, Signals},
     terminal::{self, Job, Terminal},
     waiting::{Waited, interrupt, unless_interrupted},
 };
@@ -100,7 +100,7 @@ impl<'a> Runner<'a> {
 
     /// Leaves the release to the guardian, if the guardian is alive and can outlive us.
     pub(crate) fn give_up_on_store(&mut self) {
-        self.has_given_up = !is_first_process() && self.release_at(Instant::now());
+        self.has_given_up = self.release_at(Instant::now());
     }
 
     /// Whether the runner has no more calls to make to the store.
