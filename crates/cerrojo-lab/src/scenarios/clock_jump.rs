@@ -70,10 +70,10 @@ fn on_redis(attempt: &Attempt<'_>, about: &[&str]) -> Play {
     let set = &|ahead_ns| node.set_clock_nanos(ahead_ns);
     let clock = Clock { server, set, has_lease: &|| nodes.has_lease(scene, node) };
     watching(scene, &nodes, || {
-        let (network, cut) = nodes.network(scene, &cast, 1)?;
+        // Both cuts last to the end of the run.
+        let (network, _cut) = nodes.network(scene, &cast, 1)?;
         let mut first = Actor::enter(scene, 1, &nodes.url(&network.ports(), NO_GRACE))?;
         let jump = hold_and_jump(scene, &mut first, &clock)?;
-        drop(cut);
         let (network, _cut) = nodes.network(scene, &cast, 2)?;
         follow(scene, &mut first, &nodes.url(&network.ports(), NO_GRACE), jump)
     })

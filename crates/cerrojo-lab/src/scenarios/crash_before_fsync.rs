@@ -129,7 +129,8 @@ fn await_info(node: &RedisServer, field: &str, is_wanted: impl Fn(u64) -> bool) 
 
 fn story(scene: &Scene<'_>, nodes: &Nodes<'_>, cast: &Cast, variant: Variant) -> Play {
     let options = if variant.has_grace { "" } else { NO_GRACE };
-    let (network, cut) = nodes.network(scene, cast, 1)?;
+    // This cut lasts to the end of the run.
+    let (network, _cut) = nodes.network(scene, cast, 1)?;
     let mut first = Actor::enter(scene, 1, &nodes.url(&network.ports(), options))?;
     first.acquire()?;
     first.read()?;
@@ -138,7 +139,6 @@ fn story(scene: &Scene<'_>, nodes: &Nodes<'_>, cast: &Cast, variant: Variant) ->
     if has_lease && !variant.keeps_grant() {
         return missed("the grant reached the disk before the power failed");
     }
-    drop(cut);
 
     let (network, cut) = nodes.network(scene, cast, 2)?;
     let mut second = Actor::enter(scene, 2, &nodes.url(&network.ports(), options))?;
@@ -149,8 +149,11 @@ fn story(scene: &Scene<'_>, nodes: &Nodes<'_>, cast: &Cast, variant: Variant) ->
             .expect(format!("client-2 was refused, since the node {why}"), refusal == Some(wanted));
     }
     if refusal.is_some() {
-        network.heal()?;
-        drop(cut);
+        if let Some(cut) = cut {
+            network.heal()?;
+            cut.end()?;
+            second.step("can reach all nodes again")?;
+        }
         hand_over(&mut first, &mut second)?;
     }
     Ok(())

@@ -4,11 +4,11 @@ use cerrojo::Instant;
 use cerrojo_testbed::{Direction, Proxy};
 
 use super::kit::{Attempt, Case, Expected, Part, Play, SHORT_TTL, Scenario, millis, seconds};
-use crate::{client::Order, interrupt, servers::Kind};
+use crate::{client::Order, servers::Kind};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "late-write",
-    sentence: "The holder's write lies in the network for longer than the TTL.",
+    sentence: "The holder's write lies in the network until the next holder has written.",
     cases,
     ttl: |_| SHORT_TTL,
     programs: &[],
@@ -45,10 +45,10 @@ fn play(attempt: &Attempt<'_>) -> Play {
     second.acquire()?;
     second.add_one()?;
 
-    interrupt::sleep_until(sent + scene.ttl + scene.ttl / 10)?;
     let (accesses, late) = (storage.accesses(), seconds(Instant::now().since(sent)));
     scene.step(format!("The write of client-1 reaches the storage after {late}."))?;
     path.heal()?;
     scene.await_that("the late write", || Ok(storage.accesses() > accesses))?;
-    Ok(delay.end()?)
+    delay.end()?;
+    Ok(scene.step("The storage answers, but client-1 no longer listens.")?)
 }
