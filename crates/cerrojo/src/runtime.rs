@@ -1,4 +1,4 @@
-//! Time, randomness, tracing and task scheduling. This room knows nothing of locks.
+//! Time, randomness, tracing, forks and task scheduling. This room knows nothing of locks.
 
 #[macro_use]
 pub(crate) mod events;
@@ -6,5 +6,6 @@ pub(crate) mod events;
 pub(crate) mod backoff;
 pub mod clock;
 pub(crate) mod flag;
+pub(crate) mod process;
 pub(crate) mod rng;
 pub(crate) mod scheduling;

@@ -18,6 +18,7 @@ use crate::{
     clock::{self, Instant},
     runtime::{
         backoff::{Backoff, Pauses},
+        process::Process,
         scheduling::let_others_take_it,
     },
     spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request, Wait},
@@ -52,7 +53,7 @@ impl<B: Backend> Acquisition<B> {
     /// The work goes on when the caller drops it, so a grant that comes late is released.
     pub(crate) fn begin(self, runtime: Handle) -> InlineTask<Result<Granted<B>>> {
         let (open, schedule) = (self.shared.open.token(), Arc::clone(&self.shared.schedule));
-        let kept_on = runtime.id();
+        let (kept_on, process) = (runtime.id(), Process::this());
         let Self { start, shared, mut request, turn } = self;
         let work = async move {
             let (name, is_resumed) = (request.name().clone(), start == Start::Resume);
@@ -60,10 +61,20 @@ impl<B: Backend> Acquisition<B> {
                 Start::Acquire => obtain(&shared, &mut request, &open).await,
                 Start::Resume => Box::pin(resume(&shared, &request)).await,
             }?;
-            Ok(start_hold(&shared, kept_on, lease, Origin { name, turn, open, is_resumed }))
+            Ok(start_hold(
+                &shared,
+                kept_on,
+                lease,
+                Origin { name, turn, open, process, is_resumed },
+            ))
         };
-        InlineTask::new(runtime, schedule, Box::pin(work))
+        InlineTask::new(runtime, schedule, process.confine(Box::pin(work), || Err(forked())))
     }
+}
+
+fn forked() -> Error {
+    let message = "this acquisition belongs to the parent process: connect again after a fork";
+    Error::new(ErrorKind::Invalid, message)
 }
 
 pub(super) async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result, clock,
+    runtime::process::Process,
     spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request},
 };
 
@@ -129,6 +130,7 @@ async fn withdraw<B: Backend>(
 ///
 /// Must be called inside a runtime.
 pub(crate) fn keep<B: Backend>(shared: &Arc<Shared<B>>, name: LockName, lease: B::Lease) -> Hold {
-    let origin = Origin { name, turn: None, open: shared.open.token(), is_resumed: true };
+    let (open, process) = (shared.open.token(), Process::this());
+    let origin = Origin { name, turn: None, open, process, is_resumed: true };
     start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin).1
 }

@@ -28,7 +28,7 @@ use super::{
 use crate::{
     Error, ErrorKind, LeaseState, LockName, Result, Share, Token,
     clock::Instant,
-    runtime::{backoff::Backoff, events, scheduling::let_others_take_it},
+    runtime::{backoff::Backoff, events, process::Process, scheduling::let_others_take_it},
     spi::{Backend, Lease, TokenOf, no_downgrade},
 };
 
@@ -53,6 +53,7 @@ pub(crate) struct Hold {
 impl Drop for Hold {
     fn drop(&mut self) {
         self.signal.set_task(0);
+        self.forget_if_inherited();
         if let Some(kept) = self.kept.take() {
             kept.on_guard_drop();
         }
@@ -60,8 +61,24 @@ impl Drop for Hold {
 }
 
 impl Hold {
+    /// True in a forked child. The lease is the parent's, and a thread of the parent may have held any mutex at the fork.
+    fn forget_if_inherited(&mut self) -> bool {
+        let is_inherited = self.is_inherited();
+        if is_inherited {
+            std::mem::forget((self.kept.take(), self.own.take()));
+        }
+        is_inherited
+    }
+
+    fn is_inherited(&self) -> bool {
+        self.kept.as_ref().is_some_and(|kept| kept.process().is_forked())
+    }
+
     /// The hold counts as a reader's before the store is asked, since the outcome may stay unknown.
     pub(crate) async fn downgrade(&mut self) -> Result<()> {
+        if self.is_inherited() {
+            return Err(inherited(self.signal.name()));
+        }
         let Some(kept) = self.kept.clone().filter(|_| self.signal.valid_until().is_some()) else {
             return Err(lost_error(self.signal.name()));
         };
@@ -75,6 +92,9 @@ impl Hold {
 
     pub(crate) async fn end(mut self, mode: EndMode) -> Result<()> {
         self.signal.set_task(0);
+        if self.forget_if_inherited() {
+            return Err(inherited(self.signal.name()));
+        }
         let answer = match self.kept.take().map(|kept| kept.end(mode)) {
             Some(Ending::InCaller(task)) => task.await,
             Some(Ending::InKeeper(answer)) => answer.await.ok(),
@@ -89,6 +109,8 @@ impl Hold {
 
 /// A [`LeaseRecord`] without the type of its backend.
 trait AnyRecord: Send + Sync {
+    fn process(&self) -> Process;
+
     /// The guard ends, and waits for the answer.
     fn end(self: Arc<Self>, mode: EndMode) -> Ending;
 
@@ -115,6 +137,7 @@ pub(super) struct Origin {
     pub(super) name: LockName,
     pub(super) turn: Option<Turn>,
     pub(super) open: TaskTrackerToken,
+    pub(super) process: Process,
     pub(super) is_resumed: bool,
 }
 
@@ -125,7 +148,7 @@ pub(super) fn start_hold<B: Backend>(
     lease: B::Lease,
     origin: Origin,
 ) -> Granted<B> {
-    let Origin { name, turn, open, is_resumed } = origin;
+    let Origin { name, turn, open, process, is_resumed } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
     let published = published.with_share(lease.share()).sleeping_along(lease.suspended().is_some());
@@ -137,6 +160,7 @@ pub(super) fn start_hold<B: Backend>(
         shared: Arc::clone(shared),
         published: Arc::clone(&published),
         runtime,
+        process,
         slot: Mutex::new(Slot::InUse { message: None, waker: None }),
     });
     tell!(debug, lock = %published.name, token = record.token_of(&lease), "acquired");
@@ -224,6 +248,10 @@ impl<B: Backend> LeaseRecord<B> {
 }
 
 impl<B: Backend> AnyRecord for LeaseRecord<B> {
+    fn process(&self) -> Process {
+        self.process
+    }
+
     fn end(self: Arc<Self>, mode: EndMode) -> Ending {
         // Another runtime may have no timers, or may end before the release does.
         let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
@@ -266,13 +294,19 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
 
 impl<B: Backend> Scheduled for LeaseRecord<B> {
     fn on_due(self: Arc<Self>, ticket: Ticket) -> Option<Work<()>> {
+        let process = self.process;
+        if process.is_forked() {
+            self.published.change(|status| status.state = LeaseState::Lost);
+            return None;
+        }
         let mut slot = self.slot();
         match std::mem::replace(&mut *slot, Slot::Ended) {
             Slot::Parked(kept) => {
                 *slot = Slot::InUse { message: None, waker: None };
                 drop(slot);
                 let (cleanup, span) = (Cleanup::of(&self), self.span());
-                Some(events::within(span, keep(self, kept, ticket, cleanup)))
+                let work = events::within(span, keep(self, kept, ticket, cleanup));
+                Some(process.confine(work, || ()))
             }
             Slot::InUse { message, waker } => {
                 let message = message.or(Some(Message::Due(ticket)));
@@ -306,6 +340,11 @@ impl<B: Backend> Scheduled for LeaseRecord<B> {
         drop(slot);
         drop(before);
     }
+}
+
+fn inherited(name: &LockName) -> Error {
+    let message = format!("`{name}` is held by the process from which this one was forked");
+    Error::new(ErrorKind::Lost, message)
 }
 
 fn orphaned(name: &LockName) -> Error {

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     LeaseState, LockName, Result,
     clock::Instant,
-    runtime::backoff::Backoff,
+    runtime::{backoff::Backoff, process::Process},
     spi::{Backend, Lease, TokenOf},
 };
 
@@ -28,6 +28,8 @@ pub(super) struct LeaseRecord<B: Backend> {
     pub(super) published: Arc<Published>,
     /// The runtime whose keeper renews the lease.
     pub(super) runtime: runtime::Id,
+    /// A forked child makes no call for the lease.
+    pub(super) process: Process,
     pub(super) slot: Mutex<Slot<B::Lease>>,
 }
 

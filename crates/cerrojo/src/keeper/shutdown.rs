@@ -15,6 +15,7 @@ use tokio::{
 use crate::{
     LockName, OwnerId, Result,
     clock::{self, Elapsed, Instant},
+    runtime::process::Process,
     spi::Backend,
 };
 
@@ -37,7 +38,7 @@ pub(super) struct Leftover {
 #[derive(Debug)]
 pub(crate) struct Rescue {
     /// The process that owns the leases. A forked child has them in its memory too, and must not release them.
-    pub(super) process: u32,
+    pub(super) process: Process,
     /// The runtimes that ended last.
     last: Mutex<Vec<EndedRuntime>>,
 }
@@ -61,7 +62,7 @@ struct Job {
 
 impl Default for Rescue {
     fn default() -> Self {
-        Self { process: std::process::id(), last: Mutex::default() }
+        Self { process: Process::this(), last: Mutex::default() }
     }
 }
 
@@ -73,7 +74,7 @@ impl Rescue {
         runtime: Option<runtime::Id>,
         leftover: Leftover,
     ) {
-        if std::process::id() != self.process {
+        if self.process.is_forked() {
             return;
         }
         // Locked during the wait, so that the time of threads that wait side by side counts once.

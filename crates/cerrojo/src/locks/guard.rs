@@ -18,6 +18,8 @@ use crate::{
 /// A guard may be dropped anywhere: in or outside of a runtime, during a panic, after shutdown. When the runtime ends, as `main`
 /// returns, the program waits up to 2 s for the releases. Only a program that is killed, or calls [`std::process::exit`], leaves
 /// its locks to their TTL. Locks are [not re-entrant](crate#no-upgrade-no-re-entrancy).
+///
+/// In a forked child, a guard of the parent neither renews nor releases. It is lost when its next renewal is due.
 #[must_use = "dropping the guard releases the lock"]
 #[clippy::has_significant_drop]
 pub struct Guard<T: Token> {

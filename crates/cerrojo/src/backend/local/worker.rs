@@ -25,6 +25,7 @@ use crate::{
     StoreId,
     clock::{self, Instant},
     kit::{mutex::Mutex, on_drop::OnDrop},
+    runtime::process::Process,
     spi::CALL_LIMIT,
 };
 
@@ -50,24 +51,14 @@ struct Channel {
     /// How many callers wait for an answer.
     callers: AtomicUsize,
     spin: Spin,
-    parent: ParentProcess,
-}
-
-/// The process that has the thread.
-#[derive(Clone, Copy, Debug)]
-struct ParentProcess(u32);
-
-impl ParentProcess {
-    /// Whether this process was forked from it.
-    fn is_forked(self) -> bool {
-        std::process::id() != self.0
-    }
+    /// The process that has the thread.
+    parent: Process,
 }
 
 /// The thread. When this is dropped, it has ended.
 #[derive(Debug)]
 struct Thread {
-    parent: ParentProcess,
+    parent: Process,
     /// Closed by its end.
     runs: Mutex<Receiver<()>>,
 }
@@ -153,7 +144,7 @@ impl Worker {
         let store_id = answer
             .map_err(|_| LocalError::NoAnswer { limit: CALL_LIMIT, started: false })?
             .map_err(|_| LocalError::WorkerEnded)??;
-        let parent = ParentProcess(std::process::id());
+        let parent = Process::this();
         let channel =
             Channel { queue_sender, callers: AtomicUsize::new(0), spin: Spin::default(), parent };
         let thread = Thread { parent, runs: Mutex::new(runs) };

@@ -12,6 +12,7 @@ use crate::{
     Deadline, LeaseState, Locker, Options, Ttl,
     backend::memory::Memory,
     clock::{self, Instant},
+    runtime::process::Process,
     spi::{Inspect, Request},
 };
 
@@ -101,7 +102,7 @@ fn runtimes_that_end_one_after_another_leave_nothing() {
 fn a_forked_process_gives_back_nothing_of_its_parent() {
     let (store, runtime) = (Memory::new(), new_runtime());
     let mut shared = Shared::new(store.clone(), Options::default().for_keeper());
-    shared.rescue.process += 1;
+    shared.rescue.process = Process::other();
     let (shared, request) = (Arc::new(shared), Request::new(name(), Ttl::default()));
     let acquisition = Acquisition { start: Start::Acquire, shared, request, turn: None };
     let guard = runtime.block_on(acquisition.begin(runtime.handle().clone())).unwrap().unwrap();

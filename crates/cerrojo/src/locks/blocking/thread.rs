@@ -1,7 +1,7 @@
 //! The thread on which a blocking locker runs its async locker.
 
 use std::{
-    io, process,
+    io,
     sync::mpsc,
     thread::{self, JoinHandle},
     time::Duration,
@@ -12,7 +12,7 @@ use tokio::{
     sync::oneshot,
 };
 
-use crate::{AnyLocker, Deadline, Error, ErrorKind, Options, Result};
+use crate::{AnyLocker, Deadline, Error, ErrorKind, Options, Result, runtime::process::Process};
 
 /// How long the thread waits at its end for unanswered releases, and for the store to end its sessions.
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
@@ -21,7 +21,7 @@ const CLOSE_LIMIT: Duration = Duration::from_secs(2);
 pub(super) struct LockerThread {
     runtime: Handle,
     /// The process that has the thread.
-    process: u32,
+    process: Process,
     /// Dropping the sender ends the thread.
     running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
@@ -36,7 +36,7 @@ impl LockerThread {
         let thread =
             thread.spawn(move || serve(&url, options, &reply, stopped)).map_err(not_started)?;
         let (runtime, locker) = opened.recv().map_err(panicked)??;
-        Ok((Self { runtime, process: process::id(), running: Some((stop, thread)) }, locker))
+        Ok((Self { runtime, process: Process::this(), running: Some((stop, thread)) }, locker))
     }
 
     /// Runs `call` on the thread and waits for it. Unlike `block_on`, this also works inside of another runtime.
@@ -50,7 +50,7 @@ impl LockerThread {
     }
 
     pub(super) fn runtime(&self) -> Result<&Handle> {
-        if process::id() == self.process {
+        if !self.process.is_forked() {
             return Ok(&self.runtime);
         }
         Err(Error::new(
@@ -63,7 +63,7 @@ impl LockerThread {
 impl Drop for LockerThread {
     fn drop(&mut self) {
         let Some((stop, thread)) = self.running.take() else { return };
-        if process::id() != self.process {
+        if self.process.is_forked() {
             return std::mem::forget((stop, thread));
         }
         drop(stop);

@@ -1,0 +1,25 @@
+//! What becomes of locks when a program ends, forks or has several runtimes, and when a guard ends in the background.
+
+mod forks;
+mod site;
+
+use std::process::ExitCode;
+
+use cerrojo::Result;
+use cerrojo_trials::{Theme, child::child_main, run};
+
+fn main() -> ExitCode {
+    child_main(play).unwrap_or_else(|| {
+        run([
+            Theme::waiting("forks", forks::trials()),
+        ])
+    })
+}
+
+/// The parts of child processes.
+fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
+    match role {
+        forks::ROLE => forks::play(url),
+        _ => panic!("no role {role} {more:?}"),
+    }
+}

@@ -1,0 +1,65 @@
+//! Tells a process from its forked children, which have a copy of all its memory.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+/// The process to which something belongs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Process(u32);
+
+type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+impl Process {
+    pub(crate) fn this() -> Self {
+        Self(std::process::id())
+    }
+
+    /// As a forked child sees its parent.
+    #[cfg(test)]
+    pub(crate) fn other() -> Self {
+        Self(std::process::id() + 1)
+    }
+
+    /// Whether the caller is not this process, but was forked from it.
+    pub(crate) fn is_forked(self) -> bool {
+        std::process::id() != self.0
+    }
+
+    /// Work that only this process does. In a forked child it ends as `in_child` says, and neither its code nor its destructors run.
+    pub(crate) fn confine<T: 'static>(self, work: Boxed<T>, in_child: fn() -> T) -> Boxed<T> {
+        Box::pin(Confined { work: Some(work), process: self, in_child })
+    }
+}
+
+struct Confined<T> {
+    /// `None` once it has ended.
+    work: Option<Boxed<T>>,
+    process: Process,
+    in_child: fn() -> T,
+}
+
+impl<T> Future for Confined<T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let Self { work, process, in_child } = &mut *self;
+        let Some(own) = work.as_mut().filter(|_| !process.is_forked()) else {
+            return Poll::Ready(in_child());
+        };
+        let polled = own.as_mut().poll(context);
+        if polled.is_ready() {
+            *work = None;
+        }
+        polled
+    }
+}
+
+impl<T> Drop for Confined<T> {
+    fn drop(&mut self) {
+        if self.work.is_some() && self.process.is_forked() {
+            std::mem::forget(self.work.take());
+        }
+    }
+}
