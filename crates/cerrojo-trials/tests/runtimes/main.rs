@@ -1,6 +1,7 @@
 //! What becomes of locks when a program ends, forks or has several runtimes, and when a guard ends in the background.
 
 mod forks;
+mod given_up;
 mod site;
 
 use std::process::ExitCode;
@@ -12,6 +13,7 @@ fn main() -> ExitCode {
     child_main(play).unwrap_or_else(|| {
         run([
             Theme::waiting("forks", forks::trials()),
+            Theme::waiting("given_up", given_up::trials()),
         ])
     })
 }
@@ -20,6 +22,7 @@ fn main() -> ExitCode {
 fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
     match role {
         forks::ROLE => forks::play(url),
+        given_up::ROLE => given_up::play(url, more),
         _ => panic!("no role {role} {more:?}"),
     }
 }

@@ -12,6 +12,7 @@ use super::{
     inline_task::InlineTask,
     queue::Turn,
     shared::Shared,
+    shutdown::Step,
 };
 use crate::{
     Error, ErrorKind, LockName, Result,
@@ -59,14 +60,10 @@ impl<B: Backend> Acquisition<B> {
             let (name, is_resumed) = (request.name().clone(), start == Start::Resume);
             let lease = match start {
                 Start::Acquire => obtain(&shared, &mut request, &open).await,
-                Start::Resume => Box::pin(resume(&shared, &request)).await,
+                Start::Resume => Box::pin(resume_here(&shared, &request)).await,
             }?;
-            Ok(start_hold(
-                &shared,
-                kept_on,
-                lease,
-                Origin { name, turn, open, process, is_resumed },
-            ))
+            let origin = Origin { name, ttl: request.ttl(), turn, open, process, is_resumed };
+            Ok(start_hold(&shared, kept_on, lease, origin))
         };
         InlineTask::new(runtime, schedule, process.confine(Box::pin(work), || Err(forked())))
     }
@@ -75,6 +72,14 @@ impl<B: Backend> Acquisition<B> {
 fn forked() -> Error {
     let message = "this acquisition belongs to the parent process: connect again after a fork";
     Error::new(ErrorKind::Invalid, message)
+}
+
+/// The store may bind the lease to this process before there is a guard. If the runtime ends meanwhile, the lease is detached.
+async fn resume_here<B: Backend>(shared: &Arc<Shared<B>>, request: &Request) -> Result<B::Lease> {
+    let mut cleanup = Cleanup::of_request(shared, request, Step::Detach(request.ttl()));
+    let resumed = resume(shared, request).await;
+    cleanup.disarm();
+    resumed
 }
 
 pub(super) async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
@@ -103,7 +108,7 @@ pub(super) async fn obtain<B: Backend>(
     open: &TaskTrackerToken,
 ) -> Result<B::Lease> {
     for _ in 0..LATE_GRANTS_MAX {
-        let mut cleanup = Cleanup::of_request(shared, request);
+        let mut cleanup = Cleanup::of_request(shared, request, Step::GiveBack);
         let mut lease = match acquire(shared, request).await {
             Ok(Acquired::Granted(lease)) => lease,
             Ok(Acquired::Refused(refusal)) => {

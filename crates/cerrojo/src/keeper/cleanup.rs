@@ -1,33 +1,34 @@
-//! Releases a lease when the work that should have done so is dropped with its runtime.
+//! Releases or detaches a lease when the work that should have done so is dropped with its runtime.
 
 use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::{record::LeaseRecord, shared::Shared, shutdown::Leftover};
+use super::{
+    record::LeaseRecord,
+    shared::Shared,
+    shutdown::{Leftover, Step},
+};
 use crate::{
     LeaseState,
     spi::{Backend, Request},
 };
 
-/// Releases a lease on the shutdown thread when it is dropped, unless it was disarmed.
+/// Hands a lease to the shutdown thread when it is dropped, unless it was disarmed.
 pub(super) struct Cleanup<B: Backend>(Option<Subject<B>>);
 
 enum Subject<B: Backend> {
-    /// A request that the store may have granted.
+    /// A request that the store may have granted or resumed.
     Requested(Arc<Shared<B>>, Leftover),
     /// A lease that was granted.
     Granted(Arc<LeaseRecord<B>>),
 }
 
 impl<B: Backend> Cleanup<B> {
-    /// For work that acquires a lease.
-    pub(super) fn of_request(shared: &Arc<Shared<B>>, request: &Request) -> Self {
+    /// For work that acquires or resumes a lease.
+    pub(super) fn of_request(shared: &Arc<Shared<B>>, request: &Request, step: Step) -> Self {
         let (name, owner) = (request.name().clone(), request.owner());
-        Self(Some(Subject::Requested(
-            Arc::clone(shared),
-            Leftover { name, owner, is_granted: false },
-        )))
+        Self(Some(Subject::Requested(Arc::clone(shared), Leftover { name, owner, step })))
     }
 
     /// For work on a held lease.
@@ -35,7 +36,7 @@ impl<B: Backend> Cleanup<B> {
         Self(Some(Subject::Granted(Arc::clone(record))))
     }
 
-    /// The work has ended, and nothing is left to release.
+    /// The work has ended, and nothing is left to do.
     pub(super) fn disarm(&mut self) {
         self.0 = None;
     }
@@ -49,17 +50,21 @@ impl<B: Backend> Drop for Cleanup<B> {
             Some(Subject::Requested(shared, leftover)) => {
                 // A runtime that ends drops its tasks within its own context.
                 let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
-                shared.rescue.give_back(&shared.backend, runtime, leftover);
+                shared.rescue.finish(&shared.backend, runtime, leftover);
             }
-            // A lease stays if its guard still lives, or if it is lost or detached.
+            // A lease stays if its guard still lives, or if it is lost.
             Some(Subject::Granted(record)) => {
                 let is_ours = record.on_keeper_exit();
                 // Signals outlive the guard, and must not say "held" while another owner gets the lock.
                 let ends = || record.published.change(|status| status.state = LeaseState::Released);
-                if is_ours && !record.published.is_detached() && ends() {
+                if is_ours && ends() {
                     let (name, owner) = (record.name().clone(), record.published.owner);
-                    let leftover = Leftover { name, owner, is_granted: true };
-                    record.shared.rescue.give_back(
+                    let step = match record.published.is_detached() {
+                        true => Step::Detach(record.ttl),
+                        false => Step::Release,
+                    };
+                    let leftover = Leftover { name, owner, step };
+                    record.shared.rescue.finish(
                         &record.shared.backend,
                         Some(record.runtime),
                         leftover,

@@ -131,6 +131,6 @@ async fn withdraw<B: Backend>(
 /// Must be called inside a runtime.
 pub(crate) fn keep<B: Backend>(shared: &Arc<Shared<B>>, name: LockName, lease: B::Lease) -> Hold {
     let (open, process) = (shared.open.token(), Process::this());
-    let origin = Origin { name, turn: None, open, process, is_resumed: true };
+    let origin = Origin { name, ttl: lease.ttl(), turn: None, open, process, is_resumed: true };
     start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin).1
 }

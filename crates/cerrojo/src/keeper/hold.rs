@@ -26,7 +26,7 @@ use super::{
     status::{LostSignal, Published},
 };
 use crate::{
-    Error, ErrorKind, LeaseState, LockName, Result, Share, Token,
+    Error, ErrorKind, LeaseState, LockName, Result, Share, Token, Ttl,
     clock::Instant,
     runtime::{backoff::Backoff, events, process::Process, scheduling::let_others_take_it},
     spi::{Backend, Lease, TokenOf, no_downgrade},
@@ -135,6 +135,8 @@ enum Ending {
 /// Where a lease comes from.
 pub(super) struct Origin {
     pub(super) name: LockName,
+    /// The TTL that was asked for.
+    pub(super) ttl: Ttl,
     pub(super) turn: Option<Turn>,
     pub(super) open: TaskTrackerToken,
     pub(super) process: Process,
@@ -148,7 +150,7 @@ pub(super) fn start_hold<B: Backend>(
     lease: B::Lease,
     origin: Origin,
 ) -> Granted<B> {
-    let Origin { name, turn, open, process, is_resumed } = origin;
+    let Origin { name, ttl, turn, open, process, is_resumed } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
     let published = published.with_share(lease.share()).sleeping_along(lease.suspended().is_some());
@@ -159,6 +161,7 @@ pub(super) fn start_hold<B: Backend>(
     let record = Arc::new(LeaseRecord {
         shared: Arc::clone(shared),
         published: Arc::clone(&published),
+        ttl,
         runtime,
         process,
         slot: Mutex::new(Slot::InUse { message: None, waker: None }),

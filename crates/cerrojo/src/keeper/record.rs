@@ -16,7 +16,7 @@ use super::{
     status::Published,
 };
 use crate::{
-    LeaseState, LockName, Result,
+    LeaseState, LockName, Result, Ttl,
     clock::Instant,
     runtime::{backoff::Backoff, process::Process},
     spi::{Backend, Lease, TokenOf},
@@ -26,6 +26,8 @@ use crate::{
 pub(super) struct LeaseRecord<B: Backend> {
     pub(super) shared: Arc<Shared<B>>,
     pub(super) published: Arc<Published>,
+    /// The TTL that was asked for.
+    pub(super) ttl: Ttl,
     /// The runtime whose keeper renews the lease.
     pub(super) runtime: runtime::Id,
     /// A forked child makes no call for the lease.

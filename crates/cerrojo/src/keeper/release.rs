@@ -74,11 +74,9 @@ async fn end_hold<B: Backend>(
     }
     record.count_hold(kept, now);
     let is_detached = mode == EndMode::Detach || record.published.is_detached();
-    if is_lost || is_detached {
+    if is_lost {
         // The end of the runtime must not release such a lease.
         cleanup.disarm();
-    }
-    if is_lost {
         Box::pin(abandon(record, kept, Cause::ValidityEnded)).await;
         return (Err(lost_error(record.name())), FollowUp::Nothing);
     }

@@ -1,4 +1,4 @@
-//! Releases the leases whose keeper has ended with its runtime, as when `main` returns. A thread with its own runtime and
+//! Releases or detaches the leases whose keeper has ended with its runtime, as when `main` returns. A thread with its own runtime and
 //! connections does that, and the end of the program waits a little for it.
 
 use std::{
@@ -13,10 +13,10 @@ use tokio::{
 };
 
 use crate::{
-    LockName, OwnerId, Result,
+    LockName, OwnerId, Result, Ttl,
     clock::{self, Elapsed, Instant},
     runtime::process::Process,
-    spi::Backend,
+    spi::{Backend, Lease},
 };
 
 /// For how long the end of a runtime may be held up, by all its leases together.
@@ -30,8 +30,17 @@ const RUNTIMES_MAX: usize = 64;
 pub(super) struct Leftover {
     pub(super) name: LockName,
     pub(super) owner: OwnerId,
-    /// False for a pending acquisition.
-    pub(super) is_granted: bool,
+    pub(super) step: Step,
+}
+
+/// What is still to be done for a leftover.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    /// For a pending acquisition.
+    GiveBack,
+    Release,
+    /// For a lease that must outlive this process: its guard was detached, or it was resumed for a caller that got no guard.
+    Detach(Ttl),
 }
 
 /// Releases the leftovers of runtimes that have ended.
@@ -67,8 +76,8 @@ impl Default for Rescue {
 }
 
 impl Rescue {
-    /// Waits for the release, within [`LIMIT`]. After that the thread goes on alone, while the process lives.
-    pub(super) fn give_back<B: Backend>(
+    /// Waits for the step, within [`LIMIT`]. After that the thread goes on alone, while the process lives.
+    pub(super) fn finish<B: Backend>(
         &self,
         backend: &Arc<B>,
         runtime: Option<runtime::Id>,
@@ -125,10 +134,10 @@ async fn release_leftovers<B: Backend>(backend: &B, mut inbox: UnboundedReceiver
         }
     };
     while let Some(Job { leftover, done }) = next(&mut inbox).await {
-        let given_back = leftover.give_back(&backend).await;
-        tell!(debug, lock = %leftover.name, ?given_back, "released after its runtime shut down");
+        let finished = leftover.finish(&backend).await;
+        tell!(debug, lock = %leftover.name, step = ?leftover.step, ?finished, "its runtime has shut down");
         drop(done);
-        if given_back.is_err() {
+        if finished.is_err() {
             return;
         }
     }
@@ -145,13 +154,16 @@ async fn next(inbox: &mut UnboundedReceiver<Job>) -> Option<Job> {
 
 impl Leftover {
     /// An error: the store does not answer.
-    async fn give_back<B: Backend>(&self, backend: &B) -> Result<Result<()>, Elapsed> {
-        let given_back = async {
-            match self.is_granted {
-                true => backend.release(&self.name, self.owner).await,
-                false => backend.give_back(&self.name, self.owner).await,
+    async fn finish<B: Backend>(&self, backend: &B) -> Result<Result<()>, Elapsed> {
+        let (name, owner) = (&self.name, self.owner);
+        let step = async {
+            match self.step {
+                Step::GiveBack => backend.give_back(name, owner).await,
+                Step::Release => backend.release(name, owner).await,
+                // The keeper's own lease has gone with its runtime.
+                Step::Detach(ttl) => backend.resume(name, owner, ttl).await?.detach().await,
             }
         };
-        clock::within(LIMIT, given_back).await
+        clock::within(LIMIT, step).await
     }
 }

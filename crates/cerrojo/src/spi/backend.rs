@@ -145,8 +145,8 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
         std::future::ready(Err(only_exclusive(self.kind())))
     }
 
-    /// Opens the same store with new connections, to release the leases of a runtime that has ended. A backend that needs no
-    /// runtime returns a clone. Default: `None`, and such leases end by their TTL.
+    /// Opens the same store with new connections, to release or detach the leases of a runtime that has ended. A backend that
+    /// needs no runtime returns a clone. Default: `None`, and such leases end by their TTL.
     ///
     /// # Errors
     ///

@@ -1,6 +1,13 @@
 //! The embedded store as a backend.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use super::{
     client::LocalClient,
@@ -15,7 +22,10 @@ use super::{
 };
 use crate::{
     ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo, clock,
-    kit::lease::{Terms, lost_unless},
+    kit::{
+        lease::{Terms, lost_unless},
+        on_drop::OnDrop,
+    },
     spi::{
         Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
     },
@@ -87,6 +97,17 @@ impl Local {
         let sent = Sent::now();
         let granted = self.inner.call(step).await?.ok_or_else(|| not_held(name))?;
         Ok(self.lease(Terms::new(name, owner, ttl, sent.at), granted, sent))
+    }
+
+    /// For a resume whose caller has gone. The thread does this after the step that may have bound the lease.
+    fn unbind_if(&self, is_bound: Arc<AtomicBool>, name: LockName, owner: OwnerId, ttl: Ttl) {
+        let proof = self.inner.own_proof();
+        self.inner.worker.send(move |tables| {
+            if is_bound.load(Ordering::Relaxed) {
+                tables.detach(&name, owner, nanos(ttl), proof.as_deref())?;
+            }
+            Ok(|| ())
+        });
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
@@ -199,9 +220,19 @@ impl Backend for Local {
         // Renew first, bind second: a failed resume must not bind the lease to this process.
         let lease = self.renew(name, owner, ttl).await?;
         let (asked, proof) = (name.clone(), self.inner.own_proof());
-        let step =
-            move |tables: &mut Tables| tables.resume(&asked, owner, nanos(ttl), proof.as_deref());
-        match self.existing_lease(name, owner, ttl, step).await {
+        let is_bound = Arc::new(AtomicBool::new(false));
+        let undo = OnDrop::new({
+            let is_bound = Arc::clone(&is_bound);
+            || self.unbind_if(is_bound, name.clone(), owner, ttl)
+        });
+        let step = move |tables: &mut Tables| {
+            let granted = tables.resume(&asked, owner, nanos(ttl), proof.as_deref())?;
+            is_bound.store(granted.is_some(), Ordering::Relaxed);
+            Ok(granted)
+        };
+        let bound = self.existing_lease(name, owner, ttl, step).await;
+        undo.run_if(false);
+        match bound {
             Err(error) if error.kind() != ErrorKind::Lost => {
                 tell!(debug, lock = %name, %error, "the lease was resumed, but may not be bound to this process");
                 Ok(lease)
