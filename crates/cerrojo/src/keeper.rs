@@ -29,7 +29,6 @@ pub(crate) use self::{
     acquisition::{Acquisition, Start},
     calls::{limited, lost_error},
     hold::{Granted, Hold},
-    record::EndMode,
     shared::{Settings, Shared},
 };
 

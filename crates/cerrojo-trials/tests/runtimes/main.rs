@@ -1,5 +1,6 @@
 //! What becomes of locks when a program ends, forks or has several runtimes, and when a guard ends in the background.
 
+mod detaching;
 mod forks;
 mod given_up;
 mod site;
@@ -12,6 +13,7 @@ use cerrojo_trials::{Theme, child::child_main, run};
 fn main() -> ExitCode {
     child_main(play).unwrap_or_else(|| {
         run([
+            Theme::waiting("detaching", detaching::trials()),
             Theme::waiting("forks", forks::trials()),
             Theme::waiting("given_up", given_up::trials()),
         ])
@@ -21,6 +23,7 @@ fn main() -> ExitCode {
 /// The parts of child processes.
 fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
     match role {
+        detaching::ROLE => detaching::play(url),
         forks::ROLE => forks::play(url),
         given_up::ROLE => given_up::play(url, more),
         _ => panic!("no role {role} {more:?}"),

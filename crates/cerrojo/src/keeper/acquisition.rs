@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    calls::{attempt_limit, is_known, wait_for_retry},
+    calls::{attempt_limit, is_known, pauses, wait_for_retry},
     cleanup::Cleanup,
     hold::{Granted, Origin, start_hold},
     inline_task::InlineTask,
@@ -226,7 +226,7 @@ async fn give_back_later<B: Backend>(
     let ttl = request.ttl();
     let (end, mut backoff) = (Instant::now() + ttl.get(), Backoff::default());
     loop {
-        let is_last = !wait_for_retry(&mut backoff, ttl, end).await;
+        let is_last = !wait_for_retry(&mut backoff, pauses(ttl), end).await;
         if give_back(&shared, &request).await || is_last {
             break;
         }

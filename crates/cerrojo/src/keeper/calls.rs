@@ -78,7 +78,7 @@ pub(super) fn attempt_limit<L: Lease>(lease: &L) -> Duration {
     (lease.ttl().get() / 3).max(Duration::from_millis(100)).min(CALL_LIMIT)
 }
 
-/// Whether a release has a known outcome: released, or not held.
+/// Whether a release or detach has a known outcome: done, or not held.
 pub(super) fn is_known(result: &Result<()>) -> bool {
     result.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost)
 }
@@ -88,9 +88,9 @@ pub(super) fn pauses(ttl: Ttl) -> Pauses {
     Pauses { first: ttl.get() / 30, max: (ttl.get() / 6).min(PAUSE_MAX) }
 }
 
-/// Sleeps until a release may be retried. False: `end` has come.
-pub(super) async fn wait_for_retry(backoff: &mut Backoff, ttl: Ttl, end: Instant) -> bool {
-    clock::sleep(backoff.next(pauses(ttl)).min(end.remaining())).await;
+/// Sleeps until a release or detach may be retried. False: `end` has come.
+pub(super) async fn wait_for_retry(backoff: &mut Backoff, pauses: Pauses, end: Instant) -> bool {
+    clock::sleep(backoff.next(pauses).min(end.remaining())).await;
     Instant::now() < end
 }
 

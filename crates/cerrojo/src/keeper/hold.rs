@@ -18,7 +18,7 @@ use super::{
     inline_task::InlineTask,
     own_holds::OwnHold,
     queue::Turn,
-    record::{EndMode, EndRequest, Kept, LeaseRecord, Message, Slot},
+    record::{EndRequest, Kept, LeaseRecord, Message, Slot},
     release,
     renewal::keep,
     schedule::{Scheduled, Ticket, Work},
@@ -90,12 +90,13 @@ impl Hold {
         kept.downgrade().await
     }
 
-    pub(crate) async fn end(mut self, mode: EndMode) -> Result<()> {
+    /// Releases the lease, or detaches it if it is marked so.
+    pub(crate) async fn end(mut self) -> Result<()> {
         self.signal.set_task(0);
         if self.forget_if_inherited() {
             return Err(inherited(self.signal.name()));
         }
-        let answer = match self.kept.take().map(|kept| kept.end(mode)) {
+        let answer = match self.kept.take().map(|kept| kept.end()) {
             Some(Ending::InCaller(task)) => task.await,
             Some(Ending::InKeeper(answer)) => answer.await.ok(),
             None => None,
@@ -112,7 +113,7 @@ trait AnyRecord: Send + Sync {
     fn process(&self) -> Process;
 
     /// The guard ends, and waits for the answer.
-    fn end(self: Arc<Self>, mode: EndMode) -> Ending;
+    fn end(self: Arc<Self>) -> Ending;
 
     /// The guard was dropped.
     fn on_guard_drop(self: Arc<Self>);
@@ -175,7 +176,6 @@ pub(super) fn start_hold<B: Backend>(
         renew_at: validity.renew_at(shared.settings.tick),
         lease,
         backoff: Backoff::default(),
-        is_resumed,
         due: None,
         _turn: turn,
         _open: open,
@@ -255,7 +255,7 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
         self.process
     }
 
-    fn end(self: Arc<Self>, mode: EndMode) -> Ending {
+    fn end(self: Arc<Self>) -> Ending {
         // Another runtime may have no timers, or may end before the release does.
         let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
         if let Some(runtime) = here
@@ -264,10 +264,10 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
             self.unschedule(&mut kept);
             let (cleanup, span) = (Cleanup::of(&self), self.span());
             let schedule = Arc::clone(&self.shared.schedule);
-            let work = events::within(span, release::end_in_caller(self, kept, mode, cleanup));
+            let work = events::within(span, release::end_in_caller(self, kept, cleanup));
             return Ending::InCaller(InlineTask::new(runtime, schedule, work));
         }
-        let (end_request, answer) = EndRequest::with_reply(mode);
+        let (end_request, answer) = EndRequest::with_reply();
         self.send_to_keeper(end_request);
         Ending::InKeeper(answer)
     }

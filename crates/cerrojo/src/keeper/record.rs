@@ -54,34 +54,20 @@ pub(super) enum Message {
     EndRequest(EndRequest),
 }
 
-/// How a hold ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EndMode {
-    /// The lease is given back.
-    Release,
-    /// The lease stays in the store until its TTL ends.
-    Detach,
-}
-
 /// A guard's request to end its hold.
 #[derive(Debug)]
 pub(super) struct EndRequest {
-    mode: EndMode,
     reply: Option<oneshot::Sender<Result<()>>>,
 }
 
 impl EndRequest {
     /// The request of a dropped guard, which waits for no reply.
-    pub(super) const DROPPED: Self = Self { mode: EndMode::Release, reply: None };
+    pub(super) const DROPPED: Self = Self { reply: None };
 
     /// The request of a guard that waits for the reply.
-    pub(super) fn with_reply(mode: EndMode) -> (Self, oneshot::Receiver<Result<()>>) {
+    pub(super) fn with_reply() -> (Self, oneshot::Receiver<Result<()>>) {
         let (reply, answer) = oneshot::channel();
-        (Self { mode, reply: Some(reply) }, answer)
-    }
-
-    pub(super) fn mode(&self) -> EndMode {
-        self.mode
+        (Self { reply: Some(reply) }, answer)
     }
 
     pub(super) fn answer(self, result: Result<()>) {
@@ -98,8 +84,6 @@ pub(super) struct Kept<L> {
     pub(super) granted_at: Instant,
     pub(super) renew_at: Instant,
     pub(super) backoff: Backoff,
-    /// The lease was resumed, so another process may rely on the TTL that it had before.
-    pub(super) is_resumed: bool,
     pub(super) due: Option<Due>,
     /// Kept until the lease is released. Then the next task of this locker asks the store.
     pub(super) _turn: Option<HeldTurn>,

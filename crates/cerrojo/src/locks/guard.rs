@@ -9,7 +9,7 @@ use crate::{
     Claim, FencingToken, LeaseState, LockName, LostSignal, NoToken, OwnerId, Result, Share,
     StoreId, Token, Ttl,
     clock::Instant,
-    keeper::{EndMode, Hold, lost_error},
+    keeper::{Hold, lost_error},
     values::presented::{PresentedGrant, PresentedToken},
 };
 
@@ -148,7 +148,7 @@ impl<T: Token> Guard<T> {
     /// Once polled, the release goes on in the background when this is dropped; before that, dropping it drops the
     /// guard, which releases too.
     pub async fn release(self) -> Result<()> {
-        self.hold.end(EndMode::Release).await
+        self.hold.end().await
     }
 
     /// Leaves the lease in the store until its TTL ends. This process no longer renews or releases it, but any process with the
@@ -156,15 +156,17 @@ impl<T: Token> Guard<T> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`]: it was not held any more. After any other error the lease is released. If it was
-    /// [resumed](crate::Locker::resume), or its runtime has ended, its TTL ends it instead.
+    /// [`ErrorKind::Lost`]: it was not held any more.
+    /// [`ErrorKind::Indeterminate`]: unknown; the detach is retried in the background while the lease is valid, and
+    /// [`Locker::close`](crate::Locker::close) waits for that. A failed detach does not release the lease. To give it up,
+    /// [release it by its owner id](crate::Locker::release).
     ///
     /// # Cancel safety
     ///
     /// Once polled it takes effect also when this is dropped; before that, dropping it drops the guard, which releases.
     pub async fn detach(self) -> Result<()> {
         self.hold.signal.mark_detached();
-        self.hold.end(EndMode::Detach).await
+        self.hold.end().await
     }
 }
 

@@ -98,7 +98,7 @@ pub trait Lease: Debug + Send + 'static {
     ///
     /// # Errors
     ///
-    /// As [`Lease::renew`]. The lease is released then, or if it was resumed, dropped.
+    /// As [`Lease::renew`]. After an unknown outcome it is called again while the lease is valid, so the lease must stay.
     ///
     /// # Cancel safety
     ///

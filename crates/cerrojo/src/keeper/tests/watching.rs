@@ -301,13 +301,19 @@ async fn a_provisional_grant_that_is_detached_has_its_whole_ttl_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_provisional_grant_that_cannot_be_renewed_is_not_left_standing() {
-    for kind in [ErrorKind::Lost, ErrorKind::Unavailable] {
+async fn a_detach_is_retried_while_the_lease_is_valid_and_never_releases() {
+    let away = Fails(ErrorKind::Unavailable);
+    for (answers, kind, tries) in [
+        (vec![Fails(ErrorKind::Lost)], ErrorKind::Lost, 1..=1),
+        (vec![away, away, Works], ErrorKind::Indeterminate, 3..=3),
+        (vec![away], ErrorKind::Indeterminate, 5..=20),
+    ] {
         let script = Script::handing_over();
-        script.plan(Call::Renew, [Fails(kind)]);
+        script.plan(Call::Renew, answers);
         let (guard, keeper) = script.hold().await;
         assert_eq!(guard.detach().await.unwrap_err().kind(), kind);
         keeper.await.unwrap();
-        assert!(script.count(Call::Release) >= 1);
+        assert!(tries.contains(&script.count(Call::Renew)));
+        assert_eq!(script.count(Call::Release), 0);
     }
 }
