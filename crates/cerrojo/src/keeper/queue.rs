@@ -8,13 +8,22 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
-use tokio::sync::Notify;
+use tokio::{
+    runtime::{self, Handle},
+    sync::Notify,
+};
 
-use super::status::LostSignal;
-use crate::{LockName, Share, runtime::scheduling::let_others_take_it};
+use super::{
+    schedule::{Due, Schedule, Scheduled, Ticket, Work},
+    status::LostSignal,
+};
+use crate::{LockName, Share, runtime::scheduling::let_others_take_it, spi::Wait};
 
 /// The names for which tasks of this locker have a turn.
 #[derive(Debug, Default)]
@@ -39,7 +48,7 @@ struct Line {
 /// The tasks that wait for a turn.
 #[derive(Debug, Default)]
 struct Waiters {
-    by_arrival: BTreeMap<u64, (Share, Arc<Notify>)>,
+    by_arrival: BTreeMap<u64, Arc<Waiter>>,
     last: u64,
 }
 
@@ -60,14 +69,24 @@ pub(super) struct HeldTurn {
 }
 
 /// One task in the queue.
-struct Waiter<'a> {
-    queue: &'a Queue,
-    name: &'a LockName,
+#[derive(Debug)]
+struct Waiter {
+    queue: Arc<Queue>,
+    name: LockName,
     share: Share,
+    wait: Wait,
     number: u64,
-    woken: Arc<Notify>,
-    /// Whether the turn has been taken.
-    has_turn: bool,
+    woken: Notify,
+    /// Whether it has taken its turn or has left.
+    is_settled: AtomicBool,
+}
+
+/// The caller's side of a waiter, which leaves when this is dropped. A caller may keep its future without polling it, so the keeper
+/// also makes the waiter leave at its deadline.
+struct Waiting<'a> {
+    waiter: Arc<Waiter>,
+    schedule: &'a Arc<Schedule>,
+    due: Option<(runtime::Id, Due)>,
 }
 
 fn units(share: Share) -> u16 {
@@ -105,14 +124,18 @@ impl Line {
             && self.admit(share)
     }
 
-    /// Gives turns to the waiters at the head, and returns what wakes them.
-    fn admit_waiters(&mut self) -> Vec<Arc<Notify>> {
+    /// Gives turns to the waiters at the head, and returns them. A waiter past its deadline gets none.
+    fn admit_waiters(&mut self) -> Vec<Arc<Waiter>> {
         let mut woken = Vec::new();
         let Some(mut waiters) = self.waiters.take() else { return woken };
-        while let Some(next) = waiters.by_arrival.first_entry()
-            && self.admit(next.get().0)
-        {
-            woken.push(next.remove().1);
+        while let Some(next) = waiters.by_arrival.first_entry() {
+            if next.get().wait.is_over() && next.get().settle() {
+                next.remove();
+            } else if self.admit(next.get().share) {
+                woken.push(next.remove());
+            } else {
+                break;
+            }
         }
         self.waiters = Some(waiters);
         woken
@@ -137,17 +160,28 @@ impl Queue {
         is_free.then(|| self.given_turn(name, share))
     }
 
-    /// Waits in first-come order until it is our turn.
+    /// Waits in first-come order until it is our turn. `None`: the deadline has passed, and others have the turn.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future leaves the queue.
+    pub(crate) async fn turn_within(
+        self: &Arc<Self>,
+        (name, share): (&LockName, Share),
+        wait: Wait,
+        schedule: &Arc<Schedule>,
+    ) -> Option<Turn> {
+        let has_turn = match self.enter(name, share, wait) {
+            Some(waiter) => Waiting::new(waiter, schedule).take_turn().await,
+            None => true,
+        };
+        if has_turn { Some(self.given_turn(name, share)) } else { self.free_turn(name, share) }
+    }
+
+    /// The same without a deadline.
+    #[cfg(test)]
     pub(crate) async fn turn(self: &Arc<Self>, name: &LockName, share: Share) -> Turn {
-        if let Some(mut waiter) = self.enter(name, share) {
-            waiter.woken.notified().await;
-            waiter.has_turn = true;
-        }
-        self.given_turn(name, share)
+        self.turn_within((name, share), Wait::Forever, &Arc::default()).await.unwrap()
     }
 
     /// The exclusive hold that has the turn.
@@ -165,7 +199,7 @@ impl Queue {
     }
 
     /// None: it is our turn.
-    fn enter<'a>(&'a self, name: &'a LockName, share: Share) -> Option<Waiter<'a>> {
+    fn enter(self: &Arc<Self>, name: &LockName, share: Share, wait: Wait) -> Option<Arc<Waiter>> {
         let mut names = self.names();
         let line = names.entry(name.clone()).or_default();
         if line.admit_newcomer(share) {
@@ -173,9 +207,11 @@ impl Queue {
         }
         let waiters = line.waiters.get_or_insert_default();
         waiters.last += 1;
-        let (number, woken) = (waiters.last, Arc::<Notify>::default());
-        waiters.by_arrival.insert(number, (share, Arc::clone(&woken)));
-        Some(Waiter { queue: self, name, share, number, woken, has_turn: false })
+        let (queue, name, number) = (Arc::clone(self), name.clone(), waiters.last);
+        let (woken, is_settled) = Default::default();
+        let waiter = Arc::new(Waiter { queue, name, share, wait, number, woken, is_settled });
+        waiters.by_arrival.insert(number, Arc::clone(&waiter));
+        Some(waiter)
     }
 
     /// Changes a line. Then wakes the waiters that fit, or removes the name.
@@ -189,7 +225,7 @@ impl Queue {
         }
         drop(names);
         if !woken.is_empty() {
-            woken.iter().for_each(|waiter| waiter.notify_one());
+            woken.iter().for_each(|waiter| waiter.woken.notify_one());
             let_others_take_it();
         }
     }
@@ -222,18 +258,62 @@ impl Drop for HeldTurn {
     }
 }
 
-/// A waiter that leaves just as its turn comes passes the turn on.
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        if self.has_turn {
+impl Waiter {
+    /// False: it has taken its turn or has left before.
+    fn settle(&self) -> bool {
+        !self.is_settled.swap(true, Ordering::AcqRel)
+    }
+
+    /// A waiter that has not taken the turn that it was given passes it on.
+    fn leave(&self) {
+        if !self.settle() {
             return;
         }
-        self.queue.change(self.name, |line| {
+        self.queue.change(&self.name, |line| {
             let waiters = line.waiters.as_mut();
             if waiters.and_then(|waiters| waiters.by_arrival.remove(&self.number)).is_none() {
                 line.end_turn(self.share);
             }
         });
+    }
+}
+
+impl Scheduled for Waiter {
+    fn on_due(self: Arc<Self>, _: Ticket) -> Option<Work<()>> {
+        self.leave();
+        None
+    }
+
+    fn on_shutdown(self: Arc<Self>) {
+        self.leave();
+    }
+}
+
+impl<'a> Waiting<'a> {
+    fn new(waiter: Arc<Waiter>, schedule: &'a Arc<Schedule>) -> Self {
+        let due = match (waiter.wait, Handle::try_current().map(|runtime| runtime.id())) {
+            (Wait::Until(deadline), Ok(runtime)) => {
+                let due = schedule.add(runtime, deadline.instant(), Arc::clone(&waiter) as _);
+                due.map(|due| (runtime, due))
+            }
+            _ => None,
+        };
+        Self { waiter, schedule, due }
+    }
+
+    /// False: the deadline came first.
+    async fn take_turn(self) -> bool {
+        let waiter = &self.waiter;
+        waiter.wait.bound(waiter.woken.notified()).await.is_some() && waiter.settle()
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        if let Some((runtime, due)) = self.due {
+            self.schedule.remove(runtime, due);
+        }
+        self.waiter.leave();
     }
 }
 

@@ -33,7 +33,7 @@ const PORTION_WAIT_MAX: Duration = Duration::from_millis(50);
 /// How long the idle task waits for new entries before it ends.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// An entry of the schedule: a lease, or a call that may become slow.
+/// An entry of the schedule: a lease, a call that may become slow, or a waiter with a deadline.
 pub(crate) trait Scheduled: Send + Sync {
     /// The work, if there is any.
     fn on_due(self: Arc<Self>, ticket: Ticket) -> Option<Work<()>>;

@@ -36,6 +36,9 @@ impl<B: Backend> Locker<B> {
     /// # Cancel safety
     ///
     /// May be dropped at any time: the waiter leaves the store's queue, and a grant that comes late is given back.
+    ///
+    /// Drop a future that you no longer poll. Until its deadline it keeps its place, and a lock that it is granted is renewed until
+    /// the future is dropped.
     pub fn acquire<N>(&self, name: N) -> Acquire<'_, B>
     where
         N: TryInto<LockName>,

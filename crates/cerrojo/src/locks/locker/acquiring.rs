@@ -116,11 +116,12 @@ impl<B: Backend> Locker<B> {
     }
 
     async fn wait_for_turn(&self, name: &LockName, share: Share, wait: Wait) -> Result<Turn> {
-        let turn = self.inner.shared.queue.turn(name, share);
+        let shared = &self.inner.shared;
+        let turn = shared.queue.turn_within((name, share), wait, &shared.schedule);
         tokio::select! {
             biased;
             () = self.inner.closed.wait() => Err(closed()),
-            turn = wait.bound(turn) => match turn {
+            turn = turn => match turn {
                 Some(turn) => Ok(turn),
                 None => Err(self.refused_in_queue(name).await),
             },
