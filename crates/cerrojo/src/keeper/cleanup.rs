@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use super::{
     record::LeaseRecord,
     shared::Shared,
-    shutdown::{Leftover, Step},
+    shutdown::{Candidate, Leftover, Step},
 };
 use crate::{
     LeaseState,
@@ -19,7 +19,7 @@ pub(super) struct Cleanup<B: Backend>(Option<Subject<B>>);
 
 enum Subject<B: Backend> {
     /// A request that the store may have granted or resumed.
-    Requested(Arc<Shared<B>>, Leftover),
+    Requested(Arc<Shared<B>>, Leftover, Candidate),
     /// A lease that was granted.
     Granted(Arc<LeaseRecord<B>>),
 }
@@ -28,7 +28,11 @@ impl<B: Backend> Cleanup<B> {
     /// For work that acquires or resumes a lease.
     pub(super) fn of_request(shared: &Arc<Shared<B>>, request: &Request, step: Step) -> Self {
         let (name, owner) = (request.name().clone(), request.owner());
-        Self(Some(Subject::Requested(Arc::clone(shared), Leftover { name, owner, step })))
+        Self(Some(Subject::Requested(
+            Arc::clone(shared),
+            Leftover { name, owner, step },
+            shared.rescue.candidate(),
+        )))
     }
 
     /// For work on a held lease.
@@ -47,10 +51,10 @@ impl<B: Backend> Drop for Cleanup<B> {
     fn drop(&mut self) {
         match self.0.take() {
             None => {}
-            Some(Subject::Requested(shared, leftover)) => {
+            Some(Subject::Requested(shared, leftover, candidate)) => {
                 // A runtime that ends drops its tasks within its own context.
                 let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
-                shared.rescue.finish(&shared.backend, runtime, leftover);
+                shared.rescue.finish(&shared.backend, runtime, leftover, Some(candidate));
             }
             // A lease stays if its guard still lives, or if it is lost.
             Some(Subject::Granted(record)) => {
@@ -64,11 +68,8 @@ impl<B: Backend> Drop for Cleanup<B> {
                         false => Step::Release,
                     };
                     let leftover = Leftover { name, owner, step };
-                    record.shared.rescue.finish(
-                        &record.shared.backend,
-                        Some(record.runtime),
-                        leftover,
-                    );
+                    let Shared { rescue, backend, .. } = &*record.shared;
+                    rescue.finish(backend, Some(record.runtime), leftover, record.take_candidate());
                 }
             }
         }

@@ -166,6 +166,7 @@ pub(super) fn start_hold<B: Backend>(
         runtime,
         process,
         slot: Mutex::new(Slot::InUse { message: None, waker: None }),
+        candidate: Mutex::new(Some(shared.rescue.candidate())),
     });
     tell!(debug, lock = %published.name, token = record.token_of(&lease), "acquired");
     let signal = LostSignal::new(published);

@@ -13,6 +13,7 @@ use super::{
     queue::HeldTurn,
     schedule::{Due, Ticket},
     shared::Shared,
+    shutdown::Candidate,
     status::Published,
 };
 use crate::{
@@ -33,6 +34,8 @@ pub(super) struct LeaseRecord<B: Backend> {
     /// A forked child makes no call for the lease.
     pub(super) process: Process,
     pub(super) slot: Mutex<Slot<B::Lease>>,
+    /// `None` once the lease is lost, or the shutdown thread has it.
+    pub(super) candidate: Mutex<Option<Candidate>>,
 }
 
 /// Where the lease is.
@@ -185,6 +188,10 @@ impl<B: Backend> LeaseRecord<B> {
         is_left
     }
 
+    pub(super) fn take_candidate(&self) -> Option<Candidate> {
+        self.candidate.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+
     pub(super) fn token_of(&self, lease: &B::Lease) -> Option<u64> {
         <TokenOf<B> as crate::Token>::number(&lease.grant())
     }
@@ -192,6 +199,7 @@ impl<B: Backend> LeaseRecord<B> {
     pub(super) fn declare_lost(&self, lease: &B::Lease, cause: Cause) {
         // Lost already if the validity is over.
         let _ = self.published.change(|status| status.state = LeaseState::Lost);
+        drop(self.take_candidate());
         let token = self.token_of(lease);
         tell!(warn, lock = %self.name(), token, cause = cause.as_str(), "lost");
         self.shared.meters.lost(self.name(), cause.as_str());

@@ -2,11 +2,15 @@
 //! connections does that, and the end of the program waits a little for it.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError, mpsc},
+    sync::{
+        Arc, Mutex, PoisonError,
+        mpsc::{self, RecvTimeoutError},
+    },
     thread,
     time::Duration,
 };
 
+use futures_util::{StreamExt, stream};
 use tokio::{
     runtime,
     sync::mpsc::{UnboundedReceiver, UnboundedSender, error::SendError, unbounded_channel},
@@ -21,6 +25,15 @@ use crate::{
 
 /// For how long the end of a runtime may be held up, by all its leases together.
 pub(super) const LIMIT: Duration = Duration::from_secs(2);
+
+/// For so long after the first leftover, each one waits for its own step, however many may follow.
+const UNHURRIED: Duration = Duration::from_millis(200);
+
+/// A shorter wait is left out: a thread sleeps longer than it asks for.
+const WAIT_MIN: Duration = Duration::from_micros(200);
+
+/// How many steps are under way at a time.
+const CALLS_MAX: usize = 1_000;
 
 /// How many runtimes that have ended are remembered.
 const RUNTIMES_MAX: usize = 64;
@@ -43,11 +56,19 @@ pub(super) enum Step {
     Detach(Ttl),
 }
 
+/// A lease or an acquisition that may yet become a leftover. It is counted until this is dropped.
+#[derive(Debug)]
+pub(super) struct Candidate {
+    _counted: Arc<()>,
+}
+
 /// Releases the leftovers of runtimes that have ended.
 #[derive(Debug)]
 pub(crate) struct Rescue {
     /// The process that owns the leases. A forked child has them in its memory too, and must not release them.
     pub(super) process: Process,
+    /// Each [`Candidate`] has a clone.
+    candidates: Arc<()>,
     /// The runtimes that ended last.
     last: Mutex<Vec<EndedRuntime>>,
 }
@@ -58,8 +79,12 @@ struct EndedRuntime {
     runtime: Option<runtime::Id>,
     /// How much longer its leases may delay its end.
     patience: Duration,
+    /// The patience below which leftovers hurry. `None` until the first one has waited.
+    hurry_below: Option<Duration>,
     /// The inbox of the shutdown thread.
     jobs: UnboundedSender<Job>,
+    /// One for each job that has not been awaited. It is closed when the job is done.
+    unfinished: Vec<mpsc::Receiver<()>>,
 }
 
 #[derive(Debug)]
@@ -71,17 +96,23 @@ struct Job {
 
 impl Default for Rescue {
     fn default() -> Self {
-        Self { process: Process::this(), last: Mutex::default() }
+        Self { process: Process::this(), candidates: Arc::default(), last: Mutex::default() }
     }
 }
 
 impl Rescue {
-    /// Waits for the step, within [`LIMIT`]. After that the thread goes on alone, while the process lives.
+    pub(super) fn candidate(&self) -> Candidate {
+        Candidate { _counted: Arc::clone(&self.candidates) }
+    }
+
+    /// Starts the step, and waits for it and all earlier ones, within [`LIMIT`]. After that the thread goes on alone, while the
+    /// process lives.
     pub(super) fn finish<B: Backend>(
         &self,
         backend: &Arc<B>,
         runtime: Option<runtime::Id>,
         leftover: Leftover,
+        candidate: Option<Candidate>,
     ) {
         if self.process.is_forked() {
             return;
@@ -90,7 +121,13 @@ impl Rescue {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let mut ended = match last.iter().position(|ended| ended.runtime == runtime) {
             Some(known) => last.remove(known),
-            None => EndedRuntime { runtime, patience: LIMIT, jobs: start(backend) },
+            None => EndedRuntime {
+                runtime,
+                patience: LIMIT,
+                hurry_below: None,
+                jobs: start(backend),
+                unfinished: Vec::new(),
+            },
         };
         let (done, is_done) = mpsc::sync_channel(0);
         if let Err(SendError(job)) = ended.jobs.send(Job { leftover, done }) {
@@ -98,12 +135,38 @@ impl Rescue {
             // If no thread can be started, the TTL ends the lease.
             drop(ended.jobs.send(job));
         }
-        let asked_at = Instant::now();
-        // If the release fails, the TTL ends the lease.
-        let _ = is_done.recv_timeout(ended.patience);
-        ended.patience = ended.patience.saturating_sub(Instant::now().since(asked_at));
+        ended.unfinished.push(is_done);
+        drop(candidate);
+        ended.wait(ended.wait_max(Arc::strong_count(&self.candidates) - 1));
         last.truncate(RUNTIMES_MAX - 1);
         last.insert(0, ended);
+    }
+}
+
+impl EndedRuntime {
+    /// How long a leftover may wait while so many others may follow it.
+    ///
+    /// Leftovers come one by one, and their calls go together only if the early ones do not wait. But a guard in a static is never
+    /// dropped, so any leftover may be the last. The parts 1/4, 1/9, 1/16 and so on are tiny for all but the last few, and leave the
+    /// very last one half of the patience.
+    fn wait_max(&self, others: usize) -> Duration {
+        // The first one also waits for the connection, which all of them need.
+        let Some(hurry_below) = self.hurry_below else { return self.patience };
+        let place = u32::try_from(others + 1).unwrap_or(u32::MAX);
+        self.patience.saturating_sub(hurry_below).max(self.patience / place.saturating_pow(2))
+    }
+
+    /// Waits for all jobs. If one fails, the TTL ends its lease.
+    fn wait(&mut self, limit: Duration) {
+        let start = Instant::now();
+        let is_done = |job: &mpsc::Receiver<()>| {
+            job.recv_timeout((start + limit).remaining()) == Err(RecvTimeoutError::Disconnected)
+        };
+        while limit >= WAIT_MIN && self.unfinished.last().is_some_and(is_done) {
+            self.unfinished.pop();
+        }
+        self.patience = self.patience.saturating_sub(Instant::now().since(start));
+        self.hurry_below.get_or_insert(self.patience.saturating_sub(UNHURRIED));
     }
 }
 
@@ -121,7 +184,7 @@ fn start<B: Backend>(backend: &Arc<B>) -> UnboundedSender<Job> {
     jobs
 }
 
-async fn release_leftovers<B: Backend>(backend: &B, mut inbox: UnboundedReceiver<Job>) {
+async fn release_leftovers<B: Backend>(backend: &B, inbox: UnboundedReceiver<Job>) {
     let backend = match clock::within(LIMIT, backend.anew()).await {
         Ok(Ok(Some(backend))) => backend,
         outcome => {
@@ -133,14 +196,14 @@ async fn release_leftovers<B: Backend>(backend: &B, mut inbox: UnboundedReceiver
             return;
         }
     };
-    while let Some(Job { leftover, done }) = next(&mut inbox).await {
-        let finished = leftover.finish(&backend).await;
+    let jobs = stream::unfold(inbox, async |mut inbox| Some((next(&mut inbox).await?, inbox)));
+    let backend = &backend;
+    let finish = |Job { leftover, done }| async move {
+        let finished = leftover.finish(backend).await;
         tell!(debug, lock = %leftover.name, step = ?leftover.step, ?finished, "its runtime has shut down");
         drop(done);
-        if finished.is_err() {
-            return;
-        }
-    }
+    };
+    jobs.for_each_concurrent(CALLS_MAX, finish).await;
 }
 
 async fn next(inbox: &mut UnboundedReceiver<Job>) -> Option<Job> {
