@@ -22,6 +22,7 @@ mod lead;
 mod loss;
 mod machines;
 mod nested;
+mod replaced_store;
 mod run;
 mod scripts;
 mod several;

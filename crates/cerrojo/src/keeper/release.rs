@@ -87,6 +87,10 @@ async fn attempt<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>)
         ("release", answer)
     };
     match answer {
+        // As for a renewal: another store answers, and may have granted the name again.
+        Ok(Err(error)) if error.kind() == ErrorKind::Corrupt => {
+            Err(lost_error(name).with_source(error))
+        }
         Ok(Err(error)) if error.kind() != ErrorKind::Lost => {
             Err(unknown(step, name).with_source(error))
         }

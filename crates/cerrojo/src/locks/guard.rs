@@ -140,7 +140,7 @@ impl<T: Token> Guard<T> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`]: it was not held any more, and nobody else's lease was touched.
+    /// [`ErrorKind::Lost`]: it was not held any more, or the store was replaced. Nobody else's lease was touched.
     /// [`ErrorKind::Indeterminate`]: unknown; the release is retried in the background until the TTL has ended.
     ///
     /// # Cancel safety

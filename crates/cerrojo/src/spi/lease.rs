@@ -71,8 +71,8 @@ pub trait Lease: Debug + Send + 'static {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] when it was not held any more;
-    /// [`ErrorKind::Indeterminate`] when that is unknown.
+    /// [`ErrorKind::Lost`] when it was not held any more, and [`ErrorKind::Corrupt`] when another store answers: both are a
+    /// loss. Every other error is unknown.
     ///
     /// # Cancel safety
     ///
