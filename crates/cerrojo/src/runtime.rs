@@ -9,3 +9,4 @@ pub(crate) mod flag;
 pub(crate) mod process;
 pub(crate) mod rng;
 pub(crate) mod scheduling;
+pub(crate) mod timer;

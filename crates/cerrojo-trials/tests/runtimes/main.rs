@@ -3,6 +3,7 @@
 mod detaching;
 mod forks;
 mod given_up;
+mod idle;
 mod many_guards;
 mod site;
 
@@ -17,6 +18,7 @@ fn main() -> ExitCode {
             Theme::waiting("detaching", detaching::trials()),
             Theme::waiting("forks", forks::trials()),
             Theme::waiting("given_up", given_up::trials()),
+            Theme::waiting("idle", idle::trials()),
             Theme::waiting("many_guards", many_guards::trials()),
         ])
     })

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use tokio::{
     runtime::{self, Handle},
     sync::oneshot,
@@ -22,13 +22,15 @@ use super::{
     release,
     renewal::keep,
     schedule::{Scheduled, Ticket, Work},
-    shared::Shared,
+    shared::{KEEPER_LIMIT, Shared},
     status::{LostSignal, Published},
 };
 use crate::{
     Error, ErrorKind, LeaseState, LockName, Result, Share, Token, Ttl,
     clock::Instant,
-    runtime::{backoff::Backoff, events, process::Process, scheduling::let_others_take_it},
+    runtime::{
+        backoff::Backoff, events, process::Process, scheduling::let_others_take_it, timer::Timer,
+    },
     spi::{Backend, Lease, TokenOf, no_downgrade},
 };
 
@@ -99,6 +101,12 @@ impl Hold {
         let answer = match self.kept.take().map(|kept| kept.end()) {
             Some(Ending::InCaller(task)) => task.await,
             Some(Ending::InKeeper(answer)) => answer.await.ok(),
+            Some(Ending::Elsewhere(answer, timer)) => {
+                match select(answer, Box::pin(timer.sleep())).await {
+                    Either::Left((answer, _)) => answer.ok(),
+                    Either::Right(_) => Some(Err(idle(self.signal.name()))),
+                }
+            }
             None => None,
         };
         answer.unwrap_or_else(|| match self.signal.state() {
@@ -131,6 +139,8 @@ enum Ending {
     InCaller(InlineTask<Result<()>>),
     /// The keeper, which sends the result here.
     InKeeper(oneshot::Receiver<Result<()>>),
+    /// The keeper on another runtime, which may stand still. The timer limits the wait.
+    Elsewhere(oneshot::Receiver<Result<()>>, Arc<Timer>),
 }
 
 /// Where a lease comes from.
@@ -259,6 +269,7 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
     fn end(self: Arc<Self>) -> Ending {
         // Another runtime may have no timers, or may end before the release does.
         let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
+        let timer = here.is_none().then(|| Arc::clone(&self.shared.timer));
         if let Some(runtime) = here
             && let Some(mut kept) = self.take()
         {
@@ -270,7 +281,10 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
         }
         let (end_request, answer) = EndRequest::with_reply();
         self.send_to_keeper(end_request);
-        Ending::InKeeper(answer)
+        match timer {
+            None => Ending::InKeeper(answer),
+            Some(timer) => Ending::Elsewhere(answer, timer),
+        }
     }
 
     fn on_guard_drop(self: Arc<Self>) {
@@ -349,6 +363,14 @@ impl<B: Backend> Scheduled for LeaseRecord<B> {
 fn inherited(name: &LockName) -> Error {
     let message = format!("`{name}` is held by the process from which this one was forked");
     Error::new(ErrorKind::Lost, message)
+}
+
+fn idle(name: &LockName) -> Error {
+    let message = format!(
+        "the Tokio runtime that acquired `{name}` did not answer within {KEEPER_LIMIT:?}, and may be idle or blocked: \
+         the call goes on when that runtime runs again"
+    );
+    Error::new(ErrorKind::Indeterminate, message)
 }
 
 fn orphaned(name: &LockName) -> Error {

@@ -10,9 +10,13 @@ use super::{
 };
 use crate::{
     Drift, clock,
-    spi::{Backend, Lease},
+    runtime::timer::Timer,
+    spi::{Backend, CALL_LIMIT, Lease},
     values::validity::Validity,
 };
+
+/// How long a guard on another runtime waits for its keeper: one call, and some time to begin it.
+pub(super) const KEEPER_LIMIT: Duration = CALL_LIMIT.saturating_add(Duration::from_secs(1));
 
 /// The keeper's part of the user's [`Options`](crate::Options).
 #[derive(Clone, Debug)]
@@ -35,6 +39,8 @@ pub(crate) struct Shared<B> {
     pub(super) rescue: Rescue,
     pub(crate) queue: Arc<Queue>,
     pub(crate) own_holds: Arc<OwnHolds>,
+    /// Measures [`KEEPER_LIMIT`].
+    pub(super) timer: Arc<Timer>,
 }
 
 impl<B: Backend> Shared<B> {
@@ -42,7 +48,8 @@ impl<B: Backend> Shared<B> {
         let meters = Meters::new(backend.kind(), settings.label_lock_name);
         let (open, schedule, rescue) = (TaskTracker::new(), Arc::default(), Rescue::default());
         let (backend, queue, own_holds) = (Arc::new(backend), Arc::default(), Arc::default());
-        Self { backend, settings, meters, open, schedule, rescue, queue, own_holds }
+        let timer = Timer::new(KEEPER_LIMIT);
+        Self { backend, settings, meters, open, schedule, rescue, queue, own_holds, timer }
     }
 
     pub(crate) fn validity(&self, lease: &B::Lease) -> Validity {

@@ -141,7 +141,8 @@ impl<T: Token> Guard<T> {
     /// # Errors
     ///
     /// [`ErrorKind::Lost`]: it was not held any more, or the store was replaced. Nobody else's lease was touched.
-    /// [`ErrorKind::Indeterminate`]: unknown; the release is retried in the background until the TTL has ended.
+    /// [`ErrorKind::Indeterminate`]: unknown; the release is retried in the background until the TTL has ended. The runtime
+    /// that acquired the lock makes the release. A caller on another runtime gets this error after 6 s if that one is idle.
     ///
     /// # Cancel safety
     ///

@@ -1,6 +1,7 @@
 //! The locker: acquires locks from one store.
 
 mod acquiring;
+mod first_runtime;
 
 use std::{
     pin::pin,
@@ -12,6 +13,7 @@ use std::{
 
 use futures_util::future::{Either, select};
 
+use self::first_runtime::FirstRuntime;
 use super::{arguments::IntoLockName, options::check_label, self_wait::OfTask};
 use crate::{
     Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LockName, Options, OwnerId,
@@ -52,6 +54,7 @@ struct Inner<B> {
     /// Shared by all requests.
     identity: Arc<Identity>,
     of_task: OfTask,
+    first_runtime: FirstRuntime,
     closed: Flag,
     pending: AtomicUsize,
     waiters_max: usize,
@@ -76,6 +79,7 @@ impl<B: Backend> Locker<B> {
             identity: Arc::new(options.identity),
             waiters_max: options.waiters_max,
             of_task: if options.guards_stay_in_task { OfTask::All } else { OfTask::OtherKinds },
+            first_runtime: FirstRuntime::current(),
             closed: Flag::default(),
             pending: AtomicUsize::new(0),
         };
@@ -128,7 +132,7 @@ impl<B: Backend> Locker<B> {
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<Renewed<TokenOf<B>>> {
-        let lease = limited("renew", self.backend().renew(name, owner, ttl)).await?;
+        let lease = self.call("renew", self.backend().renew(name, owner, ttl)).await?;
         let validity = self.inner.shared.validity(&lease);
         Ok(Renewed::new(lease.grant(), lease.ttl(), lease.share(), validity.until))
     }
@@ -143,7 +147,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        limited("release", self.backend().release(name, owner)).await
+        self.call("release", self.backend().release(name, owner)).await
     }
 
     /// [Downgrades](Guard::downgrade) the lease of an owner, wherever it was acquired. A guard of that lease is not told.
@@ -156,7 +160,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        limited("downgrade", self.backend().downgrade(name, owner)).await
+        self.call("downgrade", self.backend().downgrade(name, owner)).await
     }
 
     /// Acquires a lease for another process, as a lock server does. That process renews and releases it by its owner id.
@@ -182,7 +186,10 @@ impl<B: Backend> Locker<B> {
         let mut request = request.delegated();
         match delegation::obtain_for(shared, &mut request, origin).await {
             Err(error) if request.is_cancelled() => Err(error),
-            lease => timer.answered(lease).map(|lease| Delegated::new(shared, &name, lease)),
+            lease => {
+                let lease = self.inner.first_runtime.explain(timer.answered(lease)).await?;
+                Ok(Delegated::new(shared, &name, lease))
+            }
         }
     }
 
@@ -199,7 +206,8 @@ impl<B: Backend> Locker<B> {
     pub async fn resume_for(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Delegated> {
         let (shared, request) =
             (&self.inner.shared, Request::new(name.clone(), ttl).with_owner(owner));
-        Ok(Delegated::new(shared, name, delegation::resume_for(shared, &request).await?))
+        let lease = delegation::resume_for(shared, &request).await;
+        Ok(Delegated::new(shared, name, self.inner.first_runtime.explain(lease).await?))
     }
 
     /// Takes no more acquisitions, ends the waiting ones, and waits until everything that was held is released.
@@ -239,7 +247,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped at any time.
     pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        limited("list", self.backend().list(after, limit)).await
+        self.call("list", self.backend().list(after, limit)).await
     }
 
     /// The holder of `name`, or the earliest of several; `None` when the lock is free.
@@ -252,7 +260,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped at any time.
     pub async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        limited("show", self.backend().holder(name)).await
+        self.call("show", self.backend().holder(name)).await
     }
 
     /// [`Locker::holder`] for a name that is text: `locks.holder_of("report")`.
@@ -278,7 +286,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped at any time.
     pub async fn holders(&self, name: impl IntoLockName) -> Result<Vec<HolderInfo>> {
-        limited("holders", self.backend().holders(&name.into_lock_name()?)).await
+        self.call("holders", self.backend().holders(&name.into_lock_name()?)).await
     }
 
     /// The waiters in the store's queue for `name`, the next one first; at most the first [`WaiterInfo::LISTED_MAX`].
@@ -295,7 +303,7 @@ impl<B: Backend> Locker<B> {
     /// May be dropped at any time.
     pub async fn waiters(&self, name: impl IntoLockName) -> Result<Vec<WaiterInfo>> {
         let mut waiters =
-            limited("waiters", self.backend().waiters(&name.into_lock_name()?)).await?;
+            self.call("waiters", self.backend().waiters(&name.into_lock_name()?)).await?;
         waiters.truncate(WaiterInfo::LISTED_MAX);
         Ok(waiters)
     }
@@ -310,7 +318,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let broken = limited("break", self.backend().break_lock(name, when)).await?;
+        let broken = self.call("break", self.backend().break_lock(name, when)).await?;
         Ok(broken.inspect(|holder| trace_break(holder, when)))
     }
 
@@ -329,7 +337,7 @@ impl<B: Backend> Locker<B> {
         holder: &str,
         when: Break,
     ) -> Result<Option<HolderInfo>> {
-        let broken = limited("break", self.backend().break_holder(name, holder, when)).await?;
+        let broken = self.call("break", self.backend().break_holder(name, holder, when)).await?;
         Ok(broken.inspect(|holder| trace_break(holder, when)))
     }
 
@@ -343,7 +351,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn prune(&self) -> Result<u64> {
-        limited("prune", self.backend().prune()).await
+        self.call("prune", self.backend().prune()).await
     }
 
     #[cfg(feature = "record")]
@@ -353,6 +361,11 @@ impl<B: Backend> Locker<B> {
 
     fn backend(&self) -> &B {
         &self.inner.shared.backend
+    }
+
+    /// One call to the store, with a time limit.
+    async fn call<T>(&self, what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
+        self.inner.first_runtime.explain(limited(what, call).await).await
     }
 
     /// Asks the store in the caller's task. Dropping the future cancels the request, and another task cleans up.
@@ -383,10 +396,11 @@ impl<B: Backend> Locker<B> {
             return Err(closed());
         };
         cancel.0 = None;
-        answer.map(|granted| granted.map(Guard::new)).unwrap_or_else(|| {
+        let Some(granted) = answer else {
             let message = format!("the runtime ended while `{name}` was being acquired");
-            Err(Error::new(ErrorKind::Indeterminate, message))
-        })
+            return Err(Error::new(ErrorKind::Indeterminate, message));
+        };
+        self.inner.first_runtime.explain(granted).await.map(Guard::new)
     }
 
     fn count_pending(&self) -> Result<PendingAcquisition<'_>> {
