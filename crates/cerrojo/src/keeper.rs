@@ -15,6 +15,7 @@ pub(crate) mod delegation;
 mod hold;
 mod inline_task;
 pub(crate) mod own_holds;
+pub(crate) mod own_releases;
 pub(crate) mod queue;
 mod record;
 mod release;

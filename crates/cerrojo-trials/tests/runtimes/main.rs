@@ -1,6 +1,7 @@
 //! What becomes of locks when a program ends, forks or has several runtimes, and when a guard ends in the background.
 
 mod detaching;
+mod dropped_guards;
 mod forks;
 mod given_up;
 mod idle;
@@ -16,6 +17,7 @@ fn main() -> ExitCode {
     child_main(play).unwrap_or_else(|| {
         run([
             Theme::waiting("detaching", detaching::trials()),
+            Theme::waiting("dropped_guards", dropped_guards::trials()),
             Theme::waiting("forks", forks::trials()),
             Theme::waiting("given_up", given_up::trials()),
             Theme::waiting("idle", idle::trials()),

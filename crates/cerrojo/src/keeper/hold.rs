@@ -267,6 +267,7 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
     }
 
     fn end(self: Arc<Self>) -> Ending {
+        let listed = self.shared.own_releases.begin(self.name());
         // Another runtime may have no timers, or may end before the release does.
         let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
         let timer = here.is_none().then(|| Arc::clone(&self.shared.timer));
@@ -276,11 +277,11 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
             self.unschedule(&mut kept);
             let (cleanup, span) = (Cleanup::of(&self), self.span());
             let schedule = Arc::clone(&self.shared.schedule);
-            let work = events::within(span, release::end_in_caller(self, kept, cleanup));
+            let work = events::within(span, release::end_in_caller(self, kept, listed, cleanup));
             return Ending::InCaller(InlineTask::new(runtime, schedule, work));
         }
-        let (end_request, answer) = EndRequest::with_reply();
-        self.send_to_keeper(end_request);
+        let (reply, answer) = oneshot::channel();
+        self.send_to_keeper(EndRequest::new(listed, Some(reply)));
         match timer {
             None => Ending::InKeeper(answer),
             Some(timer) => Ending::Elsewhere(answer, timer),
@@ -288,7 +289,8 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
     }
 
     fn on_guard_drop(self: Arc<Self>) {
-        self.send_to_keeper(EndRequest::DROPPED);
+        let listed = self.shared.own_releases.begin(self.name());
+        self.send_to_keeper(EndRequest::new(listed, None));
     }
 
     fn become_reader(&self, signal: &LostSignal) -> Result<Box<OwnHold>> {

@@ -10,6 +10,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     calls::Cause,
+    own_releases::Releasing,
     queue::HeldTurn,
     schedule::{Due, Ticket},
     shared::Shared,
@@ -58,19 +59,16 @@ pub(super) enum Message {
 }
 
 /// A guard's request to end its hold.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct EndRequest {
+    /// `None` for a dropped guard.
     reply: Option<oneshot::Sender<Result<()>>>,
+    _listed: Option<Releasing>,
 }
 
 impl EndRequest {
-    /// The request of a dropped guard, which waits for no reply.
-    pub(super) const DROPPED: Self = Self { reply: None };
-
-    /// The request of a guard that waits for the reply.
-    pub(super) fn with_reply() -> (Self, oneshot::Receiver<Result<()>>) {
-        let (reply, answer) = oneshot::channel();
-        (Self { reply: Some(reply) }, answer)
+    pub(super) fn new(listed: Releasing, reply: Option<oneshot::Sender<Result<()>>>) -> Self {
+        Self { reply, _listed: Some(listed) }
     }
 
     pub(super) fn answer(self, result: Result<()>) {
@@ -146,7 +144,7 @@ impl<B: Backend> LeaseRecord<B> {
     pub(super) async fn end_request(&self) -> EndRequest {
         match self.receive(|message| matches!(message, Message::EndRequest(_))).await {
             Message::EndRequest(end_request) => end_request,
-            Message::Due(_) => EndRequest::DROPPED,
+            Message::Due(_) => EndRequest::default(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use super::{
     calls::{Cause, is_known, lost_error, pauses, renew_once, wait_for_retry},
     cleanup::Cleanup,
+    own_releases::Releasing,
     record::{EndRequest, Kept, LeaseRecord},
     schedule::Work,
 };
@@ -21,6 +22,7 @@ const DETACH_PAUSE: Duration = Duration::from_millis(50);
 pub(super) fn end_in_caller<B: Backend>(
     record: Arc<LeaseRecord<B>>,
     mut kept: Kept<B::Lease>,
+    listed: Releasing,
     mut cleanup: Cleanup<B>,
 ) -> Work<Result<()>> {
     // The future of an async function would store the lease twice.
@@ -28,10 +30,13 @@ pub(super) fn end_in_caller<B: Backend>(
         let result = end_hold(&record, &mut kept, &mut cleanup).await;
         if is_known(&result) {
             cleanup.disarm();
+            // The turn passes before a request that waits for this release goes on.
+            drop(kept);
         } else {
             drop(tokio::spawn(retry(record, kept, cleanup)));
             let_others_take_it();
         }
+        drop(listed);
         result
     })
 }
@@ -46,6 +51,8 @@ pub(super) async fn end_in_keeper<B: Backend>(
     let result = end_hold(&record, &mut kept, &mut cleanup).await;
     if is_known(&result) {
         cleanup.disarm();
+        // The turn passes before a request that waits for this release goes on.
+        drop(kept);
         end_request.answer(result);
     } else {
         end_request.answer(result);

@@ -158,11 +158,6 @@ impl Schedule {
         None
     }
 
-    /// Whether submitted work has not been started yet.
-    pub(crate) fn has_backlog(&self) -> bool {
-        self.timetables().iter().any(|timetable| !timetable.submitted.is_empty())
-    }
-
     fn timetables(&self) -> MutexGuard<'_, Vec<Timetable>> {
         self.timetables.lock().unwrap_or_else(PoisonError::into_inner)
     }

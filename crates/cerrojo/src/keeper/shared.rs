@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    own_holds::OwnHolds, queue::Queue, schedule::Schedule, shutdown::Rescue, status::Witness,
-    watched::Meters,
+    own_holds::OwnHolds, own_releases::OwnReleases, queue::Queue, schedule::Schedule,
+    shutdown::Rescue, status::Witness, watched::Meters,
 };
 use crate::{
     Drift, clock,
@@ -39,6 +39,7 @@ pub(crate) struct Shared<B> {
     pub(super) rescue: Rescue,
     pub(crate) queue: Arc<Queue>,
     pub(crate) own_holds: Arc<OwnHolds>,
+    pub(crate) own_releases: Arc<OwnReleases>,
     /// Measures [`KEEPER_LIMIT`].
     pub(super) timer: Arc<Timer>,
 }
@@ -48,8 +49,19 @@ impl<B: Backend> Shared<B> {
         let meters = Meters::new(backend.kind(), settings.label_lock_name);
         let (open, schedule, rescue) = (TaskTracker::new(), Arc::default(), Rescue::default());
         let (backend, queue, own_holds) = (Arc::new(backend), Arc::default(), Arc::default());
-        let timer = Timer::new(KEEPER_LIMIT);
-        Self { backend, settings, meters, open, schedule, rescue, queue, own_holds, timer }
+        let (own_releases, timer) = (Arc::default(), Timer::new(KEEPER_LIMIT));
+        Self {
+            backend,
+            settings,
+            meters,
+            open,
+            schedule,
+            rescue,
+            queue,
+            own_holds,
+            own_releases,
+            timer,
+        }
     }
 
     pub(crate) fn validity(&self, lease: &B::Lease) -> Validity {

@@ -49,6 +49,8 @@ impl<B: Backend> Locker<B> {
 
     /// Acquires `name` only if it is free now. The same as `acquire(name).wait(Wait::No)`.
     ///
+    /// If this locker is just releasing `name`, as for a dropped guard, the call first waits for that answer, for 5 s at most.
+    ///
     /// # Errors
     ///
     /// As [`Locker::acquire`]; [`ErrorKind::Contended`] when it is not free.

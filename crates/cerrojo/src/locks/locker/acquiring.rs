@@ -81,9 +81,8 @@ impl<B: Backend> Locker<B> {
         request: impl Fn() -> Request,
     ) -> Result<Guard<TokenOf<B>>> {
         let _pending = self.count_pending()?;
-        if matches!(wait, Wait::No) && self.inner.shared.schedule.has_backlog() {
-            // Lets the release of a guard that was just dropped go first.
-            tokio::task::yield_now().await;
+        if wait.is_over() {
+            self.inner.shared.own_releases.wait_for(name).await;
         }
         loop {
             let turn = self.turn(name, share, wait).await?;

@@ -1,0 +1,33 @@
+//! A dropped guard is released in the background, while its task goes on.
+
+use std::time::Duration;
+
+use cerrojo::{Share, Wait};
+use cerrojo_trials::{Outcome, runtime};
+use futures_util::FutureExt;
+use libtest_mimic::Trial;
+
+use crate::site::{connect, on};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    // Proves: clean-up
+    let name = "a_request_that_does_not_wait_is_not_refused_by_a_guard_that_was_dropped";
+    on(name, &["local", "postgres", "redis"], asks_again)
+}
+
+fn asks_again(url: &str) -> Outcome {
+    runtime().block_on(async {
+        let locks = connect(url).await?;
+        for round in 0..60 {
+            let share = [Share::Exclusive, Share::Shared][round % 2];
+            let guard = locks.acquire("job").share(share).await?;
+            match round % 3 {
+                0 => drop(guard.release().now_or_never()),
+                _ => drop(guard),
+            }
+            let wait = if round % 5 == 0 { Duration::ZERO.into() } else { Wait::No };
+            locks.acquire("job").wait(wait).await?.release().await?;
+        }
+        Ok(())
+    })
+}
