@@ -73,6 +73,8 @@ pub fn trials<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         shares::shares_stay_when_the_first_release_breaks_the_earliest,
         guarded::whoever_was_overtaken_is_told_both_tokens_and_writes_nothing,
         guarded::nobody_writes_after_the_release,
+        guarded::tasks_that_each_look_up_and_write_cost_little_more_than_one,
+        guarded::a_write_that_is_voided_again_and_again_ends_and_says_so,
         guarded::a_claim_of_another_store_is_refused,
         guarded::shares_of_permits_may_write_and_readers_may_not,
         clocks::a_holder_whose_wall_clock_jumps_holds_on,

@@ -30,6 +30,8 @@ mod lease;
 mod live;
 mod moves;
 mod pool;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod repeats;
 mod runtime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod shares;
@@ -41,6 +43,8 @@ pub use backend::Sessions;
 pub(crate) use encoding::{decode_name, encode_name};
 pub use lease::SessionLease;
 pub use pool::{SESSIONS_MAX, Sharing};
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+pub(crate) use repeats::{Repeats, kept_being_voided};
 pub use runtime::SessionRuntime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use shares::{Blockers, Outlook, count_holders, decode_share, encode_share};

@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 use crate::{
     Error, ErrorKind, LockName, StoreId,
     fence::Stale,
-    kit::{certificates::Unreadable, error::StoreError},
+    kit::{certificates::Unreadable, error::StoreError, sessions::kept_being_voided},
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +70,8 @@ pub(super) enum EtcdError {
     NotHeld(LockName),
     #[error("this hold only reads `{0}`: a guarded write needs an exclusive hold or permits")]
     OnlyReads(LockName),
+    #[error("{}", kept_being_voided(.0))]
+    Voided(LockName),
     #[error(
         "`{0}` is held by another program, which would not notice a break: only --now (Break::Now) can free this lock"
     )]
@@ -187,6 +189,7 @@ impl StoreError for EtcdError {
             | Self::Handshake { .. }
             | Self::DialTooSlow(_)
             | Self::NotSent
+            | Self::Voided(_)
             | Self::Leaders => ErrorKind::Unavailable,
             Self::Shared(error) => error.kind(),
             Self::SessionRuntime(error) => error.kind(),

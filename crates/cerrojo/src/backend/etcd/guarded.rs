@@ -8,12 +8,16 @@ use super::{
     entry::share_of,
     error::EtcdError,
     keys::owner_of,
-    wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},
+    wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest, TxnResponse},
 };
 use crate::{
     Claim, Result, Share,
     fence::Stale,
-    kit::{error::At, sessions::SessionStore, versions::Versions},
+    kit::{
+        error::At,
+        sessions::{Repeats, SessionStore},
+        versions::Versions,
+    },
 };
 
 /// The key that holds a lock. It exists exactly as long as the lock is held.
@@ -107,7 +111,9 @@ impl HeldKey {
     ///
     /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when the lock is not held any more, with [`Stale`] as its source if
     /// another owner was granted the lock; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) when the request is too
-    /// large, the user may not write there, or the hold was downgraded. Nothing was written then.
+    /// large, the user may not write there, or the hold was downgraded;
+    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when look-ups or renewals of this hold have voided every
+    /// attempt for 5 s. Nothing was written then.
     /// [`ErrorKind::Indeterminate`](crate::ErrorKind::Indeterminate): the changes may or may not have been written.
     ///
     /// # Cancel safety
@@ -119,6 +125,7 @@ impl HeldKey {
 
     async fn try_write(&self, writes: Writes) -> Result<(), EtcdError> {
         let holder = RangeRequest::oldest(&self.store.space.queue(&self.claim.name));
+        let mut repeats = Repeats::default();
         loop {
             let version = self.version().await?;
             let write = TxnRequest::when([Compare::changed(&self.key, version)])
@@ -131,11 +138,10 @@ impl HeldKey {
             if answer.succeeded {
                 return Ok(());
             }
-            let mut found = answer.found();
-            match found.next_one()?.filter(|own| own.create_revision == self.create_revision()) {
-                // Nothing was done: the key was rewritten or renewed meanwhile.
-                Some(own) => self.versions.learn(unless_reader(&self.claim, own)?.mod_revision),
-                None => return Err(refused(&self.claim, found.next_one()?)),
+            // Nothing was done: the key was rewritten or renewed meanwhile.
+            self.versions.learn(newer_version(&self.claim, answer)?);
+            if !repeats.allows_another() {
+                return Err(EtcdError::Voided(self.claim.name.clone()));
             }
         }
     }
@@ -209,15 +215,26 @@ async fn rewrite_key(store: &EtcdClient, claim: &Claim) -> Result<(Vec<u8>, i64)
     let is_claimed = |held: &KeyValue| {
         held.create_revision == created(claim) && owner_of(&held.key) == Some(claim.owner)
     };
-    loop {
-        let first = store.first(&claim.name).await?;
-        let held = store.holder_from(&claim.name, first.clone(), &is_claimed).await?;
-        let held = unless_reader(claim, held.ok_or_else(|| refused(claim, first))?)?;
-        let same = TxnRequest::when([Compare::changed(&held.key, held.mod_revision)])
-            .then([RequestOp::change(&held.key, held.value)]);
-        let answer = store.link.ask(same).await?;
-        if answer.succeeded {
-            return Ok((held.key, answer.revision()));
-        }
+    let first = store.first(&claim.name).await?;
+    let held = store.holder_from(&claim.name, first.clone(), &is_claimed).await?;
+    let held = unless_reader(claim, held.ok_or_else(|| refused(claim, first))?)?;
+    let holder = RangeRequest::oldest(&store.space.queue(&claim.name));
+    let same = TxnRequest::when([Compare::changed(&held.key, held.mod_revision)])
+        .then([RequestOp::change(&held.key, held.value)])
+        .otherwise([RequestOp::get(&held.key), holder.into()]);
+    let answer = store.link.ask(same).await?;
+    match answer.succeeded {
+        true => Ok((held.key, answer.revision())),
+        // A new version voids the earlier writes, whoever has made it.
+        false => Ok((held.key, newer_version(claim, answer)?)),
+    }
+}
+
+/// The key's version, from a failed transaction that has read the key and then the earliest holder.
+fn newer_version(claim: &Claim, answer: TxnResponse) -> Result<i64, EtcdError> {
+    let mut found = answer.found();
+    match found.next_one()?.filter(|own| own.create_revision == created(claim)) {
+        Some(own) => Ok(unless_reader(claim, own)?.mod_revision),
+        None => Err(refused(claim, found.next_one()?)),
     }
 }

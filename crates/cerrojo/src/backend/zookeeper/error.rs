@@ -4,7 +4,11 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use zookeeper_client::Error as Driver;
 
-use crate::{Error, ErrorKind, LockName, StoreId, fence::Stale, kit::error::StoreError};
+use crate::{
+    Error, ErrorKind, LockName, StoreId,
+    fence::Stale,
+    kit::{error::StoreError, sessions::kept_being_voided},
+};
 
 /// The code by which a server refuses an ephemeral node to a session that it alone knows.
 const LOCAL_SESSION: i32 = -120;
@@ -59,6 +63,8 @@ pub(super) enum ZkError {
     NotHeld(LockName),
     #[error("this hold only reads `{0}`: a guarded write needs an exclusive hold or permits")]
     OnlyReads(LockName),
+    #[error("{}", kept_being_voided(.0))]
+    Voided(LockName),
     #[error("the claim on `{0}` belongs to another store, {1}")]
     OtherStore(LockName, StoreId),
     #[error("the entry for `{0}` changed during every attempt to update it")]
@@ -124,7 +130,9 @@ impl StoreError for ZkError {
             Self::Pem(_) | Self::Tls(_) => ErrorKind::Invalid,
             Self::SessionRuntime(error) => error.kind(),
             Self::Dial(error) => kind_of_dial(error),
-            Self::DialTooSlow(_) | Self::TooMany | Self::KeptChanging(_) => ErrorKind::Unavailable,
+            Self::DialTooSlow(_) | Self::TooMany | Self::KeptChanging(_) | Self::Voided(_) => {
+                ErrorKind::Unavailable
+            }
             Self::Call(error) => kind_of_call(error),
             Self::NoAnswer(_) | Self::Answer(_) | Self::OnlyBroken(_) => ErrorKind::Indeterminate,
             Self::Ended | Self::Stale(_) | Self::NotHeld(_) => ErrorKind::Lost,

@@ -13,12 +13,12 @@ use super::{
 use crate::{
     Claim, Error, Result, Share,
     fence::Stale,
-    kit::{mutex::Mutex, sessions::SessionStore},
+    kit::{
+        mutex::Mutex,
+        sessions::{Repeats, SessionStore},
+    },
     spi::Inspect,
 };
-
-/// How often a write is tried while others keep changing the node's version.
-const TRIES_MAX: usize = 50;
 
 /// The request size that every usable server accepts.
 const SIZE_CERTAIN: usize = 900_000;
@@ -118,7 +118,9 @@ impl HeldNode {
     ///
     /// [`ErrorKind::Lost`](crate::ErrorKind::Lost) when the lock is not held any more, with [`Stale`] as its source if
     /// another owner was granted the lock; [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) when one of the writes
-    /// cannot be done, the user may not do it, or the hold was downgraded. Nothing was written then.
+    /// cannot be done, the user may not do it, or the hold was downgraded;
+    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when look-ups or renewals of this hold have voided every
+    /// attempt for 5 s. Nothing was written then.
     /// [`ErrorKind::Indeterminate`](crate::ErrorKind::Indeterminate): the changes may or may not have been written.
     ///
     /// # Cancel safety
@@ -158,7 +160,8 @@ impl HeldNode {
     /// False: the lock is not held any more.
     async fn write_all(&self, store: &ZooKeeperStore, writes: &[Write]) -> Result<bool, ZkError> {
         self.is_readable(store, writes).await?;
-        for _ in 0..TRIES_MAX {
+        let mut repeats = Repeats::default();
+        loop {
             let node = Arc::clone(&self.now.lock());
             match node.write(store, writes).await? {
                 Written::Yes => return Ok(true),
@@ -168,8 +171,10 @@ impl HeldNode {
                     *self.now.lock() = Arc::new(next);
                 }
             }
+            if !repeats.allows_another() {
+                return Err(ZkError::Voided(self.claim.name.clone()));
+            }
         }
-        Err(ZkError::KeptChanging(self.claim.name.clone()))
     }
 }
 
@@ -219,7 +224,8 @@ async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkE
     let find = |connection: Connection| async move {
         hold_of(&connection, (lock, connection.queue(lock).await?), claim.owner).await
     };
-    for _ in 0..TRIES_MAX {
+    let (mut repeats, mut seen) = (Repeats::default(), None);
+    while repeats.allows_another() {
         let (node, content) = match store.read(find).await? {
             Hold::By(node, content) => (node, content),
             Hold::None => return Ok(None),
@@ -231,8 +237,16 @@ async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkE
         if share_of(&node, &content.0) == Share::Shared {
             return Err(ZkError::OnlyReads(claim.name.clone()));
         }
-        if let Some(node) = Node::settled(store, format!("{lock}/{node}"), &content).await? {
-            return Ok(Some(node));
+        let path = format!("{lock}/{node}");
+        let settled = match seen.replace(content.1) {
+            // A new version voids the earlier writes, whoever has made it.
+            Some(seen) if seen.czxid == content.1.czxid && seen.version < content.1.version => {
+                Some(Node::raised(path, seen.version, content.1.version))
+            }
+            _ => Node::settled(store, path, &content).await?,
+        };
+        if settled.is_some() {
+            return Ok(settled);
         }
     }
     Err(ZkError::KeptChanging(claim.name.clone()))

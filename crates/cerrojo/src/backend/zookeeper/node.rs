@@ -41,7 +41,12 @@ impl Node {
         read: &Content,
     ) -> Result<Option<Self>, ZkError> {
         let raised = raise(store, &path, read).await?;
-        Ok(raised.map(|version| Self { path, versions: Versions::new(version, read.1.version) }))
+        Ok(raised.map(|version| Self::raised(path, read.1.version, version)))
+    }
+
+    /// A node whose abandoned writes name the version `from` at most.
+    pub(super) fn raised(path: String, from: i32, to: i32) -> Self {
+        Self { path, versions: Versions::new(to, from) }
     }
 
     /// Writes if the node has its known version. Otherwise reads the new version.
