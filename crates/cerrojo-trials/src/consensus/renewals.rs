@@ -1,6 +1,9 @@
 //! Locks that are renewed by their owner id while somebody keeps them.
 
-use cerrojo::{FencedGuard, Instant, LeaseState, LockName, Locker};
+use cerrojo::{
+    ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, OwnerId, clock, spi::Backend,
+};
+use cerrojo_testbed::{Direction, Proxy};
 
 use super::{
     route::Route,
@@ -9,8 +12,8 @@ use super::{
     timing::ENDLESS_MS,
 };
 use crate::{
-    checks::{goes_on, is_lost},
-    time::{ttl, until},
+    checks::{check_error, goes_on, is_lost},
+    time::{millis, soon, ttl, until},
     trial::Outcome,
     waiter::{NAME, Waiter},
 };
@@ -67,4 +70,46 @@ pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S
     let (next, late) = waiter.entered_after(begun).await?;
     assert!(late >= promised, "free after {late:?}, not {promised:?}");
     Ok(next.release().await?)
+}
+
+/// Each renewal ends the session that the resume has just seen.
+pub async fn a_resume_that_renewals_keep_overtaking_says_so<S: Store>(site: Site<S>) -> Outcome {
+    overtaken(site, async |near, name, owner| near.renew(name, owner, ttl(ENDLESS_MS)).await).await
+}
+
+pub async fn a_resume_that_resumes_keep_overtaking_says_so<S: Store>(site: Site<S>) -> Outcome {
+    overtaken(site, async |near, name, owner| near.resume(name, owner, ttl(ENDLESS_MS)).await).await
+}
+
+/// A client far from the store resumes the lease, and a near one moves it again and again.
+async fn overtaken<S: Store, T>(
+    site: Site<S>,
+    move_it: impl AsyncFn(&S::Backend, &LockName, OwnerId) -> T,
+) -> Outcome {
+    let (near, proxy) = (S::connect(&site.url("")).await?, Proxy::start(site.ports()[0])?);
+    let far = S::connect(&site.url_at(&[proxy.port()], "call_limit_ms=4000")).await?;
+    let guard = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
+    let (name, owner) = (guard.name().clone(), guard.owner());
+    guard.detach().await?;
+    proxy.delay(Direction::ToServer, millis(150))?;
+    let moving = async {
+        loop {
+            drop(move_it(&near, &name, owner).await);
+            clock::sleep(millis(20)).await;
+        }
+    };
+    // On a busy machine it may get through, or find no answer.
+    let resuming = async {
+        loop {
+            match far.resume(&name, owner, ttl(ENDLESS_MS)).await {
+                Err(error) if error.kind() != ErrorKind::Indeterminate => return error,
+                _ => {}
+            }
+        }
+    };
+    let error = tokio::select! {
+        error = soon("a resume that fails", resuming) => error?,
+        () = moving => unreachable!(),
+    };
+    check_error(&error, &[ErrorKind::Unavailable], &["keeps being moved", "renew or resume"])
 }

@@ -42,6 +42,8 @@ pub use backend::Sessions;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use encoding::{decode_name, encode_name};
 pub use lease::SessionLease;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+pub(crate) use moves::keeps_being_moved;
 pub use pool::{SESSIONS_MAX, Sharing};
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use repeats::{Repeats, kept_being_voided};

@@ -7,7 +7,11 @@ use tonic::{Code, Status};
 use crate::{
     Error, ErrorKind, LockName, StoreId,
     fence::Stale,
-    kit::{certificates::Unreadable, error::StoreError, sessions::kept_being_voided},
+    kit::{
+        certificates::Unreadable,
+        error::StoreError,
+        sessions::{keeps_being_moved, kept_being_voided},
+    },
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +76,8 @@ pub(super) enum EtcdError {
     OnlyReads(LockName),
     #[error("{}", kept_being_voided(.0))]
     Voided(LockName),
+    #[error("{}", keeps_being_moved(.0))]
+    KeptMoving(LockName),
     #[error(
         "`{0}` is held by another program, which would not notice a break: only --now (Break::Now) can free this lock"
     )]
@@ -190,6 +196,7 @@ impl StoreError for EtcdError {
             | Self::DialTooSlow(_)
             | Self::NotSent
             | Self::Voided(_)
+            | Self::KeptMoving(_)
             | Self::Leaders => ErrorKind::Unavailable,
             Self::Shared(error) => error.kind(),
             Self::SessionRuntime(error) => error.kind(),

@@ -30,6 +30,8 @@ use crate::{
 
 /// How often a heartbeat is sent while the leader keeps changing.
 const BEATS_MAX: u32 = 5;
+/// How often an entry is read while it keeps leaving the lease that the read has shown.
+const READS_MAX: u32 = 5;
 /// The pause after a failed watch or check.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
@@ -227,14 +229,19 @@ impl EtcdSession {
         name: &LockName,
         owner: OwnerId,
     ) -> Result<Option<HeldEntry<Entry>>, EtcdError> {
-        let Some(entry) = self.find_held(name, owner).await? else { return Ok(None) };
-        if entry.lease == self.lease {
-            return Ok(Some(HeldEntry { entry, ttl: self.ttl }));
+        for _ in 0..READS_MAX {
+            let Some(entry) = self.find_held(name, owner).await? else { return Ok(None) };
+            if entry.lease == self.lease {
+                return Ok(Some(HeldEntry { entry, ttl: self.ttl }));
+            }
+            let state = self.store.link.ask(LeaseTimeToLiveRequest { id: entry.lease }).await?;
+            let ttl = u64::try_from(state.granted_ttl).ok().and_then(|ttl| Ttl::secs(ttl).ok());
+            // A lease that has just ended proves no loss: a renewal revokes the lease that the entry has left.
+            if let Some(ttl) = ttl {
+                return Ok(Some(HeldEntry { entry, ttl }));
+            }
         }
-        let state = self.store.link.ask(LeaseTimeToLiveRequest { id: entry.lease }).await?;
-        // If the lease has just ended, so has the entry.
-        let ttl = u64::try_from(state.granted_ttl).ok().and_then(|ttl| Ttl::secs(ttl).ok());
-        Ok(ttl.map(|ttl| HeldEntry { entry, ttl }))
+        Err(EtcdError::KeptMoving(name.clone()))
     }
 
     async fn take_over(&self, entry: &mut Entry) -> Result<bool, EtcdError> {

@@ -7,7 +7,10 @@ use zookeeper_client::Error as Driver;
 use crate::{
     Error, ErrorKind, LockName, StoreId,
     fence::Stale,
-    kit::{error::StoreError, sessions::kept_being_voided},
+    kit::{
+        error::StoreError,
+        sessions::{keeps_being_moved, kept_being_voided},
+    },
 };
 
 /// The code by which a server refuses an ephemeral node to a session that it alone knows.
@@ -67,7 +70,7 @@ pub(super) enum ZkError {
     Voided(LockName),
     #[error("the claim on `{0}` belongs to another store, {1}")]
     OtherStore(LockName, StoreId),
-    #[error("the entry for `{0}` changed during every attempt to update it")]
+    #[error("{}", keeps_being_moved(.0))]
     KeptChanging(LockName),
     #[error(
         "{0} was created by another program, which would not notice a break: only --now \

@@ -7,13 +7,13 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Session, SessionEnd, SessionLease, SessionStore,
-    client::{Client, TRIES_MAX, ended_too_soon},
+    client::{Client, TRIES_MAX},
     lease::Length,
     live::LiveSession,
     pool,
     store::EntryOf,
 };
-use crate::{ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, spi::not_held};
+use crate::{Error, ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, spi::not_held};
 
 /// How often a move is tried while the entry keeps changing.
 const MOVES_MAX: u32 = TRIES_MAX * 3;
@@ -27,6 +27,25 @@ enum Moved<E> {
     /// The entry has changed meanwhile.
     Changed,
     NotHeld,
+}
+
+/// The message for a call that other clients have overtaken at each attempt.
+pub(crate) fn keeps_being_moved(name: &LockName) -> String {
+    format!(
+        "the lease of `{name}` keeps being moved or changed: other clients renew or resume it at the same time, or make \
+         guarded writes"
+    )
+}
+
+/// The error after the last attempt. `ended` counts those whose session has ended; the others were overtaken.
+fn not_moved(name: &LockName, ended: u32) -> Error {
+    let message = match ended > MOVES_MAX / 2 {
+        true => format!(
+            "the lease of `{name}` could not be moved to a new session: sessions expire or are closed too soon"
+        ),
+        false => keeps_being_moved(name),
+    };
+    Error::new(ErrorKind::Unavailable, message)
 }
 
 /// Moves the owner's lock to this session, unless its current session is longer.
@@ -67,11 +86,15 @@ impl<S: SessionStore> Client<S> {
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<SessionLease<S>> {
+        let mut ended = 0;
         for _ in 0..MOVES_MAX {
             let own = self.session(ttl).await?;
             let guard = own.move_guard(name, owner).await;
             let held = own.session.held(name, owner).await;
-            let Some(held) = own.unless_ended(held)? else { continue };
+            let Some(held) = own.unless_ended(held)? else {
+                ended += 1;
+                continue;
+            };
             let Some(held) = held else {
                 guard.disarm();
                 return Err(not_held(name));
@@ -86,8 +109,9 @@ impl<S: SessionStore> Client<S> {
                 lease.keep_for(Length::of(&*own.session));
                 return Ok(lease);
             }
+            ended += u32::from(live.has_ended());
         }
-        Err(ended_too_soon(name))
+        Err(not_moved(name, ended))
     }
 
     /// `None`: the entry has changed, or the session has ended.
@@ -119,13 +143,16 @@ impl<S: SessionStore> Client<S> {
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<SessionLease<S>> {
-        let mut wanted = ttl;
+        let (mut wanted, mut ended) = (ttl, 0);
         for _ in 0..MOVES_MAX {
             let begun = Instant::now();
             let alone = self.store.open(wanted, SessionEnd::Ttl).await?;
             let moved = match move_to(&alone, name, owner).await {
                 // The session has ended, not the lock: it took longer than its TTL.
-                Err(error) if error.kind() == ErrorKind::Lost => continue,
+                Err(error) if error.kind() == ErrorKind::Lost => {
+                    ended += 1;
+                    continue;
+                }
                 moved => moved?,
             };
             match moved {
@@ -150,6 +177,6 @@ impl<S: SessionStore> Client<S> {
             }
             alone.close().await;
         }
-        Err(ended_too_soon(name))
+        Err(not_moved(name, ended))
     }
 }
