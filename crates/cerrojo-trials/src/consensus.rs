@@ -4,6 +4,7 @@
 pub mod clocks;
 pub mod costs;
 pub mod count;
+pub mod forks;
 pub mod guarded;
 pub mod late;
 pub mod loss;
@@ -34,6 +35,7 @@ pub use timing::ENDLESS_MS;
 pub fn play<S: Store>(role: &str, url: &str, more: &[&str]) -> Result<()> {
     match role {
         "count" => count::play::<S>(url, more),
+        forks::ROLE => forks::play::<S>(url),
         "write" => loss::play::<S>(url, more),
         waiter_process::ROLE => waiter_process::play(S::open(url), |guard| guard.token().get()),
         _ => panic!("no role {role}"),

@@ -41,6 +41,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         renewals::a_renewal_that_is_given_up_takes_no_other_along,
         sessions::ttls_are_as_the_servers_grant_them,
         sessions::the_next_session_for_waiters_is_another_one,
+        sessions::a_child_that_was_forked_after_a_connect_is_told_to_fork_first,
         store::a_user_keeps_others_out,
     ];
     let is_ignored = shares::is_kazoo_ignored();

@@ -7,7 +7,7 @@ use cerrojo::{
     spi::{Backend, Request},
 };
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_trials::{LONG, Outcome, connected, millis, ttl};
+use cerrojo_trials::{LONG, Outcome, connected, consensus::forks, millis, ttl};
 
 use super::site::{NAME, Site};
 
@@ -80,4 +80,10 @@ pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_t
     let next = site.locks().await?.1.acquire(NAME).wait(LONG).await?;
     assert_eq!(guard.state(), LeaseState::Lost, "two at once");
     Ok(next.release().await?)
+}
+
+#[allow(clippy::unused_async, reason = "as the other tests")]
+pub(crate) async fn a_child_that_was_forked_after_a_connect_connects_again(site: Site) -> Outcome {
+    assert_eq!(forks::connect_again(&site.url())?, "granted");
+    Ok(())
 }

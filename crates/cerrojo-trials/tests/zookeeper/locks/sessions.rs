@@ -5,7 +5,7 @@ use cerrojo::{
     sessions::{Session, SessionEnd, SessionStore},
     spi::Request,
 };
-use cerrojo_trials::{Outcome, millis, ttl};
+use cerrojo_trials::{Outcome, consensus::forks, millis, ttl};
 
 use super::site::{NAME, Site};
 
@@ -35,5 +35,15 @@ pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> O
     let line = site.queue().await?;
     let [first, second] = &line[..] else { return Err(format!("{line:?}").into()) };
     assert_ne!(first.split('-').nth(1), second.split('-').nth(1));
+    Ok(())
+}
+
+/// The driver's threads do not survive a fork.
+#[allow(clippy::unused_async, reason = "as the other tests")]
+pub(crate) async fn a_child_that_was_forked_after_a_connect_is_told_to_fork_first(
+    site: Site,
+) -> Outcome {
+    let said = forks::connect_again(&site.url())?;
+    assert!(said.starts_with("error invalid") && said.contains("fork first"), "{said}");
     Ok(())
 }

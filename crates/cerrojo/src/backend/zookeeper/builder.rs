@@ -28,8 +28,9 @@ impl ZooKeeper {
     /// # Errors
     ///
     /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a permanent error: a wrong URL, a user without the needed
-    /// permissions. [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when no server can be reached now, or
-    /// there is no majority of them.
+    /// permissions, or a process that was forked after its parent had connected.
+    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when no server can be reached now, or there is no majority
+    /// of them.
     ///
     /// # Cancel safety
     ///

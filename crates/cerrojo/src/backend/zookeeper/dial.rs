@@ -4,7 +4,7 @@ use std::{
     io::{self, Read},
     net::{TcpStream, ToSocketAddrs},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -21,6 +21,7 @@ use super::{
 use crate::{
     clock::{self, Instant},
     kit::sessions::{SessionEnd, SessionRuntime},
+    runtime::process::Process,
     spi::CALL_LIMIT,
 };
 
@@ -30,6 +31,9 @@ const SILENCE: Duration = Duration::from_millis(650);
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The delay before one more parallel connection attempt, and the most attempts at a time.
 const ANOTHER: (Duration, usize) = (Duration::from_millis(300), 4);
+
+/// The process that has started the driver's threads. They are global (`async-io`), and a forked child cannot start them again.
+static DRIVER_RUNS_IN: OnceLock<Process> = OnceLock::new();
 
 /// Opens sessions on the store's runtime.
 #[derive(Debug)]
@@ -77,6 +81,9 @@ impl Dial {
             },
             call_limit: config.call_limit,
         });
+        if DRIVER_RUNS_IN.get_or_init(Process::this).is_forked() {
+            return Err(ZkError::Forked);
+        }
         Ok(Self { runtime: SessionRuntime::start().map_err(ZkError::SessionRuntime)?, to })
     }
 

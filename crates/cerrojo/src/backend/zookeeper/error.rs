@@ -28,6 +28,11 @@ pub(super) enum ZkError {
     Tls(#[source] Driver),
     #[error("{0}")]
     SessionRuntime(#[source] Error),
+    #[error(
+        "this process was forked from one that had already connected to ZooKeeper, and the driver's threads do not \
+         survive a fork: fork first and connect afterwards, or start the child with exec"
+    )]
+    Forked,
     #[error("no session was opened: {0}")]
     Dial(#[source] Driver),
     #[error(
@@ -123,6 +128,7 @@ impl StoreError for ZkError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Config(_)
+            | Self::Forked
             | Self::TtlTooLong { .. }
             | Self::Foreign(_)
             | Self::TooLarge(_)
