@@ -77,6 +77,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         init::a_database_that_is_not_utf8_is_refused_before_anything_is_made,
         init::a_function_of_the_server_that_is_not_for_all_is_named_with_its_grant,
         init::stores_whose_tables_would_be_called_the_same_are_refused,
+        init::a_table_whose_name_is_taken_is_refused_with_the_reason,
         init::the_files_applied_one_by_one_make_the_same_as_init,
         released::a_store_of_the_first_release_is_brought_up_to_date_beside_its_clients,
         released::a_store_of_the_first_release_is_brought_up_to_date_while_a_dump_is_made,

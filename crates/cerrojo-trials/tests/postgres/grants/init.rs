@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::{session::Session, site::Site};
-use crate::server::Locks;
+use crate::server::{Locks, ROLE};
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../cerrojo/src/backend/postgres/sql");
 /// How often the tables are made again while they are in use.
@@ -194,5 +194,25 @@ pub(crate) async fn stores_whose_tables_would_be_called_the_same_are_refused(
         check_error(&error, &[ErrorKind::Invalid], &["a schema of its own"])?;
         builder(&table).schema(format!("s_{table}")).init().await?;
     }
+    Ok(())
+}
+
+/// Each name is fine in a schema of its own, so none can be refused by its spelling.
+pub(crate) async fn a_table_whose_name_is_taken_is_refused_with_the_reason(site: Site) -> Outcome {
+    let builder = |table: &str| Postgres::builder(&site.url_of("postgres")).table(table);
+    let (table, session) = (&site.table, site.session().await?);
+    session.ask(&format!("CREATE TABLE cerrojo.users_{table} (id int)")).await?;
+    session.ask(&format!("CREATE TABLE cerrojo.other_{table}_waiter (id int)")).await?;
+    let taken = ["_pkey", "_waiter_pkey", "_next"].map(|suffix| format!("{table}{suffix}"));
+    for table in taken.into_iter().chain([format!("users_{table}"), format!("other_{table}")]) {
+        let error = builder(&table).init().await.unwrap_err();
+        check_error(&error, &[ErrorKind::Invalid], &["a schema of its own"])?;
+    }
+    builder(&format!("{table}_pkey")).schema(format!("s_{table}")).init().await?;
+    // PostgreSQL gives the array of each type this name, and another one when the name is wanted.
+    let like_an_array = Site { table: format!("_{table}"), server: site.server.clone() };
+    builder(&like_an_array.table).grant_to(ROLE).init().await?;
+    let (locks, others) = (like_an_array.locks().await?, site.locks().await?);
+    let _both = (locks.try_acquire("a").await?, others.try_acquire("a").await?);
     Ok(())
 }

@@ -99,7 +99,8 @@ INSERT INTO "cerrojo"."lock_life" (life) VALUES ('') ON CONFLICT DO NOTHING;
 -- The functions for batches answer with an array for each column, `requests` being places in their arguments.
 DO $$
 BEGIN
-    IF to_regtype('"cerrojo"."lock_answer"') IS NULL THEN
+    -- Not to_regtype: for a table name that begins with `_`, that would find the array of another store's type.
+    IF to_regclass('"cerrojo"."lock_answer"') IS NULL THEN
         CREATE TYPE "cerrojo"."lock_answer" AS (outcome text, token bigint, held text);
     END IF;
 END
