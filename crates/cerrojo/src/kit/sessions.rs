@@ -15,7 +15,7 @@
 //! * After a lost reply, an entry is found again by its owner. A removal that fails is retried until the entry or its
 //!   session has gone.
 //! * A lock that is detached, or renewed by its owner id, moves to a session of its own. A resumed lock moves to a
-//!   session of the resuming process. Neither move shortens the TTL. The keeper follows the lock, and moves it back
+//!   session of the resuming process. Neither move shortens the lease. The keeper follows the lock, and moves it back
 //!   shortly before the longer promise ends.
 //!
 //! A store that [has shares](SessionStore::has_shares) keeps a [`Share`](crate::Share) with each entry. An entry then holds when

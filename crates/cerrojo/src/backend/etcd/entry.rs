@@ -137,3 +137,10 @@ pub(super) fn is_broken(note: &[u8]) -> bool {
 pub(super) fn moves(note: &[u8]) -> u32 {
     Note::read(note).map_or(0, |note| note.moves)
 }
+
+/// The same note, with one more move counted.
+pub(super) fn moved_once_more(note: &[u8]) -> Vec<u8> {
+    let mut note = Note::read(note).unwrap_or_default();
+    note.moves = note.moves.wrapping_add(1);
+    note.to_bytes()
+}

@@ -1,10 +1,10 @@
 //! A session: an etcd lease and its entries.
 
-use std::{num::NonZeroU64, sync::Arc, time::Duration};
+use std::{num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
 
 use super::{
     client::EtcdClient,
-    entry::{Entry, is_broken, moves},
+    entry::{Entry, is_broken, moved_once_more, moves},
     error::EtcdError,
     heartbeat::Heartbeat,
     keys::{DETACHED, owner_of},
@@ -19,7 +19,6 @@ use crate::{
     clock::{self, Instant},
     kit::{
         error::{At, StoreError},
-        note::Note,
         on_drop::OnDrop,
         sessions::{HeldEntry, Outlook, Position, Session},
         versions::Versions,
@@ -245,9 +244,7 @@ impl EtcdSession {
     }
 
     async fn take_over(&self, entry: &mut Entry) -> Result<bool, EtcdError> {
-        let mut note = Note::read(&entry.note).unwrap_or_default();
-        note.moves = note.moves.wrapping_add(1);
-        let (note, queue) = (note.to_bytes(), entry.queue());
+        let (note, queue) = (moved_once_more(&entry.note), entry.queue());
         let take = TxnRequest::when([Compare::changed(&entry.key, entry.changed)])
             .then([RequestOp::put(&entry.key, note.clone(), self.lease)]);
         loop {
@@ -269,6 +266,34 @@ impl EtcdSession {
                 Versioned::Outdated => {}
             }
         }
+    }
+
+    /// etcd rounds down to whole seconds.
+    async fn time_left_in(&self, lease: i64) -> Result<Option<Range<Duration>>, EtcdError> {
+        // A full database takes neither a move nor a touch.
+        if self.no_room.is_some() || !self.is_detached(lease).await? {
+            return Ok(None);
+        }
+        let state = self.store.link.ask(LeaseTimeToLiveRequest { id: lease }).await?;
+        // A leader that is just being replaced may answer with centuries.
+        let left = u64::try_from(state.ttl).ok().filter(|_| state.ttl <= state.granted_ttl);
+        Ok(left.map(|left| Duration::from_secs(left)..Duration::from_secs(left + 1)))
+    }
+
+    async fn is_detached(&self, lease: i64) -> Result<bool, EtcdError> {
+        let session = RangeRequest::one(&self.store.space.session(lease));
+        Ok(self.store.link.ask(session).await?.one().is_some_and(|it| it.value == DETACHED))
+    }
+
+    async fn rewrite(&self, entry: &mut Entry) -> Result<bool, EtcdError> {
+        let note = moved_once_more(&entry.note);
+        let rewrite = TxnRequest::when([Compare::changed(&entry.key, entry.changed)])
+            .then([RequestOp::change(&entry.key, note.clone())]);
+        let answer = self.ask(rewrite).await?;
+        if answer.succeeded {
+            entry.saw(answer.revision(), &note);
+        }
+        Ok(answer.succeeded)
     }
 
     /// An abandoned move could arrive just before this lease ends, and the keeper would notice too late. So this blocks
@@ -337,10 +362,7 @@ impl EtcdSession {
         entry: &Entry,
         no_room: &Arc<EtcdError>,
     ) -> Result<bool, EtcdError> {
-        let link = &self.store.link;
-        let key = self.store.space.session(entry.lease);
-        let is_detached =
-            link.ask(RangeRequest::one(&key)).await?.one().is_some_and(|it| it.value == DETACHED);
+        let (link, is_detached) = (&self.store.link, self.is_detached(entry.lease).await?);
         let sent = Instant::now();
         if is_detached && Heartbeat::new(entry.lease, self.ttl).send(link).await?.since >= sent {
             return Ok(true);
@@ -428,6 +450,14 @@ impl Session for EtcdSession {
             None => self.take_over(entry).await,
         };
         taken.at(&self.store.endpoint)
+    }
+
+    async fn time_left(&self, entry: &Entry) -> Result<Option<Range<Duration>>> {
+        self.time_left_in(entry.lease).await.at(&self.store.endpoint)
+    }
+
+    async fn touch(&self, entry: &mut Entry) -> Result<bool> {
+        self.rewrite(entry).await.at(&self.store.endpoint)
     }
 
     async fn close(&self) {

@@ -1,12 +1,12 @@
 //! Locks that change their session: resumed, renewed by their owner id, or detached.
 //!
-//! Several processes may know one owner id, and each may have promised a validity. So a lock never moves to a shorter
-//! session. Each move names the state that it has read, so a late move does nothing.
+//! Several processes may know one owner id, and each may have promised a validity. So a lock never moves to a session
+//! that may end sooner. Each move names the state that it has read, so a late move does nothing.
 
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    Session, SessionEnd, SessionLease, SessionStore,
+    HeldEntry, Session, SessionEnd, SessionLease, SessionStore,
     client::{Client, TRIES_MAX},
     lease::Length,
     live::LiveSession,
@@ -22,7 +22,9 @@ const MOVES_MAX: u32 = TRIES_MAX * 3;
 enum Moved<E> {
     /// The lock is in the session, with this entry.
     Here(E),
-    /// The lock's current session has this longer TTL.
+    /// The lock stays in its current session, which ends later.
+    Stays(E),
+    /// The lock's current session has this longer TTL, and its end is unknown.
     Shorter(Ttl),
     /// The entry has changed meanwhile.
     Changed,
@@ -48,15 +50,40 @@ fn not_moved(name: &LockName, ended: u32) -> Error {
     Error::new(ErrorKind::Unavailable, message)
 }
 
-/// Moves the owner's lock to this session, unless its current session is longer.
+/// Which ends later: the lock's current session, or a TTL of another session from now.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Later {
+    Current,
+    Other,
+    /// The current session has a longer TTL, and a heartbeat may have restarted it just now.
+    Unknown,
+}
+
+async fn which_ends_later<S: Session>(held: &HeldEntry<S::Entry>, other: &S) -> Result<Later> {
+    if held.ttl <= other.ttl() {
+        return Ok(Later::Other);
+    }
+    Ok(match other.time_left(&held.entry).await? {
+        Some(left) if left.end <= other.ttl().get() => Later::Other,
+        Some(left) if left.start >= other.ttl().get() => Later::Current,
+        _ => Later::Unknown,
+    })
+}
+
+/// Moves the owner's lock to this session, unless its current session may end later.
 async fn move_to<S: Session>(
     session: &S,
     name: &LockName,
     owner: OwnerId,
 ) -> Result<Moved<S::Entry>> {
     let Some(mut held) = session.held(name, owner).await? else { return Ok(Moved::NotHeld) };
-    if held.ttl > session.ttl() {
-        return Ok(Moved::Shorter(held.ttl));
+    match which_ends_later(&held, session).await? {
+        Later::Other => {}
+        Later::Current => {
+            let is_touched = session.touch(&mut held.entry).await?;
+            return Ok(if is_touched { Moved::Stays(held.entry) } else { Moved::Changed });
+        }
+        Later::Unknown => return Ok(Moved::Shorter(held.ttl)),
     }
     // In one round trip. The keeper relies on a whole TTL from its last heartbeat, which may be later than the start of
     // this session.
@@ -99,9 +126,9 @@ impl<S: SessionStore> Client<S> {
                 guard.disarm();
                 return Err(not_held(name));
             };
-            let live = match held.ttl > own.session.ttl() {
-                true => self.session_of(held.ttl).await?,
-                false => Arc::clone(&own),
+            let live = match which_ends_later(&held, &*own.session).await? {
+                Later::Other => Arc::clone(&own),
+                Later::Current | Later::Unknown => self.session_of(held.ttl).await?,
             };
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
             guard.disarm();
@@ -136,7 +163,7 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
-    /// Moves the owner's lock to a session of its own, with this TTL or more. Its keeper follows it.
+    /// Moves the owner's lock to a session of its own that lasts for this TTL or more, unless it is in one. Its keeper follows it.
     pub(super) async fn detach(
         self: &Arc<Self>,
         name: &LockName,
@@ -155,18 +182,21 @@ impl<S: SessionStore> Client<S> {
                 }
                 moved => moved?,
             };
+            let lease = |entry| SessionLease {
+                number: alone.number(&entry),
+                share: alone.share(&entry),
+                client: Arc::clone(self),
+                name: name.clone(),
+                owner,
+                length: Length::of(&alone),
+                attached: None,
+                counted_from: begun,
+            };
             match moved {
-                Moved::Here(entry) => {
-                    return Ok(SessionLease {
-                        number: alone.number(&entry),
-                        share: alone.share(&entry),
-                        client: Arc::clone(self),
-                        name: name.clone(),
-                        owner,
-                        length: Length::of(&alone),
-                        attached: None,
-                        counted_from: begun,
-                    });
+                Moved::Here(entry) => return Ok(lease(entry)),
+                Moved::Stays(entry) => {
+                    alone.close().await;
+                    return Ok(lease(entry));
                 }
                 Moved::Shorter(longer) => wanted = longer,
                 Moved::Changed => {}

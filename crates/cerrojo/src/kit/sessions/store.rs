@@ -1,6 +1,6 @@
 //! The traits that a store with sessions implements.
 
-use std::{fmt::Debug, future::Future, num::NonZeroU64, time::Duration};
+use std::{fmt::Debug, future::Future, num::NonZeroU64, ops::Range, time::Duration};
 
 use super::runtime::SessionRuntime;
 use crate::{
@@ -222,6 +222,25 @@ pub trait Session: Debug + Send + Sync + 'static {
     fn take(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<bool>> + Send {
         let _ = entry;
         std::future::ready(Ok(true))
+    }
+
+    /// Between which times the entry's session ends, if that session gets [no more heartbeats](SessionEnd::Ttl). `None`, the
+    /// default: it may get more, or the store does not tell. The lock then never moves to a session with a shorter TTL.
+    ///
+    /// Implement both this and [`touch`](Session::touch), or neither.
+    fn time_left(
+        &self,
+        entry: &Self::Entry,
+    ) -> impl Future<Output = Result<Option<Range<Duration>>>> + Send {
+        let _ = entry;
+        std::future::ready(Ok(None))
+    }
+
+    /// Voids late requests for this entry as [`take`](Session::take) does, but leaves it in its session. False: the entry has
+    /// changed since it was last read.
+    fn touch(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<bool>> + Send {
+        let _ = entry;
+        std::future::ready(Ok(false))
     }
 
     /// Ends the session and its entries, and waits for the store's answer. If that fails, the TTL ends them.
