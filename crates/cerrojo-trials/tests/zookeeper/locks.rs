@@ -56,6 +56,8 @@ fn all(shared: &Shared) -> Vec<Trial> {
         servers::who_has_held_many_locks_leaves_servers_that_start_again,
         servers::a_login_is_enough_where_the_servers_want_one_before_all_else,
         servers::too_many_connections_are_told_by_the_name_of_the_setting,
+        servers::more_jobs_than_connections_each_get_their_turn,
+        servers::connect_outlasts_a_moment_without_a_free_connection,
         servers::local_sessions_are_refused_by_the_name_of_the_setting,
     ]);
     all

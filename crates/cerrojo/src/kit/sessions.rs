@@ -39,6 +39,8 @@ mod store;
 mod waiting;
 
 pub use backend::Sessions;
+#[cfg(feature = "zookeeper")]
+pub(crate) use client::INSIST_FOR;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use encoding::{decode_name, encode_name};
 pub use lease::SessionLease;

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 
-use cerrojo::{ErrorKind, Locker, backend::zookeeper::ZooKeeper};
-use cerrojo_testbed::{ZooKeeperEnsemble, ZooKeeperServer};
+use cerrojo::{Deadline, ErrorKind, FencedLocker, Locker, Options, backend::zookeeper::ZooKeeper};
+use cerrojo_testbed::{Proxy, ZooKeeperEnsemble, ZooKeeperServer};
 use cerrojo_trials::{LONG, Outcome, ttl, until};
+use futures_util::future::try_join_all;
 
 use super::site::{NAME, opened};
 
@@ -67,6 +68,58 @@ pub(crate) async fn too_many_connections_are_told_by_the_name_of_the_setting() -
     .await?;
     assert!(open.len() < 5, "there is no limit");
     Ok(())
+}
+
+/// Each job has a store of its own, as a process has.
+pub(crate) async fn more_jobs_than_connections_each_get_their_turn() -> Outcome {
+    let server = ZooKeeperServer::builder().fast().option("maxClientCnxns", "6").start()?;
+    let url = format!("zookeeper://{}", server.address());
+    let first = patiently(&url).await?;
+    let guard = first.acquire(NAME).ttl(ttl(60_000)).await?;
+    let jobs = try_join_all((0..9).map(|number| job(&url, number % 2 == 0)));
+    // The holder keeps two connections to the end, and one stays free for the waiter whose turn comes.
+    let holder = async {
+        until("three waiters", async || Ok(first.waiters(NAME).await?.len() >= 3)).await?;
+        Ok(guard.release().await?)
+    };
+    tokio::try_join!(holder, jobs).map(drop)
+}
+
+/// As `cerrojo release` and `cerrojo renew`, which ask once, while a waiter has the last connection for a moment.
+pub(crate) async fn connect_outlasts_a_moment_without_a_free_connection() -> Outcome {
+    let server = ZooKeeperServer::builder().fast().option("maxClientCnxns", "1").start()?;
+    let other = patiently(&format!("zookeeper://{}", server.address())).await?;
+    let proxy = Proxy::start(server.port())?;
+    let url = format!("zookeeper://{}", proxy.address());
+    let leaving = async {
+        // The attempt, and the probe that finds out why it has failed.
+        until("a refusal", async || Ok(proxy.counts()?.connections_seen >= 2)).await?;
+        Outcome::Ok(other.close(Deadline::after(LONG)).await?)
+    };
+    let (connected, left) = tokio::join!(ZooKeeper::connect(&url), leaving);
+    connected?;
+    left
+}
+
+async fn patiently(url: &str) -> Outcome<FencedLocker> {
+    let mut options = Options::default();
+    options.connect_patience = LONG;
+    Ok(cerrojo::connect(url, options).await?.into_fenced()?)
+}
+
+/// As `cerrojo run`, or as `cerrojo acquire`, whose lease needs one more session.
+async fn job(url: &str, detaches: bool) -> Outcome {
+    let locks = patiently(url).await?;
+    let guard = locks.acquire(NAME).ttl(ttl(60_000)).wait(LONG).await?;
+    assert!(guard.remaining().as_secs() > 6, "held in the session for waiters");
+    if detaches {
+        let (name, owner) = (guard.name().clone(), guard.owner());
+        guard.detach().await?;
+        until("a release", async || Ok(locks.release(&name, owner).await.is_ok())).await?;
+    } else {
+        guard.release().await?;
+    }
+    Ok(locks.close(Deadline::after(LONG)).await?)
 }
 
 pub(crate) async fn local_sessions_are_refused_by_the_name_of_the_setting() -> Outcome {

@@ -79,7 +79,7 @@ async fn id_or_new(connection: &Connection, tree: &Tree) -> Result<StoreId, ZkEr
 
 impl ZooKeeperStore {
     async fn open(dial: Dial, tree: Arc<Tree>, sharing: Sharing) -> Result<Self, ZkError> {
-        let connection = dial.open(WAITER_TTL, SessionEnd::Closed).await?;
+        let connection = dial.open_first(WAITER_TTL).await?;
         let id = id_or_new(&connection, &tree).await?;
         let own = Mutex::new(Some(SharedConnection::new(connection)));
         Ok(Self { dial, tree, id, own, sharing })
@@ -100,7 +100,7 @@ impl ZooKeeperStore {
             (ttl.get(), end, self.sharing) == (WAITER_TTL, SessionEnd::Closed, Sharing::PerTtl);
         let (shared, connection) = match is_own {
             true => self.for_waiters().await?,
-            false => shared(self.connection(ttl.get(), end).await?),
+            false => shared(self.beside_own(ttl.get(), end).await?),
         };
         if is_own {
             // The caller relies on a whole TTL from now.
@@ -110,6 +110,22 @@ impl ZooKeeperStore {
         let ttl = Ttl::try_from(granted).ok().filter(|granted| *granted >= ttl);
         let ttl = ttl.ok_or(ZkError::TtlTooLong { asked, granted })?;
         ZooKeeperSession::new(shared, ttl, Arc::clone(&self.tree), &self.dial.runtime)
+    }
+
+    /// A new session for locks. The servers admit few connections from one machine, and all its processes compete for them.
+    ///
+    /// A process needs its own session and this one at the same time to join a queue, and closes one of them while it waits.
+    /// So the waiters always leave one connection free, for the one whose turn comes. A process that is refused closes its
+    /// own session too, or all would hold one connection and wait for a second.
+    async fn beside_own(&self, timeout: Duration, end: SessionEnd) -> Result<Connection, ZkError> {
+        if end == SessionEnd::Closed {
+            self.own().await?;
+        }
+        let opened = self.connection(timeout, end).await;
+        if matches!(opened, Err(ZkError::TooMany)) {
+            drop(self.own.lock().await.take_if(|own| own.is_unused()));
+        }
+        opened
     }
 
     /// The store's own session, or a new one if that is already in use, and so full.
@@ -236,6 +252,11 @@ impl SessionStore for ZooKeeperStore {
     /// than `jute.maxbuffer`, a megabyte by default, when they start again.
     fn weight(&self, name: &LockName) -> usize {
         self.tree.lock(name).len() + ENTRY_MAX
+    }
+
+    /// Each session needs a connection, and `maxClientCnxns` limits those.
+    fn has_few_sessions(&self) -> bool {
+        true
     }
 
     fn has_shares(&self) -> bool {

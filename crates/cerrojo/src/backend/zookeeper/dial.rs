@@ -20,7 +20,8 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    kit::sessions::{SessionEnd, SessionRuntime},
+    kit::sessions::{INSIST_FOR, SessionEnd, SessionRuntime},
+    runtime::backoff::{Backoff, Pauses},
     runtime::process::Process,
     spi::CALL_LIMIT,
 };
@@ -31,6 +32,8 @@ const SILENCE: Duration = Duration::from_millis(650);
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The delay before one more parallel connection attempt, and the most attempts at a time.
 const ANOTHER: (Duration, usize) = (Duration::from_millis(300), 4);
+/// The pauses between attempts to open the first session.
+const FIRST_PAUSES: Pauses = Pauses::millis(10, 200);
 
 /// The process that has started the driver's threads. They are global (`async-io`), and a forked child cannot start them again.
 static DRIVER_RUNS_IN: OnceLock<Process> = OnceLock::new();
@@ -85,6 +88,22 @@ impl Dial {
             return Err(ZkError::Forked);
         }
         Ok(Self { runtime: SessionRuntime::start().map_err(ZkError::SessionRuntime)?, to })
+    }
+
+    /// Opens the first session of a store. Waiters on this machine take the last free connection for moments, and a process that
+    /// only renews or releases must not fail for that.
+    pub(super) async fn open_first(&self, timeout: Duration) -> Result<Connection, ZkError> {
+        let (end, mut backoff) = (Instant::now() + INSIST_FOR, Backoff::default());
+        let mut may_be_full = true;
+        loop {
+            match self.open(timeout, SessionEnd::Closed).await {
+                Err(ZkError::TooMany) if Instant::now() < end => may_be_full = true,
+                // A connection may have become free just before the probe.
+                Err(ZkError::Dial(Driver::NoHosts)) if may_be_full => may_be_full = false,
+                opened => return opened,
+            }
+            clock::sleep(backoff.next(FIRST_PAUSES)).await;
+        }
     }
 
     /// Opens a session. The servers may grant another timeout.

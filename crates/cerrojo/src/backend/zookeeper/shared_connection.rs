@@ -28,6 +28,11 @@ impl SharedConnection {
         Arc::strong_count(&self.0) > 2
     }
 
+    /// Whether only the caller has it.
+    pub(super) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
     /// `None`: it has another user.
     pub(super) fn into_last(self) -> Option<Connection> {
         Arc::into_inner(self.0)?.into_inner().unwrap_or_else(PoisonError::into_inner)

@@ -5,6 +5,7 @@ use std::{
     future::Future,
     pin::Pin,
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use tokio::sync::Semaphore;
@@ -16,12 +17,19 @@ use super::{
     pool::{self, Pool, Sharing},
 };
 use crate::{
-    Error, ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, kit::mutex::Mutex,
+    Error, ErrorKind, LockName, OwnerId, Result, Ttl,
+    clock::{self, Instant},
+    kit::mutex::Mutex,
+    runtime::backoff::{Backoff, Pauses},
     spi::Request,
 };
 
 /// How many attempts a request makes without a pause when its session or entry disappears.
 pub(super) const TRIES_MAX: u32 = 3;
+/// How long a session that cannot wait is asked for, where sessions are few.
+pub(crate) const INSIST_FOR: Duration = Duration::from_secs(3);
+/// Its pauses. They are shorter than those of a newcomer, so it gets the next free session.
+const INSIST_PAUSES: Pauses = Pauses::millis(5, 50);
 
 #[derive(Debug)]
 pub(super) struct Client<S: SessionStore> {
@@ -73,6 +81,25 @@ impl<S: SessionStore> Client<S> {
         match request.is_delegated() && self.pool.lacks(ttl) {
             true => pool::open(&*self.store, ttl).await,
             false => Ok(live),
+        }
+    }
+
+    /// Opens a session for a lock that is already granted, and that others wait for. Where sessions are few, it closes the
+    /// unused ones of this process and retries.
+    pub(super) async fn insist<T, F>(&self, open: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let (end, mut backoff) = (Instant::now() + INSIST_FOR, Backoff::default());
+        loop {
+            let opened = open().await;
+            let is_refused = opened.as_ref().is_err_and(|it| it.kind() == ErrorKind::Unavailable);
+            if !is_refused || !self.store.has_few_sessions() || Instant::now() >= end {
+                return opened;
+            }
+            drop(opened);
+            self.pool.close_unused();
+            clock::sleep(backoff.next(INSIST_PAUSES)).await;
         }
     }
 

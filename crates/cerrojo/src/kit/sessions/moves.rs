@@ -173,7 +173,7 @@ impl<S: SessionStore> Client<S> {
         let (mut wanted, mut ended) = (ttl, 0);
         for _ in 0..MOVES_MAX {
             let begun = Instant::now();
-            let alone = self.store.open(wanted, SessionEnd::Ttl).await?;
+            let alone = self.insist(|| self.store.open(wanted, SessionEnd::Ttl)).await?;
             let moved = match move_to(&alone, name, owner).await {
                 // The session has ended, not the lock: it took longer than its TTL.
                 Err(error) if error.kind() == ErrorKind::Lost => {

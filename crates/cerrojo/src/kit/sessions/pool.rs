@@ -1,6 +1,6 @@
 //! Which session serves which TTL.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
@@ -9,11 +9,18 @@ use super::{
     live::{LiveSession, shared},
     runtime,
 };
-use crate::{Error, ErrorKind, Result, Ttl, clock::Instant, kit::mutex::Mutex};
+use crate::{
+    Error, ErrorKind, Result, Ttl,
+    clock::{self, Instant},
+    kit::mutex::Mutex,
+};
 
 /// The most sessions that locks share. Beyond that, a lock with a new TTL gets the next longer session, or else the
 /// longest.
 pub const SESSIONS_MAX: usize = 16;
+
+/// How long a session that a waiter has left stays open, where sessions are few. A shorter wait finds it again.
+const IDLE: Duration = Duration::from_secs(1);
 
 /// Which locks share a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +57,8 @@ pub(super) struct Pool<S: SessionStore> {
 struct Row<S: Session> {
     /// The shortest TTL that is known to be granted as the session's own.
     shortest: Ttl,
+    /// When it was last asked for.
+    asked: Instant,
     /// Each caller has a clone, until it has the session itself.
     opened: Arc<watch::Receiver<Opened<S>>>,
 }
@@ -125,13 +134,14 @@ impl<S: SessionStore> Pool<S> {
             let unused = rows.iter().position(Row::is_unused);
             drop(unused.map(|at| rows.remove(at)));
         }
-        let found = rows.iter().find(|row| row.serves(ttl)).or_else(|| nearest(&rows, ttl));
-        if let Some(row) = found {
+        let found = rows.iter().position(|row| row.serves(ttl)).or_else(|| nearest(&rows, ttl));
+        if let Some(row) = found.and_then(|at| rows.get_mut(at)) {
+            row.asked = Instant::now();
             return Arc::clone(&row.opened);
         }
         let (sender, opened) = watch::channel(None);
         let opened = Arc::new(opened);
-        rows.push(Row { shortest: ttl, opened: Arc::clone(&opened) });
+        rows.push(Row { shortest: ttl, asked: Instant::now(), opened: Arc::clone(&opened) });
         let pool = Arc::clone(self);
         // In a task: the first caller may be cancelled while others wait.
         runtime::spawn(self.store.home(), async move {
@@ -162,6 +172,23 @@ impl<S: SessionStore> Pool<S> {
         before.unwrap_or(live)
     }
 
+    /// Closes the sessions that have no user, without waiting.
+    pub(super) fn close_unused(&self) {
+        self.rows.lock().retain(|row| !row.is_unused());
+    }
+
+    /// Closes the session for this TTL soon, unless it is used meanwhile.
+    pub(super) fn close_when_idle(self: &Arc<Self>, ttl: Ttl) {
+        let (pool, since) = (Arc::downgrade(self), Instant::now());
+        runtime::spawn(self.store.home(), async move {
+            clock::sleep(IDLE).await;
+            let is_idle = |row: &Row<_>| row.serves(ttl) && row.asked <= since && row.is_unused();
+            if let Some(pool) = pool.upgrade() {
+                pool.rows.lock().retain(|row| !is_idle(row));
+            }
+        });
+    }
+
     /// Closes the sessions that have no other user, and waits for their end.
     pub(super) async fn close(&self) {
         let rows = std::mem::take(&mut *self.rows.lock());
@@ -173,13 +200,14 @@ impl<S: SessionStore> Pool<S> {
     }
 }
 
-/// If the pool is full: the session with the next longer TTL, or else the longest.
-fn nearest<S: Session>(rows: &[Row<S>], ttl: Ttl) -> Option<&Row<S>> {
+/// If the pool is full: the index of the session with the next longer TTL, or else of the longest.
+fn nearest<S: Session>(rows: &[Row<S>], ttl: Ttl) -> Option<usize> {
     if rows.len() < SESSIONS_MAX {
         return None;
     }
-    let longer = rows.iter().filter(|row| row.ttl() >= ttl).min_by_key(|row| row.ttl());
-    longer.or_else(|| rows.iter().max_by_key(|row| row.ttl()))
+    let ttls = || rows.iter().map(Row::ttl).zip(0..);
+    let longer = ttls().filter(|(granted, _)| *granted >= ttl).min();
+    longer.or_else(|| ttls().max()).map(|(_, at)| at)
 }
 
 pub(super) async fn open<S: SessionStore>(

@@ -49,6 +49,12 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
         0
     }
 
+    /// Whether the servers admit only few sessions from one machine; false by default. A waiter then closes the session that it
+    /// has left. And a lock that is already granted retries for 3 s if a session cannot be opened.
+    fn has_few_sessions(&self) -> bool {
+        false
+    }
+
     /// Whether entries may be readers and permits; false by default. Such a store also implements [`downgrade`](Self::downgrade),
     /// [`Session::share`], [`Session::other_total`], [`Inspect::holders`] and [`Inspect::break_holder`].
     fn has_shares(&self) -> bool {

@@ -202,7 +202,12 @@ impl<S: SessionStore> Client<S> {
         });
         match short.await {
             Some(Ok((_permit, short))) if short.session.ttl() < own.session.ttl() => {
-                self.move_entry((own, self.slot(&short, request)), request, entry).await
+                let moved =
+                    self.move_entry((own, self.slot(&short, request)), request, entry).await;
+                if self.store.has_few_sessions() {
+                    self.pool.close_when_idle(own.session.ttl());
+                }
+                moved
             }
             _ => Ok(MovedWaiter::Not),
         }
@@ -282,7 +287,7 @@ impl<S: SessionStore> Client<S> {
             if short.has_ended() {
                 break;
             }
-            let own = match self.session_asked(request, request.ttl()).await {
+            let own = match self.insist(|| self.session_asked(request, request.ttl())).await {
                 Ok(own) if own.session.ttl() > short.session.ttl() => own,
                 Err(error) if !error.kind().may_pass() => {
                     self.mark_uncertain(short.session(), request);
