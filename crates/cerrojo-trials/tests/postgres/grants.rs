@@ -1,6 +1,7 @@
 //! PostgreSQL: who is granted a lock and by which token, with the row held in between, in crowds, over crashes, promotions and restores; and
 //! what making the tables does. One server is shared, with a table for each trial; those that are broken are a trial's own.
 
+mod busy;
 mod crash;
 mod crowds;
 mod expiry;
@@ -93,7 +94,12 @@ fn all(shared: &Shared) -> Vec<Trial> {
         rights::a_role_that_init_names_can_touch_nothing_but_by_what_users_call,
         rights::a_role_that_init_does_not_name_is_told_what_to_do,
         lives::tokens_rise_over_restarts_restores_and_promotions_in_any_order,
-        limits::a_token_is_the_timeline_times_2_to_the_40_plus_a_count_that_begins_at_the_clock,
+        limits::a_new_life_begins_at_the_timeline_times_2_to_the_44_plus_the_clock,
+        busy::a_released_store_grants_beyond_the_end_of_its_sequence_after_init,
+        busy::a_busy_store_repeats_no_token_after_restores_whichever_release_ran_init_last,
+        busy::a_backup_from_before_an_upgrade_repeats_no_token_after_init,
+        busy::an_upgrade_makes_tokens_leap_only_on_a_server_that_is_unused_since_its_start,
+        busy::a_store_from_another_cluster_repeats_no_token_after_a_restore,
         limits::a_store_without_further_tokens_grants_nothing_and_says_so,
         limits::a_timeline_that_no_token_has_room_for_is_refused,
     ]

@@ -11,8 +11,8 @@ use tokio::task::JoinHandle;
 use super::site::Site;
 use crate::server::{Locks, OnServer, ROLE, connect, fast};
 
-/// The timeline is above the count.
-const TIMELINE: u64 = 1 << 40;
+/// What a new timeline adds to tokens, at least.
+const TIMELINE: u64 = 1 << 44;
 
 /// A primary and its standby.
 struct Pair {
@@ -77,7 +77,7 @@ pub(crate) async fn holders_and_waiters_go_on_at_a_promoted_standby_and_tokens_j
     guard.release().await?;
     let next = soon("the waiter", waiter).await???;
     assert!(next.token() > token);
-    assert_eq!(next.token().get() / TIMELINE, before / TIMELINE + 1);
+    assert!(next.token().get() > before + TIMELINE);
     Ok(next.release().await?)
 }
 
@@ -154,7 +154,7 @@ pub(crate) async fn tokens_rise_where_a_backup_is_restored_twice_to_one_timeline
         }
     }
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
-    assert_eq!(tokens[0] / TIMELINE, tokens[99] / TIMELINE, "not the same timeline");
+    assert!(tokens[99] - tokens[0] < TIMELINE, "not the same timeline");
     Ok(())
 }
 
@@ -237,7 +237,7 @@ pub(crate) async fn an_old_primary_that_is_back_grants_nothing_to_who_names_both
     }
     pair.standby.restart()?;
     let next = witness.acquire("a").wait(LONG).await?;
-    assert_eq!(next.token().get() / TIMELINE, 2);
+    assert!(next.token().get() > 2 * TIMELINE);
     Ok(next.release().await?)
 }
 

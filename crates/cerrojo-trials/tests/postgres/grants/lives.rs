@@ -34,7 +34,8 @@ impl Life {
         let be = format!(
             "CREATE OR REPLACE FUNCTION \"cerrojo\".\"lock_wal\"() RETURNS text LANGUAGE sql AS $$ SELECT '{timeline:08X}' $$;
              SELECT setval('\"cerrojo\".\"lock_token\"', {count});
-             UPDATE \"cerrojo\".\"lock_life\" SET life = '{life}'"
+             DELETE FROM \"cerrojo\".\"lock_life\";
+             INSERT INTO \"cerrojo\".\"lock_life\" (life) VALUES ('{life}')"
         );
         session.ask(&be).await?;
         session.ask("SELECT \"cerrojo\".\"lock_begin\"(NULL, 0)").await?;
@@ -82,8 +83,11 @@ pub(crate) async fn tokens_rise_over_restarts_restores_and_promotions_in_any_ord
         let tokens = now.grant(&session, 1 + dice.below(40)).await?;
         let all = [greatest].into_iter().chain(tokens.iter().copied());
         assert!(all.is_sorted_by(|one, next| one < next), "{round}: {tokens:?} after {greatest}");
-        greatest = *tokens.last().unwrap();
-        assert!(greatest < 1 << 53);
+        // A busy server goes on: up to 100,000 grants until the clock is next set, a second later at least.
+        let more = i64::try_from(dice.below(100_000))?;
+        now.count += more;
+        greatest = tokens.last().unwrap() + more;
+        assert!(greatest < 1 << 53 || now.timeline > 490);
         if old.timeline < now.timeline {
             old.life.clear();
             let late = old.grant(&session, 40).await?;

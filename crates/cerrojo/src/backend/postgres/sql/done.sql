@@ -2,7 +2,7 @@
 -- another cluster becomes another store: its tokens begin anew.
 
 REVOKE ALL ON FUNCTION
-    "cerrojo"."lock_wal", "cerrojo"."lock_timeline", "cerrojo"."lock_life", "cerrojo"."lock_live", "cerrojo"."lock_begin",
+    "cerrojo"."lock_wal", "cerrojo"."lock_timeline", "cerrojo"."lock_life", "cerrojo"."lock_leap", "cerrojo"."lock_live", "cerrojo"."lock_begin",
     "cerrojo"."lock_end", "cerrojo"."lock_next_token", "cerrojo"."lock_micros", "cerrojo"."lock_later", "cerrojo"."lock_longer",
     "cerrojo"."lock_group_identity", "cerrojo"."lock_is_group", "cerrojo"."lock_wish", "cerrojo"."lock_held", "cerrojo"."lock_tell",
     "cerrojo"."lock_warn", "cerrojo"."lock_first", "cerrojo"."lock_hand_over", "cerrojo"."lock_join", "cerrojo"."lock_total",
@@ -44,8 +44,31 @@ BEGIN
 END
 $$;
 
+-- The sequence holds the other cluster's timelines. The clock would take years to reach it, and until then a restore could repeat tokens.
+DO $$
+BEGIN
+    IF (SELECT is_moved FROM "cerrojo"."lock_about"()) THEN
+        ALTER SEQUENCE "cerrojo"."lock_token" RESTART;
+    END IF;
+END
+$$;
+
 INSERT INTO "cerrojo"."lock_store" AS s (version, cluster) SELECT 1, system_identifier FROM pg_control_system()
 ON CONFLICT (one) DO UPDATE SET version = excluded.version, cluster = excluded.cluster,
     store_id = CASE WHEN s.cluster = excluded.cluster THEN s.store_id ELSE excluded.store_id END;
 
-DO $$ BEGIN PERFORM "cerrojo"."lock_live"(); END $$;
+-- The trigger comes after lock_live, so an upgrade makes no leap: a standby that lacks the upgrade can still be promoted. But a server that was started
+-- and has not been used since may hold a backup from before the upgrade, and leaps at once.
+DO $$
+DECLARE
+    is_unused boolean := EXISTS (SELECT FROM "cerrojo"."lock_life" l WHERE l.life NOT IN ('', "cerrojo"."lock_life"()));
+BEGIN
+    PERFORM "cerrojo"."lock_live"();
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_trigger t WHERE t.tgrelid = '"cerrojo"."lock_life"'::regclass AND t.tgname = 'leap') THEN
+        -- Earlier releases have made it with 40 bits. Grants wait from here to the commit, so this comes last.
+        ALTER SEQUENCE "cerrojo"."lock_token" MAXVALUE 4611686018427387903;
+        CREATE TRIGGER leap AFTER UPDATE ON "cerrojo"."lock_life" FOR EACH ROW EXECUTE FUNCTION "cerrojo"."lock_leap"();
+        UPDATE "cerrojo"."lock_life" SET life = life WHERE is_unused;
+    END IF;
+END
+$$;

@@ -27,11 +27,28 @@ AS $$
         pg_catalog.pg_relation_filepath('"cerrojo"."lock"')) END
 $$;
 
+-- Raises the sequence for a new life, so that the next token is above the timeline times 2^44 plus the clock, in steps of 10 microseconds since 2025. A
+-- server that was started from older data, and does not know what was granted since, so grants greater tokens than that, also on the same timeline. A
+-- timeline counts as much as 5.5 years of the clock. lock_next_token adds 2^40 of that, and the sequence holds the rest.
+--
+-- It is a trigger on "lock_life", because the `init` of an earlier release replaces lock_live, and leaves the trigger.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_leap"() RETURNS trigger
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    clock bigint := 100000 * extract(epoch FROM clock_timestamp() - '2025-01-01 00:00:00+00'::timestamptz);
+    lowest bigint := "cerrojo"."lock_timeline"() * ((1::bigint << 44) - (1::bigint << 40)) + greatest(clock, 0);
+BEGIN
+    PERFORM setval('"cerrojo"."lock_token"', lowest) FROM "cerrojo"."lock_token" t WHERE t.last_value < lowest;
+    RETURN NULL;
+END
+$$;
+
 -- The first request of a new life prepares the store for it, and the others wait for that.
 --
--- Tokens go on above the clock, in milliseconds since 2025, which fit their 40 bits until 2059. A server that was started from older data, and does not
--- know what was granted since, so grants greater tokens than that, also on the same timeline. And the clock may be another one than before: each lease has
--- its whole TTL again, each waiter its time to send a heartbeat: from when this server was started, or from now if it was promoted.
+-- Tokens go on above the milliseconds since 2025, which is all that a store without lock_leap has relied on. The last step calls that trigger. And the clock
+-- may be another one than before: each lease has its whole TTL again, each waiter its time to send a heartbeat: from when this server was started, or from
+-- now if it was promoted.
 --
 -- The caller may have sequential scans turned off: their cost then seems so high that each statement would be compiled first.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_live"() RETURNS void

@@ -52,7 +52,8 @@ BEGIN
 END
 $$;
 
--- The WAL timeline in the high bits: a server that was promoted grants greater tokens than the one before it, also if that one lives on.
+-- A server that was promoted grants greater tokens than the one before it, also if that one lives on: see lock_leap. The `init` of each release writes
+-- this same formula, so it can never change.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_next_token"() RETURNS bigint
 LANGUAGE sql VOLATILE
 AS $$

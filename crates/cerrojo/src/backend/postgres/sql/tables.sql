@@ -68,7 +68,7 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_share" (
 ) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000);
 
 -- Tokens, and places in lines. Read under the lock of the name's row, so that they grow in the order of grants.
-CREATE SEQUENCE IF NOT EXISTS "cerrojo"."lock_token" AS bigint MAXVALUE 1099511627775 NO CYCLE CACHE 1;
+CREATE SEQUENCE IF NOT EXISTS "cerrojo"."lock_token" AS bigint MAXVALUE 4611686018427387903 NO CYCLE CACHE 1;
 
 CREATE TABLE IF NOT EXISTS "cerrojo"."lock_store" (
     one      boolean PRIMARY KEY DEFAULT true CHECK (one),
