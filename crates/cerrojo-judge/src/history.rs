@@ -3,6 +3,7 @@
 //! `docs/lab/history.md` describes the file.
 
 mod event;
+mod note;
 mod parsed;
 mod read;
 mod write;
@@ -10,6 +11,7 @@ mod write;
 pub use event::{
     Answer, Ask, Died, Done, Event, Fault, Kept, Nanos, Op, Outcome, Start, Step, Sure, Value,
 };
-pub use parsed::{Call, History};
+pub use note::{Bounds, Delay, Note, Seen, Setback, Told};
+pub use parsed::{Call, History, Transcript};
 pub use read::BadHistory;
 pub use write::HistoryFile;

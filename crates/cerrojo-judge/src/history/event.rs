@@ -60,7 +60,7 @@ pub enum Op {
     Downgrade,
     /// The end of the lease of `owner`.
     Release,
-    /// A clean-up: a release whose answer does not say whether there was a lease.
+    /// A clean-up, which may end only what its own client was promised. Its answer does not say whether there was a lease.
     Abandon,
     /// The end of the leases of all holders, at once.
     Break,
@@ -313,17 +313,17 @@ mod token {
 }
 
 /// A share is written as the library writes it: `exclusive`, `shared`, `2/4`.
-mod share {
+pub(super) mod share {
     use super::{Deserialize, Deserializer, Error, Serialize, Serializer, Share, Value};
 
-    pub(super) fn serialize<S: Serializer>(
+    pub(crate) fn serialize<S: Serializer>(
         share: &Option<Share>,
         to: S,
     ) -> Result<S::Ok, S::Error> {
         share.map(|share| share.to_string()).serialize(to)
     }
 
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
         from: D,
     ) -> Result<Option<Share>, D::Error> {
         let parse = |Value(text)| text.parse().map_err(Error::custom);

@@ -2,7 +2,26 @@
 
 use cerrojo::Share;
 
-use super::{Answer, Ask, Died, Done, Fault, Kept, Nanos, Op, Outcome, Start, Step, Sure};
+use super::{
+    Answer, Ask, Bounds, Delay, Died, Done, Fault, Kept, Nanos, Op, Outcome, Seen, Setback, Start,
+    Step, Sure,
+};
+
+/// A history with its [notes](super::Note), which the verdict on progress needs.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Transcript {
+    /// All events.
+    pub history: History,
+    /// Without them, progress is not judged.
+    pub bounds: Option<Bounds>,
+    /// The faults that only delay, by time.
+    pub delays: Vec<Delay>,
+    /// What the store said of its leases, each with its line in the file.
+    pub seen: Vec<(usize, Seen)>,
+    /// What callers were told, each with its line.
+    pub setbacks: Vec<(usize, Setback)>,
+}
 
 /// All events of a history. Each list is in the order of time.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,8 +3,9 @@
 use std::{collections::HashMap, fs, path::Path};
 
 use cerrojo::Share;
+use serde::{Deserialize, de::DeserializeOwned};
 
-use super::{Answer, Ask, Call, Event, History, Op, Outcome};
+use super::{Answer, Ask, Call, Event, History, Note, Op, Outcome, Transcript};
 
 /// Why a text is not a history.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,6 +17,57 @@ pub struct BadHistory {
     pub problem: String,
 }
 
+impl Transcript {
+    /// As [`History::read`].
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be read, or as [`History::parse`].
+    pub fn read(file: &Path) -> Result<Self, BadHistory> {
+        let bytes = fs::read(file)
+            .map_err(|error| BadHistory { line: None, problem: error.to_string() })?;
+        Self::parse(&decode(bytes)?)
+    }
+
+    /// As [`History::parse`].
+    ///
+    /// # Errors
+    ///
+    /// As [`History::parse`].
+    pub fn parse(text: &str) -> Result<Self, BadHistory> {
+        // Files that were joined have a mark at the start of each part.
+        let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
+        let (mut transcript, mut events) = (Self::default(), Vec::new());
+        for (line, text) in (1..).zip(lines).filter(|(_, text)| !text.is_empty()) {
+            match object(text) {
+                Ok(event) => events.push((line, event)),
+                Err(_) if is_note(text) => {
+                    object(text).and_then(|note| transcript.add(line, note)).map_err(at(line))?;
+                }
+                Err(problem) => return Err(at(line)(problem)),
+            }
+        }
+        transcript.delays.sort_by_key(|delay| delay.at_ns);
+        Ok(Self { history: History::collect(events)?, ..transcript })
+    }
+
+    fn add(&mut self, line: usize, note: Note) -> Result<(), String> {
+        match note {
+            Note::Bounds(_) if self.bounds.is_some() => {
+                return Err("a history has one line of `bounds`; remove the others".to_owned());
+            }
+            Note::Bounds(bounds) => self.bounds = Some(bounds),
+            Note::Seen(seen) => self.seen.push((line, seen)),
+            Note::Delay(delay) if delay.at_ns <= delay.until_ns => self.delays.push(delay),
+            Note::Setback(setback) if setback.at_ns <= setback.until_ns => {
+                self.setbacks.push((line, setback));
+            }
+            Note::Delay(_) | Note::Setback(_) => return Err(ENDS_FIRST.to_owned()),
+        }
+        Ok(())
+    }
+}
+
 impl History {
     /// Reads a file of JSON lines, in UTF-8, or in UTF-16 with a byte-order mark.
     ///
@@ -23,22 +75,16 @@ impl History {
     ///
     /// When it cannot be read, or as [`History::parse`].
     pub fn read(file: &Path) -> Result<Self, BadHistory> {
-        let bytes = fs::read(file)
-            .map_err(|error| BadHistory { line: None, problem: error.to_string() })?;
-        Self::parse(&decode(bytes)?)
+        Ok(Transcript::read(file)?.history)
     }
 
-    /// Reads JSON lines. Empty lines, CRLF and byte-order marks are ignored.
+    /// Reads JSON lines. Empty lines, CRLF and byte-order marks are ignored. So are [notes](Note), which a [`Transcript`] keeps.
     ///
     /// # Errors
     ///
     /// At the first line that is no event, or as [`History::from_events`].
     pub fn parse(text: &str) -> Result<Self, BadHistory> {
-        // Files that were joined have a mark at the start of each part.
-        let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
-        let lines = (1..).zip(lines).filter(|(_, text)| !text.is_empty());
-        let events = lines.map(|(line, text)| Ok((line, event(text).map_err(at(line))?)));
-        Self::collect(events.collect::<Result<_, _>>()?)
+        Ok(Transcript::parse(text)?.history)
     }
 
     /// Joins each answer to its call. An answer comes after its `ask`; other events may come in any order.
@@ -100,7 +146,15 @@ fn decode(bytes: Vec<u8>) -> Result<String, BadHistory> {
     text.ok_or(BadHistory { line: None, problem })
 }
 
-fn event(text: &str) -> Result<Event, String> {
+fn is_note(text: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Line {
+        event: String,
+    }
+    serde_json::from_str(text).is_ok_and(|Line { event }| Note::EVENTS.contains(&event.as_str()))
+}
+
+fn object<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     if !text.starts_with('{') {
         return Err("a history has one JSON object on each line; see docs/lab/history.md".into());
     }

@@ -7,7 +7,9 @@ use std::{
     sync::Arc,
 };
 
-use super::Event;
+use serde::Serialize;
+
+use super::{Event, Note};
 
 /// A history that is open for appending. Clones share the file.
 #[derive(Clone, Debug)]
@@ -39,6 +41,19 @@ impl HistoryFile {
     ///
     /// When the file cannot be written.
     pub fn add(&self, events: &[Event]) -> io::Result<()> {
+        self.write(events)
+    }
+
+    /// Adds a note.
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be written.
+    pub fn note(&self, note: Note) -> io::Result<()> {
+        self.write(&[note])
+    }
+
+    fn write(&self, events: &[impl Serialize]) -> io::Result<()> {
         let mut lines = Vec::new();
         for event in events {
             serde_json::to_writer(&mut lines, event)?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::{
     Finding, Rule, Span, Verdict,
+    clients::wholes,
     locks::Lock,
     permits::{self, Taken},
     shares::{Kind, Part},
@@ -110,7 +111,7 @@ impl<'a> Beliefs<'a> {
                 let until_ns = ends.into_iter().flatten().fold(next_ns, Nanos::min);
                 let since_ns = asked_before(promises, sure.at_ns);
                 let mut owed_ns = until_ns;
-                if lock.endings.first(&sure.owner, since_ns) < until_ns {
+                if lock.endings.first(&sure.owner, since_ns, &sure.client) < until_ns {
                     // A client knows of its own release, so that one is no excuse.
                     owed_ns = owed_ns.min(lock.endings.first_by_others(
                         &sure.owner,
@@ -138,7 +139,9 @@ fn promises<'a>(lock: &Lock<'a>) -> HashMap<Holder<'a>, Vec<(Nanos, Nanos)>> {
             (call.ask.op, call.owner(), call.success())
         {
             let times = (answer.at_ns, call.ask.at_ns);
-            promises.entry((call.ask.client.as_str(), owner)).or_default().push(times);
+            for client in wholes(&call.ask.client) {
+                promises.entry((client, owner)).or_default().push(times);
+            }
         }
     }
     promises.values_mut().for_each(|times| times.sort_unstable());

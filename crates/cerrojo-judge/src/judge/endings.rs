@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    clients::is_part_of,
     shares::Shares,
     windows::{Windows, grouped},
 };
@@ -26,7 +27,7 @@ impl<'a> Deaths<'a> {
     }
 
     /// A call without an answer ends with its client.
-    fn window(&self, Call { ask, answer, .. }: &Call) -> (Nanos, Nanos) {
+    pub(super) fn window(&self, Call { ask, answer, .. }: &Call) -> (Nanos, Nanos) {
         let answered_ns = answer.as_ref().map(|answer| answer.at_ns);
         (ask.at_ns, answered_ns.unwrap_or_else(|| self.of(&ask.client, ask.at_ns)))
     }
@@ -35,7 +36,8 @@ impl<'a> Deaths<'a> {
 /// The releases and immediate breaks of one lock, and the faults that lose leases.
 ///
 /// A call counts whatever its answer was: a driver may have sent it twice. But it counts only against promises that were asked
-/// for before it ended. A late release must not undo a renewal that came after its caller gave up.
+/// for before it ended. A late release must not undo a renewal that came after its caller gave up. A clean-up counts only against
+/// what its own client was promised.
 #[derive(Debug)]
 pub(super) struct Endings<'a> {
     pub(super) losses: &'a Windows,
@@ -43,6 +45,8 @@ pub(super) struct Endings<'a> {
     releases: BTreeMap<&'a str, Windows>,
     /// The same by owner and client.
     releases_by: BTreeMap<(&'a str, &'a str), Windows>,
+    /// By owner and client.
+    clean_ups: BTreeMap<(&'a str, &'a str), Windows>,
     /// By the start of the owner that was broken. A break that names nobody has the empty start.
     breaks: BTreeMap<&'a str, Windows>,
     start_lengths: BTreeSet<usize>,
@@ -61,13 +65,13 @@ impl<'a> Endings<'a> {
     ) -> Self {
         let of =
             |ops: &'static [Op]| calls.iter().copied().filter(|call| ops.contains(&call.ask.op));
-        let releases =
-            || of(&[Op::Release, Op::Abandon]).map(|call| (call.owner().unwrap_or_default(), call));
-        let releases_by = grouped(
-            releases()
-                .map(|(owner, call)| ((owner, call.ask.client.as_str()), deaths.window(call))),
-        );
-        let releases = grouped(releases().map(|(owner, call)| (owner, deaths.window(call))));
+        let by_client = |call: &'a Call| {
+            ((call.owner().unwrap_or_default(), call.ask.client.as_str()), deaths.window(call))
+        };
+        let releases = || of(&[Op::Release]).map(by_client);
+        let (releases_by, clean_ups) =
+            (grouped(releases()), grouped(of(&[Op::Abandon]).map(by_client)));
+        let releases = grouped(releases().map(|((owner, _), window)| (owner, window)));
         let breaks = || of(&[Op::Break, Op::BreakHolder]).map(|call| (broken(call), call));
         let of_sharers = breaks()
             .filter(|(start, call)| call.ask.op == Op::Break && shares.may_be_a_sharer(start));
@@ -75,19 +79,29 @@ impl<'a> Endings<'a> {
         let breaks = grouped(breaks().map(|(start, call)| (start, deaths.window(call))));
         let start_lengths = breaks.keys().map(|start| start.len()).collect();
         let writers = shares.writers().collect();
-        Self { losses, releases, releases_by, breaks, start_lengths, of_sharers, writers }
+        Self {
+            losses,
+            releases,
+            releases_by,
+            clean_ups,
+            breaks,
+            start_lengths,
+            of_sharers,
+            writers,
+        }
     }
 
-    /// The earliest time at which something may have ended what `owner` was promised at `since`.
-    pub(super) fn first(&self, owner: &str, since: Nanos) -> Nanos {
-        self.first_with(owner, since, self.releases.get(owner).into_iter())
+    /// The earliest time at which something may have ended what `client` was promised for `owner` at `since`.
+    pub(super) fn first(&self, owner: &'a str, since: Nanos, client: &'a str) -> Nanos {
+        let own = self.clean_ups.get(&(owner, client));
+        self.first_with(owner, since, self.releases.get(owner).into_iter().chain(own))
     }
 
-    /// The same without the releases of one client. It takes longer where many clients share the owner.
+    /// The same without the releases and clean-ups of that client. It takes longer where many clients share the owner.
     pub(super) fn first_by_others(&self, owner: &str, since: Nanos, client: &str) -> Nanos {
         let releases =
             self.releases_by.range((owner, "")..).take_while(|((of, _), _)| *of == owner);
-        let others = releases.filter(|((_, by), _)| *by != client);
+        let others = releases.filter(|((_, by), _)| !is_part_of(by, client));
         self.first_with(owner, since, others.map(|(_, windows)| windows))
     }
 

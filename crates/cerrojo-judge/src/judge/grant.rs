@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::{Finding, Rule, locks::Lock, shares::Part, spans::Span};
 use crate::history::{Answer, Call, Nanos, Op};
 
-const NANOS_PER_MS: Nanos = 1_000_000;
+pub(super) const NANOS_PER_MS: Nanos = 1_000_000;
 
 /// One grant, with the calls that succeeded under it.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl Success<'_> {
 type Trust = fn(Nanos) -> Nanos;
 
 /// The store's clock may run 1 % faster than the history's, and may round to milliseconds.
-fn less_drift(ttl_ns: Nanos) -> Nanos {
+pub(super) fn less_drift(ttl_ns: Nanos) -> Nanos {
     (ttl_ns - ttl_ns / 100).saturating_sub(2 * NANOS_PER_MS)
 }
 
@@ -168,13 +168,13 @@ impl<'a> Grant<'a> {
         }
     }
 
-    fn lasts(&self, calls: &[Success<'_>], trust: Trust) -> Nanos {
+    fn lasts(&self, calls: &[Success<'a>], trust: Trust) -> Nanos {
         let ends = calls.iter().map(|later| self.promised(later, later.call.ask.at_ns, trust));
         ends.max().unwrap_or_default()
     }
 
     /// Until when a call that took effect at `at_ns` promises the lease.
-    fn promised(&self, by: &Success<'_>, at_ns: Nanos, trust: Trust) -> Nanos {
+    fn promised(&self, by: &Success<'a>, at_ns: Nanos, trust: Trust) -> Nanos {
         if !by.renews() {
             return at_ns;
         }
@@ -184,8 +184,8 @@ impl<'a> Grant<'a> {
         let death =
             |(client, since_ns): (&&str, &Nanos)| self.lock.deaths.of(client, at_ns.max(*since_ns));
         let ends = self.keepers.iter().map(death).chain(expiry_ns);
-        ends.fold(self.lock.endings.first(self.owner, at_ns).min(self.replaced_ns), Nanos::min)
-            .max(at_ns)
+        let ended_ns = self.lock.endings.first(self.owner, at_ns, &by.call.ask.client);
+        ends.fold(ended_ns.min(self.replaced_ns), Nanos::min).max(at_ns)
     }
 }
 

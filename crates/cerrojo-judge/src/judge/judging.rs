@@ -1,12 +1,21 @@
-//! Applies the three verdicts to every lock and resource.
+//! Applies the verdicts to every lock and resource.
 
-use super::{Judgement, Span, Verdict, belief::Beliefs, grants, locks::Locks, resource, service};
-use crate::history::History;
+use super::{
+    Judgement, Span, Verdict, Verdicts, belief::Beliefs, grants, locks::Locks, progress, resource,
+    service,
+};
+use crate::history::{History, Transcript};
 
 /// How many steps the search for one lock or resource may take, unless the caller says otherwise.
 pub const LIMIT: u64 = 10_000_000;
 
-/// Judges a history. A search that takes more than `limit` steps leaves its verdict "not decided".
+/// Judges safety, as [`judge`] does, and progress.
+#[must_use]
+pub fn judge_all(transcript: &Transcript, limit: u64) -> Verdicts {
+    Verdicts { safety: judge(&transcript.history, limit), progress: progress::judge(transcript) }
+}
+
+/// Judges the safety of a history. A search that takes more than `limit` steps leaves its verdict "not decided".
 #[must_use]
 pub fn judge(history: &History, limit: u64) -> Judgement {
     let (locks, beliefs) = (Locks::of(history), Beliefs::of(history));

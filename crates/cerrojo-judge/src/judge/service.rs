@@ -11,6 +11,7 @@ use super::{
     grants::grants,
     locks::Lock,
     permits::{self, Taken},
+    revivals::revivals,
     room::{first_misfit, search_order},
     search::Searched,
     shares::{Kind, Latest},
@@ -28,6 +29,7 @@ pub(super) fn judge(lock: &Lock<'_>, limit: u64) -> Verdict {
     let mut verdict = Verdict::default();
     by_store.into_values().for_each(|grants| verdict.add(judge_store(lock.name, grants, limit)));
     verdict.undecided.dedup();
+    verdict.add(Verdict { findings: revivals(lock), ..Verdict::default() });
     verdict
 }
 

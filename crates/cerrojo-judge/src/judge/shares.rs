@@ -18,7 +18,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    fn of(share: Share) -> Self {
+    pub(super) fn of(share: Share) -> Self {
         match share {
             Share::Exclusive => Self::Writer,
             Share::Shared => Self::Reader,

@@ -3,10 +3,11 @@
 use std::fmt;
 
 use serde::Serialize;
+use serde_json::{Map, Value, json};
 
 use crate::history::Nanos;
 
-/// The three verdicts on one history.
+/// The three verdicts on the safety of one history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Judgement {
     /// No unexpired grants that exclude each other, tokens rise in real time, and a stale renewal or release fails.
@@ -27,19 +28,23 @@ impl Judgement {
     /// One line of JSON: `ruling`, and for each verdict its own `ruling` beside its fields.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let mut json = serde_json::json!({ "ruling": self.ruling() });
+        Value::Object(self.fields()).to_string()
+    }
+
+    pub(super) fn fields(&self) -> Map<String, Value> {
+        let mut json = Map::from_iter([("ruling".to_owned(), json!(self.ruling()))]);
         for (name, verdict) in self.verdicts() {
             let Verdict { judged, findings, undecided, explained } = verdict;
-            let fields = serde_json::json!({
+            let fields = json!({
                 "ruling": verdict.ruling(),
                 "judged": judged,
                 "findings": findings,
                 "undecided": undecided,
                 "explained": explained,
             });
-            json.as_object_mut().and_then(|json| json.insert(name.to_owned(), fields));
+            json.insert(name.to_owned(), fields);
         }
-        json.to_string()
+        json
     }
 
     /// The worst of the three results.

@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod command;
+mod progress;
 mod recorder;
 mod rules;
 mod script;

@@ -110,7 +110,7 @@ impl Script {
         self.0.iter().map(|event| serde_json::to_string(event).unwrap() + "\n").collect()
     }
 
-    fn with(mut self, event: Event) -> Self {
+    pub(crate) fn with(mut self, event: Event) -> Self {
         self.0.push(event);
         self
     }

@@ -1,0 +1,11 @@
+//! The verdict on progress: each loss, refusal, error and long wait has a reason in the history.
+
+mod holds;
+mod intervals;
+mod losses;
+mod rules;
+mod troubles;
+mod verdict;
+
+pub(super) use rules::judge;
+pub use verdict::{Lapse, Progress, ProgressRule};

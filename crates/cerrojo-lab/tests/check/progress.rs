@@ -1,0 +1,278 @@
+//! The verdict on progress, and the promises that a break or a restart must keep. Each planted fault is beside a history in which
+//! the same outcome has a reason.
+
+use cerrojo_lab::{
+    history::{
+        Bounds, Delay, Event, Fault, Note, Op, Outcome, Seen, Setback, Start, Told, Transcript,
+    },
+    judge::{LIMIT, ProgressRule, ProgressRule::*, Rule, Ruling, judge_all},
+};
+
+use crate::script::{MS, Script};
+
+const SERVER: &str = "server";
+
+/// A script with notes.
+#[derive(Clone)]
+struct Story(Script, Vec<Note>);
+
+fn story(script: Script) -> Story {
+    let bounds = Bounds {
+        at_ns: 0,
+        call_limit_ms: 2000,
+        recovery_ms: 1000,
+        hand_off_ms: 3000,
+        late_end_ms: 100,
+        silent_waiter_ms: 5000,
+        validity_percent: 99,
+    };
+    let start = Event::Start(Start { servers: vec![SERVER.into()], ..Start::default() });
+    Story(script.with(start), vec![Note::Bounds(bounds)])
+}
+
+impl Story {
+    fn told(self, client: &str, told: Told, ms: [u64; 2]) -> Self {
+        let ([at_ns, until_ns], names) = (ms.map(|ms| ms * MS), vec!["job".into()]);
+        let client = client.into();
+        self.with(Note::Setback(Setback {
+            at_ns,
+            until_ns,
+            client,
+            names,
+            told,
+            share: None,
+            why: None,
+        }))
+    }
+
+    fn delay(self, on: &str, ms: [u64; 2], by_ms: Option<u64>) -> Self {
+        let ([at_ns, until_ns], on) = (ms.map(|ms| ms * MS), vec![on.into()]);
+        self.with(Note::Delay(Delay { at_ns, until_ns, on, by_ms, ..Delay::default() }))
+    }
+
+    fn seen(self, owner: &str, ms: [u64; 2]) -> Self {
+        let ([at_ns, until_ns], owner) = (ms.map(|ms| ms * MS), owner.into());
+        self.with(Note::Seen(Seen {
+            at_ns,
+            until_ns,
+            client: "x".into(),
+            name: "job".into(),
+            owner,
+        }))
+    }
+
+    fn fault(self, on: &str, ms: [u64; 2]) -> Self {
+        let ([at_ns, until_ns], on) = (ms.map(|ms| ms * MS), vec![on.into()]);
+        Self(self.0.with(Event::Fault(Fault { at_ns, until_ns, on, ..Fault::default() })), self.1)
+    }
+
+    fn with(mut self, note: Note) -> Self {
+        self.1.push(note);
+        self
+    }
+
+    fn text(&self) -> String {
+        self.1
+            .iter()
+            .fold(self.0.lines(), |text, it| text + &serde_json::to_string(it).unwrap() + "\n")
+    }
+
+    fn broken(&self) -> Vec<ProgressRule> {
+        let progress = judge_all(&Transcript::parse(&self.text()).unwrap(), LIMIT).progress;
+        assert!(progress.judged > 0);
+        progress.findings.iter().map(|finding| finding.rule).collect()
+    }
+}
+
+/// `a` has the lock for a second.
+fn held() -> Script {
+    Script::default().grant("a", [0, 1])
+}
+
+fn held_for(ttl_ms: u64) -> Script {
+    held().asked(|ask| ask.ttl_ms = Some(ttl_ms))
+}
+
+fn refused(script: Script, who: &str, ms: [u64; 2]) -> Script {
+    script.call(who, Op::Acquire, ms, Outcome::Refused)
+}
+
+/// `b` tries at that time, and is refused.
+fn try_at(script: Script, ms: u64) -> Story {
+    story(refused(script, "b", [ms, ms + 1])).told("b", Told::Refused, [ms, ms + 2])
+}
+
+#[test]
+fn a_clean_up_after_a_break_must_not_end_what_another_client_was_promised() {
+    let broken = || held().ok("x/a", Op::BreakAtExpiry, [100, 101]);
+    let entered = |script: Script| script.ok("a", Op::Abandon, [300, 301]).grant("b", [400, 401]);
+    assert_eq!(entered(broken()).broken(), []);
+    assert_eq!(entered(broken().ok("script/a", Op::Renew, [50, 51])).broken(), [Rule::TwoGrants]);
+    let told = || broken().sure("script/a", [2, 990]);
+    assert_eq!(entered(told()).sure("b", [401, 1390]).broken(), [Rule::TwoBeliefs]);
+    let at_once = told().ok("x/a", Op::Break, [200, 201]);
+    assert_eq!(entered(at_once).sure("b", [401, 1390]).broken(), []);
+}
+
+#[test]
+fn a_script_is_at_fault_if_it_stays_sure_after_a_release_by_one_of_its_processes() {
+    let released = |by: &'static str| {
+        let script = held().sure("script/a", [2, 990]).ok("x/a", Op::Release, [10, 11]);
+        let script =
+            script.asked(|ask| ask.client = by.into()).answered(|it| it.client = by.into());
+        script.sure("b", [20, 1000]).broken()
+    };
+    assert_eq!(released("script/17"), [Rule::TwoBeliefs]);
+    assert_eq!(released("scripts/17"), []);
+}
+
+#[test]
+fn a_lease_that_was_refused_as_ended_is_not_renewed_after_a_restart() {
+    let ended = || held().call("a", Op::Renew, [2000, 2001], Outcome::Refused);
+    let renewed = |script: Script| script.ok("a", Op::Renew, [5000, 5001]);
+    assert_eq!(
+        story(renewed(ended())).fault(SERVER, [3000, 4000]).0.broken(),
+        [Rule::StaleSuccess]
+    );
+    assert_eq!(renewed(ended().loss([3000, 4000])).broken(), []);
+    assert_eq!(ended().ok("a", Op::Renew, [1990, 2002]).broken(), []);
+}
+
+#[test]
+fn a_restart_lengthens_only_the_leases_that_have_not_ended() {
+    assert_eq!(try_at(held(), 4500).fault(SERVER, [3000, 4000]).broken(), [NeedlessRefusal]);
+    assert_eq!(try_at(held(), 4500).fault(SERVER, [900, 4000]).broken(), []);
+    let renewed = || story(held().ok("a", Op::Renew, [4500, 4501]));
+    assert_eq!(renewed().fault(SERVER, [3000, 4000]).broken(), [LateRenewal]);
+    assert_eq!(renewed().fault(SERVER, [900, 4000]).broken(), []);
+}
+
+#[test]
+fn the_store_must_not_show_an_earlier_end_than_it_has_promised() {
+    let renewed = || held().ok("s/a", Op::Renew, [10, 11]).asked(|ask| ask.ttl_ms = Some(140_000));
+    assert_eq!(story(renewed()).seen("a", [500, 134_600]).broken(), [ShortenedLease]);
+    assert_eq!(story(renewed()).seen("a", [500, 139_000]).broken(), []);
+    assert_eq!(story(renewed()).seen("a", [5, 1000]).broken(), []);
+    assert_eq!(story(renewed().loss([100, 200])).seen("a", [500, 134_600]).broken(), []);
+}
+
+#[test]
+fn a_guard_starts_with_the_validity_that_was_asked_for() {
+    let sure = |until_ms| story(held_for(30_000).sure("a", [1, until_ms]));
+    assert_eq!(sure(2000).broken(), [ShortValidity]);
+    assert_eq!(sure(15_000).broken(), []);
+}
+
+#[test]
+fn a_loss_needs_an_end_or_an_outage_that_the_lease_need_not_survive() {
+    let lost = |script| story(script).told("a", Told::Lost, [0, 20_000]);
+    let long = || held_for(30_000);
+    assert_eq!(lost(long()).delay(SERVER, [10, 2500], None).broken(), [NeedlessLoss]);
+    assert_eq!(lost(long()).fault("a", [10, 2500]).broken(), [NeedlessLoss]);
+    assert_eq!(lost(long()).delay("a", [0, 20_000], Some(800)).broken(), [NeedlessLoss]);
+    assert_eq!(lost(long()).delay("b", [10, 15_000], None).broken(), [NeedlessLoss]);
+    assert_eq!(lost(long()).delay("a", [10, 15_000], None).broken(), []);
+    assert_eq!(lost(held()).delay(SERVER, [10, 2500], None).broken(), []);
+    assert_eq!(lost(long().ok("x/a", Op::BreakAtExpiry, [5, 6])).broken(), []);
+    assert_eq!(lost(long().ok("x/a", Op::Release, [5, 6])).broken(), []);
+    assert_eq!(lost(long().loss([5, 6])).broken(), []);
+}
+
+#[test]
+fn a_lease_that_nobody_keeps_is_lost_only_after_its_ttl() {
+    let renewed = |ms| {
+        let script = held().call("s/a", Op::Renew, [ms, ms + 1], Outcome::Refused);
+        story(script).told("s", Told::Lost, [ms, ms + 2]).broken()
+    };
+    assert_eq!(renewed(500), [NeedlessLoss]);
+    assert_eq!(renewed(995), []);
+}
+
+#[test]
+fn of_several_who_try_a_free_lock_one_gets_it() {
+    let tries = || refused(refused(Script::default(), "b", [0, 30]), "c", [1, 31]);
+    let told =
+        |script| story(script).told("b", Told::Refused, [0, 32]).told("c", Told::Refused, [0, 32]);
+    assert_eq!(told(tries()).broken(), [NeedlessRefusal; 2]);
+    assert_eq!(told(tries()).delay("b", [0, 99], Some(30)).broken(), [NeedlessRefusal; 2]);
+    assert_eq!(told(tries().grant("a", [2, 33])).broken(), []);
+}
+
+#[test]
+fn an_outage_is_no_reason_for_a_refusal() {
+    assert_eq!(try_at(Script::default(), 500).fault(SERVER, [0, 1000]).broken(), [NeedlessRefusal]);
+}
+
+#[test]
+fn a_refusal_needs_a_holder_that_excludes_or_a_waiter_behind_one() {
+    let released = || held().ok("a", Op::Release, [10, 11]);
+    assert_eq!(try_at(held(), 500).broken(), []);
+    assert_eq!(try_at(held(), 1200).broken(), [NeedlessRefusal]);
+    assert_eq!(try_at(released(), 500).broken(), [NeedlessRefusal]);
+    assert_eq!(try_at(refused(released(), "w", [5, 600]), 500).broken(), []);
+    assert_eq!(try_at(held().ok("x/a", Op::Break, [10, 11]), 500).broken(), [NeedlessRefusal]);
+    // The crash may have lost the release.
+    assert_eq!(try_at(released(), 500).fault(SERVER, [20, 30]).broken(), []);
+
+    let read = || held().sharing("shared");
+    assert_eq!(try_at(read(), 500).broken(), []);
+    let reader = refused(read(), "b", [500, 501]).sharing("shared");
+    let mut reader = story(reader).told("b", Told::Refused, [500, 502]);
+    let Some(Note::Setback(setback)) = reader.1.last_mut() else { panic!("no setback") };
+    setback.share = Some(cerrojo::Share::Shared);
+    assert_eq!(reader.broken(), [NeedlessRefusal]);
+}
+
+#[test]
+fn a_late_acquire_of_an_owner_that_has_released_takes_nothing() {
+    let unheard = || Script::default().call("a", Op::Acquire, [0, 2000], Outcome::Unknown);
+    let late = |script| try_at(script, 7500).fault("a", [0, 7000]).broken();
+    assert_eq!(late(unheard()), []);
+    let released = unheard().grant("a", [2100, 2101]).ok("a", Op::Release, [3000, 3001]);
+    assert_eq!(late(released), [NeedlessRefusal]);
+    assert_eq!(late(unheard().ok("a", Op::Abandon, [2100, 2101])), [NeedlessRefusal]);
+}
+
+#[test]
+fn an_error_needs_a_fault_or_a_delay_near_the_limit_of_a_call() {
+    let failed = || story(held()).told("b", Told::Failed, [5000, 7000]);
+    assert_eq!(failed().broken(), [NeedlessError]);
+    assert_eq!(failed().delay("b", [5000, 5500], None).broken(), [NeedlessError]);
+    assert_eq!(failed().delay("b", [0, 9000], Some(30)).broken(), [NeedlessError]);
+    assert_eq!(failed().fault("b", [1000, 3000]).broken(), [NeedlessError]);
+    assert_eq!(failed().fault("b", [4500, 4500]).broken(), []);
+    assert_eq!(failed().delay(SERVER, [5000, 7000], None).broken(), []);
+    assert_eq!(failed().delay("b", [0, 9000], Some(800)).broken(), []);
+}
+
+#[test]
+fn a_waiter_gets_a_free_lock_within_a_hand_off() {
+    let waited = |ms| story(held().ok("a", Op::Release, [10, 11]).grant("b", [5, ms]));
+    assert_eq!(waited(3000).broken(), []);
+    assert_eq!(waited(3100).broken(), [NeedlessWait]);
+    assert_eq!(waited(3100).delay("b", [20, 500], None).broken(), []);
+}
+
+#[test]
+fn progress_is_judged_only_with_bounds() {
+    let mut story = try_at(Script::default(), 500);
+    story.1.remove(0);
+    let verdicts = judge_all(&Transcript::parse(&story.text()).unwrap(), LIMIT);
+    assert_eq!(verdicts.progress.ruling(), Ruling::NothingToJudge);
+}
+
+#[test]
+fn a_wrong_note_is_an_error_with_its_line() {
+    let bounds = story(Script::default()).text();
+    for (line, problem) in [
+        (bounds.lines().last().unwrap(), "line 3: a history has one line of `bounds`"),
+        (r#"{"event":"delay","at_ns":2,"until_ns":1,"what":""}"#, "line 3: `until_ns` is before"),
+        (
+            r#"{"event":"delay","at_ns":2,"until_ns":3,"what":"","by":1}"#,
+            "line 3: unknown field `by`",
+        ),
+    ] {
+        let error = Transcript::parse(&(bounds.clone() + line)).unwrap_err().to_string();
+        assert!(error.starts_with(problem), "{error}");
+    }
+}
