@@ -1,6 +1,7 @@
 //! Chooses the store and connects to it.
 
 pub(crate) mod default_folder;
+mod history;
 pub(crate) mod limits;
 
 use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
@@ -101,7 +102,7 @@ pub(crate) fn has_relative_paths(url: &str) -> bool {
 
 /// Opens the store that a URL names.
 pub(crate) async fn connect(url: &str) -> Result<AnyLocker, Failure> {
-    Ok(cerrojo::connect(url, Options::default()).await?)
+    Ok(history::connect(url, Options::default()).await?)
 }
 
 /// Connects, runs `work`, which acquires nothing, and closes the store.
@@ -179,14 +180,14 @@ async fn connect_with_retries(
     lock_args: &LockArgs,
     output: Output,
 ) -> cerrojo::Result<AnyLocker> {
-    let error = match cerrojo::connect(url, options.clone()).await {
+    let error = match history::connect(url, options.clone()).await {
         Err(error) if should_retry(url, &error) && !lock_args.connect_timeout().is_zero() => error,
         answer => return answer,
     };
     options.connect_patience = lock_args.connect_timeout();
     tokio::select! {
         biased;
-        answer = cerrojo::connect(url, options) => answer,
+        answer = history::connect(url, options) => answer,
         never = report(&error, output), if !lock_args.quiet => match never {},
     }
 }

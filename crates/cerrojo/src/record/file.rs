@@ -19,6 +19,8 @@ use crate::{ErrorKind, LockName, OwnerId, Result, Share, clock::Instant, keeper:
 pub(super) struct HistoryFile {
     file: File,
     client: String,
+    /// A forked child has the same calls in its memory, and must not write under the same name.
+    process: u32,
     calls: AtomicU64,
     /// The first write that failed.
     failure: OnceLock<(io::ErrorKind, String)>,
@@ -96,7 +98,8 @@ impl HistoryFile {
         let file = File::options().create(true).append(true).open(path).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot open the history {path:?}: {error}"))
         })?;
-        Ok(Self { file, client, calls: AtomicU64::new(1), failure: OnceLock::new() })
+        let process = std::process::id();
+        Ok(Self { file, client, process, calls: AtomicU64::new(1), failure: OnceLock::new() })
     }
 
     /// Records that a call is about to be sent.
@@ -122,6 +125,9 @@ impl HistoryFile {
 
     /// One write for each line, so that the lines of several processes do not mix.
     fn write(&self, line: &Line<'_>) {
+        if std::process::id() != self.process {
+            return;
+        }
         let text = serde_json::to_string(line).map_err(io::Error::from);
         let written = text.and_then(|text| (&self.file).write_all((text + "\n").as_bytes()));
         if let Err(error) = written

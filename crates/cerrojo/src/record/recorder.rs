@@ -13,7 +13,8 @@ impl Recorder {
     /// Adds to the history in `file`, and creates it if it is missing. `client` is a name that no other recorder of this
     /// history has.
     ///
-    /// All clients must run on one machine, since they share its clock.
+    /// All clients must run on one machine, since they share its clock. In a forked child, the parent's recorder writes
+    /// nothing.
     ///
     /// # Errors
     ///
