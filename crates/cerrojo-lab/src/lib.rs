@@ -7,6 +7,7 @@ mod blocking;
 mod client;
 #[doc(hidden)]
 pub mod commands;
+mod evidence;
 mod interrupt;
 pub mod models;
 pub mod report;
@@ -16,5 +17,6 @@ mod stage;
 mod storage;
 mod terminal;
 mod torture;
+mod verdicts;
 
 pub use cerrojo_judge::{history, judge};

@@ -1,5 +1,6 @@
 //! The real servers of each kind of store, and the faults that the lab can force on them.
 
+mod bucket;
 mod client;
 mod control;
 mod etcd;
@@ -15,7 +16,9 @@ mod redis;
 mod redlock;
 mod zookeeper;
 
+pub(crate) use bucket::Bucket;
 pub use control::{Ability, Servers, Way};
 pub use kind::Kind;
 pub use launch::start;
+pub(crate) use launch::start_without_restores;
 pub use programs::{missing, missing_programs};

@@ -3,5 +3,5 @@
 mod child;
 mod run;
 
-pub(crate) use child::{Child, PATIENCE, hear, say};
+pub(crate) use child::{Child, PATIENCE, abort_at_panic, hear, say};
 pub(crate) use run::{OpenFault, Stage};

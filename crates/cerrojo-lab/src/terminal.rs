@@ -6,7 +6,8 @@ use anstyle::{AnsiColor, Style};
 
 use crate::{
     history::{History, Nanos, Start},
-    judge::{Finding, Judgement, Ruling, Verdict},
+    judge::Ruling,
+    verdicts::{Ruled, Violation},
 };
 
 pub(crate) const BOLD: Style = Style::new().bold();
@@ -50,10 +51,10 @@ pub(crate) fn style(ruling: Ruling) -> Style {
     }
 }
 
-pub(crate) fn verdicts(history: &History, judgement: &Judgement) {
-    let nouns = [("grant", "grants"), ("belief", "beliefs"), ("access", "accesses")];
-    for ((name, verdict), (one, many)) in judgement.verdicts().into_iter().zip(nouns) {
-        let (ruling, style) = (verdict.ruling(), style(verdict.ruling()));
+pub(crate) fn verdicts(history: &History, verdicts: &[Ruled<'_>]) {
+    for verdict in verdicts {
+        let (Ruled { name, ruling, nouns: [one, many], .. }, style) =
+            (verdict, style(verdict.ruling));
         let judged = match verdict.judged {
             0 => String::new(),
             1 => format!(" (1 {one})"),
@@ -65,9 +66,10 @@ pub(crate) fn verdicts(history: &History, judgement: &Judgement) {
     }
 }
 
-fn details(verdict: &Verdict, origin_ns: Nanos) -> impl Iterator<Item = String> {
-    let shown = verdict.findings.iter().take(FINDINGS_MAX).map(move |one| finding(one, origin_ns));
-    let more = verdict.findings.len().saturating_sub(FINDINGS_MAX);
+fn details(verdict: &Ruled<'_>, origin_ns: Nanos) -> impl Iterator<Item = String> {
+    let shown =
+        verdict.violations.iter().take(FINDINGS_MAX).map(move |one| finding(one, origin_ns));
+    let more = verdict.violations.len().saturating_sub(FINDINGS_MAX);
     let undecided =
         verdict.undecided.iter().map(|name| format!("{name}: the search reached its limit"));
     let explained =
@@ -78,7 +80,7 @@ fn details(verdict: &Verdict, origin_ns: Nanos) -> impl Iterator<Item = String> 
         .chain((verdict.explained > 0).then_some(explained))
 }
 
-fn finding(finding: &Finding, origin_ns: Nanos) -> String {
+fn finding(finding: &Violation<'_>, origin_ns: Nanos) -> String {
     let seconds = Duration::from_nanos(finding.at_ns.saturating_sub(origin_ns)).as_secs_f64();
     let lines: Vec<_> = finding.lines.iter().map(ToString::to_string).collect();
     let place = match lines.as_slice() {

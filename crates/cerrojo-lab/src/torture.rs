@@ -1,19 +1,30 @@
-//! Random faults on real processes that take turns at counters.
+//! Random faults on real processes, in two parts that run side by side, each on a store of its own.
 //!
-//! A fault at a random moment nearly always hits a client that waits. So the schedule names a step for each fault: the worker goes
-//! to that step and says so, and only then the fault is forced.
+//! In `busy`, workers take turns at three locks with short TTLs, under faults that never pause. That tests safety, but nearly every
+//! refusal there has a holder and every error a fault. In `jobs`, a few users share each lock and faults are rare, so the judge
+//! can ask for the reason of each setback.
 
+mod bounds;
+mod busy;
 mod client_faults;
 mod crew;
+mod jobs;
+mod links;
 mod messages;
+mod notes;
+mod plan;
 mod result;
 mod run;
 mod schedule;
 mod server_faults;
 mod site;
+mod stalls;
 mod worker;
 
-pub(crate) use result::{FAULTS_MIN, Failure, Sharing, TURNS_MIN, Tortured};
-pub(crate) use run::{Plan, run};
-pub(crate) use site::Store;
+pub(crate) use busy::{Busy, FAULTS_MIN, Sharing, TURNS_MIN};
+pub(crate) use jobs::{JOBS_MIN, Jobs, run_program};
+pub(crate) use plan::Plan;
+pub(crate) use result::{Failure, Judged};
+pub(crate) use run::{STALLED_PERCENT_MAX, Tortured, run};
+pub(crate) use site::{Store, init_store};
 pub(crate) use worker::work;

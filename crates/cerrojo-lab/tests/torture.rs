@@ -1,8 +1,9 @@
-//! The torture on every store, with the real program: a minute of it, with and without shares.
+//! The torture, with the real programs. Its short form is one seeded round on two stores. Its long form is a minute with shares
+//! on every store.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use std::{
-    fs,
+    env, fs,
     path::Path,
     process::{Command, ExitCode, Output},
     time::Duration,
@@ -17,26 +18,40 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
-    // A torture mostly waits for TTLs and servers.
-    arguments.test_threads.get_or_insert(3);
+    // Each needs up to one core.
+    arguments.test_threads.get_or_insert(2);
+    // Proves: one-holder, loss-on-time, short-outage, owner-only, detached-lease, rising-tokens, unknown-outcome, progress, clean-up, breaking, runner
+    let name = "a_seeded_round_breaks_no_promise";
+    let round = |kind: Kind| move || drop(finds_nothing(&kind.to_string(), "0", &["--seed", "36"]));
+    let short = [Kind::Postgres, Kind::Redis]
+        .map(|kind| trial(&format!("{name}::{kind}"), kind, round(kind)));
+    let mut trials = Vec::from(short);
+    trials.push(trial("a_wrong_store_is_a_clear_error", Kind::Local, a_wrong_store));
+    if env::var_os("CERROJO_TEST_LONG").is_some() {
+        trials.extend(long_form());
+    }
+    libtest_mimic::run(&arguments, trials).exit_code()
+}
+
+/// Each of these runs draws a new seed, and prints it.
+fn long_form() -> Vec<Trial> {
     // The slowest first.
     let kinds =
         [Kind::ZooKeeper, Kind::Etcd, Kind::Postgres, Kind::Redlock, Kind::Redis, Kind::Local];
     assert_eq!(kinds.len(), Kind::ALL.len());
-    // Proves: one-holder, loss-on-time, owner-only, detached-lease, rising-tokens, unknown-outcome, progress
-    let name = "random_faults_break_no_promise";
-    let on = |kind| trial(&format!("{name}::{kind}"), kind, move || drop(finds_nothing(kind, &[])));
-    let mut trials = Vec::from(kinds.map(on));
-    let name = "random_faults_break_no_promise_of_shares";
-    trials.extend(
-        kinds.map(|kind| trial(&format!("{name}::{kind}"), kind, move || shares_hold(kind))),
-    );
+    let stores = kinds.map(|kind| (kind.to_string(), kind)).into_iter();
+    let on = |(store, kind): (String, Kind)| {
+        let name = format!("random_faults_break_no_promise_of_shares::{store}");
+        trial(&name, kind, move || shares_hold(&store))
+    };
+    // The bucket needs no program.
+    let mut trials = Vec::from_iter(stores.chain([("bucket".to_owned(), Kind::Local)]).map(on));
     trials.extend([
         trial("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
         trial("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
-        trial("a_wrong_store_is_a_clear_error", Kind::Local, a_wrong_store),
+        trial("without_the_command_the_run_says_so", Kind::Local, without_the_command),
     ]);
-    libtest_mimic::run(&arguments, trials).exit_code()
+    trials
 }
 
 fn trial(name: &str, kind: Kind, test: impl FnOnce() + Send + 'static) -> Trial {
@@ -59,28 +74,48 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[output.stdout.as_slice(), &output.stderr].concat()).into_owned()
 }
 
-fn shares_hold(kind: Kind) {
-    let text = finds_nothing(kind, &["--shares"]);
-    let some = |what: &str| text.contains(what) && !text.contains(&format!("{what}0."));
-    assert!(some("Readers: ") && some("Downgrades: "), "{text}");
-    assert_eq!(some("Holds of permits: "), kind != Kind::Redlock, "{text}");
+fn shares_hold(store: &str) {
+    let text = finds_nothing(store, "1", &["--shares"]);
+    assert!(has_some(&text, "Readers: ") && has_some(&text, "Downgrades: "), "{text}");
+    assert_eq!(has_some(&text, "Holds of permits: "), store != "redlock", "{text}");
 }
 
-/// Each run draws a new seed, and prints it. Returns the output.
-fn finds_nothing(kind: Kind, options: &[&str]) -> String {
-    let output = torture(&kind.to_string(), "1").args(options).output().unwrap();
+fn has_some(text: &str, what: &str) -> bool {
+    text.contains(what) && !text.contains(&format!("{what}0."))
+}
+
+/// Returns the output. `cargo xtask test` builds the program `cerrojo`; after a change to that, so does `cargo trial runner --no-run`.
+fn finds_nothing(store: &str, minutes: &str, options: &[&str]) -> String {
+    let output = torture(store, minutes).args(options).output().unwrap();
     let text = text(&output);
     // A minute has fewer than 20 faults of each kind.
     assert_eq!(output.status.code(), Some(NOT_DECIDED), "{text}");
-    let resource = if kind.is_fenced() { "resource holds" } else { "resource nothing to judge" };
-    for verdict in ["service  holds", "belief   holds", resource] {
-        assert!(text.contains(verdict), "no `{verdict}` in:\n{text}");
+    for verdict in ["service  holds", "belief   holds", "progress holds"] {
+        assert_eq!(text.matches(verdict).count(), 2, "`{verdict}` in:\n{text}");
     }
-    for fault in ["client killed: ", "client stopped: ", "packet held back: ", "store restored: "] {
+    assert_eq!(text.contains("resource holds"), !store.starts_with("red"), "{text}");
+    for steps in ["Steps through the library: ", "Steps through the command: "] {
+        assert!(has_some(&text, steps), "no `{steps}` in:\n{text}");
+    }
+    for fault in ["client killed: ", "client stopped: ", "packet held back: "] {
         assert!(text.contains(fault), "no `{fault}` in:\n{text}");
     }
-    text.lines().rev().take(2).for_each(|line| println!("{kind}: {line}"));
+    assert_eq!(text.contains("store restored: "), store != "bucket", "{text}");
+    let summary = |line: &&str| ["Busy", "Jobs", "To repeat"].iter().any(|it| line.starts_with(it));
+    text.lines().filter(summary).for_each(|line| println!("{store}: {line}"));
     text
+}
+
+fn without_the_command() {
+    let folder = folder();
+    let lab = folder.path().join("cerrojo-lab");
+    fs::copy(env!("CARGO_BIN_EXE_cerrojo-lab"), &lab).unwrap();
+    // An earlier release ignores the variable, as this program does.
+    std::os::unix::fs::symlink("/bin/true", folder.path().join("cerrojo")).unwrap();
+    let output = Command::new(lab).args(["torture", "--store", "local", "--minutes", "0"]).output();
+    let text = text(&output.unwrap());
+    assert!(text.contains("The command was left out: install `cerrojo`"), "{text}");
+    assert!(has_some(&text, "Steps through the library: "), "{text}");
 }
 
 /// The test deletes the keys behind the torture's back, so the history does not excuse it.
@@ -104,6 +139,8 @@ fn a_store_that_forgets() {
     let text = lines.join("\n");
     assert_eq!(lab.wait(PATIENCE).unwrap().code(), Some(1), "{text}");
     assert!(text.contains("service  violated") && text.contains("belief   violated"), "{text}");
+    let evidence = text.split_once("What led to the first violation of service:").unwrap().1;
+    assert!(evidence.contains(": acquire for ") && evidence.contains("--seed 1"), "{text}");
     assert!(text.contains("connections cut: ") && !text.contains("server killed: "), "{text}");
 
     let kept = lines.iter().find_map(|line| line.strip_prefix("The history and the logs are in "));
@@ -124,7 +161,8 @@ fn a_signal_leaves_nothing() {
     assert_eq!(lab.wait(PATIENCE).unwrap().code(), Some(130));
     let is_lab_or_redis = |id: &&String| {
         let command = fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
-        command.ends_with("\0worker\0") || command.contains("redis-server")
+        ["\0worker\0", "\0program\0"].iter().any(|role| command.ends_with(role))
+            || command.contains("redis-server")
     };
     // If the run did not end in time, a process of the testbed cleans up after it.
     let end = cerrojo::Instant::now() + PATIENCE;

@@ -74,7 +74,9 @@ const PARTS: &[Part] = &[
     part("lab", Work::Tests(LAB, &["--include-ignored"])),
     part("torture-tests", Work::Tests(TORTURE, &[])),
     part("torture-zookeeper", Work::Torture(&["zookeeper"])),
-    part("torture-others", Work::Torture(&["local", "postgres", "etcd", "redis", "redlock"])),
+    part("torture-etcd", Work::Torture(&["etcd", "bucket"])),
+    part("torture-postgres", Work::Torture(&["postgres", "local"])),
+    part("torture-redis", Work::Torture(&["redis", "redlock"])),
     part("versions-redis", Work::Versions("redis")),
     part("versions-valkey", Work::Versions("valkey")),
     part("versions-postgres", Work::Versions("postgres")),
@@ -91,7 +93,7 @@ const PARTS: &[Part] = &[
 
 /// Whether `cargo xtask test` leaves this test program to a part.
 pub(super) fn takes_over(program: &str) -> bool {
-    [TESTBED, TORTURE, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
+    [TESTBED, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
 }
 
 /// Runs the named parts, or all. One that fails does not stop the others.
@@ -227,7 +229,7 @@ mod tests {
         };
         assert_eq!(names(&[]).unwrap().len(), PARTS.len());
         assert_eq!(names(&["lab", "faults-redis"]).unwrap(), ["faults-redis", "lab"]);
-        assert_eq!(names(&["torture"]).unwrap().len(), 3);
+        assert_eq!(names(&["torture"]).unwrap().len(), 5);
         assert!(names(&["redis"]).unwrap_err().contains("versions-redis"));
     }
 

@@ -7,8 +7,8 @@ use super::{
     exit::{Exit, Failure},
 };
 use crate::{
-    history::History,
-    judge::{LIMIT, judge},
+    history::Transcript,
+    judge::{LIMIT, judge_all},
     report::{self, Run},
     terminal,
 };
@@ -37,18 +37,19 @@ impl Check {
         }
         let file =
             if self.file.as_os_str() == "-" { "/dev/stdin".into() } else { self.file.clone() };
-        let history = History::read(&file)
+        let transcript = Transcript::read(&file)
             .map_err(|error| Failure::bad_input(format!("{}: {error}", self.file.display())))?;
-        let judgement = judge(&history, self.limit);
+        let verdicts = judge_all(&transcript, self.limit);
+        let (exit, json) = (verdicts.ruling().into(), verdicts.to_json());
+        let run = Run::new(transcript, verdicts, None);
         if self.json {
-            terminal::line(judgement.to_json());
+            terminal::line(json);
         } else {
-            history.start.iter().for_each(terminal::heading);
-            terminal::verdicts(&history, &judgement);
+            run.history.start.iter().for_each(terminal::heading);
+            terminal::verdicts(&run.history, &run.verdicts());
         }
-        let exit = judgement.ruling().into();
         if let Some(page) = page {
-            let html = report::page(&[Run { history, judgement, conclusion: None }]);
+            let html = report::page(&[run]);
             if self.json {
                 page.save(html.as_bytes())
             } else {

@@ -48,6 +48,10 @@ enum Command {
     Models,
     #[command(hide = true)]
     Worker,
+    #[command(hide = true)]
+    Program,
+    #[command(hide = true)]
+    Init,
     #[command(hide = true, name = crate::client::ROLE)]
     Client,
 }
@@ -63,6 +67,8 @@ impl Command {
             Self::Models => Ok(super::models::run()),
             Self::Client => Ok(crate::client::obey().map(|()| Exit::Good)?),
             Self::Worker => Ok(crate::torture::work().map(|()| Exit::Good)?),
+            Self::Program => Ok(crate::torture::run_program().map(|()| Exit::Good)?),
+            Self::Init => Ok(crate::torture::init_store().map(|()| Exit::Good)?),
         }
     }
 }

@@ -9,21 +9,24 @@ use super::{
     exit::{Exit, Failure},
 };
 use crate::{
-    interrupt,
+    evidence, interrupt,
     judge::Ruling,
     report::{self, Run},
     servers::Kind,
-    terminal::{self, BAD, DIM, OPEN, Plain},
-    torture::{self, FAULTS_MIN, Plan, Sharing, Store, TURNS_MIN, Tortured},
+    terminal::{self, BAD, BOLD, DIM, OPEN, Plain},
+    torture::{
+        self, Busy, FAULTS_MIN, JOBS_MIN, Jobs, Judged, Plan, STALLED_PERCENT_MAX, Sharing, Store,
+        TURNS_MIN, Tortured,
+    },
 };
 
 /// The judge keeps the whole history in memory.
 const MINUTES_MAX: f64 = 120.0;
 
-/// Force random faults on processes that take turns at counters, and judge the run
+/// Force random faults on programs and scripts that use locks, and judge the run
 #[derive(clap::Args)]
 pub(super) struct Torture {
-    /// local, postgres, etcd, zookeeper, redis or redlock: the lab starts the servers. Or the URL of your own store: then only
+    /// local, postgres, etcd, zookeeper, redis, redlock or bucket: the lab starts the servers. Or the URL of your own store: then only
     /// the clients and their connections get faults
     #[arg(long, value_name = "URL|KIND", env = "CERROJO_LAB_STORE", hide_env_values = true)]
     store: String,
@@ -33,13 +36,13 @@ pub(super) struct Torture {
     /// Repeats the schedule of an earlier run [default: a random one]
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// Mix writers with readers, permits and downgrades
+    /// Mix writers with readers, permits and downgrades at the busy locks too
     #[arg(long)]
     shares: bool,
     /// Also write a page, with a picture of the first violation
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Keep the history and the logs, also when nothing is found
+    /// Keep the histories and the logs, also when nothing is found
     #[arg(long)]
     keep: bool,
     /// Taken here, since the usual error would repeat a URL with its password.
@@ -56,7 +59,7 @@ impl Torture {
         }
         let (store, seed) = (store(&self.store)?, arguments::seed(self.seed));
         let page = Output::open(self.html.as_deref())?;
-        let shown = if let Store::Kind(kind) = store { kind.to_string() } else { "URL".to_owned() };
+        let shown = if let Store::Url(_) = store { "URL".to_owned() } else { store.to_string() };
         let (minutes, shares) = (self.minutes, if self.shares { " --shares" } else { "" });
         let command = format!(
             "cerrojo-lab torture --store {shown}{shares} --minutes {minutes} --seed {seed}"
@@ -70,14 +73,16 @@ impl Torture {
         })?;
         print(&tortured);
         terminal::repeat(&plan.command);
-        let exit = match (tortured.ruling(), &tortured.failure) {
-            (Ruling::NotDecided, Some(_)) => Exit::CannotRun,
-            (ruling, _) => ruling.into(),
+        let has_failed = tortured.parts().iter().any(|part| part.failure.is_some());
+        let exit = match tortured.ruling() {
+            Ruling::NotDecided if has_failed => Exit::CannotRun,
+            ruling => ruling.into(),
         };
         if let Some(page) = page {
-            let conclusion = Some(format!("{}: {}.", tortured.ruling(), summary(&tortured)));
-            let run = Run { history: tortured.history, judgement: tortured.judgement, conclusion };
-            page.save_and_tell(report::page(&[run]).as_bytes())?;
+            let conclusions = [busy_summary(&tortured.busy), jobs_summary(&tortured.jobs)];
+            let runs = [tortured.busy.judged.run, tortured.jobs.judged.run].into_iter();
+            let runs = runs.zip(conclusions).map(|(run, it)| Run { conclusion: Some(it), ..run });
+            page.save_and_tell(report::page(&Vec::from_iter(runs)).as_bytes())?;
         }
         Ok(exit)
     }
@@ -94,56 +99,82 @@ fn store(text: &str) -> Result<Store, Failure> {
     if let Ok(kind) = Kind::from_str(text.strip_suffix(':').unwrap_or(text), true) {
         return Ok(Store::Kind(kind));
     }
+    if text.eq_ignore_ascii_case("bucket") {
+        return Ok(Store::Bucket);
+    }
     if text.starts_with("memory") {
         return Err(Failure::bad_input("--store: processes cannot share `memory`; take `local`"));
     }
     if !text.contains(':') {
         let kinds = Kind::ALL.map(|kind| kind.to_string()).join(", ");
-        return Err(Failure::bad_input(format!("--store: give a URL, or one of {kinds}")));
+        return Err(Failure::bad_input(format!("--store: give a URL, or one of {kinds}, bucket")));
     }
     Ok(Store::Url(text.to_owned()))
 }
 
 fn print(tortured: &Tortured) {
     terminal::line("");
-    for (kind, count) in &tortured.faults {
+    for (kind, count) in &tortured.busy.faults {
         terminal::line(match count {
             Some(count) if *count < FAULTS_MIN => format!("  {kind:<22}{OPEN}{count:>6}{OPEN:#}"),
             Some(count) => format!("  {kind:<22}{count:>6}"),
             None => format!("  {DIM}{kind:<22}  not with this store{DIM:#}"),
         });
     }
-    terminal::line("");
-    terminal::verdicts(&tortured.history, &tortured.judgement);
-    terminal::line("");
-    if let Some(torture::Failure::Worker(why) | torture::Failure::Lab(why)) = &tortured.failure {
+    print_part("Busy locks", &busy_summary(&tortured.busy), &tortured.busy.judged);
+    print_part("Jobs", &jobs_summary(&tortured.jobs), &tortured.jobs.judged);
+    let (ruling, style) = (tortured.ruling(), terminal::style(tortured.ruling()));
+    let readers = if tortured.busy.sharing.is_some() { " as many readers," } else { "" };
+    let needs = format!(
+        ": a verdict needs a whole run with {TURNS_MIN} turns,{readers} {FAULTS_MIN} faults of each kind \
+         and {JOBS_MIN} jobs, on a machine that stalls for at most {STALLED_PERCENT_MAX} % of the time"
+    );
+    let needs = if ruling == Ruling::NotDecided { needs.as_str() } else { "" };
+    terminal::line(format_args!("\n{style}{ruling}{style:#}{needs}."));
+}
+
+fn print_part(title: &str, summary: &str, Judged { run, failure, kept, .. }: &Judged) {
+    terminal::line(format_args!("\n{BOLD}{title}:{BOLD:#} {summary}"));
+    let verdicts = run.verdicts();
+    terminal::verdicts(&run.history, &verdicts);
+    for verdict in &verdicts {
+        let Some(first) = verdict.violations.first() else { continue };
+        terminal::line(format_args!(
+            "{BAD}What led to the first violation of {}:{BAD:#}",
+            verdict.name
+        ));
+        evidence::lines(&run.history, first).iter().for_each(|line| terminal::line(Plain(line)));
+    }
+    if let Some(torture::Failure::Client(why) | torture::Failure::Lab(why)) = failure {
         terminal::line(format_args!("{BAD}The run ended early:{BAD:#}"));
         why.lines().for_each(|line| terminal::line(format_args!("  {}", Plain(line))));
     }
-    let (ruling, style) = (tortured.ruling(), terminal::style(tortured.ruling()));
-    terminal::line(format_args!("{style}{ruling}{style:#}: {}.", summary(tortured)));
-    if let Some(folder) = &tortured.kept {
+    if let Some(folder) = kept {
         terminal::line(format_args!("The history and the logs are in {}", folder.display()));
     }
 }
 
-fn summary(tortured: &Tortured) -> String {
-    let Tortured { turns, unguarded_losses, stale_writes, .. } = tortured;
-    let faults: usize = tortured.faults.values().flatten().sum();
-    let mut counts = format!(
-        "{turns} turns, {faults} faults. Updates lost without a fence: {unguarded_losses}. \
-         Writes that a fence refused: {stale_writes}"
-    );
-    let mut turns_min = format!("{TURNS_MIN} turns");
-    if let Some(Sharing { readers, permits, downgrades }) = tortured.sharing {
-        counts +=
-            &format!(". Readers: {readers}. Holds of permits: {permits}. Downgrades: {downgrades}");
-        turns_min += ", as many readers,";
-    }
-    if tortured.ruling() != Ruling::NotDecided {
-        return counts;
-    }
+fn busy_summary(
+    Busy { turns, unguarded_losses, stale_writes, faults, sharing, .. }: &Busy,
+) -> String {
+    let faults: usize = faults.values().flatten().sum();
+    let shares = sharing.map(|Sharing { readers, permits, downgrades }| {
+        format!(" Readers: {readers}. Holds of permits: {permits}. Downgrades: {downgrades}.")
+    });
     format!(
-        "{counts}. A verdict needs a whole run with {turns_min} and {FAULTS_MIN} faults of each kind"
+        "{turns} turns, {faults} faults. Updates lost without a fence: {unguarded_losses}. \
+         Writes that a fence refused: {stale_writes}.{}",
+        shares.unwrap_or_default()
+    )
+}
+
+fn jobs_summary(Jobs { done, by_library, by_command, judged }: &Jobs) -> String {
+    let by_command = by_command.map_or(
+        "The command was left out: install `cerrojo` of this version beside the lab, or on the PATH.".to_owned(),
+        |steps| format!("Steps through the command: {steps}."),
+    );
+    format!(
+        "{done} jobs. Steps through the library: {by_library}. {by_command} The machine stalled for {} % of the time.",
+        judged.stalled_percent
     )
 }

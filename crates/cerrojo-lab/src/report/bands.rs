@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     history::{Died, Fault, History, Nanos},
-    judge::{Finding, Rule},
+    verdicts::{Place, Violation},
 };
 
 /// A band of no length is still this wide.
@@ -50,24 +50,23 @@ impl Band {
         Self::over(vec![lane], "death", "dies", (died.at_ns, died.at_ns)).pop()
     }
 
-    fn finding(finding: &Finding, lanes: &Lanes) -> Vec<Self> {
-        let (kind, words) = match finding.rule {
-            Rule::TwoGrants => (Kind::Service, "two grants at once"),
-            Rule::TooManyPermits => (Kind::Service, "too many permits"),
-            Rule::TokenOrder => (Kind::Service, "token did not rise"),
-            Rule::StaleSuccess => (Kind::Service, "stale call succeeded"),
-            Rule::TwoBeliefs => (Kind::Client, "both are sure"),
-            Rule::TooManySure => (Kind::Client, "too many are sure"),
-            Rule::TokenFell => (Kind::Resource, "smaller token admitted"),
-            Rule::LostUpdate => (Kind::Resource, "update lost"),
-            Rule::NoOrder => (Kind::Resource, "no order fits"),
+    fn finding(finding: &Violation<'_>, lanes: &Lanes) -> Vec<Self> {
+        let kind = match finding.place {
+            Place::Service => Kind::Service,
+            Place::Clients => Kind::Client,
+            Place::Resource => Kind::Resource,
         };
         let names = match kind {
-            Kind::Client => finding.clients.as_slice(),
-            _ => std::slice::from_ref(&finding.name),
+            Kind::Client => finding.clients,
+            _ => std::slice::from_ref(finding.name),
         };
         let hit = names.iter().filter_map(|name| lanes.find(kind, name)).collect();
-        Self::over(hit, "finding", &format!("! {words}"), (finding.at_ns, finding.until_ns))
+        Self::over(
+            hit,
+            "finding",
+            &format!("! {}", finding.label),
+            (finding.at_ns, finding.until_ns),
+        )
     }
 
     /// One band for each group of neighbouring lanes.

@@ -10,7 +10,8 @@ use super::{
 };
 use crate::{
     history::{Call, Died, Fault, History, Kept, Op, Outcome, Step},
-    judge::{self, Finding, Span},
+    judge::{self, Span},
+    verdicts::Violation,
 };
 
 const ROUTINE_MAX: usize = 120;
@@ -35,7 +36,7 @@ pub(super) struct Excerpt<'a> {
     pub(super) died: Vec<&'a Died>,
     /// Each with its number.
     pub(super) steps: Vec<(usize, &'a Step)>,
-    pub(super) findings: Vec<&'a Finding>,
+    pub(super) findings: Vec<Violation<'a>>,
     /// How many events inside the window are beyond the bounds.
     pub(super) left_out: usize,
 }
@@ -121,10 +122,10 @@ struct Cast<'a> {
 }
 
 impl<'a> Cast<'a> {
-    fn of(history: &'a History, calls: &[&'a Call], finding: Option<&'a Finding>) -> Self {
+    fn of(history: &'a History, calls: &[&'a Call], finding: Option<Violation<'a>>) -> Self {
         let is_cited = |call: &&Call| finding.is_some_and(|it| it.lines.contains(&call.line));
         let calls = history.calls.iter().filter(is_cited).chain(calls.iter().copied());
-        let clients = finding.map(|finding| finding.clients.as_slice()).unwrap_or_default();
+        let clients = finding.map(|finding| finding.clients).unwrap_or_default();
         Self { owners: calls.filter_map(Call::owner).collect(), clients }
     }
 
@@ -164,9 +165,9 @@ impl Bound {
 /// The calls that tell the story, and the routine ones. What a finding cites is never routine.
 fn split_routine<'a>(
     history: &'a History,
-    findings: &[&Finding],
+    findings: &[Violation<'_>],
 ) -> (Vec<&'a Call>, Vec<&'a Call>) {
-    let cited: BTreeSet<_> = findings.iter().flat_map(|finding| &finding.lines).collect();
+    let cited: BTreeSet<_> = findings.iter().flat_map(|finding| finding.lines).collect();
     let mut last = HashMap::new();
     history.calls.iter().partition(|call| {
         let (ask, outcome) = (&call.ask, call.outcome());

@@ -46,16 +46,22 @@ pub fn page(runs: &[Run]) -> String {
 }
 
 fn contents(runs: &[Run]) -> String {
+    let has_progress = runs.iter().any(|run| run.progress.judged > 0);
     let row = |(number, run): (usize, &Run)| {
         let link = html::text(&format!("a href=\"#run-{number}\""), &run.title());
         let conclusion: String = run.conclusion.iter().map(|it| html::text("small", it)).collect();
-        let rulings = run.judgement.verdicts().map(|(name, verdict)| {
-            element(&format!("td data-verdict=\"{name}\""), &verdicts::badge(verdict.ruling()))
-        });
-        element("tr", &(element("th scope=\"row\"", &(link + &conclusion)) + &rulings.concat()))
+        let safety = run.judgement.verdicts().map(|(name, verdict)| (name, verdict.ruling()));
+        let progress = has_progress.then(|| ("progress", run.progress.ruling()));
+        let cell = |(name, ruling)| {
+            element(&format!("td data-verdict=\"{name}\""), &verdicts::badge(ruling))
+        };
+        let rulings: String = safety.into_iter().chain(progress).map(cell).collect();
+        element("tr", &(element("th scope=\"row\"", &(link + &conclusion)) + &rulings))
     };
     let rows: String = (1..).zip(runs).map(row).collect();
-    let table = html::table("contents", &["Run", "Service", "Belief", "Resource"], &rows);
+    let mut headings = vec!["Run", "Service", "Belief", "Resource"];
+    headings.extend(has_progress.then_some("Progress"));
+    let table = html::table("contents", &headings, &rows);
     element("nav id=\"contents\" aria-label=\"Runs\"", &table)
 }
 

@@ -2,8 +2,9 @@
 
 use super::text::clip;
 use crate::{
-    history::History,
-    judge::{Finding, Judgement},
+    history::{Fault, History, Transcript},
+    judge::{Judgement, Progress, Verdicts},
+    verdicts::{self, Ruled, Violation},
 };
 
 const TITLE_CHARS_MAX: usize = 160;
@@ -13,22 +14,42 @@ const TITLE_CHARS_MAX: usize = 160;
 pub struct Run {
     /// What happened.
     pub history: History,
-    /// The three verdicts.
+    /// The three verdicts on safety.
     pub judgement: Judgement,
+    /// The verdict on progress. It is shown only if it has judged something.
+    pub progress: Progress,
     /// A closing sentence, such as "As expected: the fence refused the late write."
     pub conclusion: Option<String>,
 }
 
 impl Run {
+    /// A run with all four verdicts. Its delays are drawn like its other faults.
+    #[must_use]
+    pub fn new(transcript: Transcript, verdicts: Verdicts, conclusion: Option<String>) -> Self {
+        let (mut history, delays) = (transcript.history, transcript.delays.into_iter());
+        history.faults.extend(delays.map(|delay| Fault {
+            at_ns: delay.at_ns,
+            until_ns: delay.until_ns,
+            what: delay.what,
+            on: delay.on,
+            loses_leases: false,
+        }));
+        history.faults.sort_by_key(|fault| fault.at_ns);
+        Self { history, judgement: verdicts.safety, progress: verdicts.progress, conclusion }
+    }
+
+    pub(crate) fn verdicts(&self) -> Vec<Ruled<'_>> {
+        verdicts::all(&self.judgement, &self.progress)
+    }
+
     pub(super) fn title(&self) -> String {
         let title = self.history.start.as_ref().map(|start| start.title.trim());
         clip(title.filter(|title| !title.is_empty()).unwrap_or("A history"), TITLE_CHARS_MAX)
     }
 
     /// The findings of all verdicts, by time.
-    pub(super) fn findings(&self) -> Vec<&Finding> {
-        let verdicts = self.judgement.verdicts().into_iter();
-        let mut findings: Vec<_> = verdicts.flat_map(|(_, verdict)| &verdict.findings).collect();
+    pub(super) fn findings(&self) -> Vec<Violation<'_>> {
+        let mut findings = Vec::from_iter(self.verdicts().into_iter().flat_map(|it| it.violations));
         findings.sort_by_key(|finding| finding.at_ns);
         findings
     }

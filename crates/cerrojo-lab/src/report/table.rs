@@ -8,7 +8,8 @@ use super::{
 };
 use crate::{
     history::{Call, Died, Fault, Kept, Nanos, Op},
-    judge::{Finding, Span},
+    judge::Span,
+    verdicts::Violation,
 };
 
 const FIELD_CHARS_MAX: usize = 120;
@@ -126,9 +127,9 @@ impl Rows {
         self.add(died.at_ns, &died.client, "Dies.".to_owned(), "fault");
     }
 
-    fn finding(&mut self, finding: &Finding) {
+    fn finding(&mut self, finding: &Violation<'_>) {
         let what = format!("Violation: {}", finding.text);
-        self.add(finding.at_ns, &names(&finding.clients), what, "finding");
+        self.add(finding.at_ns, &names(finding.clients), what, "finding");
     }
 
     fn until(&self, until_ns: Nanos) -> String {

@@ -1,4 +1,4 @@
-//! The three verdicts in words.
+//! The verdicts in words.
 
 use super::{
     html,
@@ -6,26 +6,22 @@ use super::{
     text::clip,
     words::{Times, count, listed},
 };
-use crate::judge::{Finding, Ruling, Verdict};
+use crate::{
+    judge::Ruling,
+    verdicts::{Ruled, Violation},
+};
 
 const FINDINGS_MAX: usize = 5;
-
-/// What each verdict asks, and what it counts, in the order of `Judgement::verdicts`.
-const SUBJECTS: [(&str, &str, &str); 3] = [
-    ("Did the lock service keep its rules?", "grant", "grants"),
-    ("Was only one client at a time sure of the lock?", "belief", "beliefs"),
-    ("Did the data stay intact?", "access", "accesses"),
-];
 
 const BELIEFS_WITH_SHARES: &str =
     "Were clients sure of the lock together only as their shares allow?";
 
 /// The verdicts and the conclusion as plain text.
 pub(super) fn summary(run: &Run) -> String {
-    let verdicts = run.judgement.verdicts();
-    let rulings = verdicts.map(|(name, it)| format!("{}: {}.", capital(name), it.ruling()));
+    let rulings =
+        run.verdicts().into_iter().map(|it| format!("{}: {}.", capital(it.name), it.ruling));
     let conclusion = run.conclusion.as_deref().map(|conclusion| clip(conclusion, 200));
-    rulings.into_iter().chain(conclusion).collect::<Vec<_>>().join(" ")
+    rulings.chain(conclusion).collect::<Vec<_>>().join(" ")
 }
 
 fn capital(name: &str) -> String {
@@ -45,21 +41,19 @@ pub(super) fn badge(ruling: Ruling) -> String {
 }
 
 pub(super) fn cards(run: &Run, times: Times) -> String {
-    let card = |((name, verdict), (question, one, many)): ((&str, &Verdict), _)| {
-        let head = format!("{} {}", capital(name), badge(verdict.ruling()));
-        let about = format!("{question} {}", counts(verdict, one, many));
-        let body = html::text("p", &about) + &findings(&verdict.findings, times);
+    let card = |verdict: &Ruled<'_>| {
+        let head = format!("{} {}", capital(verdict.name), badge(verdict.ruling));
+        let has_shares = verdict.name == "belief" && run.history.has_shares();
+        let question = if has_shares { BELIEFS_WITH_SHARES } else { verdict.question };
+        let about = format!("{question} {}", counts(verdict));
+        let body = html::text("p", &about) + &findings(&verdict.violations, times);
         html::element("div", &(html::element("dt", &head) + &html::element("dd", &body)))
     };
-    let mut subjects = SUBJECTS;
-    if run.history.has_shares() {
-        subjects[1].0 = BELIEFS_WITH_SHARES;
-    }
-    let cards: String = run.judgement.verdicts().into_iter().zip(subjects).map(card).collect();
-    html::element("dl class=\"verdicts\"", &cards)
+    html::element("dl class=\"verdicts\"", &run.verdicts().iter().map(card).collect::<String>())
 }
 
-fn counts(verdict: &Verdict, one: &str, many: &str) -> String {
+fn counts(verdict: &Ruled<'_>) -> String {
+    let [one, many] = verdict.nouns;
     let mut text = format!("{} judged.", count(verdict.judged, one, many));
     if verdict.explained > 0 {
         let overlaps = count(verdict.explained, "overlap is", "overlaps are");
@@ -72,10 +66,10 @@ fn counts(verdict: &Verdict, one: &str, many: &str) -> String {
     text
 }
 
-fn findings(findings: &[Finding], times: Times) -> String {
-    let item = |finding: &Finding| {
-        let place = times.span(finding.at_ns, finding.until_ns) + &lines(&finding.lines);
-        html::element("li", &(html::text("span", &finding.text) + &html::text("small", &place)))
+fn findings(findings: &[Violation<'_>], times: Times) -> String {
+    let item = |finding: &Violation<'_>| {
+        let place = times.span(finding.at_ns, finding.until_ns) + &lines(finding.lines);
+        html::element("li", &(html::text("span", finding.text) + &html::text("small", &place)))
     };
     let mut items: String = findings.iter().take(FINDINGS_MAX).map(item).collect();
     if findings.len() > FINDINGS_MAX {

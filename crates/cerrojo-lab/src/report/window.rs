@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use crate::{
     history::{Call, History, Nanos, Op},
-    judge::{Finding, Span},
+    judge::Span,
+    verdicts::Violation,
 };
 
 /// A history with no more calls than this, routine aside, is shown whole.
@@ -39,7 +40,7 @@ impl Window<'_> {
 pub(super) fn choose<'a>(
     history: &'a History,
     mut calls: Vec<&'a Call>,
-    finding: Option<&'a Finding>,
+    finding: Option<Violation<'a>>,
 ) -> (Window<'a>, Vec<&'a Call>) {
     if calls.len() <= WHOLE_CALLS_MAX {
         let times = start_ns(history)..=end_ns(history);
@@ -60,7 +61,7 @@ pub(super) fn choose<'a>(
 
 /// What a window is about, when that is, and how many of its calls come later. A finding has its
 /// cause before it, and a fault its effect after it.
-fn focus(history: &History, finding: Option<&Finding>) -> (&'static str, Nanos, usize) {
+fn focus(history: &History, finding: Option<Violation<'_>>) -> (&'static str, Nanos, usize) {
     match (finding, history.faults.first()) {
         (Some(finding), _) => ("the time around the first finding", finding.at_ns, 4),
         (_, Some(fault)) => ("the time around the first fault", fault.at_ns, WINDOW_CALLS - 4),
@@ -77,10 +78,10 @@ fn cut(calls: &mut Vec<&Call>) -> Option<Nanos> {
 }
 
 /// The finding's name. A resource comes with the lock that the finding's client took last.
-fn names_of<'a>(finding: &'a Finding, history: &'a History) -> BTreeSet<&'a str> {
+fn names_of<'a>(finding: Violation<'a>, history: &'a History) -> BTreeSet<&'a str> {
     let before = history.calls.iter().rev().filter(|call| call.ask.at_ns <= finding.at_ns);
     let mut grants = before.filter(|call| call.ask.op == Op::Acquire && call.success().is_some());
-    let is_resource = |call: &Call| call.ask.op.is_access() && call.ask.name == finding.name;
+    let is_resource = |call: &Call| call.ask.op.is_access() && call.ask.name == *finding.name;
     let lock = grants
         .find(|call| finding.clients.contains(&call.ask.client))
         .filter(|_| history.calls.iter().any(is_resource));

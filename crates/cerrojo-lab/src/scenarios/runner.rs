@@ -7,9 +7,10 @@ use cerrojo::Instant;
 use super::kit::{Attempt, Case, Halt, Plan, Play, Pool, Scenario, millis};
 use crate::{
     interrupt,
-    judge::{LIMIT, judge},
+    judge::{LIMIT, Progress, judge},
     report::Run,
     terminal::{self, BAD, BOLD, GOOD, OPEN, Plain},
+    verdicts,
 };
 
 /// How often a case may start. Each start misses its timing only if the machine stalls within a few steps.
@@ -136,7 +137,9 @@ fn conclude(attempt: &Attempt<'_>, played: &mut Played) -> Play<Ending> {
     let stage = attempt.stage().ok_or_else(|| io::Error::other("the case has no history"))?;
     let (history, expected) = (stage.read()?, attempt.expected());
     let judgement = judge(&history, LIMIT);
-    terminal::verdicts(&history, &judgement);
+    // The scenarios force faults that no bound covers.
+    let progress = Progress::default();
+    terminal::verdicts(&history, &verdicts::all(&judgement, &progress));
     let facts: Vec<_> = expected.fence_fact(&history).into_iter().chain(attempt.facts()).collect();
     let differences = expected.differences(&judgement, &facts);
     let (ending, style, words, reasons) = if differences.is_empty() {
@@ -148,7 +151,8 @@ fn conclude(attempt: &Attempt<'_>, played: &mut Played) -> Play<Ending> {
         if reasons.is_empty() { String::new() } else { format!(": {}", reasons.join("; ")) };
     terminal::line(format_args!("{style}{words}{style:#}{reasons}."));
     played.history = std::fs::read(stage.history().path())?;
-    played.run = Some(Run { history, judgement, conclusion: Some(format!("{words}{reasons}.")) });
+    played.run =
+        Some(Run { history, judgement, progress, conclusion: Some(format!("{words}{reasons}.")) });
     Ok(ending)
 }
 

@@ -18,6 +18,18 @@ use super::{
 ///
 /// [`io::ErrorKind::NotFound`] with the text of [`missing`]; any other when a server does not start.
 pub fn start(kind: Kind, ttl_max: Duration) -> io::Result<Box<dyn Servers>> {
+    launch(kind, ttl_max, ttl_max)
+}
+
+/// The same for servers that never lose data. Redlock then needs no grace period, however long its TTLs are.
+pub(crate) fn start_without_restores(
+    kind: Kind,
+    ttl_max: Duration,
+) -> io::Result<Box<dyn Servers>> {
+    launch(kind, ttl_max, Duration::ZERO)
+}
+
+fn launch(kind: Kind, ttl_max: Duration, grace: Duration) -> io::Result<Box<dyn Servers>> {
     if let Some(advice) = missing(kind) {
         return Err(io::Error::new(io::ErrorKind::NotFound, advice));
     }
@@ -28,6 +40,6 @@ pub fn start(kind: Kind, ttl_max: Duration) -> io::Result<Box<dyn Servers>> {
         Kind::Etcd => Box::new(Etcd::start()?),
         Kind::ZooKeeper => Box::new(ZooKeeper::start(ttl_max)?),
         Kind::Redis => Box::new(Redis::single()?),
-        Kind::Redlock => Box::new(redlock::start(ttl_max)?),
+        Kind::Redlock => Box::new(redlock::start(ttl_max, grace)?),
     })
 }

@@ -2,7 +2,8 @@
 
 use std::{
     io::{self, Write},
-    process::Command,
+    panic,
+    process::{self, Command, ExitStatus},
     time::Duration,
 };
 
@@ -27,12 +28,18 @@ pub(crate) struct Child {
 }
 
 impl Child {
-    pub(super) fn spawn(
+    pub(crate) fn spawn(
         name: &str,
         command: &mut Command,
         history: HistoryFile,
     ) -> io::Result<Self> {
         Ok(Self { name: name.to_owned(), process: Process::spawn(command)?, history })
+    }
+
+    /// Names it as one process of its client, as the program `cerrojo` names itself.
+    pub(crate) fn numbered(mut self) -> Self {
+        self.name = format!("{}/{}", self.name, self.process.id());
+        self
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -61,6 +68,30 @@ impl Child {
         }
     }
 
+    /// Ends its input.
+    pub(crate) fn hang_up(&mut self) {
+        self.process.hang_up();
+    }
+
+    /// SIGTERM.
+    pub(crate) fn terminate(&self) -> io::Result<()> {
+        self.process.terminate().map_err(|error| self.failed(&error))
+    }
+
+    /// How it has ended, if it does so within `limit`.
+    pub(crate) fn end_within(&mut self, limit: Duration) -> io::Result<Option<ExitStatus>> {
+        match self.process.wait(limit) {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(None),
+            status => status.map(Some).map_err(|error| self.failed(&error)),
+        }
+    }
+
+    /// Waits for its end.
+    pub(crate) fn end(&mut self, limit: Duration) -> io::Result<ExitStatus> {
+        let what = format!("the end of {}", self.name);
+        interrupt::await_that(&what, limit, || self.end_within(interrupt::LOOK_EVERY))
+    }
+
     /// SIGSTOP. It returns once the child stands still.
     pub(crate) fn freeze(&self) -> io::Result<()> {
         self.process.freeze().map_err(|error| self.failed(&error))
@@ -82,6 +113,15 @@ impl Child {
     fn failed(&self, error: &io::Error) -> io::Error {
         io::Error::new(error.kind(), format!("{}: {error}", self.name))
     }
+}
+
+/// The child's side: a panic in a task of the library must not go unnoticed.
+pub(crate) fn abort_at_panic() {
+    let report = panic::take_hook();
+    panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        process::abort();
+    }));
 }
 
 /// The child's side: the lab's next message. It blocks the thread. `None`: the lab has gone.

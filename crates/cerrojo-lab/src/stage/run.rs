@@ -5,6 +5,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 use cerrojo::Instant;
@@ -13,7 +14,7 @@ use tempfile::TempDir;
 
 use super::child::Child;
 use crate::{
-    history::{Event, Fault, History, HistoryFile, Start, Step},
+    history::{Delay, Event, Fault, History, HistoryFile, Note, Start, Step, Transcript},
     interrupt,
     storage::Storage,
     terminal,
@@ -68,7 +69,7 @@ impl Stage {
     pub(crate) fn fault(&self, what: impl Into<String>, on: &[impl ToString]) -> OpenFault {
         let (at_ns, on) = (Instant::now().as_nanos(), on.iter().map(ToString::to_string).collect());
         let fault = Fault { at_ns, until_ns: at_ns, what: what.into(), on, loses_leases: false };
-        OpenFault { fault: Some(fault), history: self.history.clone() }
+        OpenFault { fault: Some(fault), effect: Effect::Breaks, history: self.history.clone() }
     }
 
     /// Starts this program again, in one of its hidden roles.
@@ -92,7 +93,12 @@ impl Stage {
 
     /// The history so far. No client may be writing to it.
     pub(crate) fn read(&self) -> io::Result<History> {
-        History::read(self.history.path()).map_err(io::Error::other)
+        Ok(self.transcript()?.history)
+    }
+
+    /// The same with its notes.
+    pub(crate) fn transcript(&self) -> io::Result<Transcript> {
+        Transcript::read(self.history.path()).map_err(io::Error::other)
     }
 
     /// Leaves the folder on the disk, and returns it. It gets another name, since the old one is removed when the lab ends.
@@ -108,7 +114,15 @@ impl Stage {
 #[derive(Debug)]
 pub(crate) struct OpenFault {
     fault: Option<Fault>,
+    effect: Effect,
     history: HistoryFile,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Effect {
+    Breaks,
+    /// It loses nothing. A round trip takes so much longer, or else until its end.
+    Delays(Option<Duration>),
 }
 
 impl OpenFault {
@@ -118,13 +132,38 @@ impl OpenFault {
         self
     }
 
+    /// Tells the judge that nothing passes during this fault, but nothing is lost.
+    pub(crate) fn stalling(mut self) -> Self {
+        self.effect = Effect::Delays(None);
+        self
+    }
+
+    /// Tells the judge that this fault only makes each round trip longer.
+    pub(crate) fn delaying(mut self, by: Duration) -> Self {
+        self.effect = Effect::Delays(Some(by));
+        self
+    }
+
+    /// Tells the judge that this fault acts for at least so long.
+    pub(crate) fn lasting(mut self, length: Duration) -> Self {
+        let until_ns = (Instant::now() + length).as_nanos();
+        self.fault.iter_mut().for_each(|fault| fault.until_ns = until_ns);
+        self
+    }
+
     pub(crate) fn end(mut self) -> io::Result<()> {
         self.record()
     }
 
     fn record(&mut self) -> io::Result<()> {
         let Some(fault) = self.fault.take() else { return Ok(()) };
-        self.history.add(&[Event::Fault(Fault { until_ns: Instant::now().as_nanos(), ..fault })])
+        let until_ns = fault.until_ns.max(Instant::now().as_nanos());
+        let Effect::Delays(by) = self.effect else {
+            return self.history.add(&[Event::Fault(Fault { until_ns, ..fault })]);
+        };
+        let by_ms = by.map(|by| u64::try_from(by.as_millis()).unwrap_or(u64::MAX));
+        let Fault { at_ns, what, on, .. } = fault;
+        self.history.note(Note::Delay(Delay { at_ns, until_ns, what, on, by_ms }))
     }
 }
 

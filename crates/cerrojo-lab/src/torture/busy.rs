@@ -1,4 +1,4 @@
-//! One torture: the workers, the lanes of faults beside each other, and the end.
+//! The part with busy locks: the workers, the lanes of faults beside each other, and what they have shown.
 
 use std::{
     collections::BTreeMap,
@@ -6,105 +6,130 @@ use std::{
     panic::resume_unwind,
     sync::{Mutex, OnceLock, PoisonError},
     thread,
-    time::Duration,
 };
 
-use cerrojo::{Deadline, OwnerId};
+use cerrojo::{Deadline, Share};
 use cerrojo_testbed::temporary_folder;
 
 use super::{
     client_faults,
     crew::{self, Crew, Terms, Worker},
-    messages::{Turn, Workload},
-    result::{Failure, Sharing, Tortured},
+    messages::{Turn, UNGUARDED, Workload},
+    plan::Plan,
+    result::{Failure, Judged},
     schedule::{self, ClientFault, Drawn, FaultKind, ServerFault},
     server_faults,
-    site::{Site, Store},
+    site::{Part, Site},
+    stalls,
 };
 use crate::{
-    history::Start,
+    history::{Call, History, Op, Transcript},
     interrupt,
-    judge::Ruling,
-    servers::{Kind, missing_programs},
+    judge::{LIMIT, Rule, judge},
     stage::{PATIENCE, Stage},
 };
+
+/// With fewer turns, or fewer faults of some kind, a run without a finding is "not decided".
+pub(crate) const TURNS_MIN: usize = 1000;
+pub(crate) const FAULTS_MIN: usize = 20;
 
 /// Two workers for each lane of client faults. The one that is left has no fault of its own, so somebody always competes.
 const WORKERS: usize = 5;
 const WORKERS_PER_LANE: usize = 2;
 
-pub(crate) struct Plan {
-    pub(crate) store: Store,
-    /// The run goes on after this time until each lane has had one round of faults.
-    pub(crate) length: Duration,
-    pub(crate) seed: u64,
-    /// Whether readers and permits take turns too.
-    pub(crate) has_shares: bool,
-    pub(crate) command: String,
-    /// Whether to keep the history and the logs of a run that finds nothing.
-    pub(crate) keeps: bool,
+#[derive(Debug)]
+pub(crate) struct Busy {
+    /// Without the accesses to the unguarded counters.
+    pub(crate) judged: Judged,
+    /// How often a holder wrote its counters.
+    pub(crate) turns: usize,
+    /// The updates that the unguarded counters lost. No lock promises that there are none.
+    pub(crate) unguarded_losses: usize,
+    /// The writes that a fence refused.
+    pub(crate) stale_writes: usize,
+    /// Set in a run with shares.
+    pub(crate) sharing: Option<Sharing>,
+    pub(crate) faults: Counts,
 }
 
-pub(crate) fn run(plan: &Plan) -> io::Result<Tortured> {
-    if let Some(advice) = missing_programs(&[("cc", "gcc")]) {
-        return Err(io::Error::other(advice));
-    }
-    let locks = lock_names(&plan.store);
-    let site = Site::open(&plan.store, &locks[0])?;
-    let stage = Stage::new(start(plan, &site))?;
-    let offers = temporary_folder("lab-offers-")?;
-    let (workload, seed) = (workload(plan), plan.seed);
-    let terms = Terms { site: &site, offers: offers.path(), locks: &locks, workload, seed };
-    let crew = Crew::start(&stage, &terms, WORKERS)?;
-    let lanes = Lanes::new(&stage, &site, &crew, plan);
-    let (faults, failure) = lanes.run();
-    // A worker that has crashed cannot be stopped, and its failure is known already.
-    crew.all().iter_mut().for_each(|worker| drop(worker.child.kill()));
-    drop(crew);
-    stage.step("all workers have ended; judging")?;
-    let mut tortured = Tortured::new(stage.read()?, faults, failure);
-    tortured.sharing = plan.has_shares.then(|| Sharing::of(&tortured.history));
-    let has_failed = tortured.failure.is_some() || tortured.judgement.ruling() > Ruling::Holds;
-    if plan.keeps || has_failed {
-        site.servers().map_or(Ok(()), |servers| servers.keep_logs(stage.folder()))?;
-        tortured.kept = Some(stage.keep()?);
-    }
-    Ok(tortured)
-}
-
-fn workload(plan: &Plan) -> Workload {
-    match &plan.store {
-        _ if !plan.has_shares => Workload::Exclusive,
-        Store::Kind(Kind::Redlock) => Workload::Readers,
-        Store::Url(url) if url.starts_with("redlock") => Workload::Readers,
-        _ => Workload::ReadersAndPermits,
-    }
-}
-
-/// In somebody's store, the names are ones that no other program or run uses.
-fn lock_names(store: &Store) -> [String; 3] {
-    let prefix = match store {
-        Store::Kind(_) => "lock".to_owned(),
-        Store::Url(_) => format!("cerrojo-lab-{}", OwnerId::random().short()),
-    };
-    ["a", "b", "c"].map(|lock| format!("{prefix}-{lock}"))
-}
-
-fn start(plan: &Plan, site: &Site) -> Start {
-    let about = format!(
-        "{WORKERS} workers take turns at 3 locks, with TTLs of 1 s and 2 s. Seed {}.",
-        plan.seed
-    );
-    Start {
-        at_ns: 0,
-        title: format!("Torture of {}", plan.store),
-        about: vec![about],
-        command: Some(plan.command.clone()),
-        servers: site.servers().map(|servers| servers.names()).unwrap_or_default(),
-    }
-}
-
+/// How often each kind of fault was forced; `None` for one that this store cannot have.
 type Counts = BTreeMap<FaultKind, Option<usize>>;
+
+/// How often the store granted these.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sharing {
+    pub(crate) readers: usize,
+    pub(crate) permits: usize,
+    pub(crate) downgrades: usize,
+}
+
+/// Calls `on_end` after the last fault, since judging takes a while.
+pub(super) fn run(plan: &Plan, on_end: impl FnOnce()) -> io::Result<Busy> {
+    let site = Site::open(&plan.store, Part::Busy)?;
+    let locks = ["a", "b", "c"].map(|lock| site.lock_name(lock));
+    let about = format!("{WORKERS} workers take turns at 3 locks, with TTLs of 1 s and 2 s.");
+    let stage = site.stage(plan.start("busy locks", &about))?;
+    let offers = temporary_folder("lab-offers-")?;
+    let (workload, seed) =
+        (if plan.has_shares { site.shares() } else { Workload::Exclusive }, plan.seed);
+    let terms = Terms { site: &site, offers: offers.path(), locks: &locks, workload, seed };
+    let (faults, failure) = stalls::watched(stage.history(), || {
+        let crew = Crew::start(&stage, &terms, WORKERS)?;
+        let ended = Lanes::new(&stage, &site, &crew, plan).run();
+        // A worker that has crashed cannot be stopped, and its failure is known already.
+        crew.all().iter_mut().for_each(|worker| drop(worker.child.kill()));
+        io::Result::Ok(ended)
+    })?;
+    on_end();
+    stage.step("all workers have ended; judging")?;
+    let mut busy = Busy::new(stage.transcript()?, faults, failure);
+    busy.sharing = plan.has_shares.then(|| Sharing::of(&busy.judged.run.history));
+    busy.judged.keep(plan, stage, &site)?;
+    Ok(busy)
+}
+
+impl Busy {
+    pub(super) fn new(
+        mut transcript: Transcript,
+        faults: Counts,
+        failure: Option<Failure>,
+    ) -> Self {
+        let is_unguarded =
+            |call: &mut Call| call.ask.op.is_access() && call.ask.name.starts_with(UNGUARDED);
+        let calls = transcript.history.calls.extract_if(.., is_unguarded).collect();
+        let unguarded = History { calls, ..History::default() };
+        let findings = judge(&unguarded, LIMIT).resource.findings;
+        Self {
+            turns: writes(&unguarded).count(),
+            unguarded_losses: findings.iter().filter(|one| one.rule == Rule::LostUpdate).count(),
+            stale_writes: writes(&transcript.history).filter(|it| it.success().is_none()).count(),
+            judged: Judged::new(transcript, failure),
+            faults,
+            sharing: None,
+        }
+    }
+
+    pub(super) fn has_enough(&self) -> bool {
+        self.turns >= TURNS_MIN
+            && self.sharing.is_none_or(|sharing| sharing.readers >= TURNS_MIN)
+            && self.faults.values().flatten().all(|count| *count >= FAULTS_MIN)
+    }
+}
+
+fn writes(history: &History) -> impl Iterator<Item = &Call> {
+    history.calls.iter().filter(|call| call.ask.op == Op::Write)
+}
+
+impl Sharing {
+    fn of(history: &History) -> Self {
+        let asks = || history.calls.iter().filter(|it| it.success().is_some()).map(|it| &it.ask);
+        Self {
+            readers: asks().filter(|ask| ask.share == Some(Share::Shared)).count(),
+            permits: asks().filter(|ask| matches!(ask.share, Some(Share::Permits(_)))).count(),
+            downgrades: asks().filter(|ask| ask.op == Op::Downgrade).count(),
+        }
+    }
+}
 
 struct Lanes<'a> {
     stage: &'a Stage,
@@ -119,9 +144,9 @@ struct Lanes<'a> {
 
 impl<'a> Lanes<'a> {
     fn new(stage: &'a Stage, site: &'a Site, crew: &'a Crew, plan: &Plan) -> Self {
-        let kinds =
-            [ClientFault::ALL.map(FaultKind::Client), ServerFault::ALL.map(FaultKind::Server)];
-        let counts = kinds.into_iter().flatten().map(|kind| (kind, site.can(kind).then_some(0)));
+        let kinds = ClientFault::ALL.map(FaultKind::Client).into_iter();
+        let kinds = kinds.chain(ServerFault::ALL.map(FaultKind::Server));
+        let counts = kinds.map(|kind| (kind, site.can(kind).then_some(0)));
         let (counts, end) = (Mutex::new(counts.collect()), Deadline::after(plan.length));
         Self { stage, site, crew, seed: plan.seed, end, counts, failure: OnceLock::new() }
     }
@@ -144,7 +169,7 @@ impl<'a> Lanes<'a> {
                 // No worker is to blame if somebody's own server has gone.
                 self.note(self.site.answers(), Failure::Lab);
             }
-            self.note(recovered, Failure::Worker);
+            self.note(recovered, Failure::Client);
         }
         (
             self.counts.into_inner().unwrap_or_else(PoisonError::into_inner),
@@ -157,14 +182,18 @@ impl<'a> Lanes<'a> {
             let worker = workers.get(fault.target(workers.len())).ok_or(io::ErrorKind::NotFound)?;
             client_faults::force(self.stage, &mut crew::take(worker), fault, self.crew.locks)
         });
-        self.note(forced, Failure::Worker);
+        self.note(forced, Failure::Client);
     }
 
     fn of_servers(&self) {
         let Some(servers) = self.site.servers() else { return };
-        let forced = self.force_all(&ServerFault::ALL, FaultKind::Server, 0, |fault| {
-            server_faults::force(self.stage, servers, self.crew, fault)
-        });
+        let forced =
+            self.force_all(&ServerFault::ALL, FaultKind::Server, 0, |fault| match fault.kind {
+                ServerFault::Restore => {
+                    server_faults::restore(self.stage, servers, self.crew, fault)
+                }
+                _ => server_faults::force(self.stage, self.site, fault),
+            });
         self.note(forced, Failure::Lab);
     }
 

@@ -1,18 +1,19 @@
 //! The torture's side of its workers.
 
 use std::{
-    io,
+    io, iter,
     path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use cerrojo::Instant;
-use cerrojo_testbed::{ClockSkew, Proxy};
+use cerrojo_testbed::ClockSkew;
 
 use super::{
+    links::Links,
     messages::{Cue, Order, Setup, Turn, Workload},
-    site::Site,
+    site::{Site, Variables},
 };
 use crate::{
     interrupt,
@@ -35,12 +36,11 @@ pub(super) struct Worker {
     number: usize,
     lives: u64,
     cues: u64,
-    /// One for each server.
-    pub(super) to_servers: Vec<Proxy>,
-    pub(super) to_storage: Proxy,
+    /// One for each server, and the last one for the storage.
+    pub(super) links: Arc<Links>,
     clock: ClockSkew,
-    /// How far its wall clock may be ahead.
-    ahead_ns_max: i64,
+    variables: Variables,
+    pub(super) is_embedded: bool,
 }
 
 /// What all workers of a run share.
@@ -70,34 +70,24 @@ pub(super) fn take(worker: &Mutex<Worker>) -> MutexGuard<'_, Worker> {
 
 impl Worker {
     fn start(stage: &Stage, terms: &Terms<'_>, number: usize) -> io::Result<Self> {
-        let to_servers = terms.site.ports().into_iter().map(Proxy::start);
-        let to_servers = to_servers.collect::<io::Result<Vec<_>>>()?;
-        let to_storage = Proxy::start(stage.storage().port())?;
-        let ports: Vec<_> = to_servers.iter().map(Proxy::port).collect();
+        let ports = [terms.site.ports(), vec![stage.storage().port()]].concat();
+        let links = Arc::new(Links::new(&ports, iter::repeat(Duration::ZERO))?);
+        let mut ports = links.ports();
+        let storage_port = ports.pop().unwrap_or_default();
         let setup = Setup {
             client: name(number, 1),
             url: terms.site.url(&ports, number.is_multiple_of(2)),
             history: stage.history().path().to_owned(),
             offers: terms.offers.to_owned(),
-            storage_port: to_storage.port(),
+            storage_port,
             locks: terms.locks.to_vec(),
             workload: terms.workload,
             seed: terms.seed.wrapping_mul(1000).wrapping_add(number as u64),
         };
-        let clock = ClockSkew::new()?;
-        let ahead_ns_max = if terms.site.is_embedded() { EMBEDDED_AHEAD_NS_MAX } else { i64::MAX };
-        let child = spawn(stage, &setup, &clock)?;
-        Ok(Self {
-            child,
-            setup,
-            number,
-            lives: 1,
-            cues: 0,
-            to_servers,
-            to_storage,
-            clock,
-            ahead_ns_max,
-        })
+        let (clock, variables) = (ClockSkew::new()?, terms.site.variables());
+        let child = spawn(stage, &setup, &clock, &variables)?;
+        let is_embedded = terms.site.is_embedded();
+        Ok(Self { child, setup, number, lives: 1, cues: 0, links, clock, variables, is_embedded })
     }
 
     /// Starts a new process in place of one that was killed.
@@ -105,7 +95,7 @@ impl Worker {
         self.lives += 1;
         self.setup.client = name(self.number, self.lives);
         self.setup.seed = self.setup.seed.wrapping_add(1 << 32);
-        self.child = spawn(stage, &self.setup, &self.clock)?;
+        self.child = spawn(stage, &self.setup, &self.clock, &self.variables)?;
         Ok(())
     }
 
@@ -129,12 +119,8 @@ impl Worker {
 
     /// It stays so, also for the processes that follow.
     pub(super) fn move_clock(&self, ahead_ns: i64) -> io::Result<()> {
-        self.clock.set_nanos(ahead_ns.min(self.ahead_ns_max))
-    }
-
-    /// Does something to each proxy, that of the storage too.
-    pub(super) fn each_proxy(&self, act: impl Fn(&Proxy) -> io::Result<()>) -> io::Result<()> {
-        self.to_servers.iter().chain([&self.to_storage]).try_for_each(act)
+        let ahead_ns_max = if self.is_embedded { EMBEDDED_AHEAD_NS_MAX } else { i64::MAX };
+        self.clock.set_nanos(ahead_ns.min(ahead_ns_max))
     }
 }
 
@@ -142,9 +128,15 @@ fn name(number: usize, life: u64) -> String {
     format!("worker-{number}.{life}")
 }
 
-fn spawn(stage: &Stage, setup: &Setup, clock: &ClockSkew) -> io::Result<Child> {
+fn spawn(
+    stage: &Stage,
+    setup: &Setup,
+    clock: &ClockSkew,
+    variables: &Variables,
+) -> io::Result<Child> {
     let mut command = Stage::this_program("worker");
-    let mut child = stage.spawn(&setup.client, clock.apply(&mut command))?;
+    let mut child =
+        stage.spawn(&setup.client, clock.apply(command.envs(variables.iter().copied())))?;
     child.tell(setup)?;
     Ok(child)
 }

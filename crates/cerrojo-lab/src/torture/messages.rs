@@ -2,11 +2,16 @@
 
 use std::{fmt, path::PathBuf, time::Duration};
 
+use cerrojo::Share;
+use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 use serde::{Deserialize, Serialize};
 
 /// The workers use unlike TTLs, since one owner may be renewed with both.
 pub(super) const TTLS: [Duration; 2] = [Duration::from_secs(1), TTL_MAX];
 pub(super) const TTL_MAX: Duration = Duration::from_secs(2);
+
+/// The permits of each lock. Fewer than the workers, so that they run out.
+const PERMITS: u32 = 3;
 
 /// The start of the names of the counters that no fence guards.
 pub(super) const UNGUARDED: &str = "unguarded ";
@@ -32,6 +37,18 @@ pub(super) enum Workload {
     /// Readers and writers, for a store without permits.
     Readers,
     ReadersAndPermits,
+}
+
+impl Workload {
+    pub(super) fn draw(self, rng: &mut Xoshiro256PlusPlus) -> Share {
+        match (self, rng.random_range(0..3)) {
+            (Self::Exclusive, _) | (_, 0) => Share::Exclusive,
+            (Self::ReadersAndPermits, 1) => {
+                Share::permits(rng.random_range(1..PERMITS), PERMITS).unwrap_or_default()
+            }
+            _ => Share::Shared,
+        }
+    }
 }
 
 /// All later messages to a worker. It answers a cue with its number, when it stands at that step.

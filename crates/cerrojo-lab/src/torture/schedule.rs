@@ -20,6 +20,8 @@ pub(crate) enum ClientFault {
     Cut,
     HoldPacket,
     LoseReply,
+    Stall,
+    Distance,
     Clock,
 }
 
@@ -34,8 +36,16 @@ pub(crate) enum ServerFault {
 }
 
 impl ClientFault {
-    pub(super) const ALL: [Self; 6] =
-        [Self::Kill, Self::Stop, Self::Cut, Self::HoldPacket, Self::LoseReply, Self::Clock];
+    pub(super) const ALL: [Self; 8] = [
+        Self::Kill,
+        Self::Stop,
+        Self::Cut,
+        Self::HoldPacket,
+        Self::LoseReply,
+        Self::Stall,
+        Self::Distance,
+        Self::Clock,
+    ];
 
     /// A late packet does harm only if several other things happen in time, so a round has it more often.
     pub(super) fn round() -> Vec<Self> {
@@ -56,6 +66,8 @@ impl fmt::Display for FaultKind {
             Self::Client(ClientFault::Cut) => "connections cut",
             Self::Client(ClientFault::HoldPacket) => "packet held back",
             Self::Client(ClientFault::LoseReply) => "reply lost",
+            Self::Client(ClientFault::Stall) => "network stalled",
+            Self::Client(ClientFault::Distance) => "servers far away",
             Self::Client(ClientFault::Clock) => "client's clock moved",
             Self::Server(ServerFault::Stop) => "server stopped",
             Self::Server(ServerFault::Kill) => "server killed",
@@ -109,7 +121,8 @@ impl Drawn<ClientFault> {
                 &[Turn::ReleaseById, Turn::SharedRelease, Turn::Break, Turn::Write]
             }
             ClientFault::LoseReply => &[Turn::Acquire, Turn::Resume, Turn::RenewById],
-            ClientFault::Cut | ClientFault::Clock => &[Turn::Hold],
+            ClientFault::Cut | ClientFault::Stall | ClientFault::Clock => &[Turn::Hold],
+            ClientFault::Distance => &[Turn::Acquire, Turn::Hold],
         };
         let turns = favourites.iter().cycle().take(Turn::ALL.len()).chain(&Turn::ALL);
         turns.copied().nth(pick(self.picks[3], 2 * Turn::ALL.len())).unwrap_or(Turn::Write)
@@ -120,9 +133,14 @@ fn pick(number: u32, count: usize) -> usize {
     (number as usize).checked_rem(count).unwrap_or_default()
 }
 
+/// Each lane has its own, so that no lane's course changes what another one draws.
+pub(super) fn generator(seed: u64, lane: u64) -> Xoshiro256PlusPlus {
+    Xoshiro256PlusPlus::seed_from_u64(seed ^ lane.rotate_right(8))
+}
+
 /// Faults without end, for one lane. Lanes run side by side. Each round has all of `kinds`.
 pub(super) fn lane<K: Copy>(kinds: Vec<K>, seed: u64, lane: u64) -> impl Iterator<Item = Drawn<K>> {
-    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed ^ lane.rotate_right(8));
+    let mut rng = generator(seed, lane);
     let mut round = Vec::new();
     // A round takes about as long, whatever number of kinds the store can have.
     let stretch = ServerFault::ALL.len().checked_div(kinds.len()).unwrap_or_default();

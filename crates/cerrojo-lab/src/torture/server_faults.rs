@@ -2,17 +2,16 @@
 
 use std::{io, time::Duration};
 
-use cerrojo_testbed::Proxy;
-
 use super::{
     crew::{Crew, EMBEDDED_AHEAD_NS_MAX},
     messages::TTL_MAX,
     schedule::{Drawn, FaultKind, ServerFault},
+    site::Site,
 };
 use crate::{
     interrupt::sleep,
     servers::{Servers, Way},
-    stage::Stage,
+    stage::{OpenFault, Stage},
 };
 
 /// Longer than any TTL. On Redis, a jump back makes a dead holder's lease last that much longer.
@@ -20,26 +19,23 @@ const JUMP_NS_MAX: i64 = 4_000_000_000;
 
 type Fault = Drawn<ServerFault>;
 
-pub(super) fn force(
-    stage: &Stage,
-    servers: &dyn Servers,
-    crew: &Crew,
-    fault: &Fault,
-) -> io::Result<()> {
-    if fault.kind == ServerFault::Restore {
-        return restore(stage, servers, crew, fault);
-    }
+/// Any fault but a restore, which also needs the clients.
+pub(super) fn force(stage: &Stage, site: &Site, fault: &Fault) -> io::Result<()> {
+    let Some(servers) = site.servers() else { return Ok(()) };
     let (kind, names) = (FaultKind::Server(fault.kind), servers.names());
     let leader = if fault.form(2) == 0 { servers.leader()? } else { None };
     let server = leader.unwrap_or(fault.target(names.len()));
     let name = names.get(server).cloned().unwrap_or_default();
     stage.step(format!("{kind}: {name}{}", leader.map_or("", |_| ", the leader")))?;
     if fault.kind == ServerFault::Clock {
-        return move_clock(stage, servers, server, fault);
+        return move_clock(stage, site, server, fault);
     }
     let open = stage.fault(kind.to_string(), &[name]);
+    // Where a server leads, its stop causes an election, which ends connections.
+    let only_stalls = fault.kind == ServerFault::Stop && servers.leader()?.is_none();
+    let open = if only_stalls { open.stalling() } else { open };
     match fault.kind {
-        ServerFault::Stop => during(fault, servers.freeze(server), || servers.thaw(server)),
+        ServerFault::Stop => during(fault, servers.freeze(server), || thaw(stage, site, server)),
         ServerFault::Kill => during(fault, servers.kill(server), || servers.restart(server)),
         ServerFault::Isolate => {
             during(fault, servers.isolate(server, way(fault)), || servers.rejoin())
@@ -60,6 +56,16 @@ fn during(
     end()
 }
 
+/// Debian's etcd has a bug that its page lists: a leader that was stopped revokes leases as it wakes, though they were renewed.
+fn thaw(stage: &Stage, site: &Site, server: usize) -> io::Result<()> {
+    let Some(servers) = site.servers() else { return Ok(()) };
+    let on = Vec::from_iter(servers.names().into_iter().nth(server));
+    let open = site.is_etcd().then(|| stage.fault("a stopped member wakes", &on).losing_leases());
+    servers.thaw(server)?;
+    servers.await_ready()?;
+    open.map_or(Ok(()), OpenFault::end)
+}
+
 fn way(fault: &Fault) -> Way {
     match fault.form(3) {
         0 => Way::Out,
@@ -69,21 +75,23 @@ fn way(fault: &Fault) -> Way {
 }
 
 /// The clock jumps away and back. Only the jump ahead may end leases early, and only where they count on the wall clock.
-fn move_clock(
-    stage: &Stage,
-    servers: &dyn Servers,
-    server: usize,
-    fault: &Fault,
-) -> io::Result<()> {
+fn move_clock(stage: &Stage, site: &Site, server: usize, fault: &Fault) -> io::Result<()> {
+    let Some(servers) = site.servers() else { return Ok(()) };
     let on: Vec<_> = servers.names().into_iter().skip(server).take(1).collect();
-    let has_wall_clock_leases = servers.leader()?.is_none();
+    // A bucket's clients allow for a jump of 10 s.
+    let has_wall_clock_leases = servers.leader()?.is_none() && !site.is_bucket();
     let away_ns = fault.ahead_ns.clamp(-JUMP_NS_MAX, JUMP_NS_MAX);
     for (ahead_ns, is_ahead, rest) in
         [(away_ns, away_ns > 0, fault.length / 2), (0, away_ns < 0, Duration::ZERO)]
     {
         let open =
             stage.fault(if is_ahead { "clock jumps ahead" } else { "clock jumps back" }, &on);
-        let open = if is_ahead && has_wall_clock_leases { open.losing_leases() } else { open };
+        let open = match is_ahead {
+            true if has_wall_clock_leases => open.losing_leases(),
+            true => open,
+            // Leases last that much longer.
+            false => open.lasting(Duration::from_nanos(away_ns.unsigned_abs())),
+        };
         servers.set_clock(server, ahead_ns)?;
         open.end()?;
         sleep(rest)?;
@@ -92,7 +100,12 @@ fn move_clock(
 }
 
 /// Grants go on after the copy. Then all follow the steps on the store's page.
-fn restore(stage: &Stage, servers: &dyn Servers, crew: &Crew, fault: &Fault) -> io::Result<()> {
+pub(super) fn restore(
+    stage: &Stage,
+    servers: &dyn Servers,
+    crew: &Crew,
+    fault: &Fault,
+) -> io::Result<()> {
     servers.back_up()?;
     sleep(fault.length / 2)?;
     let (kind, mut workers) = (FaultKind::Server(fault.kind), crew.all());
@@ -106,9 +119,9 @@ fn restore(stage: &Stage, servers: &dyn Servers, crew: &Crew, fault: &Fault) -> 
         return workers.iter_mut().try_for_each(|worker| worker.replace(stage));
     }
     // The clients of servers live on, so that they meet a store that has forgotten them.
-    let proxies = || workers.iter().flat_map(|worker| &worker.to_servers);
-    proxies().try_for_each(|proxy| proxy.refuse().and_then(|()| proxy.cut()))?;
+    let links = || workers.iter().map(|worker| &worker.links);
+    links().try_for_each(|links| links.each(|proxy| proxy.refuse().and_then(|()| proxy.cut())))?;
     servers.restore(TTL_MAX)?;
     open.end()?;
-    proxies().try_for_each(Proxy::heal)
+    links().try_for_each(|links| links.heal())
 }

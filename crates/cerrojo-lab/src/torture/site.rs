@@ -3,20 +3,38 @@
 use std::{fmt, io, ops::Range, time::Duration};
 
 use cerrojo::{AnyLocker, Deadline, OwnerId};
+use cerrojo_testbed::{Cloud, Process};
 
 use super::{
-    messages::{TTL_MAX, TTLS},
+    bounds,
+    messages::{TTL_MAX, TTLS, Workload},
     schedule::{ClientFault, FaultKind, ServerFault},
 };
 use crate::{
     blocking::block_on,
-    servers::{self, Ability, Kind, Servers},
+    history::{Bounds, Note, Start},
+    servers::{self, Ability, Bucket, Kind, Servers},
+    stage::{self, PATIENCE, Stage},
 };
+
+/// The longest TTL of a job on the lab's servers.
+const JOB_TTL_MAX: Duration = Duration::from_secs(2 * 60 * 60);
+
+/// The same on somebody's store, which must not be left with locks for hours. The first that it grants counts.
+const THEIR_TTL_MAX_SECS: [u64; 3] = [20, 4, 2];
+
+/// How long an impatient client waits for an answer, and how long the others wait for a node of Redlock.
+const IMPATIENT_MS: u64 = 400;
+const NODE_LIMIT_MS: u64 = 1000;
+
+/// The environment that a client of the store needs.
+pub(super) type Variables = Vec<(&'static str, &'static str)>;
 
 /// What `--store` names.
 #[derive(Clone)]
 pub(crate) enum Store {
     Kind(Kind),
+    Bucket,
     Url(String),
 }
 
@@ -25,6 +43,7 @@ impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Kind(kind) => kind.fmt(f),
+            Self::Bucket => f.pad("bucket"),
             Self::Url(url) => {
                 write!(f, "your {}: store", url.split(':').next().unwrap_or_default())
             }
@@ -32,61 +51,146 @@ impl fmt::Display for Store {
     }
 }
 
-pub(super) enum Site {
+/// The part of the torture that uses a store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Part {
+    Busy,
+    Jobs,
+}
+
+pub(super) struct Site {
+    place: Place,
+    part: Part,
+    /// The start of all lock names. In somebody's store, no other program or run uses it.
+    prefix: String,
+    pub(super) ttl_max: Duration,
+}
+
+enum Place {
     Own(Box<dyn Servers>),
     /// The lab never stops, restores or reconfigures these servers.
     Theirs(String),
 }
 
 impl Site {
-    pub(super) fn open(store: &Store, lock: &str) -> io::Result<Self> {
-        match store {
-            Store::Kind(kind) => servers::start(*kind, TTL_MAX).map(Self::Own),
-            Store::Url(url) => try_out(url, lock).map(|()| Self::Theirs(url.clone())),
+    pub(super) fn open(store: &Store, part: Part) -> io::Result<Self> {
+        let (mut prefix, mut ttl_max) =
+            ("lock".to_owned(), if part == Part::Busy { TTL_MAX } else { JOB_TTL_MAX });
+        let place = match (store, part) {
+            (Store::Kind(kind), Part::Busy) => Place::Own(servers::start(*kind, ttl_max)?),
+            (Store::Kind(kind), Part::Jobs) => {
+                Place::Own(servers::start_without_restores(*kind, ttl_max)?)
+            }
+            (Store::Bucket, _) => Place::Own(Box::new(start_bucket()?)),
+            (Store::Url(url), _) => {
+                prefix = their_prefix();
+                try_out(url, &prefix, &TTLS)?;
+                let mut ttls = THEIR_TTL_MAX_SECS.map(Duration::from_secs).into_iter();
+                ttl_max =
+                    ttls.find(|ttl| try_out(url, &prefix, &[*ttl]).is_ok()).unwrap_or(TTL_MAX);
+                Place::Theirs(url.clone())
+            }
+        };
+        Ok(Self { place, part, prefix, ttl_max })
+    }
+
+    /// Begins a run on this store, with its servers and its bounds.
+    pub(super) fn stage(&self, start: Start) -> io::Result<Stage> {
+        let servers = self.servers().map(|servers| servers.names()).unwrap_or_default();
+        let stage = Stage::new(Start { servers, ..start })?;
+        stage.history().note(Note::Bounds(self.bounds())).map(|()| stage)
+    }
+
+    pub(super) fn bounds(&self) -> Bounds {
+        let mut bounds = bounds::of(&self.plain_url());
+        if self.servers().is_none() || self.is_embedded() {
+            return bounds;
         }
+        match self.part {
+            Part::Busy => bounds.call_limit_ms = IMPATIENT_MS,
+            Part::Jobs if self.is_redlock() => bounds.call_limit_ms = NODE_LIMIT_MS,
+            Part::Jobs => {}
+        }
+        if self.part == Part::Busy && self.is_redlock() {
+            // A node that was restarted has a grace period.
+            bounds.recovery_ms += TTL_MAX.as_secs() * 1000;
+        }
+        bounds
+    }
+
+    pub(super) fn lock_name(&self, name: &str) -> String {
+        format!("{}-{name}", self.prefix)
     }
 
     /// Fails if somebody's own store grants no lock now.
     pub(super) fn answers(&self) -> io::Result<()> {
-        match self {
-            Self::Own(_) => Ok(()),
-            Self::Theirs(url) => {
-                try_out(url, &format!("cerrojo-lab-{}", OwnerId::random().short()))
-            }
+        match &self.place {
+            Place::Own(_) => Ok(()),
+            Place::Theirs(url) => try_out(url, &their_prefix(), &TTLS),
         }
     }
 
     pub(super) fn servers(&self) -> Option<&dyn Servers> {
-        match self {
-            Self::Own(servers) => Some(servers.as_ref()),
-            Self::Theirs(_) => None,
+        match &self.place {
+            Place::Own(servers) => Some(servers.as_ref()),
+            Place::Theirs(_) => None,
         }
     }
 
     pub(super) fn is_embedded(&self) -> bool {
-        match self {
-            Self::Own(servers) => servers.ports().is_empty(),
-            Self::Theirs(url) => url.starts_with("local:"),
-        }
+        self.plain_url().starts_with("local:")
+    }
+
+    /// Whether it is the lab's own bucket.
+    pub(super) fn is_bucket(&self) -> bool {
+        self.servers().is_some() && self.plain_url().starts_with("gs:")
+    }
+
+    pub(super) fn is_etcd(&self) -> bool {
+        self.plain_url().starts_with("etcd")
+    }
+
+    fn is_redlock(&self) -> bool {
+        self.plain_url().starts_with("redlock")
+    }
+
+    /// All shares that the store has.
+    pub(super) fn shares(&self) -> Workload {
+        if self.is_redlock() { Workload::Readers } else { Workload::ReadersAndPermits }
+    }
+
+    pub(super) fn variables(&self) -> Variables {
+        if self.is_bucket() { Cloud::variables().into() } else { Vec::new() }
     }
 
     /// The ports of 127.0.0.1 in front of which a proxy can stand.
     pub(super) fn ports(&self) -> Vec<u16> {
-        match self {
-            Self::Own(servers) => servers.ports(),
-            Self::Theirs(url) => loopback_ports(url).into_iter().map(|(_, port)| port).collect(),
+        match &self.place {
+            Place::Own(servers) => servers.ports(),
+            Place::Theirs(url) => loopback_ports(url).into_iter().map(|(_, port)| port).collect(),
         }
     }
 
     /// The URL with other ports. On the lab's servers, an `impatient` client gives up its calls sooner than the others.
     pub(super) fn url(&self, ports: &[u16], is_impatient: bool) -> String {
-        match self {
-            Self::Own(servers) if is_impatient && !ports.is_empty() => {
-                let url = servers.url(ports);
-                format!("{url}{}call_limit_ms=400", if url.contains('?') { '&' } else { '?' })
-            }
-            Self::Own(servers) => servers.url(ports),
-            Self::Theirs(url) => with_ports(url, ports),
+        let mut url = match &self.place {
+            Place::Own(servers) => servers.url(ports),
+            Place::Theirs(url) => return with_ports(url, ports),
+        };
+        let impatient =
+            (is_impatient && !ports.is_empty()).then_some(("call_limit_ms", IMPATIENT_MS));
+        // The default is 50 ms for a short TTL. A busy machine misses that without a fault.
+        let node_limit = self.is_redlock().then_some(("node_limit_ms", NODE_LIMIT_MS));
+        for (option, ms) in impatient.into_iter().chain(node_limit) {
+            url += &format!("{}{option}={ms}", if url.contains('?') { '&' } else { '?' });
+        }
+        url
+    }
+
+    fn plain_url(&self) -> String {
+        match &self.place {
+            Place::Own(servers) => servers.url(&servers.ports()),
+            Place::Theirs(url) => url.clone(),
         }
     }
 
@@ -94,9 +198,12 @@ impl Site {
     pub(super) fn can(&self, kind: FaultKind) -> bool {
         let can = |ability| self.servers().is_some_and(|servers| servers.can(ability));
         match kind {
-            FaultKind::Client(ClientFault::Cut | ClientFault::LoseReply) => {
-                !self.ports().is_empty()
-            }
+            FaultKind::Client(
+                ClientFault::Cut
+                | ClientFault::LoseReply
+                | ClientFault::Stall
+                | ClientFault::Distance,
+            ) => !self.ports().is_empty(),
             FaultKind::Client(_) => true,
             FaultKind::Server(ServerFault::Clock) => can(Ability::Clock),
             FaultKind::Server(ServerFault::Isolate) => can(Ability::Isolate),
@@ -106,12 +213,31 @@ impl Site {
     }
 }
 
+fn their_prefix() -> String {
+    format!("cerrojo-lab-{}", OwnerId::random().short())
+}
+
+/// A child makes the store, since the credentials must be in the environment.
+fn start_bucket() -> io::Result<Bucket> {
+    let bucket = Bucket::start()?;
+    let mut child = Process::spawn(Stage::this_program("init").envs(Cloud::variables()))?;
+    child.say(&serde_json::to_string(&bucket.url(&bucket.ports()))?)?;
+    let is_made = child.wait(PATIENCE)?.success();
+    is_made.then_some(bucket).ok_or_else(|| io::Error::other("the bucket's store was not made"))
+}
+
+/// That child: it makes the store whose URL it hears.
+pub(crate) fn init_store() -> io::Result<()> {
+    let Some(url) = stage::hear::<String>()? else { return Ok(()) };
+    block_on(cerrojo::init_store(&url, &[])).map(drop)
+}
+
 /// Takes one lock, so that a wrong URL gives one clear error and not minutes of failed turns.
-fn try_out(url: &str, lock: &str) -> io::Result<()> {
+fn try_out(url: &str, lock: &str, ttls: &[Duration]) -> io::Result<()> {
     let tried = block_on(async {
         let locks = AnyLocker::connect(url).await?;
-        for ttl in TTLS {
-            locks.acquire(lock).ttl(ttl).wait(Duration::from_secs(5)).await?.release().await?;
+        for ttl in ttls {
+            locks.acquire(lock).ttl(*ttl).wait(Duration::from_secs(5)).await?.release().await?;
         }
         locks.close(Deadline::after(Duration::from_secs(5))).await
     });
@@ -149,7 +275,7 @@ mod tests {
     fn only_the_ports_of_this_machine_are_replaced() {
         let url =
             "etcd://localhost:1@127.0.0.1:2379,far:2379,localhost:80/localhost:5?x=127.0.0.1:6";
-        assert_eq!(Site::Theirs(url.into()).ports(), [2379, 80]);
+        assert!(loopback_ports(url).into_iter().map(|(_, port)| port).eq([2379, 80]));
         assert_eq!(
             with_ports(url, &[7, 40000]),
             "etcd://localhost:1@127.0.0.1:7,far:2379,localhost:40000/localhost:5?x=127.0.0.1:6"

@@ -6,7 +6,7 @@ use cerrojo_lab::{
         Answer, Ask, Died, Done, Event, Fault, History, Kept, Nanos, Op, Outcome, Start, Step,
         Sure, Value,
     },
-    judge::{LIMIT, judge},
+    judge::{LIMIT, Progress, judge},
     report::Run,
 };
 
@@ -143,7 +143,12 @@ fn increment(value: u64) -> Ask {
 
 pub(crate) fn judged(events: Vec<Event>) -> Run {
     let history = History::from_events(events).unwrap();
-    Run { judgement: judge(&history, LIMIT), history, conclusion: None }
+    Run {
+        judgement: judge(&history, LIMIT),
+        progress: Progress::default(),
+        history,
+        conclusion: None,
+    }
 }
 
 /// `late` is what becomes of the write after the pause.

@@ -6,7 +6,7 @@ use std::{
     thread,
 };
 
-use cerrojo::{LockName, clock};
+use cerrojo::{LockName, Share, clock};
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus, seq::IndexedRandom};
 
 use super::{
@@ -17,8 +17,12 @@ use super::{
     turns::{Play, Player, Stopped},
 };
 use crate::{
+    history::HistoryFile,
     stage,
-    torture::messages::{Setup, Turn},
+    torture::{
+        messages::{Setup, Turn},
+        notes::{Notes, Wish},
+    },
 };
 
 /// The longest pause between two turns. It keeps the history of a fast store small.
@@ -27,6 +31,7 @@ const PAUSE_MS_MAX: u64 = 40;
 struct Worker {
     setup: Setup,
     locker: Locker,
+    notes: Notes,
     cues: Cues,
     offers: Offers,
     runtime: tokio::runtime::Runtime,
@@ -35,12 +40,7 @@ struct Worker {
 /// Works until the torture goes, or a thread fails.
 pub(crate) fn work() -> io::Result<()> {
     let Some(setup) = stage::hear::<Setup>()? else { return Ok(()) };
-    // A panic in a task of the library must not go unnoticed.
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        report(panic);
-        std::process::abort();
-    }));
+    stage::abort_at_panic();
     let worker = Arc::new(Worker::new(setup)?);
     let (ended, first_end) = mpsc::channel();
     let jobs: [fn(&Worker) -> io::Result<()>; 3] = [
@@ -59,6 +59,10 @@ impl Worker {
     fn new(setup: Setup) -> io::Result<Self> {
         Ok(Self {
             locker: Locker::new(&setup)?,
+            notes: Notes {
+                history: HistoryFile::append_to(&setup.history)?,
+                client: setup.client.clone(),
+            },
             cues: Cues::default(),
             offers: Offers::new(&setup.offers, &setup.client)?,
             runtime: tokio::runtime::Builder::new_multi_thread()
@@ -85,7 +89,9 @@ impl Worker {
             let lock = self.setup.locks.get(place).and_then(|lock| lock.parse::<LockName>().ok());
             let lock = lock.ok_or_else(|| io::Error::other("a cue for an unknown lock"))?;
             let turn = cue.map_or(any_turn(&mut player.rng), |cue| cue.turn);
-            self.go_on(player.play(&Play { locks: &locks, lock: &lock, turn, cue }).await).await?;
+            let wish = Wish::new(&[&lock], player.draw_share(turn));
+            let play = Play { locks: &locks, lock: &lock, share: wish.share, turn, cue };
+            self.go_on(&wish, player.play(&play).await).await?;
             clock::sleep(player.up_to(PAUSE_MS_MAX)).await;
         }
     }
@@ -95,16 +101,22 @@ impl Worker {
         loop {
             let locks = self.locker.get().await?;
             match self.offers.take()? {
-                Some(offer) => self.go_on(player.take_up(&locks, offer).await).await?,
+                Some(offer) => {
+                    let wish = Wish::new(&[&offer.lock], Share::Exclusive);
+                    self.go_on(&wish, player.take_up(&locks, offer).await).await?;
+                }
                 None => clock::sleep(offers::LOOK_EVERY).await,
             }
         }
     }
 
-    async fn go_on(&self, ended: Result<(), Stopped>) -> io::Result<()> {
+    async fn go_on(&self, wish: &Wish, ended: Result<(), Stopped>) -> io::Result<()> {
         match ended {
             Err(Stopped::Worker(error)) => return Err(error),
-            Err(Stopped::Store(error)) => self.locker.failed(&error).await,
+            Err(Stopped::Store(error)) => {
+                self.notes.error(wish, &error)?;
+                self.locker.failed(&error).await;
+            }
             Ok(()) => {}
         }
         Ok(())

@@ -15,9 +15,6 @@ use crate::torture::messages::{Cue, TTL_MAX, TTLS, Turn, Workload};
 /// How long a lease is kept while a fault is aimed at it: longer than most faults, so that late requests meet it.
 const LONG: Duration = Duration::from_secs(3);
 
-/// The permits of each lock. Fewer than the workers, so that they run out.
-const PERMITS: u32 = 3;
-
 /// Why a turn ended early.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Stopped {
@@ -42,6 +39,7 @@ pub(super) struct Player<'a> {
 pub(super) struct Play<'a> {
     pub(super) locks: &'a AnyLocker,
     pub(super) lock: &'a LockName,
+    pub(super) share: Share,
     pub(super) turn: Turn,
     /// Set if a fault waits for this turn.
     pub(super) cue: Option<Cue>,
@@ -95,24 +93,14 @@ impl Player<'_> {
             _ => self.up_to(150),
         };
         let limit = if play.turn == Turn::Cancel { self.up_to(3) } else { Duration::MAX };
-        let share = self.draw_share(play);
-        let request = play.locks.acquire(play.lock).share(share).ttl(self.ttl()).wait(wait);
+        let request = play.locks.acquire(play.lock).share(play.share).ttl(self.ttl()).wait(wait);
         self.step(play, &[Turn::Acquire, Turn::Cancel])?;
         Ok(clock::within(limit, request.into_future()).await.ok().transpose()?)
     }
 
     /// A fault that is aimed at a write needs a writer.
-    fn draw_share(&mut self, play: &Play<'_>) -> Share {
-        if self.workload == Workload::Exclusive || play.turn == Turn::Write {
-            return Share::Exclusive;
-        }
-        match self.rng.random_range(0..3) {
-            0 => Share::Exclusive,
-            1 if self.workload == Workload::ReadersAndPermits => {
-                Share::permits(self.rng.random_range(1..PERMITS), PERMITS).unwrap_or_default()
-            }
-            _ => Share::Shared,
-        }
+    pub(super) fn draw_share(&mut self, turn: Turn) -> Share {
+        if turn == Turn::Write { Share::Exclusive } else { self.workload.draw(&mut self.rng) }
     }
 
     async fn downgrade_at_times(&mut self, guard: &mut AnyGuard) -> Result<(), Stopped> {

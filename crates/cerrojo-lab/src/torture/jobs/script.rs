@@ -1,0 +1,429 @@
+//! A user that is a script. It does one act after another with the program `cerrojo`.
+
+use std::{
+    env,
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom},
+    os::fd::OwnedFd,
+    path::{Path, PathBuf},
+    process::{Command, ExitStatus},
+    time::Duration,
+};
+
+use cerrojo::{Instant, Share};
+use cerrojo_testbed::Process;
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal},
+};
+use serde::Deserialize;
+
+use super::{
+    acts::{Act, Fate, Lease, Order, Request, Setup, Tool, Work},
+    world::World,
+};
+use crate::{
+    history::{Died, Event, Sure, Told},
+    interrupt,
+    stage::{Child, PATIENCE},
+    torture::notes::{Notes, Wish},
+};
+
+/// The work of `run` and `lead`: it answers each line with its process id, and exits with its argument.
+const WORK: &str = "while read _; do echo $$; done; exit $0";
+const FAILED: i32 = 3;
+
+/// How often the work is asked whether it still runs.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+
+/// The program beside this one, or else on the PATH, if it writes a history.
+pub(super) fn find_command(folder: &Path) -> Option<PathBuf> {
+    let beside = env::current_exe().map(|program| program.with_file_name("cerrojo"));
+    let program =
+        beside.ok().filter(|program| program.is_file()).unwrap_or_else(|| "cerrojo".into());
+    let history = tempfile::NamedTempFile::new_in(folder).ok()?;
+    let mut command = Command::new(&program);
+    command.args(["run", "--store", "memory:", "--quiet", "probe", "--", "true"]);
+    command.env("CERROJO_HISTORY", history.path()).output().ok()?;
+    (history.as_file().metadata().ok()?.len() > 0).then_some(program)
+}
+
+pub(super) struct Script<'a> {
+    world: &'a World<'a>,
+    program: &'a Path,
+    setup: Setup,
+    notes: Notes,
+    kept: Option<Kept>,
+}
+
+/// The processes of `acquire --pid`.
+struct Kept {
+    /// It stands for the script's own process.
+    watched: Process,
+    /// With its process id. `None` once it is killed.
+    keeper: Option<(OwnedFd, i32)>,
+}
+
+/// What `acquire`, `renew` and `show` print.
+#[derive(Deserialize)]
+struct Printed {
+    owner: Option<String>,
+    valid_for_ms: Option<u64>,
+    ends_in_ms: Option<u64>,
+    keeper_pid: Option<i32>,
+}
+
+/// A command that has been started.
+struct Started {
+    child: Child,
+    wish: Wish,
+    /// How long the history was then.
+    offset: u64,
+}
+
+impl Tool for Script<'_> {
+    fn act(&mut self, order: &Order) -> io::Result<Option<Lease>> {
+        match &order.act {
+            Act::Keep(request, _) => return self.keep(order, request),
+            Act::Take(request) => {
+                return Ok(self.acquire(order, request, &[])?.map(|(lease, _)| lease));
+            }
+            Act::Renew(ttl) | Act::Resume(ttl) => {
+                let started = self.start(order, "renew", &["--ttl".into(), millis(*ttl)])?;
+                let since = started.wish.since;
+                return Ok(self
+                    .finish(order, started)?
+                    .first()
+                    .and_then(|it| it.lease(since.as_nanos())));
+            }
+            Act::Run(request, work) => self.run(order, request, work)?,
+            Act::Lead(request, work) => self.lead(order, request, work)?,
+            Act::Release => self.simply(order, "release", &[])?,
+            Act::Downgrade => self.simply(order, "downgrade", &[])?,
+            Act::Break { is_now: true } => self.simply(order, "break", &["--yes", "--now"])?,
+            Act::Break { is_now: false } => self.simply(order, "break", &["--yes"])?,
+            Act::Show => self.show(order)?,
+            Act::LetGo | Act::Drop | Act::End => self.end_watched()?,
+            Act::Stop(length) => self.stop_keeper(*length)?,
+            // A script detaches its lease only by the death of the keeper.
+            Act::Kill | Act::Detach => self.kill_keeper()?,
+            Act::Fork => {}
+        }
+        Ok(None)
+    }
+}
+
+impl<'a> Script<'a> {
+    pub(super) fn new(world: &'a World<'a>, program: &'a Path, setup: Setup) -> Self {
+        let notes = Notes { history: world.stage.history().clone(), client: setup.client.clone() };
+        Self { world, program, setup, notes, kept: None }
+    }
+
+    fn keep(&mut self, order: &Order, request: &Request) -> io::Result<Option<Lease>> {
+        self.end_watched()?;
+        let watched = Process::spawn(&mut Command::new("cat"))?;
+        let got = self.acquire(order, request, &["--pid".into(), watched.id().to_string()])?;
+        let Some((lease, Some(pid))) = got else { return Ok(None) };
+        // A keeper that has lost its lease may be gone already.
+        let pidfd = Pid::from_raw(pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
+        self.kept = Some(Kept { watched, keeper: pidfd.map(|pidfd| (pidfd, pid)) });
+        Ok(Some(lease))
+    }
+
+    /// The lease, and the process id of its keeper.
+    fn acquire(
+        &self,
+        order: &Order,
+        request: &Request,
+        more: &[String],
+    ) -> io::Result<Option<(Lease, Option<i32>)>> {
+        let started = self.start(order, "acquire", &[&options(request), more].concat())?;
+        let (offset, since_ns) = (started.offset, started.wish.since.as_nanos());
+        let printed = self.finish(order, started)?;
+        // The validity was printed after the grant, and the wait may have been long.
+        let granted_ns = self.beliefs(offset)?.first().map_or(since_ns, |sure| sure.at_ns);
+        Ok(printed.first().and_then(|it| Some((it.lease(granted_ns)?, it.keeper_pid))))
+    }
+
+    fn show(&self, order: &Order) -> io::Result<()> {
+        let started = self.start(order, "show", &[])?;
+        let wish = started.wish.clone();
+        let holders = self.finish(order, started)?.into_iter();
+        let mut ends = holders.filter_map(|holder| holder.owner.zip(holder.ends_in_ms));
+        ends.try_for_each(|(owner, ms)| self.notes.seen(&wish, &owner, Duration::from_millis(ms)))
+    }
+
+    fn simply(&self, order: &Order, command: &str, options: &[&str]) -> io::Result<()> {
+        let options = Vec::from_iter(options.iter().map(ToString::to_string));
+        self.finish(order, self.start(order, command, &options)?).map(drop)
+    }
+
+    fn run(&self, order: &Order, request: &Request, work: &Work) -> io::Result<()> {
+        let and = order.locks().iter().skip(1).flat_map(|name| ["--and".to_owned(), name.clone()]);
+        let hold = work.hold_at_least.iter().flat_map(|it| ["--hold-at-least".into(), millis(*it)]);
+        let options = options(request).into_iter().chain(and).chain(hold).chain(shell(work));
+        let mut started = self.start(order, "run", &Vec::from_iter(options))?;
+        let leases = self.watch(&mut started, request.wait + PATIENCE, work)?;
+        if work.fate == Fate::RunnerKilled && !leases.is_empty() && kill(&mut started.child)? {
+            return self.await_helpers(&started.child);
+        }
+        started.child.hang_up();
+        let status = started.child.end(PATIENCE)?;
+        self.report(order, &started.wish, status)?;
+        self.await_helpers(&started.child)?;
+        let Some(length) = work.hold_at_least.filter(|_| status.success()) else { return Ok(()) };
+        match self.complaint()?.filter(|it| it.contains("--hold-at-least")) {
+            Some(warning) => self.notes.setback(&started.wish, Told::Lost, &warning),
+            None => self.rely_on_hold(leases, length),
+        }
+    }
+
+    /// After a success with `--hold-at-least`, nobody else gets the lock for so long after the grant.
+    fn rely_on_hold(&self, leases: Vec<Sure>, length: Duration) -> io::Result<()> {
+        let percent =
+            u32::try_from(self.world.site.bounds().validity_percent - 2).unwrap_or_default();
+        let length_ns = u64::try_from((length * percent / 100).as_nanos()).unwrap_or_default();
+        let at_ns = Instant::now().as_nanos();
+        let sure = |lease: Sure| {
+            let until_ns = Some(lease.at_ns + length_ns);
+            Event::Sure(Sure { at_ns, client: self.setup.client.clone(), until_ns, ..lease })
+        };
+        self.notes.history.add(&Vec::from_iter(leases.into_iter().map(sure)))
+    }
+
+    /// A candidate waits without a limit, so it is told to withdraw.
+    fn lead(&self, order: &Order, request: &Request, work: &Work) -> io::Result<()> {
+        let options = ["--ttl".to_owned(), millis(request.ttl)].into_iter().chain(shell(work));
+        let mut started = self.start(order, "lead", &Vec::from_iter(options))?;
+        self.watch(&mut started, request.wait + Duration::from_secs(1), work)?;
+        if started.child.end_within(Duration::ZERO)?.is_none() {
+            started.child.terminate()?;
+        }
+        started.child.end(PATIENCE)?;
+        self.await_helpers(&started.child)
+    }
+
+    /// Waits for the work to start, and lets it run. While it answers, it is sure of its locks. Returns how those were granted.
+    fn watch(&self, started: &mut Started, limit: Duration, work: &Work) -> io::Result<Vec<Sure>> {
+        let child = &mut started.child;
+        let Some(pid) = ask(child, limit)? else { return Ok(Vec::new()) };
+        let (since, mut asked) = (Instant::now(), Instant::now());
+        let mut leases = self.beliefs(started.offset)?;
+        // A runner may have given an earlier grant back.
+        let last =
+            |name: &String| leases.iter().rfind(|it| it.name == *name).map(|it| it.owner.clone());
+        let owners = Vec::from_iter(started.wish.names.iter().filter_map(last));
+        leases = Vec::from_iter(
+            owners.iter().filter_map(|it| leases.iter().find(|sure| sure.owner == *it).cloned()),
+        );
+        let stop = if let Fate::RunnerStopped(length) = work.fate { Some(length) } else { None };
+        let open = stop.map(|_| self.world.stopped(&self.setup.client));
+        let is_stopped = stop.is_some() && child.freeze().is_ok();
+        let (mut alive, end) = (since, since + stop.unwrap_or(work.length));
+        while ask(child, ASK_EVERY * 10)? == Some(pid) {
+            alive = asked;
+            if Instant::now() >= end {
+                break;
+            }
+            interrupt::sleep(ASK_EVERY.min(end.remaining()))?;
+            asked = Instant::now();
+        }
+        if is_stopped {
+            child.thaw()?;
+        }
+        open.map_or(Ok(()), |open| open.end())?;
+        let (at_ns, until_ns) = (since.as_nanos(), Some(alive.as_nanos()));
+        let sure = |lease: &Sure| Sure {
+            at_ns,
+            until_ns,
+            client: self.setup.client.clone(),
+            ..lease.clone()
+        };
+        self.notes.history.add(&Vec::from_iter(leases.iter().map(sure).map(Event::Sure)))?;
+        Ok(leases)
+    }
+
+    /// A guardian may still release, and needs the links for that. It keeps the output open until it ends.
+    fn await_helpers(&self, child: &Child) -> io::Result<()> {
+        let end = Instant::now() + Duration::from_secs(10);
+        while Instant::now() < end && child.hear_within::<u32>(interrupt::LOOK_EVERY).is_ok() {
+            interrupt::check()?;
+        }
+        Ok(())
+    }
+
+    /// The script ends, and its keeper releases.
+    fn end_watched(&mut self) -> io::Result<()> {
+        let Some(Kept { watched, keeper }) = self.kept.take() else { return Ok(()) };
+        drop(watched);
+        let Some((keeper, _)) = keeper else { return Ok(()) };
+        let has_ended = || Ok(has_ended(&keeper)?.then_some(()));
+        interrupt::await_that(
+            &format!("the end of the keeper of {}", self.setup.client),
+            PATIENCE,
+            has_ended,
+        )
+    }
+
+    fn stop_keeper(&self, length: Duration) -> io::Result<()> {
+        let Some((keeper, _)) = self.kept.as_ref().and_then(|kept| kept.keeper.as_ref()) else {
+            return Ok(());
+        };
+        let open = self.world.stopped(&self.setup.client);
+        // These fail only if it has ended.
+        let _ = pidfd_send_signal(keeper, Signal::STOP);
+        let slept = interrupt::sleep(length);
+        let _ = pidfd_send_signal(keeper, Signal::CONT);
+        slept.and(open.end())
+    }
+
+    fn kill_keeper(&mut self) -> io::Result<()> {
+        let Some((keeper, pid)) = self.kept.as_mut().and_then(|kept| kept.keeper.take()) else {
+            return Ok(());
+        };
+        let at_ns = Instant::now().as_nanos();
+        // It fails only if the keeper has ended.
+        let _ = pidfd_send_signal(&keeper, Signal::KILL);
+        interrupt::await_that("a keeper's death", PATIENCE, || {
+            Ok(has_ended(&keeper)?.then_some(()))
+        })?;
+        let (until_ns, client) =
+            (Some(Instant::now().as_nanos()), format!("{}/{pid}", self.setup.client));
+        self.notes.history.add(&[Event::Died(Died { at_ns, until_ns, client })])
+    }
+
+    fn start(&self, order: &Order, what: &str, options: &[String]) -> io::Result<Started> {
+        let Setup { client, url, history, .. } = &self.setup;
+        let mut command = Command::new(self.program);
+        command
+            .args(["--json", what, order.name()])
+            .args(options)
+            .envs(self.world.site.variables());
+        command.env("CERROJO_STORE", url).env_remove("CERROJO_OWNER").env_remove("CERROJO_LOG");
+        command.env("CERROJO_HISTORY", history).env("CERROJO_HISTORY_CLIENT", client);
+        command.envs((!order.owner.is_empty()).then_some(("CERROJO_OWNER", &order.owner)));
+        let share = match &order.act {
+            Act::Keep(request, _) | Act::Take(request) | Act::Run(request, _) => request.share(),
+            _ => Share::Exclusive,
+        };
+        let (wish, offset) = (Wish::new(order.locks(), share), fs::metadata(history)?.len());
+        command.stderr(File::create(self.errors())?);
+        let child = Child::spawn(client, &mut command, self.notes.history.clone())?.numbered();
+        Ok(Started { child, wish, offset })
+    }
+
+    /// Waits for the end of a command, and returns what it has printed.
+    fn finish(&self, order: &Order, mut started: Started) -> io::Result<Vec<Printed>> {
+        let status = started.child.end(PATIENCE * 2)?;
+        self.report(order, &started.wish, status)?;
+        let lines = std::iter::from_fn(|| started.child.hear_within(PATIENCE).ok().flatten());
+        Ok(lines.take(if order.act == Act::Show { usize::MAX } else { 1 }).collect())
+    }
+
+    fn report(&self, order: &Order, wish: &Wish, status: ExitStatus) -> io::Result<()> {
+        let why = self.complaint()?.unwrap_or_default();
+        let told = match (status.code(), &order.act) {
+            (Some(0), _)
+            | (Some(1), Act::Show | Act::Break { .. })
+            | (Some(FAILED), Act::Run(..)) => return Ok(()),
+            // Permits cannot be downgraded.
+            (Some(69), Act::Downgrade) if why.contains(r#""kind":"invalid""#) => return Ok(()),
+            (Some(69), _) => Told::Failed,
+            (Some(75), _) => Told::Refused,
+            (Some(79), _) => Told::Lost,
+            _ => {
+                let (client, act) = (&self.setup.client, &order.act);
+                return Err(io::Error::other(format!(
+                    "{client}: {act:?} ended with {status}: {why}"
+                )));
+            }
+        };
+        self.notes.setback(wish, told, &why)
+    }
+
+    /// The last line of the last command's standard error.
+    fn complaint(&self) -> io::Result<Option<String>> {
+        Ok(fs::read_to_string(self.errors())?.lines().next_back().map(str::to_owned))
+    }
+
+    fn errors(&self) -> PathBuf {
+        self.world.stage.folder().join(format!("{}.log", self.setup.client))
+    }
+
+    /// What the last command has been sure of. It does not tell the owner id of a run in any other way.
+    fn beliefs(&self, offset: u64) -> io::Result<Vec<Sure>> {
+        let (mut file, mut bytes) = (File::open(&self.setup.history)?, Vec::new());
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_to_end(&mut bytes)?;
+        let start = format!("\"{}/", self.setup.client);
+        let own =
+            |line: &str| match serde_json::from_str(Some(line).filter(|it| it.contains(&start))?) {
+                Ok(Event::Sure(sure)) => Some(sure),
+                _ => None,
+            };
+        let keeper = self.kept.as_ref().and_then(|kept| kept.keeper.as_ref());
+        let keeper = keeper.map(|(_, pid)| format!("{}/{pid}", self.setup.client));
+        let beliefs = String::from_utf8_lossy(&bytes).lines().filter_map(own).collect::<Vec<_>>();
+        Ok(beliefs.into_iter().filter(|sure| Some(&sure.client) != keeper.as_ref()).collect())
+    }
+}
+
+/// The script's file for errors goes with it.
+impl Drop for Script<'_> {
+    fn drop(&mut self) {
+        drop(fs::remove_file(self.errors()));
+    }
+}
+
+impl Printed {
+    /// `printed_ns` is not later than the moment at which it was printed.
+    fn lease(&self, printed_ns: u64) -> Option<Lease> {
+        let until_ns = Some(printed_ns + self.valid_for_ms? * 1_000_000);
+        Some(Lease { owner: self.owner.clone()?, until_ns })
+    }
+}
+
+fn options(request: &Request) -> Vec<String> {
+    let wait = match request.wait {
+        Duration::ZERO => vec!["--nonblock".to_owned()],
+        wait => vec!["--wait".to_owned(), millis(wait)],
+    };
+    let share = match request.share() {
+        Share::Exclusive => vec![],
+        Share::Shared => vec!["--shared".to_owned()],
+        permits => vec!["--permits".to_owned(), permits.to_string()],
+    };
+    [vec!["--ttl".to_owned(), millis(request.ttl)], wait, share].concat()
+}
+
+fn shell(work: &Work) -> [String; 5] {
+    let code = if work.fate == Fate::Fails { FAILED } else { 0 };
+    ["--", "sh", "-c", WORK, &code.to_string()].map(str::to_owned)
+}
+
+fn millis(length: Duration) -> String {
+    format!("{}ms", length.as_millis())
+}
+
+/// The process id of the work, if that answers within `limit`.
+fn ask(child: &mut Child, limit: Duration) -> io::Result<Option<u32>> {
+    let end = Instant::now() + limit;
+    let mut is_open = child.tell(&0).is_ok();
+    while is_open && Instant::now() < end {
+        interrupt::check()?;
+        match child.hear_within(interrupt::LOOK_EVERY) {
+            Ok(None) => is_open = child.end_within(Duration::ZERO)?.is_none(),
+            answer => return Ok(answer.ok().flatten()),
+        }
+    }
+    Ok(None)
+}
+
+/// False: it had ended by itself.
+fn kill(child: &mut Child) -> io::Result<bool> {
+    Ok(child.end_within(Duration::ZERO)?.is_none() && child.kill().is_ok())
+}
+
+fn has_ended(pidfd: &OwnedFd) -> io::Result<bool> {
+    Ok(poll(&mut [PollFd::new(pidfd, PollFlags::IN)], Some(&Timespec::default()))? > 0)
+}

@@ -1,0 +1,76 @@
+//! Writes what a caller was told into the history.
+
+use std::{io, time::Duration};
+
+use cerrojo::{Error, ErrorKind, Instant, Share};
+
+use crate::history::{Delay, HistoryFile, Note, Seen, Setback, Told};
+
+/// etcd and buckets count a lease's time in whole seconds.
+const ROUNDED_BY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug)]
+pub(super) struct Notes {
+    pub(super) history: HistoryFile,
+    pub(super) client: String,
+}
+
+/// What a caller wanted, and since when.
+#[derive(Clone, Debug)]
+pub(super) struct Wish {
+    pub(super) since: Instant,
+    pub(super) names: Vec<String>,
+    pub(super) share: Share,
+}
+
+impl Wish {
+    /// From now on.
+    pub(super) fn new(names: &[impl ToString], share: Share) -> Self {
+        Self {
+            since: Instant::now(),
+            names: names.iter().map(ToString::to_string).collect(),
+            share,
+        }
+    }
+}
+
+impl Notes {
+    pub(super) fn error(&self, wish: &Wish, error: &Error) -> io::Result<()> {
+        let told = match error.kind() {
+            ErrorKind::Contended => Told::Refused,
+            ErrorKind::Lost => Told::Lost,
+            _ => Told::Failed,
+        };
+        self.setback(wish, told, &error.to_string())
+    }
+
+    pub(super) fn setback(&self, wish: &Wish, told: Told, why: &str) -> io::Result<()> {
+        self.history.note(Note::Setback(Setback {
+            at_ns: wish.since.as_nanos(),
+            until_ns: Instant::now().as_nanos(),
+            client: self.client.clone(),
+            names: wish.names.clone(),
+            told,
+            share: Some(wish.share).filter(|share| !share.is_exclusive()),
+            why: Some(why.to_owned()),
+        }))
+    }
+
+    /// The store has just answered that this owner's lease ends in so long.
+    pub(super) fn seen(&self, wish: &Wish, owner: &str, ends_in: Duration) -> io::Result<()> {
+        self.history.note(Note::Seen(Seen {
+            at_ns: wish.since.as_nanos(),
+            until_ns: (Instant::now() + ends_in + ROUNDED_BY).as_nanos(),
+            client: self.client.clone(),
+            name: wish.names.concat(),
+            owner: owner.to_owned(),
+        }))
+    }
+
+    /// From `since` until now, the client could do nothing.
+    pub(super) fn stood_still(&self, since: Instant, what: &str) -> io::Result<()> {
+        let (at_ns, until_ns) = (since.as_nanos(), Instant::now().as_nanos());
+        let (what, on) = (what.to_owned(), vec![self.client.clone()]);
+        self.history.note(Note::Delay(Delay { at_ns, until_ns, what, on, by_ms: None }))
+    }
+}
