@@ -93,7 +93,7 @@ const PARTS: &[Part] = &[
 
 /// Whether `cargo xtask test` leaves this test program to a part.
 pub(super) fn takes_over(program: &str) -> bool {
-    [TESTBED, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
+    [TESTBED, TORTURE, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
 }
 
 /// Runs the named parts, or all. One that fails does not stop the others.

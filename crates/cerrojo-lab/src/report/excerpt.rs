@@ -69,7 +69,7 @@ impl<'a> Excerpt<'a> {
             died: bound.take(MARKS_MAX, &history.died, |died| has(died.at_ns)),
             steps: bound.take(MARKS_MAX, (1..).zip(&history.steps), |(_, step)| has(step.at_ns)),
             findings: bound.take(FINDINGS_MAX, findings, |finding| {
-                window.has_name(&finding.name) && window.meets(finding.at_ns, finding.until_ns)
+                window.has_name(finding.name) && window.meets(finding.at_ns, finding.until_ns)
             }),
             left_out: bound.left_out,
             window,

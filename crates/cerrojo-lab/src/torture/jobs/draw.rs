@@ -191,7 +191,7 @@ impl<'a> Style<'a> {
     }
 
     fn act(&mut self, has: Has) -> Act {
-        let long = self.ttls[usize::from(self.rng.random_ratio(3, 4))];
+        let long = if self.rng.random_ratio(3, 4) { self.ttls[1] } else { self.ttls[0] };
         let computing =
             if self.rng.random_ratio(1, 4) { self.fault_length() } else { Duration::ZERO };
         let by_id = [
@@ -254,7 +254,7 @@ impl<'a> Style<'a> {
         let length = self.fault_length();
         match self.rng.random_range(0..6) {
             0 | 1 => Fault::Stall(length),
-            2 | 3 => Fault::HoldPacket(one_of(self.rng, &[0, 0, 0, 1, 2, 3, 4, 6]), length * 2),
+            2 | 3 => Fault::HoldPacket(one_of(self.rng, &[0, 0, 0, 1, 2, 3, 4, 6]), length * 3),
             4 => Fault::LoseReply(self.rng.random::<bool>().then_some(length)),
             _ => {
                 let ending = if self.rng.random() { Ending::Fin } else { Ending::Reset };

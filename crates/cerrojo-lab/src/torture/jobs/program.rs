@@ -166,7 +166,10 @@ impl Program {
                 set.with(async |_| clock::sleep(*length).await).await?;
             }
             Act::Lead(request, Work { length, .. }) => {
-                let term = async |_: &AnyGuard| ControlFlow::Break(clock::sleep(*length).await);
+                let term = async |_: &AnyGuard| {
+                    clock::sleep(*length).await;
+                    ControlFlow::Break(())
+                };
                 ask(request).lead(&self.setup.client, term).await?;
             }
             Act::Release => locks.release(name, owner).await?,

@@ -172,7 +172,10 @@ impl<'a> Script<'a> {
         self.report(order, &started.wish, status)?;
         self.await_helpers(&started.child)?;
         let Some(length) = work.hold_at_least.filter(|_| status.success()) else { return Ok(()) };
-        match self.complaint()?.filter(|it| it.contains("--hold-at-least")) {
+        match self
+            .complaint()?
+            .filter(|it| it.contains(r#"{"warning""#) && it.contains("--hold-at-least"))
+        {
             Some(warning) => self.notes.setback(&started.wish, Told::Lost, &warning),
             None => self.rely_on_hold(leases, length),
         }
