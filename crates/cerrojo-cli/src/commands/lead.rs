@@ -37,8 +37,9 @@ enum Next {
 
 pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exit, Failure> {
     let words = args.checked_words()?;
-    if args.label.is_some() {
-        store::limits::check_label(url)?;
+    // The leader works all the same, so a service that has named a label keeps running.
+    if let Some(Err(error)) = args.label.as_ref().map(|_| store::limits::check_label(url)) {
+        output.warning(&error);
     }
     output.check_name(&args.name);
     let (mut children, mut signals) = (Children::watch()?, Signals::catch()?);

@@ -18,7 +18,7 @@ pub(crate) const TRIALS: Trials<Servers> = &[
     ),
     ("redlock_keeps_to_its_longest_ttl", redlock_keeps_to_its_longest_ttl),
     ("redlock_refuses_a_minimum_hold_above_its_longest_ttl_before_the_job", minimum_hold),
-    ("a_label_that_the_format_cannot_store_is_refused", label_in_another_format),
+    ("a_label_that_the_format_cannot_store_gives_a_warning", label_in_another_format),
 ];
 
 /// The options of servers that were started a moment ago, on a machine that may be busy.
@@ -139,10 +139,8 @@ fn label_in_another_format(servers: &Servers) {
         let url = site.world.store().replacen("redis:", scheme, 1);
         let grace = if scheme == "redlock:" { AT_ONCE } else { "call_limit_ms=5000" };
         let world = World::on(format!("{url}?{grace}&format=rslock"));
-        let run = world.run(&["lead", "x", "--label", "ann", "--", "touch", "ran"]);
-        run.assert_code(69);
+        let run = world.run(&["lead", "x", "--label", "ann", "--", "true"]);
+        run.assert_code(0);
         assert!(run.stderr.contains("--label") && run.stderr.contains("format"), "{run:?}");
-        assert!(!world.path("ran").exists());
-        world.run(&["lead", "x", "--", "true"]).assert_code(0);
     }
 }
