@@ -3,9 +3,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use cerrojo::{Deadline, ErrorKind, Instant, LeaseState, Locker, clock, spi::Inspect};
+use cerrojo::{
+    Deadline, ErrorKind, Instant, LeaseState, LockName, Locker, OwnerId, clock, spi::Inspect,
+};
 use cerrojo_testbed::PostgresServer;
-use cerrojo_trials::{LONG, Outcome, soon, ttl, until};
+use cerrojo_trials::{LONG, Outcome, kind, soon, ttl, until};
 use tokio::task::JoinHandle;
 
 use super::site::Site;
@@ -195,10 +197,10 @@ pub(crate) async fn a_lease_runs_for_its_ttl_at_a_promoted_standby_whose_clock_i
 ) -> Outcome {
     let primary = Site::alone().await?;
     let standby = fast().clock_skew().standby_of(&primary.server).start()?;
-    standby.set_clock_nanos(300_000_000_000)?;
+    standby.set_clock_nanos(8_000_000_000)?;
     let pair = Pair { primary, standby };
     let (locks, others) = (pair.locks().await?, pair.locks().await?);
-    let guard = locks.acquire("a").ttl(ttl(30_000)).await?;
+    let guard = locks.acquire("a").ttl(ttl(8_000)).await?;
     pair.standby.await_caught_up(&pair.primary.server)?;
     pair.fail_over()?;
     until("an answer of the new primary", async || {
@@ -210,6 +212,59 @@ pub(crate) async fn a_lease_runs_for_its_ttl_at_a_promoted_standby_whose_clock_i
     until("a renewal", async || Ok(guard.renewals() > renewals)).await?;
     guard.release().await?;
     Ok(others.acquire("a").wait(LONG).await?.release().await?)
+}
+
+/// A lease that nobody keeps, as `--hold-at-least` leaves one. It has ended when this returns.
+async fn ended_lease(locks: &Locks, name: &str) -> Outcome<(LockName, OwnerId)> {
+    let guard = locks.acquire(name).ttl(ttl(3_000)).await?;
+    let lease = (guard.name().clone(), guard.owner());
+    guard.detach().await?;
+    until("its end", async || Ok(locks.holder(&lease.0).await?.is_none())).await?;
+    Ok(lease)
+}
+
+async fn stays_ended(locks: &Locks, (name, owner): &(LockName, OwnerId)) -> Outcome {
+    until("an answer", async || Ok(locks.holder(name).await.is_ok())).await?;
+    assert_eq!(kind(locks.renew(name, *owner, ttl(3_000)).await), Some(ErrorKind::Lost));
+    Ok(locks.try_acquire(name).await?.release().await?)
+}
+
+// Proves: owner-only
+pub(crate) async fn a_lease_that_has_ended_does_not_come_back_with_a_restart(_: Site) -> Outcome {
+    let pair = Pair::start().await?;
+    let lease = ended_lease(&pair.locks().await?, "a").await?;
+    pair.primary.server.restart()?;
+    stays_ended(&pair.locks().await?, &lease).await
+}
+
+// Proves: owner-only
+pub(crate) async fn a_lease_that_was_refused_does_not_come_back_with_a_promotion(
+    _: Site,
+) -> Outcome {
+    let pair = Pair::start().await?;
+    let locks = pair.locks().await?;
+    let lease = ended_lease(&locks, "a").await?;
+    assert_eq!(kind(locks.renew(&lease.0, lease.1, ttl(3_000)).await), Some(ErrorKind::Lost));
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.fail_over()?;
+    stays_ended(&pair.locks().await?, &lease).await
+}
+
+/// The database was quiet, so its last commit is the grant.
+// Proves: owner-only
+pub(crate) async fn a_lease_that_ended_long_before_a_promotion_does_not_come_back(
+    _: Site,
+) -> Outcome {
+    let primary = Site::alone().await?;
+    let standby = fast().clock_skew().standby_of(&primary.server).start()?;
+    let pair = Pair { primary, standby };
+    let guard = pair.locks().await?.acquire("a").ttl(ttl(300_000)).await?;
+    let lease = (guard.name().clone(), guard.owner());
+    guard.detach().await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.fail_over()?;
+    pair.standby.set_clock_nanos(311_000_000_000)?;
+    stays_ended(&pair.locks().await?, &lease).await
 }
 
 /// As a machine that reboots: both take writes.

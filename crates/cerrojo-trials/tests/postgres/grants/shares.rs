@@ -119,8 +119,8 @@ pub(crate) async fn each_share_has_its_own_ttl_again_after_a_promotion(site: Sit
     for ttl_ms in [60_000, 600_000] {
         locks.acquire("a").permits(1, 2).ttl(ttl(ttl_ms)).await?.detach().await?;
     }
-    // Another timeline, on a machine whose clock is an hour ahead.
-    let earlier = "SET expires_at = expires_at - interval '1 h'";
+    // Another timeline, on a machine by whose clock the shorter share has just ended.
+    let earlier = "SET expires_at = expires_at - interval '60 s'";
     let promoted = format!(
         "UPDATE \"cerrojo\".\"lock\" {earlier}; UPDATE \"cerrojo\".\"lock_share\" {earlier};
          UPDATE \"cerrojo\".\"lock_life\" SET life = '00000000 0'"
@@ -130,7 +130,7 @@ pub(crate) async fn each_share_has_its_own_ttl_again_after_a_promotion(site: Sit
     assert_eq!(kind(locks.try_acquire("a").permits(1, 2).await), Some(ErrorKind::Contended));
     let holders = locks.holders("a").await?;
     let left: Vec<_> = holders.iter().filter_map(|holder| holder.ends_in).collect();
-    assert!(matches!(left[..], [short, long] if short.as_secs() <= 60 && long.as_secs() > 60));
+    assert!(matches!(left[..], [short, long] if short.as_secs() <= 60 && long.as_secs() > 540));
     Ok(())
 }
 

@@ -66,7 +66,7 @@ pub(crate) async fn a_lock_that_has_ended_is_lost_and_nothing_is_changed(site: S
     Ok(())
 }
 
-/// As at a promoted standby whose clock is ahead, where the holder's transaction comes before all other requests.
+/// As at a promoted standby by whose clock the lease has just ended, where the holder's transaction comes before all other requests.
 pub(crate) async fn a_holder_is_the_first_to_enter_after_a_promotion_whatever_the_clock_shows(
     site: Site,
 ) -> Outcome {
@@ -75,7 +75,7 @@ pub(crate) async fn a_holder_is_the_first_to_enter_after_a_promotion_whatever_th
     let table = &site.table;
     site.server.superuser_sql(&format!(
         "BEGIN; UPDATE cerrojo.{table}_life SET life = '00000000 of another server';
-         UPDATE cerrojo.{table} SET expires_at = expires_at - interval '2 h'; COMMIT"
+         UPDATE cerrojo.{table} SET expires_at = clock_timestamp(); COMMIT"
     ))?;
     let transaction = store.transaction(&guard, &mut client).await?;
     transaction.execute(&site.add_one(), &[]).await?;

@@ -26,6 +26,9 @@ BEGIN
     IF cardinality(requests) = cardinality(names) THEN
         RETURN;
     END IF;
+    -- An owner that hears of its lease's end leaves a commit. A standby then knows that the lease had ended: see lock_live.
+    PERFORM pg_current_xact_id() FROM unnest(names, owners) AS r (name, owner)
+    JOIN "cerrojo"."lock" l ON l.name = r.name WHERE l.owner = r.owner AND l.expires_at <= clock_timestamp();
     FOR ask IN
         SELECT r.request, CASE WHEN l.name IS NULL THEN 'gone' ELSE 'busy' END AS outcome
         FROM unnest(names, owners) WITH ORDINALITY AS r (name, owner, request)
