@@ -31,6 +31,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         proxied::waiters_behind_a_grpc_proxy_enter_at_once,
         renewals::each_of_many_renewals_has_its_own_answer,
         renewals::a_renewal_that_is_given_up_takes_no_other_along,
+        renewals::a_resume_into_an_older_session_does_not_shorten_the_lease,
         renewals::a_shorter_renewal_or_resume_does_not_restart_the_longer_ttl,
         sessions::the_url_alone_opens_a_fenced_store,
         sessions::a_child_that_was_forked_after_a_connect_connects_again,

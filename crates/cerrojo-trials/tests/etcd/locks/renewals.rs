@@ -1,5 +1,6 @@
 //! Renewals: of many locks at once, and with a shorter TTL than before.
 
+use cerrojo::Instant;
 use cerrojo_trials::{Outcome, batched_renewals, eventually, ttl};
 
 use super::site::Site;
@@ -53,4 +54,23 @@ pub(crate) async fn a_shorter_renewal_or_resume_does_not_restart_the_longer_ttl(
     locks.renew(guard.name(), guard.owner(), ttl(4_000)).await?;
     assert_eq!(lease(&site, "resumed")?.0, 598);
     Ok(guard.release().await?)
+}
+
+/// The keeper's session is older than the promise, but not old enough for a routine heartbeat.
+// Proves: detached-lease
+pub(crate) async fn a_resume_into_an_older_session_does_not_shorten_the_lease(
+    site: Site,
+) -> Outcome {
+    let ((_, keeper), (_, script)) = (site.locks().await?, site.locks().await?);
+    let older = keeper.acquire("older").ttl(ttl(600_000)).await?;
+    eventually("an older session", || Ok(lease(&site, "older")?.1 < 597)).await?;
+    let guard = script.acquire("job").ttl(ttl(600_000)).await?;
+    let (name, owner, detached_at) = (guard.name().clone(), guard.owner(), Instant::now());
+    guard.detach().await?;
+    let resumed = keeper.resume(&name, owner, ttl(600_000)).await?;
+    // etcd rounds down.
+    let (left, passed) = (lease(&site, "job")?.1 + 1, Instant::now().since(detached_at));
+    assert!(left + passed.as_secs() + 1 >= 600, "{left} s are left after {passed:?}");
+    resumed.release().await?;
+    Ok(older.release().await?)
 }

@@ -96,12 +96,9 @@ async fn move_to<S: Session>(
 }
 
 /// Moves the entry here and returns the start of the session's TTL. `None`: the entry has changed.
-pub(super) async fn take<S: Session>(
-    live: &LiveSession<S>,
-    entry: &mut S::Entry,
-) -> Result<Option<Instant>> {
-    // Before the move: the session may have been idle for long.
-    let heartbeat = live.recent_heartbeat(Duration::ZERO).await?;
+async fn take<S: Session>(live: &LiveSession<S>, entry: &mut S::Entry) -> Result<Option<Instant>> {
+    // A new one, before the move: the session must not end sooner than the one that the entry leaves.
+    let heartbeat = live.heartbeat_within(Duration::ZERO).await?;
     Ok(live.session.take(entry).await?.then_some(heartbeat))
 }
 

@@ -11,7 +11,6 @@ use super::{
     client::{Client, SlotOf, TRIES_MAX, all_of},
     lease::SessionLease,
     live::LiveSession,
-    moves::take,
     store::EntryOf,
 };
 use crate::{
@@ -221,7 +220,11 @@ impl<S: SessionStore> Client<S> {
         entry: &mut EntryOf<S>,
     ) -> Result<MovedWaiter<S>> {
         let there = to.removal_guard(all_of(request), Instant::now());
-        let taken = take(&to, entry).await.map(|taken| taken.is_some());
+        // Nobody relies on a waiter's entry, so the session only has to be alive.
+        let taken = match to.recent_heartbeat(Duration::ZERO).await {
+            Ok(_) => to.session.take(entry).await,
+            Err(error) => Err(error),
+        };
         let has_moved = match taken {
             Ok(taken) => taken,
             // Perhaps only the answer got lost.
