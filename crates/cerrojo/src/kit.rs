@@ -41,6 +41,7 @@ pub(crate) mod objects;
 pub(crate) mod on_drop;
 pub(crate) mod polling;
 pub(crate) mod reconnect;
+pub(crate) mod server_clock;
 pub mod sessions;
 pub(crate) mod sql;
 pub(crate) mod typed;

@@ -22,6 +22,7 @@ mod builder;
 mod client;
 mod cluster;
 pub(super) mod config;
+mod deadline;
 pub(super) mod dial;
 pub(super) mod error;
 pub(super) mod format;

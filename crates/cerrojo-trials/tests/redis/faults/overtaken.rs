@@ -42,7 +42,7 @@ async fn grant() -> Outcome {
     two.overtake(request.owner()).await
 }
 
-/// The lock is the same owner's again, and somebody else was at work in between.
+/// Somebody else was at work in between. Without its deadline, the late request would make the lock the same owner's again.
 async fn regrant() -> Outcome {
     let two = Two::meet(Site::start()?).await?;
     let slow = two.site.by_proxy(SLOW_LIMIT).await?;
@@ -54,7 +54,7 @@ async fn regrant() -> Outcome {
     two.others.break_lock(request.name(), Break::Now).await?.ok_or("nobody held it")?;
     two.others.acquire("a").await?.release().await?;
     two.site.arrive().await?;
-    assert!(two.site.has_key(LOCK)?, "granted late");
+    assert!(!two.site.has_key(LOCK)?, "granted late");
     assert_eq!(kind(broken.renew().await), Some(ErrorKind::Lost));
     Ok(())
 }

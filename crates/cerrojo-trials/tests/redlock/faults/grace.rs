@@ -108,7 +108,8 @@ async fn seen_restart() -> Outcome {
     let (guard, others) = forgotten(&fleet, GRACE).await?;
     // It has to count by its own clock: this one says an hour again.
     let error = others.acquire("a").wait(millis(2_000)).await.err().ok_or("two holders")?;
-    assert_eq!(error.kind(), ErrorKind::Contended);
+    // One vote does not show a holder.
+    assert_eq!(error.kind(), ErrorKind::Unavailable);
     let summary = super::site::summary(&error)?;
     assert_eq!((summary.acquired, summary.conflicted), (1, 1), "{summary}");
     check_quarantine(&summary, &fleet.nodes[1])?;

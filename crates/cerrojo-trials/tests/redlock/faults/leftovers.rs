@@ -1,11 +1,11 @@
 //! What a round that came to nothing, or came late, leaves behind: nothing.
 
 use cerrojo::{ErrorKind, backend::redlock::Status, clock};
-use cerrojo_testbed::Direction;
+use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_trials::{LONG, Outcome, check_error, eventually, kind, let_go, millis, trial, ttl};
 use libtest_mimic::Trial;
 
-use super::site::{Fleet, Node, connect, refused};
+use super::site::{Fleet, Node, connect, key, refused};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -13,6 +13,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("a_refused_acquisition_leaves_nothing", contended),
         // Proves: clean-up
         trial("refused_acquisitions_of_a_crowd_leave_nothing", crowd),
+        // Proves: progress
+        trial("of_three_that_try_a_free_lock_at_once_one_gets_it", split_vote),
+        trial("votes_that_give_nobody_a_majority_are_an_error_and_no_refusal", no_majority),
         // Proves: clean-up
         trial("a_late_grant_of_a_failed_round_is_given_back", late_grant_of_a_failed_round),
         // Proves: clean-up
@@ -73,6 +76,44 @@ async fn crowd() -> Outcome {
         fleet.held_nowhere("a").await?;
     }
     Ok(())
+}
+
+/// Each client is near one node, so the first round gives each one vote.
+async fn split_vote() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let (mut clients, mut routes) = (Vec::new(), Vec::new());
+    for near in 0..3 {
+        let proxies = fleet.nodes.iter().map(|node| Proxy::start(node.server.port()));
+        let proxies = proxies.collect::<Result<Vec<_>, _>>()?;
+        let hosts = Vec::from_iter(proxies.iter().map(Proxy::address)).join(",");
+        let options = "restart_grace_ms=0&node_limit_ms=10000&call_limit_ms=10000";
+        clients.push(connect(&format!("redlock://{hosts}?{options}")).await?);
+        let_go(clients[near].acquire(format!("warm-{near}")).wait(LONG).await?).await?;
+        for far in (0..3).filter(|node| *node != near) {
+            proxies[far].delay(Direction::ToServer, millis(100))?;
+        }
+        routes.push(proxies);
+    }
+    let mut all = tokio::task::JoinSet::new();
+    for locks in clients {
+        all.spawn(async move { locks.try_acquire("a").ttl(ttl(60_000)).await });
+    }
+    let answers = all.join_all().await;
+    let mut kinds = Vec::from_iter(answers.iter().map(|it| it.as_ref().err().map(|it| it.kind())));
+    kinds.sort_by_key(Option::is_some);
+    assert_eq!(kinds, [None, Some(ErrorKind::Contended), Some(ErrorKind::Contended)]);
+    Ok(())
+}
+
+/// Two clients have died, each with one vote.
+async fn no_majority() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = connect(&fleet.url("node_limit_ms=1000&call_limit_ms=1000")).await?;
+    for (node, digit) in fleet.nodes.iter().zip(["1", "2"]) {
+        node.server.command(&["SET", &key("a"), &digit.repeat(32), "PX", "60000"])?;
+    }
+    let error = locks.try_acquire("a").await.err().ok_or("granted")?;
+    check_error(&error, &[ErrorKind::Unavailable], &["no client has a majority"])
 }
 
 /// Node 2 gets the request when its time is over.

@@ -4,7 +4,6 @@ pub(super) mod closing;
 pub(super) mod handshake;
 mod pooler;
 pub(super) mod prepared;
-pub(super) mod server_clock;
 
 use std::{
     future::{Future, poll_fn},

@@ -56,6 +56,8 @@ pub(crate) struct BatchCall {
     operation: Operation,
     /// LOCK LINE OWNER MARK MORE.
     words: Cmd,
+    /// By the server's clock. Only an acquisition needs one.
+    pub(super) deadline_ms: u64,
 }
 
 /// The calls that are under way on one connection, and those that are to be sent.
@@ -88,7 +90,7 @@ impl BatchCall {
     pub(crate) fn new(operation: Operation, [lock, queue]: [&str; 2], head: &[u8]) -> Self {
         let mut words = Cmd::with_capacity(5, lock.len() + queue.len() + head.len() + 128);
         words.arg(lock).arg(queue).arg(head);
-        Self { operation, words }
+        Self { operation, words, deadline_ms: u64::MAX }
     }
 
     pub(crate) fn with(mut self, mark: impl ToRedisArgs, more: impl ToRedisArgs) -> Self {
@@ -283,7 +285,7 @@ fn number(answer: Option<&Value>) -> RedisResult<u64> {
 /// As `lua/many.lua` reads it.
 fn call(script: &Script, queued: &[Queued]) -> Cmd {
     let bytes: usize = queued.iter().flat_map(|it| it.batch_call.words()).map(<[u8]>::len).sum();
-    let mut call = script.call_for(2 * queued.len(), (5 * queued.len() + 6, bytes + 64));
+    let mut call = script.call_for(2 * queued.len(), (5 * queued.len() + 7, bytes + 80));
     for at in 0..2 {
         for word in queued.iter().filter_map(|it| it.batch_call.words().nth(at)) {
             call.arg(word);
@@ -296,5 +298,7 @@ fn call(script: &Script, queued: &[Queued]) -> Cmd {
     for word in queued.iter().flat_map(|it| it.batch_call.words().skip(2)) {
         call.arg(word);
     }
+    let acquisitions = queued.iter().filter(|it| it.batch_call.operation == Operation::Acquire);
+    call.arg(acquisitions.map(|it| it.batch_call.deadline_ms).min().unwrap_or_default());
     call
 }

@@ -139,7 +139,7 @@ impl RedisClient {
             call
         };
         let answer = match &self.replicas {
-            Some(replicas) => Box::pin(replicas.run(script, &call(), answer::is_grant))
+            Some(replicas) => Box::pin(replicas.run(script, call, answer::is_grant))
                 .await
                 .and_then(answer::of_acquire),
             None => {
@@ -190,7 +190,7 @@ impl RedisClient {
         {
             return Ok(Answer::Granted(Stamp { since, ends: 0 }));
         }
-        answer::of_acquire(exchange.run(script, &call()).await?)
+        answer::of_acquire(exchange.run_in_time(script, call).await?)
     }
 
     /// Returns the new end, by the server's clock, and the lease's share. Unless `since` is 0, only the grant with that start is

@@ -145,7 +145,7 @@ impl Keys {
     }
 
     /// For scripts that do not need the queue. The other keys may be on another node while a slot moves.
-    pub(super) fn lock(&self) -> [&str; 1] {
+    pub(crate) fn lock(&self) -> [&str; 1] {
         let [lock, ..] = self.all();
         [lock]
     }

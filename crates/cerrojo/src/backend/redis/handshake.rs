@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use redis::{Cmd, RedisResult, ServerErrorKind, Value};
 
 use super::{
+    deadline::Deadlines,
     dial::{Connection, Dial},
     error::{RedisError, refuses},
     info::Info,
@@ -40,10 +41,14 @@ pub(crate) trait Probe: Send + Sync {
 }
 
 impl Handshake {
-    pub(super) async fn connect(&self, dial: &Dial) -> Result<Connection, RedisError> {
+    pub(super) async fn connect(
+        &self,
+        dial: &Dial,
+        deadlines: &Deadlines,
+    ) -> Result<Connection, RedisError> {
         let subscription = self.subscription.as_ref();
         let mut connection = dial.dial(subscription).await?;
-        self.check(dial, &mut connection).await?;
+        self.check(dial, &mut connection, deadlines).await?;
         // Locks must not wait for a stalled node of a cluster.
         if self.check_info.is_some()
             && let Ok(proved) =
@@ -65,6 +70,7 @@ impl Handshake {
         &self,
         dial: &Dial,
         connection: &mut Connection,
+        deadlines: &Deadlines,
     ) -> Result<(), RedisError> {
         let Handshake { check_info: Some(check_info), probe, .. } = self else {
             return Ok(());
@@ -74,6 +80,7 @@ impl Handshake {
         }
         let info = self.info(connection).await?;
         check_info(&info)?;
+        info.time().into_iter().for_each(|time| deadlines.note(time));
         let Some(probe) = probe else {
             return Ok(());
         };

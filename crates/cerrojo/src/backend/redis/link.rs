@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::{
     batch::{BatchCall, InFlight},
     config::Address,
+    deadline::{Deadlines, SENDS_MAX},
     dial::{Connection, Dial},
     error::RedisError,
     handshake::Handshake,
@@ -41,6 +42,7 @@ pub(crate) type Numbered = (Connection, u64);
 pub(crate) struct Link {
     dial: Dial,
     handshake: Handshake,
+    deadlines: Deadlines,
     limit: Duration,
     state: RwLock<State>,
     /// How many calls in a row had no answer.
@@ -99,7 +101,9 @@ impl Exchange<'_> {
         if !self.in_flight.as_ref().is_some_and(InFlight::is_worth_batching) {
             return Ok(None);
         }
-        let Some(answer) = self.on.0.ask_in_batch(script, batch_call()) else { return Ok(None) };
+        let mut batch_call = batch_call();
+        batch_call.deadline_ms = self.link.deadlines.at(self.limit.1);
+        let Some(answer) = self.on.0.ask_in_batch(script, batch_call) else { return Ok(None) };
         let work = async move |_: &mut Connection| answer.await;
         let answer = self.link.bounded_on(&mut self.on, self.limit, work).await?;
         if answer == 0 {
@@ -119,9 +123,21 @@ impl Exchange<'_> {
         Box::pin(self.link.bounded_on(&mut self.on, self.limit, work)).await
     }
 
-    pub(crate) async fn ask(&mut self, command: &Cmd) -> Result<Value, RedisError> {
-        let work = async |connection: &mut Connection| connection.ask(command).await;
-        self.link.bounded_on(&mut self.on, self.limit, work).await
+    /// Runs a script that acquires, with the end of the time limit as its deadline.
+    pub(crate) async fn run_in_time(
+        &mut self,
+        script: &Script,
+        call: impl Fn() -> Cmd,
+    ) -> Result<Value, RedisError> {
+        for _ in 0..SENDS_MAX {
+            let mut call = call();
+            call.arg(self.link.deadlines.at(self.limit.1));
+            let answer = self.run(script, &call).await?;
+            if !self.link.deadlines.is_late(&answer) {
+                return Ok(answer);
+            }
+        }
+        Err(RedisError::NoAnswer(self.limit.0))
     }
 }
 
@@ -130,7 +146,15 @@ impl Link {
     pub(crate) fn new(dial: Dial, handshake: Handshake, limit: Duration) -> Arc<Self> {
         let (state, timeouts) = (RwLock::default(), AtomicU32::default());
         let dialed = watch::Sender::new(0);
-        Arc::new(Self { dial, handshake, limit, state, timeouts, dialed })
+        Arc::new(Self {
+            dial,
+            handshake,
+            deadlines: Deadlines::default(),
+            limit,
+            state,
+            timeouts,
+            dialed,
+        })
     }
 
     pub(crate) fn is_cluster(&self) -> bool {
@@ -308,7 +332,9 @@ impl Link {
         });
         tokio::spawn(async move {
             let _dialing = dialing;
-            let made = clock::within(link.limit, link.handshake.connect(&link.dial)).await;
+            let made =
+                clock::within(link.limit, link.handshake.connect(&link.dial, &link.deadlines))
+                    .await;
             link.found(made.unwrap_or(Err(RedisError::DialTooSlow(link.limit))));
         });
         Ok(())
@@ -319,7 +345,7 @@ impl Link {
         let Some((mut connection, generation)) = self.present() else {
             return;
         };
-        let check = self.handshake.check(&self.dial, &mut connection);
+        let check = self.handshake.check(&self.dial, &mut connection, &self.deadlines);
         if let Ok(Err(error)) = clock::within(self.limit, check).await {
             tell!(debug, %error, "the server failed a repeated check; closing the connection");
             self.give_up(generation);

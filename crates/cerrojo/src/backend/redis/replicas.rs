@@ -40,14 +40,14 @@ impl Replicas {
     pub(super) async fn run(
         &self,
         script: &Script,
-        call: &Cmd,
+        call: impl Fn() -> Cmd,
         is_grant: impl Fn(&Value) -> bool,
     ) -> Result<Value, RedisError> {
         let turn = self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
         let link = self.links.iter().cycle().nth(turn).ok_or(RedisError::Busy(self.limit))?;
         let turn = clock::within(self.limit, link.lock()).await;
         let link = turn.map_err(|_| RedisError::Busy(self.limit))?;
-        let answer = link.run(script, call).await?;
+        let answer = link.exchange(self.limit).await?.run_in_time(script, call).await?;
         if is_grant(&answer) {
             self.wait(&link).await?;
         }

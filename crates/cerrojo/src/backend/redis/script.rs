@@ -21,8 +21,18 @@ macro_rules! script {
     };
 }
 
-script!(ACQUIRE, "rights", "acquire_quickly", "value", "line", "shares", "hand_over", "acquire");
-script!(ACQUIRE_SHARE, "rights", "value", "line", "shares", "hand_over", "acquire");
+script!(
+    ACQUIRE,
+    "deadline",
+    "rights",
+    "acquire_quickly",
+    "value",
+    "line",
+    "shares",
+    "hand_over",
+    "acquire"
+);
+script!(ACQUIRE_SHARE, "deadline", "rights", "value", "line", "shares", "hand_over", "acquire");
 script!(RENEW, "value", "renew");
 script!(RENEW_SHARE, "value", "line", "shares", "hand_over", "renew_share");
 script!(RELEASE, "release_quickly", "value", "line", "shares", "hand_over", "release");

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     backend::redis::{config::Config, error::RedisError, format},
-    clock::Instant,
+    clock::{self, Instant},
     kit::{error::StoreError, lease::Terms},
     spi::{Acquired, Backend, Inspect, Lease, Refusal, Request, not_held},
 };
@@ -37,6 +37,7 @@ impl Redlock {
         let inner = &self.inner;
         let mut owner = inner.owner_of_round(request);
         let mut waiting = QueueEntry::of(request, owner, inner.format);
+        let mut splits_end = None;
         loop {
             let failed = match inner.round(request, owner, waiting.id.as_deref()).await {
                 Ok(mut lease) => {
@@ -51,7 +52,11 @@ impl Redlock {
                 Err(failed) => failed,
             };
             let again_in = waiting.again_in(&failed, inner.format);
-            if !Box::pin(self.is_due(request, &mut waiting, again_in)).await {
+            let is_split = failed.tally.is_split(inner.format.owner_len());
+            let goes_on = Box::pin(self.is_due(request, &mut waiting, again_in)).await
+                || is_split
+                    && Box::pin(self.splits_go_on(request, again_in, &mut splits_end)).await;
+            if !goes_on {
                 let leave = Box::pin(self.leave(request, owner, &waiting, &failed.late));
                 let by_now = Box::pin(self.holder_by_now(request, &waiting));
                 let ((), by_now) = tokio::join!(leave, by_now);
@@ -76,6 +81,23 @@ impl Redlock {
         let due = request.while_queued(waiter.due()).await.is_some();
         waiter.reset();
         due
+    }
+
+    /// A split vote is no refusal: if all gave up, nobody would get the lock. So even a request that no longer waits goes on for
+    /// one call's limit. True when it is time for another round.
+    async fn splits_go_on(
+        &self,
+        request: &Request,
+        again_in: Option<Duration>,
+        end: &mut Option<Instant>,
+    ) -> bool {
+        let end = *end.get_or_insert_with(|| Instant::now() + self.inner.call_limit);
+        let Some(pause) = again_in.filter(|pause| *pause < end.remaining()) else { return false };
+        tokio::select! {
+            biased;
+            () = request.cancelled() => false,
+            () = clock::sleep(pause) => true,
+        }
     }
 
     /// If this fails, the entries expire by themselves.
@@ -116,11 +138,15 @@ impl Redlock {
             let held = tally.holder(format.owner_len()).filter(|seen| !seen.value.is_empty());
             held.and_then(|seen| format::holder(format, request.name(), seen))
         });
+        let is_split = holder.is_none() && tally.is_split(format.owner_len());
         let summary = tally.summary();
+        if is_split && !request.is_cancelled() {
+            return Err(unavailable(request.name(), "no client has a majority; ", summary));
+        }
         if summary.status == Status::Conflicted {
             return Ok(Acquired::Refused(Refusal::by(holder).because(summary)));
         }
-        Err(unavailable(request.name(), summary))
+        Err(unavailable(request.name(), "", summary))
     }
 }
 
@@ -129,8 +155,8 @@ fn unconfirmed(request: &Request, error: Error) -> Error {
     Error::new(ErrorKind::Indeterminate, message).with_source(error)
 }
 
-fn unavailable(name: &LockName, summary: Summary) -> Error {
-    let message = format!("redlock: `{name}` could not be acquired: {summary}");
+fn unavailable(name: &LockName, why: &str, summary: Summary) -> Error {
+    let message = format!("redlock: `{name}` could not be acquired: {why}{summary}");
     Error::new(ErrorKind::Unavailable, message).with_source(summary)
 }
 

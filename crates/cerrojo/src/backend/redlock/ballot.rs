@@ -193,6 +193,14 @@ impl Tally {
         self.has_quorum() || self.acquired + pending < quorum && self.conflicts.len() >= quorum
     }
 
+    /// Whether a majority has voted, but for nobody.
+    pub(super) fn is_split(&self, owner_len: usize) -> bool {
+        let has_voted = self.acquired + self.conflicts.len() >= self.nodes.quorum();
+        // A free lock that a waiting writer is about to take has no value.
+        let is_behind_writer = self.conflicts.iter().any(|conflict| conflict.value.is_empty());
+        has_voted && !self.has_quorum() && self.holder(owner_len).is_none() && !is_behind_writer
+    }
+
     pub(super) fn has_quorum(&self) -> bool {
         self.acquired >= self.nodes.quorum()
     }

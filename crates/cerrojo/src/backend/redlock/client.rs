@@ -91,7 +91,7 @@ impl RedlockClient {
                 check_info: Some(quarantine.check_info(number)),
                 reads_settings: true,
                 probe: Some(quarantine.probe(number)),
-                loads: vec![&script::RELEASE, &script::BATCH],
+                loads: vec![&script::TAKE, &script::RELEASE, &script::BATCH],
             };
             let link = Link::new(Dial::new(config)?, handshake, config.call_limit);
             Ok(Arc::new(Node::new(endpoint, link, number, &quarantine)))

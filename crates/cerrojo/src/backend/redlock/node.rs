@@ -115,6 +115,16 @@ impl VoteRequest {
     }
 }
 
+/// Takes the lock if it is free.
+async fn take(exchange: &mut Exchange<'_>, ask: &VoteRequest) -> Result<bool, RedisError> {
+    let call = || {
+        let mut call = script::TAKE.call(&ask.keys.lock());
+        call.arg(&ask.owner).arg(&ask.details).arg(ask.ttl_ms);
+        call
+    };
+    Ok(answer::is_grant(&exchange.run_in_time(&script::TAKE, call).await?))
+}
+
 impl NodeRelease {
     fn batch_call(&self, version: &[u8]) -> BatchCall {
         BatchCall::new(Operation::Release, self.keys.first_two(), &self.owner)
@@ -175,7 +185,7 @@ impl Node {
                 Err(error) => return Vote::Failed(Reason::Error(error)),
             }
         }
-        let answer = exchange.run(&script::ACQUIRE, &ask.call("?")).await;
+        let answer = exchange.run_in_time(&script::ACQUIRE, || ask.call("?")).await;
         if !may_hold && answer.is_ok() {
             self.may_hold.store(true, Ordering::Relaxed);
         }
@@ -198,26 +208,11 @@ impl Node {
         if let Some(since) = exchange.ask_in_batch(&script::BATCH, || ask.batch_call()).await? {
             return Ok(since > 0);
         }
-        match exchange.ask(&self.take(ask)).await {
-            Ok(answer) => Ok(answer != Value::Nil),
-            // A queued waiter may get the lock even with full memory. The script decides.
+        match take(exchange, ask).await {
+            // A queued waiter may get the lock even with full memory. The whole script decides.
             Err(error) if error.is_full() => Ok(false),
-            Err(error) => Err(error),
+            taken => taken,
         }
-    }
-
-    /// Takes the lock if it is free.
-    fn take(&self, ask: &VoteRequest) -> Cmd {
-        let mut value = ask.owner.clone();
-        if !ask.details.is_empty() {
-            let since = self.quarantine.time_of(self.number).as_millis();
-            value.extend(format!(" {since} ").bytes());
-            value.extend(&ask.details);
-        }
-        let [key, _] = ask.keys.first_two();
-        let mut command = Cmd::with_capacity(6, value.len() + key.len() + 32);
-        command.arg("SET").arg(key).arg(value).arg("NX").arg("PX").arg(ask.ttl_ms);
-        command
     }
 
     /// The connection, and how long it is given to vote on it.
@@ -242,10 +237,11 @@ impl Node {
         limit: Duration,
         ask: &VoteRequest,
     ) -> Result<bool, RedisError> {
+        let mut exchange = self.link.exchange(limit).await?;
         if ask.share.is_exclusive() {
-            return Ok(self.link.ask_within(limit, &self.take(ask)).await? != Value::Nil);
+            return take(&mut exchange, ask).await;
         }
-        let answer = self.link.run_within(limit, &script::ACQUIRE, &ask.call("back")).await?;
+        let answer = exchange.run_in_time(&script::ACQUIRE, || ask.call("back")).await?;
         Ok(answer::is_grant(&answer))
     }
 

@@ -47,8 +47,6 @@ struct NodeState {
     run_id: Option<String>,
     /// The result of the last check.
     check: Option<Check>,
-    /// The node's wall clock at an instant of ours. For display only.
-    time: Option<(Duration, Instant)>,
 }
 
 #[derive(Clone, Debug)]
@@ -189,12 +187,6 @@ impl Quarantine {
         check.filter(|check| check.next <= now).map(|check| check.next = now + RECHECK).is_some()
     }
 
-    /// The node's wall clock now, unless it has jumped.
-    pub(super) fn time_of(&self, number: usize) -> Duration {
-        let time = self.known.lock().nodes.get(number).and_then(|known| known.time);
-        time.map(|(time, at)| time + Instant::now().since(at)).unwrap_or_default()
-    }
-
     fn inspect(&self, number: usize, info: &Info) -> Result<(), RedisError> {
         if info.is_replica() {
             return Err(RedisError::Replica);
@@ -217,7 +209,6 @@ impl Quarantine {
                 info.warn(&known.endpoint);
             }
             known.run_id = Some(run_id.to_owned());
-            known.time = info.time().map(|time| (time, Instant::now()));
         }
         Ok(())
     }

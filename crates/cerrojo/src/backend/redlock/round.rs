@@ -24,7 +24,7 @@ use crate::{
     spi::Request,
 };
 
-/// The pause after a round without a winner, at first and at most.
+/// The pause after a round without a winner, at first and at most. Slow rounds get up to four times as long.
 const RETRY: Pauses = Pauses::millis(1, 250);
 /// While a node is in quarantine: how often a waiter checks whether a failed node is back.
 const BACK: Duration = Duration::from_secs(1);
@@ -69,7 +69,11 @@ impl RedlockClient {
         });
         let mut tally = Tally::new(self.count());
         let node = |number: usize| self.nodes.get(number).map_or("", |node| &node.endpoint);
-        until_decided(&mut asked, |number, vote| tally.count(number, node(number), vote)).await;
+        // The last votes may show a holder where the first ones look like a split.
+        let owner_len = self.format.owner_len();
+        let count =
+            |number, vote| tally.count(number, node(number), vote) && !tally.is_split(owner_len);
+        until_decided(&mut asked, count).await;
         let late = Late::of(&tally.voted, asked);
         if tally.has_quorum() && self.is_worth_it(counted_from, ttl) {
             let share = tally.share(terms.share);
@@ -142,7 +146,7 @@ impl QueueEntry {
             return Some(Duration::from_millis(free_in + 1).min(rng::jitter(look)));
         }
         // No client has a majority: exponential back-off with jitter, from about one round trip.
-        let first = (*took).clamp(RETRY.first, RETRY.max / 16);
-        Some(self.backoff.next(Pauses { first, ..RETRY }))
+        let first = (*took).clamp(RETRY.first, RETRY.max);
+        Some(self.backoff.next(Pauses { first, max: RETRY.max.max(first * 4) }))
     }
 }

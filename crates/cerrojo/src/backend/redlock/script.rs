@@ -35,11 +35,15 @@ macro_rules! script {
 }
 
 // Beside these the scripts of a single server serve: HOLDER and WAITERS.
-script!(ACQUIRE, ["../redis/lua/rights.lua"], "lua/acquire.lua");
+script!(ACQUIRE, ["../redis/lua/deadline.lua", "../redis/lua/rights.lua"], "lua/acquire.lua");
 script!(RELEASE, ["lua/release_quickly.lua"], "lua/release.lua");
 script!(RENEW_SHARE, [], "lua/renew_share.lua");
 script!(DOWNGRADE, [], "lua/downgrade.lua");
 script!(BREAK, [], "../redis/lua/break.lua");
+
+pub(super) static TAKE: LazyLock<Script> = LazyLock::new(|| {
+    Script::joined(&[include_str!("../redis/lua/deadline.lua"), include_str!("lua/take.lua")])
+});
 
 pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
     Script::joined(&[

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use tokio_postgres::{Client, types::Type};
 
-use super::{Connection, closing, server_clock::ServerClock};
+use super::{Connection, closing};
 use crate::{
     StoreId,
     backend::postgres::{config::Config, error::PgError, schema::VERSION},
     clock::Instant,
+    kit::server_clock::ServerClock,
     kit::sql::Names,
 };
 

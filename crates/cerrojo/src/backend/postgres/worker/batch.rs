@@ -15,10 +15,11 @@ use crate::{
     Identity, LockName, OwnerId, Share, Ttl,
     backend::postgres::{
         answer::{self, Answer},
-        connection::{Parameter, server_clock::ServerClock},
+        connection::Parameter,
         error::PgError,
     },
     clock::Instant,
+    kit::server_clock::ServerClock,
     kit::{note, sql::Names},
 };
 

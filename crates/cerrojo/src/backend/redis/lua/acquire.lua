@@ -7,7 +7,7 @@
 -- ARGV[8]  after how many ms a waiter asks again by itself, at the latest
 -- ARGV[9]  the same for the first in line of a foreign format, where nobody tells of a release
 -- ARGV[10] the asker's own time
--- ARGV[11] as rights.lua says
+-- ARGV[11] as rights.lua says; behind all, as deadline.lua says
 --
 -- Answers {1, since when it is held}; the quick part the second alone. Or as `prolong_lease` does, if the owner holds it already.
 -- Or {0, ask again in ms, and the earliest holder as holder.lua has it}. Or {2, the name's number of permits}, if that is another.

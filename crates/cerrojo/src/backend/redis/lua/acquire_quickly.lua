@@ -1,9 +1,7 @@
 -- A free lock for which nobody waits, as far as one can see: the common case, before anything else is even defined. Answers since when it is
 -- held: a number costs less than a list.
 if not KEYS[2] or redis.call('EXISTS', KEYS[2]) == 0 then
-  local time, value = redis.call('TIME'), ARGV[1]
-  -- Made of the digits: Lua is slow to write a number.
-  local at = time[1] .. string.sub('00000' .. time[2], -6, -4)
+  local at, value = arrived, ARGV[1]
   if ARGV[5] ~= '' then value = value .. ' ' .. at .. ' ' .. ARGV[5] end
   local set = redis.pcall('SET', KEYS[1], value, 'NX', 'PX', ARGV[4])
   if set and set.ok then return at + 0 end

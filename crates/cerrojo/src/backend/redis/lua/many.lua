@@ -4,6 +4,7 @@
 -- KEYS      the locks: first those to be taken, then those to be given back, then those to be renewed; behind them their lines, in the same order
 -- ARGV[1]   how many are to be taken; [2] given back; [3] as ARGV[2] in line.lua
 -- and three words for each, OWNER MARK MORE: how the lock's value begins; what its script says of the others. MORE is the TTL in ms, where there is one
+-- and last  the earliest deadline of the acquisitions, as in deadline.lua
 --
 -- Answers a number for each: since when it is held; 1, it was given back; when it ends now. Or 0: ask alone. Or -1: a release has failed halfway.
 
@@ -27,8 +28,9 @@ local function value_of(i)
 end
 
 -- MARK is what is shown of the holder, empty in a foreign format. The end is the one that the answer tells, however long the script takes.
-local stamp, ttl, till
+local is_late, stamp, ttl, till = at > ARGV[#ARGV] + 0
 local function take(i)
+  if is_late then return end
   local value, details = ARGV[3 * i + 1], ARGV[3 * i + 2]
   if ARGV[3 * i + 3] ~= ttl then
     ttl = ARGV[3 * i + 3]

@@ -9,7 +9,7 @@
 -- ARGV[6]  the place in the queue: the same for all rounds of one wait, while each round has an owner of its own
 -- ARGV[7]  the channel on which the asker hears, empty when it does not wait
 -- ARGV[8]  how long the place is kept, in ms
--- ARGV[9]  as rights.lua says; or `back`: a reader's lease is put back, whoever waits
+-- ARGV[9]  as rights.lua says; or `back`: a reader's lease is put back, whoever waits. Behind it, as deadline.lua says
 --
 -- Answers {1}, or as `prolong_lease` does, if the owner holds it already. Or {0, 0, and the earliest holder as holder.lua has it}; the
 -- value is empty if the lock is free, and a writer's to take.

@@ -1,6 +1,6 @@
 //! A lower bound on the server's clock, so that a request can carry a deadline.
 //!
-//! Otherwise a delayed statement could run after its caller has given up and released. Only the server's clock decides.
+//! Otherwise a delayed request could run after its caller has given up and released. Only the server's clock decides.
 //! If it jumps, requests are refused as late, or late ones pass.
 
 use std::time::Duration;
