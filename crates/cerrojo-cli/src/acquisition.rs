@@ -25,21 +25,11 @@ pub(crate) struct Acquisition<'a> {
 }
 
 impl Acquisition<'_> {
-    /// A lock that was handed over starts with a short validity. This waits for its first renewal, so that the command
-    /// gets the whole TTL.
-    pub(crate) async fn with_full_ttl(&self, store: &AnyLocker) -> Result<Held> {
-        let held = match deadlock::check(store, self.names, self.share).await?.as_slice() {
-            [] => self.ask(store, self.lock_args.waiting()).await?,
-            outer_holds => self.inside_of(outer_holds, store).await?,
-        };
-        for guard in &held {
-            let (signal, enough) = (guard.signal(), guard.ttl().max(self.ttl).get() / 2);
-            let mut valid_until = signal.valid_until();
-            while valid_until.is_some_and(|until| until.remaining() < enough) {
-                valid_until = signal.valid_until_changes(valid_until).await;
-            }
+    pub(crate) async fn acquire(&self, store: &AnyLocker) -> Result<Held> {
+        match deadlock::check(store, self.names, self.share).await?.as_slice() {
+            [] => self.ask(store, self.lock_args.waiting()).await,
+            outer_holds => self.inside_of(outer_holds, store).await,
         }
-        Ok(held)
     }
 
     /// A name that an enclosing run holds may refuse only once. The other names are polled until the wait is over.

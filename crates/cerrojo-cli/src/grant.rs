@@ -19,12 +19,11 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
-    pub(crate) fn acquired(guard: &AnyGuard, requested: Ttl) -> Self {
+    pub(crate) fn acquired(guard: &AnyGuard) -> Self {
         Self {
             name: guard.name().clone(),
             owner: guard.owner(),
-            // A store grants at least the requested TTL. Only a lock that was handed over starts with less.
-            ttl: guard.ttl().max(requested),
+            ttl: guard.ttl(),
             share: guard.share(),
             token: guard.token().map(FencingToken::get),
             store_id: guard.store_id(),

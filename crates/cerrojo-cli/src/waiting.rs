@@ -65,8 +65,7 @@ pub(crate) async fn acquire(
     request: &Acquisition<'_>,
     output: Output,
 ) -> cerrojo::Result<Held> {
-    with_progress(store, request.names, request.lock_args, output, request.with_full_ttl(store))
-        .await
+    with_progress(store, request.names, request.lock_args, output, request.acquire(store)).await
 }
 
 /// Awaits a request for these names, and reports on stderr as [`acquire`] does.

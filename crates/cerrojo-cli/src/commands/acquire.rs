@@ -82,7 +82,7 @@ async fn for_new_owner(
         Waited::Ready(guard) => guard.map_err(named::with_advice)?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
-    let grant = Grant::acquired(&guard, args.ttl);
+    let grant = Grant::acquired(&guard);
     let outcome = match guard.detach().await {
         Ok(()) => deliver(&grant.json().to_string(), signals).await,
         Err(error) => Err(error.into()),

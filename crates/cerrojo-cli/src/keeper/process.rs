@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, Deadline, LockName, Ttl, clock};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Deadline, HolderInfo, LockName, Ttl, clock};
 use serde_json::Value;
 
 use super::{
@@ -30,6 +30,9 @@ use crate::{
 const NAME: &CStr = c"lock-keeper";
 /// How long to wait for stderr to be flushed.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
+
+/// How often the keeper of a lost lease asks whether that has ended.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs as a keeper, to the end of the program.
 pub(super) fn main() -> ExitCode {
@@ -99,7 +102,7 @@ async fn acquire_and_keep(
         held = waiting::acquire(store, &request, order.output) => held.and_then(acquisition::only).map_err(Failure::from),
     };
     match guard {
-        Ok(guard) => hand_out_and_keep(order, guard, channel, watch).await,
+        Ok(guard) => hand_out_and_keep(order, (store, guard), channel, watch).await,
         Err(failure) => channel.send(&order.refusal(failure)).await,
     }
 }
@@ -107,20 +110,36 @@ async fn acquire_and_keep(
 /// Keeps the lock only if the parent confirms the grant.
 async fn hand_out_and_keep(
     order: &KeeperOrder,
-    guard: AnyGuard,
+    (store, guard): (&AnyLocker, AnyGuard),
     channel: &mut Channel,
     watch: &mut Watch,
 ) -> io::Result<()> {
-    let answered = channel.send(&order.grant(&guard)?).await;
+    let answered = channel.send(&order.grant(&guard)).await;
     if answered.is_ok() && matches!(channel.receive::<bool>().await, Ok(Some(true))) {
         close_stderr().await?;
         tokio::select! {
             () = watch.ended() => {}
-            () = guard.lost() => {}
+            () = guard.lost() => return outlast(store, guard, watch).await,
         }
     }
     // The result cannot be reported any more. An unknown outcome is retried until the store is closed.
     drop(guard.release().await);
+    Ok(())
+}
+
+/// The script is not told of a loss, and relies on the validity that it was given. So a broken lock is released only when the script ends.
+///
+/// The keeper stays while the store has the lease: on etcd and ZooKeeper, its exit would end the session that has it.
+async fn outlast(store: &AnyLocker, guard: AnyGuard, watch: &mut Watch) -> io::Result<()> {
+    let (name, owner) = (guard.name().clone(), guard.owner());
+    drop(guard);
+    let is_ours = |holder: &HolderInfo| holder.owner == owner.short();
+    while store.holders(&name).await.is_ok_and(|holders| holders.iter().any(is_ours)) {
+        if clock::within(LOOK_EVERY, watch.ended()).await.is_ok() {
+            drop(store.release(&name, owner).await);
+            break;
+        }
+    }
     Ok(())
 }
 
@@ -149,13 +168,13 @@ impl KeeperOrder {
         Ok(Acquisition { names, share, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
     }
 
-    fn grant(&self, guard: &AnyGuard) -> io::Result<Answer> {
-        let mut grant = Grant::acquired(guard, self.ttl()?).json();
+    fn grant(&self, guard: &AnyGuard) -> Answer {
+        let mut grant = Grant::acquired(guard).json();
         if let Value::Object(grant) = &mut grant {
             grant.insert("kept_until_pid".to_owned(), self.pid.into());
             grant.insert("keeper_pid".to_owned(), std::process::id().into());
         }
-        Ok(Answer::Granted(grant.to_string()))
+        Answer::Granted(grant.to_string())
     }
 
     fn refusal(&self, failure: Failure) -> Answer {

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use cerrojo::{
-    ErrorKind, LockName, Locker, OwnerId,
+    Deadline, ErrorKind, LockName, Locker, OwnerId, clock,
     spi::{Acquired, Backend, Break, Lease, Request},
 };
 use cerrojo_testbed::{Direction, Proxy};
 use libtest_mimic::Trial;
 
 use super::{FaultSite, site::is_released};
-use crate::{LONG, Outcome, goes_on, kind, millis, ttl, waiter::NAME};
+use crate::{LONG, Outcome, eventually, goes_on, kind, millis, ttl, until, waiter::NAME};
 
 pub const HOUR_MS: u64 = 3_600_000;
 /// The limit of the slow client's calls.
@@ -36,6 +36,10 @@ pub fn trials<S: FaultSite>(shared: &S::Shared) -> Vec<Trial> {
         S::trial(shared, "a_late_break_at_expiry_leaves_the_next_holder_alone", |site| {
             broken(site, Break::AtExpiry)
         }),
+        // Proves: unknown-outcome
+        S::trial(shared, "an_acquire_that_comes_after_its_limit_takes_nothing", acquire),
+        // Proves: breaking, detached-lease
+        S::trial(shared, "a_broken_guard_that_is_dropped_leaves_a_longer_promise", broken_keeper),
         S::trial(shared, "a_keeper_with_a_shorter_ttl_keeps_a_longer_promise", shorter_keeper),
     ]
 }
@@ -208,4 +212,49 @@ async fn shorter_keeper(site: impl FaultSite) -> Outcome {
     two.stands().await?;
     guard.release().await?;
     is_released(&two.site).await
+}
+
+/// The request is on its way for longer than its caller waits, and what the caller sends after it gets lost.
+async fn acquire<S: FaultSite>(site: S) -> Outcome {
+    let limit = millis(1_000);
+    let (two, request) = (Two::meet(site).await?, Request::new(NAME.parse()?, ttl(60_000)));
+    let slow = two.site.by_proxy(limit).await?;
+    // Then the connections are there, and the servers know the scripts.
+    for name in ["first", "second"] {
+        let request = Request::new(name.parse()?, ttl(60_000));
+        let grant = async || Ok(matches!(slow.acquire(&request).await, Ok(Acquired::Granted(_))));
+        until("a grant", grant).await?;
+    }
+    let arrived = |proxy: &&Proxy| Ok(proxy.counts()?.to_server.arrived);
+    let before = two.site.proxies().iter().map(arrived).collect::<Outcome<Vec<_>>>()?;
+    two.site.proxies().iter().try_for_each(|proxy| proxy.strand())?;
+    let is_sent = async {
+        for (proxy, before) in two.site.proxies().into_iter().zip(before) {
+            eventually("the request", || Ok(proxy.counts()?.to_server.arrived > before)).await?;
+        }
+        Outcome::Ok(())
+    };
+    tokio::select! {
+        _ = slow.acquire(&request) => return Err("it ended before it was sent".into()),
+        sent = is_sent => sent?,
+    }
+    clock::sleep(limit).await;
+    two.site.arrive().await?;
+    assert!(two.site.left().await?.iter().all(Duration::is_zero), "it was granted");
+    Ok(())
+}
+
+/// The keeper's own renewal has read the longer end, so an unchanged lease is no proof that nobody relies on it.
+async fn broken_keeper<S: FaultSite>(site: S) -> Outcome {
+    let two = Two::meet(site).await?;
+    let guard = two.slow.acquire(NAME).ttl(ttl(3_000)).await?;
+    two.site.until_held_everywhere(NAME, guard.owner()).await?;
+    two.others.renew(guard.name(), guard.owner(), ttl(HOUR_MS)).await?;
+    goes_on(&guard).await?;
+    two.others.break_lock(guard.name(), Break::AtExpiry).await?;
+    guard.lost().await;
+    drop(guard);
+    two.slow.close(Deadline::after(LONG)).await?;
+    assert_eq!(kind(two.others.try_acquire(NAME).await), Some(ErrorKind::Contended));
+    Ok(())
 }

@@ -65,6 +65,24 @@ pub async fn a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_
     enters_validly(&site, waiter, ttl.get()).await
 }
 
+/// The TTL is the outage that a lock survives, however it was got.
+// Proves: short-outage
+pub async fn a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant<S: QueueSite>(
+    site: S,
+) -> Outcome {
+    let (ttl, waiter) = (ttl(60_000), site.locks().await?);
+    let guard = site.locks().await?.acquire(NAME).await?;
+    let entered = async { waiter.acquire(NAME).ttl(ttl).await.map(|it| (it.remaining(), it)) };
+    let released = async {
+        site.until_waiting(1).await?;
+        Outcome::Ok(guard.release().await?)
+    };
+    let (entered, released) = tokio::join!(entered, released);
+    let ((remaining, guard), ()) = (entered?, released?);
+    assert!(remaining > ttl.get() / 2, "{remaining:?}");
+    Ok(guard.release().await?)
+}
+
 /// The notification comes when more than half of the TTL is over.
 // Proves: loss-on-time
 pub async fn late_news_are_never_valid_beyond_the_servers_expiry<S: QueueSite>(site: S) -> Outcome {

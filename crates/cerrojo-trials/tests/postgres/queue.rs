@@ -44,6 +44,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         costs::a_hand_off_is_one_statement,
         validity::a_direct_grant_is_never_valid_beyond_the_servers_expiry,
         validity::a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_expiry,
+        validity::a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant,
         validity::a_late_notification_is_never_valid_beyond_the_servers_expiry,
         validity::a_notification_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
         order::processes_enter_in_order_with_rising_tokens,

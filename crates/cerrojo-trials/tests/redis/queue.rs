@@ -26,6 +26,7 @@ fn all() -> Vec<Trial> {
         dead::two_stopped_heads_delay_the_rest_by_four_seconds,
         validity::a_direct_grant_is_never_valid_beyond_the_servers_expiry,
         validity::a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_expiry,
+        validity::a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant,
         validity::a_late_push_is_never_valid_beyond_the_servers_expiry,
         validity::a_push_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
         order::ten_connections_enter_in_order_and_no_newcomer_overtakes,

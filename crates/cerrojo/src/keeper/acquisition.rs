@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    calls::{attempt_limit, is_known, pauses, wait_for_retry},
+    calls::{attempt_limit, is_known, no_answer, pauses, wait_for_retry},
     cleanup::Cleanup,
     hold::{Granted, Origin, start_hold},
     inline_task::InlineTask,
@@ -101,7 +101,7 @@ pub(super) fn contended(name: &LockName, refusal: Refusal) -> Error {
     }
 }
 
-/// Asks until there is a grant with at least half of its TTL left, a refusal, or an error.
+/// Asks until there is a grant with the TTL that was asked for and at least half of it left, a refusal, or an error.
 pub(super) async fn obtain<B: Backend>(
     shared: &Arc<Shared<B>>,
     request: &mut Request,
@@ -163,6 +163,12 @@ pub(super) async fn acquire<B: Backend>(
     loop {
         let error = match shared.backend.acquire(request).await {
             Err(error) => error,
+            Ok(Acquired::Granted(lease)) if lease.is_provisional() => {
+                match Box::pin(confirm(lease, request)).await {
+                    Ok(lease) => return Ok(Acquired::Granted(lease)),
+                    Err(error) => error,
+                }
+            }
             Ok(answer) => return Ok(answer),
         };
         let outage = outage.get_or_insert_with(|| Outage::new(Instant::now()));
@@ -177,6 +183,24 @@ pub(super) async fn acquire<B: Backend>(
         tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");
         Box::pin(outage.pause(request)).await;
     }
+}
+
+/// Gives a lease that was handed over its whole TTL. A renewal that succeeds is a whole lease, however late its answer comes.
+///
+/// After an error the same owner asks again. It then finds its grant, or waits anew.
+async fn confirm<L: Lease>(mut lease: L, request: &Request) -> Result<L> {
+    let error = match clock::within(attempt_limit(request.ttl()), lease.renew()).await {
+        Ok(Ok(())) => return Ok(lease),
+        Ok(Err(error)) if error.kind() == ErrorKind::Corrupt => return Err(error),
+        Ok(Err(error)) => error,
+        Err(elapsed) => no_answer(elapsed),
+    };
+    let kind = match error.kind() {
+        ErrorKind::Lost => ErrorKind::Unavailable,
+        _ => ErrorKind::Indeterminate,
+    };
+    let message = format!("`{}` was handed over, but did not get its whole TTL", request.name());
+    Err(Error::new(kind, message).with_source(error))
 }
 
 /// A series of failed attempts to acquire.
@@ -244,7 +268,7 @@ async fn freshen<B: Backend>(shared: &Shared<B>, lease: &mut B::Lease) -> bool {
         if is_fresh(shared, lease) {
             return true;
         }
-        match clock::within(attempt_limit(lease), lease.renew()).await {
+        match clock::within(attempt_limit(lease.ttl()), lease.renew()).await {
             Ok(Err(error)) if error.kind() == ErrorKind::Lost => return false,
             _ => {}
         }

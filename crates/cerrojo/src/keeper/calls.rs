@@ -42,7 +42,7 @@ impl Cause {
     }
 }
 
-/// One attempt, for a lease that is about to be detached.
+/// One attempt, for a lease that is about to go to another process.
 pub(super) async fn renew_once<L: Lease>(lease: &mut L, name: &LockName) -> Result<()> {
     match renew(lease).await {
         Renewal::Failed(error) => Err(error),
@@ -53,16 +53,17 @@ pub(super) async fn renew_once<L: Lease>(lease: &mut L, name: &LockName) -> Resu
 
 /// One attempt, with a time limit.
 pub(super) async fn renew<L: Lease>(lease: &mut L) -> Renewal {
-    match clock::within(attempt_limit(lease), lease.renew()).await {
+    match clock::within(attempt_limit(lease.ttl()), lease.renew()).await {
         Ok(Ok(())) => Renewal::Renewed,
         Ok(Err(error)) if error.kind() == ErrorKind::Lost => Renewal::Lost(Cause::Refused),
         Ok(Err(error)) if error.kind() == ErrorKind::Corrupt => Renewal::Lost(Cause::AnotherStore),
         Ok(Err(error)) => Renewal::Failed(error),
-        Err(elapsed) => Renewal::Failed(
-            Error::new(ErrorKind::Indeterminate, "a renewal had no answer in time")
-                .with_source(elapsed),
-        ),
+        Err(elapsed) => Renewal::Failed(no_answer(elapsed)),
     }
+}
+
+pub(super) fn no_answer(elapsed: clock::Elapsed) -> Error {
+    Error::new(ErrorKind::Indeterminate, "a renewal had no answer in time").with_source(elapsed)
 }
 
 /// A call whose outcome is unknown if the store does not answer in time.
@@ -74,8 +75,8 @@ pub(crate) async fn limited<T>(what: &str, call: impl Future<Output = Result<T>>
 }
 
 /// A renewal that takes longer is given up, so that there is time for another.
-pub(super) fn attempt_limit<L: Lease>(lease: &L) -> Duration {
-    (lease.ttl().get() / 3).max(Duration::from_millis(100)).min(CALL_LIMIT)
+pub(super) fn attempt_limit(ttl: Ttl) -> Duration {
+    (ttl.get() / 3).max(Duration::from_millis(100)).min(CALL_LIMIT)
 }
 
 /// Whether a release or detach has a known outcome: done, or not held.

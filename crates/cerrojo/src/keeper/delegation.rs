@@ -38,7 +38,7 @@ pub(crate) async fn obtain_for<B: Backend>(
             obtain_named(shared, request).await?
         }
     };
-    if !lease.is_provisional() && is_fresh(shared, &lease) {
+    if is_fresh(shared, &lease) {
         return Ok(lease);
     }
     let Err(error) = Box::pin(renew_once(&mut lease, request.name())).await else {

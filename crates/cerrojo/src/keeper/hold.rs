@@ -34,9 +34,6 @@ use crate::{
     spi::{Backend, Lease, TokenOf, no_downgrade},
 };
 
-/// When a provisional lease is renewed to its whole TTL. A lease that is released sooner saves that call.
-const SETTLED_AFTER: Duration = Duration::from_millis(20);
-
 /// When the keeper begins to listen for the end of a lease, if the store reports it.
 const WATCHED_AFTER: Duration = Duration::from_millis(2);
 
@@ -168,6 +165,7 @@ pub(super) fn start_hold<B: Backend>(
     let published = Arc::new(published.witnessed(shared.settings.witness.as_ref()));
     if is_resumed {
         published.mark_detached();
+        published.mark_given_out();
     }
     let record = Arc::new(LeaseRecord {
         shared: Arc::clone(shared),
@@ -200,9 +198,7 @@ pub(super) fn start_hold<B: Backend>(
 impl<L: Lease> Kept<L> {
     /// When the lease is first due. Most leases are released before that.
     fn first_due(&mut self) -> Instant {
-        if self.lease.is_provisional() {
-            self.renew_at = Instant::now() + SETTLED_AFTER;
-        } else if self.lease.may_end() {
+        if self.lease.may_end() {
             return self.renew_at.min(Instant::now() + WATCHED_AFTER);
         }
         self.renew_at

@@ -71,6 +71,11 @@ impl EndRequest {
         Self { reply, _listed: Some(listed) }
     }
 
+    /// False for a guard that was only dropped.
+    pub(super) fn is_explicit(&self) -> bool {
+        self.reply.is_some()
+    }
+
     pub(super) fn answer(self, result: Result<()>) {
         if let Some(reply) = self.reply {
             // The caller may have gone.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    calls::{Cause, is_known, lost_error, pauses, renew_once, wait_for_retry},
+    calls::{Cause, is_known, lost_error, pauses, wait_for_retry},
     cleanup::Cleanup,
     own_releases::Releasing,
     record::{EndRequest, Kept, LeaseRecord},
@@ -85,7 +85,7 @@ async fn end_hold<B: Backend>(
 async fn attempt<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>) -> Result<()> {
     let name = record.name();
     let (step, answer) = if record.published.is_detached() {
-        let answer = clock::within(CALL_LIMIT, Box::pin(detach(&mut kept.lease, name))).await;
+        let answer = clock::within(CALL_LIMIT, Box::pin(kept.lease.detach())).await;
         tell!(debug, lock = %name, ?answer, "detach");
         ("detach", answer)
     } else {
@@ -106,22 +106,34 @@ async fn attempt<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>)
     }
 }
 
-/// A detached lease has its whole TTL.
-async fn detach<L: Lease>(lease: &mut L, name: &LockName) -> Result<()> {
-    if lease.is_provisional() {
-        renew_once(lease, name).await?;
-    }
-    lease.detach().await
+/// Whether the lease may be broken, and another process may rely on it. That process may have renewed it for longer, and the
+/// keeper's own renewals have seen that end since. So an unchanged lease proves nothing.
+fn may_be_relied_on<B: Backend>(record: &LeaseRecord<B>, cause: Cause) -> bool {
+    cause == Cause::Refused && record.published.is_given_out()
 }
 
-/// Releases a lost lease, once, unless it was renewed since. This process may have been paused while another one renewed for the
-/// same owner.
+/// The user releases a lost lease within its validity. As any release, that ends it for all who know the owner id.
+pub(super) async fn release_lost<B: Backend>(
+    record: &LeaseRecord<B>,
+    kept: &mut Kept<B::Lease>,
+    cause: Cause,
+) {
+    if may_be_relied_on(record, cause) {
+        drop(attempt(record, kept).await);
+    } else {
+        abandon(record, kept, cause).await;
+    }
+}
+
+/// Releases a lost lease, once, unless it ends by itself or another process may rely on it. This process may also have been paused
+/// while another one renewed for the same owner, so the store checks that the lease is unchanged.
 pub(super) async fn abandon<B: Backend>(
     record: &LeaseRecord<B>,
     kept: &mut Kept<B::Lease>,
     cause: Cause,
 ) {
-    if cause != Cause::ValidityEnded || !kept.lease.ends_by_itself() {
+    let ends_by_itself = cause == Cause::ValidityEnded && kept.lease.ends_by_itself();
+    if !ends_by_itself && !may_be_relied_on(record, cause) {
         let abandoned = clock::within(CALL_LIMIT, kept.lease.abandon()).await;
         tell!(debug, lock = %record.name(), ?abandoned, "clean-up of a lost lease");
     }

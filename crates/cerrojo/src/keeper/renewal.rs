@@ -6,7 +6,7 @@ use super::{
     calls::{Cause, Renewal, lost_error, pauses, renew},
     cleanup::Cleanup,
     record::{EndRequest, Kept, LeaseRecord, Message},
-    release::{abandon, end_in_keeper},
+    release::{abandon, end_in_keeper, release_lost},
     schedule::{Ticket, Work},
 };
 use crate::{
@@ -88,7 +88,11 @@ async fn clean_up_after_loss<B: Backend>(
     let until = record.shared.validity(&kept.lease).until;
     match clock::until(until, record.end_request()).await {
         Ok(end_request) => {
-            abandon(&record, &mut kept, cause).await;
+            if end_request.is_explicit() && !record.published.is_detached() {
+                release_lost(&record, &mut kept, cause).await;
+            } else {
+                abandon(&record, &mut kept, cause).await;
+            }
             end_request.answer(Err(lost_error(record.name())));
         }
         Err(clock::Elapsed) => {

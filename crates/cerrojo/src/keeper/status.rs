@@ -82,6 +82,8 @@ pub(crate) struct Published {
     changed: Notify,
     /// Whether the lease outlives its guard: it is being detached, or it was resumed and the caller has no guard yet.
     is_detached: AtomicBool,
+    /// Whether another process may know the owner id, and so may rely on the lease for longer than this one.
+    is_given_out: AtomicBool,
     /// The task that has acquired the lease, for as long as its guard lives; otherwise 0.
     task: AtomicU64,
     witness: Option<Arc<dyn Witness>>,
@@ -92,8 +94,8 @@ impl Published {
         let (state, share) = (LeaseState::Held, Share::Exclusive);
         let status = Status { state, valid_until, renewals: 0, ttl, share, suspended: None };
         let (status, changed) = (Mutex::new(status), Notify::new());
-        let (is_detached, task) = Default::default();
-        Self { name, owner, status, changed, is_detached, task, witness: None }
+        let (is_detached, is_given_out, task) = Default::default();
+        Self { name, owner, status, changed, is_detached, is_given_out, task, witness: None }
     }
 
     /// The same for a lease with this share.
@@ -158,6 +160,14 @@ impl Published {
         (lost, now)
     }
 
+    pub(crate) fn is_given_out(&self) -> bool {
+        self.is_given_out.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn mark_given_out(&self) {
+        self.is_given_out.store(true, Ordering::Release);
+    }
+
     pub(crate) fn is_detached(&self) -> bool {
         self.is_detached.load(Ordering::Acquire)
     }
@@ -191,6 +201,12 @@ impl LostSignal {
     }
 
     pub(crate) fn owner(&self) -> OwnerId {
+        self.0.owner
+    }
+
+    /// The owner id for the user, who may pass it on.
+    pub(crate) fn give_out_owner(&self) -> OwnerId {
+        self.0.mark_given_out();
         self.0.owner
     }
 

@@ -50,8 +50,11 @@ impl<T: Token> Guard<T> {
 
     /// The owner id, a secret. With it [`Locker::resume`](crate::Locker::resume) and [`Locker::release`](crate::Locker::release)
     /// act on the lease from anywhere.
+    ///
+    /// Another process may rely on the lease from then on. So if the lock is broken, only [`release`](Guard::release) frees it
+    /// early, and dropping the guard does not.
     pub fn owner(&self) -> OwnerId {
-        self.hold.signal.owner()
+        self.hold.signal.give_out_owner()
     }
 
     /// What the hold takes of its name.
@@ -77,8 +80,7 @@ impl<T: Token> Guard<T> {
         self.hold.signal.ttl()
     }
 
-    /// How long the lease may be acted on unless renewed again; zero once lost. Just after a hand-over from the
-    /// previous holder it may be short: the renewal to the whole TTL is under way.
+    /// How long the lease may be acted on unless renewed again; zero once lost.
     pub fn remaining(&self) -> std::time::Duration {
         self.valid_until().map(Instant::remaining).unwrap_or_default()
     }
@@ -153,7 +155,7 @@ impl<T: Token> Guard<T> {
     }
 
     /// Leaves the lease in the store until its TTL ends. This process no longer renews or releases it, but any process with the
-    /// [owner id](Guard::owner) can. A lease that was just handed over with a short TTL is renewed first.
+    /// [owner id](Guard::owner) can.
     ///
     /// # Errors
     ///
@@ -184,7 +186,7 @@ impl Guard<FencingToken> {
 
     /// The holder's proof of its grant, for a resource that asks the store itself, such as a guarded transaction.
     pub fn claim(&self) -> Claim {
-        let (name, owner) = (self.name().clone(), self.owner());
+        let (name, owner) = (self.name().clone(), self.hold.signal.owner());
         Claim { name, owner, token: self.token(), store: self.store_id(), share: self.share() }
     }
 

@@ -31,7 +31,7 @@ pub trait Lease: Debug + Send + 'static {
     }
 
     /// Whether the present TTL is a short one, to begin with: a grant that another client's release handed over. The
-    /// first renewal sets the full TTL, and is sent soon, 20 ms after the guard has been handed out.
+    /// first renewal sets the full TTL, and is answered before the caller gets its guard.
     fn is_provisional(&self) -> bool {
         false
     }

@@ -80,7 +80,7 @@ impl MinimumHold<'_> {
     /// No store shortens a lease. So if less than one TTL of the hold is left, the locks are released on time: by the guardian
     /// in the background, or by this process if the guardian cannot outlive it. If that process is killed, the leases expire.
     pub(super) async fn keep(&self, held: Held, runner: &mut Runner<'_>) -> Result<()> {
-        let grants: Vec<_> = held.iter().map(|guard| Grant::acquired(guard, self.ttl)).collect();
+        let grants: Vec<_> = held.iter().map(Grant::acquired).collect();
         let needs_release = grants.iter().any(|grant| self.end().remaining() <= grant.ttl.get());
         // First of all: a guardian that knows nothing of the hold releases the locks as soon as the runner dies.
         let guardian_releases = needs_release && runner.release_at(self.end());

@@ -10,6 +10,8 @@ pub(crate) const TRIALS: Trials = &[
     ("an_acquire_that_names_its_owner_finds_its_grant", an_acquire_names_its_owner),
     ("a_lock_is_listed_shown_and_broken", a_lock_is_listed_shown_and_broken),
     ("a_lock_is_kept_for_a_process", a_lock_is_kept_for_a_process),
+    // Proves: breaking, detached-lease
+    ("a_break_leaves_a_script_the_validity_that_it_was_told", a_break_leaves_the_validity),
     ("every_command_works", every_command_works),
 ];
 
@@ -82,6 +84,23 @@ fn a_lock_is_kept_for_a_process(store: &dyn Store) {
     as_owner(world, &kept, &["release", "x"]).assert_code(0);
     let keeper = kept["keeper_pid"].to_string().parse().unwrap();
     eventually("the keeper ends", || is_gone(keeper));
+}
+
+/// The keeper sees the break at its next renewal, within 1 s, and its own validity ends 2 s later.
+fn a_break_leaves_the_validity(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
+    let mut script = std::process::Command::new("cat");
+    let script = cerrojo_testbed::Process::spawn(&mut script).unwrap();
+    let pid = script.id().to_string();
+    let kept = answer(&world.run(&["acquire", "x", "--pid", &pid, "--ttl", "3s"]));
+    as_owner(world, &kept, &["renew", "x", "--ttl", "1m"]).assert_code(0);
+    // By then the keeper has renewed, and has seen the longer end.
+    world.run(&["acquire", "x", "-w", "1500ms"]).assert_code(75);
+    world.run(&["break", "x", "--yes"]).assert_code(0);
+    world.run(&["acquire", "x", "-w", "4s"]).assert_code(75);
+    drop(script);
+    world.run(&["acquire", "x", "-w", "30s"]).assert_code(0);
 }
 
 fn every_command_works(store: &dyn Store) {

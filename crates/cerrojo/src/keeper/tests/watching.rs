@@ -256,12 +256,10 @@ fn backoff_grows_from_a_thirtieth_to_a_sixth_and_never_beyond_five_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_provisional_grant_is_handed_out_at_once_and_renewed_soon() {
+async fn a_provisional_grant_gets_its_whole_ttl_before_it_is_handed_out() {
     let script = Script::handing_over();
     let start = Instant::now();
     let (guard, _keeper) = script.hold().await;
-    assert_eq!(script.count(Call::Renew), 0);
-    clock::sleep(millis(20) + TIMER).await;
     assert_eq!(script.count(Call::Renew), 1);
     assert!(guard.valid_until().unwrap() >= start + VALIDITY);
     clock::sleep(secs(9)).await;
@@ -269,35 +267,15 @@ async fn a_provisional_grant_is_handed_out_at_once_and_renewed_soon() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_provisional_grant_that_is_given_back_soon_is_never_renewed() {
-    let script = Script::handing_over();
-    let (guard, _keeper) = script.hold().await;
-    clock::sleep(millis(5)).await;
-    guard.release().await.unwrap();
-    assert_eq!((script.count(Call::Renew), script.count(Call::Release)), (0, 1));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_provisional_grant_that_cannot_be_renewed_ends_with_its_own_ttl() {
-    let script = Script::handing_over();
-    script.plan(Call::Renew, [Hangs]);
-    let start = Instant::now();
-    let (guard, _keeper) = script.hold().await;
-    guard.lost().await;
-    let lost = Instant::now().since(start);
-    assert!(lost <= secs(2), "{lost:?}");
-    assert!(lost >= millis(1_900), "{lost:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_provisional_grant_that_is_detached_has_its_whole_ttl_first() {
-    let script = Script::handing_over();
-    script.plan(Call::Renew, [Works]);
-    let (guard, keeper) = script.hold().await;
-    guard.detach().await.unwrap();
-    keeper.await.unwrap();
-    assert_eq!(script.count(Call::Renew), 1);
-    assert_eq!(script.count(Call::Release), 0);
+async fn a_provisional_grant_that_cannot_be_renewed_is_asked_for_again() {
+    for failure in [Hangs, Fails(ErrorKind::Lost), Fails(ErrorKind::Unavailable)] {
+        let script = Script::handing_over();
+        script.plan(Call::Renew, [failure, Works]);
+        let (_keeper, answer) = script.serve(crate::Wait::Forever, None);
+        let guard = answer.await.unwrap().unwrap();
+        assert_eq!((script.count(Call::Acquire), script.count(Call::Release)), (2, 0));
+        assert_eq!(guard.remaining(), VALIDITY);
+    }
 }
 
 #[tokio::test(start_paused = true)]
