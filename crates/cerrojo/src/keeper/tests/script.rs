@@ -42,6 +42,7 @@ pub(super) enum Call {
     Resume,
     Renew,
     Release,
+    Detach,
 }
 
 #[derive(Debug, Default)]
@@ -273,6 +274,10 @@ impl Lease for ScriptedLease {
 
     async fn release(&mut self) -> Result<()> {
         self.script.answer(Call::Release, self.owner).await.map(drop)
+    }
+
+    async fn detach(&mut self) -> Result<()> {
+        self.script.answer(Call::Detach, self.owner).await.map(drop)
     }
 
     async fn ended(&mut self) {

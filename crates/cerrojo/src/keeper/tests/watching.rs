@@ -286,12 +286,12 @@ async fn a_detach_is_retried_while_the_lease_is_valid_and_never_releases() {
         (vec![away, away, Works], ErrorKind::Indeterminate, 3..=3),
         (vec![away], ErrorKind::Indeterminate, 5..=20),
     ] {
-        let script = Script::handing_over();
-        script.plan(Call::Renew, answers);
+        let script = Script::new();
+        script.plan(Call::Detach, answers);
         let (guard, keeper) = script.hold().await;
         assert_eq!(guard.detach().await.unwrap_err().kind(), kind);
         keeper.await.unwrap();
-        assert!(tries.contains(&script.count(Call::Renew)));
+        assert!(tries.contains(&script.count(Call::Detach)));
         assert_eq!(script.count(Call::Release), 0);
     }
 }
