@@ -22,7 +22,7 @@ mod stalls;
 mod worker;
 
 pub(crate) use busy::{Busy, FAULTS_MIN, Sharing, TURNS_MIN};
-pub(crate) use jobs::{JOBS_MIN, Jobs, run_program};
+pub(crate) use jobs::{JOBS_MIN, Jobs, audit, run_program};
 pub(crate) use plan::Plan;
 pub(crate) use result::{Failure, Judged};
 pub(crate) use run::{STALLED_PERCENT_MAX, Tortured, run};

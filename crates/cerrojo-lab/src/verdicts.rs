@@ -101,6 +101,7 @@ impl<'a> From<&'a Lapse> for Violation<'a> {
             ProgressRule::NeedlessWait => "waited for no reason",
             ProgressRule::ShortValidity => "validity too short",
             ProgressRule::ShortenedLease => "lease shortened",
+            ProgressRule::LeftTaken => "held by nobody",
             ProgressRule::LateRenewal => "ended lease renewed",
             _ => "no progress",
         };

@@ -51,6 +51,8 @@ enum Command {
     #[command(hide = true)]
     Program,
     #[command(hide = true)]
+    Auditor,
+    #[command(hide = true)]
     Init,
     #[command(hide = true, name = crate::client::ROLE)]
     Client,
@@ -68,6 +70,7 @@ impl Command {
             Self::Client => Ok(crate::client::obey().map(|()| Exit::Good)?),
             Self::Worker => Ok(crate::torture::work().map(|()| Exit::Good)?),
             Self::Program => Ok(crate::torture::run_program().map(|()| Exit::Good)?),
+            Self::Auditor => Ok(crate::torture::audit().map(|()| Exit::Good)?),
             Self::Init => Ok(crate::torture::init_store().map(|()| Exit::Good)?),
         }
     }

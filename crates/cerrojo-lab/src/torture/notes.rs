@@ -7,7 +7,7 @@ use cerrojo::{Error, ErrorKind, Instant, Share};
 use crate::history::{Delay, HistoryFile, Note, Seen, Setback, Told};
 
 /// etcd and buckets count a lease's time in whole seconds.
-const ROUNDED_BY: Duration = Duration::from_secs(1);
+pub(super) const ROUNDED_BY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub(super) struct Notes {

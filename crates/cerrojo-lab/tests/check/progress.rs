@@ -157,6 +157,18 @@ fn the_store_must_not_show_an_earlier_end_than_it_has_promised() {
 }
 
 #[test]
+fn the_store_must_not_show_a_lease_that_has_ended() {
+    let seen_at = |script, ms| story(script).seen("a", [ms, ms + 1000]);
+    assert_eq!(seen_at(held(), 1000).broken(), []);
+    assert_eq!(seen_at(held(), 4500).fault(SERVER, [3000, 4000]).broken(), [LeftTaken]);
+    assert_eq!(seen_at(held(), 4500).fault(SERVER, [900, 4000]).broken(), []);
+    assert_eq!(seen_at(held().loss([3000, 4000]), 4500).broken(), []);
+    let released = || held().ok("a", Op::Release, [10, 20]);
+    assert_eq!(seen_at(released(), 15).broken(), []);
+    assert_eq!(seen_at(released(), 500).fault("a", [0, 400]).broken(), [LeftTaken]);
+}
+
+#[test]
 fn a_guard_starts_with_the_validity_that_was_asked_for() {
     let sure = |until_ms| story(held_for(30_000).sure("a", [1, until_ms]));
     assert_eq!(sure(2000).broken(), [ShortValidity]);

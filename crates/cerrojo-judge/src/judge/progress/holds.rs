@@ -25,6 +25,10 @@ pub(super) struct Holds<'a> {
     granted: Intervals<()>,
     /// The refused acquires that had a reason to stand in the queue.
     waiters: Intervals<()>,
+    /// The times in which a restore may have brought back any lease.
+    restored: Intervals<()>,
+    /// By the start of the owner: its last hold's first request, and the latest end of that hold.
+    ends: HashMap<&'a str, (&'a Call, Nanos)>,
     /// The renewals that succeeded when their leases must have ended.
     pub(super) late_renewals: Vec<&'a Call>,
 }
@@ -32,8 +36,7 @@ pub(super) struct Holds<'a> {
 /// One owner's time.
 #[derive(Debug)]
 struct Hold<'a> {
-    kind: Kind,
-    asked_ns: Nanos,
+    acquire: &'a Call,
     granted_ns: Nanos,
     /// The latest time at which a call can have started the TTL.
     renewed_ns: Nanos,
@@ -52,12 +55,19 @@ impl<'a> Holds<'a> {
         lock.calls.iter().for_each(|call| finder.add(call));
         let all = Vec::from_iter(finder.all.iter().map(|hold| (hold, finder.end(hold))));
         let restored = finder.restored();
-        let asked = all.iter().map(|(it, end_ns)| ((it.asked_ns, *end_ns), (it.kind, it.unheard)));
+        let asked = all.iter().map(|(it, end_ns)| {
+            ((it.acquire.ask.at_ns, *end_ns), (kind_of(it.acquire), it.unheard))
+        });
+        let end = |(start, place): (&&'a str, &usize)| {
+            all.get(*place).map(|(hold, end_ns)| (*start, (hold.acquire, *end_ns)))
+        };
         let granted = all.iter().map(|(it, end_ns)| (it.granted_ns, *end_ns));
         let mut holds = Self {
             asked: asked.chain(restored.iter().map(|it| (*it, (Kind::Writer, None)))).collect(),
             granted: granted.chain(restored.iter().copied()).map(|it| (it, ())).collect(),
             waiters: Intervals::from_iter([]),
+            restored: restored.iter().map(|it| (*it, ())).collect(),
+            ends: finder.by_start.iter().filter_map(end).collect(),
             late_renewals: finder.late_renewals,
         };
         holds.find_waiters(finder.refused);
@@ -72,6 +82,15 @@ impl<'a> Holds<'a> {
         };
         self.asked.meeting(during).any(|(_, hold)| keeps_out(hold))
             || self.waiters.meeting(during).next().is_some()
+    }
+
+    /// The request and the end of this owner's last hold, if that must have ended before this time.
+    pub(super) fn ended_before(&self, owner: &str, at_ns: Nanos) -> Option<(&'a Call, Nanos)> {
+        let is_restored = self.restored.meeting((at_ns, at_ns)).next().is_some();
+        self.ends
+            .get(start_of(owner))
+            .copied()
+            .filter(|(_, end_ns)| *end_ns < at_ns && !is_restored)
     }
 
     /// The parts of this time in which nobody can have held the lock.
@@ -160,8 +179,7 @@ impl<'a, 'b> Finder<'a, 'b> {
             let is_prompt =
                 call.success().is_some() && !self.troubles.may_fail(&call.ask.client, during);
             self.all.push(Hold {
-                kind: kind_of(call),
-                asked_ns: during.0,
+                acquire: call,
                 granted_ns: if is_prompt { during.1 } else { during.0 },
                 renewed_ns: 0,
                 ttl_ns: None,
@@ -193,7 +211,8 @@ impl<'a, 'b> Finder<'a, 'b> {
     fn is_late(&self, place: Option<usize>, call: &Call) -> bool {
         let hold = place.and_then(|place| self.all.get(place));
         let Some(hold) = hold.filter(|hold| hold.ended_ns.is_none()) else { return false };
-        let is_restored = self.troubles.losses.meeting((hold.asked_ns, call.ask.at_ns)).next();
+        let is_restored =
+            self.troubles.losses.meeting((hold.acquire.ask.at_ns, call.ask.at_ns)).next();
         call.ask.op != Op::Detach
             && call.success().is_some()
             && is_restored.is_none()

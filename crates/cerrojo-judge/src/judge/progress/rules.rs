@@ -29,13 +29,14 @@ pub(in crate::judge) fn judge(transcript: &Transcript) -> Progress {
     let acquires = || history.calls.iter().filter(|call| call.ask.op == Op::Acquire);
     let setbacks = transcript.setbacks.iter().filter_map(|(line, it)| rules.setback(*line, it));
     let of_acquires = acquires().flat_map(|call| [rules.wait(call), rules.validity(call)]);
-    let shortened = transcript.seen.iter().filter_map(|(line, it)| rules.shortened(*line, it));
+    let seen = transcript.seen.iter();
+    let seen = seen.flat_map(|(line, it)| [rules.shortened(*line, it), rules.left(*line, it)]);
     let late = rules.locks.values().flat_map(|(holds, _)| &holds.late_renewals).map(|call| {
         let text = "renewed a lease whose TTL had ended, and no fault had made it longer";
         lapse(ProgressRule::LateRenewal, call, (call.ask.at_ns, call.ask.at_ns), text)
     });
     let mut findings =
-        Vec::from_iter(setbacks.chain(of_acquires.flatten()).chain(shortened).chain(late));
+        Vec::from_iter(setbacks.chain(of_acquires.chain(seen).flatten()).chain(late));
     findings.sort_by_key(|finding| finding.until_ns);
     Progress {
         judged: transcript.setbacks.len() + transcript.seen.len() + acquires().count(),
@@ -98,6 +99,18 @@ impl Rules<'_> {
             seconds(end_ns - seen.until_ns)
         );
         let mut lapse = lapse(ProgressRule::ShortenedLease, call, (seen.at_ns, seen.at_ns), &text);
+        lapse.lines.push(line);
+        Some(lapse)
+    }
+
+    fn left(&self, line: usize, seen: &Seen) -> Option<Lapse> {
+        let (holds, _) = self.locks.get(seen.name.as_str())?;
+        let (acquire, end_ns) = holds.ended_before(&seen.owner, seen.at_ns)?;
+        let text = format!(
+            "had a lease that must have ended, but {} later the store showed it",
+            seconds(seen.at_ns - end_ns)
+        );
+        let mut lapse = lapse(ProgressRule::LeftTaken, acquire, (end_ns, seen.at_ns), &text);
         lapse.lines.push(line);
         Some(lapse)
     }

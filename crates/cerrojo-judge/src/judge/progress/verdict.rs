@@ -43,6 +43,8 @@ pub enum ProgressRule {
     ShortValidity,
     /// The store said that a lease ends sooner than its holder had been promised.
     ShortenedLease,
+    /// The store showed a lease that must have ended.
+    LeftTaken,
     /// A lease was renewed long after its TTL.
     LateRenewal,
 }

@@ -102,12 +102,15 @@ pub(super) fn job(rng: &mut Rng, limits: Limits) -> Job {
     let (is_together, count) = (rng.random_ratio(1, 3), rng.random_range(1..=3));
     let has_latecomer = rng.random_ratio(1, 3);
     let mut style = Style::draw(rng, limits);
-    let mut users = Vec::from_iter((0..count + u8::from(is_together)).map(|_| style.user()));
+    let count = if is_together { count.max(2) + 1 } else { count };
+    let mut users = Vec::from_iter((0..count).map(|_| style.user()));
     if is_together {
         // Machines that start together mostly run the same thing.
         let first = users.first().and_then(|user| user.steps.first()).cloned();
         let first = first.map(|step| Step { pause: Duration::ZERO, fault: None, ..step });
+        let is_script = style.rng.random();
         for user in &mut users {
+            user.is_script = is_script;
             user.steps.splice(..1, first.clone());
         }
     }
@@ -126,7 +129,7 @@ impl<'a> Style<'a> {
             pace: Duration::from_millis(one_of(rng, &PACES_MS)),
             shares: if rng.random_ratio(1, 4) { limits.shares } else { Workload::Exclusive },
             distance_ms: if rng.random() { one_of(rng, &ROUND_TRIPS_MS) } else { 0 },
-            faults: one_of(rng, &[0, 0, 10, 30]),
+            faults: one_of(rng, &[0, 0, 20, 40]),
             cancels: one_of(rng, &[0, 0, 30]),
             tastes: std::array::from_fn(|_| one_of(rng, &[0, 1, 1, 4])),
             rng,
@@ -143,8 +146,12 @@ impl<'a> Style<'a> {
                 Act::LetGo | Act::Drop | Act::End => Has::Nothing,
                 _ => has,
             };
-            steps.push(step);
-            if has != Has::Nothing && self.rng.random_ratio(1, 2) {
+            steps.push(step.clone());
+            // Scripts have loops.
+            while self.rng.random_ratio(1, 4) {
+                steps.push(Step { pause: self.up_to(self.pace), fault: None, ..step.clone() });
+            }
+            if has != Has::Nothing && self.rng.random_ratio(1, 8) {
                 steps.push(self.plain(Act::Show));
             }
         }

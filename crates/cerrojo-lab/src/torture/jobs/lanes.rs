@@ -15,6 +15,7 @@ use cerrojo::{Deadline, Instant};
 use cerrojo_testbed::Fork;
 
 use super::{
+    auditor,
     draw::{self, Job, Limits},
     script,
     user::Board,
@@ -85,7 +86,10 @@ pub(in crate::torture) fn run(plan: &Plan, is_over: &AtomicBool) -> io::Result<J
         done: AtomicUsize::new(0),
         failure: OnceLock::new(),
     };
+    let mut auditor = auditor::start(&world)?;
     stalls::watched(stage.history(), || lanes.run());
+    // This fails if it has crashed.
+    lanes.note(auditor.kill(), Failure::Client);
     stage.step("all jobs have ended; judging")?;
     let mut jobs = Jobs {
         judged: Judged::new(stage.transcript()?, lanes.failure.into_inner()),

@@ -29,8 +29,8 @@ use crate::{
     torture::notes::{Notes, Wish},
 };
 
-/// The work of `run` and `lead`: it answers each line with its process id, and exits with its argument.
-const WORK: &str = "while read _; do echo $$; done; exit $0";
+/// The work of `run` and `lead`: it answers each line with the process id of its guardian, and exits with its argument.
+const WORK: &str = "while read _; do echo $PPID; done; exit $0";
 const FAILED: i32 = 3;
 
 /// How often the work is asked whether it still runs.
@@ -54,6 +54,8 @@ pub(super) struct Script<'a> {
     setup: Setup,
     notes: Notes,
     kept: Option<Kept>,
+    /// That of a run with `--hold-at-least` may stay for hours.
+    guardians: Vec<OwnedFd>,
 }
 
 /// The processes of `acquire --pid`.
@@ -116,7 +118,7 @@ impl Tool for Script<'_> {
 impl<'a> Script<'a> {
     pub(super) fn new(world: &'a World<'a>, program: &'a Path, setup: Setup) -> Self {
         let notes = Notes { history: world.stage.history().clone(), client: setup.client.clone() };
-        Self { world, program, setup, notes, kept: None }
+        Self { world, program, setup, notes, kept: None, guardians: Vec::new() }
     }
 
     fn keep(&mut self, order: &Order, request: &Request) -> io::Result<Option<Lease>> {
@@ -125,8 +127,7 @@ impl<'a> Script<'a> {
         let got = self.acquire(order, request, &["--pid".into(), watched.id().to_string()])?;
         let Some((lease, Some(pid))) = got else { return Ok(None) };
         // A keeper that has lost its lease may be gone already.
-        let pidfd = Pid::from_raw(pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
-        self.kept = Some(Kept { watched, keeper: pidfd.map(|pidfd| (pidfd, pid)) });
+        self.kept = Some(Kept { watched, keeper: open(pid).map(|pidfd| (pidfd, pid)) });
         Ok(Some(lease))
     }
 
@@ -158,7 +159,7 @@ impl<'a> Script<'a> {
         self.finish(order, self.start(order, command, &options)?).map(drop)
     }
 
-    fn run(&self, order: &Order, request: &Request, work: &Work) -> io::Result<()> {
+    fn run(&mut self, order: &Order, request: &Request, work: &Work) -> io::Result<()> {
         let and = order.locks().iter().skip(1).flat_map(|name| ["--and".to_owned(), name.clone()]);
         let hold = work.hold_at_least.iter().flat_map(|it| ["--hold-at-least".into(), millis(*it)]);
         let options = options(request).into_iter().chain(and).chain(hold).chain(shell(work));
@@ -195,7 +196,7 @@ impl<'a> Script<'a> {
     }
 
     /// A candidate waits without a limit, so it is told to withdraw.
-    fn lead(&self, order: &Order, request: &Request, work: &Work) -> io::Result<()> {
+    fn lead(&mut self, order: &Order, request: &Request, work: &Work) -> io::Result<()> {
         let options = ["--ttl".to_owned(), millis(request.ttl)].into_iter().chain(shell(work));
         let mut started = self.start(order, "lead", &Vec::from_iter(options))?;
         self.watch(&mut started, request.wait + Duration::from_secs(1), work)?;
@@ -207,9 +208,15 @@ impl<'a> Script<'a> {
     }
 
     /// Waits for the work to start, and lets it run. While it answers, it is sure of its locks. Returns how those were granted.
-    fn watch(&self, started: &mut Started, limit: Duration, work: &Work) -> io::Result<Vec<Sure>> {
+    fn watch(
+        &mut self,
+        started: &mut Started,
+        limit: Duration,
+        work: &Work,
+    ) -> io::Result<Vec<Sure>> {
         let child = &mut started.child;
         let Some(pid) = ask(child, limit)? else { return Ok(Vec::new()) };
+        self.guardians.extend(open(pid));
         let (since, mut asked) = (Instant::now(), Instant::now());
         let mut leases = self.beliefs(started.offset)?;
         // A runner may have given an earlier grant back.
@@ -371,9 +378,13 @@ impl<'a> Script<'a> {
     }
 }
 
-/// The script's file for errors goes with it.
+/// The script's guardians and its file for errors go with it.
 impl Drop for Script<'_> {
     fn drop(&mut self) {
+        for guardian in &self.guardians {
+            // It fails only if the guardian has ended.
+            let _ = pidfd_send_signal(guardian, Signal::KILL);
+        }
         drop(fs::remove_file(self.errors()));
     }
 }
@@ -408,8 +419,8 @@ fn millis(length: Duration) -> String {
     format!("{}ms", length.as_millis())
 }
 
-/// The process id of the work, if that answers within `limit`.
-fn ask(child: &mut Child, limit: Duration) -> io::Result<Option<u32>> {
+/// The process id of the guardian, if the work answers within `limit`.
+fn ask(child: &mut Child, limit: Duration) -> io::Result<Option<i32>> {
     let end = Instant::now() + limit;
     let mut is_open = child.tell(&0).is_ok();
     while is_open && Instant::now() < end {
@@ -425,6 +436,11 @@ fn ask(child: &mut Child, limit: Duration) -> io::Result<Option<u32>> {
 /// False: it had ended by itself.
 fn kill(child: &mut Child) -> io::Result<bool> {
     Ok(child.end_within(Duration::ZERO)?.is_none() && child.kill().is_ok())
+}
+
+/// `None`: the process has ended.
+fn open(pid: i32) -> Option<OwnedFd> {
+    pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()
 }
 
 fn has_ended(pidfd: &OwnedFd) -> io::Result<bool> {
