@@ -40,6 +40,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         names::what_cannot_name_a_resource_is_refused,
         making::many_make_the_table_at_once,
         making::a_role_may_admit_and_nothing_else,
+        making::a_table_whose_name_is_taken_is_refused_with_the_reason,
         making::what_is_missing_is_told,
         making::psql_alone_makes_it_and_passes_it,
         making::a_table_of_the_first_release_goes_on_and_is_brought_up_to_date,

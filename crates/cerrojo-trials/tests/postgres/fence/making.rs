@@ -42,6 +42,20 @@ pub(crate) async fn a_role_may_admit_and_nothing_else(site: Site) -> Outcome {
     Ok(())
 }
 
+pub(crate) async fn a_table_whose_name_is_taken_is_refused_with_the_reason(site: Site) -> Outcome {
+    let (schema, mut client) = (site.account(), site.client_of("postgres").await?);
+    for table in ["a", "b_read_mark"] {
+        FenceTable::named(&schema, table)?.init(&mut client, &[]).await?;
+    }
+    client.batch_execute(&format!("CREATE TABLE {schema}.users (name text)")).await?;
+    for table in ["a_pkey", "a_read_mark", "b", "users"] {
+        let made = FenceTable::named(&schema, table)?.init(&mut client, &[]).await;
+        let refused = made.err().ok_or(format!("`{table}` was made"))?.to_string();
+        assert!(refused.contains("a schema of its own"), "{table}: {refused}");
+    }
+    Ok(())
+}
+
 pub(crate) async fn what_is_missing_is_told(site: Site) -> Outcome {
     let mut client = site.client().await?;
     for fence in [FenceTable::named("nowhere", "fence")?, FenceTable::named("fences", "nothing")?] {

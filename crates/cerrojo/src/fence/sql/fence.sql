@@ -13,9 +13,20 @@
 SELECT pg_advisory_xact_lock(hashtextextended('"cerrojo"', 0));
 
 DO $$
+DECLARE
+    taken text;
 BEGIN
     IF to_regnamespace('"cerrojo"') IS NULL THEN
         CREATE SCHEMA "cerrojo";
+    END IF;
+    -- IF NOT EXISTS would take anything of that name for ours. Each of ours is known by one of its columns.
+    SELECT r.oid::regclass::text INTO taken
+    FROM (VALUES ('"cerrojo"."fence"', 'highest'), ('"cerrojo"."fence_id_key"', 'id'), ('"cerrojo"."fence_read_mark"', 'xact')) AS ours (name, known_by)
+    JOIN pg_catalog.pg_class r ON r.oid = to_regclass(ours.name)
+    WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = r.oid AND a.attname = ours.known_by);
+    IF FOUND THEN
+        RAISE EXCEPTION 'this fence needs the name %, which belongs to something else, such as a table or another fence''s index: give the fence another table name, or a schema of its own', taken
+            USING ERRCODE = 'duplicate_table';
     END IF;
 END
 $$;

@@ -1,5 +1,15 @@
 
 -- The turns of the HTTP fence. They need the objects of fence.sql. A resource has a row while a request for it is unanswered.
+DO $$
+BEGIN
+    IF to_regclass('"cerrojo"."fence_turn"') IS NOT NULL AND NOT EXISTS (
+        SELECT FROM pg_catalog.pg_attribute a WHERE a.attrelid = to_regclass('"cerrojo"."fence_turn"') AND a.attname = 'turn') THEN
+        RAISE EXCEPTION 'this fence needs the name %, which belongs to something else: give the fence another table name, or a schema of its own',
+            to_regclass('"cerrojo"."fence_turn"') USING ERRCODE = 'duplicate_table';
+    END IF;
+END
+$$;
+
 CREATE TABLE IF NOT EXISTS "cerrojo"."fence_turn" (
     resource text COLLATE "C" PRIMARY KEY,
     turn     text NOT NULL,
