@@ -237,11 +237,30 @@ pub(crate) async fn a_lease_that_has_ended_does_not_come_back_with_a_restart(_: 
     stays_ended(&pair.locks().await?, &lease).await
 }
 
+/// Otherwise a hold of 55 minutes would keep out the next hourly run.
+// Proves: owner-only
+pub(crate) async fn a_restart_lengthens_no_lease(_: Site) -> Outcome {
+    let site = Site::alone().await?;
+    site.locks().await?.acquire("a").ttl(ttl(3_600_000)).await?.detach().await?;
+    let older = "UPDATE \"cerrojo\".\"lock\" SET expires_at = expires_at - interval '50 min'";
+    site.session().await?.ask(older).await?;
+    site.server.restart()?;
+    let locks = site.locks().await?;
+    assert_eq!(kind(locks.try_acquire("a").await), Some(ErrorKind::Contended));
+    let left = locks.holder_of("a").await?.and_then(|holder| holder.ends_in).ok_or("it is free")?;
+    assert!(left <= Duration::from_secs(600), "{left:?}");
+    Ok(())
+}
+
+/// By the standby's clock, which is behind, the lease still runs.
 // Proves: owner-only
 pub(crate) async fn a_lease_that_was_refused_does_not_come_back_with_a_promotion(
     _: Site,
 ) -> Outcome {
-    let pair = Pair::start().await?;
+    let primary = Site::alone().await?;
+    let standby = fast().clock_skew().standby_of(&primary.server).start()?;
+    standby.set_clock_nanos(-60_000_000_000)?;
+    let pair = Pair { primary, standby };
     let locks = pair.locks().await?;
     let lease = ended_lease(&locks, "a").await?;
     assert_eq!(kind(locks.renew(&lease.0, lease.1, ttl(3_000)).await), Some(ErrorKind::Lost));

@@ -47,11 +47,11 @@ $$;
 -- The first request of a new life prepares the store for it, and the others wait for that.
 --
 -- Tokens go on above the milliseconds since 2025, which is all that a store without lock_leap has relied on. The last step calls that trigger. And the clock
--- may be another one than before: each lease that runs has its whole TTL again, each waiter its time to send a heartbeat: from when this server was started,
--- or from now if it was promoted.
+-- may be another one than before: no lease has more than its TTL left, and each waiter has its time to send a heartbeat.
 --
--- A lease that has ended stays so. But a promoted server's clock may be up to 10 s ahead of the old one. So there a lease gets those 10 s more, unless
--- it ended before the last commit that was replayed, whose time is by the old clock.
+-- A restart lengthens no lease. A promoted server may lack the last renewals, so there each lease that runs has its whole TTL again. Its clock may be up to
+-- 10 s ahead of the old one, so any other lease gets those 10 s more. But one that ended before the last commit that was replayed stays ended: both times are
+-- by the old clock.
 --
 -- The caller may have sequential scans turned off: their cost then seems so high that each statement would be compiled first.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_live"() RETURNS void
@@ -63,7 +63,7 @@ DECLARE
     now_ms bigint := 1000 * extract(epoch FROM clock_timestamp() - '2025-01-01 00:00:00+00'::timestamptz);
     last_life text;
     since timestamptz := clock_timestamp();
-    ahead interval := interval '10 s';
+    is_promoted boolean := true;
     last_commit timestamptz := pg_last_xact_replay_timestamp();
     ignored text;
 BEGIN
@@ -77,20 +77,22 @@ BEGIN
         RETURN;
     ELSIF left(last_life, 8) IN ('', left(this_life, 8)) THEN
         since := pg_postmaster_start_time();
-        ahead := interval '0 s';
+        is_promoted := false;
     END IF;
     PERFORM setval('"cerrojo"."lock_token"', now_ms) FROM "cerrojo"."lock_token" t WHERE t.last_value < now_ms;
     -- Before the rows of their groups, which must not end sooner.
     UPDATE "cerrojo"."lock_share" s
-    SET expires_at = CASE
-        WHEN s.expires_at > since THEN greatest(least(s.expires_at, clock_timestamp() + s.ttl_ms * interval '1 ms'), since + s.ttl_ms * interval '1 ms')
-        WHEN s.expires_at <= last_commit THEN s.expires_at
-        ELSE least(s.expires_at + ahead, since + s.ttl_ms * interval '1 ms') END;
+    SET expires_at = least(clock_timestamp() + s.ttl_ms * interval '1 ms', CASE
+        WHEN NOT is_promoted THEN s.expires_at
+        WHEN s.expires_at <= last_commit THEN least(s.expires_at, since)
+        WHEN s.expires_at <= since THEN s.expires_at + interval '10 s'
+        ELSE 'infinity' END);
     UPDATE "cerrojo"."lock" l
-    SET expires_at = CASE
-        WHEN l.expires_at > since THEN greatest(least(l.expires_at, clock_timestamp() + l.ttl_ms * interval '1 ms'), since + l.ttl_ms * interval '1 ms')
-        WHEN l.expires_at <= last_commit THEN l.expires_at
-        ELSE least(l.expires_at + ahead, since + l.ttl_ms * interval '1 ms') END
+    SET expires_at = least(clock_timestamp() + l.ttl_ms * interval '1 ms', CASE
+        WHEN NOT is_promoted THEN l.expires_at
+        WHEN l.expires_at <= last_commit THEN least(l.expires_at, since)
+        WHEN l.expires_at <= since THEN l.expires_at + interval '10 s'
+        ELSE 'infinity' END)
     WHERE l.owner IS NOT NULL;
     UPDATE "cerrojo"."lock_waiter" w
     SET alive_until = greatest(least(w.alive_until, clock_timestamp() + interval '30 s'), since + interval '30 s');
