@@ -24,7 +24,7 @@ pub(crate) fn trials(sites: &Sites) -> Vec<Trial> {
     named![|name, proof| sites.of(name, with_little_room, proof);
         self::what_was_written_without_room_is_never_told_as_not_done,
         self::without_room_locks_are_kept_handed_over_and_released,
-        self::without_room_whoever_waits_enters_whatever_its_ttl,
+        self::without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in,
     ]
 }
 
@@ -133,16 +133,21 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
 }
 
 /// Its place has moved to a short lease, and cannot come back.
-async fn without_room_whoever_waits_enters_whatever_its_ttl(site: Site) -> Outcome {
+async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
     let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
-    let other = site.locks().await?;
-    let waiter =
-        tokio::spawn(async move { other.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG * 2).await });
+    let wait = |locks: Locks, ttl_ms| {
+        tokio::spawn(async move { locks.acquire(NAME).ttl(ttl(ttl_ms)).wait(LONG * 2).await })
+    };
+    let first = wait(site.locks().await?, ENDLESS_MS);
     site.until_queued(2).await?;
     site.until_settled().await?;
+    let second = wait(site.locks().await?, 6_000);
+    site.until_queued(3).await?;
     fill(&site).await?;
     held.release().await?;
-    let next = soon("the next", waiter).await???;
+    let next = soon("the next", second).await???;
+    assert!(!first.is_finished());
+    first.abort();
     goes_on(&next).await?;
     next.release().await?;
     site.until_queued(0).await

@@ -180,7 +180,8 @@ impl<S: Session> LiveSession<S> {
         }
         let wanted = Instant::now();
         let mut last = self.turn.lock().await;
-        if let Some(heartbeat) = young() {
+        // One that was sent meanwhile answers all who have waited for it.
+        if let Some(heartbeat) = young().or(Some(self.heartbeat.get()).filter(|it| *it >= wanted)) {
             return Ok(heartbeat);
         }
         if let Some(failure) = last.as_ref().filter(|failure| failure.sent >= wanted) {

@@ -14,7 +14,7 @@ use super::{
     store::EntryOf,
 };
 use crate::{
-    ErrorKind, Result, Ttl,
+    Error, ErrorKind, Result, Ttl,
     clock::{self, Instant},
     runtime::rng,
     spi::Request,
@@ -275,7 +275,7 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
-    /// Moves the entry to a session with the lock's TTL. If there is none, the lock is held in the short session.
+    /// Moves the entry to a session with the lock's TTL. After an error, the next attempt or the clean-up removes it.
     async fn move_to_own_ttl(
         &self,
         short: &SlotOf<S>,
@@ -285,27 +285,31 @@ impl<S: SessionStore> Client<S> {
         if short.session.ttl() >= request.ttl() {
             return Ok(MovedWaiter::Not);
         }
+        let mut why = None;
         for _ in 0..TRIES_MAX {
             let _permit = self.moving.acquire().await;
             if short.has_ended() {
-                break;
+                return Ok(MovedWaiter::Not);
             }
             let own = match self.insist(|| self.session_asked(request, request.ttl())).await {
                 Ok(own) if own.session.ttl() > short.session.ttl() => own,
-                Err(error) if !error.kind().may_pass() => {
-                    self.mark_uncertain(short.session(), request);
-                    return Err(error);
+                // A fresh grant would get no longer session.
+                Ok(_) => return Ok(MovedWaiter::Not),
+                Err(error) => {
+                    why = Some(error);
+                    break;
                 }
-                _ => break,
             };
-            let to = self.slot(&own, request);
-            match self.move_entry((short, to), request, entry).await? {
-                // The target session has expired unused.
-                MovedWaiter::Not if own.has_ended() => {}
+            match self.move_entry((short, self.slot(&own, request)), request, entry).await? {
+                MovedWaiter::Not => {}
                 moved => return Ok(moved),
             }
         }
-        Ok(MovedWaiter::Not)
+        self.mark_uncertain(short.session(), request);
+        Err(why.unwrap_or_else(|| {
+            let message = format!("`{}` is free, but could not be given its TTL", request.name());
+            Error::new(ErrorKind::Unavailable, message)
+        }))
     }
 }
 

@@ -27,6 +27,19 @@ async fn the_keeper_goes_on_after_a_renewal_by_owner_id() {
     assert!(!script.has("a"));
 }
 
+#[tokio::test(start_paused = true)]
+async fn resumes_side_by_side_share_their_heartbeats() {
+    let script = Script::default();
+    let (locks, mut owners) = (shared(&script), Vec::new());
+    for number in 0..20 {
+        owners.push((name(&number.to_string()), detached(&locks, &number.to_string()).await));
+    }
+    let before = script.beats();
+    let resumes = owners.iter().map(|(name, owner)| locks.resume(name, *owner, secs(300)));
+    let _resumed = futures_util::future::try_join_all(resumes).await.unwrap();
+    assert!(script.beats() - before <= 2, "{} heartbeats", script.beats() - before);
+}
+
 /// As a keeper does: at each third of the TTL.
 async fn keep(kept: &mut [Leased; 1], length: Duration) {
     let pause = kept[0].ttl().get() / 3;

@@ -6,6 +6,7 @@ use tokio::task::JoinSet;
 
 use super::{Script, ask, granted, name, pass, script::CALL_LIMIT, secs, shared};
 use crate::{
+    ErrorKind,
     clock::{self, Instant},
     kit::sessions::WEIGHT_MAX,
     spi::{Lease, Request, Wait},
@@ -88,7 +89,7 @@ async fn a_waiter_that_asks_again_never_waits_behind_itself() {
 
 /// As when a cluster has no room left.
 #[tokio::test(start_paused = true)]
-async fn a_lock_whose_entry_cannot_move_is_held_where_it_is() {
+async fn a_waiter_whose_entry_cannot_move_back_gets_an_error_and_no_short_lease() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut held = granted(&others, "a", secs(300)).await;
@@ -97,13 +98,8 @@ async fn a_lock_whose_entry_cannot_move_is_held_where_it_is() {
     pass(Duration::from_secs(5)).await;
     script.refuse_moves();
     held.release().await.unwrap();
-    let mut lease = waiting.await.unwrap().unwrap().unwrap();
-    assert_eq!(lease.ttl(), secs(6));
-    for _ in 0..10 {
-        pass(Duration::from_secs(2)).await;
-        lease.renew().await.unwrap();
-    }
-    lease.release().await.unwrap();
+    assert_eq!(waiting.await.unwrap().unwrap_err().kind(), ErrorKind::Unavailable);
+    pass(Duration::from_secs(30)).await;
     assert!(!script.has("a"));
 }
 
