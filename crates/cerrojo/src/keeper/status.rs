@@ -200,10 +200,6 @@ impl LostSignal {
         &self.0.name
     }
 
-    pub(crate) fn owner(&self) -> OwnerId {
-        self.0.owner
-    }
-
     /// The owner id for the user, who may pass it on.
     pub(crate) fn give_out_owner(&self) -> OwnerId {
         self.0.mark_given_out();

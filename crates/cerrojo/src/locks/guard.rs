@@ -51,8 +51,8 @@ impl<T: Token> Guard<T> {
     /// The owner id, a secret. With it [`Locker::resume`](crate::Locker::resume) and [`Locker::release`](crate::Locker::release)
     /// act on the lease from anywhere.
     ///
-    /// Another process may rely on the lease from then on. So if the lock is broken, only [`release`](Guard::release) frees it
-    /// early, and dropping the guard does not.
+    /// Another process may rely on the lease from then on. So once the guard has reported a break, only
+    /// [`release`](Guard::release) frees the lock early, and dropping the guard does not.
     pub fn owner(&self) -> OwnerId {
         self.hold.signal.give_out_owner()
     }
@@ -186,7 +186,7 @@ impl Guard<FencingToken> {
 
     /// The holder's proof of its grant, for a resource that asks the store itself, such as a guarded transaction.
     pub fn claim(&self) -> Claim {
-        let (name, owner) = (self.name().clone(), self.hold.signal.owner());
+        let (name, owner) = (self.name().clone(), self.owner());
         Claim { name, owner, token: self.token(), store: self.store_id(), share: self.share() }
     }
 

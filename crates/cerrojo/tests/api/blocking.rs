@@ -51,6 +51,22 @@ fn a_loss_ends_the_sleep_and_fails_the_work() {
 }
 
 #[test]
+fn dropping_a_broken_guard_leaves_what_another_process_was_promised() -> Result<()> {
+    let (own, other) = (locks(), locks());
+    let guard = own.request("given out").ttl(Duration::from_secs(3)).acquire()?;
+    other.renew("given out", guard.claim().owner, Duration::from_secs(600))?;
+    let renewals = guard.renewals();
+    while guard.renewals() < renewals + 2 {
+        guard.sleep(Duration::from_millis(50))?;
+    }
+    other.break_lock("given out", Break::AtExpiry)?;
+    assert_eq!(guard.sleep(Wait::Forever).unwrap_err().kind(), ErrorKind::Lost);
+    drop((guard, own));
+    assert!(other.holder("given out")?.is_some());
+    Ok(())
+}
+
+#[test]
 fn a_detached_lease_is_resumed_and_passes_a_fence() -> Result<(), Box<dyn std::error::Error>> {
     let (folder, first) = (tempfile::tempdir()?, locks().acquire("resumed")?);
     let (log, owner, token) =

@@ -6,7 +6,7 @@ use super::thread::{LockerThread, block_on};
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
-    Claim, LockGuard, Result, Wait,
+    Claim, LeaseState, LockGuard, Result, Wait,
     locks::guard::{check_not_lost, from_borrowed_guard, run_until_lost},
     values::presented::{PresentedGrant, PresentedToken},
 };
@@ -77,7 +77,7 @@ impl<G: LockGuard> Guard<G> {
         self.end(crate::Guard::detach)
     }
 
-    fn end<F>(&mut self, end: fn(crate::ApproximateGuard) -> F) -> Result<()>
+    fn end<F>(&mut self, end: impl FnOnce(crate::ApproximateGuard) -> F) -> Result<()>
     where
         F: Future<Output = Result<()>> + Send + 'static,
     {
@@ -111,8 +111,12 @@ downgrade!(FencedGuard, AnyGuard);
 
 impl<G: LockGuard> Drop for Guard<G> {
     fn drop(&mut self) {
+        // Only the user's own release may end a broken lease that others rely on.
+        let end = |guard: crate::ApproximateGuard| async move {
+            if guard.state() == LeaseState::Lost { Ok(()) } else { guard.release().await }
+        };
         // The keeper retries a release that has failed.
-        drop(self.end(crate::Guard::release));
+        drop(self.end(end));
     }
 }
 
