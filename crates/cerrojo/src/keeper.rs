@@ -28,7 +28,7 @@ pub mod watched;
 
 pub(crate) use self::{
     acquisition::{Acquisition, Start},
-    calls::{limited, lost_error},
+    calls::{did_nothing, limited, lost_error},
     hold::{Granted, Hold},
     shared::{Settings, Shared},
 };

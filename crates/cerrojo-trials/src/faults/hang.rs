@@ -3,12 +3,12 @@
 use std::io;
 
 use cerrojo::{ErrorKind, LeaseState, Locker, spi::Break};
-use cerrojo_testbed::Direction;
+use cerrojo_testbed::{Direction, Proxy};
 use libtest_mimic::Trial;
 
 use super::{LIMIT, OneServer, SilentRoute, fails_in_time, hold, refuse, site::until_free};
 use crate::{
-    LONG, Outcome, goes_on, is_lost, kind, millis, trial, ttl, until,
+    LONG, Outcome, eventually, goes_on, is_lost, kind, millis, trial, ttl, until,
     waiter::{NAME, Waiter},
     works,
 };
@@ -27,6 +27,8 @@ pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
         S::trial(shared, "a_grant_whose_reply_is_late_is_given_back", late_reply),
         // Proves: unknown-outcome
         S::trial(shared, "a_late_grant_is_given_back_by_a_client_that_has_waited", after_a_wait),
+        // Proves: unknown-outcome
+        S::trial(shared, "an_acquire_that_outlives_its_connection_takes_nothing", overtaken),
         S::trial(shared, "a_silent_connection_is_replaced_before_the_lock_is_lost", silent_holder),
         S::trial(shared, "a_waiter_whose_connections_went_silent_enters_by_others", silent_waiter),
     ]
@@ -106,6 +108,29 @@ async fn after_a_wait(site: impl OneServer) -> Outcome {
     assert_eq!(kind(answer), Some(ErrorKind::Indeterminate));
     site.proxy().heal()?;
     until_free(&site).await
+}
+
+/// A relay on the way still has the request when the client has given up, and has cleaned up.
+async fn overtaken(site: impl OneServer) -> Outcome {
+    let relay = Proxy::start(site.server().port())?;
+    site.proxy().lead_to(relay.port())?;
+    let locks = site.locks_with_limit(2_000).await?;
+    until("a first cycle", async || Ok(locks.try_acquire("other").await?.release().await.is_ok()))
+        .await?;
+    let before = relay.counts()?.to_server.arrived;
+    relay.strand()?;
+    let cut = async {
+        eventually("the request", || Ok(relay.counts()?.to_server.arrived > before)).await?;
+        Outcome::Ok(site.proxy().cut()?)
+    };
+    let (answer, cut) = tokio::join!(locks.try_acquire(NAME).ttl(ttl(60_000)).into_future(), cut);
+    cut?;
+    assert_eq!(kind(answer), Some(ErrorKind::Indeterminate));
+    let before = relay.counts()?.to_client.arrived;
+    relay.heal()?;
+    eventually("its answer", || Ok(relay.counts()?.to_client.arrived > before)).await?;
+    assert!(site.left().await?.iter().all(|left| left.is_zero()), "it was granted");
+    Ok(())
 }
 
 /// With a limit for calls that alone would be too long for this TTL.

@@ -9,7 +9,7 @@ use cerrojo::{
 use cerrojo_testbed::{Direction, Proxy};
 use libtest_mimic::Trial;
 
-use super::{FaultSite, site::is_released};
+use super::{FaultSite, hold, site::is_released};
 use crate::{LONG, Outcome, eventually, goes_on, kind, millis, ttl, until, waiter::NAME};
 
 pub const HOUR_MS: u64 = 3_600_000;
@@ -38,6 +38,8 @@ pub fn trials<S: FaultSite>(shared: &S::Shared) -> Vec<Trial> {
         }),
         // Proves: unknown-outcome
         S::trial(shared, "an_acquire_that_comes_after_its_limit_takes_nothing", acquire),
+        // Proves: progress
+        S::trial(shared, "a_wait_that_ends_in_an_outage_is_no_refusal", wait_into_an_outage),
         // Proves: breaking, detached-lease
         S::trial(shared, "a_broken_guard_that_is_dropped_leaves_a_longer_promise", broken_keeper),
         S::trial(shared, "a_keeper_with_a_shorter_ttl_keeps_a_longer_promise", shorter_keeper),
@@ -242,6 +244,34 @@ async fn acquire<S: FaultSite>(site: S) -> Outcome {
     two.site.arrive().await?;
     assert!(two.site.left().await?.iter().all(Duration::is_zero), "it was granted");
     Ok(())
+}
+
+/// The last that the waiter has heard is of a holder, who has gone since.
+async fn wait_into_an_outage<S: FaultSite>(site: S) -> Outcome {
+    let two = Two::meet(site).await?;
+    let slow = Locker::new(two.site.by_proxy(millis(1_000)).await?);
+    for wait_ms in [1_500, 5_000, 30_000] {
+        let guard = two.others.acquire(NAME).ttl(ttl(60_000)).wait(LONG).await?;
+        let end = Deadline::after(millis(wait_ms));
+        let outage = async {
+            let waits = async || Ok(end.has_passed() || two.others.waiters(NAME).await?.len() == 1);
+            until("a waiter", waits).await?;
+            two.site.proxies().into_iter().try_for_each(hold)?;
+            let is_in_time = !end.has_passed();
+            Outcome::Ok(guard.release().await.map(|()| is_in_time)?)
+        };
+        let (answer, is_in_time) = tokio::join!(slow.acquire(NAME).wait(end).into_future(), outage);
+        two.site.proxies().into_iter().try_for_each(Proxy::heal)?;
+        if is_in_time? {
+            let kind = kind(answer);
+            assert!(
+                matches!(kind, Some(ErrorKind::Unavailable | ErrorKind::Indeterminate)),
+                "{kind:?}"
+            );
+            return Ok(());
+        }
+    }
+    Err("each wait had ended before the outage".into())
 }
 
 /// The keeper's own renewal has read the longer end, so an unchanged lease is no proof that nobody relies on it.

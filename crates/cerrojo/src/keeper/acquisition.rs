@@ -109,13 +109,20 @@ pub(super) async fn obtain<B: Backend>(
 ) -> Result<B::Lease> {
     for _ in 0..LATE_GRANTS_MAX {
         let mut cleanup = Cleanup::of_request(shared, request, Step::GiveBack);
-        let mut lease = match acquire(shared, request).await {
-            Ok(Acquired::Granted(lease)) => lease,
-            Ok(Acquired::Refused(refusal)) => {
+        let Attempts { answer, may_be_granted } = acquire(shared, request).await;
+        let answer = match answer {
+            Ok(Acquired::Granted(lease)) => Ok(lease),
+            Ok(Acquired::Refused(refusal)) if !may_be_granted => {
                 cleanup.disarm();
                 return Err(contended(request.name(), refusal));
             }
-            Err(FailedAcquire { error, may_be_granted }) => {
+            // The holder may be this owner, if its grant was broken before it heard of it.
+            Ok(Acquired::Refused(refusal)) => Err(contended(request.name(), refusal)),
+            Err(error) => Err(error),
+        };
+        let mut lease = match answer {
+            Ok(lease) => lease,
+            Err(error) => {
                 if !Box::pin(give_back(shared, request)).await && may_be_granted {
                     let (shared, request) = (Arc::clone(shared), request.clone());
                     drop(tokio::spawn(give_back_later(shared, request, cleanup, open.clone())));
@@ -146,10 +153,11 @@ pub(super) async fn obtain<B: Backend>(
     ))
 }
 
-/// Why there is no lease.
-pub(super) struct FailedAcquire {
-    pub(super) error: Error,
-    /// Whether the store may have granted one all the same.
+/// How the attempts of one owner have ended.
+pub(super) struct Attempts<L> {
+    /// The last one.
+    pub(super) answer: Result<Acquired<L>>,
+    /// Whether one of them had an unknown outcome.
     pub(super) may_be_granted: bool,
 }
 
@@ -157,28 +165,25 @@ pub(super) struct FailedAcquire {
 pub(super) async fn acquire<B: Backend>(
     shared: &Shared<B>,
     request: &Request,
-) -> Result<Acquired<B::Lease>, FailedAcquire> {
+) -> Attempts<B::Lease> {
     let patience = shared.settings.outage_patience;
-    let mut outage: Option<Outage> = None;
+    let (mut outage, mut may_be_granted) = (None, false);
     loop {
-        let error = match shared.backend.acquire(request).await {
-            Err(error) => error,
+        let answer = match shared.backend.acquire(request).await {
             Ok(Acquired::Granted(lease)) if lease.is_provisional() => {
-                match Box::pin(confirm(lease, request)).await {
-                    Ok(lease) => return Ok(Acquired::Granted(lease)),
-                    Err(error) => error,
-                }
+                Box::pin(confirm(lease, request)).await.map(Acquired::Granted)
             }
-            Ok(answer) => return Ok(answer),
+            answer => answer,
         };
+        let Err(error) = answer else { return Attempts { answer, may_be_granted } };
         let outage = outage.get_or_insert_with(|| Outage::new(Instant::now()));
         if request.take_was_queued() {
             // The back-off stays, for a store that queues a request and then fails at once, each time.
             outage.since = Instant::now();
         }
-        outage.may_be_granted |= error.kind() == ErrorKind::Indeterminate;
+        may_be_granted |= error.kind() == ErrorKind::Indeterminate;
         if !error.kind().may_pass() || outage.is_over(request, patience) {
-            return Err(FailedAcquire { error, may_be_granted: outage.may_be_granted });
+            return Attempts { answer: Err(error), may_be_granted };
         }
         tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");
         Box::pin(outage.pause(request)).await;
@@ -207,13 +212,11 @@ async fn confirm<L: Lease>(mut lease: L, request: &Request) -> Result<L> {
 struct Outage {
     since: Instant,
     backoff: Backoff,
-    /// Whether the store may have granted something all the same.
-    may_be_granted: bool,
 }
 
 impl Outage {
     fn new(since: Instant) -> Self {
-        Self { since, backoff: Backoff::default(), may_be_granted: false }
+        Self { since, backoff: Backoff::default() }
     }
 
     /// Whether to stop: the request waits no longer, or it has no deadline and the store has failed for too long.

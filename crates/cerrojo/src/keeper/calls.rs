@@ -74,6 +74,14 @@ pub(crate) async fn limited<T>(what: &str, call: impl Future<Output = Result<T>>
     })
 }
 
+/// The error of a read. That changes nothing, so its outcome is never unknown.
+pub(crate) fn did_nothing(error: Error) -> Error {
+    match error.kind() {
+        ErrorKind::Indeterminate => Error::new(ErrorKind::Unavailable, error.to_string()),
+        _ => error,
+    }
+}
+
 /// A renewal that takes longer is given up, so that there is time for another.
 pub(super) fn attempt_limit(ttl: Ttl) -> Duration {
     (ttl.get() / 3).max(Duration::from_millis(100)).min(CALL_LIMIT)

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    acquisition::{FailedAcquire, acquire, contended, give_up, is_fresh, obtain, resume},
-    calls::{limited, renew_once},
+    acquisition::{Attempts, acquire, contended, give_up, is_fresh, obtain, resume},
+    calls::{did_nothing, limited, renew_once},
     hold::{Hold, Origin, start_hold},
     shared::Shared,
 };
@@ -60,9 +60,11 @@ async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Resu
         Some(own) if own.share != request.share() => return Err(other_share(request, &own)),
         Some(own) => Refusal::by(Some(own)),
         None => match acquire(shared, request).await {
-            Ok(Acquired::Granted(lease)) => return Ok(lease),
-            Ok(Acquired::Refused(refusal)) => refusal,
-            Err(failed) => return Err(Box::pin(withdraw(shared, request, failed)).await),
+            Attempts { answer: Ok(Acquired::Granted(lease)), .. } => return Ok(lease),
+            Attempts { answer: Ok(Acquired::Refused(refusal)), .. } => refusal,
+            Attempts { answer: Err(error), may_be_granted } => {
+                return Err(Box::pin(withdraw(shared, request, error, may_be_granted)).await);
+            }
         },
     };
     // A refusal names only one of several holders.
@@ -89,15 +91,9 @@ fn is_own(request: &Request, holder: &HolderInfo) -> bool {
     holder.owner == request.owner().short()
 }
 
-/// A read changes nothing, so its outcome is never unknown.
 async fn own_hold<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<Option<HolderInfo>> {
-    match limited("acquire", shared.backend.holders(request.name())).await {
-        Ok(holders) => Ok(holders.into_iter().find(|holder| is_own(request, holder))),
-        Err(error) if error.kind() == ErrorKind::Indeterminate => {
-            Err(Error::new(ErrorKind::Unavailable, error.to_string()))
-        }
-        Err(error) => Err(error),
-    }
+    let holders = limited("acquire", shared.backend.holders(request.name())).await;
+    Ok(holders.map_err(did_nothing)?.into_iter().find(|holder| is_own(request, holder)))
 }
 
 /// The owner's lease, ready to be kept here but not bound to this process, as a resumed one may be.
@@ -114,7 +110,8 @@ pub(crate) async fn resume_for<B: Backend>(
 async fn withdraw<B: Backend>(
     shared: &Shared<B>,
     request: &Request,
-    FailedAcquire { error, may_be_granted }: FailedAcquire,
+    error: Error,
+    may_be_granted: bool,
 ) -> Error {
     let withdrawn = shared.backend.withdraw(request.name(), request.owner());
     // What is left ends with its TTL.

@@ -1,6 +1,6 @@
 //! What a round that came to nothing, or came late, leaves behind: nothing.
 
-use cerrojo::{ErrorKind, backend::redlock::Status, clock};
+use cerrojo::{ErrorKind, OwnerOrigin, backend::redlock::Status, clock, spi::Request};
 use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_trials::{LONG, Outcome, check_error, eventually, kind, let_go, millis, trial, ttl};
 use libtest_mimic::Trial;
@@ -15,6 +15,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("refused_acquisitions_of_a_crowd_leave_nothing", crowd),
         // Proves: progress
         trial("of_three_that_try_a_free_lock_at_once_one_gets_it", split_vote),
+        // Proves: unknown-outcome
+        trial("a_named_owner_stays_the_same_over_all_rounds", named_owner),
         trial("votes_that_give_nobody_a_majority_are_an_error_and_no_refusal", no_majority),
         // Proves: clean-up
         trial("a_late_grant_of_a_failed_round_is_given_back", late_grant_of_a_failed_round),
@@ -103,6 +105,22 @@ async fn split_vote() -> Outcome {
     kinds.sort_by_key(Option::is_some);
     assert_eq!(kinds, [None, Some(ErrorKind::Contended), Some(ErrorKind::Contended)]);
     Ok(())
+}
+
+/// The first rounds are split. A repeated request must find the grant by the id that it names.
+async fn named_owner() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = fleet.locks().await?;
+    for (node, digit) in fleet.nodes.iter().zip(["1", "2"]) {
+        node.server.command(&["SET", &key("a"), &digit.repeat(32), "PX", "700"])?;
+    }
+    let request = Request::new("a".parse()?, ttl(60_000)).with_wait(LONG);
+    for _ in 0..2 {
+        let lease = locks.acquire_for(request.clone(), OwnerOrigin::Named).await?;
+        assert_eq!(lease.owner(), request.owner());
+        lease.detach().await?;
+    }
+    Ok(locks.release(request.name(), request.owner()).await?)
 }
 
 /// Two clients have died, each with one vote.

@@ -180,10 +180,10 @@ impl Store {
     pub(super) async fn confirm(&self) -> Answer<Option<u64>> {
         let what = match self.place.marker().await? {
             Some((id, time)) if id == self.id => return Ok(time),
-            Some(_) => "another store has replaced the one that was opened",
-            None => "the store was removed: run `cerrojo store init`",
+            Some(_) => "another store has replaced the one that was opened: connect again",
+            None => "the store was removed: run `cerrojo store init`, and connect again",
         };
-        Err(RequestError::new(Cause::Corrupt, format!("{what}, and connect again")))
+        Err(RequestError::new(Cause::Corrupt, what))
     }
 
     /// A time that the store's clock has reached.

@@ -15,6 +15,7 @@ use crate::{
     kit::{
         error::{At, StoreError},
         lease::Terms,
+        server_clock::after_deadline,
         waiters::HandOver,
     },
     runtime::backoff::Backoff,
@@ -46,13 +47,18 @@ impl Postgres {
         let (ttl, identity) = (request.ttl(), Arc::clone(request.identity()));
         let operation = Operation::Acquire { ttl, identity, channel, asked };
         let whose = Whose::of(request);
-        let answer = match self.inner.ask(whose, operation).await? {
-            Answer::OtherTotal(total) => return Err(other_total(whose.name, whose.share, total)),
+        let answer = match self.inner.ask(whose, operation).await {
+            Err(error) => {
+                return Err(Box::pin(after_deadline(error, asked + self.inner.call_limit)).await);
+            }
+            Ok(Answer::OtherTotal(total)) => {
+                return Err(other_total(whose.name, whose.share, total));
+            }
             // The owner is granted again what it has, which is a share.
-            Answer::Held(Held { is_own: true, share, .. }) => {
+            Ok(Answer::Held(Held { is_own: true, share, .. })) => {
                 self.inner.ask(Whose { share, ..whose }, Operation::Renew { ttl }).await?
             }
-            answer => answer,
+            Ok(answer) => answer,
         };
         Ok((asked, answer))
     }
@@ -119,12 +125,13 @@ impl Postgres {
                 },
                 Some(None) => waiter.reset(),
                 None => {
-                    // It may have changed hands since it was last asked for.
-                    return Ok(match self.leave(request).await {
-                        CurrentHolder::Holder(holder) => refused(request, &holder),
-                        CurrentHolder::Nobody => Acquired::Refused(Refusal::default()),
-                        CurrentHolder::Unknown => refused(request, &held),
-                    });
+                    // It may have changed hands since it was last asked for. Without an answer, it may be free.
+                    return match self.leave(request).await {
+                        Ok(CurrentHolder::Holder(holder)) => Ok(refused(request, &holder)),
+                        Ok(CurrentHolder::Nobody) => Ok(Acquired::Refused(Refusal::default())),
+                        Err(error) if !request.is_cancelled() => Err(error),
+                        Ok(CurrentHolder::Unknown) | Err(_) => Ok(refused(request, &held)),
+                    };
                 }
             }
         }
@@ -152,7 +159,7 @@ impl Postgres {
 
     /// Waiting is over, and another transaction still holds the row.
     async fn busy_to_the_end(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
-        self.leave(request).await;
+        drop(self.leave(request).await);
         if request.is_cancelled() {
             return Ok(Acquired::Refused(Refusal::default()));
         }
@@ -160,7 +167,7 @@ impl Postgres {
     }
 
     /// Leaves the queue and returns the holder. If that fails, the entry or a provisional grant expires by itself.
-    async fn leave(&self, request: &Request) -> CurrentHolder {
+    async fn leave(&self, request: &Request) -> Result<CurrentHolder> {
         let whose = Whose::of(request);
         let left = match request.is_owner_shared() {
             false => self.inner.release_whole(whose, None).await,
@@ -168,18 +175,17 @@ impl Postgres {
             true if self.inner.workers.reports_ends() => {
                 self.inner.release_once(whose, Some(0)).await
             }
-            true => return CurrentHolder::Unknown,
+            true => return Ok(CurrentHolder::Unknown),
         };
-        match left {
-            Ok(Answer::Gone(present)) => present,
-            Ok(Answer::Renewed(held)) => CurrentHolder::Holder(held),
+        let left = left.inspect_err(|error| {
+            tell!(debug, lock = %request.name(), %error, "could not leave the queue");
+        });
+        Ok(match left? {
+            Answer::Gone(present) => present,
+            Answer::Renewed(held) => CurrentHolder::Holder(held),
             // The lock was ours for a moment, and has been passed on.
-            Ok(_) => CurrentHolder::Nobody,
-            Err(error) => {
-                tell!(debug, lock = %request.name(), %error, "could not leave the queue");
-                CurrentHolder::Unknown
-            }
-        }
+            _ => CurrentHolder::Nobody,
+        })
     }
 }
 

@@ -17,6 +17,7 @@ use crate::{
     kit::{
         error::StoreError,
         lease::{Terms, lost_unless},
+        server_clock::after_deadline,
         waiters::HandOver,
     },
     spi::{Acquired, Backend, Refusal, Request, other_total},
@@ -43,7 +44,15 @@ impl Redis {
         waits: bool,
     ) -> Result<Result<RedisLease, answer::Denial>> {
         let asked = Instant::now();
-        Ok(match self.inner.ask(keys, request, (asked, waits)).await? {
+        let answer = match self.inner.ask(keys, request, (asked, waits)).await {
+            Ok(answer) => answer,
+            Err(error) => {
+                return Err(
+                    Box::pin(after_deadline(error, asked + self.inner.config.call_limit)).await
+                );
+            }
+        };
+        Ok(match answer {
             Answer::Refused(refusal) => Err(refusal),
             Answer::Granted(stamp) => {
                 let stamp = stamp.with_ttl(millis(request.ttl().get()));
@@ -80,7 +89,7 @@ impl Redis {
                     return Ok(Acquired::Granted(lease));
                 }
                 Some(_) => waiter.reset(),
-                None => return Ok(self.give_up(keys, request, &refusal).await),
+                None => return self.give_up(keys, request, &refusal).await,
             }
             refusal = match self.attempt(keys, request, true).await? {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
@@ -89,21 +98,20 @@ impl Redis {
         }
     }
 
-    /// Leaves the queue. Reads the holder in the same round trip, since it may have changed.
+    /// Leaves the queue. Reads the holder in the same round trip, since it may have changed. Without an answer, the lock may be free.
     async fn give_up(
         &self,
         keys: &Keys,
         request: &Request,
         refusal: &answer::Denial,
-    ) -> Acquired<RedisLease> {
+    ) -> Result<Acquired<RedisLease>> {
         if request.is_cancelled() {
             self.leave(keys, request).await;
-            return self.refused(request, refusal);
+            return Ok(self.refused(request, refusal));
         }
-        match tokio::join!(self.leave(keys, request), self.inner.holder(request.name())) {
-            ((), Ok(holder)) => Acquired::Refused(Refusal::by(holder)),
-            ((), Err(_)) => self.refused(request, refusal),
-        }
+        let ((), holder) =
+            tokio::join!(self.leave(keys, request), self.inner.holder(request.name()));
+        Ok(Acquired::Refused(Refusal::by(holder?)))
     }
 
     /// If this fails, the entry or a provisional grant expires by itself.

@@ -60,9 +60,12 @@ impl Redlock {
                 let leave = Box::pin(self.leave(request, owner, &waiting, &failed.late));
                 let by_now = Box::pin(self.holder_by_now(request, &waiting));
                 let ((), by_now) = tokio::join!(leave, by_now);
-                return self.refused(request, failed.tally, by_now);
+                return self.refused(request, failed.tally, by_now?);
             }
-            owner = next_owner(owner);
+            // A named owner must find its grant again. The renewal above protects it from the late release of an earlier round.
+            if !request.is_owner_shared() {
+                owner = next_owner(owner);
+            }
         }
     }
 
@@ -114,17 +117,16 @@ impl Redlock {
         }
     }
 
-    /// The holder at the end of a failed wait, which may have changed since the last round. `None`: not asked, or
-    /// unknown.
+    /// The holder at the end of a failed wait, which may have changed since the last round. `None`: not asked.
     async fn holder_by_now(
         &self,
         request: &Request,
         waiting: &QueueEntry,
-    ) -> Option<Option<HolderInfo>> {
+    ) -> Result<Option<Option<HolderInfo>>> {
         if waiting.waiter.is_none() || request.is_cancelled() {
-            return None;
+            return Ok(None);
         }
-        Inspect::holder(self, request.name()).await.ok()
+        Inspect::holder(self, request.name()).await.map(Some)
     }
 
     fn refused(

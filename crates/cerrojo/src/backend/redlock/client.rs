@@ -297,10 +297,10 @@ impl RedlockClient {
         lost_unless(self.answer("downgrade", name, &self.poll(asked).await)?, name)
     }
 
-    /// An owner that was released never acquires again.
+    /// An owner that was released never acquires again, unless another process has named it.
     pub(super) fn owner_of_round(&self, request: &Request) -> OwnerId {
-        let spent = self.spent.lock();
-        if spent.contains(&request.owner()) { OwnerId::random() } else { request.owner() }
+        let is_spent = !request.is_owner_shared() && self.spent.lock().contains(&request.owner());
+        if is_spent { OwnerId::random() } else { request.owner() }
     }
 
     pub(super) fn note_spent(&self, owner: OwnerId) {

@@ -38,6 +38,16 @@ async fn an_unknown_acquire_is_asked_again_by_the_same_owner() {
     drop(guard);
 }
 
+/// The holder may be the owner itself, if its grant was broken before it heard of it.
+#[tokio::test(start_paused = true)]
+async fn a_refusal_after_an_unknown_acquire_is_given_back() {
+    let script = Script::new();
+    script.plan(Call::Acquire, [Fails(ErrorKind::Indeterminate), Fails(ErrorKind::Contended)]);
+    let (_keeper, answer) = script.serve(within(secs(10)), None);
+    assert_eq!(answer.await.unwrap().unwrap_err().kind(), ErrorKind::Contended);
+    assert_eq!(script.count(Call::GiveBack), 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_unknown_acquire_that_does_not_wait_is_given_back_at_once() {
     let script = Script::new();

@@ -7,7 +7,7 @@ use tracing::Instrument;
 use super::{Locker, closed, late};
 use crate::{
     Error, ErrorKind, Guard, Identity, LeaseState, LockName, Result, Share,
-    keeper::{Start, queue::Turn},
+    keeper::{Start, did_nothing, queue::Turn},
     locks::{
         arguments::Arguments,
         options::check_label,
@@ -127,9 +127,14 @@ impl<B: Backend> Locker<B> {
         }
     }
 
-    /// The deadline passed behind others of this process.
+    /// The deadline passed behind others of this process. Unless one of them holds the lock, they may wait only for the store.
     async fn refused_in_queue(&self, name: &LockName) -> Error {
-        let holder = self.holder(name).await.ok().flatten();
+        let holder = match self.holder(name).await {
+            Err(error) if self.inner.shared.queue.holder(name).is_none() => {
+                return did_nothing(error);
+            }
+            holder => holder.ok().flatten(),
+        };
         Error::new(ErrorKind::Contended, format!("`{name}` is taken")).with_holder(holder)
     }
 }
