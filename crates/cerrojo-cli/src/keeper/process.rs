@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, Deadline, HolderInfo, LockName, Ttl, clock};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Deadline, Instant, LockName, Ttl, clock};
 use serde_json::Value;
 
 use super::{
@@ -30,6 +30,9 @@ use crate::{
 const NAME: &CStr = c"lock-keeper";
 /// How long to wait for stderr to be flushed.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
+
+/// For how long the keeper of a lost lease tries to release it.
+const RELEASE_LIMIT: Duration = Duration::from_secs(5);
 
 /// How often the keeper of a lost lease asks whether that has ended.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -128,17 +131,25 @@ async fn hand_out_and_keep(
 }
 
 /// The script is not told of a loss, and relies on the validity that it was given. So a broken lock is released only when the script ends.
-///
-/// The keeper stays while the store has the lease: on etcd and ZooKeeper, its exit would end the session that has it.
+/// The keeper stays until then, or until the store shows that the lease has ended.
 async fn outlast(store: &AnyLocker, guard: AnyGuard, watch: &mut Watch) -> io::Result<()> {
     let (name, owner) = (guard.name().clone(), guard.owner());
     drop(guard);
-    let is_ours = |holder: &HolderInfo| holder.owner == owner.short();
-    while store.holders(&name).await.is_ok_and(|holders| holders.iter().any(is_ours)) {
-        if clock::within(LOOK_EVERY, watch.ended()).await.is_ok() {
-            drop(store.release(&name, owner).await);
-            break;
+    let may_be_held = async || match store.holders(&name).await {
+        Ok(holders) => holders.iter().any(|holder| holder.owner == owner.short()),
+        Err(error) => store::is_outage(&error),
+    };
+    let lease_ends = async {
+        while may_be_held().await {
+            clock::sleep(LOOK_EVERY).await;
         }
+    };
+    tokio::select! {
+        () = watch.ended() => {
+            let (end, release) = (Instant::now() + RELEASE_LIMIT, async || store.release(&name, owner).await);
+            drop(store::retry_until(end, release).await);
+        }
+        () = lease_ends => {}
     }
     Ok(())
 }

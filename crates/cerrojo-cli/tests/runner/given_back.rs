@@ -6,13 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cerrojo_testbed::RedisServer;
+use cerrojo_testbed::{Process, Proxy, RedisServer};
 use rustix::process::Signal;
 
 use crate::{
     Proof,
     processes::RunProcesses,
-    world::{Running, World, eventually},
+    world::{Running, World, answer, as_owner, eventually},
 };
 
 pub(crate) const TRIALS: &[(&str, Proof)] = &[
@@ -27,6 +27,9 @@ pub(crate) const TRIALS: &[(&str, Proof)] = &[
     ("a_lock_stands_for_as_long_as_asked_after_a_success", stands_after_success),
     ("a_lock_stands_for_longer_than_its_ttl_if_asked", stands_longer_than_its_ttl),
     ("a_lock_stands_for_as_long_as_asked_after_a_job_of_some_length", stands_after_a_longer_job),
+    ("a_service_that_is_told_to_end_does_not_stay_for_its_hold", service_that_is_stopped),
+    ("an_outage_at_the_end_of_the_job_does_not_lengthen_the_hold", outage_within_the_hold),
+    ("the_keeper_of_a_broken_lease_outlasts_an_outage", keeper_in_an_outage),
     ("a_service_ends_a_hold_that_is_shorter_than_the_ttl", service_with_a_short_hold),
     ("a_holder_whose_store_is_away_says_once_what_frees_the_lock", holder_without_store),
 ];
@@ -121,6 +124,61 @@ pub(crate) fn first_process_with_a_short_hold() {
     Running::start(command).finish().assert_code(0);
     assert_eq!(world.attempt(&["x"]), 0);
     assert!(start.elapsed() >= Duration::from_secs(1), "free too early");
+}
+
+/// The job takes TERM for a request to finish, and succeeds.
+fn service_that_is_stopped() {
+    let (_server, world) = on_redis();
+    let mut command = world.prepare(Command::new("sh"));
+    command.args(["-c", r#"SYSTEMD_EXEC_PID=$$ exec "$@""#, "sh"]);
+    command.args([env!("CARGO_BIN_EXE_cerrojo"), "run"]).args(LONG);
+    command.args(["--hold-at-least", "5m", "--", "sh", "-c"]);
+    command.arg(format!("trap 'exit 0' TERM; {STAYS}"));
+    let runner = Running::start(command);
+    world.await_file("ready");
+    runner.signal(Signal::TERM);
+    runner.finish().assert_code(0);
+    assert_eq!(world.attempt(&["x"]), 75);
+}
+
+/// More than a TTL of the hold is left when the job ends, and less when the store is back.
+fn outage_within_the_hold() {
+    let (server, direct) = on_redis();
+    let path = Proxy::start(server.port()).unwrap();
+    let world = World::on(format!("redis://{}", path.address()));
+    let runner = world.start_script(&["x", "--ttl", "1m", "--hold-at-least", "61s"], STAYS);
+    world.await_file("ready");
+    let cast = RunProcesses::of(&runner);
+    path.refuse().unwrap();
+    path.reset().unwrap();
+    world.touch("end");
+    let ends_in_ms = || answer(&direct.run(&["show", "x", "--json"]))["ends_in_ms"].as_u64();
+    eventually("an outage of 3 s", || ends_in_ms() < Some(57_000));
+    path.heal().unwrap();
+    // On a slow machine, less than a TTL was left before the outage. The guardian then releases.
+    let guardian_stays = || !cast.runner.is_alive() && cast.guardian.is_alive();
+    eventually("somebody stays to release the lock", || {
+        runner.said().contains("to release `x`") || guardian_stays()
+    });
+}
+
+/// The script relies on the long renewal, so only its own end frees the lock.
+fn keeper_in_an_outage() {
+    let (server, direct) = on_redis();
+    let path = Proxy::start(server.port()).unwrap();
+    let world = World::on(format!("redis://{}", path.address()));
+    let script = Process::spawn(&mut Command::new("cat")).unwrap();
+    let pid = script.id().to_string();
+    let kept = answer(&world.run(&["acquire", "x", "--pid", &pid, "--ttl", "1s"]));
+    let owner = kept["owner"].as_str().unwrap();
+    as_owner(&direct, owner, &["renew", "x", "--ttl", "1h"]).assert_code(0);
+    direct.run(&["break", "x", "--yes"]).assert_code(0);
+    path.refuse().unwrap();
+    path.reset().unwrap();
+    direct.run(&["acquire", "x", "-w", "2500ms"]).assert_code(75);
+    path.heal().unwrap();
+    drop(script);
+    direct.run(&["acquire", "x", "-w", "30s"]).assert_code(0);
 }
 
 /// systemd kills the guardian when the runner exits, so the runner stays. A signal ends that wait, but not the hold.

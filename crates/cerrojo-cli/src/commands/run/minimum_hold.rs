@@ -1,6 +1,6 @@
 //! `--hold-at-least`: keeps the locks after a successful command.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, time::Duration};
 
 use cerrojo::{
     AnyGuard, AnyLocker, Error, ErrorKind, Instant, LockName, OwnerOrigin, Result, Ttl, Wait,
@@ -16,6 +16,9 @@ use crate::{
     store,
     waiting::Waited,
 };
+
+/// No process stays for a lease that outlasts the hold by less than this.
+const SLACK: Duration = Duration::from_secs(1);
 
 /// The minimum hold of one run.
 pub(super) struct MinimumHold<'a> {
@@ -81,14 +84,18 @@ impl MinimumHold<'_> {
     /// in the background, or by this process if the guardian cannot outlive it. If that process is killed, the leases expire.
     pub(super) async fn keep(&self, held: Held, runner: &mut Runner<'_>) -> Result<()> {
         let grants: Vec<_> = held.iter().map(Grant::acquired).collect();
-        let needs_release = grants.iter().any(|grant| self.end().remaining() <= grant.ttl.get());
+        let outlasts_by =
+            |by| grants.iter().any(|grant| self.end().remaining() + by <= grant.ttl.get());
+        let needs_release = outlasts_by(Duration::ZERO);
         // First of all: a guardian that knows nothing of the hold releases the locks as soon as the runner dies.
         let guardian_releases = needs_release && runner.release_at(self.end());
         if !guardian_releases {
             runner.settled();
         }
         let Waited::Ready(()) = self.leave_in_store(held, runner).await? else { return Ok(()) };
-        if !needs_release || guardian_releases {
+        // After an outage, less of the hold is left.
+        let needs_release = needs_release || outlasts_by(SLACK);
+        if !needs_release || guardian_releases || runner.is_told_to_end() {
             return Ok(());
         }
         match runner.unless_interrupted(self.release_at_end(&grants)).await {
@@ -130,8 +137,18 @@ impl MinimumHold<'_> {
                 (Err(Error::new(ErrorKind::Indeterminate, message)), Waited::Interrupted(signal))
             }
         };
-        for guard in held {
-            outcome = outcome.and(guard.detach().await);
+        if outcome.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
+            // A broken lease cannot be renewed, but has protected the command. Only its release tells it from one that is gone.
+            if held.release().await.is_ok() {
+                let names = self.names.joined("or");
+                let message =
+                    format!("{names} was broken, and is free before --hold-at-least ends");
+                return Err(Error::new(ErrorKind::Indeterminate, message));
+            }
+        } else {
+            for guard in held {
+                outcome = outcome.and(guard.detach().await);
+            }
         }
         outcome.or_else(|error| self.judge(error, valid_until)).map(|()| waited)
     }

@@ -8,6 +8,7 @@ use crate::world::{World, answer, eventually};
 pub(crate) const TRIALS: Trials = &[
     ("a_minimum_hold_survives_an_outage_at_the_end_of_the_job", outage_at_the_end_of_the_job),
     ("a_loss_that_only_the_minimum_hold_reveals_is_79", loss_during_the_job),
+    ("a_break_during_a_short_job_ends_its_minimum_hold", break_during_the_job),
 ];
 
 fn outage_at_the_end_of_the_job(store: &dyn Store) {
@@ -38,4 +39,17 @@ fn loss_during_the_job(store: &dyn Store) {
     world.run(&["break", "x", "--yes", "--now"]).assert_code(0);
     world.let_go();
     runner.finish().assert_code(79);
+}
+
+/// The lease has protected the whole job, and the operator wants the lock free.
+fn break_during_the_job(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
+    let runner = world.enter("in", &["x", "--ttl", "1m", "--hold-at-least", "15s"]);
+    world.run(&["break", "x", "--yes"]).assert_code(0);
+    world.let_go();
+    let run = runner.finish();
+    run.assert_code(0);
+    assert!(run.stderr.contains("--hold-at-least"), "{run:?}");
+    assert_eq!(world.attempt(&["x"]), 0);
 }
