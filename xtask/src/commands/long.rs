@@ -13,9 +13,6 @@ use crate::{
 /// The variable by which a test takes its long form.
 const LONG: &str = "CERROJO_TEST_LONG";
 
-/// How long a store is tortured. A verdict needs 20 faults of each kind, and on a busy machine ZooKeeper gets them in 13.
-const TORTURE_MINUTES: &str = "14";
-
 /// A piece of work of at most 15 minutes on 2 cores, once the tests are built. CONTRIBUTING.md describes each.
 struct Part {
     name: &'static str,
@@ -27,8 +24,8 @@ enum Work {
     Tests(&'static [&'static str], &'static [&'static str]),
     /// The tests of a store on the other versions of this server.
     Versions(&'static str),
-    /// The lab tortures these stores side by side.
-    Torture(&'static [&'static str]),
+    /// The lab tortures this store for so many minutes. Two at once would overload 2 cores, which excuses too much.
+    Torture(&'static str, &'static str),
     Other(fn() -> Outcome),
 }
 
@@ -73,10 +70,13 @@ const PARTS: &[Part] = &[
     part("testbed", Work::Tests(TESTBED, &[])),
     part("lab", Work::Tests(LAB, &["--include-ignored"])),
     part("torture-tests", Work::Tests(TORTURE, &[])),
-    part("torture-zookeeper", Work::Torture(&["zookeeper"])),
-    part("torture-etcd", Work::Torture(&["etcd", "bucket"])),
-    part("torture-postgres", Work::Torture(&["postgres", "local"])),
-    part("torture-redis", Work::Torture(&["redis", "redlock"])),
+    part("torture-local", Work::Torture("local", "10")),
+    part("torture-postgres", Work::Torture("postgres", "10")),
+    part("torture-etcd", Work::Torture("etcd", "10")),
+    part("torture-zookeeper", Work::Torture("zookeeper", "10")),
+    part("torture-redis", Work::Torture("redis", "10")),
+    part("torture-redlock", Work::Torture("redlock", "10")),
+    part("torture-bucket", Work::Torture("bucket", "10")),
     part("versions-redis", Work::Versions("redis")),
     part("versions-valkey", Work::Versions("valkey")),
     part("versions-postgres", Work::Versions("postgres")),
@@ -93,7 +93,7 @@ const PARTS: &[Part] = &[
 
 /// Whether `cargo xtask test` leaves this test program to a part.
 pub(super) fn takes_over(program: &str) -> bool {
-    [TESTBED, TORTURE, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
+    [TESTBED, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
 }
 
 /// Runs the named parts, or all. One that fails does not stop the others.
@@ -125,7 +125,7 @@ impl Work {
         match self {
             Self::Tests(names, args) => long_forms(&programs::build()?, names, args),
             Self::Versions(server) => trials::run(&servers::tests_on(server, &programs::build()?)?),
-            Self::Torture(stores) => torture(stores),
+            Self::Torture(store, minutes) => torture(store, minutes),
             Self::Other(work) => work(),
         }
     }
@@ -142,14 +142,10 @@ fn long_forms(built: &[Program], names: &[&str], args: &[&str]) -> Outcome {
 }
 
 /// The lab exits with 0 only for the verdict "holds".
-fn torture(stores: &[&str]) -> Outcome {
+fn torture(store: &str, minutes: &str) -> Outcome {
     let lab = programs::binary(&programs::build()?, "cerrojo-lab")?;
-    let on = |store: &&str| Program {
-        name: format!("torture/{store}"),
-        args: ["torture", "--store", store, "--minutes", TORTURE_MINUTES].map(String::from).into(),
-        ..lab.clone()
-    };
-    Runs::of(&stores.iter().map(on).collect::<Vec<_>>(), stores.len())?.conclude()
+    let args = ["torture", "--store", store, "--minutes", minutes].map(String::from).into();
+    Runs::of(&[Program { name: format!("torture/{store}"), args, ..lab }], 1)?.conclude()
 }
 
 /// Finds code that only another feature makes compile, and a missing feature of a dependency, such as `tokio/net`.
@@ -229,7 +225,7 @@ mod tests {
         };
         assert_eq!(names(&[]).unwrap().len(), PARTS.len());
         assert_eq!(names(&["lab", "faults-redis"]).unwrap(), ["faults-redis", "lab"]);
-        assert_eq!(names(&["torture"]).unwrap().len(), 5);
+        assert_eq!(names(&["torture"]).unwrap().len(), 8);
         assert!(names(&["redis"]).unwrap_err().contains("versions-redis"));
     }
 
