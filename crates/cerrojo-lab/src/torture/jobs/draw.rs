@@ -15,7 +15,7 @@ use crate::torture::{
 
 type Rng = Xoshiro256PlusPlus;
 
-const SHORT_TTLS_SECS: [u64; 4] = [2, 3, 5, 8];
+const SHORT_TTLS_SECS: [u64; 5] = [2, 3, 5, 8, 15];
 const LONG_TTLS_SECS: [u64; 7] = [12, 20, 30, 90, 150, 600, 7200];
 
 /// The longest pause between two steps of a job, from hasty to slow.
@@ -23,6 +23,9 @@ const PACES_MS: [u64; 4] = [50, 1000, 4000, 10_000];
 
 /// Nobody waits longer for a lock.
 const WAIT_MAX: Duration = Duration::from_secs(40);
+
+/// Stands for cron's minute.
+pub(super) const TICK: Duration = Duration::from_secs(1);
 
 /// Enough for any store.
 const LINKS_MAX: usize = 9;
@@ -51,6 +54,8 @@ pub(super) struct User {
 pub(super) struct Step {
     /// The time before it.
     pub(super) pause: Duration,
+    /// Whether the pause goes on to the next [`TICK`], as it does for the other users.
+    pub(super) is_on_tick: bool,
     pub(super) act: Act,
     /// Set if an act by owner id takes one of the job's ids, and not the user's own.
     pub(super) stranger: Option<usize>,
@@ -108,10 +113,10 @@ pub(super) fn job(rng: &mut Rng, limits: Limits) -> Job {
         // Machines that start together mostly run the same thing.
         let first = users.first().and_then(|user| user.steps.first()).cloned();
         let first = first.map(|step| Step { pause: Duration::ZERO, fault: None, ..step });
-        let is_script = style.rng.random();
+        let (crontab, is_script) = (style.crontab(), style.rng.random());
         for user in &mut users {
             user.is_script = is_script;
-            user.steps.splice(..1, first.clone());
+            user.steps.splice(..1, crontab.iter().chain(&first).cloned());
         }
     }
     Job { sequel_of, is_together, users, latecomer: has_latecomer.then(|| style.latecomer()) }
@@ -148,14 +153,24 @@ impl<'a> Style<'a> {
             };
             steps.push(step.clone());
             // Scripts have loops.
-            while self.rng.random_ratio(1, 4) {
+            while self.rng.random_ratio(if matches!(step.act, Act::Renew(_)) { 3 } else { 1 }, 5) {
                 steps.push(Step { pause: self.up_to(self.pace), fault: None, ..step.clone() });
             }
             if has != Has::Nothing && self.rng.random_ratio(1, 8) {
                 steps.push(self.plain(Act::Show));
             }
         }
+        steps.push(self.plain(Act::End));
         self.with_steps(steps)
+    }
+
+    /// Some short runs that do not wait.
+    fn crontab(&mut self) -> Vec<Step> {
+        let request = Request { wait: Duration::ZERO, ..self.request() };
+        let (length, fate) = (self.up_to(TICK / 4), Fate::Succeeds);
+        let act = Act::Run(request, Work { length, is_set: false, hold_at_least: None, fate });
+        let step = Step { pause: Duration::ZERO, is_on_tick: true, ..self.plain(act) };
+        vec![step; self.rng.random_range(0..4)]
     }
 
     fn latecomer(&mut self) -> User {
@@ -180,13 +195,15 @@ impl<'a> Style<'a> {
     }
 
     fn plain(&mut self, act: Act) -> Step {
-        Step { pause: self.up_to(self.pace) / 2, act, stranger: None, polls_max: None, fault: None }
+        let pause = self.up_to(self.pace) / 2;
+        Step { pause, is_on_tick: false, act, stranger: None, polls_max: None, fault: None }
     }
 
     fn step(&mut self, has: Has) -> Step {
         let is_stranger = has == Has::Nothing || self.rng.random_ratio(1, 10);
         Step {
             pause: if self.rng.random_ratio(1, 5) { Duration::ZERO } else { self.up_to(self.pace) },
+            is_on_tick: false,
             act: self.act(has),
             stranger: is_stranger.then(|| self.rng.random_range(0..usize::from(u8::MAX))),
             polls_max: self

@@ -64,6 +64,9 @@ struct Kept {
     watched: Process,
     /// With its process id. `None` once it is killed.
     keeper: Option<(OwnedFd, i32)>,
+    wish: Wish,
+    /// How long the history was before the acquire.
+    offset: u64,
 }
 
 /// What `acquire`, `renew` and `show` print.
@@ -124,10 +127,13 @@ impl<'a> Script<'a> {
     fn keep(&mut self, order: &Order, request: &Request) -> io::Result<Option<Lease>> {
         self.end_watched()?;
         let watched = Process::spawn(&mut Command::new("cat"))?;
+        let wish = Wish::new(order.locks(), request.share());
+        let offset = fs::metadata(&self.setup.history)?.len();
         let got = self.acquire(order, request, &["--pid".into(), watched.id().to_string()])?;
         let Some((lease, Some(pid))) = got else { return Ok(None) };
         // A keeper that has lost its lease may be gone already.
-        self.kept = Some(Kept { watched, keeper: open(pid).map(|pidfd| (pidfd, pid)) });
+        self.kept =
+            Some(Kept { watched, keeper: open(pid).map(|pidfd| (pidfd, pid)), wish, offset });
         Ok(Some(lease))
     }
 
@@ -264,7 +270,8 @@ impl<'a> Script<'a> {
 
     /// The script ends, and its keeper releases.
     fn end_watched(&mut self) -> io::Result<()> {
-        let Some(Kept { watched, keeper }) = self.kept.take() else { return Ok(()) };
+        self.report_keepers_loss()?;
+        let Some(Kept { watched, keeper, .. }) = self.kept.take() else { return Ok(()) };
         drop(watched);
         let Some((keeper, _)) = keeper else { return Ok(()) };
         let has_ended = || Ok(has_ended(&keeper)?.then_some(()));
@@ -273,6 +280,22 @@ impl<'a> Script<'a> {
             PATIENCE,
             has_ended,
         )
+    }
+
+    /// The script is not told of a loss, but that needs a reason all the same.
+    fn report_keepers_loss(&self) -> io::Result<()> {
+        let Some((kept, keeper)) = self.kept.as_ref().zip(self.keeper()) else { return Ok(()) };
+        let is_loss = |event: &Event| matches!(event, Event::Done(done) if done.client == keeper);
+        match self.events(kept.offset)?.iter().any(is_loss) {
+            true => self.notes.setback(&kept.wish, Told::Lost, "its keeper has given up"),
+            false => Ok(()),
+        }
+    }
+
+    /// Its name in the history.
+    fn keeper(&self) -> Option<String> {
+        let (_, pid) = self.kept.as_ref()?.keeper.as_ref()?;
+        Some(format!("{}/{pid}", self.setup.client))
     }
 
     fn stop_keeper(&self, length: Duration) -> io::Result<()> {
@@ -288,6 +311,7 @@ impl<'a> Script<'a> {
     }
 
     fn kill_keeper(&mut self) -> io::Result<()> {
+        self.report_keepers_loss()?;
         let Some((keeper, pid)) = self.kept.as_mut().and_then(|kept| kept.keeper.take()) else {
             return Ok(());
         };
@@ -362,19 +386,22 @@ impl<'a> Script<'a> {
 
     /// What the last command has been sure of. It does not tell the owner id of a run in any other way.
     fn beliefs(&self, offset: u64) -> io::Result<Vec<Sure>> {
+        let keeper = self.keeper();
+        let belief = |event| match event {
+            Event::Sure(sure) if Some(&sure.client) != keeper.as_ref() => Some(sure),
+            _ => None,
+        };
+        Ok(self.events(offset)?.into_iter().filter_map(belief).collect())
+    }
+
+    /// What the script's processes have written since the history was so long.
+    fn events(&self, offset: u64) -> io::Result<Vec<Event>> {
         let (mut file, mut bytes) = (File::open(&self.setup.history)?, Vec::new());
         file.seek(SeekFrom::Start(offset))?;
         file.read_to_end(&mut bytes)?;
-        let start = format!("\"{}/", self.setup.client);
-        let own =
-            |line: &str| match serde_json::from_str(Some(line).filter(|it| it.contains(&start))?) {
-                Ok(Event::Sure(sure)) => Some(sure),
-                _ => None,
-            };
-        let keeper = self.kept.as_ref().and_then(|kept| kept.keeper.as_ref());
-        let keeper = keeper.map(|(_, pid)| format!("{}/{pid}", self.setup.client));
-        let beliefs = String::from_utf8_lossy(&bytes).lines().filter_map(own).collect::<Vec<_>>();
-        Ok(beliefs.into_iter().filter(|sure| Some(&sure.client) != keeper.as_ref()).collect())
+        let (text, start) = (String::from_utf8_lossy(&bytes), format!("\"{}/", self.setup.client));
+        let own = text.lines().filter(|line| line.contains(&start));
+        Ok(own.filter_map(|line| serde_json::from_str(line).ok()).collect())
     }
 }
 

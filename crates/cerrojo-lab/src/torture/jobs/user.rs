@@ -16,7 +16,7 @@ use cerrojo::Instant;
 
 use super::{
     acts::{Act, Lease, Order, Setup, Tool, half},
-    draw::{Fault, Step, User},
+    draw::{Fault, Step, TICK, User},
     library::Library,
     script::Script,
     world::World,
@@ -75,6 +75,13 @@ impl World<'_> {
             let mut fault = None::<ScopedJoinHandle<'_, _>>;
             for step in user.steps.iter().take_while(|_| !self.is_over.load(Ordering::Relaxed)) {
                 sleep(self.shorten(step.pause))?;
+                if step.is_on_tick {
+                    let tick_ns = u64::try_from(TICK.as_nanos()).unwrap_or(1);
+                    sleep(
+                        Instant::from_nanos(Instant::now().as_nanos().next_multiple_of(tick_ns))
+                            .remaining(),
+                    )?;
+                }
                 let is_calm = fault.as_ref().is_none_or(ScopedJoinHandle::is_finished);
                 if let Some(next) = step.fault.filter(|_| is_calm && !links.ports().is_empty()) {
                     join(fault.take())?;
