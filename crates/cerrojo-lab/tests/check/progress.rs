@@ -207,6 +207,7 @@ fn of_several_who_try_a_free_lock_one_gets_it() {
         |script| story(script).told("b", Told::Refused, [0, 32]).told("c", Told::Refused, [0, 32]);
     assert_eq!(told(tries()).broken(), [NeedlessRefusal; 2]);
     assert_eq!(told(tries()).delay("b", [0, 99], Some(30)).broken(), [NeedlessRefusal; 2]);
+    assert_eq!(told(tries()).delay(SERVER, [0, 5000], None).broken(), [NeedlessRefusal; 2]);
     assert_eq!(told(tries().grant("a", [2, 33])).broken(), []);
 }
 

@@ -151,9 +151,9 @@ impl<'a, 'b> Finder<'a, 'b> {
             (Op::Acquire, Outcome::Refused) => {
                 self.refused.push((call, during));
                 // Under a fault, the waiter may have failed to leave the queue.
-                match self.troubles.over(&call.ask.client, during) {
-                    Some(_) => self.acquire(call, (during.1, during.1)),
-                    None => self.end_unheard(place, during),
+                match self.troubles.may_lose_a_request(&call.ask.client, during) {
+                    true => self.acquire(call, (during.1, during.1)),
+                    false => self.end_unheard(place, during),
                 }
             }
             (Op::Acquire, _) => self.acquire(call, during),

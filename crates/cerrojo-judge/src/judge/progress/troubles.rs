@@ -93,6 +93,13 @@ impl<'a> Troubles<'a> {
         self.meeting(client, during).filter_map(over).max()
     }
 
+    /// Whether a request that `client` sent within this call may have failed. A delay does that only if the call was long.
+    pub(super) fn may_lose_a_request(&self, client: &str, during: Interval) -> bool {
+        let is_long = during.1 - during.0 >= nanos(self.bounds.call_limit_ms) / 2;
+        self.meeting(client, during).any(|(_, effect)| effect == Effect::Breaks)
+            || is_long && self.over(client, during).is_some()
+    }
+
     /// Whether a server may have crashed in this time.
     pub(super) fn may_crash(&self, during: Interval) -> bool {
         self.of_servers.meeting(during).any(|(_, effect)| *effect == Effect::Breaks)
