@@ -45,9 +45,19 @@ impl Notes {
     }
 
     pub(super) fn setback(&self, wish: &Wish, told: Told, why: &str) -> io::Result<()> {
+        self.setback_at(Instant::now(), wish, told, why)
+    }
+
+    pub(super) fn setback_at(
+        &self,
+        at: Instant,
+        wish: &Wish,
+        told: Told,
+        why: &str,
+    ) -> io::Result<()> {
         self.history.note(Note::Setback(Setback {
             at_ns: wish.since.as_nanos(),
-            until_ns: Instant::now().as_nanos(),
+            until_ns: at.as_nanos(),
             client: self.client.clone(),
             names: wish.names.clone(),
             told,

@@ -22,8 +22,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// A thread that wakes this late shows a stall.
 const LATE_MIN: Duration = Duration::from_millis(40);
 
-/// With more threads for each core that want to run, a call may miss its limit although this thread wakes in time.
-const RUNNABLE_MAX: usize = 5;
+/// With more threads for each core that want to run, a call may miss its limit although this thread wakes in time. The count
+/// of a machine that still has idle time reaches half of it.
+const RUNNABLE_MAX: usize = 10;
 
 /// Runs `work`, and watches the machine meanwhile.
 pub(super) fn watched<T>(history: &HistoryFile, work: impl FnOnce() -> T) -> T {

@@ -163,6 +163,10 @@ fn the_store_must_not_show_a_lease_that_has_ended() {
     assert_eq!(seen_at(held(), 4500).fault(SERVER, [3000, 4000]).broken(), [LeftTaken]);
     assert_eq!(seen_at(held(), 4500).fault(SERVER, [900, 4000]).broken(), []);
     assert_eq!(seen_at(held().loss([3000, 4000]), 4500).broken(), []);
+    let broken =
+        |answered_ms| Script::default().grant("a", [0, answered_ms]).ok("x/a", Op::Break, [10, 20]);
+    assert_eq!(seen_at(broken(5), 500).broken(), [LeftTaken]);
+    assert_eq!(seen_at(broken(30), 500).broken(), []);
     let released = || held().ok("a", Op::Release, [10, 20]);
     assert_eq!(seen_at(released(), 15).broken(), []);
     assert_eq!(seen_at(released(), 500).fault("a", [0, 400]).broken(), [LeftTaken]);

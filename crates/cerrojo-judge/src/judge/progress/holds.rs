@@ -38,6 +38,8 @@ pub(super) struct Holds<'a> {
 struct Hold<'a> {
     acquire: &'a Call,
     granted_ns: Nanos,
+    /// When its latest acquire was answered.
+    heard_ns: Nanos,
     /// The latest time at which a call can have started the TTL.
     renewed_ns: Nanos,
     /// The longest so far. `None`: the lease has none.
@@ -164,7 +166,10 @@ impl<'a, 'b> Finder<'a, 'b> {
             (Op::Release, Outcome::Ok) => self.end_at(place, during),
             (Op::Abandon, Outcome::Ok | Outcome::Refused) => self.end_unheard(place, during),
             (Op::Break | Op::BreakHolder, Outcome::Ok) => {
-                self.end_at(self.by_start.get(start_of(owner)).copied(), during);
+                // An owner that has not heard of its grant yet asks again.
+                let knows =
+                    |place: &usize| self.all.get(*place).is_some_and(|it| it.heard_ns < during.0);
+                self.end_at(self.by_start.get(start_of(owner)).copied().filter(knows), during);
             }
             _ => {}
         }
@@ -181,6 +186,7 @@ impl<'a, 'b> Finder<'a, 'b> {
             self.all.push(Hold {
                 acquire: call,
                 granted_ns: if is_prompt { during.1 } else { during.0 },
+                heard_ns: 0,
                 renewed_ns: 0,
                 ttl_ns: None,
                 unheard: Some(&call.ask),
@@ -191,6 +197,9 @@ impl<'a, 'b> Finder<'a, 'b> {
         for owner in [asked].into_iter().chain(call.owner()) {
             self.latest.insert(owner, place);
             self.by_start.insert(start_of(owner), place);
+        }
+        if let Some(hold) = self.all.get_mut(place) {
+            hold.heard_ns = during.1;
         }
         self.renew(Some(place), call, during);
     }

@@ -16,7 +16,7 @@ use crate::torture::{
 type Rng = Xoshiro256PlusPlus;
 
 const SHORT_TTLS_SECS: [u64; 5] = [2, 3, 5, 8, 15];
-const LONG_TTLS_SECS: [u64; 7] = [12, 20, 30, 90, 150, 600, 7200];
+const LONG_TTLS_SECS: [u64; 8] = [12, 20, 30, 90, 150, 600, 1800, 7200];
 
 /// The longest pause between two steps of a job, from hasty to slow.
 const PACES_MS: [u64; 4] = [50, 1000, 4000, 10_000];
@@ -152,9 +152,13 @@ impl<'a> Style<'a> {
                 _ => has,
             };
             steps.push(step.clone());
-            // Scripts have loops.
-            while self.rng.random_ratio(if matches!(step.act, Act::Renew(_)) { 3 } else { 1 }, 5) {
-                steps.push(Step { pause: self.up_to(self.pace), fault: None, ..step.clone() });
+            // Scripts have loops, above all for renewals.
+            let (fifths, pace) = match step.act {
+                Act::Renew(_) if has != Has::Nothing => (3, self.pace.max(self.ttls[0])),
+                _ => (1, self.pace),
+            };
+            while self.rng.random_ratio(fifths, 5) {
+                steps.push(Step { pause: self.up_to(pace), fault: None, ..step.clone() });
             }
             if has != Has::Nothing && self.rng.random_ratio(1, 8) {
                 steps.push(self.plain(Act::Show));
@@ -235,7 +239,10 @@ impl<'a> Style<'a> {
                 (2, Act::End),
             ],
             _ => vec![
-                (if has == Has::Nothing { 8 } else { 1 }, Act::Keep(self.request(), computing)),
+                (
+                    if has == Has::Nothing { 12 } else { 1 },
+                    Act::Keep(self.request_to_keep(), computing),
+                ),
                 (if has == Has::Nothing { 4 } else { 1 }, Act::Take(self.request())),
                 (if has == Has::Nothing { 8 } else { 1 }, Act::Run(self.request(), self.work())),
                 (
@@ -258,6 +265,12 @@ impl<'a> Style<'a> {
             _ => self.up_to(self.ttls[1].min(WAIT_MAX / 2)),
         };
         Request { ttl: self.ttl(), wait, share: self.shares.draw(self.rng).to_string() }
+    }
+
+    /// A lease that is renewed mostly has a short TTL.
+    fn request_to_keep(&mut self) -> Request {
+        let request = self.request();
+        if self.rng.random() { Request { ttl: self.ttls[0], ..request } } else { request }
     }
 
     fn work(&mut self) -> Work {

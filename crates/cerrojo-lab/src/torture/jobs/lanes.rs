@@ -37,7 +37,7 @@ use crate::{
 pub(crate) const JOBS_MIN: usize = 100;
 
 /// How many jobs run at a time. They mostly wait.
-const LANES: u64 = 10;
+const LANES: u64 = 12;
 
 /// The lanes of the busy locks have the numbers before this one.
 const FIRST_LANE: u64 = 16;

@@ -285,11 +285,14 @@ impl<'a> Script<'a> {
     /// The script is not told of a loss, but that needs a reason all the same.
     fn report_keepers_loss(&self) -> io::Result<()> {
         let Some((kept, keeper)) = self.kept.as_ref().zip(self.keeper()) else { return Ok(()) };
-        let is_loss = |event: &Event| matches!(event, Event::Done(done) if done.client == keeper);
-        match self.events(kept.offset)?.iter().any(is_loss) {
-            true => self.notes.setback(&kept.wish, Told::Lost, "its keeper has given up"),
-            false => Ok(()),
-        }
+        let loss = |event| match event {
+            Event::Done(done) if done.client == keeper => Some(Instant::from_nanos(done.at_ns)),
+            _ => None,
+        };
+        let Some(lost_at) = self.events(kept.offset)?.into_iter().find_map(loss) else {
+            return Ok(());
+        };
+        self.notes.setback_at(lost_at, &kept.wish, Told::Lost, "its keeper has given up")
     }
 
     /// Its name in the history.
