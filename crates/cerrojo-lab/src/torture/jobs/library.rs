@@ -5,11 +5,10 @@ use std::{io, time::Duration};
 use cerrojo::Instant;
 
 use super::{
-    acts::{Act, COPY_LIFE, Lease, Order, Setup, Tool, half},
+    acts::{Act, COPY_LIFE, Lease, Order, Setup, Tool},
     world::World,
 };
 use crate::{
-    history::{Answer, Ask, Event, Op},
     interrupt,
     stage::{Child, PATIENCE, Stage},
 };
@@ -37,21 +36,10 @@ impl<'a> Library<'a> {
         program.thaw().and(open.end())
     }
 
-    /// The embedded store frees the locks of a dead keeper, as its page says. In the history, that is a release by the store.
     fn kill(&mut self, mut program: Child, name: &str) -> io::Result<()> {
-        let asked_ns = Instant::now().as_nanos();
+        let since = Instant::now();
         program.kill()?;
-        let client = format!("the store, for {}", program.name().replace('/', " "));
-        let kept = self.kept.drain(..).filter(|_| self.world.site.is_embedded());
-        let release = |(id, owner): (u64, String)| {
-            let (client, name, owner) = (client.clone(), name.to_owned(), Some(half(&owner)));
-            let at_ns = Instant::now().as_nanos();
-            let answer = Answer { at_ns, client: client.clone(), id, ..Answer::default() };
-            let ask =
-                Ask { at_ns: asked_ns, client, id, op: Op::Release, name, owner, ..Ask::default() };
-            [Event::Ask(ask), Event::Answer(answer)]
-        };
-        self.world.stage.history().add(&Vec::from_iter((1..).zip(kept).flat_map(release)))
+        self.world.after_death(program.name(), since, name, &std::mem::take(&mut self.kept))
     }
 }
 
@@ -69,6 +57,7 @@ impl Tool for Library<'_> {
                 self.world.stage.fault("a copy shares its connections", &[&self.setup.client]);
             open.lasting(COPY_LIFE * 2).end()?;
         }
+        let since = Instant::now();
         let lease = match order.act {
             Act::Stop(length) => self.stop(&program, length).map(|()| None)?,
             _ => program.tell(order).and_then(|()| hear(&program))?,
@@ -76,7 +65,8 @@ impl Tool for Library<'_> {
         match order.act {
             Act::End => {
                 self.kept.clear();
-                let status = program.end(PATIENCE)?;
+                let (lost, status) = (program.hear::<Vec<String>>()?, program.end(PATIENCE)?);
+                self.world.after_death(program.name(), since, order.name(), &lost)?;
                 let failed = || io::Error::other(format!("{} ended with {status}", program.name()));
                 return status.success().then_some(None).ok_or_else(failed);
             }

@@ -32,6 +32,8 @@ struct Program {
     notes: Notes,
     locks: Option<AnyLocker>,
     kept: Option<(AnyGuard, Wish)>,
+    /// The owner ids of the guards that it has lost. It says them last.
+    lost: Vec<String>,
 }
 
 /// Obeys until it is told to end. Then `main` returns, with whatever it keeps.
@@ -59,6 +61,7 @@ pub(crate) fn run_program() -> io::Result<()> {
         setup,
         locks: None,
         kept: None,
+        lost: Vec::new(),
     };
     runtime.block_on(program.obey(orders))
 }
@@ -69,9 +72,10 @@ impl Program {
         drop(self.connect().await);
         stage::say(&None::<Lease>)?;
         while let Some(order) = next(&mut orders).await {
-            if let Some((_, wish)) =
+            if let Some((guard, wish)) =
                 self.kept.take_if(|(guard, _)| guard.state() == LeaseState::Lost)
             {
+                self.lost.push(guard.owner().to_hex());
                 self.notes.setback(&wish, Told::Lost, "its guard says so")?;
             }
             let mut wish = Wish::new(order.locks(), Share::Exclusive);
@@ -86,6 +90,7 @@ impl Program {
                 }
             }
             if order.act == Act::End {
+                stage::say(&self.lost)?;
                 break;
             }
         }
@@ -202,6 +207,7 @@ impl Program {
 
     async fn let_go(&mut self, order: &Order, wish: &mut Wish) -> Result<(), Error> {
         let Some((guard, asked)) = self.kept.take() else { return Ok(()) };
+        let owner = guard.owner().to_hex();
         let ended = match order.act {
             Act::Detach => give_up(order.polls_max, guard.detach()).await,
             _ => give_up(order.polls_max, guard.release()).await,
@@ -211,6 +217,7 @@ impl Program {
             .is_some_and(|it| it.as_ref().is_err_and(|it| it.kind() == ErrorKind::Lost))
         {
             *wish = asked;
+            self.lost.push(owner);
         }
         ended.unwrap_or(Ok(()))
     }

@@ -64,6 +64,7 @@ struct Kept {
     watched: Process,
     /// With its process id. `None` once it is killed.
     keeper: Option<(OwnedFd, i32)>,
+    owner: String,
     wish: Wish,
     /// How long the history was before the acquire.
     offset: u64,
@@ -132,8 +133,8 @@ impl<'a> Script<'a> {
         let got = self.acquire(order, request, &["--pid".into(), watched.id().to_string()])?;
         let Some((lease, Some(pid))) = got else { return Ok(None) };
         // A keeper that has lost its lease may be gone already.
-        self.kept =
-            Some(Kept { watched, keeper: open(pid).map(|pidfd| (pidfd, pid)), wish, offset });
+        let (keeper, owner) = (open(pid).map(|pidfd| (pidfd, pid)), lease.owner.clone());
+        self.kept = Some(Kept { watched, keeper, owner, wish, offset });
         Ok(Some(lease))
     }
 
@@ -271,9 +272,14 @@ impl<'a> Script<'a> {
     /// The script ends, and its keeper releases.
     fn end_watched(&mut self) -> io::Result<()> {
         self.report_keepers_loss()?;
-        let Some(Kept { watched, keeper, .. }) = self.kept.take() else { return Ok(()) };
+        let Some(Kept { watched, keeper, owner, wish, .. }) = self.kept.take() else {
+            return Ok(());
+        };
+        let (since, script) = (Instant::now(), format!("{}/{}", self.setup.client, watched.id()));
         drop(watched);
-        let Some((keeper, _)) = keeper else { return Ok(()) };
+        let Some((keeper, _)) = keeper else {
+            return self.world.after_death(&script, since, &wish.names.concat(), &[owner]);
+        };
         let has_ended = || Ok(has_ended(&keeper)?.then_some(()));
         interrupt::await_that(
             &format!("the end of the keeper of {}", self.setup.client),

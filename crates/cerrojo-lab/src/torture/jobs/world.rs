@@ -1,15 +1,18 @@
 //! What all users of a run share.
 
 use std::{
+    io,
     path::PathBuf,
     sync::atomic::{AtomicBool, AtomicUsize},
     time::Duration,
 };
 
-use cerrojo::Deadline;
+use cerrojo::{Deadline, Instant};
 use cerrojo_testbed::Fork;
 
+use super::acts::half;
 use crate::{
+    history::{Answer, Ask, Event, Op},
     stage::{OpenFault, Stage},
     torture::site::Site,
 };
@@ -34,6 +37,29 @@ impl World<'_> {
     pub(super) fn stopped(&self, client: &str) -> OpenFault {
         let on = Vec::from_iter((!self.site.is_embedded()).then_some(client));
         self.stage.fault(format!("{client} stopped"), &on).stalling()
+    }
+
+    /// The embedded store frees the leases of a dead keeper, as its page says. In the history, that is a release by the store.
+    pub(super) fn after_death(
+        &self,
+        keeper: &str,
+        since: Instant,
+        name: &str,
+        owners: &[String],
+    ) -> io::Result<()> {
+        let client = format!("the store, for {}", keeper.replace('/', " "));
+        let release = |(id, owner): (u64, &String)| {
+            let (client, name, owner) = (client.clone(), name.to_owned(), Some(half(owner)));
+            let at_ns = Instant::now().as_nanos();
+            let answer = Answer { at_ns, client: client.clone(), id, ..Answer::default() };
+            let (at_ns, op) = (since.as_nanos(), Op::Release);
+            [
+                Event::Ask(Ask { at_ns, client, id, op, name, owner, ..Ask::default() }),
+                Event::Answer(answer),
+            ]
+        };
+        let owners = owners.iter().filter(|_| self.site.is_embedded());
+        self.stage.history().add(&Vec::from_iter((1..).zip(owners).flat_map(release)))
     }
 
     /// So that the run ends soon after its planned end.
