@@ -1,8 +1,7 @@
 //! Records the stalls of the machine itself, which are faults like the others.
 
 use std::{
-    fs, io,
-    num::NonZero,
+    io,
     sync::atomic::{AtomicBool, Ordering},
     thread,
     time::Duration,
@@ -22,12 +21,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// A thread that wakes this late shows a stall.
 const LATE_MIN: Duration = Duration::from_millis(40);
 
-/// With more threads for each core that want to run, a call may miss its limit although this thread wakes in time. The count
-/// of a machine that still has idle time reaches half of it.
-const RUNNABLE_MAX: usize = 10;
+/// A thread that only sleeps wakes in time even on an overloaded machine. So this one also works now and then.
+const WORK: Duration = Duration::from_millis(6);
+const WORK_EVERY: Duration = Duration::from_millis(250);
 
-/// Runs `work`, and watches the machine meanwhile.
-pub(super) fn watched<T>(history: &HistoryFile, work: impl FnOnce() -> T) -> T {
+/// If that takes so many times as long as it should, a call may miss its limit.
+const SLOWDOWN_MAX: u32 = 5;
+
+/// A longer time between two readings of the clock was spent without a core.
+const READING_MAX: Duration = Duration::from_micros(50);
+
+/// Calls `run`, and watches the machine meanwhile.
+pub(super) fn watched<T>(history: &HistoryFile, run: impl FnOnce() -> T) -> T {
     /// Also ends the watch after a panic.
     struct End<'a>(&'a AtomicBool);
 
@@ -39,10 +44,10 @@ pub(super) fn watched<T>(history: &HistoryFile, work: impl FnOnce() -> T) -> T {
 
     let has_ended = AtomicBool::new(false);
     thread::scope(|scope| {
-        // A signal or a full disk ends the work too.
+        // A signal or a full disk ends the run too.
         scope.spawn(|| drop(watch(history, &has_ended)));
         let _end = End(&has_ended);
-        work()
+        run()
     })
 }
 
@@ -57,13 +62,16 @@ pub(super) fn percent(transcript: &Transcript) -> u64 {
 }
 
 fn watch(history: &HistoryFile, has_ended: &AtomicBool) -> io::Result<()> {
-    let runnable_max = RUNNABLE_MAX * thread::available_parallelism().map_or(1, NonZero::get);
     let (mut last, mut stalled_since) = (Instant::now(), None);
+    let (mut work_at, mut is_overloaded) = (last, false);
     loop {
         let is_last = has_ended.load(Ordering::Relaxed);
         interrupt::sleep(LOOK_EVERY)?;
-        let now = Instant::now();
-        let stalls = now.since(last) >= LOOK_EVERY + LATE_MIN || runnable() > Some(runnable_max);
+        let is_late = Instant::now().since(last) >= LOOK_EVERY + LATE_MIN;
+        if Instant::now() >= work_at {
+            (work_at, is_overloaded) = (Instant::now() + WORK_EVERY, work() >= WORK * SLOWDOWN_MAX);
+        }
+        let (now, stalls) = (Instant::now(), is_late || is_overloaded);
         stalled_since = stalled_since.or(stalls.then_some(last));
         if let Some(since) = stalled_since.take_if(|_| is_last || !stalls) {
             let (at_ns, until_ns, what) = (since.as_nanos(), now.as_nanos(), WHAT.to_owned());
@@ -76,8 +84,14 @@ fn watch(history: &HistoryFile, has_ended: &AtomicBool) -> io::Result<()> {
     }
 }
 
-/// How many threads run now, or wait for a core.
-fn runnable() -> Option<usize> {
-    let load = fs::read_to_string("/proc/loadavg").ok()?;
-    load.split(' ').nth(3)?.split_once('/')?.0.parse().ok()
+/// Keeps a core busy for [`WORK`], and returns how long that has taken.
+fn work() -> Duration {
+    let start = Instant::now();
+    let (mut last, mut worked) = (start, Duration::ZERO);
+    while worked < WORK {
+        let now = Instant::now();
+        worked += now.since(last).min(READING_MAX);
+        last = now;
+    }
+    last.since(start)
 }
