@@ -110,13 +110,6 @@ pub(crate) fn find(programs: &[Program], name: &str) -> Result<Program, String> 
     found.cloned().ok_or_else(|| format!("there is no test program {name}"))
 }
 
-/// A program of the workspace that is no test. Cargo has built it for the tests, and put it one folder above them.
-pub(crate) fn binary(programs: &[Program], package: &str) -> Result<Program, String> {
-    let tests = find(programs, &format!("{package}/bin"))?;
-    let folder = tests.executable.as_ref().and_then(|file| file.ancestors().nth(2));
-    Ok(Program { executable: folder.map(|folder| folder.join(package)), ..tests })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

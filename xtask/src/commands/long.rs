@@ -24,8 +24,8 @@ enum Work {
     Tests(&'static [&'static str], &'static [&'static str]),
     /// The tests of a store on the other versions of this server.
     Versions(&'static str),
-    /// The lab tortures this store for so many minutes. Two at once would overload 2 cores, which excuses too much.
-    Torture(&'static str, &'static str),
+    /// The lab tortures these stores side by side, for so many minutes.
+    Torture(&'static [&'static str], &'static str),
     Other(fn() -> Outcome),
 }
 
@@ -70,13 +70,11 @@ const PARTS: &[Part] = &[
     part("testbed", Work::Tests(TESTBED, &[])),
     part("lab", Work::Tests(LAB, &["--include-ignored"])),
     part("torture-tests", Work::Tests(TORTURE, &[])),
-    part("torture-local", Work::Torture("local", "10")),
-    part("torture-postgres", Work::Torture("postgres", "10")),
-    part("torture-etcd", Work::Torture("etcd", "10")),
-    part("torture-zookeeper", Work::Torture("zookeeper", "10")),
-    part("torture-redis", Work::Torture("redis", "10")),
-    part("torture-redlock", Work::Torture("redlock", "10")),
-    part("torture-bucket", Work::Torture("bucket", "10")),
+    part("torture-postgres", Work::Torture(&["postgres", "redis", "local"], "10")),
+    part("torture-etcd", Work::Torture(&["etcd"], "10")),
+    part("torture-redlock", Work::Torture(&["redlock", "bucket"], "10")),
+    // A verdict needs 20 faults of each kind, and ZooKeeper's servers start slowly.
+    part("torture-zookeeper", Work::Torture(&["zookeeper"], "14")),
     part("versions-redis", Work::Versions("redis")),
     part("versions-valkey", Work::Versions("valkey")),
     part("versions-postgres", Work::Versions("postgres")),
@@ -125,7 +123,7 @@ impl Work {
         match self {
             Self::Tests(names, args) => long_forms(&programs::build()?, names, args),
             Self::Versions(server) => trials::run(&servers::tests_on(server, &programs::build()?)?),
-            Self::Torture(store, minutes) => torture(store, minutes),
+            Self::Torture(stores, minutes) => torture(stores, minutes),
             Self::Other(work) => work(),
         }
     }
@@ -141,11 +139,18 @@ fn long_forms(built: &[Program], names: &[&str], args: &[&str]) -> Outcome {
     trials::run(&names.iter().map(long_form).collect::<Result<Vec<_>, String>>()?)
 }
 
-/// The lab exits with 0 only for the verdict "holds".
-fn torture(store: &str, minutes: &str) -> Outcome {
-    let lab = programs::binary(&programs::build()?, "cerrojo-lab")?;
-    let args = ["torture", "--store", store, "--minutes", minutes].map(String::from).into();
-    Runs::of(&[Program { name: format!("torture/{store}"), args, ..lab }], 1)?.conclude()
+/// The lab exits with 0 only for the verdict "holds". Debug builds would overload 2 cores, which excuses too much.
+fn torture(stores: &[&str], minutes: &str) -> Outcome {
+    let build = "build --locked --profile fast --target-dir target -p cerrojo-cli -p cerrojo-lab";
+    process::run(&mut process::cargo(build))?;
+    let on = |store: &&str| Program {
+        name: format!("torture/{store}"),
+        executable: Some(process::root().join("target/fast/cerrojo-lab")),
+        folder: process::root(),
+        args: ["torture", "--store", store, "--minutes", minutes].map(String::from).into(),
+        ..Program::default()
+    };
+    Runs::of(&stores.iter().map(on).collect::<Vec<_>>(), stores.len())?.conclude()
 }
 
 /// Finds code that only another feature makes compile, and a missing feature of a dependency, such as `tokio/net`.
@@ -225,7 +230,7 @@ mod tests {
         };
         assert_eq!(names(&[]).unwrap().len(), PARTS.len());
         assert_eq!(names(&["lab", "faults-redis"]).unwrap(), ["faults-redis", "lab"]);
-        assert_eq!(names(&["torture"]).unwrap().len(), 8);
+        assert_eq!(names(&["torture"]).unwrap().len(), 5);
         assert!(names(&["redis"]).unwrap_err().contains("versions-redis"));
     }
 
