@@ -68,14 +68,14 @@ mod tests {
 
     #[test]
     fn programs_are_selected_by_a_part_of_their_names() {
-        let all = ["a/redis", "b/redis", "b/etcd", "cerrojo-lab/torture"]
+        let all = ["a/redis", "b/redis", "b/etcd", "cerrojo-lab/report"]
             .map(|name| Program { name: name.to_owned(), ..Program::default() });
         let selected = |args: &str| {
             select(all.to_vec(), &args.split(' ').map(String::from).collect::<Vec<_>>())
         };
         assert_eq!(selected("redis").unwrap().len(), 2);
         assert_eq!(selected("-- tokens").unwrap().len(), 3);
-        assert_eq!(selected("torture").unwrap().len(), 1);
+        assert_eq!(selected("report").unwrap().len(), 1);
         assert_eq!(selected("etcd -- tokens").unwrap()[0].args, ["tokens"]);
         assert!(selected("oracle").unwrap_err().contains("b/etcd"));
     }

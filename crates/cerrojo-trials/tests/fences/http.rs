@@ -6,18 +6,20 @@ use std::{sync::Arc, time::Duration};
 
 use cerrojo::fence::{
     PresentedGrant,
-    http::{FenceLayer, GrantLayer, headers},
+    http::{FenceLayer, GrantLayer, TableTurns, headers},
+    postgres::FenceTable,
 };
 use cerrojo_testbed::{Direction, need};
 use cerrojo_trials::{LONG, Outcome, Theme, bounded, eventually, millis, runtime, soon};
 use futures_util::future::LocalBoxFuture;
 use hyper::Request;
 use libtest_mimic::Trial;
+use tokio_postgres::NoTls;
 use tower_layer::Layer;
 use tower_service::Service;
 
 use self::site::{KINDS, Site, answer_of, put, reply};
-use crate::servers::{STORE, grant, of_new_store};
+use crate::servers::{STORE, grant, of_new_store, postgres};
 
 type Proof = fn(Arc<Site>) -> LocalBoxFuture<'static, Outcome>;
 
@@ -50,7 +52,22 @@ pub(crate) fn theme() -> Theme {
         })
     });
     let stalled = Trial::test("a_body_that_stalls_is_refused_in_time", stalled_body);
-    Theme::waiting("http", trials.chain([stalled]))
+    let taken = || runtime().block_on(bounded(taken_name()));
+    let taken = Trial::test("postgres::turns_whose_table_name_is_taken_are_refused", taken)
+        .with_ignored_flag(need("postgres").is_ignored());
+    Theme::waiting("http", trials.chain([stalled, taken]))
+}
+
+async fn taken_name() -> Outcome {
+    let server = postgres()?;
+    let config: tokio_postgres::Config = server.url("app", "app").parse()?;
+    let in_table = |name| {
+        Outcome::Ok(TableTurns::new(FenceTable::named("gate", name)?, config.clone(), NoTls))
+    };
+    in_table("shop_turn")?.init(&[]).await?;
+    let refused = in_table("shop")?.init(&[]).await.err().ok_or("it was made")?.to_string();
+    assert!(refused.contains("a schema of its own"), "{refused}");
+    Ok(())
 }
 
 /// Never waits for a turn.

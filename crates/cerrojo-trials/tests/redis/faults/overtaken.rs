@@ -68,7 +68,7 @@ async fn leave() -> Outcome {
     eventually("a place", || two.site.has_key(QUEUE)).await?;
     two.site.proxy.strand()?;
     let error = waiting.await?.err().ok_or("entered")?;
-    assert_eq!(error.kind(), ErrorKind::Contended, "{error}");
+    assert_eq!(error.kind(), ErrorKind::Indeterminate, "{error}");
     holder.release().await?;
     let next = two.others.acquire("a").ttl(ttl(3_000)).wait(LONG).await?;
     two.site.proxy.heal()?;
