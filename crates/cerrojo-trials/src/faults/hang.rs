@@ -29,6 +29,7 @@ pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
         S::trial(shared, "a_late_grant_is_given_back_by_a_client_that_has_waited", after_a_wait),
         // Proves: unknown-outcome
         S::trial(shared, "an_acquire_that_outlives_its_connection_takes_nothing", overtaken),
+        S::trial(shared, "a_short_wait_asks_again_after_its_connection_broke", short_wait),
         S::trial(shared, "a_silent_connection_is_replaced_before_the_lock_is_lost", silent_holder),
         S::trial(shared, "a_waiter_whose_connections_went_silent_enters_by_others", silent_waiter),
     ]
@@ -132,6 +133,22 @@ async fn overtaken(site: impl OneServer) -> Outcome {
     eventually("its answer", || Ok(relay.counts()?.to_client.arrived > before)).await?;
     assert!(site.left().await?.iter().all(|left| left.is_zero()), "it was granted");
     Ok(())
+}
+
+/// The wait ends while the first request could still arrive.
+async fn short_wait(site: impl OneServer) -> Outcome {
+    let locks = site.locks_with_limit(5_000).await?;
+    until("a first cycle", async || Ok(locks.try_acquire("other").await?.release().await.is_ok()))
+        .await?;
+    let before = site.proxy().counts()?.to_server.arrived;
+    site.proxy().strand()?;
+    let cut = async {
+        eventually("the request", || Ok(site.proxy().counts()?.to_server.arrived > before)).await?;
+        Outcome::Ok(site.proxy().cut()?)
+    };
+    let (guard, cut) = tokio::join!(locks.acquire(NAME).wait(millis(4_000)).into_future(), cut);
+    cut?;
+    Ok(guard?.release().await?)
 }
 
 /// With a limit for calls that alone would be too long for this TTL.

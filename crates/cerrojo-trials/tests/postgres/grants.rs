@@ -70,6 +70,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         failover::tokens_rise_where_an_older_copy_of_the_database_takes_its_place,
         failover::a_lease_that_has_ended_does_not_come_back_with_a_restart,
         failover::a_restart_lengthens_no_lease,
+        failover::a_dead_waiter_does_not_come_back_with_a_restart_or_a_promotion,
         failover::a_lease_that_was_refused_does_not_come_back_with_a_promotion,
         failover::a_lease_that_ended_long_before_a_promotion_does_not_come_back,
         failover::a_lease_runs_for_its_ttl_at_a_promoted_standby_whose_clock_is_ahead,

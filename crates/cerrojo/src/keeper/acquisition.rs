@@ -182,7 +182,12 @@ pub(super) async fn acquire<B: Backend>(
             outage.since = Instant::now();
         }
         may_be_granted |= error.kind() == ErrorKind::Indeterminate;
-        if !error.kind().may_pass() || outage.is_over(request, patience) {
+        let is_last = !error.kind().may_pass() || outage.is_over(request, patience);
+        // After a broken connection, the request may still arrive. It would undo a release that came sooner.
+        if let Some(deadline) = error.deadline() {
+            Box::pin(clock::sleep_until(deadline)).await;
+        }
+        if is_last {
             return Attempts { answer: Err(error), may_be_granted };
         }
         tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");

@@ -200,6 +200,11 @@ impl LostSignal {
         &self.0.name
     }
 
+    #[cfg(feature = "blocking")]
+    pub(crate) fn is_given_out(&self) -> bool {
+        self.0.is_given_out()
+    }
+
     /// The owner id for the user, who may pass it on.
     pub(crate) fn give_out_owner(&self) -> OwnerId {
         self.0.mark_given_out();

@@ -5,10 +5,7 @@
 
 use std::time::Duration;
 
-use crate::{
-    Error, ErrorKind,
-    clock::{self, Instant},
-};
+use crate::clock::Instant;
 
 /// By how much the rates of two clocks may differ.
 const DRIFT: u32 = 1_000;
@@ -30,15 +27,6 @@ impl ServerClock {
     }
 }
 
-/// Returns the error of an acquisition once its request can do nothing any more. After a broken connection, the request may still
-/// arrive until its deadline. A retry or a release that came sooner would be undone by it.
-pub(crate) async fn after_deadline(error: Error, deadline: Instant) -> Error {
-    if error.kind() == ErrorKind::Indeterminate {
-        clock::sleep_until(deadline).await;
-    }
-    error
-}
-
 fn micros(length: Duration) -> i64 {
     i64::try_from(length.as_micros()).unwrap_or(i64::MAX)
 }
@@ -52,7 +40,7 @@ mod tests {
         let clock = ServerClock { read_at: Instant::now(), micros: 5_000_000 };
         let until = |after| Instant::now() + Duration::from_secs(after);
         assert_eq!(clock.at(until(2)), 6_998_000);
-        clock::sleep(Duration::from_secs(30_000)).await;
+        crate::clock::sleep(Duration::from_secs(30_000)).await;
         let shown = ServerClock { read_at: Instant::now(), micros: 30_005_000_000 };
         assert!(clock.at(until(2)) < shown.micros, "a request after a night is late at first");
         assert!(shown.at(until(2)) > shown.micros, "and is done by the new reading");

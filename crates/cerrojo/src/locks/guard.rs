@@ -57,6 +57,12 @@ impl<T: Token> Guard<T> {
         self.hold.signal.give_out_owner()
     }
 
+    /// Whether the lease is lost, and another process may still rely on it.
+    #[cfg(feature = "blocking")]
+    pub(super) fn is_left_to_others(&self) -> bool {
+        self.state() == LeaseState::Lost && self.hold.signal.is_given_out()
+    }
+
     /// What the hold takes of its name.
     pub fn share(&self) -> Share {
         self.hold.signal.share()
@@ -185,6 +191,8 @@ impl Guard<FencingToken> {
     }
 
     /// The holder's proof of its grant, for a resource that asks the store itself, such as a guarded transaction.
+    ///
+    /// It has the owner id, and so gives that out as [`owner`](Guard::owner) does.
     pub fn claim(&self) -> Claim {
         let (name, owner) = (self.name().clone(), self.owner());
         Claim { name, owner, token: self.token(), store: self.store_id(), share: self.share() }

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt};
 
-use crate::{HolderInfo, InvalidName, InvalidShare, InvalidTtl};
+use crate::{HolderInfo, InvalidName, InvalidShare, InvalidTtl, clock::Instant};
 
 /// The result of everything that asks a store.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -57,6 +57,8 @@ struct Inner {
     source: Option<Box<dyn StdError + Send + Sync>>,
     /// Whether the message has the source's text in it.
     is_source_told: bool,
+    /// Until when the request that has failed may still arrive and take effect, if the store has such a deadline.
+    deadline: Option<Instant>,
 }
 
 impl Error {
@@ -68,6 +70,7 @@ impl Error {
             holder: None,
             source: None,
             is_source_told: false,
+            deadline: None,
         }))
     }
 
@@ -83,6 +86,18 @@ impl Error {
         let mut error = self.with_source(source);
         error.0.is_source_told = true;
         error
+    }
+
+    /// Adds the deadline that the failed request has carried to the store.
+    #[cfg(any(feature = "postgres", feature = "redis"))]
+    pub(crate) fn with_deadline(mut self, deadline: Instant) -> Self {
+        self.0.deadline = Some(deadline).filter(|_| self.kind() == ErrorKind::Indeterminate);
+        self
+    }
+
+    /// Until when a request with an unknown outcome may still take effect. `None`: no time is known.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.0.deadline
     }
 
     /// Adds the holder of the lock.

@@ -67,6 +67,17 @@ fn dropping_a_broken_guard_leaves_what_another_process_was_promised() -> Result<
 }
 
 #[test]
+fn dropping_a_broken_guard_that_nobody_else_knows_waits_for_the_release() -> Result<()> {
+    let (own, other) = (locks(), locks());
+    let guard = own.request("kept secret").ttl(Duration::from_secs(3)).acquire()?;
+    other.break_lock("kept secret", Break::AtExpiry)?;
+    assert_eq!(guard.sleep(Wait::Forever).unwrap_err().kind(), ErrorKind::Lost);
+    drop(guard);
+    assert_eq!(other.holder("kept secret")?, None);
+    Ok(())
+}
+
+#[test]
 fn a_detached_lease_is_resumed_and_passes_a_fence() -> Result<(), Box<dyn std::error::Error>> {
     let (folder, first) = (tempfile::tempdir()?, locks().acquire("resumed")?);
     let (log, owner, token) =

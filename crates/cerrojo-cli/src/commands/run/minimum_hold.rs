@@ -130,39 +130,57 @@ impl MinimumHold<'_> {
     /// Renews and detaches the leases. A signal ends only the wait for the store: the leases are detached all the same.
     async fn leave_in_store(&self, held: Held, runner: &mut Runner<'_>) -> Result<Waited<()>> {
         let valid_until = held.valid_until();
-        let (mut outcome, waited) = match runner.unless_interrupted(self.renew_all(&held)).await {
+        let (renewed, waited) = match runner.unless_interrupted(self.renew_all(&held)).await {
             Waited::Ready(renewed) => (renewed, Waited::Ready(())),
             Waited::Interrupted(signal) => {
                 let message = "a signal ended the wait for the store";
-                (Err(Error::new(ErrorKind::Indeterminate, message)), Waited::Interrupted(signal))
+                let unknown = |_| Err(Error::new(ErrorKind::Indeterminate, message));
+                (held.iter().map(unknown).collect(), Waited::Interrupted(signal))
             }
         };
-        if outcome.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
-            // A broken lease cannot be renewed, but has protected the command. Only its release tells it from one that is gone.
-            if held.release().await.is_ok() {
-                let names = self.names.joined("or");
-                let message =
-                    format!("{names} was broken, and is free before --hold-at-least ends");
-                return Err(Error::new(ErrorKind::Indeterminate, message));
-            }
-        } else {
-            for guard in held {
-                outcome = outcome.and(guard.detach().await);
-            }
+        let mut errors = Vec::new();
+        for (guard, renewed) in held.into_iter().zip(renewed) {
+            errors.extend(self.leave(guard, renewed, valid_until).await.err());
         }
-        outcome.or_else(|error| self.judge(error, valid_until)).map(|()| waited)
+        // A loss decides the exit code, so it goes first.
+        let first = errors.into_iter().min_by_key(|error| error.kind() != ErrorKind::Lost);
+        first.map_or(Ok(waited), Err)
+    }
+
+    /// Detaches one lease, or releases it if it is broken.
+    async fn leave(
+        &self,
+        guard: AnyGuard,
+        renewed: Result<()>,
+        valid_until: Option<Instant>,
+    ) -> Result<()> {
+        let name = guard.name().clone();
+        let outcome = match renewed {
+            // A broken lease cannot be renewed, but has protected the command. Only its release tells it from one that is gone.
+            Err(error) if error.kind() == ErrorKind::Lost => {
+                if guard.release().await.is_ok() {
+                    let message =
+                        format!("`{name}` was broken, and is free before --hold-at-least ends");
+                    return Err(Error::new(ErrorKind::Indeterminate, message));
+                }
+                Err(error)
+            }
+            renewed => renewed.and(guard.detach().await),
+        };
+        outcome.or_else(|error| self.judge(&name, error, valid_until))
     }
 
     /// Sets the end of each lease in the store. The guards are still kept, so an outage is survived as during the command.
-    async fn renew_all(&self, held: &Held) -> Result<()> {
-        let mut outcome = Ok(());
+    async fn renew_all(&self, held: &Held) -> Vec<Result<()>> {
+        let mut outcomes = Vec::new();
         for guard in held {
-            // A lease that is lost stays lost, and the detach reports it.
-            let Some(valid_until) = guard.valid_until() else { continue };
-            let (end, renew) = (valid_until.min(self.end()), async || self.renew(guard).await);
-            outcome = outcome.and(self.through_outage(guard.name(), end, renew).await);
+            let (name, renew) = (guard.name(), async || self.renew(guard).await);
+            outcomes.push(match guard.valid_until() {
+                Some(until) => self.through_outage(name, until.min(self.end()), renew).await,
+                None => Err(Error::new(ErrorKind::Lost, format!("the lease of `{name}` is lost"))),
+            });
         }
-        outcome
+        outcomes
     }
 
     async fn renew(&self, guard: &AnyGuard) -> Result<()> {
@@ -195,7 +213,7 @@ impl MinimumHold<'_> {
     }
 
     /// What an error means for the user. `valid_until` is the validity when the command ended.
-    fn judge(&self, error: Error, valid_until: Option<Instant>) -> Result<()> {
+    fn judge(&self, name: &LockName, error: Error, valid_until: Option<Instant>) -> Result<()> {
         // A renewal is `Corrupt` if the store was replaced by another one.
         let is_gone = matches!(error.kind(), ErrorKind::Lost | ErrorKind::Corrupt);
         // A lease that has ended on time has protected the whole command.
@@ -206,8 +224,7 @@ impl MinimumHold<'_> {
         if valid_until.is_some_and(|until| until >= self.end()) {
             return Ok(());
         }
-        let message =
-            format!("{} may be free before --hold-at-least ends", self.names.joined("or"));
+        let message = format!("`{name}` may be free before --hold-at-least ends");
         Err(Error::new(ErrorKind::Indeterminate, message).with_source(error))
     }
 }

@@ -9,6 +9,8 @@ pub(crate) const TRIALS: Trials = &[
     ("a_minimum_hold_survives_an_outage_at_the_end_of_the_job", outage_at_the_end_of_the_job),
     ("a_loss_that_only_the_minimum_hold_reveals_is_79", loss_during_the_job),
     ("a_break_during_a_short_job_ends_its_minimum_hold", break_during_the_job),
+    ("a_break_of_one_name_leaves_the_minimum_hold_of_the_other", break_of_one_name),
+    ("a_break_that_was_noticed_frees_the_lock_when_the_job_ends", noticed_break),
 ];
 
 fn outage_at_the_end_of_the_job(store: &dyn Store) {
@@ -51,5 +53,29 @@ fn break_during_the_job(store: &dyn Store) {
     let run = runner.finish();
     run.assert_code(0);
     assert!(run.stderr.contains("--hold-at-least"), "{run:?}");
+    assert_eq!(world.attempt(&["x"]), 0);
+}
+
+fn break_of_one_name(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
+    let runner = world.enter("in", &["x", "-a", "y", "--ttl", "1m", "--hold-at-least", "10m"]);
+    world.run(&["break", "x", "--yes"]).assert_code(0);
+    world.let_go();
+    let run = runner.finish();
+    run.assert_code(0);
+    assert!(run.stderr.contains("`x` was broken"), "{run:?}");
+    assert_eq!((world.attempt(&["x"]), world.attempt(&["y"])), (0, 75));
+}
+
+fn noticed_break(store: &dyn Store) {
+    let site = store.site();
+    let world = site.world();
+    let options = ["x", "--ttl", "15s", "--hold-at-least", "15s", "--on-lost", "ignore"];
+    let runner = world.enter("in", &options);
+    world.run(&["break", "x", "--yes"]).assert_code(0);
+    eventually("the runner notices the break", || runner.said().contains("lost"));
+    world.let_go();
+    runner.finish().assert_code(79);
     assert_eq!(world.attempt(&["x"]), 0);
 }

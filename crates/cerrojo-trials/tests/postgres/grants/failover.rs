@@ -6,9 +6,9 @@ use std::{sync::Arc, time::Duration};
 use cerrojo::{
     Deadline, ErrorKind, Instant, LeaseState, LockName, Locker, OwnerId, clock, spi::Inspect,
 };
-use cerrojo_testbed::PostgresServer;
+use cerrojo_testbed::{PostgresServer, Proxy};
 use cerrojo_trials::{LONG, Outcome, kind, soon, ttl, until};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use super::site::Site;
 use crate::server::{Locks, OnServer, ROLE, connect, fast};
@@ -250,6 +250,40 @@ pub(crate) async fn a_restart_lengthens_no_lease(_: Site) -> Outcome {
     let left = locks.holder_of("a").await?.and_then(|holder| holder.ends_in).ok_or("it is free")?;
     assert!(left <= Duration::from_secs(600), "{left:?}");
     Ok(())
+}
+
+// Proves: progress
+pub(crate) async fn a_dead_waiter_does_not_come_back_with_a_restart_or_a_promotion(
+    _: Site,
+) -> Outcome {
+    let pair = Pair::start().await?;
+    let (locks, session) = (pair.locks().await?, pair.primary.session().await?);
+    let relay = Proxy::start(pair.primary.server.port())?;
+    let url = pair.primary.url().replace(&pair.primary.server.address(), &relay.address());
+    let doomed = Locker::new(connect(&url).await?);
+    let mut waiters = JoinSet::new();
+    for name in ["a", "b"] {
+        locks.acquire(name).ttl(ttl(3_600_000)).await?.detach().await?;
+        let doomed = doomed.clone();
+        waiters.spawn(async move { doomed.acquire(name).await.map(drop) });
+        until("a waiter", async || Ok(session.waiting(name).await? == 1)).await?;
+    }
+    relay.refuse()?;
+    relay.cut()?;
+    let ago = "clock_timestamp() - interval '1 min'";
+    for (table, column) in [("lock_waiter", "alive_until"), ("lock", "expires_at")] {
+        session.ask(&format!("UPDATE \"cerrojo\".\"{table}\" SET {column} = {ago}")).await?;
+    }
+    let is_free = async |name| {
+        let locks = pair.locks().await?;
+        until("an answer", async || Ok(locks.holder_of(name).await.is_ok())).await?;
+        Outcome::Ok(locks.try_acquire(name).await?.release().await?)
+    };
+    pair.primary.server.restart()?;
+    is_free("a").await?;
+    pair.standby.await_caught_up(&pair.primary.server)?;
+    pair.fail_over()?;
+    is_free("b").await
 }
 
 /// By the standby's clock, which is behind, the lease still runs.

@@ -1,6 +1,6 @@
 //! Servers that do not answer, or too late: every call ends in time, and all works again afterwards on the same value.
 
-use cerrojo::{ErrorKind, clock};
+use cerrojo::{ErrorKind, backend::redis::Redis, clock};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
     LONG, Outcome, bounded, eventually,
@@ -14,6 +14,7 @@ use super::site::{Locks, Site, connect};
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("a_server_a_little_faster_than_the_limit_serves_all", just_in_time),
+        trial("a_far_server_is_connected_within_three_round_trips", far_server),
         // Proves: bounded-cost
         trial("connections_stay_one_over_many_cycles_and_faults", constant_connections),
         trial("waiters_outlive_a_server_that_hangs", hung_waiters),
@@ -23,6 +24,12 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 async fn locks_of(site: &Site) -> cerrojo::Result<Locks> {
     connect(&site.url(&format!("call_limit_ms={}", LIMIT.as_millis()))).await
+}
+
+async fn far_server() -> Outcome {
+    let site = Site::start()?;
+    site.proxy.delay(Direction::ToClient, millis(1_500))?;
+    Ok(Redis::connect(&site.url("call_limit_ms=4400")).await.map(drop)?)
 }
 
 async fn just_in_time() -> Outcome {

@@ -1,8 +1,9 @@
 //! Answers that come when nobody can use them any more.
 
 use cerrojo::{ErrorKind, LeaseState, clock};
-use cerrojo_testbed::{Direction, Process};
+use cerrojo_testbed::{Direction, Process, Proxy};
 use cerrojo_trials::{LONG, Outcome, eventually, kind, millis, trial, ttl};
+use futures_util::future::join_all;
 use libtest_mimic::{Failed, Trial};
 
 use super::{
@@ -13,6 +14,8 @@ use super::{
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("a_request_that_arrives_late_leaves_nothing", late_request),
+        // Proves: unknown-outcome
+        trial("a_request_that_is_repeated_after_a_batch_takes_nothing_late", after_a_batch),
         // Proves: unknown-outcome
         trial("a_client_stopped_before_it_reads_is_never_handed_what_has_expired", stopped_client),
         trial("a_stopped_client_that_waits_enters_in_its_turn", stopped_waiter),
@@ -25,6 +28,44 @@ async fn warm() -> Result<(Site, Locks, Locks), Failed> {
     let (locks, others) = (connect(&site.url("call_limit_ms=500")).await?, site.locks().await?);
     drop(others.acquire("other").await?.detach().await);
     Ok((site, locks, others))
+}
+
+/// The repeated request has a later deadline than the batch. A relay still has it when its connection breaks.
+async fn after_a_batch() -> Outcome {
+    let site = Site::start()?;
+    let relay = Proxy::start(site.server.port())?;
+    site.proxy.lead_to(relay.port())?;
+    let locks = connect(&site.url("call_limit_ms=4000")).await?;
+    let others = connect(&format!("redis://{}", site.server.address())).await?;
+    let names: Vec<_> = (0..16).map(|number| format!("lock-{number}")).collect();
+    let try_all = async |locks: &Locks| {
+        join_all(names.iter().map(|name| locks.try_acquire(name).ttl(ttl(60_000)).into_future()))
+            .await
+    };
+    locks.try_acquire("other").await?.release().await?;
+    let held = try_all(&others).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    // The server then knows the batch's script.
+    try_all(&locks).await;
+    site.proxy.hold(Direction::ToClient)?;
+    let cut = async {
+        clock::sleep(millis(2_000)).await;
+        let before = relay.counts()?.to_server.arrived;
+        relay.strand()?;
+        site.proxy.flow(Direction::ToClient)?;
+        eventually("the repeats", || Ok(relay.counts()?.to_server.arrived > before)).await?;
+        Outcome::Ok(site.proxy.cut()?)
+    };
+    let (answers, cut) = tokio::join!(try_all(&locks), cut);
+    cut?;
+    assert!(answers.iter().all(Result::is_err));
+    for guard in held {
+        guard.release().await?;
+    }
+    let before = relay.counts()?.to_client.arrived;
+    relay.heal()?;
+    eventually("their answers", || Ok(relay.counts()?.to_client.arrived > before)).await?;
+    assert_eq!(others.list(None, 100).await?, []);
+    Ok(())
 }
 
 /// Request and giving back arrive in order.

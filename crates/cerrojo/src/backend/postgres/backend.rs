@@ -15,7 +15,6 @@ use crate::{
     kit::{
         error::{At, StoreError},
         lease::Terms,
-        server_clock::after_deadline,
         waiters::HandOver,
     },
     runtime::backoff::Backoff,
@@ -47,18 +46,14 @@ impl Postgres {
         let (ttl, identity) = (request.ttl(), Arc::clone(request.identity()));
         let operation = Operation::Acquire { ttl, identity, channel, asked };
         let whose = Whose::of(request);
-        let answer = match self.inner.ask(whose, operation).await {
-            Err(error) => {
-                return Err(Box::pin(after_deadline(error, asked + self.inner.call_limit)).await);
-            }
-            Ok(Answer::OtherTotal(total)) => {
-                return Err(other_total(whose.name, whose.share, total));
-            }
+        let answer = self.inner.ask(whose, operation).await;
+        let answer = match answer.map_err(|it| it.with_deadline(asked + self.inner.call_limit))? {
+            Answer::OtherTotal(total) => return Err(other_total(whose.name, whose.share, total)),
             // The owner is granted again what it has, which is a share.
-            Ok(Answer::Held(Held { is_own: true, share, .. })) => {
+            Answer::Held(Held { is_own: true, share, .. }) => {
                 self.inner.ask(Whose { share, ..whose }, Operation::Renew { ttl }).await?
             }
-            Ok(answer) => answer,
+            answer => answer,
         };
         Ok((asked, answer))
     }

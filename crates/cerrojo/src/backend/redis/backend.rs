@@ -17,7 +17,6 @@ use crate::{
     kit::{
         error::StoreError,
         lease::{Terms, lost_unless},
-        server_clock::after_deadline,
         waiters::HandOver,
     },
     spi::{Acquired, Backend, Refusal, Request, other_total},
@@ -44,15 +43,7 @@ impl Redis {
         waits: bool,
     ) -> Result<Result<RedisLease, answer::Denial>> {
         let asked = Instant::now();
-        let answer = match self.inner.ask(keys, request, (asked, waits)).await {
-            Ok(answer) => answer,
-            Err(error) => {
-                return Err(
-                    Box::pin(after_deadline(error, asked + self.inner.config.call_limit)).await
-                );
-            }
-        };
-        Ok(match answer {
+        Ok(match self.inner.ask(keys, request, (asked, waits)).await? {
             Answer::Refused(refusal) => Err(refusal),
             Answer::Granted(stamp) => {
                 let stamp = stamp.with_ttl(millis(request.ttl().get()));

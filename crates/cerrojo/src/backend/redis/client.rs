@@ -138,18 +138,20 @@ impl RedisClient {
             }
             call
         };
+        let mut deadline = asked;
         let answer = match &self.replicas {
-            Some(replicas) => Box::pin(replicas.run(script, call, answer::is_grant))
+            Some(replicas) => Box::pin(replicas.run(script, call, answer::is_grant, &mut deadline))
                 .await
                 .and_then(answer::of_acquire),
             None => {
-                self.acquire_batched(keys, request, may_hold && is_exclusive, (script, call)).await
+                let may_batch = may_hold && is_exclusive;
+                self.acquire_batched(keys, request, may_batch, (script, call), &mut deadline).await
             }
         };
         if !may_hold && answer.is_ok() {
             self.may_hold.store(true, Ordering::Relaxed);
         }
-        answer.at(&self.endpoint)
+        answer.at(&self.endpoint).map_err(|error| error.with_deadline(deadline))
     }
 
     fn call_to_acquire(
@@ -170,13 +172,14 @@ impl RedisClient {
         call
     }
 
-    /// Tries a batch first, which can take a free lock as a whole.
+    /// Tries a batch first, which can take a free lock as a whole. Sets `deadline` to that of the last request.
     async fn acquire_batched(
         &self,
         keys: &Keys,
         request: &Request,
         may_batch: bool,
         (script, call): (&Script, impl Fn() -> Cmd),
+        deadline: &mut Instant,
     ) -> Result<Answer, RedisError> {
         let mut exchange = self.link.exchange(self.link.limit()).await?;
         let batch_call = || {
@@ -185,11 +188,13 @@ impl RedisClient {
             batch_call
                 .with(self.config.format.details(request.identity()), millis(request.ttl().get()))
         };
+        *deadline = exchange.deadline();
         if may_batch
             && let Some(since @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await?
         {
             return Ok(Answer::Granted(Stamp { since, ends: 0 }));
         }
+        *deadline = exchange.deadline();
         answer::of_acquire(exchange.run_in_time(script, call).await?)
     }
 

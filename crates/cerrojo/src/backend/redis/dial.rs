@@ -134,13 +134,9 @@ impl Dial {
         matches!(self.topology, Topology::Cluster(..))
     }
 
-    /// Connects, and subscribes to the channel if one is given. The caller sets the time limit.
-    pub(crate) async fn dial(
-        &self,
-        subscription: Option<&(Listener, String)>,
-    ) -> Result<Connection, RedisError> {
+    /// The caller sets the time limit.
+    pub(super) async fn dial(&self, listener: Option<&Listener>) -> Result<Connection, RedisError> {
         let ended = Arc::new(AtomicBool::new(false));
-        let listener = subscription.map(|(listener, _)| listener);
         let config = || without_timeouts().set_push_sender(push_handler(listener, &ended));
         let to = match &self.topology {
             Topology::Server(location) => {
@@ -169,13 +165,18 @@ impl Dial {
                 }
             }
         };
-        let mut connection = Connection::new(to, ended);
-        if let Some((_, channel)) = subscription
-            && let Err(error) = connection.subscribe(channel).await
-        {
-            return Err(self.why(error).await);
+        Ok(Connection::new(to, ended))
+    }
+
+    pub(super) async fn subscribe(
+        &self,
+        mut connection: Connection,
+        channel: &str,
+    ) -> Result<(), RedisError> {
+        match connection.subscribe(channel).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.why(error).await),
         }
-        Ok(connection)
     }
 
     /// A connection to one server, with its batches.

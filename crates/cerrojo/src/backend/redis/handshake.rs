@@ -41,29 +41,44 @@ pub(crate) trait Probe: Send + Sync {
 }
 
 impl Handshake {
+    /// The steps go side by side, so that a distant server is connected within the time limit.
     pub(super) async fn connect(
         &self,
         dial: &Dial,
         deadlines: &Deadlines,
     ) -> Result<Connection, RedisError> {
-        let subscription = self.subscription.as_ref();
-        let mut connection = dial.dial(subscription).await?;
-        self.check(dial, &mut connection, deadlines).await?;
-        // Locks must not wait for a stalled node of a cluster.
-        if self.check_info.is_some()
-            && let Ok(proved) =
-                clock::within(dial.limit / 4, check_scripting(&mut connection)).await
-        {
-            proved.map_err(RedisError::Dial)?;
+        let (listener, channel) = self.subscription.as_ref().map(|(it, of)| (it, of)).unzip();
+        let mut connection = dial.dial(listener).await?;
+        let same = connection.clone();
+        let subscribe = async {
+            let Some(channel) = channel else { return Ok(()) };
+            dial.subscribe(same.clone(), channel).await
+        };
+        let (subscribed, checked, may_script, loaded) = tokio::join!(
+            biased;
+            subscribe,
+            self.check(dial, &mut connection, deadlines),
+            self.check_scripting(dial, same.clone()),
+            self.load(&same),
+        );
+        subscribed.and(checked).and(may_script).and(loaded).map(|()| connection)
+    }
+
+    async fn check_scripting(&self, dial: &Dial, mut on: Connection) -> Result<(), RedisError> {
+        if self.check_info.is_none() {
+            return Ok(());
         }
+        // Locks must not wait for a stalled node of a cluster.
+        let proved = clock::within(dial.limit / 4, run_script(&mut on)).await;
+        proved.unwrap_or(Ok(())).map_err(RedisError::Dial)
+    }
+
+    async fn load(&self, connection: &Connection) -> Result<(), RedisError> {
         let loaded = self.loads.iter().map(|script| {
             let mut same = connection.clone();
             async move { same.ask(&script.load()).await }
         });
-        for loaded in join_all(loaded).await {
-            permitted(loaded)?;
-        }
-        Ok(connection)
+        join_all(loaded).await.into_iter().try_for_each(|loaded| permitted(loaded).map(drop))
     }
 
     pub(super) async fn check(
@@ -126,7 +141,7 @@ fn permitted(answer: redis::RedisResult<Value>) -> Result<Option<Value>, RedisEr
 }
 
 /// Checks that the user may run scripts, before it takes a lock that it could not release.
-async fn check_scripting(connection: &mut Connection) -> RedisResult<()> {
+async fn run_script(connection: &mut Connection) -> RedisResult<()> {
     let script = Script::new("return 1");
     let no_keys: [&str; 0] = [];
     let by_hash = script.call(&no_keys);

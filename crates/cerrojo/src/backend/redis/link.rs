@@ -112,6 +112,11 @@ impl Exchange<'_> {
         Ok(Some(answer))
     }
 
+    /// The end of the time limit. An acquisition that arrives later does nothing.
+    pub(super) fn deadline(&self) -> Instant {
+        self.limit.1
+    }
+
     /// Restarts the time limit.
     pub(crate) fn restart_limit(&mut self) {
         self.limit.1 = Instant::now() + self.limit.0;

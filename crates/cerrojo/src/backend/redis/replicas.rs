@@ -15,7 +15,7 @@ use redis::{Cmd, Value};
 use tokio::sync::Mutex;
 
 use super::{dial::Dial, error::RedisError, handshake::Handshake, link::Link, script::Script};
-use crate::clock;
+use crate::clock::{self, Instant};
 
 /// How many such connections there are.
 const CONNECTIONS: usize = 4;
@@ -36,18 +36,22 @@ impl Replicas {
 
     /// Runs the script. If the answer is a grant, waits until enough replicas have it.
     ///
-    /// After an error the owner may hold the lock, and must release it.
+    /// After an error the owner may hold the lock, and must release it. Sets `deadline` to that of the request.
     pub(super) async fn run(
         &self,
         script: &Script,
         call: impl Fn() -> Cmd,
         is_grant: impl Fn(&Value) -> bool,
+        deadline: &mut Instant,
     ) -> Result<Value, RedisError> {
         let turn = self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
         let link = self.links.iter().cycle().nth(turn).ok_or(RedisError::Busy(self.limit))?;
         let turn = clock::within(self.limit, link.lock()).await;
         let link = turn.map_err(|_| RedisError::Busy(self.limit))?;
-        let answer = link.exchange(self.limit).await?.run_in_time(script, call).await?;
+        let mut exchange = link.exchange(self.limit).await?;
+        *deadline = exchange.deadline();
+        let answer = exchange.run_in_time(script, call).await?;
+        drop(exchange);
         if is_grant(&answer) {
             self.wait(&link).await?;
         }

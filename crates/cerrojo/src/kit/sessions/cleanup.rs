@@ -18,17 +18,27 @@ use crate::{
 /// The pause between attempts to remove an entry.
 const PAUSES: Pauses = Pauses::millis(50, 1_000);
 
-/// The start of the current TTL.
+/// The start of the current TTL, and whether the session was given up for its silence.
 #[derive(Debug)]
 pub(super) struct LastHeartbeat(pub(super) AtomicU64);
 
+/// The bit for a session that was given up. No instant has it, so no heartbeat clears it.
+const GIVEN_UP: u64 = 1 << 63;
+
 impl LastHeartbeat {
     pub(super) fn get(&self) -> Instant {
-        Instant::from_nanos(self.0.load(Ordering::Acquire))
+        Instant::from_nanos(self.0.load(Ordering::Acquire) & !GIVEN_UP)
     }
 
-    pub(super) fn set(&self, instant: Instant) {
-        self.0.fetch_max(instant.as_nanos(), Ordering::AcqRel);
+    /// False: the session was given up, and is closed although the store has taken this heartbeat.
+    pub(super) fn set(&self, instant: Instant) -> bool {
+        self.0.fetch_max(instant.as_nanos(), Ordering::AcqRel) & GIVEN_UP == 0
+    }
+
+    /// False: there has been a heartbeat since `last`.
+    fn give_up(&self, last: Instant) -> bool {
+        let (last, order) = (last.as_nanos(), Ordering::AcqRel);
+        self.0.compare_exchange(last, last | GIVEN_UP, order, Ordering::Acquire).is_ok()
     }
 }
 
@@ -101,8 +111,9 @@ impl<S: Session> CleanupTask<S> {
     async fn work(&mut self) {
         let mut is_in_use = true;
         while is_in_use || !self.removals.is_empty() {
-            let silent = self.heartbeat.get() + self.session.ttl().get();
-            if Instant::now() >= silent {
+            let last = self.heartbeat.get();
+            let silent = last + self.session.ttl().get();
+            if Instant::now() >= silent && self.heartbeat.give_up(last) {
                 return;
             }
             let due = self.removals.iter().map(|removal| removal.due).min().unwrap_or(silent);

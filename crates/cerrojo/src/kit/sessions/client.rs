@@ -26,7 +26,7 @@ use crate::{
 
 /// How many attempts a request makes without a pause when its session or entry disappears.
 pub(super) const TRIES_MAX: u32 = 3;
-/// How long a session that cannot wait is asked for, where sessions are few.
+/// How long a session that cannot wait is asked for.
 pub(crate) const INSIST_FOR: Duration = Duration::from_secs(3);
 /// Its pauses. They are shorter than those of a newcomer, so it gets the next free session.
 const INSIST_PAUSES: Pauses = Pauses::millis(5, 50);
@@ -84,23 +84,31 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
-    /// Opens a session for a lock that is already granted, and that others wait for. Where sessions are few, it closes the
-    /// unused ones of this process and retries.
-    pub(super) async fn insist<T, F>(&self, open: impl Fn() -> F) -> Result<T>
+    /// Opens a session for a lock that is already granted, and that others wait for. It retries after the errors that `may_pass`.
+    pub(super) async fn insist<T, F>(
+        &self,
+        open: impl Fn() -> F,
+        may_pass: impl Fn(&Error) -> bool,
+    ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
         let (end, mut backoff) = (Instant::now() + INSIST_FOR, Backoff::default());
         loop {
-            let opened = open().await;
-            let is_refused = opened.as_ref().is_err_and(|it| it.kind() == ErrorKind::Unavailable);
-            if !is_refused || !self.store.has_few_sessions() || Instant::now() >= end {
-                return opened;
+            let error = match open().await {
+                Err(error) if may_pass(&error) && Instant::now() < end => error,
+                opened => return opened,
+            };
+            if self.lacks_sessions(&error) {
+                self.pool.close_unused();
             }
-            drop(opened);
-            self.pool.close_unused();
             clock::sleep(backoff.next(INSIST_PAUSES)).await;
         }
+    }
+
+    /// Whether the servers may have refused a session because this machine has too many.
+    pub(super) fn lacks_sessions(&self, error: &Error) -> bool {
+        error.kind() == ErrorKind::Unavailable && self.store.has_few_sessions()
     }
 
     /// The session in which the owner may have an entry already, or else the one for its TTL.

@@ -193,7 +193,11 @@ impl<S: Session> LiveSession<S> {
             *last = Some(FailedHeartbeat { sent, error: Arc::clone(error) });
         }
         let heartbeat = heartbeat.map_err(shared)?;
-        self.heartbeat.set(heartbeat);
+        // Otherwise a lock could move in, and the close would free it.
+        if !self.heartbeat.set(heartbeat) {
+            let message = "the session was closed after a TTL without a heartbeat";
+            return Err(Error::new(ErrorKind::Lost, message));
+        }
         Ok(heartbeat)
     }
 

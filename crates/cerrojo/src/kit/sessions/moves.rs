@@ -170,7 +170,8 @@ impl<S: SessionStore> Client<S> {
         let (mut wanted, mut ended) = (ttl, 0);
         for _ in 0..MOVES_MAX {
             let begun = Instant::now();
-            let alone = self.insist(|| self.store.open(wanted, SessionEnd::Ttl)).await?;
+            let open = || self.store.open(wanted, SessionEnd::Ttl);
+            let alone = self.insist(open, |error| self.lacks_sessions(error)).await?;
             let moved = match move_to(&alone, name, owner).await {
                 // The session has ended, not the lock: it took longer than its TTL.
                 Err(error) if error.kind() == ErrorKind::Lost => {

@@ -291,7 +291,10 @@ impl<S: SessionStore> Client<S> {
             if short.has_ended() {
                 return Ok(MovedWaiter::Not);
             }
-            let own = match self.insist(|| self.session_asked(request, request.ttl())).await {
+            // The entry keeps its turn while the short session lives.
+            let may_pass = |error: &Error| error.kind().may_pass() && !short.has_ended();
+            let open = || self.session_asked(request, request.ttl());
+            let own = match self.insist(open, may_pass).await {
                 Ok(own) if own.session.ttl() > short.session.ttl() => own,
                 // A fresh grant would get no longer session.
                 Ok(_) => return Ok(MovedWaiter::Not),

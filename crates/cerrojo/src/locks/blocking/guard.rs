@@ -6,7 +6,7 @@ use super::thread::{LockerThread, block_on};
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
-    Claim, LeaseState, LockGuard, Result, Wait,
+    Claim, LockGuard, Result, Wait,
     locks::guard::{check_not_lost, from_borrowed_guard, run_until_lost},
     values::presented::{PresentedGrant, PresentedToken},
 };
@@ -113,7 +113,7 @@ impl<G: LockGuard> Drop for Guard<G> {
     fn drop(&mut self) {
         // Only the user's own release may end a broken lease that others rely on.
         let end = |guard: crate::ApproximateGuard| async move {
-            if guard.state() == LeaseState::Lost { Ok(()) } else { guard.release().await }
+            if guard.is_left_to_others() { Ok(()) } else { guard.release().await }
         };
         // The keeper retries a release that has failed.
         drop(self.end(end));

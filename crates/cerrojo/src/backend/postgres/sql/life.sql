@@ -47,11 +47,11 @@ $$;
 -- The first request of a new life prepares the store for it, and the others wait for that.
 --
 -- Tokens go on above the milliseconds since 2025, which is all that a store without lock_leap has relied on. The last step calls that trigger. And the clock
--- may be another one than before: no lease has more than its TTL left, and each waiter has its time to send a heartbeat.
+-- may be another one than before: no lease has more than its TTL left.
 --
 -- A restart lengthens no lease. A promoted server may lack the last renewals, so there each lease that runs has its whole TTL again. Its clock may be up to
 -- 10 s ahead of the old one, so any other lease gets those 10 s more. But one that ended before the last commit that was replayed stays ended: both times are
--- by the old clock.
+-- by the old clock. A waiter's place is such a lease, of 30 s.
 --
 -- The caller may have sequential scans turned off: their cost then seems so high that each statement would be compiled first.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_live"() RETURNS void
@@ -95,7 +95,11 @@ BEGIN
         ELSE 'infinity' END)
     WHERE l.owner IS NOT NULL;
     UPDATE "cerrojo"."lock_waiter" w
-    SET alive_until = greatest(least(w.alive_until, clock_timestamp() + interval '30 s'), since + interval '30 s');
+    SET alive_until = least(clock_timestamp() + interval '30 s', CASE
+        WHEN NOT is_promoted THEN w.alive_until
+        WHEN w.alive_until <= last_commit THEN least(w.alive_until, since)
+        WHEN w.alive_until <= since THEN w.alive_until + interval '10 s'
+        ELSE 'infinity' END);
     UPDATE "cerrojo"."lock_life" l SET life = this_life;
 END
 $$;

@@ -40,6 +40,25 @@ async fn resumes_side_by_side_share_their_heartbeats() {
     assert!(script.beats() - before <= 2, "{} heartbeats", script.beats() - before);
 }
 
+/// The session's heartbeat is under way when it has been silent for a TTL.
+// Proves: detached-lease
+#[tokio::test(start_paused = true)]
+async fn a_resume_moves_no_lock_into_a_session_that_is_being_closed() {
+    for early_ms in 0..10 {
+        let script = Script::default();
+        script.close_late();
+        let (locks, silent) = (shared(&script), Instant::now() + Duration::from_secs(10));
+        granted(&locks, "other", secs(10)).await.release().await.unwrap();
+        pass(Duration::from_secs(5)).await;
+        let mut lease = granted(&shared(&script), "a", secs(10)).await;
+        lease.detach().await.unwrap();
+        clock::sleep_until(silent - Duration::from_millis(early_ms)).await;
+        let mut resumed = locks.resume(&name("a"), lease.owner(), secs(10)).await.unwrap();
+        pass(Duration::from_secs(1)).await;
+        assert!(resumed.renew().await.is_ok(), "lost, if resumed {early_ms} ms before the close");
+    }
+}
+
 /// As a keeper does: at each third of the TTL.
 async fn keep(kept: &mut [Leased; 1], length: Duration) {
     let pause = kept[0].ttl().get() / 3;

@@ -43,6 +43,8 @@ struct State {
     is_silent: bool,
     loses_answer: bool,
     refuses_moves: bool,
+    fails_to_open: bool,
+    closes_late: bool,
     /// Of each entry.
     weight: usize,
     /// After the answer that is lost, nothing can be asked any more.
@@ -96,6 +98,15 @@ impl Script {
 
     pub(super) fn lose_one_answer(&self) {
         self.state().loses_answer = true;
+    }
+
+    pub(super) fn fail_to_open_once(&self) {
+        self.state().fails_to_open = true;
+    }
+
+    /// Later requests overtake the one that closes a session.
+    pub(super) fn close_late(&self) {
+        self.state().closes_late = true;
     }
 
     pub(super) fn refuse_moves(&self) {
@@ -238,6 +249,9 @@ impl SessionStore for Script {
     async fn open(&self, ttl: Ttl, end: SessionEnd) -> Result<ScriptedSession> {
         self.state().opened += 1;
         self.ask().await?;
+        if std::mem::take(&mut self.state().fails_to_open) {
+            return Err(Error::new(ErrorKind::Indeterminate, "the connection broke"));
+        }
         let ttl = ttl.max(Ttl::secs(2).unwrap());
         let mut state = self.state();
         state.last += 1;
@@ -380,6 +394,9 @@ impl Session for ScriptedSession {
 
     /// It is long done when the answer comes.
     async fn close(&self) {
+        if self.script.state().closes_late {
+            clock::sleep(TRIP * 1_000).await;
+        }
         self.script.end(self.id);
         clock::sleep(TRIP * 1_000).await;
     }

@@ -87,6 +87,20 @@ async fn a_waiter_that_asks_again_never_waits_behind_itself() {
     assert_eq!((lease.unwrap().unwrap().ttl(), script.entries("a")), (secs(20), 1));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_waiter_keeps_its_turn_through_one_session_that_cannot_be_opened() {
+    let script = Script::default();
+    let (locks, others) = (shared(&script), shared(&script));
+    let mut held = granted(&others, "a", secs(300)).await;
+    let waits = Request::new(name("a"), secs(20)).with_wait(Wait::Forever);
+    let waiting = tokio::spawn(async move { ask(&locks, &waits).await });
+    pass(Duration::from_secs(30)).await;
+    script.end_sessions_of(secs(20));
+    script.fail_to_open_once();
+    held.release().await.unwrap();
+    assert_eq!(waiting.await.unwrap().unwrap().unwrap().ttl(), secs(20));
+}
+
 /// As when a cluster has no room left.
 #[tokio::test(start_paused = true)]
 async fn a_waiter_whose_entry_cannot_move_back_gets_an_error_and_no_short_lease() {
