@@ -56,13 +56,19 @@ impl Transcript {
             Note::Bounds(_) if self.bounds.is_some() => {
                 return Err("a history has one line of `bounds`; remove the others".to_owned());
             }
+            Note::Bounds(bounds) if !(1..=100).contains(&bounds.validity_percent) => {
+                return Err("`validity_percent` must be from 1 to 100".to_owned());
+            }
+            Note::Setback(setback) if setback.names.is_empty() => {
+                return Err("`names` is empty; list the locks that were asked for".to_owned());
+            }
             Note::Bounds(bounds) => self.bounds = Some(bounds),
-            Note::Seen(seen) => self.seen.push((line, seen)),
+            Note::Seen(seen) if seen.at_ns <= seen.until_ns => self.seen.push((line, seen)),
             Note::Delay(delay) if delay.at_ns <= delay.until_ns => self.delays.push(delay),
             Note::Setback(setback) if setback.at_ns <= setback.until_ns => {
                 self.setbacks.push((line, setback));
             }
-            Note::Delay(_) | Note::Setback(_) => return Err(ENDS_FIRST.to_owned()),
+            Note::Seen(_) | Note::Delay(_) | Note::Setback(_) => return Err(ENDS_FIRST.to_owned()),
         }
         Ok(())
     }

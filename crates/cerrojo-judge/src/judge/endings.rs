@@ -1,6 +1,9 @@
 //! What may end a lease before its TTL does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+};
 
 use super::{
     clients::is_part_of,
@@ -120,8 +123,20 @@ impl<'a> Endings<'a> {
 }
 
 /// The start of the owner that a break names.
-fn broken(call: &Call) -> &str {
+pub(super) fn broken(call: &Call) -> &str {
     let answered = call.success().and_then(|answer| answer.owner.as_deref());
-    let asked = call.ask.owner.as_deref().filter(|_| call.ask.op == Op::BreakHolder);
+    let is_of_one = matches!(call.ask.op, Op::BreakHolder | Op::BreakHolderAtExpiry);
+    let asked = call.ask.owner.as_deref().filter(|_| is_of_one);
     answered.or(asked).unwrap_or_default()
+}
+
+/// The entry of the one owner that has this start.
+pub(super) fn by_start<'a, 'b, T>(
+    owners: &'b BTreeMap<&'a str, T>,
+    start: &str,
+) -> Option<(&'a str, &'b T)> {
+    let from_there = owners.range::<str, _>((Bound::Included(start), Bound::Unbounded));
+    let mut all = from_there.take_while(|(owner, _)| owner.starts_with(start));
+    let (owner, found) = all.next().filter(|_| !start.is_empty())?;
+    (*owner == start || all.next().is_none()).then_some((owner, found))
 }

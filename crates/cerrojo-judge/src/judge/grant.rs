@@ -131,10 +131,10 @@ impl<'a> Grant<'a> {
         self.later.iter().find(|later| later.releases())
     }
 
-    /// A renewal or downgrade that succeeded after the release had. A server that crashes in between may forget the release.
+    /// A renewal or downgrade that succeeded after the release had. A server that crashes just then may forget the release.
     pub(super) fn renewal_after_release(&self) -> Option<&Success<'a>> {
         let release = self.release()?;
-        let forgotten_ns = self.lock.server_faults.first_start(release.call.ask.at_ns);
+        let forgotten_ns = self.lock.forgotten_ns(release.call);
         let is_after =
             |it: &&Success<'_>| !it.releases() && it.call.ask.at_ns > release.answer.at_ns;
         self.later.iter().find(is_after).filter(|renewal| renewal.answer.at_ns < forgotten_ns)

@@ -7,7 +7,10 @@ use super::{
     shares::Shares,
     windows::Windows,
 };
-use crate::history::{Call, Fault, History};
+use crate::history::{Call, Fault, History, Nanos};
+
+/// A server may answer a release or a break before it has stored it. A crash within this time brings the lease back.
+pub(super) const STORED_WITHIN_NS: Nanos = 1_000_000_000;
 
 /// What a history says of all its locks.
 #[derive(Debug)]
@@ -63,5 +66,18 @@ impl<'a> Locks<'a> {
                 server_faults: &self.server_faults,
             }
         })
+    }
+}
+
+impl Lock<'_> {
+    /// From when a server may have forgotten this call; [`Nanos::MAX`] for never.
+    pub(super) fn forgotten_ns(&self, call: &Call) -> Nanos {
+        let (asked_ns, answered_ns) = self.deaths.window(call);
+        let crashed_ns = self.server_faults.first_start(asked_ns);
+        if crashed_ns <= answered_ns.saturating_add(STORED_WITHIN_NS) {
+            crashed_ns
+        } else {
+            Nanos::MAX
+        }
     }
 }

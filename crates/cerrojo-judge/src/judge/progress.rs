@@ -3,6 +3,7 @@
 mod holds;
 mod intervals;
 mod losses;
+mod owners;
 mod rules;
 mod troubles;
 mod verdict;

@@ -1,61 +1,81 @@
-//! A lease that has been refused as ended is never renewed again.
+//! A lease that was broken, or has been refused as ended, is never renewed again.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
-use super::{Finding, Rule, locks::Lock};
+use super::{
+    Finding, Rule,
+    endings::{broken, by_start},
+    locks::Lock,
+};
 use crate::history::{Call, Nanos, Op, Outcome};
 
 /// What the calls so far show of one lease.
 struct Lease<'a> {
     asked_ns: Nanos,
-    /// The refusal that was answered first.
-    refusal: Option<(&'a Call, Nanos)>,
+    /// By when it had begun. An earlier call may have come before the grant.
+    granted_ns: Nanos,
+    /// The refusal or break that was answered first.
+    end: Option<(&'a Call, Nanos)>,
 }
 
 /// One finding for each lease that came back. A fault that loses leases may also bring one back.
 pub(super) fn revivals(lock: &Lock<'_>) -> Vec<Finding> {
-    let (mut leases, mut findings) = (HashMap::new(), Vec::new());
+    let (mut leases, mut findings) = (BTreeMap::<_, Lease<'_>>::new(), Vec::new());
     for call in lock.calls {
-        let (Some(owner), Some(answer)) = (call.owner(), &call.answer) else { continue };
-        match (call.ask.op, answer.outcome, leases.get_mut(owner)) {
-            (Op::Acquire, Outcome::Ok, _) => {
-                leases.insert(owner, Lease { asked_ns: call.ask.at_ns, refusal: None });
+        let (asked_ns, answered_ns) = lock.deaths.window(call);
+        let new = || Lease { asked_ns, granted_ns: answered_ns, end: None };
+        let owner = call.owner().unwrap_or_default();
+        let ended = match (call.ask.op, call.outcome()) {
+            (Op::Acquire, Outcome::Ok) => leases.insert(owner, new()).and(None),
+            // It may make a new lease at any later time.
+            (Op::Acquire, Outcome::Unknown) => leases.remove(owner).and(None),
+            (Op::Renew | Op::Resume, Outcome::Ok) => {
+                let lease = leases.entry(owner).or_insert_with(new);
+                let is_excused = lock.endings.losses.first_start(lease.asked_ns) <= answered_ns;
+                let end = lease.end.take_if(|(_, at_ns)| *at_ns < asked_ns).map(|(end, _)| end);
+                let end = end.filter(|end| !is_excused && !is_forgotten(lock, end, answered_ns));
+                findings.extend(end.map(|end| revival(end, call, answered_ns)));
+                None
             }
-            (Op::Renew | Op::Resume | Op::Release, Outcome::Refused, Some(lease))
-                if lease.refusal.is_none_or(|(_, at_ns)| answer.at_ns < at_ns) =>
-            {
-                lease.refusal = Some((call, answer.at_ns));
+            (Op::Renew | Op::Resume | Op::Release, Outcome::Refused) => Some(owner),
+            (op, Outcome::Ok) if BREAKS.contains(&op) => {
+                by_start(&leases, broken(call)).map(|(owner, _)| owner)
             }
-            (Op::Renew | Op::Resume, Outcome::Ok, Some(lease)) => {
-                let is_excused = lock.endings.losses.first_start(lease.asked_ns) <= answer.at_ns;
-                let ended = lease.refusal.take_if(|(_, at_ns)| *at_ns < call.ask.at_ns);
-                let ended =
-                    ended.filter(|(refusal, _)| !is_excused && !was_repeated(lock, refusal, call));
-                findings.extend(ended.map(|(refusal, _)| revival(refusal, call, answer.at_ns)));
-            }
-            _ => {}
+            _ => None,
+        };
+        if let Some(lease) = ended.and_then(|owner| leases.get_mut(owner))
+            && lease.granted_ns < asked_ns
+            && lease.end.is_none_or(|(_, at_ns)| answered_ns < at_ns)
+        {
+            lease.end = Some((call, answered_ns));
         }
     }
     findings
 }
 
-/// A release that was sent twice is refused the second time, and a server that crashes may forget the first.
-fn was_repeated(lock: &Lock<'_>, refusal: &Call, renewal: &Call) -> bool {
-    refusal.ask.op == Op::Release
-        && lock.server_faults.first_start(refusal.ask.at_ns) < lock.deaths.window(renewal).1
+pub(super) const BREAKS: [Op; 4] =
+    [Op::Break, Op::BreakAtExpiry, Op::BreakHolder, Op::BreakHolderAtExpiry];
+
+/// A server that crashes may forget a break. It may also forget a release that was sent twice, and refused the second time.
+fn is_forgotten(lock: &Lock<'_>, end: &Call, by_ns: Nanos) -> bool {
+    !matches!(end.ask.op, Op::Renew | Op::Resume) && lock.forgotten_ns(end) < by_ns
 }
 
-fn revival(refusal: &Call, renewal: &Call, until_ns: Nanos) -> Finding {
-    let (first, second) = (&refusal.ask, &renewal.ask);
+fn revival(end: &Call, renewal: &Call, until_ns: Nanos) -> Finding {
+    let (first, second) = (&end.ask, &renewal.ask);
+    let (what, how) = match end.outcome() {
+        Outcome::Ok => ("was broken", "had succeeded"),
+        _ => ("had ended", "was refused"),
+    };
     Finding {
         rule: Rule::StaleSuccess,
         name: second.name.clone(),
         at_ns: second.at_ns,
         until_ns,
         clients: vec![first.client.clone(), second.client.clone()],
-        lines: vec![refusal.line, renewal.line],
+        lines: vec![end.line, renewal.line],
         text: format!(
-            "the {} by {} succeeded, but that lease had ended: the {} by {} was refused",
+            "the {} by {} succeeded, but that lease {what}: the {} by {} {how}",
             second.op, second.client, first.op, first.client
         ),
     }

@@ -4,6 +4,7 @@ mod acts;
 mod auditor;
 mod draw;
 mod lanes;
+mod let_go;
 mod library;
 mod program;
 mod script;

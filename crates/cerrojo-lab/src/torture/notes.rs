@@ -1,10 +1,14 @@
-//! Writes what a caller was told into the history.
+//! Writes what a caller was told into the history, and reads what its processes have written.
 
-use std::{io, time::Duration};
+use std::{
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom},
+    time::Duration,
+};
 
 use cerrojo::{Error, ErrorKind, Instant, Share};
 
-use crate::history::{Delay, HistoryFile, Note, Seen, Setback, Told};
+use crate::history::{Delay, Event, HistoryFile, Note, Seen, Setback, Told};
 
 /// etcd and buckets count a lease's time in whole seconds.
 pub(super) const ROUNDED_BY: Duration = Duration::from_secs(1);
@@ -75,6 +79,21 @@ impl Notes {
             name: wish.names.concat(),
             owner: owner.to_owned(),
         }))
+    }
+
+    /// How long the history is.
+    pub(super) fn offset(&self) -> io::Result<u64> {
+        Ok(fs::metadata(self.history.path())?.len())
+    }
+
+    /// The events after `offset` whose lines have this text.
+    pub(super) fn events(&self, offset: u64, text: &str) -> io::Result<Vec<Event>> {
+        let (mut file, mut bytes) = (File::open(self.history.path())?, Vec::new());
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_to_end(&mut bytes)?;
+        let all = String::from_utf8_lossy(&bytes);
+        let lines = all.lines().filter(|line| line.contains(text));
+        Ok(lines.filter_map(|line| serde_json::from_str(line).ok()).collect())
     }
 
     /// From `since` until now, the client could do nothing.

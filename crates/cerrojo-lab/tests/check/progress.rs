@@ -66,6 +66,13 @@ impl Story {
         Self(self.0.with(Event::Fault(Fault { at_ns, until_ns, on, ..Fault::default() })), self.1)
     }
 
+    /// Changes the last setback.
+    fn wanting(mut self, change: impl FnOnce(&mut Setback)) -> Self {
+        let Some(Note::Setback(setback)) = self.1.last_mut() else { panic!("no setback") };
+        change(setback);
+        self
+    }
+
     fn with(mut self, note: Note) -> Self {
         self.1.push(note);
         self
@@ -139,6 +146,28 @@ fn a_lease_that_was_refused_as_ended_is_not_renewed_after_a_restart() {
 }
 
 #[test]
+fn a_lease_that_was_broken_or_released_is_renewed_only_after_a_crash_at_that_moment() {
+    for end in [Op::Break, Op::BreakAtExpiry, Op::Release] {
+        let ended =
+            || held_for(30_000).ok("x/a", end, [10, 11]).answered(|it| it.owner = Some("a".into()));
+        let renewed = || ended().ok("a", Op::Renew, [9000, 9001]);
+        let crashed = |ms| story(renewed()).fault(SERVER, ms).0.broken();
+        assert_eq!(crashed([5000, 6000]), [Rule::StaleSuccess], "{end}");
+        assert_eq!(crashed([500, 6000]), [], "{end}");
+    }
+}
+
+#[test]
+fn a_refused_renewal_ends_only_a_lease_that_had_begun() {
+    let renewed = |script: Script| {
+        script.call("s/a", Op::Renew, [100, 101], Outcome::Refused).ok("s/a", Op::Renew, [600, 601])
+    };
+    assert_eq!(renewed(Script::default().grant("a", [0, 500])).broken(), []);
+    let older_than_the_history = Script::default().ok("a", Op::Renew, [0, 1]);
+    assert_eq!(renewed(older_than_the_history).broken(), [Rule::StaleSuccess]);
+}
+
+#[test]
 fn a_restart_lengthens_only_the_leases_that_have_not_ended() {
     assert_eq!(try_at(held(), 4500).fault(SERVER, [3000, 4000]).broken(), [NeedlessRefusal]);
     assert_eq!(try_at(held(), 4500).fault(SERVER, [900, 4000]).broken(), []);
@@ -154,6 +183,8 @@ fn the_store_must_not_show_an_earlier_end_than_it_has_promised() {
     assert_eq!(story(renewed()).seen("a", [500, 139_000]).broken(), []);
     assert_eq!(story(renewed()).seen("a", [5, 1000]).broken(), []);
     assert_eq!(story(renewed().loss([100, 200])).seen("a", [500, 134_600]).broken(), []);
+    let again = renewed().ok("a", Op::Release, [20, 21]).grant("a", [30, 31]);
+    assert_eq!(story(again).seen("a", [500, 1030]).broken(), []);
 }
 
 #[test]
@@ -169,6 +200,10 @@ fn the_store_must_not_show_a_lease_that_has_ended() {
     assert_eq!(seen_at(broken(30), 500).broken(), []);
     let released = || held().ok("a", Op::Release, [10, 20]);
     assert_eq!(seen_at(released(), 15).broken(), []);
+    let alike = Script::default().grant("worker-1-a", [0, 1]).sharing("shared");
+    let alike = alike.grant("worker-1-b", [2, 3]).sharing("shared");
+    let alike = story(alike.ok("worker-1-b", Op::Release, [4, 5]));
+    assert_eq!(alike.seen("worker-1-a", [500, 1000]).broken(), []);
     assert_eq!(seen_at(released(), 500).fault("a", [0, 400]).broken(), [LeftTaken]);
 }
 
@@ -192,6 +227,18 @@ fn a_loss_needs_an_end_or_an_outage_that_the_lease_need_not_survive() {
     assert_eq!(lost(long().ok("x/a", Op::BreakAtExpiry, [5, 6])).broken(), []);
     assert_eq!(lost(long().ok("x/a", Op::Release, [5, 6])).broken(), []);
     assert_eq!(lost(long().loss([5, 6])).broken(), []);
+    let of_another = long().ok("x/b", Op::BreakHolder, [5, 6]);
+    assert_eq!(lost(of_another).broken(), [NeedlessLoss]);
+}
+
+#[test]
+fn an_outage_that_a_lease_has_survived_is_no_reason_for_a_later_loss() {
+    let renew = |script: Script, ms| script.ok("a", Op::Renew, [ms, ms + 1]);
+    let kept = (1..20).map(|third| third * 10_000).fold(held_for(30_000), renew);
+    let lost = story(kept).told("a", Told::Lost, [0, 215_000]);
+    let twice = lost.clone().fault("a", [1000, 9000]).fault("a", [51_000, 59_000]);
+    assert_eq!(twice.broken(), [NeedlessLoss]);
+    assert_eq!(lost.fault("a", [195_000, 215_000]).broken(), []);
 }
 
 #[test]
@@ -212,6 +259,7 @@ fn of_several_who_try_a_free_lock_one_gets_it() {
     assert_eq!(told(tries()).broken(), [NeedlessRefusal; 2]);
     assert_eq!(told(tries()).delay("b", [0, 99], Some(30)).broken(), [NeedlessRefusal; 2]);
     assert_eq!(told(tries()).delay(SERVER, [0, 5000], None).broken(), [NeedlessRefusal; 2]);
+    assert_eq!(told(tries()).fault(SERVER, [0, 5000]).broken(), [NeedlessRefusal; 2]);
     assert_eq!(told(tries().grant("a", [2, 33])).broken(), []);
 }
 
@@ -231,13 +279,43 @@ fn a_refusal_needs_a_holder_that_excludes_or_a_waiter_behind_one() {
     // The crash may have lost the release.
     assert_eq!(try_at(released(), 500).fault(SERVER, [20, 30]).broken(), []);
 
-    let read = || held().sharing("shared");
-    assert_eq!(try_at(read(), 500).broken(), []);
-    let reader = refused(read(), "b", [500, 501]).sharing("shared");
-    let mut reader = story(reader).told("b", Told::Refused, [500, 502]);
-    let Some(Note::Setback(setback)) = reader.1.last_mut() else { panic!("no setback") };
-    setback.share = Some(cerrojo::Share::Shared);
-    assert_eq!(reader.broken(), [NeedlessRefusal]);
+    assert_eq!(
+        try_at(held().call("a", Op::Release, [10, 11], Outcome::Refused), 500).broken(),
+        [NeedlessRefusal]
+    );
+}
+
+#[test]
+fn a_share_is_refused_only_where_it_does_not_fit() {
+    let tries = |script, share: &str| {
+        let story = story(refused(script, "b", [500, 501]).sharing(share));
+        let story = story.told("b", Told::Refused, [500, 502]);
+        story.wanting(|setback| setback.share = share.parse().ok()).broken()
+    };
+    assert_eq!(try_at(held().sharing("shared"), 500).broken(), []);
+    assert_eq!(tries(held().sharing("shared"), "shared"), [NeedlessRefusal]);
+    assert_eq!(tries(held(), "shared"), []);
+    assert_eq!(tries(held().ok("a", Op::Downgrade, [10, 11]), "shared"), [NeedlessRefusal]);
+    assert_eq!(tries(held().sharing("1/3"), "2/3"), [NeedlessRefusal]);
+    assert_eq!(tries(held().sharing("1/3").grant("c", [5, 6]).sharing("1/3"), "2/3"), []);
+}
+
+#[test]
+fn the_first_name_of_a_set_is_no_reason_to_refuse_the_second() {
+    let both = |story: Story| story.wanting(|setback| setback.names.push("other".into())).broken();
+    assert_eq!(both(story(held()).told("a", Told::Refused, [0, 10])), [NeedlessRefusal]);
+    assert_eq!(both(story(held()).told("b", Told::Refused, [0, 10])), []);
+}
+
+#[test]
+fn an_exclusive_grant_shows_that_all_earlier_leases_have_ended() {
+    let since = |script: Script| script.grant("c", [2000, 2001]).ok("c", Op::Release, [2010, 2011]);
+    let refused = |script| try_at(script, 3500).fault("a", [500, 3000]).broken();
+    assert_eq!(refused(held()), []);
+    assert_eq!(refused(since(held())), [NeedlessRefusal]);
+    let restored = || held().ok("a", Op::Release, [10, 11]).loss([100, 200]);
+    assert_eq!(refused(restored()), []);
+    assert_eq!(refused(since(restored())), [NeedlessRefusal]);
 }
 
 #[test]
@@ -268,6 +346,7 @@ fn a_waiter_gets_a_free_lock_within_a_hand_off() {
     assert_eq!(waited(3000).broken(), []);
     assert_eq!(waited(3100).broken(), [NeedlessWait]);
     assert_eq!(waited(3100).delay("b", [20, 500], None).broken(), []);
+    assert_eq!(waited(60_000).fault("b", [20, 21]).broken(), [NeedlessWait]);
 }
 
 #[test]
@@ -288,8 +367,18 @@ fn a_wrong_note_is_an_error_with_its_line() {
             r#"{"event":"delay","at_ns":2,"until_ns":3,"what":"","by":1}"#,
             "line 3: unknown field `by`",
         ),
+        (
+            r#"{"event":"seen","at_ns":2,"until_ns":1,"client":"a","name":"job","owner":"a"}"#,
+            "line 3: `until_ns` is before",
+        ),
+        (
+            r#"{"event":"setback","at_ns":2,"until_ns":3,"client":"a","names":[],"told":"lost"}"#,
+            "line 3: `names` is empty",
+        ),
     ] {
         let error = Transcript::parse(&(bounds.clone() + line)).unwrap_err().to_string();
         assert!(error.starts_with(problem), "{error}");
     }
+    let error = Transcript::parse(&bounds.replace(":99", ":990")).unwrap_err().to_string();
+    assert!(error.starts_with("line 2: `validity_percent`"), "{error}");
 }

@@ -36,17 +36,17 @@ impl<T> Intervals<T> {
             .map(|(interval, _, it)| (*interval, it))
     }
 
-    /// The parts of this interval that nothing overlaps, by time.
-    pub(super) fn gaps(&self, (from, to): Interval) -> Vec<Interval> {
-        let first = self.begun_by(from);
-        let mut free_ns = first.last().map_or(from, |(_, latest_ns, _)| from.max(*latest_ns));
-        let later = self.begun_by(to).iter().skip(first.len()).map(|(interval, ..)| *interval);
+    /// The parts of this interval that none of those overlaps which `counts` picks, by time.
+    pub(super) fn gaps(&self, (from, to): Interval, counts: impl Fn(&T) -> bool) -> Vec<Interval> {
+        let met = self.meeting((from, to)).filter(|(_, it)| counts(it));
+        let met = Vec::from_iter(met.map(|(interval, _)| interval));
+        let mut free_ns = from;
         let gap = |(start_ns, end_ns): Interval| {
             let gap = (free_ns < start_ns).then_some((free_ns, start_ns));
             free_ns = free_ns.max(end_ns);
             gap
         };
-        later.chain([(to, to)]).filter_map(gap).collect()
+        met.into_iter().rev().chain([(to, to)]).filter_map(gap).collect()
     }
 
     fn begun_by(&self, at_ns: Nanos) -> &[(Interval, Nanos, T)] {

@@ -8,7 +8,13 @@ use super::{
 };
 use crate::{
     history::{Bounds, Call, Nanos, Op, Outcome, Seen, Setback},
-    judge::{clients::is_part_of, grant::less_drift, locks::Lock},
+    judge::{
+        clients::is_part_of,
+        endings::{broken, by_start},
+        grant::less_drift,
+        locks::Lock,
+        revivals::BREAKS,
+    },
 };
 
 /// A guard always has half of the validity of a fresh grant before it, but the pauses between its retries use some of that.
@@ -32,7 +38,7 @@ pub(super) struct Losses<'a> {
 impl<'a> Losses<'a> {
     pub(super) fn of(lock: &'a Lock<'a>) -> Self {
         let mut by_owner = BTreeMap::<_, Vec<_>>::new();
-        for call in lock.calls {
+        for call in lock.calls.iter().filter(|call| !BREAKS.contains(&call.ask.op)) {
             by_owner.entry(call.owner().unwrap_or_default()).or_default().push(*call);
         }
         let calls = lock.calls.iter().map(|call| (lock.deaths.window(call), *call)).collect();
@@ -48,12 +54,12 @@ impl<'a> Losses<'a> {
         own.any(|call| match (call.ask.op, call.outcome()) {
             (Op::Acquire | Op::Resume, Outcome::Ok) => {
                 self.was_ended(call, setback.until_ns, troubles)
-                    || was_cut_off(call, setback.until_ns, troubles)
+                    || self.was_cut_off(call, setback.until_ns, troubles)
             }
             (Op::Renew | Op::Resume | Op::Release | Op::Downgrade, Outcome::Refused) => {
                 self.was_ended(call, setback.until_ns, troubles)
                     || match self.kept_by(&setback.client, call) {
-                        Some(grant) => was_cut_off(grant, setback.until_ns, troubles),
+                        Some(grant) => self.was_cut_off(grant, setback.until_ns, troubles),
                         None => self.had_expired(call),
                     }
             }
@@ -78,12 +84,36 @@ impl<'a> Losses<'a> {
         };
         calls.iter().take_while(|it| it.ask.at_ns <= by_ns).any(ends)
             || troubles.losses.meeting(life).next().is_some()
-            || self.was_broken(life)
+            || self.was_broken(call.owner().unwrap_or_default(), life, troubles)
     }
 
-    fn was_broken(&self, during: Interval) -> bool {
-        let breaks = [Op::Break, Op::BreakAtExpiry, Op::BreakHolder, Op::BreakHolderAtExpiry];
-        self.calls.meeting(during).any(|(_, call)| breaks.contains(&call.ask.op))
+    fn was_broken(&self, owner: &str, during: Interval, troubles: &Troubles<'_>) -> bool {
+        let hits = |(window, call): (Interval, &&Call)| {
+            let is_of_all = matches!(call.ask.op, Op::Break | Op::BreakAtExpiry);
+            owner.starts_with(broken(call))
+                || is_of_all && self.lock.shares.may_be_a_sharer(owner)
+                // A break that is sent twice names only the second holder.
+                || troubles.may_fail(&call.ask.client, window)
+        };
+        self.calls.meeting(during).filter(|(_, call)| BREAKS.contains(&call.ask.op)).any(hits)
+    }
+
+    /// Whether the client that got a lease by `grant` had outages that the lease need not survive.
+    fn was_cut_off(&self, grant: &Call, by_ns: Nanos, troubles: &Troubles<'_>) -> bool {
+        let (Some(ttl_ms), Some(answer)) = (grant.ask.ttl_ms, &grant.answer) else { return false };
+        let (client, survived_ns) = (&grant.ask.client, survived_ns(troubles.bounds, ttl_ms));
+        // Outages that came before a row of renewals in time have done no harm.
+        let mut renewed_ns = answer.at_ns;
+        let own = self.of_owner(grant).iter().filter(|it| it.ask.client == *client);
+        for renewal in own.filter(|it| it.ask.op == Op::Renew).filter_map(|it| it.success()) {
+            if renewal.at_ns <= by_ns.min(renewed_ns.saturating_add(survived_ns)) {
+                renewed_ns = renewed_ns.max(renewal.at_ns);
+            }
+        }
+        let since_ns = renewed_ns.saturating_sub(nanos(ttl_ms)).max(grant.ask.at_ns);
+        // A renewal is given up after a third of the TTL.
+        let limit_ns = nanos(troubles.bounds.call_limit_ms.min(ttl_ms / 3));
+        troubles.cost(client, (since_ns, by_ns.max(answer.at_ns)), limit_ns) >= survived_ns
     }
 
     /// The call by which `client` began to keep the lease of `call`, unless it has detached it since.
@@ -110,11 +140,14 @@ impl<'a> Losses<'a> {
         seen: &Seen,
         troubles: &Troubles<'_>,
     ) -> Option<(Nanos, &'a Call)> {
-        let (owner, calls) = self.by_owner.range(seen.owner.as_str()..).next()?;
-        let (end_ns, call) = longest_promise(calls, seen.at_ns)?;
+        let (_, calls) = by_start(&self.by_owner, &seen.owner)?;
+        // An owner that has released may acquire again.
+        let releases = |it: &&Call| {
+            it.ask.op == Op::Release && it.ask.at_ns <= seen.at_ns && it.success().is_some()
+        };
+        let (end_ns, call) = longest_promise(calls.rsplit(releases).next()?, seen.at_ns)?;
         let is_excused = troubles.losses.meeting((call.ask.at_ns, seen.until_ns)).next().is_some();
-        (owner.starts_with(&seen.owner) && end_ns > seen.until_ns && !is_excused)
-            .then_some((end_ns, call))
+        (end_ns > seen.until_ns && !is_excused).then_some((end_ns, call))
     }
 
     fn of_owner(&self, call: &Call) -> &[&'a Call] {
@@ -130,14 +163,4 @@ fn longest_promise<'a>(calls: &[&'a Call], by_ns: Nanos) -> Option<(Nanos, &'a C
         Some((answer.from_ns.unwrap_or(call.ask.at_ns).saturating_add(ttl_ns), *call))
     };
     calls.iter().filter_map(promise).max_by_key(|(end_ns, _)| *end_ns)
-}
-
-/// Whether the client that got a lease by `grant` had outages that the lease need not survive.
-fn was_cut_off(grant: &Call, by_ns: Nanos, troubles: &Troubles<'_>) -> bool {
-    let (Some(ttl_ms), Some(answer)) = (grant.ask.ttl_ms, &grant.answer) else { return false };
-    // A renewal is given up after a third of the TTL.
-    let limit_ns = nanos(troubles.bounds.call_limit_ms.min(ttl_ms / 3));
-    let during =
-        (answer.at_ns.saturating_sub(nanos(ttl_ms)).max(grant.ask.at_ns), by_ns.max(answer.at_ns));
-    troubles.cost(&grant.ask.client, during, limit_ns) >= survived_ns(troubles.bounds, ttl_ms)
 }

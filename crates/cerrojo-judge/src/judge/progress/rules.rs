@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     Lapse, Progress, ProgressRule,
-    holds::Holds,
+    holds::{Holds, Refused},
     intervals::Interval,
     losses::{Losses, survived_ns},
     troubles::{Troubles, nanos},
@@ -62,9 +62,13 @@ impl Rules<'_> {
         let Setback { at_ns, until_ns, client, names, .. } = setback;
         let mut locks = names.iter().filter_map(|name| self.locks.get(name.as_str()));
         let (during, kind) = ((*at_ns, *until_ns), Kind::of(setback.share.unwrap_or_default()));
+        // After a fault, a grant that the caller has given back may still be there.
+        let takes_several = names.len() > 1 && !self.troubles.may_fail(client, during);
         let (is_explained, rule, text) = match setback.told {
             Told::Refused => (
-                locks.any(|(holds, _)| holds.may_refuse(client, kind, during)),
+                locks.any(|(holds, _)| {
+                    holds.may_refuse(Refused { client, kind, during, takes_several })
+                }),
                 ProgressRule::NeedlessRefusal,
                 "was refused, but nobody can have held the lock or waited for it",
             ),
@@ -122,7 +126,7 @@ impl Rules<'_> {
             let cost_ns = self.troubles.cost(&ask.client, *free, nanos(bounds.call_limit_ms));
             free.1 - free.0 > nanos(bounds.hand_off_ms).saturating_add(cost_ns)
         };
-        let free = holds.free((ask.at_ns, acquire.answer.as_ref()?.at_ns));
+        let free = holds.free(acquire, (ask.at_ns, acquire.answer.as_ref()?.at_ns));
         let free = free.into_iter().find(is_too_long)?;
         let text =
             format!("waited for {} while nobody can have held the lock", seconds(free.1 - free.0));

@@ -210,12 +210,14 @@ impl<'a> Style<'a> {
             is_on_tick: false,
             act: self.act(has),
             stranger: is_stranger.then(|| self.rng.random_range(0..usize::from(u8::MAX))),
-            polls_max: self
-                .rng
-                .random_ratio(self.cancels, 100)
-                .then(|| self.rng.random_range(1..5)),
+            polls_max: self.rng.random_ratio(self.cancels, 100).then(|| self.polls()),
             fault: self.rng.random_ratio(self.faults, 100).then(|| self.fault()),
         }
+    }
+
+    /// After how many polls a call is given up. Most calls need few, but any number may be drawn.
+    fn polls(&mut self) -> u8 {
+        (1..u8::MAX).find(|_| self.rng.random_ratio(1, 3)).unwrap_or(u8::MAX)
     }
 
     fn act(&mut self, has: Has) -> Act {

@@ -3,8 +3,8 @@
 use std::{
     env,
     fs::{self, File},
-    io::{self, Read, Seek, SeekFrom},
-    os::fd::OwnedFd,
+    io,
+    os::{fd::OwnedFd, unix::process::ExitStatusExt},
     path::{Path, PathBuf},
     process::{Command, ExitStatus},
     time::Duration,
@@ -20,6 +20,7 @@ use serde::Deserialize;
 
 use super::{
     acts::{Act, Fate, Lease, Order, Request, Setup, Tool, Work},
+    let_go::LetGo,
     world::World,
 };
 use crate::{
@@ -32,6 +33,7 @@ use crate::{
 /// The work of `run` and `lead`: it answers each line with the process id of its guardian, and exits with its argument.
 const WORK: &str = "while read _; do echo $PPID; done; exit $0";
 const FAILED: i32 = 3;
+const TERM: i32 = Signal::TERM.as_raw();
 
 /// How often the work is asked whether it still runs.
 const ASK_EVERY: Duration = Duration::from_millis(100);
@@ -129,7 +131,7 @@ impl<'a> Script<'a> {
         self.end_watched()?;
         let watched = Process::spawn(&mut Command::new("cat"))?;
         let wish = Wish::new(order.locks(), request.share());
-        let offset = fs::metadata(&self.setup.history)?.len();
+        let offset = self.notes.offset()?;
         let got = self.acquire(order, request, &["--pid".into(), watched.id().to_string()])?;
         let Some((lease, Some(pid))) = got else { return Ok(None) };
         // A keeper that has lost its lease may be gone already.
@@ -175,11 +177,19 @@ impl<'a> Script<'a> {
         if work.fate == Fate::RunnerKilled && !leases.is_empty() && kill(&mut started.child)? {
             return self.await_helpers(&started.child);
         }
+        let (at, asked) = (Instant::now(), (started.wish.since, started.offset));
         started.child.hang_up();
         let status = started.child.end(PATIENCE)?;
         self.report(order, &started.wish, status)?;
+        if status.success() && leases.is_empty() {
+            return Err(self.wrong(order, "succeeded, but its command did not run under a lock"));
+        }
         self.await_helpers(&started.child)?;
-        let Some(length) = work.hold_at_least.filter(|_| status.success()) else { return Ok(()) };
+        let Some(length) = work.hold_at_least.filter(|_| status.success()) else {
+            let ended = leases.into_iter().filter(|_| matches!(status.code(), Some(0 | FAILED)));
+            let mut all = ended.map(|Sure { name, owner, .. }| LetGo { name, owner, asked, at });
+            return all.try_for_each(|lease| lease.check(&self.notes));
+        };
         match self
             .complaint()?
             .filter(|it| it.contains(r#"{"warning""#) && it.contains("--hold-at-least"))
@@ -210,7 +220,10 @@ impl<'a> Script<'a> {
         if started.child.end_within(Duration::ZERO)?.is_none() {
             started.child.terminate()?;
         }
-        started.child.end(PATIENCE)?;
+        let status = started.child.end(PATIENCE)?;
+        if status.signal() != Some(TERM) && status.code() != Some(128 + TERM) {
+            self.report(order, &started.wish, status)?;
+        }
         self.await_helpers(&started.child)
     }
 
@@ -349,7 +362,7 @@ impl<'a> Script<'a> {
             Act::Keep(request, _) | Act::Take(request) | Act::Run(request, _) => request.share(),
             _ => Share::Exclusive,
         };
-        let (wish, offset) = (Wish::new(order.locks(), share), fs::metadata(history)?.len());
+        let (wish, offset) = (Wish::new(order.locks(), share), self.notes.offset()?);
         command.stderr(File::create(self.errors())?);
         let child = Child::spawn(client, &mut command, self.notes.history.clone())?.numbered();
         Ok(Started { child, wish, offset })
@@ -360,7 +373,14 @@ impl<'a> Script<'a> {
         let status = started.child.end(PATIENCE * 2)?;
         self.report(order, &started.wish, status)?;
         let lines = std::iter::from_fn(|| started.child.hear_within(PATIENCE).ok().flatten());
-        Ok(lines.take(if order.act == Act::Show { usize::MAX } else { 1 }).collect())
+        let count = if order.act == Act::Show { usize::MAX } else { 1 };
+        let printed = Vec::<Printed>::from_iter(lines.take(count));
+        let grants =
+            matches!(order.act, Act::Keep(..) | Act::Take(_) | Act::Renew(_) | Act::Resume(_));
+        if grants && status.success() && printed.first().and_then(|it| it.lease(0)).is_none() {
+            return Err(self.wrong(order, "succeeded, but printed no lease"));
+        }
+        Ok(printed)
     }
 
     fn report(&self, order: &Order, wish: &Wish, status: ExitStatus) -> io::Result<()> {
@@ -368,20 +388,19 @@ impl<'a> Script<'a> {
         let told = match (status.code(), &order.act) {
             (Some(0), _)
             | (Some(1), Act::Show | Act::Break { .. })
-            | (Some(FAILED), Act::Run(..)) => return Ok(()),
+            | (Some(FAILED), Act::Run(..) | Act::Lead(..)) => return Ok(()),
             // Permits cannot be downgraded.
             (Some(69), Act::Downgrade) if why.contains(r#""kind":"invalid""#) => return Ok(()),
             (Some(69), _) => Told::Failed,
             (Some(75), _) => Told::Refused,
             (Some(79), _) => Told::Lost,
-            _ => {
-                let (client, act) = (&self.setup.client, &order.act);
-                return Err(io::Error::other(format!(
-                    "{client}: {act:?} ended with {status}: {why}"
-                )));
-            }
+            _ => return Err(self.wrong(order, &format!("ended with {status}: {why}"))),
         };
         self.notes.setback(wish, told, &why)
+    }
+
+    fn wrong(&self, order: &Order, what: &str) -> io::Error {
+        io::Error::other(format!("{}: {:?} {what}", self.setup.client, order.act))
     }
 
     /// The last line of the last command's standard error.
@@ -405,12 +424,7 @@ impl<'a> Script<'a> {
 
     /// What the script's processes have written since the history was so long.
     fn events(&self, offset: u64) -> io::Result<Vec<Event>> {
-        let (mut file, mut bytes) = (File::open(&self.setup.history)?, Vec::new());
-        file.seek(SeekFrom::Start(offset))?;
-        file.read_to_end(&mut bytes)?;
-        let (text, start) = (String::from_utf8_lossy(&bytes), format!("\"{}/", self.setup.client));
-        let own = text.lines().filter(|line| line.contains(&start));
-        Ok(own.filter_map(|line| serde_json::from_str(line).ok()).collect())
+        self.notes.events(offset, &format!("\"{}/", self.setup.client))
     }
 }
 

@@ -17,6 +17,7 @@ use cerrojo::Instant;
 use super::{
     acts::{Act, Lease, Order, Setup, Tool, half},
     draw::{Fault, Step, TICK, User},
+    let_go::LetGo,
     library::Library,
     script::Script,
     world::World,
@@ -25,7 +26,7 @@ use crate::{
     history::{Done, Event, Sure},
     interrupt::sleep,
     stage::OpenFault,
-    torture::links::Links,
+    torture::{links::Links, notes::Notes},
 };
 
 /// What the users of one job know.
@@ -47,7 +48,7 @@ impl Board {
 
 struct Player<'a> {
     world: &'a World<'a>,
-    client: &'a str,
+    notes: Notes,
     board: &'a Board,
     tool: Box<dyn Tool + 'a>,
     steps: &'a AtomicUsize,
@@ -55,6 +56,9 @@ struct Player<'a> {
     own: Option<String>,
     /// The lease that its guard or its keeper holds.
     kept: Option<String>,
+    /// When that was asked for and how long the history was then, unless it was resumed.
+    asked: Option<(Instant, u64)>,
+    let_go: Vec<LetGo>,
     /// By owner: until when it relies on a lease without a guard.
     relies: HashMap<String, u64>,
 }
@@ -94,6 +98,7 @@ impl World<'_> {
                 player.take(step)?;
             }
             player.act(Act::End, String::new(), None)?;
+            player.let_go.iter().try_for_each(|lease| lease.check(&player.notes))?;
             join(fault)
         });
         // What is still on its way arrives before the links go.
@@ -123,8 +128,11 @@ impl World<'_> {
                 Some(command) => (Box::new(Script::new(self, command, setup)), &self.by_command),
                 None => (Box::new(Library::start(self, setup)?), &self.by_library),
             };
-        let (own, kept, relies) = Default::default();
-        Ok((links, far, Player { world: self, client, board, tool, steps, own, kept, relies }))
+        let notes = Notes { history: self.stage.history().clone(), client: client.to_owned() };
+        let (own, kept, asked, let_go, relies) = Default::default();
+        let player =
+            Player { world: self, notes, board, tool, steps, own, kept, asked, let_go, relies };
+        Ok((links, far, player))
     }
 
     fn force(
@@ -201,6 +209,7 @@ impl Player<'_> {
     }
 
     fn act(&mut self, act: Act, owner: String, polls_max: Option<u8>) -> io::Result<()> {
+        self.note_let_go(&act);
         let ends = match act {
             Act::Release => Some(owner.clone()),
             Act::LetGo | Act::Drop | Act::End => self.kept.take(),
@@ -211,12 +220,14 @@ impl Player<'_> {
         }
         ends.map_or(Ok(()), |owner| self.stop_relying(&owner))?;
         let keeps = matches!(act, Act::Keep(..) | Act::Resume(_));
+        let asked = (Instant::now(), self.notes.offset()?);
+        let asked = matches!(act, Act::Keep(..)).then_some(asked);
         let order = Order { act, names: self.board.names.clone(), owner, polls_max };
         self.steps.fetch_add(1, Ordering::Relaxed);
         let Some(Lease { owner, until_ns }) = self.tool.act(&order)? else { return Ok(()) };
         until_ns.map_or(Ok(()), |until_ns| self.rely(&owner, until_ns))?;
         if keeps {
-            self.kept = Some(owner.clone());
+            (self.kept, self.asked) = (Some(owner.clone()), asked);
         }
         if order.owner.is_empty() {
             self.board.owners().push(owner.clone());
@@ -225,13 +236,25 @@ impl Player<'_> {
         Ok(())
     }
 
+    fn note_let_go(&mut self, act: &Act) {
+        match (act, self.kept.as_ref().zip(self.asked)) {
+            // A release may not have been sent yet.
+            (Act::Kill, _) => self.let_go.clear(),
+            (Act::LetGo | Act::Drop | Act::End, Some((owner, asked))) => {
+                let (name, owner) = (self.board.names[0].clone(), half(owner));
+                self.let_go.push(LetGo { name, owner, asked, at: Instant::now() });
+            }
+            _ => {}
+        }
+    }
+
     /// A renewal takes nothing back that an earlier one has promised.
     fn rely(&mut self, owner: &str, until_ns: u64) -> io::Result<()> {
         let longest_ns = self.relies.entry(owner.to_owned()).or_default();
         *longest_ns = until_ns.max(*longest_ns);
         self.world.stage.history().add(&[Event::Sure(Sure {
             at_ns: Instant::now().as_nanos(),
-            client: self.client.to_owned(),
+            client: self.notes.client.clone(),
             name: self.board.names[0].clone(),
             owner: half(owner),
             until_ns: Some(*longest_ns),
@@ -242,7 +265,7 @@ impl Player<'_> {
         if self.relies.remove(owner).is_none() {
             return Ok(());
         }
-        let (at_ns, client) = (Instant::now().as_nanos(), self.client.to_owned());
+        let (at_ns, client) = (Instant::now().as_nanos(), self.notes.client.clone());
         let (name, owner) = (self.board.names[0].clone(), half(owner));
         self.world.stage.history().add(&[Event::Done(Done { at_ns, client, name, owner })])
     }

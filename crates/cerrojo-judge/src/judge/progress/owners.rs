@@ -1,0 +1,241 @@
+//! How long each owner's lease, or its place in the queue, can have lasted.
+//!
+//! The verdict on the service asks how long a lease certainly lasted. This is the other bound.
+
+use std::collections::BTreeMap;
+
+use cerrojo::Share;
+
+use super::{
+    intervals::Interval,
+    troubles::{Troubles, nanos},
+};
+use crate::{
+    history::{Call, Nanos, Op, Outcome},
+    judge::{
+        endings::by_start,
+        locks::{Lock, STORED_WITHIN_NS},
+    },
+};
+
+/// One owner's time.
+#[derive(Debug)]
+pub(super) struct Hold<'a> {
+    pub(super) acquire: &'a Call,
+    pub(super) granted_ns: Nanos,
+    /// False until a grant is heard of. The owner may be a waiter that nobody removes.
+    pub(super) is_heard: bool,
+    /// All its acquires were refused, but it may have failed to leave the queue.
+    pub(super) is_refusal: bool,
+    /// By when it was certainly a reader.
+    pub(super) downgraded_ns: Option<Nanos>,
+    /// When its latest acquire was answered.
+    answered_ns: Nanos,
+    /// The latest time at which a call can have started the TTL.
+    renewed_ns: Nanos,
+    /// By when its last acquire has arrived, if it ever does.
+    arrived_ns: Nanos,
+    /// The longest so far. `None`: the lease has none.
+    ttl_ns: Option<Nanos>,
+    /// By when a call has certainly ended it.
+    ended_ns: Option<Nanos>,
+    clients: Vec<&'a str>,
+}
+
+/// The holds of one lock.
+pub(super) struct Owners<'a, 'b> {
+    lock: &'b Lock<'a>,
+    troubles: &'b Troubles<'b>,
+    pub(super) all: Vec<Hold<'a>>,
+    /// The place in `all` of each owner's latest hold. A grant may have another owner than its request; both are here.
+    pub(super) latest: BTreeMap<&'a str, usize>,
+    /// The refused acquires. One that may have stayed in the queue has the place of its hold.
+    pub(super) refused: Vec<(&'a Call, Option<usize>)>,
+    /// The renewals that succeeded when their leases must have ended.
+    pub(super) late_renewals: Vec<&'a Call>,
+    /// The exclusive grants, by the time of asking. Each has the earliest answer of itself and all later ones.
+    writers: Vec<Interval>,
+}
+
+impl<'a, 'b> Owners<'a, 'b> {
+    pub(super) fn of(lock: &'b Lock<'a>, troubles: &'b Troubles<'b>) -> Self {
+        let (all, latest, refused, late_renewals, writers) = Default::default();
+        let mut owners = Self { lock, troubles, all, latest, refused, late_renewals, writers };
+        lock.calls.iter().for_each(|call| owners.add(call));
+        let mut earliest_ns = Nanos::MAX;
+        for (_, answered_ns) in owners.writers.iter_mut().rev() {
+            earliest_ns = earliest_ns.min(*answered_ns);
+            *answered_ns = earliest_ns;
+        }
+        owners
+    }
+
+    /// The latest end of a hold. An exclusive grant that was asked for after all of its calls shows that it had ended.
+    pub(super) fn end(&self, hold: &Hold<'_>) -> Nanos {
+        self.end_by_itself(hold).min(self.next_writer(hold.renewed_ns.max(hold.arrived_ns)))
+    }
+
+    pub(super) fn end_by_itself(&self, hold: &Hold<'_>) -> Nanos {
+        let (Some(ttl_ns), None) = (hold.ttl_ns, hold.ended_ns) else {
+            return hold.ended_ns.unwrap_or(Nanos::MAX);
+        };
+        let queued_ms = if hold.is_heard { 0 } else { self.troubles.bounds.silent_waiter_ms };
+        self.expiry(hold.renewed_ns, ttl_ns.saturating_add(nanos(queued_ms)), &hold.clients)
+    }
+
+    /// A restore may bring back any lease and any waiter.
+    pub(super) fn restored(&self) -> Vec<Interval> {
+        let ttl_ns = self.all.iter().filter_map(|hold| hold.ttl_ns).max().unwrap_or_default();
+        let lasts_ns = ttl_ns.saturating_add(nanos(self.troubles.bounds.silent_waiter_ms));
+        let end = |until_ns| self.expiry(until_ns, lasts_ns, &[""]).min(self.next_writer(until_ns));
+        let losses = self.troubles.losses.meeting((0, Nanos::MAX));
+        losses.map(|((at_ns, until_ns), ())| (at_ns, end(until_ns))).collect()
+    }
+
+    /// The first answer to an exclusive grant that was asked for after this time.
+    fn next_writer(&self, since_ns: Nanos) -> Nanos {
+        let next = self.writers.partition_point(|(asked_ns, _)| *asked_ns <= since_ns);
+        self.writers.get(next).map_or(Nanos::MAX, |(_, answered_ns)| *answered_ns)
+    }
+
+    fn add(&mut self, call: &'a Call) {
+        let during = self.lock.deaths.window(call);
+        let owner = call.owner().unwrap_or_default();
+        let place = self.latest.get(owner).copied();
+        // An owner that has not heard of its grant yet asks again.
+        let knows = |place: &usize| {
+            self.all.get(*place).is_some_and(|it| it.is_heard && it.answered_ns < during.0)
+        };
+        match (call.ask.op, call.outcome()) {
+            // Under a fault, the waiter may have failed to leave the queue.
+            (Op::Acquire, Outcome::Refused)
+                if self.troubles.may_lose_a_request(&call.ask.client, during) =>
+            {
+                let place = self.acquire(call, (during.1, during.1));
+                self.refused.push((call, Some(place)));
+            }
+            (Op::Acquire, Outcome::Refused) => {
+                self.refused.push((call, None));
+                self.end_unheard(place, during);
+            }
+            (Op::Acquire, _) => _ = self.acquire(call, during),
+            (Op::Renew | Op::Resume | Op::Detach, Outcome::Ok | Outcome::Unknown) => {
+                self.late_renewals.extend(self.is_late(place, call).then_some(call));
+                self.renew(place, call, during);
+            }
+            (Op::Downgrade, Outcome::Ok) if self.is_stored(during) => {
+                if let Some(hold) = place.and_then(|place| self.all.get_mut(place)) {
+                    hold.downgraded_ns.get_or_insert(during.1);
+                }
+            }
+            (Op::Release, Outcome::Ok) => self.end_at(place, during),
+            (Op::Release, Outcome::Refused) => self.end_at(place.filter(knows), during),
+            (Op::Abandon, Outcome::Ok | Outcome::Refused) => self.end_unheard(place, during),
+            (Op::Break | Op::BreakHolder, Outcome::Ok) => {
+                let place = by_start(&self.latest, owner).map(|(_, place)| *place);
+                self.end_at(place.filter(knows), during);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the place of its hold. A retry by the same owner goes on with the hold.
+    fn acquire(&mut self, call: &'a Call, during: Interval) -> usize {
+        let (asked, client) = (call.ask.owner.as_deref().unwrap_or_default(), &call.ask.client);
+        let goes_on = |place: &usize| self.all.get(*place).is_some_and(|it| it.ended_ns.is_none());
+        let place = self.latest.get(asked).copied().filter(goes_on).unwrap_or(self.all.len());
+        let is_granted = call.success().is_some();
+        if place == self.all.len() {
+            let is_prompt = is_granted && !self.troubles.may_fail(client, during);
+            self.all.push(Hold {
+                acquire: call,
+                granted_ns: if is_prompt { during.1 } else { during.0 },
+                is_heard: false,
+                is_refusal: true,
+                downgraded_ns: None,
+                answered_ns: 0,
+                renewed_ns: 0,
+                arrived_ns: 0,
+                ttl_ns: None,
+                ended_ns: None,
+                clients: Vec::new(),
+            });
+            // A retry may find a grant that is older than it.
+            if is_granted && call.share().is_none_or(Share::is_exclusive) {
+                self.writers.push(during);
+            }
+        }
+        for owner in [asked].into_iter().chain(call.owner()) {
+            self.latest.insert(owner, place);
+        }
+        if let Some(hold) = self.all.get_mut(place) {
+            let late_ns = self.troubles.over(client, (call.ask.at_ns, during.1));
+            hold.arrived_ns = late_ns.filter(|_| !is_granted).unwrap_or(during.1);
+            hold.answered_ns = during.1;
+            hold.is_refusal &= call.outcome() == Outcome::Refused;
+        }
+        self.renew(Some(place), call, during);
+        place
+    }
+
+    fn renew(&mut self, place: Option<usize>, call: &'a Call, (_, answered_ns): Interval) {
+        let Some(hold) = place.and_then(|place| self.all.get_mut(place)) else { return };
+        // The answer's TTL is the part that the client may trust.
+        let whole =
+            |ms| (nanos(ms) / self.troubles.bounds.validity_percent.max(1)).saturating_mul(100);
+        let granted = call.success().and_then(|it| it.ttl_ms).map(whole);
+        hold.ttl_ns = hold.ttl_ns.max(call.ask.ttl_ms.map(nanos)).max(granted);
+        hold.is_heard |= call.success().is_some();
+        hold.is_refusal &= !hold.is_heard;
+        hold.renewed_ns = hold.renewed_ns.max(answered_ns);
+        if !hold.clients.contains(&call.ask.client.as_str()) {
+            hold.clients.push(&call.ask.client);
+        }
+    }
+
+    fn is_late(&self, place: Option<usize>, call: &Call) -> bool {
+        let hold = place.and_then(|place| self.all.get(place));
+        let Some(hold) = hold.filter(|hold| hold.ended_ns.is_none()) else { return false };
+        let is_restored =
+            self.troubles.losses.meeting((hold.acquire.ask.at_ns, call.ask.at_ns)).next();
+        call.ask.op != Op::Detach
+            && call.success().is_some()
+            && is_restored.is_none()
+            && self.end_by_itself(hold) < call.ask.at_ns
+    }
+
+    /// The clean-up of a lease that was granted may leave it to other processes, so it shows no end.
+    fn end_unheard(&mut self, place: Option<usize>, during: Interval) {
+        let is_unheard = |place: &usize| self.all.get(*place).is_some_and(|hold| !hold.is_heard);
+        self.end_at(place.filter(is_unheard), during);
+    }
+
+    fn end_at(&mut self, place: Option<usize>, during: Interval) {
+        let place = place.filter(|_| self.is_stored(during));
+        if let Some(hold) = place.and_then(|place| self.all.get_mut(place)) {
+            hold.ended_ns.get_or_insert(during.1);
+        }
+    }
+
+    /// Whether no crash can have undone a call of this time.
+    fn is_stored(&self, (asked_ns, answered_ns): Interval) -> bool {
+        !self.troubles.may_crash((asked_ns, answered_ns.saturating_add(STORED_WITHIN_NS)))
+    }
+
+    /// Each fault and each death that comes before the TTL is over may start it anew, as a failover or a late request does.
+    fn expiry(&self, since_ns: Nanos, ttl_ns: Nanos, clients: &[&str]) -> Nanos {
+        let lasts_ns = ttl_ns.saturating_add(nanos(self.troubles.bounds.late_end_ms));
+        let mut renewed_ns = since_ns;
+        loop {
+            let during = (since_ns, renewed_ns.saturating_add(lasts_ns));
+            let restarts = clients.iter().flat_map(|client| {
+                let died_ns = Some(self.lock.deaths.of(client, since_ns));
+                [self.troubles.over(client, during), died_ns.filter(|it| *it <= during.1)]
+            });
+            match restarts.flatten().max() {
+                Some(later_ns) if later_ns > renewed_ns => renewed_ns = later_ns,
+                _ => return during.1,
+            }
+        }
+    }
+}
