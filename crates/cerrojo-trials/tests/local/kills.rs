@@ -21,6 +21,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ("tokens_rise_and_the_next_enters_over_kills", kills),
         ("a_waiter_enters_as_soon_as_the_holder_is_killed", waiter_enters),
         ("a_waiter_rests_while_a_part_of_the_holder_lives", waiter_rests),
+        ("a_killed_holder_is_not_listed", not_listed),
     ])
 }
 
@@ -84,6 +85,20 @@ fn waiter_enters() -> Result<(), Failed> {
         assert!(entered > Some(held), "{entered:?} after {held}");
     }
     Ok(())
+}
+
+fn not_listed() -> Result<(), Failed> {
+    let place = tempfile::tempdir()?;
+    let store = place.path().join("store");
+    let (mut killed, mut alive) = (open_talker(&store), open_talker(&store));
+    token_in(&killed.ask("acquire a 600000 0", LONG)?).unwrap();
+    token_in(&alive.ask("acquire b 600000 0", LONG)?).unwrap();
+    killed.kill()?;
+    runtime().block_on(async {
+        let page = Locker::new(Local::connect(&store).await?).list(None, 1).await?;
+        assert_eq!(Vec::from_iter(page.iter().map(|holder| holder.name.as_str())), ["b"]);
+        Ok(())
+    })
 }
 
 /// Bound to two processes of which one is gone: nothing to take over yet, and nothing to be busy about.

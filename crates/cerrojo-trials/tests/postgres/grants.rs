@@ -44,6 +44,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         foreign::a_row_that_is_being_made_delays_no_other_name,
         foreign::many_rows_that_are_being_made_delay_no_other_name,
         foreign::a_busy_lock_is_asked_again_until_the_deadline_and_never_contended,
+        foreign::a_short_wait_is_as_patient_with_a_busy_lock_as_a_try,
         foreign::a_lock_that_is_busy_to_the_end_costs_no_connection,
         foreign::who_is_told_that_a_lock_is_busy_is_told_by_whose_transaction,
         foreign::a_guarded_transaction_in_another_database_is_a_wrong_call,

@@ -59,6 +59,8 @@ struct Player<'a> {
     /// When that was asked for and how long the history was then, unless it was resumed.
     asked: Option<(Instant, u64)>,
     let_go: Vec<LetGo>,
+    /// The owners whose release it has not waited for. A renewal could overtake that, and would promise nothing.
+    releasing: Vec<String>,
     /// By owner: until when it relies on a lease without a guard.
     relies: HashMap<String, u64>,
 }
@@ -129,9 +131,20 @@ impl World<'_> {
                 None => (Box::new(Library::start(self, setup)?), &self.by_library),
             };
         let notes = Notes { history: self.stage.history().clone(), client: client.to_owned() };
-        let (own, kept, asked, let_go, relies) = Default::default();
-        let player =
-            Player { world: self, notes, board, tool, steps, own, kept, asked, let_go, relies };
+        let (world, (own, kept, asked, let_go, releasing, relies)) = (self, Default::default());
+        let player = Player {
+            world,
+            notes,
+            board,
+            tool,
+            steps,
+            own,
+            kept,
+            asked,
+            let_go,
+            releasing,
+            relies,
+        };
         Ok((links, far, player))
     }
 
@@ -186,7 +199,10 @@ impl Player<'_> {
                 request.wait = self.world.shorten(request.wait);
                 Some(String::new())
             }
-            Act::Renew(_) | Act::Resume(_) | Act::Release | Act::Downgrade => self.owner(step),
+            Act::Renew(_) | Act::Resume(_) => {
+                self.owner(step).filter(|owner| !self.releasing.contains(owner))
+            }
+            Act::Release | Act::Downgrade => self.owner(step),
             _ => Some(String::new()),
         };
         // A guard is not told of a release by owner id, so its own user releases through it.
@@ -218,6 +234,7 @@ impl Player<'_> {
         if matches!(act, Act::Detach | Act::Kill) {
             self.kept = None;
         }
+        self.releasing.extend(ends.clone().filter(|_| act == Act::Drop || polls_max.is_some()));
         ends.map_or(Ok(()), |owner| self.stop_relying(&owner))?;
         let keeps = matches!(act, Act::Keep(..) | Act::Resume(_));
         let asked = (Instant::now(), self.notes.offset()?);

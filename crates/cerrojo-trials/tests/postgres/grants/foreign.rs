@@ -142,6 +142,29 @@ pub(crate) async fn a_busy_lock_is_asked_again_until_the_deadline_and_never_cont
     Ok(soon("the waiter", waiter).await???.release().await?)
 }
 
+/// Any other request has the row for a moment, and a wait can end in that moment.
+// Proves: progress
+pub(crate) async fn a_short_wait_is_as_patient_with_a_busy_lock_as_a_try(site: Site) -> Outcome {
+    const PATIENCE: Duration = Duration::from_secs(1);
+    let locks = site.locks().await?;
+    locks.acquire("a").await?.release().await?;
+    let (holder, _) = guarded(&site).await?;
+    let (wait, since) = (PATIENCE / 20, cerrojo::Instant::now());
+    let asked = async { (locks.acquire("a").wait(wait).await, cerrojo::Instant::now()) };
+    let committed = async {
+        cerrojo::clock::sleep(wait * 5).await;
+        holder.ask("COMMIT").await
+    };
+    let ((acquired, at), committed) = tokio::join!(asked, committed);
+    committed?;
+    match acquired {
+        Ok(guard) => guard.release().await?,
+        // Only a machine that stalls gets here.
+        Err(error) => assert!(at.since(since) >= PATIENCE, "{error}"),
+    }
+    Ok(())
+}
+
 fn is_busy(error: &Error) {
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert!(error.to_string().contains("another transaction holds"), "{error}");

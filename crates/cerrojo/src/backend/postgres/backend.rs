@@ -21,7 +21,7 @@ use crate::{
     spi::{Acquired, Backend, Refusal, Request, other_total},
 };
 
-/// How long a request that does not wait retries while another transaction holds the row.
+/// How long a request retries at least while another transaction holds the row. Any other request has it for a moment.
 const BUSY_LIMIT: Duration = Duration::from_secs(1);
 
 /// Locks in one PostgreSQL database. Clones share three connections.
@@ -93,18 +93,24 @@ impl Postgres {
     async fn wait_in_queue(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
         let PgClient { waiters, listener, .. } = &*self.inner;
         let mut waiter = None;
-        let mut backoff = Backoff::default();
+        let (mut backoff, mut busy_since) = (Backoff::default(), None);
         loop {
             let channel = listener.channel();
             let (asked, held) = match self.attempt(request, Some(channel.clone())).await? {
                 (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
                 (asked, Answer::Held(held)) => (asked, held),
-                _ if request.while_waiting(clock::sleep(backoff.next(BUSY))).await.is_some() => {
+                (asked, _) => {
+                    let is_patient = Instant::now() < *busy_since.get_or_insert(asked) + BUSY_LIMIT;
+                    let pause = clock::sleep(backoff.next(BUSY));
+                    if is_patient && !request.is_cancelled() {
+                        pause.await;
+                    } else if request.while_waiting(pause).await.is_none() {
+                        return self.busy_to_the_end(request).await;
+                    }
                     continue;
                 }
-                _ => return self.busy_to_the_end(request).await,
             };
-            backoff = Backoff::default();
+            (backoff, busy_since) = (Backoff::default(), None);
             let waiter = waiter
                 .get_or_insert_with(|| waiters.register(request.owner().to_hex().into_bytes()));
             // If the channel has changed, notifications may have been missed.

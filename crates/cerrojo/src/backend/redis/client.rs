@@ -144,8 +144,8 @@ impl RedisClient {
                 .await
                 .and_then(answer::of_acquire),
             None => {
-                let may_batch = may_hold && is_exclusive;
-                self.acquire_batched(keys, request, may_batch, (script, call), &mut deadline).await
+                let batched = (may_hold && is_exclusive).then_some(request);
+                self.acquire_batched(keys, batched, (script, call), &mut deadline).await
             }
         };
         if !may_hold && answer.is_ok() {
@@ -172,27 +172,26 @@ impl RedisClient {
         call
     }
 
-    /// Tries a batch first, which can take a free lock as a whole. Sets `deadline` to that of the last request.
+    /// Tries `batched` in a batch first, which can take a free lock as a whole. Sets `deadline` to that of the last request.
     async fn acquire_batched(
         &self,
         keys: &Keys,
-        request: &Request,
-        may_batch: bool,
+        batched: Option<&Request>,
         (script, call): (&Script, impl Fn() -> Cmd),
         deadline: &mut Instant,
     ) -> Result<Answer, RedisError> {
         let mut exchange = self.link.exchange(self.link.limit()).await?;
-        let batch_call = || {
-            let owner = self.config.format.owner(request.owner());
-            let batch_call = BatchCall::new(Operation::Acquire, keys.first_two(), &owner);
-            batch_call
-                .with(self.config.format.details(request.identity()), millis(request.ttl().get()))
-        };
-        *deadline = exchange.deadline();
-        if may_batch
-            && let Some(since @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await?
-        {
-            return Ok(Answer::Granted(Stamp { since, ends: 0 }));
+        if let Some(request) = batched {
+            let batch_call = || {
+                let format = &self.config.format;
+                let owner = format.owner(request.owner());
+                BatchCall::new(Operation::Acquire, keys.first_two(), &owner)
+                    .with(format.details(request.identity()), millis(request.ttl().get()))
+            };
+            *deadline = exchange.deadline();
+            if let Some(since @ 1..) = exchange.ask_in_batch(&script::BATCH, batch_call).await? {
+                return Ok(Answer::Granted(Stamp { since, ends: 0 }));
+            }
         }
         *deadline = exchange.deadline();
         answer::of_acquire(exchange.run_in_time(script, call).await?)

@@ -43,7 +43,7 @@ impl Tables {
 
     pub(crate) fn list(&mut self, after: &str, limit: usize) -> Outcome<Vec<HolderInfo>> {
         let (mut listed, mut after) = (Vec::new(), after.to_owned());
-        // A group may turn out to be empty, and a short page would look like the last one.
+        // A name's holders may turn out to be dead, and a short page would look like the last one.
         while listed.len() < limit {
             let missing = i64::try_from(limit - listed.len()).unwrap_or(i64::MAX);
             let values = params![after, signed(self.now), missing];
@@ -51,11 +51,7 @@ impl Tables {
             let Some(last) = page.last() else { break };
             last.name.as_str().clone_into(&mut after);
             for row in page {
-                if row.share.is_exclusive() {
-                    listed.push(row.into_holder(self.now));
-                } else {
-                    listed.extend(self.holders(&row.name, 1)?);
-                }
+                listed.extend(self.holders(&row.name, 1)?);
             }
         }
         Ok(listed)
