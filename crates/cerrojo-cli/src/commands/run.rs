@@ -93,9 +93,9 @@ impl Run<'_> {
             Waited::Ready(held) => held?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
-        let notices = (!args.lock_args.quiet).then_some(job.output);
+        let (output, is_quiet) = (job.output, args.lock_args.quiet);
         let since = Instant::now();
-        let hold = |length| MinimumHold { store, names, ttl, length, since, notices };
+        let hold = |length| MinimumHold { store, names, ttl, length, since, output, is_quiet };
         let (hold, tokens) = (args.hold_at_least.map(hold), tokens(&held));
         // After an early return the guards are dropped, and closing the store waits for their release.
         if let Some(hold) = &hold {

@@ -113,13 +113,14 @@ pub(crate) fn first_process() {
     is_free_soon(&world);
 }
 
-/// No guardian outlives the runner here, and the TTL is far longer than the hold.
+/// No guardian outlives the runner here, and the TTL is far longer than the hold. The other name, `y`, is broken during the job.
 pub(crate) fn first_process_with_a_short_hold() {
     let (_server, world) = on_redis();
     let mut command = world.prepare(Command::new("unshare"));
     command.args(["--map-root-user", "--pid", "--fork", "--mount-proc"]);
     command.args([env!("CARGO_BIN_EXE_cerrojo"), "run"]).args(LONG);
-    command.args(["--hold-at-least", "1s", "--", "true"]);
+    command.args(["-a", "y", "--hold-at-least", "1s", "--"]);
+    command.args([env!("CARGO_BIN_EXE_cerrojo"), "break", "y", "--yes"]);
     let start = Instant::now();
     Running::start(command).finish().assert_code(0);
     assert_eq!(world.attempt(&["x"]), 0);

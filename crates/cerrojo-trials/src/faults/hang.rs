@@ -2,7 +2,10 @@
 
 use std::io;
 
-use cerrojo::{ErrorKind, LeaseState, Locker, spi::Break};
+use cerrojo::{
+    ErrorKind, LeaseState, Locker, OwnerOrigin, clock,
+    spi::{Break, Request},
+};
 use cerrojo_testbed::{Direction, Proxy};
 use libtest_mimic::Trial;
 
@@ -30,6 +33,7 @@ pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
         // Proves: unknown-outcome
         S::trial(shared, "an_acquire_that_outlives_its_connection_takes_nothing", overtaken),
         S::trial(shared, "a_short_wait_asks_again_after_its_connection_broke", short_wait),
+        S::trial(shared, "a_wait_that_is_cancelled_after_its_connection_broke_ends", cancelled),
         S::trial(shared, "a_silent_connection_is_replaced_before_the_lock_is_lost", silent_holder),
         S::trial(shared, "a_waiter_whose_connections_went_silent_enters_by_others", silent_waiter),
     ]
@@ -135,20 +139,45 @@ async fn overtaken(site: impl OneServer) -> Outcome {
     Ok(())
 }
 
+/// Cuts the connection while the next request is on its way.
+fn cut_next_request(proxy: &Proxy) -> Outcome<impl Future<Output = Outcome>> {
+    let before = proxy.counts()?.to_server.arrived;
+    proxy.strand()?;
+    Ok(async move {
+        eventually("the request", || Ok(proxy.counts()?.to_server.arrived > before)).await?;
+        Ok(proxy.cut()?)
+    })
+}
+
 /// The wait ends while the first request could still arrive.
 async fn short_wait(site: impl OneServer) -> Outcome {
     let locks = site.locks_with_limit(5_000).await?;
     until("a first cycle", async || Ok(locks.try_acquire("other").await?.release().await.is_ok()))
         .await?;
-    let before = site.proxy().counts()?.to_server.arrived;
-    site.proxy().strand()?;
-    let cut = async {
-        eventually("the request", || Ok(site.proxy().counts()?.to_server.arrived > before)).await?;
-        Outcome::Ok(site.proxy().cut()?)
-    };
+    let cut = cut_next_request(site.proxy())?;
     let (guard, cut) = tokio::join!(locks.acquire(NAME).wait(millis(4_000)).into_future(), cut);
     cut?;
     Ok(guard?.release().await?)
+}
+
+/// The cancellation comes while the first request could still arrive. A second one would take the lock for nobody.
+async fn cancelled(site: impl OneServer) -> Outcome {
+    let locks = site.locks_with_limit(5_000).await?;
+    until("a first cycle", async || Ok(locks.try_acquire("other").await?.release().await.is_ok()))
+        .await?;
+    let request = Request::new(NAME.parse()?, ttl(60_000)).with_wait(LONG);
+    let (cut, handle) = (cut_next_request(site.proxy())?, request.cancel_handle());
+    let cancel = async {
+        cut.await?;
+        // Nothing shows that the client has noticed the cut.
+        clock::sleep(millis(200)).await;
+        handle.cancel();
+        Outcome::Ok(())
+    };
+    let (lease, cancel) = tokio::join!(locks.acquire_for(request, OwnerOrigin::New), cancel);
+    cancel?;
+    assert!(lease.is_err(), "it asked again");
+    Ok(())
 }
 
 /// With a limit for calls that alone would be too long for this TTL.

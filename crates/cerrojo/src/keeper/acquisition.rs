@@ -187,11 +187,13 @@ pub(super) async fn acquire<B: Backend>(
         if let Some(deadline) = error.deadline() {
             Box::pin(clock::sleep_until(deadline)).await;
         }
-        if is_last {
+        if !is_last {
+            Box::pin(outage.pause(request)).await;
+        }
+        if is_last || request.is_cancelled() {
             return Attempts { answer: Err(error), may_be_granted };
         }
         tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");
-        Box::pin(outage.pause(request)).await;
     }
 }
 

@@ -29,8 +29,9 @@ pub(super) struct MinimumHold<'a> {
     pub(super) length: Ttl,
     /// When the locks were granted.
     pub(super) since: Instant,
-    /// For notices. `None`: the user wants none.
-    pub(super) notices: Option<Output>,
+    pub(super) output: Output,
+    /// The user wants warnings, but no notices.
+    pub(super) is_quiet: bool,
 }
 
 impl MinimumHold<'_> {
@@ -78,7 +79,7 @@ impl MinimumHold<'_> {
         is_success && Instant::now() < self.end()
     }
 
-    /// Leaves the leases in the store until the end of the hold.
+    /// Leaves the leases in the store until the end of the hold. The only error is a loss: all else is a warning.
     ///
     /// No store shortens a lease. So if less than one TTL of the hold is left, the locks are released on time: by the guardian
     /// in the background, or by this process if the guardian cannot outlive it. If that process is killed, the leases expire.
@@ -92,43 +93,60 @@ impl MinimumHold<'_> {
         if !guardian_releases {
             runner.settled();
         }
-        let Waited::Ready(()) = self.leave_in_store(held, runner).await? else { return Ok(()) };
+        let (outcomes, waited) = self.leave_in_store(held, runner).await;
+        let (mut left, mut loss) = (Vec::new(), None);
+        for (grant, outcome) in grants.iter().zip(outcomes) {
+            match outcome {
+                Ok(()) => left.push(grant),
+                Err(error) if error.kind() == ErrorKind::Lost => drop(loss.get_or_insert(error)),
+                Err(error) => self.output.warning(&error),
+            }
+        }
+        if let Some(loss) = loss {
+            // The run has failed, and a failed run holds nothing.
+            runner.unless_interrupted(self.release(&left, Instant::now())).await;
+            return Err(loss);
+        }
         // After an outage, less of the hold is left.
-        let needs_release = needs_release || outlasts_by(SLACK);
-        if !needs_release || guardian_releases || runner.is_told_to_end() {
-            return Ok(());
+        let needs_release = !left.is_empty() && (needs_release || outlasts_by(SLACK));
+        let may_stay = matches!(waited, Waited::Ready(())) && !runner.is_told_to_end();
+        if needs_release && !guardian_releases && may_stay {
+            runner.unless_interrupted(self.release_at_end(&left)).await;
         }
-        match runner.unless_interrupted(self.release_at_end(&grants)).await {
-            Waited::Ready(released) => released,
-            Waited::Interrupted(_) => Ok(()),
-        }
+        Ok(())
     }
 
-    /// The last name goes first, as in every release.
-    async fn release_at_end(&self, grants: &[Grant]) -> Result<()> {
+    async fn release_at_end(&self, grants: &[&Grant]) {
         // The renewal has just begun a whole TTL.
         let expiry = Instant::now() + self.ttl.get();
-        if let Some(output) = self.notices {
-            output.staying(self.names, self.end().remaining());
+        if !self.is_quiet {
+            self.output.staying(self.names, self.end().remaining());
         }
         clock::sleep_until(self.end()).await;
-        let mut outcome = Ok(());
+        self.release(grants, expiry).await;
+    }
+
+    /// Retries until `end`, and then warns. The last name goes first, as in every release.
+    async fn release(&self, grants: &[&Grant], end: Instant) {
         for Grant { name, owner, .. } in grants.iter().rev() {
-            match store::retry_until(expiry, async || self.store.release(name, *owner).await).await
-            {
+            match store::retry_until(end, async || self.store.release(name, *owner).await).await {
                 Err(error) if error.kind() != ErrorKind::Lost => {
                     let message =
                         format!("`{name}` could not be released, and expires with its TTL");
-                    outcome = Err(Error::new(error.kind(), message).with_source(error));
+                    self.output.warning(&Error::new(error.kind(), message).with_source(error));
                 }
                 _ => {}
             }
         }
-        outcome
     }
 
-    /// Renews and detaches the leases. A signal ends only the wait for the store: the leases are detached all the same.
-    async fn leave_in_store(&self, held: Held, runner: &mut Runner<'_>) -> Result<Waited<()>> {
+    /// Renews and detaches the leases, and returns the outcome of each. A signal ends only the wait for the store: the leases are
+    /// detached all the same.
+    async fn leave_in_store(
+        &self,
+        held: Held,
+        runner: &mut Runner<'_>,
+    ) -> (Vec<Result<()>>, Waited<()>) {
         let valid_until = held.valid_until();
         let (renewed, waited) = match runner.unless_interrupted(self.renew_all(&held)).await {
             Waited::Ready(renewed) => (renewed, Waited::Ready(())),
@@ -138,13 +156,11 @@ impl MinimumHold<'_> {
                 (held.iter().map(unknown).collect(), Waited::Interrupted(signal))
             }
         };
-        let mut errors = Vec::new();
+        let mut outcomes = Vec::new();
         for (guard, renewed) in held.into_iter().zip(renewed) {
-            errors.extend(self.leave(guard, renewed, valid_until).await.err());
+            outcomes.push(self.leave(guard, renewed, valid_until).await);
         }
-        // A loss decides the exit code, so it goes first.
-        let first = errors.into_iter().min_by_key(|error| error.kind() != ErrorKind::Lost);
-        first.map_or(Ok(waited), Err)
+        (outcomes, waited)
     }
 
     /// Detaches one lease, or releases it if it is broken.
@@ -205,9 +221,9 @@ impl MinimumHold<'_> {
 
     async fn report_outage(&self, name: &LockName) -> Infallible {
         clock::sleep(store::REPORT_DELAY).await;
-        if let Some(output) = self.notices {
+        if !self.is_quiet {
             let message = format!("`{name}` has to stay held for --hold-at-least");
-            output.waiting_for_store(Some(name), &Error::new(ErrorKind::Unavailable, message));
+            self.output.waiting_for_store(Some(name), &Error::new(ErrorKind::Unavailable, message));
         }
         std::future::pending().await
     }

@@ -3,13 +3,15 @@
 use cerrojo_testbed::Proxy;
 
 use super::{Store, Trials, loss::STAYS};
-use crate::world::{World, answer, eventually};
+use crate::world::{Finished, World, answer, eventually};
 
 pub(crate) const TRIALS: Trials = &[
     ("a_minimum_hold_survives_an_outage_at_the_end_of_the_job", outage_at_the_end_of_the_job),
     ("a_loss_that_only_the_minimum_hold_reveals_is_79", loss_during_the_job),
     ("a_break_during_a_short_job_ends_its_minimum_hold", break_during_the_job),
     ("a_break_of_one_name_leaves_the_minimum_hold_of_the_other", break_of_one_name),
+    ("a_minimum_hold_warns_of_each_name_that_was_broken", break_of_both_names),
+    ("a_loss_of_one_name_ends_the_minimum_hold_of_the_other", loss_of_one_name),
     ("a_break_that_was_noticed_frees_the_lock_when_the_job_ends", noticed_break),
 ];
 
@@ -56,16 +58,39 @@ fn break_during_the_job(store: &dyn Store) {
     assert_eq!(world.attempt(&["x"]), 0);
 }
 
-fn break_of_one_name(store: &dyn Store) {
+/// Runs a job under `x` and `y`, and makes these breaks meanwhile. Returns the run, and the exit codes of a try of each name.
+fn after_breaks(store: &dyn Store, breaks: &[&[&str]]) -> (Finished, [i32; 2]) {
     let site = store.site();
     let world = site.world();
     let runner = world.enter("in", &["x", "-a", "y", "--ttl", "1m", "--hold-at-least", "10m"]);
-    world.run(&["break", "x", "--yes"]).assert_code(0);
+    for words in breaks {
+        world.run(&[&["break", "--yes"], *words].concat()).assert_code(0);
+    }
     world.let_go();
-    let run = runner.finish();
+    (runner.finish(), ["x", "y"].map(|name| world.attempt(&[name])))
+}
+
+fn break_of_one_name(store: &dyn Store) {
+    let (run, tries) = after_breaks(store, &[&["x"]]);
     run.assert_code(0);
     assert!(run.stderr.contains("`x` was broken"), "{run:?}");
-    assert_eq!((world.attempt(&["x"]), world.attempt(&["y"])), (0, 75));
+    assert_eq!(tries, [0, 75]);
+}
+
+fn break_of_both_names(store: &dyn Store) {
+    let (run, tries) = after_breaks(store, &[&["x"], &["y"]]);
+    run.assert_code(0);
+    assert!(
+        ["`x` was broken", "`y` was broken"].iter().all(|it| run.stderr.contains(it)),
+        "{run:?}"
+    );
+    assert_eq!(tries, [0, 0]);
+}
+
+fn loss_of_one_name(store: &dyn Store) {
+    let (run, tries) = after_breaks(store, &[&["x", "--now"]]);
+    run.assert_code(79);
+    assert_eq!(tries, [0, 0]);
 }
 
 fn noticed_break(store: &dyn Store) {

@@ -292,7 +292,9 @@ impl<S: SessionStore> Client<S> {
                 return Ok(MovedWaiter::Not);
             }
             // The entry keeps its turn while the short session lives.
-            let may_pass = |error: &Error| error.kind().may_pass() && !short.has_ended();
+            let may_pass = |error: &Error| {
+                error.kind().may_pass() && !short.has_ended() && !request.is_cancelled()
+            };
             let open = || self.session_asked(request, request.ttl());
             let own = match self.insist(open, may_pass).await {
                 Ok(own) if own.session.ttl() > short.session.ttl() => own,
