@@ -1,14 +1,15 @@
 //! Servers and networks that go away and come back.
 
-use std::io;
+use std::{io, time::Duration};
 
-use cerrojo::{ErrorKind, Instant, clock};
+use cerrojo::{ErrorKind, Instant, Locker, clock, spi::Backend};
 use cerrojo_testbed::Direction;
+use futures_util::future::join_all;
 use libtest_mimic::Trial;
 
 use super::{OneServer, hold, lost_on_time, refuse};
 use crate::{
-    LONG, Outcome, check_error, goes_on, kind, millis, trial, ttl,
+    LONG, Outcome, check_error, goes_on, kind, millis, trial, ttl, until,
     waiter::{NAME, Waiter},
     works,
 };
@@ -26,7 +27,30 @@ pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
         // Proves: loss-on-time
         trial("a_killed_server_for_two_ttls_loses_the_lock_on_time", killed::<S>),
         S::trial(shared, "one_failed_renewal_is_no_loss", one_failed_renewal),
+        // Proves: progress
+        S::trial(shared, "the_first_tries_long_after_an_outage_succeed", long_after),
     ]
+}
+
+/// Longer than the longest pause between connection attempts.
+const IDLE: Duration = Duration::from_millis(1_500);
+
+/// As a scheduler does that has met an outage, and starts its next jobs an hour later.
+pub async fn tries_after_a_rest<B: Backend>(locks: &Locker<B>) -> Outcome {
+    clock::sleep(IDLE).await;
+    let cycle = async |job: u8| locks.try_acquire(format!("job-{job}")).await?.release().await;
+    Ok(join_all((0..4).map(cycle)).await.into_iter().collect::<cerrojo::Result<()>>()?)
+}
+
+async fn long_after(site: impl OneServer) -> Outcome {
+    let locks = site.locks_with_limit(5_000).await?;
+    refuse(site.proxy())?;
+    until("a refused connection", async || {
+        Ok(kind(locks.try_acquire(NAME).await) == Some(ErrorKind::Unavailable))
+    })
+    .await?;
+    site.proxy().accept()?;
+    tries_after_a_rest(&locks).await
 }
 
 async fn held(site: impl OneServer) -> Outcome {

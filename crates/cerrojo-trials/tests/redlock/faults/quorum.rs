@@ -2,7 +2,10 @@
 
 use cerrojo::{ErrorKind, backend::redlock::Status};
 use cerrojo_testbed::Direction;
-use cerrojo_trials::{LONG, Outcome, check_error, goes_on, kind, millis, trial, ttl, works};
+use cerrojo_trials::{
+    LONG, Outcome, check_error, faults::outage::tries_after_a_rest, goes_on, kind, millis, trial,
+    ttl, works,
+};
 use libtest_mimic::Trial;
 
 use super::site::{Fleet, Node, connect, refused, summary};
@@ -15,6 +18,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("three_of_six_are_no_quorum", three_of_six),
         // Proves: time-limits
         trial("with_all_nodes_down_there_is_no_quorum", all_down),
+        // Proves: progress
+        trial("the_first_tries_long_after_an_outage_of_all_nodes_succeed", long_after),
         // Proves: time-limits
         trial("a_second_holder_conflicts_with_the_first", conflict),
         // Proves: loss-on-time
@@ -51,6 +56,18 @@ async fn three_of_six() -> Outcome {
     fleet.held_nowhere("a").await?;
     fleet.nodes[3].proxy.accept()?;
     works(&locks, "a").await
+}
+
+async fn long_after() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = connect(&fleet.url("node_limit_ms=5000&call_limit_ms=5000")).await?;
+    fleet.nodes.iter().try_for_each(Node::go_down)?;
+    // The first may still find its connections open.
+    for _ in 0..2 {
+        refused(&locks, "a", Status::NoQuorum).await?;
+    }
+    fleet.nodes.iter().try_for_each(|node| node.proxy.accept())?;
+    tries_after_a_rest(&locks).await
 }
 
 /// Each node is named with its reason.

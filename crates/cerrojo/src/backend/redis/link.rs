@@ -22,7 +22,10 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    kit::{on_drop::OnDrop, reconnect::FailedAttempt},
+    kit::{
+        on_drop::OnDrop,
+        reconnect::{FailedAttempt, RECONNECT},
+    },
 };
 
 /// A server that has not answered so many calls in a row is given another connection: the old one may be half open.
@@ -58,6 +61,15 @@ struct State {
     generation: u64,
     is_dialing: bool,
     failure: Option<FailedAttempt<RedisError>>,
+    /// When a call or an attempt to connect last failed. A call that fails at once for that reason counts too.
+    failed_at: Option<Instant>,
+}
+
+impl State {
+    /// An older failure says nothing about the server. It may be an hour old, and must not fail the next caller.
+    fn has_just_failed(&self) -> bool {
+        self.failed_at.is_some_and(|at| Instant::now() < at + RECONNECT.max)
+    }
 }
 
 impl std::fmt::Debug for Link {
@@ -268,9 +280,11 @@ impl Link {
         answer
     }
 
-    /// Whether the server has left the last call without an answer, or could not be connected.
+    /// Whether the server has just left a call without an answer, or could not be connected.
     pub(crate) fn is_silent(&self) -> bool {
-        self.timeouts.load(Ordering::Relaxed) > 0 || self.read().failure.is_some()
+        let state = self.read();
+        (self.timeouts.load(Ordering::Relaxed) > 0 || state.failure.is_some())
+            && state.has_just_failed()
     }
 
     /// The current connection. Without one, starts an attempt and fails at once.
@@ -319,6 +333,10 @@ impl Link {
     /// Starts one attempt for all callers, unless the pause after a failure is still running.
     fn start_dialing(self: &Arc<Self>) -> Result<(), RedisError> {
         let mut state = self.write();
+        match state.has_just_failed() {
+            true => state.failed_at = Some(Instant::now()),
+            false => state.failure = None,
+        }
         let failure = state.failure.as_ref();
         // After a failure, other callers do not wait for the retry.
         if let Some(failure) = failure.filter(|f| state.is_dialing || f.is_pausing()) {
@@ -368,6 +386,7 @@ impl Link {
             Err(error) => {
                 let before = state.failure.take().map(|before| before.backoff);
                 state.failure = Some(FailedAttempt::new(error, before));
+                state.failed_at = Some(Instant::now());
             }
         }
     }
@@ -376,6 +395,7 @@ impl Link {
     fn note<T>(&self, generation: u64, answer: &Result<T, RedisError>) {
         let is_useless = match answer {
             Err(RedisError::NoAnswer(_)) => {
+                self.write().failed_at = Some(Instant::now());
                 self.timeouts.fetch_add(1, Ordering::Relaxed) + 1 >= TIMEOUTS_MAX
             }
             Err(error) => error.ends_connection(),
