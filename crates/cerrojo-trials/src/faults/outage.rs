@@ -32,8 +32,8 @@ pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
     ]
 }
 
-/// Longer than the longest pause between connection attempts.
-const IDLE: Duration = Duration::from_millis(1_500);
+/// Well above the longest pause between connection attempts, which is 1 s.
+const IDLE: Duration = Duration::from_secs(4);
 
 /// As a scheduler does that has met an outage, and starts its next jobs an hour later.
 pub async fn tries_after_a_rest<B: Backend>(locks: &Locker<B>) -> Outcome {

@@ -169,7 +169,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`Locker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], or with a lease.
+    /// As [`Locker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], with the store's last error, or with a
+    /// lease.
     ///
     /// # Cancel safety
     ///

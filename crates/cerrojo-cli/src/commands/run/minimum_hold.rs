@@ -104,7 +104,8 @@ impl MinimumHold<'_> {
         }
         if let Some(loss) = loss {
             // The run has failed, and a failed run holds nothing.
-            runner.unless_interrupted(self.release(&left, Instant::now())).await;
+            let (all, end) = (Vec::from_iter(&grants), Instant::now() + self.ttl.get());
+            runner.unless_interrupted(self.release(&all, end)).await;
             return Err(loss);
         }
         // After an outage, less of the hold is left.
@@ -119,8 +120,9 @@ impl MinimumHold<'_> {
     async fn release_at_end(&self, grants: &[&Grant]) {
         // The renewal has just begun a whole TTL.
         let expiry = Instant::now() + self.ttl.get();
-        if !self.is_quiet {
-            self.output.staying(self.names, self.end().remaining());
+        let names = Names::of(grants.iter().map(|grant| grant.name.clone()));
+        if let Some(names) = names.filter(|_| !self.is_quiet) {
+            self.output.staying(&names, self.end().remaining());
         }
         clock::sleep_until(self.end()).await;
         self.release(grants, expiry).await;
@@ -131,8 +133,9 @@ impl MinimumHold<'_> {
         for Grant { name, owner, .. } in grants.iter().rev() {
             match store::retry_until(end, async || self.store.release(name, *owner).await).await {
                 Err(error) if error.kind() != ErrorKind::Lost => {
-                    let message =
-                        format!("`{name}` could not be released, and expires with its TTL");
+                    let message = format!(
+                        "`{name}` could not be released, and may stay held for one TTL or until --hold-at-least ends"
+                    );
                     self.output.warning(&Error::new(error.kind(), message).with_source(error));
                 }
                 _ => {}

@@ -100,11 +100,9 @@ impl Postgres {
                 (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
                 (asked, Answer::Held(held)) => (asked, held),
                 (asked, _) => {
-                    let is_patient = Instant::now() < *busy_since.get_or_insert(asked) + BUSY_LIMIT;
-                    let pause = clock::sleep(backoff.next(BUSY));
-                    if is_patient && !request.is_cancelled() {
-                        pause.await;
-                    } else if request.while_waiting(pause).await.is_none() {
+                    let end = *busy_since.get_or_insert(asked) + BUSY_LIMIT;
+                    let _ = clock::within(backoff.next(BUSY), request.cancelled()).await;
+                    if request.is_cancelled() || !request.is_waiting() && Instant::now() >= end {
                         return self.busy_to_the_end(request).await;
                     }
                     continue;

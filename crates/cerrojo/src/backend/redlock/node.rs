@@ -31,8 +31,8 @@ use crate::{
     clock::Instant,
 };
 
-/// The time limit of a node whose last call timed out. A client that waits for its vote blocks all others, so a stalled
-/// node may cost the full limit only once.
+/// The time limit of a node whose last call has just timed out. A client that waits for its vote blocks all others, so a stalled
+/// node may cost a busy client the full limit only once.
 const SILENT_LIMIT: Duration = Duration::from_millis(50);
 
 /// A connection to one node, and its number among them.
