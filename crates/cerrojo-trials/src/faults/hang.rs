@@ -34,6 +34,7 @@ pub fn trials<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
         S::trial(shared, "an_acquire_that_outlives_its_connection_takes_nothing", overtaken),
         S::trial(shared, "a_short_wait_asks_again_after_its_connection_broke", short_wait),
         S::trial(shared, "a_wait_that_is_cancelled_after_its_connection_broke_ends", cancelled),
+        S::trial(shared, "a_renewal_by_owner_id_has_the_whole_limit_of_a_call", slow_renewal),
         S::trial(shared, "a_silent_connection_is_replaced_before_the_lock_is_lost", silent_holder),
         S::trial(shared, "a_waiter_whose_connections_went_silent_enters_by_others", silent_waiter),
     ]
@@ -178,6 +179,16 @@ async fn cancelled(site: impl OneServer) -> Outcome {
     cancel?;
     assert!(lease.is_err(), "it asked again");
     Ok(())
+}
+
+/// A guard's renewal is given up after a sixth of the TTL, to be repeated. Nobody repeats this one.
+async fn slow_renewal(site: impl OneServer) -> Outcome {
+    let locks = site.locks_with_limit(5_000).await?;
+    let guard = locks.acquire(NAME).ttl(ttl(60_000)).wait(LONG).await?;
+    site.proxy().delay(Direction::ToClient, millis(600))?;
+    locks.renew(guard.name(), guard.owner(), ttl(3_000)).await?;
+    site.proxy().heal()?;
+    Ok(guard.release().await?)
 }
 
 /// With a limit for calls that alone would be too long for this TTL.

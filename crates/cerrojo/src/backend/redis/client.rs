@@ -197,6 +197,11 @@ impl RedisClient {
         answer::of_acquire(exchange.run_in_time(script, call).await?)
     }
 
+    /// The time limit of a guard's renewal. After two timeouts there is time for a third attempt, on a new connection.
+    pub(super) fn renewal_limit(&self, ttl: Ttl) -> Duration {
+        (ttl.get() / 6).max(RENEWAL_LIMIT_MIN).min(self.link.limit())
+    }
+
     /// Returns the new end, by the server's clock, and the lease's share. Unless `since` is 0, only the grant with that start is
     /// renewed. The share that was `seen` last only saves a call.
     pub(super) async fn renew(
@@ -204,10 +209,10 @@ impl RedisClient {
         terms: &Terms,
         since: u64,
         seen: Share,
+        limit: Duration,
     ) -> Result<(u64, Share)> {
         let Terms { ref name, owner, ttl, .. } = *terms;
         let (keys, renewal) = (self.keys(name)?, (millis(ttl.get()), since));
-        let limit = limit_of(ttl).min(self.link.limit());
         let mut renewed = Ok(Renewed::IsShared);
         if seen.is_exclusive() {
             renewed = self.renew_batched(&keys, owner, renewal, limit).await;
@@ -366,11 +371,6 @@ fn check_info(endpoint: String, is_named: bool, is_shard: Arc<AtomicBool>) -> In
         info.warn(&endpoint);
         if is_named && info.is_replica() { Err(RedisError::Replica) } else { Ok(()) }
     })
-}
-
-/// The time limit of a renewal. After two timeouts there is time for a third attempt, on a new connection.
-fn limit_of(ttl: Ttl) -> Duration {
-    (ttl.get() / 6).max(RENEWAL_LIMIT_MIN)
 }
 
 /// The flags for `lua/line.lua`.

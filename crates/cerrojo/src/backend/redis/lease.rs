@@ -35,9 +35,9 @@ impl Lease for RedisLease {
     fn grant(&self) {}
 
     async fn renew(&mut self) -> Result<()> {
-        let counted_from = Instant::now();
+        let (counted_from, limit) = (Instant::now(), self.store.renewal_limit(self.terms.ttl));
         (self.stamp.ends, self.share_seen) =
-            self.store.renew(&self.terms, self.stamp.since, self.share_seen).await?;
+            self.store.renew(&self.terms, self.stamp.since, self.share_seen, limit).await?;
         self.terms.renewed(counted_from);
         Ok(())
     }
