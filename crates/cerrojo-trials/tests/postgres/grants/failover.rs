@@ -260,6 +260,7 @@ pub(crate) async fn a_dead_waiter_does_not_come_back_with_a_restart_or_a_promoti
     let (locks, session) = (pair.locks().await?, pair.primary.session().await?);
     let relay = Proxy::start(pair.primary.server.port())?;
     let url = pair.primary.url().replace(&pair.primary.server.address(), &relay.address());
+    let url = url.replace("application_name=", "application_name=doomed");
     let doomed = Locker::new(connect(&url).await?);
     let mut waiters = JoinSet::new();
     for name in ["a", "b"] {
@@ -270,6 +271,9 @@ pub(crate) async fn a_dead_waiter_does_not_come_back_with_a_restart_or_a_promoti
     }
     relay.refuse()?;
     relay.cut()?;
+    // A request that is still in the server would renew its place, or get the lock.
+    let left = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'doomed%'";
+    until("its last request", async || Ok(session.number(left).await? == 0)).await?;
     let ago = "clock_timestamp() - interval '1 min'";
     for (table, column) in [("lock_waiter", "alive_until"), ("lock", "expires_at")] {
         session.ask(&format!("UPDATE \"cerrojo\".\"{table}\" SET {column} = {ago}")).await?;
