@@ -20,6 +20,10 @@ use crate::{
 /// No process stays for a lease that outlasts the hold by less than this.
 const SLACK: Duration = Duration::from_secs(1);
 
+/// Why the runner waits for the store. Each follows a lock's name.
+const MUST_STAY_HELD: &str = "has to stay held for --hold-at-least";
+const MUST_BE_RELEASED: &str = "has to be released";
+
 /// The minimum hold of one run.
 pub(super) struct MinimumHold<'a> {
     pub(super) store: &'a AnyLocker,
@@ -48,7 +52,7 @@ impl MinimumHold<'_> {
             let request = Request::new(name.clone(), self.length).with_wait(Wait::No);
             self.store.acquire_for(request, OwnerOrigin::New).await
         };
-        match self.through_outage(name, valid_until, ask).await {
+        match self.through_outage(name, MUST_STAY_HELD, valid_until, ask).await {
             Err(error) if error.kind() == ErrorKind::Contended => Ok(()),
             Err(error) => {
                 let verb = if store::is_outage(&error) { "did not confirm" } else { "refuses" };
@@ -94,18 +98,22 @@ impl MinimumHold<'_> {
             runner.settled();
         }
         let (outcomes, waited) = self.leave_in_store(held, runner).await;
-        let (mut left, mut loss) = (Vec::new(), None);
+        let (mut left, mut not_lost, mut loss) = (Vec::new(), Vec::new(), None);
         for (grant, outcome) in grants.iter().zip(outcomes) {
             match outcome {
                 Ok(()) => left.push(grant),
-                Err(error) if error.kind() == ErrorKind::Lost => drop(loss.get_or_insert(error)),
+                Err(error) if error.kind() == ErrorKind::Lost => {
+                    loss.get_or_insert(error);
+                    continue;
+                }
                 Err(error) => self.output.warning(&error),
             }
+            not_lost.push(grant);
         }
         if let Some(loss) = loss {
             // The run has failed, and a failed run holds nothing.
-            let (all, end) = (Vec::from_iter(&grants), Instant::now() + self.ttl.get());
-            runner.unless_interrupted(self.release(&all, end)).await;
+            let end = Instant::now() + self.ttl.get();
+            runner.unless_interrupted(self.release(&not_lost, end)).await;
             return Err(loss);
         }
         // After an outage, less of the hold is left.
@@ -131,7 +139,8 @@ impl MinimumHold<'_> {
     /// Retries until `end`, and then warns. The last name goes first, as in every release.
     async fn release(&self, grants: &[&Grant], end: Instant) {
         for Grant { name, owner, .. } in grants.iter().rev() {
-            match store::retry_until(end, async || self.store.release(name, *owner).await).await {
+            let release = async || self.store.release(name, *owner).await;
+            match self.through_outage(name, MUST_BE_RELEASED, end, release).await {
                 Err(error) if error.kind() != ErrorKind::Lost => {
                     let message = format!(
                         "`{name}` could not be released, and may stay held for one TTL or until --hold-at-least ends"
@@ -195,7 +204,9 @@ impl MinimumHold<'_> {
         for guard in held {
             let (name, renew) = (guard.name(), async || self.renew(guard).await);
             outcomes.push(match guard.valid_until() {
-                Some(until) => self.through_outage(name, until.min(self.end()), renew).await,
+                Some(until) => {
+                    self.through_outage(name, MUST_STAY_HELD, until.min(self.end()), renew).await
+                }
                 None => Err(Error::new(ErrorKind::Lost, format!("the lease of `{name}` is lost"))),
             });
         }
@@ -208,24 +219,25 @@ impl MinimumHold<'_> {
         self.store.renew(guard.name(), guard.owner(), ttl).await.map(drop)
     }
 
-    /// Retries a call until `end`, and tells the user if that takes long.
+    /// Retries a call until `end`, and tells the user `why` if that takes long.
     async fn through_outage<T>(
         &self,
         name: &LockName,
+        why: &str,
         end: Instant,
         call: impl AsyncFnMut() -> Result<T>,
     ) -> Result<T> {
         tokio::select! {
             biased;
             answer = store::retry_until(end, call) => answer,
-            never = self.report_outage(name) => match never {},
+            never = self.report_outage(name, why) => match never {},
         }
     }
 
-    async fn report_outage(&self, name: &LockName) -> Infallible {
+    async fn report_outage(&self, name: &LockName, why: &str) -> Infallible {
         clock::sleep(store::REPORT_DELAY).await;
         if !self.is_quiet {
-            let message = format!("`{name}` has to stay held for --hold-at-least");
+            let message = format!("`{name}` {why}");
             self.output.waiting_for_store(Some(name), &Error::new(ErrorKind::Unavailable, message));
         }
         std::future::pending().await

@@ -2,7 +2,7 @@
 
 use cerrojo_testbed::Proxy;
 
-use super::{Store, Trials, loss::STAYS};
+use super::{Place, Store, Trials, loss::STAYS};
 use crate::world::{Finished, World, answer, eventually};
 
 pub(crate) const TRIALS: Trials = &[
@@ -12,14 +12,21 @@ pub(crate) const TRIALS: Trials = &[
     ("a_break_of_one_name_leaves_the_minimum_hold_of_the_other", break_of_one_name),
     ("a_minimum_hold_warns_of_each_name_that_was_broken", break_of_both_names),
     ("a_loss_of_one_name_ends_the_minimum_hold_of_the_other", loss_of_one_name),
+    ("a_run_that_an_outage_has_ended_does_not_stay_for_its_minimum_hold", loss_in_an_outage),
     ("a_break_that_was_noticed_frees_the_lock_when_the_job_ends", noticed_break),
 ];
 
-fn outage_at_the_end_of_the_job(store: &dyn Store) {
-    let site = store.site();
+/// Returns a proxy before the site's server, and a world whose commands go through it.
+fn behind_a_proxy(site: &dyn Place) -> (Proxy, World) {
     let path = Proxy::start(site.server().port()).unwrap();
     let address = format!("127.0.0.1:{}", site.server().port());
     let world = World::on(site.world().store().replace(&address, &path.address()));
+    (path, world)
+}
+
+fn outage_at_the_end_of_the_job(store: &dyn Store) {
+    let site = store.site();
+    let (path, world) = behind_a_proxy(&*site);
     let runner = world.start_script(&["x", "--ttl", "1m", "--hold-at-least", "10m"], STAYS);
     world.await_file("ready");
     path.refuse().unwrap();
@@ -91,6 +98,21 @@ fn loss_of_one_name(store: &dyn Store) {
     let (run, tries) = after_breaks(store, &[&["x", "--now"]]);
     run.assert_code(79);
     assert_eq!(tries, [0, 0]);
+}
+
+/// A runner that retried the release would stay for a whole TTL, and then warn.
+fn loss_in_an_outage(store: &dyn Store) {
+    let site = store.site();
+    let (path, world) = behind_a_proxy(&*site);
+    let options = ["x", "--ttl", "4s", "--hold-at-least", "10m", "--on-lost", "ignore"];
+    let runner = world.enter("in", &options);
+    path.refuse().unwrap();
+    path.reset().unwrap();
+    eventually("the runner notices the loss", || runner.said().contains("lost"));
+    world.let_go();
+    let run = runner.finish();
+    run.assert_code(79);
+    assert!(!run.stderr.contains("could not be released"), "{run:?}");
 }
 
 fn noticed_break(store: &dyn Store) {
