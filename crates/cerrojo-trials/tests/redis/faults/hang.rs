@@ -4,7 +4,7 @@ use cerrojo::{ErrorKind, backend::redis::Redis, clock};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
     LONG, Outcome, bounded, eventually,
-    faults::{FAULTS, LIMIT, break_briefly, together},
+    faults::{FAULTS, LIMIT, SilentRoute, break_briefly, together},
     goes_on, kind, millis, runtime, trial, ttl, works,
 };
 use libtest_mimic::Trial;
@@ -15,6 +15,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("a_server_a_little_faster_than_the_limit_serves_all", just_in_time),
         trial("a_far_server_is_connected_within_three_round_trips", far_server),
+        trial("a_renewal_by_owner_id_leaves_a_silent_connection", silent_renewal),
         // Proves: bounded-cost
         trial("connections_stay_one_over_many_cycles_and_faults", constant_connections),
         trial("waiters_outlive_a_server_that_hangs", hung_waiters),
@@ -45,6 +46,17 @@ async fn just_in_time() -> Outcome {
     assert_eq!(site.proxy.counts()?.connections_seen, 1);
     site.proxy.heal()?;
     works(&locks, "a").await
+}
+
+/// This is how a lock server renews for a guard, whose TTL may be far below the limit.
+async fn silent_renewal() -> Outcome {
+    let site = Site::start()?;
+    let way = SilentRoute::start(&site.proxy, site.server.port())?;
+    let locks = connect(&site.url("call_limit_ms=4500")).await?;
+    let guard = locks.acquire("a").ttl(ttl(600_000)).await?;
+    way.go_silent()?;
+    locks.renew(guard.name(), guard.owner(), ttl(1_000)).await?;
+    Ok(guard.release().await?)
 }
 
 const CYCLES: usize = 200;

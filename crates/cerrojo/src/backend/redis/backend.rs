@@ -152,8 +152,7 @@ impl Backend for Redis {
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedisLease> {
         let terms = Terms::new(name, owner, ttl, Instant::now());
-        let (ends, share) =
-            self.inner.renew(&terms, 0, Share::Exclusive, self.inner.link.limit()).await?;
+        let (ends, share) = self.inner.renew_by_id(&terms).await?;
         Ok(self.lease(Terms { share, ..terms }, Stamp { ends, since: 0 }))
     }
 

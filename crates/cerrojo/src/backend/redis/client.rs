@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result, Share, Ttl,
-    clock::Instant,
+    clock::{self, Instant},
     kit::{
         error::{At, StoreError},
         lease::Terms,
@@ -223,6 +223,25 @@ impl RedisClient {
         match renewed.at(&self.endpoint)? {
             Renewed::Until(ends, share) => Ok((ends, share)),
             Renewed::NotHeld | Renewed::IsShared => Err(not_held(name)),
+        }
+    }
+
+    /// Renews whichever grant the owner has.
+    ///
+    /// A script does not repeat this call, so it has the whole time limit. But a lock server makes it for a guard, which cannot
+    /// wait that long for a silent connection. So after a guard's limit the renewal is also sent on a new one.
+    pub(super) async fn renew_by_id(&self, terms: &Terms) -> Result<(u64, Share)> {
+        let renew = || self.renew(terms, 0, Share::Exclusive, self.link.limit());
+        let generation = self.link.generation();
+        let on_a_new_connection = async {
+            clock::sleep(self.renewal_limit(terms.ttl)).await;
+            self.link.distrust(generation);
+            Box::pin(renew()).await
+        };
+        tokio::select! {
+            biased;
+            answer = renew() => answer,
+            Ok(renewed) = on_a_new_connection => Ok(renewed),
         }
     }
 

@@ -391,7 +391,7 @@ impl Link {
         }
     }
 
-    /// Drops the connection if it is no longer usable. A cluster's driver reconnects by itself.
+    /// Drops the connection if it is no longer usable.
     fn note<T>(&self, generation: u64, answer: &Result<T, RedisError>) {
         let is_useless = match answer {
             Err(RedisError::NoAnswer(_)) => {
@@ -407,7 +407,19 @@ impl Link {
                 false
             }
         };
-        if is_useless && !self.is_cluster() {
+        if is_useless {
+            self.distrust(generation);
+        }
+    }
+
+    /// The generation of the present connection, or of the last one.
+    pub(super) fn generation(&self) -> u64 {
+        self.read().generation
+    }
+
+    /// Later calls get another connection than this one. Calls under way go on. A cluster's driver reconnects by itself.
+    pub(super) fn distrust(&self, generation: u64) {
+        if !self.is_cluster() {
             self.give_up(generation);
         }
     }
