@@ -98,22 +98,20 @@ impl MinimumHold<'_> {
             runner.settled();
         }
         let (outcomes, waited) = self.leave_in_store(held, runner).await;
-        let (mut left, mut not_lost, mut loss) = (Vec::new(), Vec::new(), None);
+        let (mut left, mut lost, mut loss) = (Vec::new(), Vec::new(), None);
         for (grant, outcome) in grants.iter().zip(outcomes) {
             match outcome {
                 Ok(()) => left.push(grant),
                 Err(error) if error.kind() == ErrorKind::Lost => {
                     loss.get_or_insert(error);
-                    continue;
+                    lost.push(&grant.name);
                 }
                 Err(error) => self.output.warning(&error),
             }
-            not_lost.push(grant);
         }
         if let Some(loss) = loss {
             // The run has failed, and a failed run holds nothing.
-            let end = Instant::now() + self.ttl.get();
-            runner.unless_interrupted(self.release(&not_lost, end)).await;
+            runner.unless_interrupted(self.release_after_loss(&grants, &lost)).await;
             return Err(loss);
         }
         // After an outage, less of the hold is left.
@@ -134,6 +132,17 @@ impl MinimumHold<'_> {
         }
         clock::sleep_until(self.end()).await;
         self.release(grants, expiry).await;
+    }
+
+    /// A lost name gets one attempt: it may have been broken just after its renewal. If that fails, it is no news.
+    async fn release_after_loss(&self, grants: &[Grant], lost: &[&LockName]) {
+        let end = Instant::now() + self.ttl.get();
+        for grant in grants.iter().rev() {
+            match lost.contains(&&grant.name) {
+                true => drop(self.store.release(&grant.name, grant.owner).await),
+                false => self.release(&[grant], end).await,
+            }
+        }
     }
 
     /// Retries until `end`, and then warns. The last name goes first, as in every release.
