@@ -1,6 +1,10 @@
 //! Servers that do not answer, or too late: every call ends in time, and all works again afterwards on the same value.
 
-use cerrojo::{ErrorKind, backend::redis::Redis, clock};
+use cerrojo::{
+    ErrorKind,
+    backend::redis::{Redis, TICK},
+    clock,
+};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
     LONG, Outcome, bounded, eventually,
@@ -16,6 +20,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("a_server_a_little_faster_than_the_limit_serves_all", just_in_time),
         trial("a_far_server_is_connected_within_three_round_trips", far_server),
         trial("a_renewal_by_owner_id_leaves_a_silent_connection", silent_renewal),
+        trial("a_renewal_by_owner_id_keeps_a_connection_that_answers_late", late_renewal),
+        trial("a_waiter_listens_again_when_its_client_gives_up_the_connection", deaf_waiter),
         // Proves: bounded-cost
         trial("connections_stay_one_over_many_cycles_and_faults", constant_connections),
         trial("waiters_outlive_a_server_that_hangs", hung_waiters),
@@ -57,6 +63,48 @@ async fn silent_renewal() -> Outcome {
     way.go_silent()?;
     locks.renew(guard.name(), guard.owner(), ttl(1_000)).await?;
     Ok(guard.release().await?)
+}
+
+/// The answer comes after one limit of a guard's renewal, and before the second.
+async fn late_renewal() -> Outcome {
+    let site = Site::start()?;
+    let locks = connect(&site.url("call_limit_ms=4500")).await?;
+    let guard = locks.acquire("a").ttl(ttl(600_000)).await?;
+    let renew = || locks.renew(guard.name(), guard.owner(), ttl(12_000));
+    // The first one also sends the script.
+    renew().await?;
+    site.proxy.delay(Direction::ToClient, millis(2_200))?;
+    renew().await?;
+    site.proxy.heal()?;
+    guard.release().await?;
+    assert_eq!(site.proxy.counts()?.connections_seen, 1);
+    Ok(())
+}
+
+/// A release would pass over a waiter that has no connection.
+async fn deaf_waiter() -> Outcome {
+    let site = Site::start()?;
+    let (holds, waits) = (locks_of(&site).await?, locks_of(&site).await?);
+    let holder = holds.acquire("a").ttl(ttl(600_000)).await?;
+    let faults = async {
+        eventually("it waits", || Ok(site.server.command(&["ZCARD", "cerrojo:{a}:line"])? == "1"))
+            .await?;
+        // A new waiter looks again soon, and then at each tick. Answers come in order, so a call outlasts each look.
+        waits.holder(holder.name()).await?;
+        let sent = site.proxy.counts()?.to_server.passed;
+        eventually("it looks again", || Ok(site.proxy.counts()?.to_server.passed > sent)).await?;
+        waits.holder(holder.name()).await?;
+        let before = site.proxy.counts()?.connections_seen;
+        site.proxy.hold(Direction::ToClient)?;
+        let calls = tokio::join!(waits.holder(holder.name()), waits.holder(holder.name()));
+        assert!(calls.0.is_err() && calls.1.is_err(), "{calls:?}");
+        site.proxy.heal()?;
+        let dials = eventually("it dials", || Ok(site.proxy.counts()?.connections_seen > before));
+        clock::within(TICK / 4, dials).await.map_err(|_| "it sleeps until its next tick")??;
+        Outcome::Ok(holder.release().await?)
+    };
+    let waiter = async { Outcome::Ok(waits.acquire("a").wait(LONG).await?) };
+    Ok(tokio::try_join!(waiter, faults)?.0.release().await?)
 }
 
 const CYCLES: usize = 200;

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result, Share, Ttl,
-    clock::{self, Instant},
+    clock::Instant,
     kit::{
         error::{At, StoreError},
         lease::Terms,
@@ -229,19 +229,18 @@ impl RedisClient {
     /// Renews whichever grant the owner has.
     ///
     /// A script does not repeat this call, so it has the whole time limit. But a lock server makes it for a guard, which cannot
-    /// wait that long for a silent connection. So after a guard's limit the renewal is also sent on a new one.
+    /// wait that long for a silent connection. So the connection is replaced when a guard would replace it, and the renewal is
+    /// sent again.
     pub(super) async fn renew_by_id(&self, terms: &Terms) -> Result<(u64, Share)> {
         let renew = || self.renew(terms, 0, Share::Exclusive, self.link.limit());
-        let generation = self.link.generation();
-        let on_a_new_connection = async {
-            clock::sleep(self.renewal_limit(terms.ttl)).await;
-            self.link.distrust(generation);
+        let again = async {
+            self.link.time_out_each(self.renewal_limit(terms.ttl)).await;
             Box::pin(renew()).await
         };
         tokio::select! {
             biased;
             answer = renew() => answer,
-            Ok(renewed) = on_a_new_connection => Ok(renewed),
+            Ok(renewed) = again => Ok(renewed),
         }
     }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use redis::{Cmd, RedisResult, ServerErrorKind, Value};
+use redis::{Cmd, PushInfo, PushKind, RedisResult, ServerErrorKind, Value};
 use tokio::sync::watch;
 
 use super::{
@@ -391,7 +391,16 @@ impl Link {
         }
     }
 
-    /// Drops the connection if it is no longer usable.
+    /// Runs beside a call that goes on. Each `limit` counts as a timeout, until there are enough to replace a silent connection.
+    pub(super) async fn time_out_each(&self, limit: Duration) {
+        let generation = self.read().generation;
+        for _ in 0..TIMEOUTS_MAX {
+            clock::sleep(limit).await;
+            self.note::<()>(generation, &Err(RedisError::NoAnswer(limit)));
+        }
+    }
+
+    /// Drops the connection if it is no longer usable. A cluster's driver reconnects by itself.
     fn note<T>(&self, generation: u64, answer: &Result<T, RedisError>) {
         let is_useless = match answer {
             Err(RedisError::NoAnswer(_)) => {
@@ -407,27 +416,19 @@ impl Link {
                 false
             }
         };
-        if is_useless {
-            self.distrust(generation);
-        }
-    }
-
-    /// The generation of the present connection, or of the last one.
-    pub(super) fn generation(&self) -> u64 {
-        self.read().generation
-    }
-
-    /// Later calls get another connection than this one. Calls under way go on. A cluster's driver reconnects by itself.
-    pub(super) fn distrust(&self, generation: u64) {
-        if !self.is_cluster() {
+        if is_useless && !self.is_cluster() {
             self.give_up(generation);
         }
     }
 
+    /// Calls under way go on. Later ones get a new connection.
     fn give_up(&self, generation: u64) {
         let mut state = self.write();
-        if state.generation == generation {
-            state.connection = None;
+        let is_dropped = state.generation == generation && state.connection.take().is_some();
+        drop(state);
+        // The driver reports only the end of a connection that it has lost itself.
+        if let Some((listener, _)) = self.handshake.subscription.as_ref().filter(|_| is_dropped) {
+            listener(PushInfo { kind: PushKind::Disconnection, data: Vec::new() });
         }
     }
 
