@@ -109,6 +109,8 @@ pub(crate) enum Refusal {
     Expired,
     /// A Redlock node is in its grace period, and the others are no majority.
     Grace,
+    /// Another client has a Redlock node, and neither has a majority of those that answer.
+    Split,
 }
 
 /// What became of a read or a write.

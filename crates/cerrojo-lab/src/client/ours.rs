@@ -97,8 +97,10 @@ fn refusal(error: &Error) -> Option<Refusal> {
         return Some(Refusal::Taken);
     }
     let summary = error.source()?.downcast_ref::<Summary>()?;
-    if summary.status == redlock::Status::Expired {
-        return Some(Refusal::Expired);
+    let has_grace = summary.failures.iter().any(|node| node.quarantined_until.is_some());
+    match summary.status {
+        redlock::Status::Expired => Some(Refusal::Expired),
+        redlock::Status::Conflicted => Some(Refusal::Split),
+        _ => has_grace.then_some(Refusal::Grace),
     }
-    summary.failures.iter().any(|node| node.quarantined_until.is_some()).then_some(Refusal::Grace)
 }

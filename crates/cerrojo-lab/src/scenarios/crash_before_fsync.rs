@@ -45,12 +45,14 @@ impl Variant {
     }
 
     /// `None`: a second client gets the lock.
-    fn refusal(self) -> Option<Refusal> {
-        self.keeps_grant().then_some(Refusal::Taken).or(self.has_grace.then_some(Refusal::Grace))
+    fn refusal(self, kind: Kind) -> Option<Refusal> {
+        // The second client reaches only one of the holder's Redlock nodes.
+        let kept = if kind == Kind::Redlock { Refusal::Split } else { Refusal::Taken };
+        self.keeps_grant().then_some(kept).or(self.has_grace.then_some(Refusal::Grace))
     }
 
     fn case(self, kind: Kind) -> Case {
-        let expected = self.refusal().map_or(Expected::TWO_HOLDERS, |_| Expected::SAFE);
+        let expected = self.refusal(kind).map_or(Expected::TWO_HOLDERS, |_| Expected::SAFE);
         Case::new(kind, expected).variant(self.name)
     }
 
@@ -143,7 +145,7 @@ fn story(scene: &Scene<'_>, nodes: &Nodes<'_>, cast: &Cast, variant: Variant) ->
     let (network, cut) = nodes.network(scene, cast, 2)?;
     let mut second = Actor::enter(scene, 2, &nodes.url(&network.ports(), options))?;
     let refusal = challenge(&mut first, &mut second)?;
-    if let Some(wanted) = variant.refusal() {
+    if let Some(wanted) = variant.refusal(scene.case.lock.kind()) {
         let why = if wanted == Refusal::Grace { "had no vote" } else { "had kept the grant" };
         scene
             .expect(format!("client-2 was refused, since the node {why}"), refusal == Some(wanted));

@@ -238,5 +238,6 @@ fn refused(refusal: Refusal) -> &'static str {
         Refusal::Taken => "asks for the lock, and is refused",
         Refusal::Expired => "gets no lock: its lease has already ended",
         Refusal::Grace => "asks for the lock, but the restarted node has no vote yet",
+        Refusal::Split => "asks for the lock, and gets no majority",
     }
 }
