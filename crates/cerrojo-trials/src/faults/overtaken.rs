@@ -78,13 +78,19 @@ impl<S: FaultSite> Two<S> {
 
     /// What `call` sends is held back until [`FaultSite::arrive`], and nobody knows what became of it.
     pub async fn is_late<T>(&self, call: impl Future<Output = cerrojo::Result<T>>) -> Outcome {
+        assert_eq!(kind(self.hold_back(call).await?), Some(ErrorKind::Indeterminate));
+        Ok(())
+    }
+
+    /// Holds back what `call` sends on the open connections, and returns its result.
+    async fn hold_back<T>(&self, call: impl Future<Output = T>) -> Outcome<T> {
         self.site.proxies().iter().try_for_each(|proxy| proxy.strand())?;
-        assert_eq!(kind(call.await), Some(ErrorKind::Indeterminate));
+        let result = call.await;
         for proxy in self.site.proxies() {
             let counts = proxy.counts()?.to_server;
             assert!(counts.arrived > counts.passed, "nothing is on its way");
         }
-        Ok(())
+        Ok(result)
     }
 
     /// The same for what `call` sends after so many answers.
@@ -158,7 +164,9 @@ pub async fn granted<B: Backend>(store: &B, request: &Request) -> cerrojo::Resul
 async fn renewal(site: impl FaultSite) -> Outcome {
     let two = Two::meet(site).await?;
     let (name, owner) = two.standing().await?;
-    two.is_late(two.slow.renew(&name, owner, ttl(2_000))).await?;
+    let failure = kind(two.hold_back(two.slow.renew(&name, owner, ttl(2_000))).await?);
+    // A client may also send it on a new connection, and succeed there.
+    assert!(matches!(failure, None | Some(ErrorKind::Indeterminate)), "{failure:?}");
     two.overtake(owner).await?;
     Ok(two.others.release(&name, owner).await?)
 }
