@@ -29,6 +29,8 @@ struct Registry {
     waiting: HashMap<Vec<u8>, Arc<watch::Sender<Signal>>>,
     /// Notifications that arrived between the store's answer and the registration of their waiter.
     early: VecDeque<(Vec<u8>, Signal)>,
+    /// When all waiters were last told to ask again.
+    woken_at: Option<Instant>,
 }
 
 /// The sum of a waiter's notifications.
@@ -71,12 +73,17 @@ impl Waiters {
         }
     }
 
-    /// Registers a waiter that the store has queued. It gets the notification that came early, if any.
-    pub(crate) fn register(self: &Arc<Self>, owner: Vec<u8>) -> Waiter {
+    /// Registers a waiter that the store has queued. It gets the last early notification, and asks at once if all were woken
+    /// since it has `asked`.
+    pub(crate) fn register(self: &Arc<Self>, owner: Vec<u8>, asked: Instant) -> Waiter {
         let mut registry = self.0.lock();
         let at = registry.early.iter().position(|(early, _)| *early == owner);
         let early = at.and_then(|at| registry.early.remove(at));
-        let (sender, signal) = watch::channel(early.map_or(NOTHING, |(_, signal)| signal));
+        let mut signal = early.map_or(NOTHING, |(_, signal)| signal);
+        if registry.woken_at >= Some(asked) {
+            signal.add(Signal::due_in(Duration::ZERO));
+        }
+        let (sender, signal) = watch::channel(signal);
         let sender = Arc::new(sender);
         registry.waiting.insert(owner.clone(), Arc::clone(&sender));
         Waiter { waiters: Arc::clone(self), owner, sender, signal }
@@ -94,7 +101,8 @@ impl Waiters {
 
     /// Makes all waiters ask again, with jitter: a broken connection may have lost notifications.
     pub(crate) fn wake_all(&self) {
-        let registry = self.0.lock();
+        let mut registry = self.0.lock();
+        registry.woken_at = Some(Instant::now());
         let count = u32::try_from(registry.waiting.len()).unwrap_or(u32::MAX);
         let spread = Duration::from_micros(50) * count;
         for waiter in registry.waiting.values() {
@@ -136,11 +144,14 @@ impl Waiter {
     }
 
     /// Waits until the next request is due, or the lock is handed over. Cancel safe.
-    pub(crate) async fn due(&mut self) -> Option<HandOver> {
+    ///
+    /// Only the last request, which was sent at `asked`, can be handed a lock. It would have found an earlier grant, so a
+    /// notification for an earlier request is a late copy, and its lease may be over.
+    pub(crate) async fn due(&mut self, asked: Instant) -> Option<HandOver> {
         loop {
             let Signal { due, hand_over } = *self.signal.borrow_and_update();
             if hand_over.is_some() {
-                return hand_over;
+                return hand_over.filter(|hand_over| hand_over.asked == asked);
             }
             tokio::select! {
                 () = clock::sleep_until(due) => return None,
@@ -192,16 +203,18 @@ impl HandOver {
 mod tests {
     use super::*;
 
+    const ASKED: Instant = Instant::from_nanos(7_000);
+
     async fn waited(registered: &mut Waiter) -> u128 {
         let start = Instant::now();
-        assert_eq!(registered.due().await, None);
+        assert_eq!(registered.due(ASKED).await, None);
         Instant::now().since(start).as_millis()
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_waiter_asks_when_it_is_told_to_or_by_itself() {
         let waiters = Arc::new(Waiters::default());
-        let mut registered = waiters.register(b"o w n e r".to_vec());
+        let mut registered = waiters.register(b"o w n e r".to_vec(), ASKED);
         registered.ask_again_in(Duration::from_secs(10));
         assert!((10_000..10_010).contains(&waited(&mut registered).await));
         registered.reset();
@@ -217,21 +230,43 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_hand_over_counts_from_the_request_that_it_answers() {
         let waiters = Arc::new(Waiters::default());
-        let mut registered = waiters.register(b"o w".to_vec());
+        let mut registered = waiters.register(b"o w".to_vec(), ASKED);
         registered.ask_again_in(Duration::from_secs(10));
         waiters.dispatch(b"yours 1500 7000 o w");
-        let hand_over = registered.due().await.unwrap();
+        let hand_over = registered.due(ASKED).await.unwrap();
         assert_eq!(hand_over.ttl, Duration::from_millis(1_500));
-        assert_eq!((hand_over.asked, hand_over.number), (Instant::from_nanos(7_000), None));
+        assert_eq!((hand_over.asked, hand_over.number), (ASKED, None));
         registered.reset();
         waiters.dispatch(b"granted 1500 7000 42 o w");
-        assert_eq!(registered.due().await.unwrap().number, Some(42));
+        assert_eq!(registered.due(ASKED).await.unwrap().number, Some(42));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hand_over_for_an_earlier_request_only_makes_the_waiter_ask() {
+        let waiters = Arc::new(Waiters::default());
+        waiters.dispatch(b"granted 1500 6999 42 me");
+        let mut registered = waiters.register(b"me".to_vec(), ASKED);
+        registered.ask_again_in(Duration::from_secs(10));
+        assert_eq!(waited(&mut registered).await, 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cut_during_the_first_request_makes_the_waiter_ask() {
+        let waiters = Arc::new(Waiters::default());
+        let before = Instant::now();
+        waiters.wake_all();
+        clock::sleep(Duration::from_millis(1)).await;
+        for (asked, waits) in [(before, false), (Instant::now(), true)] {
+            let mut registered = waiters.register(b"me".to_vec(), asked);
+            registered.ask_again_in(Duration::from_secs(10));
+            assert_eq!(waited(&mut registered).await > 0, waits);
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_foreign_or_unknown_message_wakes_no_waiter() {
         let waiters = Arc::new(Waiters::default());
-        let mut registered = waiters.register(b"me".to_vec());
+        let mut registered = waiters.register(b"me".to_vec(), ASKED);
         registered.ask_again_in(Duration::from_secs(5));
         for text in ["yours 2000 1 you", "yours 1 me", "yours x 1 me", "sing 0 1 me", "free 0", ""]
         {
@@ -246,13 +281,13 @@ mod tests {
         for _ in 0..3 * EARLY_MAX {
             waiters.dispatch(b"yours 2000 1 nobody");
         }
-        waiters.dispatch(b"yours 2000 1 me");
+        waiters.dispatch(b"yours 2000 7000 me");
         assert!(waiters.0.lock().early.len() <= EARLY_MAX);
-        let mut registered = waiters.register(b"me".to_vec());
+        let mut registered = waiters.register(b"me".to_vec(), ASKED);
         registered.ask_again_in(Duration::from_secs(5));
-        assert!(registered.due().await.is_some());
+        assert!(registered.due(ASKED).await.is_some());
         drop(registered);
-        let mut again = waiters.register(b"me".to_vec());
+        let mut again = waiters.register(b"me".to_vec(), ASKED);
         again.ask_again_in(Duration::from_secs(5));
         assert!(waited(&mut again).await >= 5_000);
     }
@@ -260,7 +295,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn after_a_cut_everybody_asks() {
         let waiters = Arc::new(Waiters::default());
-        let mut all: Vec<_> = (0..100_u8).map(|n| waiters.register(vec![n])).collect();
+        let mut all: Vec<_> = (0..100_u8).map(|n| waiters.register(vec![n], ASKED)).collect();
         waiters.wake_all();
         for registered in &mut all {
             assert!(waited(registered).await < 10);

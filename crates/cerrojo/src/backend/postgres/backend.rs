@@ -109,16 +109,17 @@ impl Postgres {
                 }
             };
             (backoff, busy_since) = (Backoff::default(), None);
-            let waiter = waiter
-                .get_or_insert_with(|| waiters.register(request.owner().to_hex().into_bytes()));
+            let waiter = waiter.get_or_insert_with(|| {
+                waiters.register(request.owner().to_hex().into_bytes(), asked)
+            });
             // If the channel has changed, notifications may have been missed.
             let may_have_missed = channel != listener.channel();
             waiter.ask_again_in(match may_have_missed {
                 true => Duration::ZERO,
                 false => listener.ask_again_in(held.ask_again_in()),
             });
-            match request.while_queued(waiter.due()).await {
-                Some(Some(hand_over)) => match self.handed_over(request, hand_over, asked)? {
+            match request.while_queued(waiter.due(asked)).await {
+                Some(Some(hand_over)) => match self.handed_over(request, hand_over)? {
                     Some(lease) => return Ok(Acquired::Granted(lease)),
                     None => waiter.reset(),
                 },
@@ -136,17 +137,8 @@ impl Postgres {
         }
     }
 
-    /// `None`: the notification is incomplete, or answers another request than the last refused one, which may have
-    /// asked for another share. The waiter then asks the store.
-    fn handed_over(
-        &self,
-        request: &Request,
-        hand_over: HandOver,
-        asked: Instant,
-    ) -> Result<Option<PostgresLease>> {
-        if hand_over.asked != asked {
-            return Ok(None);
-        }
+    /// `None`: the notification is incomplete. The waiter then asks the store.
+    fn handed_over(&self, request: &Request, hand_over: HandOver) -> Result<Option<PostgresLease>> {
         let Some(number) = hand_over.number.and_then(NonZeroU64::new) else {
             return Ok(None);
         };

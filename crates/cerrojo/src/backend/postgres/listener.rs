@@ -251,7 +251,8 @@ mod tests {
             [(1, 100), (100, 100), (500, 500), (1_000, 1_000), (3_000, 1_000)]
         {
             registered.extend(
-                (registered.len()..waiting).map(|n| waiters.register(n.to_be_bytes().to_vec())),
+                (registered.len()..waiting)
+                    .map(|n| waiters.register(n.to_be_bytes().to_vec(), Instant::now())),
             );
             let poll = listener.ask_again_in(Duration::from_secs(10));
             let at_most = Duration::from_millis(at_most_ms);

@@ -40,9 +40,8 @@ impl Redis {
         &self,
         keys: &Keys,
         request: &Request,
-        waits: bool,
+        (asked, waits): (Instant, bool),
     ) -> Result<Result<RedisLease, answer::Denial>> {
-        let asked = Instant::now();
         Ok(match self.inner.ask(keys, request, (asked, waits)).await? {
             Answer::Refused(refusal) => Err(refusal),
             Answer::Granted(stamp) => {
@@ -67,13 +66,13 @@ impl Redis {
         &self,
         keys: &Keys,
         request: &Request,
-        mut refusal: answer::Denial,
+        (mut asked, mut refusal): (Instant, answer::Denial),
     ) -> Result<Acquired<RedisLease>> {
         let mut waiter =
-            self.inner.waiters.register(self.inner.config.format.owner(request.owner()));
+            self.inner.waiters.register(self.inner.config.format.owner(request.owner()), asked);
         loop {
             waiter.ask_again_in(refusal.ask_again_in);
-            match request.while_queued(waiter.due()).await {
+            match request.while_queued(waiter.due(asked)).await {
                 // With `replicas`, the waiter asks again so that they acknowledge the grant.
                 Some(Some(hand_over)) if self.inner.replicas.is_none() => {
                     let lease = self.lease(hand_over.terms(request), stamp_of(hand_over));
@@ -82,7 +81,8 @@ impl Redis {
                 Some(_) => waiter.reset(),
                 None => return self.give_up(keys, request, &refusal).await,
             }
-            refusal = match self.attempt(keys, request, true).await? {
+            asked = Instant::now();
+            refusal = match self.attempt(keys, request, (asked, true)).await? {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
                 Err(refusal) => refusal,
             };
@@ -137,11 +137,13 @@ impl Backend for Redis {
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<RedisLease>> {
         let keys = self.inner.keys(request.name())?;
-        let waits = request.is_waiting();
-        match self.attempt(&keys, request, waits).await? {
+        let (asked, waits) = (Instant::now(), request.is_waiting());
+        match self.attempt(&keys, request, (asked, waits)).await? {
             Ok(lease) => Ok(Acquired::Granted(lease)),
             // Boxed, to keep the future small for requests that do not wait.
-            Err(refusal) if waits => Box::pin(self.wait_in_queue(&keys, request, refusal)).await,
+            Err(refusal) if waits => {
+                Box::pin(self.wait_in_queue(&keys, request, (asked, refusal))).await
+            }
             Err(refusal) => Ok(self.refused(request, &refusal)),
         }
     }

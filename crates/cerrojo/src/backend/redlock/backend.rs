@@ -39,6 +39,7 @@ impl Redlock {
         let mut waiting = QueueEntry::of(request, owner, inner.format);
         let mut splits_end = None;
         loop {
+            let asked = Instant::now();
             let failed = match inner.round(request, owner, waiting.id.as_deref()).await {
                 Ok(mut lease) => {
                     if request.is_owner_shared() {
@@ -53,7 +54,7 @@ impl Redlock {
             };
             let again_in = waiting.again_in(&failed, inner.format);
             let is_split = failed.tally.is_split(inner.format.owner_len());
-            let goes_on = Box::pin(self.is_due(request, &mut waiting, again_in)).await
+            let goes_on = Box::pin(self.is_due(request, &mut waiting, (asked, again_in))).await
                 || is_split
                     && Box::pin(self.splits_go_on(request, again_in, &mut splits_end)).await;
             if !goes_on {
@@ -74,14 +75,15 @@ impl Redlock {
         &self,
         request: &Request,
         waiting: &mut QueueEntry,
-        again_in: Option<Duration>,
+        (asked, again_in): (Instant, Option<Duration>),
     ) -> bool {
         let (Some(id), Some(again_in)) = (&waiting.id, again_in) else {
             return false;
         };
-        let waiter = waiting.waiter.get_or_insert_with(|| self.inner.waiters.register(id.clone()));
+        let waiter =
+            waiting.waiter.get_or_insert_with(|| self.inner.waiters.register(id.clone(), asked));
         waiter.ask_again_in(again_in);
-        let due = request.while_queued(waiter.due()).await.is_some();
+        let due = request.while_queued(waiter.due(asked)).await.is_some();
         waiter.reset();
         due
     }
