@@ -3,8 +3,10 @@
 use std::{fs, io};
 
 use cerrojo::{AnyLocker, Error, ErrorKind, FencedLocker};
-use cerrojo_testbed::{Certificates, Port, RedisServer};
-use cerrojo_trials::{Outcome, Theme, connected, kind, named, trial, until};
+use cerrojo_testbed::{Certificates, Port, Proxy, RedisServer};
+use cerrojo_trials::{
+    Outcome, Theme, connected, faults::SilentRoute, goes_on, kind, named, trial, ttl, until,
+};
 use tokio::{
     net::{TcpListener, TcpStream},
     process::Command,
@@ -15,6 +17,7 @@ use crate::site::{self, BEARER, HASHES, locker, server};
 pub(crate) fn theme() -> Theme {
     let trials = named! { |name, proof| trial(name, proof);
         self::an_approximate_store_gives_no_tokens,
+        self::a_short_lease_outlives_a_silent_connection_of_the_server_to_redis,
         self::wrong_settings_are_told_without_the_bearer_token,
         self::a_changed_token_file_is_read_again,
         self::a_proxy_without_http2_carries_locks,
@@ -31,6 +34,19 @@ async fn an_approximate_store_gives_no_tokens() -> Outcome {
     let guard = locks.acquire("job").await?;
     assert!(!locks.is_fenced() && guard.token().is_none());
     assert_eq!(kind(locker(server.url()).await), Some(ErrorKind::Invalid));
+    Ok(guard.release().await?)
+}
+
+/// The guard waits three tenths of its TTL for a renewal, which is less than the server waits for Redis.
+async fn a_short_lease_outlives_a_silent_connection_of_the_server_to_redis() -> Outcome {
+    let redis = RedisServer::start()?;
+    let proxy = Proxy::start(redis.port())?;
+    let route = SilentRoute::start(&proxy, redis.port())?;
+    let server = server(&["--store", &format!("redis://{}", proxy.address())])?;
+    let locks = connected(|| AnyLocker::connect(server.url())).await?;
+    let guard = locks.acquire("job").ttl(ttl(4_000)).await?.into_approximate();
+    route.go_silent()?;
+    goes_on(&guard).await?;
     Ok(guard.release().await?)
 }
 

@@ -9,6 +9,7 @@ use super::site::{Locks, Site, connect};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
+        trial("a_waiter_with_replicas_listens_again_after_a_cut", cut_waiter),
         // Proves: one-holder
         trial("a_grant_waits_for_its_replica", acknowledged),
         // Proves: one-holder
@@ -54,6 +55,22 @@ async fn acknowledged() -> Outcome {
     let calls = waits.strip_prefix("calls=").and_then(|rest| rest.split_once(','));
     assert!(calls.ok_or("no calls")?.0.parse::<u32>()? >= 20, "{waits}");
     works(&locks, "a").await
+}
+
+/// Its requests go on other connections than the one on which it listens.
+async fn cut_waiter() -> Outcome {
+    let pair = Pair::start()?;
+    let (holds, waits, server) = (pair.locks().await?, pair.locks().await?, &pair.site.server);
+    let holder = holds.acquire("a").ttl(ttl(600_000)).wait(LONG).await?;
+    let cut = async {
+        eventually("it waits", || Ok(server.command(&["ZCARD", "cerrojo:{a}:line"])? == "1"))
+            .await?;
+        server.command(&["CLIENT", "KILL", "TYPE", "pubsub"])?;
+        eventually("it listens", || Ok(server.info("pubsub_channels")? == "1")).await?;
+        Outcome::Ok(holder.release().await?)
+    };
+    let waiter = async { Outcome::Ok(waits.acquire("a").wait(LONG).await?) };
+    Ok(tokio::try_join!(waiter, cut)?.0.release().await?)
 }
 
 async fn unacknowledged() -> Outcome {

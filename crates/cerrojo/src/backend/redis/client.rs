@@ -27,7 +27,7 @@ use super::{
     timing::{POLL, PROVISIONAL, QUEUE_TTL, TICK, millis},
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Share, Ttl,
+    ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::{
         error::{At, StoreError},
@@ -128,6 +128,11 @@ impl RedisClient {
         request: &Request,
         (asked, waits): (Instant, bool),
     ) -> Result<Answer> {
+        if waits && self.replicas.is_some() {
+            // The request takes another connection, but only this one receives notifications.
+            let listens = Box::pin(self.link.connection_within(self.link.limit())).await;
+            listens.at(&self.endpoint)?;
+        }
         let may_hold = self.may_hold.load(Ordering::Relaxed);
         let is_exclusive = request.share().is_exclusive();
         let script: &Script = if is_exclusive { &script::ACQUIRE } else { &script::ACQUIRE_SHARE };
@@ -228,19 +233,22 @@ impl RedisClient {
 
     /// Renews whichever grant the owner has.
     ///
-    /// A script does not repeat this call, so it has the whole time limit. But a lock server makes it for a guard, which cannot
-    /// wait that long for a silent connection. So the connection is replaced when a guard would replace it, and the renewal is
-    /// sent again.
+    /// A script does not repeat this call, so it has the whole time limit. But a lock server makes it for a guard, which waits
+    /// three tenths of its TTL at most. So a silent connection is replaced after a quarter of the TTL, and the renewal is sent again
+    /// if the call has not ended by then.
     pub(super) async fn renew_by_id(&self, terms: &Terms) -> Result<(u64, Share)> {
         let renew = || self.renew(terms, 0, Share::Exclusive, self.link.limit());
         let again = async {
-            self.link.time_out_each(self.renewal_limit(terms.ttl)).await;
-            Box::pin(renew()).await
+            self.link.time_out_each((terms.ttl.get() / 8).max(RENEWAL_LIMIT_MIN)).await;
+            let answer = Box::pin(renew()).await;
+            let is_known =
+                answer.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost);
+            is_known.then_some(answer)
         };
         tokio::select! {
             biased;
             answer = renew() => answer,
-            Ok(renewed) = again => Ok(renewed),
+            Some(answer) = again => answer,
         }
     }
 
