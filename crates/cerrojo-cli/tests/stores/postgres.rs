@@ -1,5 +1,6 @@
 //! The server that trials share, those that they have for themselves, and how each gets a store of its own there.
 
+mod busy_rows;
 mod connections;
 mod init;
 mod scripts;
@@ -150,6 +151,7 @@ impl Place for Site {
 
 pub(crate) fn trials() -> Vec<Trial> {
     common::trials::<Servers>(&[
+        busy_rows::TRIALS,
         connections::TRIALS,
         init::TRIALS,
         scripts::TRIALS,

@@ -97,21 +97,22 @@ impl MinimumHold<'_> {
         if !guardian_releases {
             runner.settled();
         }
+        // Only these are renewed. One that is lost later may then stay in the store until the end of the hold.
+        let valid = grants.iter().zip(&held).filter(|(_, guard)| guard.valid_until().is_some());
+        let valid: Vec<_> = valid.map(|(grant, _)| grant).collect();
         let (outcomes, waited) = self.leave_in_store(held, runner).await;
-        let (mut left, mut lost, mut loss) = (Vec::new(), Vec::new(), None);
+        let (mut left, mut loss) = (Vec::new(), None);
         for (grant, outcome) in grants.iter().zip(outcomes) {
             match outcome {
                 Ok(()) => left.push(grant),
-                Err(error) if error.kind() == ErrorKind::Lost => {
-                    loss.get_or_insert(error);
-                    lost.push(&grant.name);
-                }
+                Err(error) if error.kind() == ErrorKind::Lost => loss = loss.or(Some(error)),
                 Err(error) => self.output.warning(&error),
             }
         }
         if let Some(loss) = loss {
             // The run has failed, and a failed run holds nothing.
-            runner.unless_interrupted(self.release_after_loss(&grants, &lost)).await;
+            let end = Instant::now() + self.ttl.get();
+            runner.unless_interrupted(self.release(&valid, end)).await;
             return Err(loss);
         }
         // After an outage, less of the hold is left.
@@ -132,17 +133,6 @@ impl MinimumHold<'_> {
         }
         clock::sleep_until(self.end()).await;
         self.release(grants, expiry).await;
-    }
-
-    /// A lost name gets one attempt: it may have been broken just after its renewal. If that fails, it is no news.
-    async fn release_after_loss(&self, grants: &[Grant], lost: &[&LockName]) {
-        let end = Instant::now() + self.ttl.get();
-        for grant in grants.iter().rev() {
-            match lost.contains(&&grant.name) {
-                true => drop(self.store.release(&grant.name, grant.owner).await),
-                false => self.release(&[grant], end).await,
-            }
-        }
     }
 
     /// Retries until `end`, and then warns. The last name goes first, as in every release.
