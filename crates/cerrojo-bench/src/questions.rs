@@ -7,6 +7,7 @@ mod etcd;
 mod fences;
 mod figures;
 mod handoff;
+mod idle_waiters;
 mod memory;
 mod places;
 mod postgres;
@@ -24,7 +25,7 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 63] = [
+const ALL: [(&str, SetUp); 64] = [
     ("bucket-cycles-gs", bucket::on_google),
     ("bucket-cycles-s3", bucket::on_s3),
     ("bucket-waiting", bucket::waiting),
@@ -46,6 +47,7 @@ const ALL: [(&str, SetUp); 63] = [
     ("fence-zookeeper", fences::zookeeper),
     ("handoff", handoff::question),
     ("idle", handoff::idle_question),
+    ("idle-waiters", idle_waiters::question),
     ("memory", memory::question),
     ("postgres-cycles-1", postgres::of_1_task),
     ("postgres-cycles-16", postgres::of_16_tasks),

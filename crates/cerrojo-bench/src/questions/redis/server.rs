@@ -55,6 +55,20 @@ fn work_of(server: &RedisServer) -> Result<Work> {
     Ok(Work { commands: all.lines().filter_map(calls).sum(), reads })
 }
 
+/// How many scripts all servers have run.
+pub(in super::super) fn scripts(servers: &[RedisServer]) -> Result<f64> {
+    let mut sum = 0.0;
+    for server in servers {
+        let all = server.command(&["INFO", "commandstats"])?.to_string();
+        sum += all
+            .lines()
+            .filter(|line| line.starts_with("cmdstat_eval"))
+            .filter_map(calls)
+            .sum::<f64>();
+    }
+    Ok(sum)
+}
+
 /// `cmdstat_get:calls=7,usec=...`, unless it is our own command.
 fn calls(line: &str) -> Option<f64> {
     let is_ours = OURS.iter().any(|ours| line.starts_with(ours));
