@@ -60,6 +60,7 @@ pub fn trials<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         queue::a_waiter_that_is_cancelled_leaves_nothing,
         queue::a_waiter_that_is_killed_leaves_nothing,
         queue::a_waiter_whose_session_has_ended_queues_anew,
+        queue::a_removed_waiter_does_not_enter_when_the_holder_leaves_at_once,
         queue::a_waiter_that_is_frozen_holds_others_up_for_its_ttl_at_most,
         shares::shares_of_permits_are_handed_on_whichever_holder_leaves,
         shares::shares_survive_moves_and_a_downgrade_by_another_process,

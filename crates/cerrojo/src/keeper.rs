@@ -18,6 +18,7 @@ pub(crate) mod own_holds;
 pub(crate) mod own_releases;
 pub(crate) mod queue;
 mod record;
+pub(crate) mod refusal;
 mod release;
 mod renewal;
 mod schedule;

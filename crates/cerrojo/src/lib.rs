@@ -132,6 +132,7 @@
 //! let reading = locks.acquire("catalog").shared().await?; // Beside other readers, and never beside a writer.
 //! let permit = locks.acquire("gpu").permits(1, 4).await?; // One of four.
 //! let both = locks.acquire_all(["account/7", "account/9"]).await?; // All or none, without a deadlock.
+//! let device = locks.acquire_any(["gpu/0", "gpu/1"]).await?; // The first that is free.
 //! # Ok(())
 //! # }
 //! ```
@@ -146,8 +147,8 @@
 //! | The request is made | It fails |
 //! |---|---|
 //! | inside the work of [`Locker::with`], [`Locker::lead`] or [`Guard::run`] | always |
-//! | by the task that acquired the hold, for another kind of share, such as an upgrade | unless it says [`behind_own_holds`](Acquire::behind_own_holds) |
-//! | by that task, for the same kind | if [`Options::guards_stay_in_task`] is set |
+//! | by the task that acquired the hold, as a writer beside its reader or the reverse | unless the hold is running other work, or the request says [`behind_own_holds`](Acquire::behind_own_holds) |
+//! | by that task, in any other case | if [`Options::guards_stay_in_task`] is set |
 //!
 //! In the last case the request waits by default, because a loop may hand each guard to a new task.
 //!
@@ -179,8 +180,8 @@
 //! # }
 //! ```
 //!
-//! See also [`Locker::list`], [`Locker::waiters`] and [`Locker::break_lock`]. [`watched`] names the metrics, and logs go to
-//! `tracing`.
+//! See also [`Locker::list`], [`Locker::waiters`], [`Locker::break_lock`] and [`Locker::break_waiter`]. [`watched`] names the
+//! metrics, and logs go to `tracing`.
 //!
 //! # End the program
 //!
@@ -262,6 +263,7 @@ pub use locks::blocking;
 pub use locks::{
     acquire::Acquire,
     acquire_all::AcquireAll,
+    acquire_any::AcquireAny,
     any_guard::{AnyGuard, LockGuard},
     any_locker::AnyLocker,
     arguments::{IntoLockName, IntoTtl},
@@ -283,6 +285,7 @@ pub use spi::{
     erased::{Erased, ErasedLease},
 };
 pub use values::{
+    activity::Activity,
     claim::Claim,
     duration::parse_duration,
     error::{Error, ErrorKind, Result},

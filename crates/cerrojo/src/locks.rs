@@ -2,6 +2,7 @@
 
 pub(crate) mod acquire;
 pub(crate) mod acquire_all;
+pub(crate) mod acquire_any;
 pub(crate) mod any_guard;
 pub(crate) mod any_locker;
 pub(crate) mod arguments;
@@ -17,6 +18,7 @@ pub(crate) mod guards;
 pub(crate) mod lead;
 pub(crate) mod leaders;
 pub(crate) mod locker;
+mod name_list;
 pub(crate) mod options;
 pub(crate) mod renewed;
 pub(crate) mod request;

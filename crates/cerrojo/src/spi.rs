@@ -35,7 +35,7 @@
 //! | Provided methods | Stable. More may come, each with a default. A backend that wraps another one should forward all of them. |
 //! | [`Acquired`], [`Wait`], [`BoundTo`], [`Break`], [`Admission`] | Stable. No variant is added. |
 //! | [`Request`], [`Refusal`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
-//! | [`poll_until_granted`], [`not_held`], [`Load`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
+//! | [`poll_until_granted`], [`not_held`], [`Load`], [`blocking_waiter`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
 //! | [`Poll`], [`FencedGrant`](crate::FencedGrant), [`Identity`](crate::Identity) | Stable. No field is added. |
 //! | Conformance cases | A new case that asks more of a store needs a new capability, which a backend has to declare. |
 //! | The task that makes a call, the timing of renewals and retries, the value of [`CALL_LIMIT`], texts of errors | Not stable. |
@@ -52,7 +52,7 @@ pub use self::{
     backend::{Acquired, Backend, CALL_LIMIT, Refusal},
     inspect::{Break, Inspect},
     lease::{Lease, not_held},
-    load::{Admission, Load, no_downgrade, other_total},
+    load::{Admission, Load, blocking_waiter, no_downgrade, other_total},
     request::{BoundTo, CancelHandle, Request, Wait},
 };
 #[cfg(doc)]

@@ -1,5 +1,6 @@
 //! The values that all other rooms speak of. No async code and no I/O.
 
+pub(crate) mod activity;
 pub(crate) mod claim;
 pub(crate) mod duration;
 pub(crate) mod error;
@@ -8,5 +9,6 @@ pub(crate) mod name;
 pub(crate) mod owner;
 pub(crate) mod presented;
 pub(crate) mod share;
+mod shown;
 pub(crate) mod token;
 pub(crate) mod validity;

@@ -56,7 +56,8 @@ pub async fn a_thousand_locks_and_a_thousand_waiters_share_few_connections<S: St
     clock::sleep(WATCHED).await;
     let (open, watches) = (route.open()?, site.watches()?);
     assert!(open <= S::CONNECTIONS_MAX, "{open} connections");
-    assert!(watches <= MANY + 10, "{watches} watches");
+    // Each also watches its own entry, for a removal.
+    assert!(watches <= 2 * MANY + 10, "{watches} watches");
     assert!(waiters.try_join_next().is_none(), "a waiter ended");
     drop(guards);
     while let Some(waiter) = soon("a waiter", waiters.join_next()).await? {
@@ -75,7 +76,9 @@ pub async fn a_waiting_process_uses_no_cpu<S: Store>(site: Site<S>) -> Outcome {
     let mut child = Child::open(&site.url(""))?;
     child.wait_for_many(SOME)?;
     until("all in a queue", async || Ok(site.entries()?.len() == 2 * SOME)).await?;
-    until("all watch one other", async || Ok(site.watches()? >= SOME)).await?;
+    // After a second of waiting, each also watches its own entry.
+    clock::sleep(Duration::from_secs(1)).await;
+    until("all watch", async || Ok(site.watches()? >= 2 * SOME)).await?;
     let before = cpu_ticks(child.0.id())?;
     clock::sleep(WATCHED).await;
     let used = cpu_ticks(child.0.id())? - before;

@@ -11,7 +11,7 @@ use super::{
     timing::{ENDLESS_MS, SLACK},
 };
 use crate::{
-    time::{ttl, until},
+    time::{LONG, ttl, until},
     trial::Outcome,
     waiter::{NAME, Waiter},
     waiter_process::Child,
@@ -93,7 +93,6 @@ pub async fn a_waiter_that_is_cancelled_leaves_nothing<S: Store>(site: Site<S>) 
             Ok((Waiter::start(&locks, ttl(ENDLESS_MS)), beside))
         })
         .await?;
-        site.until_settled().await?;
         line.cut_if(is_cut)?;
         let before = line.route.sent()?;
         middle.abort();
@@ -114,12 +113,32 @@ pub async fn a_waiter_that_is_killed_leaves_nothing<S: Store>(site: Site<S>) -> 
             Ok(child)
         })
         .await?;
-        site.until_settled().await?;
         line.cut_if(is_cut)?;
         middle.0.kill()?;
         line.moves_up(&site).await?;
     }
     Ok(())
+}
+
+/// So soon it does not watch its own entry yet.
+// Proves: reasons
+pub async fn a_removed_waiter_does_not_enter_when_the_holder_leaves_at_once<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let locks = site.locks().await?;
+    for ttl_ms in [5_000, ENDLESS_MS] {
+        let (held, others) = (locks.acquire(NAME).await?, site.locks().await?);
+        let waiting =
+            tokio::spawn(async move { others.acquire(NAME).ttl(ttl(ttl_ms)).wait(LONG).await });
+        site.until_queued(2).await?;
+        for listed in locks.waiters(NAME).await? {
+            locks.break_waiter(held.name(), &listed.id).await?;
+        }
+        held.release().await?;
+        let ended = waiting.await?;
+        assert!(ended.as_ref().is_err_and(cerrojo::Error::is_waiter_removed), "{ended:?}");
+    }
+    site.until_queued(0).await
 }
 
 /// Its session is ended in the store: it comes anew, behind the others, and enters in its turn.
@@ -129,7 +148,6 @@ pub async fn a_waiter_whose_session_has_ended_queues_anew<S: Store>(site: Site<S
         Ok(Waiter::start(&S::open(&url).await?, ttl(ENDLESS_MS)))
     })
     .await?;
-    site.until_settled().await?;
     let before = site.queue(NAME)?;
     site.end_session(before[1].session)?;
     until("it is last in the queue", async || {

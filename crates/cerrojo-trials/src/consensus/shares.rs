@@ -10,19 +10,13 @@ use cerrojo::{
 use super::{site::Site, store::Store, timing::ENDLESS_MS};
 use crate::{
     checks::kind,
-    time::{LONG, ttl, until},
+    time::{LONG, ttl},
     trial::Outcome,
     waiter::NAME,
 };
 
 /// A waiter that misses its notification looks by itself only later than this.
 const NOTIFIED: Duration = Duration::from_secs(15);
-
-/// Waits until the entry at this index is in a session for waiters.
-async fn until_moved<S: Store>(site: &Site<S>, at: usize) -> Outcome {
-    let has_moved = async || Ok(site.queue(NAME)?.get(at).is_some_and(|entry| entry.has_moved));
-    until("the waiter has moved", has_moved).await
-}
 
 /// A waiter watches few holders one by one, and many all at once.
 pub async fn shares_of_permits_are_handed_on_whichever_holder_leaves<S: Store>(
@@ -38,7 +32,7 @@ pub async fn shares_of_permits_are_handed_on_whichever_holder_leaves<S: Store>(
         let waiter = tokio::spawn(async move {
             others.acquire(NAME).permits(1, total).ttl(ttl(ENDLESS_MS)).wait(LONG).await
         });
-        until_moved(&site, held.len()).await?;
+        site.until_queued(held.len() + 1).await?;
         assert!(!waiter.is_finished(), "more than {total} permits");
         held.remove(1).release().await?;
         held.push(clock::within(NOTIFIED, waiter).await???);
@@ -59,7 +53,7 @@ pub async fn shares_survive_moves_and_a_downgrade_by_another_process<S: Store>(
     let request = Request::new(name.clone(), long).with_share(Share::Shared).with_wait(LONG);
     let reader = request.owner();
     let reading = tokio::spawn(async move { store.acquire(&request).await });
-    until_moved(&site, 1).await?;
+    site.until_queued(2).await?;
     let waiters = others.waiters(NAME).await?;
     assert_eq!(waiters.iter().map(|waiter| waiter.share).collect::<Vec<_>>(), [Share::Shared]);
     assert_eq!(kind(others.resume(&name, reader, long).await), Some(ErrorKind::Lost));

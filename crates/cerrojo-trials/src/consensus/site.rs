@@ -127,12 +127,6 @@ impl<S: Store> Site<S> {
         until(&what, async || Ok(self.queue(NAME)?.len() == count)).await
     }
 
-    /// Waits until all waiters of [`NAME`] have moved to a session for waiters: a short wait stays in its first session.
-    pub async fn until_settled(&self) -> Outcome {
-        let have_moved = async || Ok(self.queue(NAME)?.iter().skip(1).all(|entry| entry.has_moved));
-        until("all who wait have moved", have_moved).await
-    }
-
     pub async fn until_complete(&self) -> Outcome {
         S::until_complete(&self.servers).await
     }

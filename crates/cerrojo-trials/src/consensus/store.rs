@@ -67,8 +67,6 @@ pub struct Entry {
     /// The lock's name as the store spells it.
     pub name: String,
     pub session: u64,
-    /// Whether the entry began in another session.
-    pub has_moved: bool,
 }
 
 /// One server, or three that agree.

@@ -16,8 +16,8 @@ use crate::{
 /// How long a lock that was handed over is the waiter's before it has confirmed.
 pub const PROVISIONAL: Duration = Duration::from_secs(2);
 /// After how long everybody asks by itself, at the latest.
-pub const TICK: Duration = Duration::from_secs(10);
-/// The time that a busy machine may add to a delay. With it, a delay is still below the tick and far below most TTLs.
+pub const TICK: Duration = Duration::from_secs(3);
+/// The time that a busy machine may add to a delay. With it, a delay is still far below most TTLs.
 pub const SLACK: Duration = Duration::from_secs(3);
 
 /// A store that one trial has for itself. "The lock" is [`NAME`](crate::waiter::NAME).
@@ -41,7 +41,7 @@ pub trait QueueSite {
     async fn kept(&self) -> Outcome<Duration>;
     /// The length of the lock's queue.
     async fn waiting(&self) -> Outcome<i64>;
-    /// Whether all waiters listen, and none will poll within the next seconds.
+    /// Whether all waiters listen and poll only at each tick, and the first one will not do so for the next two seconds.
     async fn is_at_rest(&self) -> Outcome<bool>;
     /// Frees the lock without a notification.
     async fn free_by_hand(&self) -> Outcome;

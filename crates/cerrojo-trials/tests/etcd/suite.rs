@@ -116,6 +116,7 @@ impl Harness for EtcdHarness {
             .with(Capability::NamesHolder)
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

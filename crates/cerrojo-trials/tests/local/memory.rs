@@ -26,6 +26,7 @@ impl Harness for MemoryHarness {
             .with(Capability::Sever)
             .with(Capability::NamesHolder)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::Readers)
             .with(Capability::Permits)

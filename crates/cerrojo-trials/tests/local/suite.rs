@@ -37,6 +37,7 @@ impl Harness for LocalHarness {
             .with(Capability::Sever)
             .with(Capability::ProofOfDeath)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

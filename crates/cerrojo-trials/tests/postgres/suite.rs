@@ -124,6 +124,7 @@ impl Harness for PostgresHarness {
             .with(Capability::Fifo)
             .with(Capability::Processes)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

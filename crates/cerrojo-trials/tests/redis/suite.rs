@@ -137,6 +137,7 @@ impl Harness for RedisHarness {
             .with(Capability::Fifo)
             .with(Capability::Processes)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

@@ -108,6 +108,7 @@ impl Harness for RedlockHarness {
             .with(Capability::Processes)
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

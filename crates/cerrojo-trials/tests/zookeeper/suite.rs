@@ -124,6 +124,7 @@ impl Harness for ZooKeeperHarness {
             .with(Capability::NamesHolder)
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

@@ -19,6 +19,7 @@ mod client;
 mod config;
 mod connection;
 mod dial;
+mod dismissal;
 mod entry;
 mod error;
 mod guarded;

@@ -5,16 +5,16 @@
 mod tables;
 
 use std::{
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, atomic::Ordering},
     time::Duration,
 };
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
-use self::tables::{Blocked, Granted, Tables};
+use self::tables::{Blocked, Granted, News, Tables};
 use crate::{
-    Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, LockName, OwnerId, Result, Share,
-    StoreId, Ttl, WaiterInfo,
+    Activity, Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, LockName, OwnerId, Result,
+    Share, StoreId, Ttl, WaiterInfo,
     clock::{self, Instant},
     kit::{
         lease::{Terms, lost_unless, methods_from_terms},
@@ -119,14 +119,14 @@ impl Store {
 struct QueueEntry<'a> {
     store: &'a Store,
     request: &'a Request,
-    woken: Arc<Notify>,
+    news: Arc<News>,
 }
 
 impl<'a> QueueEntry<'a> {
     fn join(store: &'a Store, request: &'a Request) -> Self {
-        let woken = Arc::new(Notify::new());
-        store.tables.lock().join(request, Arc::clone(&woken));
-        Self { store, request, woken }
+        let news = Arc::default();
+        store.tables.lock().join(request, Arc::clone(&news));
+        Self { store, request, news }
     }
 
     /// Waits for a wake-up or the end of a holder's TTL. False: the request has ended.
@@ -134,7 +134,7 @@ impl<'a> QueueEntry<'a> {
         let ends_in = blocked.ends_at.map_or(Duration::from_secs(1), Instant::remaining);
         let chance = async {
             tokio::select! {
-                () = self.woken.notified() => {}
+                () = self.news.woken.notified() => {}
                 () = clock::sleep(ends_in) => {}
             }
         };
@@ -171,15 +171,16 @@ impl Memory {
     async fn wait_in_queue(&self, request: &Request) -> Result<Acquired<MemoryLease>> {
         let queue = QueueEntry::join(&self.store, request);
         let mut last = false;
-        loop {
+        while !queue.news.is_removed.load(Ordering::Acquire) {
             match self.attempt(request).await? {
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
                 Err(blocked) if last => {
-                    return Ok(Acquired::Refused(Refusal::by(Some(blocked.holder))));
+                    return Ok(Acquired::Refused(Refusal::by(blocked.holder)));
                 }
                 Err(blocked) => last = !queue.wait_for_wake_up(&blocked).await,
             }
         }
+        Ok(Acquired::Refused(Refusal::removed()))
     }
 }
 
@@ -194,7 +195,7 @@ impl Backend for Memory {
         match self.attempt(request).await? {
             Ok(lease) => Ok(Acquired::Granted(lease)),
             Err(blocked) if !request.is_waiting() => {
-                Ok(Acquired::Refused(Refusal::by(Some(blocked.holder))))
+                Ok(Acquired::Refused(Refusal::by(blocked.holder)))
             }
             Err(_) => Box::pin(self.wait_in_queue(request)).await,
         }
@@ -221,6 +222,18 @@ impl Backend for Memory {
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.store.call(|tables| tables.downgrade(name, owner)).await?
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        lost_unless(
+            self.store.call(|tables| tables.set_activity(name, owner, activity)).await?,
+            name,
+        )
     }
 }
 
@@ -254,6 +267,10 @@ impl Inspect for Memory {
         self.store.call(|tables| tables.break_leases(name, Some(holder), when)).await
     }
 
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.store.call(|tables| tables.break_waiter(name, waiter)).await
+    }
+
     async fn prune(&self) -> Result<u64> {
         self.store.call(Tables::prune).await
     }
@@ -270,7 +287,8 @@ impl Lease for MemoryLease {
 
     async fn renew(&mut self) -> Result<()> {
         let counted_from = Instant::now();
-        self.ends_at = self.store.prolong(&self.terms).await?.ends_at;
+        let granted = self.store.prolong(&self.terms).await?;
+        (self.ends_at, self.terms.share) = (granted.ends_at, granted.share);
         self.terms.renewed(counted_from);
         Ok(())
     }

@@ -34,6 +34,9 @@ pub enum Capability {
     Permits,
     /// A release wakes the waiters of other connections. They need not poll.
     Push,
+    /// The store tells why a request waits. It keeps an [`Activity`](crate::Activity), and a renewal reports a downgrade. If it
+    /// lists waiters, it tells how long they have waited, and can [remove one](crate::spi::Inspect::break_waiter).
+    Explains,
 }
 
 impl Capability {
@@ -53,6 +56,7 @@ impl Capability {
             Self::Readers => "readers",
             Self::Permits => "permits",
             Self::Push => "push",
+            Self::Explains => "explains",
         }
     }
 }

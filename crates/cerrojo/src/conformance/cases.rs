@@ -48,6 +48,7 @@ pub(super) fn all<H: Harness>() -> Vec<Case<H>> {
     cases.extend(stores_side());
     cases.extend(among_processes());
     cases.extend(several_holders());
+    cases.extend(reasons());
     cases.extend(several_names_and_leaders());
     cases.extend(crowds().map(Case::isolated));
     cases.extend(on_every_runtime().into_iter().flat_map(Case::on_both_runtimes));
@@ -216,10 +217,39 @@ fn several_holders<H: Harness>() -> Vec<Case<H>> {
     ]
 }
 
+fn reasons<H: Harness>() -> Vec<Case<H>> {
+    use shares::reasons;
+    vec![
+        case!(
+            reasons::a_refusal_names_the_waiter_that_keeps_a_reader_out,
+            Explains,
+            Readers,
+            ListsWaiters
+        ),
+        case!(
+            reasons::a_removed_waiter_gives_up_and_those_behind_it_enter,
+            Explains,
+            Readers,
+            ListsWaiters
+        ),
+        case!(
+            reasons::an_activity_is_shown_and_changes_nothing_else,
+            Explains,
+            Readers,
+            NamesHolder
+        ),
+        case!(reasons::a_set_tells_which_name_it_waits_for, Explains, NamesHolder),
+        case!(reasons::a_guard_learns_of_a_downgrade_by_its_owner_id, Explains, Readers),
+        case!(reasons::a_try_that_is_refused_keeps_nobody_out, Explains, Readers),
+    ]
+}
+
 fn several_names_and_leaders<H: Harness>() -> Vec<Case<H>> {
     vec![
         case!(sets::a_set_is_granted_whole_or_not_at_all),
         case!(sets::a_set_is_lost_with_any_name_and_releases_the_rest),
+        case!(sets::a_choice_gets_one_name_and_leaves_the_others_free),
+        case!(leaders::a_leader_that_resigns_lets_another_win, Explains),
         case!(leaders::leaders_take_turns_stand_again_and_are_seen, NamesHolder),
     ]
 }

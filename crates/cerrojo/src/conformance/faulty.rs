@@ -10,7 +10,7 @@ use std::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    Error, ErrorKind, HolderInfo, Instant, LockName, OwnerId, Result, Share, Token, Ttl,
+    Activity, Error, ErrorKind, HolderInfo, Instant, LockName, OwnerId, Result, Share, Token, Ttl,
     WaiterInfo, clock,
     spi::{Acquired, Backend, Break, Inspect, Lease, Request},
 };
@@ -290,6 +290,19 @@ impl<B: Backend> Backend for Faulty<B> {
         self.inner.downgrade(name, owner).await
     }
 
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.inner.set_activity(name, owner, activity).await
+    }
+
+    fn stand_back(&self, ttl: Ttl) -> Duration {
+        self.inner.stand_back(ttl)
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
         let inner = self.inner.anew().await?;
         Ok(inner.map(|inner| Self { inner, faults: self.faults.clone(), buried: Mutex::default() }))
@@ -328,6 +341,10 @@ impl<B: Backend> Inspect for Faulty<B> {
         when: Break,
     ) -> Result<Option<HolderInfo>> {
         self.inner.break_holder(name, holder, when).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.inner.break_waiter(name, waiter).await
     }
 
     async fn prune(&self) -> Result<u64> {

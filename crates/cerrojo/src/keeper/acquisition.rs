@@ -11,6 +11,7 @@ use super::{
     hold::{Granted, Origin, start_hold},
     inline_task::InlineTask,
     queue::Turn,
+    refusal::refused,
     shared::Shared,
     shutdown::Step,
 };
@@ -22,7 +23,7 @@ use crate::{
         process::Process,
         scheduling::let_others_take_it,
     },
-    spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request, Wait},
+    spi::{Acquired, Backend, CALL_LIMIT, Lease, Request, Wait},
 };
 
 /// Between attempts to acquire from a store that fails.
@@ -92,15 +93,6 @@ pub(super) async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) ->
     })
 }
 
-pub(super) fn contended(name: &LockName, refusal: Refusal) -> Error {
-    let error = Error::new(ErrorKind::Contended, format!("`{name}` is taken"));
-    let error = error.with_holder(refusal.holder);
-    match refusal.why {
-        Some(why) => error.with_source(why),
-        None => error,
-    }
-}
-
 /// Asks until there is a grant with the TTL that was asked for and at least half of it left, a refusal, or an error.
 pub(super) async fn obtain<B: Backend>(
     shared: &Arc<Shared<B>>,
@@ -114,10 +106,12 @@ pub(super) async fn obtain<B: Backend>(
             Ok(Acquired::Granted(lease)) => Ok(lease),
             Ok(Acquired::Refused(refusal)) if !may_be_granted => {
                 cleanup.disarm();
-                return Err(contended(request.name(), refusal));
+                return Err(Box::pin(refused(shared, request, refusal)).await);
             }
             // The holder may be this owner, if its grant was broken before it heard of it.
-            Ok(Acquired::Refused(refusal)) => Err(contended(request.name(), refusal)),
+            Ok(Acquired::Refused(refusal)) => {
+                Err(Box::pin(refused(shared, request, refusal)).await)
+            }
             Err(error) => Err(error),
         };
         let mut lease = match answer {

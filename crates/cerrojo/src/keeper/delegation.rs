@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::{
-    acquisition::{Attempts, acquire, contended, give_up, is_fresh, obtain, resume},
+    acquisition::{Attempts, acquire, give_up, is_fresh, obtain, resume},
     calls::{did_nothing, limited, renew_once},
     hold::{Hold, Origin, start_hold},
+    refusal::refused,
     shared::Shared,
 };
 use crate::{
@@ -70,10 +71,12 @@ async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Resu
     // A refusal names only one of several holders.
     let may_be_own = |holder: &HolderInfo| is_own(request, holder) || !holder.share.is_exclusive();
     if request.is_cancelled() || !refusal.holder().is_some_and(may_be_own) {
-        return Err(contended(request.name(), refusal));
+        return Err(Box::pin(refused(shared, request, refusal)).await);
     }
     match Box::pin(resume_for(shared, request)).await {
-        Err(error) if error.kind() == ErrorKind::Lost => Err(contended(request.name(), refusal)),
+        Err(error) if error.kind() == ErrorKind::Lost => {
+            Err(Box::pin(refused(shared, request, refusal)).await)
+        }
         resumed => resumed,
     }
 }

@@ -84,9 +84,7 @@ impl Hold {
         if matches!(self.signal.share(), Share::Permits(_)) {
             return Err(no_downgrade(self.signal.name()));
         }
-        let own = kept.become_reader(&self.signal)?;
-        self.own = Some(own);
-        kept.downgrade().await
+        kept.downgrade(&self.signal).await
     }
 
     /// Releases the lease, or detaches it if it is marked so.
@@ -123,11 +121,7 @@ trait AnyRecord: Send + Sync {
     /// The guard was dropped.
     fn on_guard_drop(self: Arc<Self>);
 
-    /// The part of a downgrade inside this process: the tasks behind the hold may ask the store.
-    fn become_reader(&self, signal: &LostSignal) -> Result<Box<OwnHold>>;
-
-    /// The store's part of a downgrade.
-    fn downgrade(&self) -> BoxFuture<'_, Result<()>>;
+    fn downgrade<'a>(&'a self, signal: &'a LostSignal) -> BoxFuture<'a, Result<()>>;
 }
 
 /// The task that ends the hold.
@@ -289,15 +283,10 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
         self.send_to_keeper(EndRequest::new(listed, None));
     }
 
-    fn become_reader(&self, signal: &LostSignal) -> Result<Box<OwnHold>> {
-        self.shared.backend.offers(Share::Shared)?;
-        signal.mark_shared();
-        self.shared.queue.end_turn_of(signal);
-        Ok(self.shared.own_holds.add(signal))
-    }
-
-    fn downgrade(&self) -> BoxFuture<'_, Result<()>> {
+    fn downgrade<'a>(&'a self, signal: &'a LostSignal) -> BoxFuture<'a, Result<()>> {
         Box::pin(async {
+            self.shared.backend.offers(Share::Shared)?;
+            self.shared.become_reader(signal);
             let asked = self.shared.backend.downgrade(self.name(), self.published.owner);
             let result = limited("downgrade", asked).await;
             if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {

@@ -35,7 +35,12 @@ impl OwnHolds {
         Box::new(OwnHold { holds: Arc::clone(self), name, number })
     }
 
-    /// Whether there has never been one.
+    /// Counts a reader that the queue lists, since it was a writer.
+    pub(super) fn count_downgrade(&self) {
+        self.added.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether there has never been one, and no downgrade.
     pub(crate) fn is_unused(&self) -> bool {
         self.added.load(Ordering::Relaxed) == 0
     }

@@ -39,8 +39,10 @@ struct Line {
     first: Share,
     /// The sum of the [`units`] of all turns.
     units: u16,
-    /// The exclusive hold that has the turn.
+    /// The hold that was granted as exclusive, until it ends.
     holder: Option<LostSignal>,
+    /// Whether that hold has the turn. A downgrade ends the turn.
+    is_holders_turn: bool,
     /// Most names have none.
     waiters: Option<Box<Waiters>>,
 }
@@ -145,10 +147,21 @@ impl Line {
         self.units = self.units.saturating_sub(units(share));
     }
 
+    fn is_held_by(&self, hold: &LostSignal) -> bool {
+        self.holder.as_ref().is_some_and(|holder| holder.address() == hold.address())
+    }
+
     /// Ends the turn of this hold, if it still has it.
     fn end_turn_of(&mut self, hold: &LostSignal) {
-        if self.holder.take_if(|holder| holder.address() == hold.address()).is_some() {
+        if self.is_held_by(hold) && std::mem::take(&mut self.is_holders_turn) {
             self.units = 0;
+        }
+    }
+
+    fn remove_holder(&mut self, hold: &LostSignal) {
+        if self.is_held_by(hold) {
+            self.end_turn_of(hold);
+            self.holder = None;
         }
     }
 }
@@ -184,7 +197,7 @@ impl Queue {
         self.turn_within((name, share), Wait::Forever, &Arc::default()).await.unwrap()
     }
 
-    /// The exclusive hold that has the turn.
+    /// The hold that has got an exclusive turn. It may have been downgraded since.
     pub(crate) fn holder(&self, name: &LockName) -> Option<LostSignal> {
         self.names().get(name)?.holder.clone()
     }
@@ -220,7 +233,7 @@ impl Queue {
         let Some((name, mut line)) = names.remove_entry(name) else { return };
         change(&mut line);
         let woken = line.admit_waiters();
-        if line.units > 0 {
+        if line.units > 0 || line.holder.is_some() {
             names.insert(name, line);
         }
         drop(names);
@@ -239,7 +252,10 @@ impl Turn {
     /// Keeps an exclusive turn for its hold. Any other turn ends.
     pub(super) fn held_by(mut self, hold: &LostSignal) -> Option<HeldTurn> {
         let queue = self.queue.take_if(|_| self.share.is_exclusive())?;
-        queue.names().get_mut(&self.name)?.holder = Some(hold.clone());
+        let mut names = queue.names();
+        let line = names.get_mut(&self.name)?;
+        (line.holder, line.is_holders_turn) = (Some(hold.clone()), true);
+        drop(names);
         Some(HeldTurn { queue, hold: hold.clone() })
     }
 }
@@ -254,7 +270,7 @@ impl Drop for Turn {
 
 impl Drop for HeldTurn {
     fn drop(&mut self) {
-        self.queue.end_turn_of(&self.hold);
+        self.queue.change(self.hold.name(), |line| line.remove_holder(&self.hold));
     }
 }
 

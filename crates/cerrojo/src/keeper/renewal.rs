@@ -10,7 +10,7 @@ use super::{
     schedule::{Ticket, Work},
 };
 use crate::{
-    Error, LeaseState,
+    Error, LeaseState, LostSignal, Share,
     clock::{self, Instant},
     runtime::backoff::Backoff,
     spi::{Backend, Lease},
@@ -143,6 +143,10 @@ impl<B: Backend> LeaseRecord<B> {
     /// False if the old validity is over: the user may have read lost already, and lost is final.
     fn publish_renewal(&self, lease: &B::Lease) -> bool {
         let (until, ttl) = (self.shared.validity(lease).until, lease.ttl());
+        // Anyone who knows the owner id may have downgraded it.
+        if lease.share() == Share::Shared && self.published.read().share.is_exclusive() {
+            self.shared.become_reader(&LostSignal::new(Arc::clone(&self.published)));
+        }
         self.published.change(|status| {
             status.state = LeaseState::Held;
             status.valid_until = until;

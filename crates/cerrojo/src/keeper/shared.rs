@@ -5,11 +5,16 @@ use std::{sync::Arc, time::Duration};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    own_holds::OwnHolds, own_releases::OwnReleases, queue::Queue, schedule::Schedule,
-    shutdown::Rescue, status::Witness, watched::Meters,
+    own_holds::OwnHolds,
+    own_releases::OwnReleases,
+    queue::Queue,
+    schedule::Schedule,
+    shutdown::Rescue,
+    status::{LostSignal, Witness},
+    watched::Meters,
 };
 use crate::{
-    Drift, clock,
+    Drift, LockName, clock,
     runtime::timer::Timer,
     spi::{Backend, CALL_LIMIT, Lease},
     values::validity::Validity,
@@ -42,6 +47,26 @@ pub(crate) struct Shared<B> {
     pub(crate) own_releases: Arc<OwnReleases>,
     /// Measures [`KEEPER_LIMIT`].
     pub(super) timer: Arc<Timer>,
+}
+
+impl<B> Shared<B> {
+    /// This locker's holds of `name` that pass the filter.
+    pub(crate) fn holds(
+        &self,
+        name: &LockName,
+        is_wanted: impl Fn(&LostSignal) -> bool,
+    ) -> Vec<LostSignal> {
+        let mut holds = self.own_holds.of(name, &is_wanted);
+        holds.extend(self.queue.holder(name).filter(is_wanted));
+        holds
+    }
+
+    /// The part of a downgrade inside this process: the tasks behind the hold may ask the store.
+    pub(crate) fn become_reader(&self, hold: &LostSignal) {
+        hold.mark_shared();
+        self.own_holds.count_downgrade();
+        self.queue.end_turn_of(hold);
+    }
 }
 
 impl<B: Backend> Shared<B> {

@@ -5,7 +5,7 @@ use std::{
     panic::RefUnwindSafe,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -37,7 +37,7 @@ pub(crate) struct Status {
     pub(crate) valid_until: Instant,
     pub(crate) renewals: u64,
     pub(crate) ttl: Ttl,
-    share: Share,
+    pub(super) share: Share,
     /// If a suspend delays the end of the lease: the machine's total suspended time when `valid_until` was set.
     suspended: Option<Duration>,
 }
@@ -86,6 +86,8 @@ pub(crate) struct Published {
     is_given_out: AtomicBool,
     /// The task that has acquired the lease, for as long as its guard lives; otherwise 0.
     task: AtomicU64,
+    /// How many calls of `run` are under way for it.
+    runs: AtomicU32,
     witness: Option<Arc<dyn Witness>>,
 }
 
@@ -94,8 +96,8 @@ impl Published {
         let (state, share) = (LeaseState::Held, Share::Exclusive);
         let status = Status { state, valid_until, renewals: 0, ttl, share, suspended: None };
         let (status, changed) = (Mutex::new(status), Notify::new());
-        let (is_detached, is_given_out, task) = Default::default();
-        Self { name, owner, status, changed, is_detached, is_given_out, task, witness: None }
+        let (is_detached, is_given_out, task, runs) = Default::default();
+        Self { name, owner, status, changed, is_detached, is_given_out, task, runs, witness: None }
     }
 
     /// The same for a lease with this share.
@@ -230,6 +232,22 @@ impl LostSignal {
 
     pub(crate) fn set_task(&self, task: u64) {
         self.0.task.store(task, Ordering::Relaxed);
+    }
+
+    /// Counts a call of `run` that begins, or ends.
+    pub(crate) fn count_run(&self, begins: bool) {
+        let change = if begins { AtomicU32::fetch_add } else { AtomicU32::fetch_sub };
+        change(&self.0.runs, 1, Ordering::Relaxed);
+    }
+
+    /// Whether the hold has work of its own.
+    pub(crate) fn runs_work(&self) -> bool {
+        self.0.runs.load(Ordering::Relaxed) > 0
+    }
+
+    /// The owner id for the library's own calls.
+    pub(crate) fn owner(&self) -> OwnerId {
+        self.0.owner
     }
 
     pub(crate) fn share(&self) -> Share {

@@ -16,7 +16,7 @@ pub(crate) struct Terms {
     /// The TTL that runs now. After a hand-over it is shorter, until the first renewal.
     pub(crate) current_ttl: Ttl,
     pub(crate) counted_from: Instant,
-    /// As it was granted or resumed. A downgrade does not change it.
+    /// By the store's last answer.
     pub(crate) share: Share,
 }
 

@@ -4,7 +4,10 @@ use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Identity;
+use crate::{Activity, Identity};
+
+/// Stands between the label and the activity in the short form. It is a semicolon, spelt as no JSON writer spells a user's.
+const MARK: &str = r"\u003b ";
 
 /// The JSON that a store keeps with an entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +30,14 @@ pub(crate) struct Note {
     /// How often the entry has changed its session. An earlier keeper does not remove a moved entry.
     #[serde(default, skip_serializing_if = "is_none")]
     pub(crate) moves: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    activity: Option<String>,
+    /// When a waiter came, in milliseconds since 1970 by its wall clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) since_ms: Option<u64>,
+    /// An operator has removed the waiter. The entry is also `broken`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) dismissed: bool,
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "as serde wants it")]
@@ -45,6 +56,30 @@ impl Note {
         Identity { host, pid, label }
     }
 
+    pub(crate) fn activity(&self) -> Option<Activity> {
+        Activity::from_stored(self.activity.as_deref()?)
+    }
+
+    pub(crate) fn with_activity(self, activity: Option<&Activity>) -> Self {
+        Self { activity: activity.map(Activity::to_stored), ..self }
+    }
+
+    /// The note of a request that may wait.
+    #[cfg(any(feature = "etcd", feature = "zookeeper"))]
+    pub(crate) fn of_waiter(identity: &Identity) -> Self {
+        Self { since_ms: Some(crate::clock::wall_micros() / 1_000), ..Self::new(identity) }
+    }
+
+    /// A waiter's stored note, with the mark that makes it leave. `None`: this waiter would not notice the mark.
+    pub(crate) fn dismissing(bytes: &[u8]) -> Option<Self> {
+        let note = Self::read(bytes).filter(|note| note.since_ms.is_some())?;
+        Some(Self { broken: true, dismissed: true, ..note })
+    }
+
+    pub(crate) fn is_dismissal(bytes: &[u8]) -> bool {
+        Self::read(bytes).is_some_and(|note| note.dismissed)
+    }
+
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         // Texts and numbers always have a JSON form.
         serde_json::to_vec(self).unwrap_or_default()
@@ -61,10 +96,30 @@ pub(crate) fn to_array(Identity { host, pid, label }: &Identity) -> String {
     serde_json::to_string(&(host, pid, label)).unwrap_or_default()
 }
 
+/// The same with an activity. Earlier releases read no fourth element, so it is the end of the label.
+pub(crate) fn to_array_with(identity: &Identity, activity: Option<&Activity>) -> String {
+    let Some(activity) = activity else { return to_array(identity) };
+    let label = Some(identity.label.clone().unwrap_or_default());
+    let array = to_array(&Identity { label, ..identity.clone() });
+    let activity = serde_json::to_string(&activity.to_stored()).unwrap_or_default();
+    let (before, behind) = (array.strip_suffix("\"]"), activity.strip_prefix('"'));
+    format!("{}{MARK}{}]", before.unwrap_or_default(), behind.unwrap_or_default())
+}
+
 /// A malformed text gives an empty identity.
-pub(crate) fn from_array(text: &str) -> Identity {
-    let (host, pid, label) = serde_json::from_str(text).unwrap_or_default();
-    Identity { host, pid, label }
+pub(crate) fn from_array(text: &str) -> (Identity, Option<Activity>) {
+    let read = |text: &str| {
+        serde_json::from_str(text).map(|(host, pid, label)| Identity { host, pid, label })
+    };
+    // Behind a user's backslash the first part is no whole string.
+    let marked = text.match_indices(MARK).find_map(|(at, _)| {
+        let identity = read(&format!("{}\"]", text.get(..at)?)).ok()?;
+        let [activity]: [String; 1] =
+            serde_json::from_str(&format!("[\"{}", text.get(at + MARK.len()..)?)).ok()?;
+        let label = identity.label.filter(|label| !label.is_empty());
+        Some((Identity { label, ..identity }, Activity::from_stored(&activity)))
+    });
+    marked.unwrap_or_else(|| (read(text).unwrap_or_default(), None))
 }
 
 #[cfg(test)]
@@ -83,6 +138,33 @@ mod tests {
         note.downgraded = true;
         let read = Note::read(&note.to_bytes()).unwrap();
         assert_eq!((read.identity(), read), (identity, note));
+    }
+
+    #[test]
+    fn no_label_passes_for_an_activity() {
+        let awaits = Activity::Awaits(r#"b\u003b "]"#.parse().unwrap());
+        for label in
+            [None, Some("deploy"), Some("; waits for b"), Some(r"\u003b waits for b"), Some(r"\")]
+        {
+            let identity = Identity {
+                host: Some(r"\u003b ".to_owned()),
+                pid: None,
+                label: label.map(str::to_owned),
+            };
+            for activity in [None, Some(awaits.clone()), Some(Activity::Ended { kept_until_ms: 7 })]
+            {
+                let text = to_array_with(&identity, activity.as_ref());
+                assert_eq!(from_array(&text), (identity.clone(), activity), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_earlier_release_reads_the_activity_as_a_part_of_the_label() {
+        let identity = Identity { label: Some("deploy".to_owned()), ..Identity::default() };
+        let text = to_array_with(&identity, Some(&Activity::Awaits("b".parse().unwrap())));
+        let (_, _, label): ((), (), String) = serde_json::from_str(&text).unwrap();
+        assert_eq!(label, "deploy; waits for b");
     }
 
     #[test]

@@ -24,8 +24,10 @@
 mod backend;
 mod cleanup;
 mod client;
+mod contention;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod encoding;
+mod entering;
 mod lease;
 mod live;
 mod moves;
@@ -52,7 +54,7 @@ pub(crate) use repeats::{Repeats, kept_being_voided};
 pub use runtime::SessionRuntime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use shares::{Blockers, Outlook, count_holders, decode_share, encode_share};
-pub use store::{HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX};
+pub use store::{Dismissal, HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX};
 #[cfg(feature = "zookeeper")]
 pub(crate) use waiting::WAITER_TTL;
 

@@ -39,6 +39,8 @@ struct Signal {
     /// When the waiter asks again.
     due: Instant,
     hand_over: Option<HandOver>,
+    /// Whether an operator has removed the waiter.
+    is_removed: bool,
 }
 
 /// A lock that another client's release has handed over.
@@ -67,6 +69,7 @@ impl Waiters {
     /// * `granted MS ASKED NUMBER OWNER`: the same, with the number of the grant.
     /// * `free 0 ASKED OWNER`: ask now.
     /// * `wake MS ASKED OWNER`: ask in MS milliseconds.
+    /// * `removed 0 ASKED OWNER`: an operator has removed the waiter from the queue.
     pub(crate) fn dispatch(&self, message: &[u8]) {
         if let Some((signal, owner)) = read(message) {
             self.notify(owner, signal);
@@ -80,6 +83,8 @@ impl Waiters {
         let at = registry.early.iter().position(|(early, _)| *early == owner);
         let early = at.and_then(|at| registry.early.remove(at));
         let mut signal = early.map_or(NOTHING, |(_, signal)| signal);
+        // It was meant for an earlier wait of this owner: nobody has seen this one yet.
+        signal.is_removed = false;
         if registry.woken_at >= Some(asked) {
             signal.add(Signal::due_in(Duration::ZERO));
         }
@@ -116,11 +121,12 @@ impl Waiters {
 }
 
 /// No notification yet.
-const NOTHING: Signal = Signal { due: Instant::from_nanos(u64::MAX), hand_over: None };
+const NOTHING: Signal =
+    Signal { due: Instant::from_nanos(u64::MAX), hand_over: None, is_removed: false };
 
 impl Signal {
     fn due_in(after: Duration) -> Self {
-        Self { due: Instant::now() + after, hand_over: None }
+        Self { due: Instant::now() + after, ..NOTHING }
     }
 
     /// Returns whether anything has changed.
@@ -128,14 +134,21 @@ impl Signal {
         let before = *self;
         self.due = self.due.min(other.due);
         self.hand_over = other.hand_over.or(self.hand_over);
+        self.is_removed |= other.is_removed;
         *self != before
     }
 }
 
 impl Waiter {
-    /// Forgets the notifications so far.
+    /// Forgets the notifications so far, but for a removal.
     pub(crate) fn reset(&self) {
-        self.sender.send_modify(|signal| *signal = NOTHING);
+        self.sender
+            .send_modify(|signal| *signal = Signal { is_removed: signal.is_removed, ..NOTHING });
+    }
+
+    /// Whether an operator has removed it. A request that was under way may have queued it again, or may be granted.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.signal.borrow().is_removed
     }
 
     /// Schedules the next request. A notification may bring it forward.
@@ -143,13 +156,16 @@ impl Waiter {
         self.sender.send_if_modified(|known| known.add(Signal::due_in(after)));
     }
 
-    /// Waits until the next request is due, or the lock is handed over. Cancel safe.
+    /// Waits until the next request is due, the lock is handed over, or the waiter is removed. Cancel safe.
     ///
     /// Only the last request, which was sent at `asked`, can be handed a lock. It would have found an earlier grant, so a
     /// notification for an earlier request is a late copy, and its lease may be over.
     pub(crate) async fn due(&mut self, asked: Instant) -> Option<HandOver> {
         loop {
-            let Signal { due, hand_over } = *self.signal.borrow_and_update();
+            let Signal { due, hand_over, is_removed } = *self.signal.borrow_and_update();
+            if is_removed {
+                return None;
+            }
             if hand_over.is_some() {
                 return hand_over.filter(|hand_over| hand_over.asked == asked);
             }
@@ -177,6 +193,7 @@ fn read(message: &[u8]) -> Option<(Signal, &[u8])> {
     Some(match verb {
         b"wake" => (Signal::due_in(ms), rest),
         b"free" => (Signal::due_in(Duration::ZERO), rest),
+        b"removed" => (Signal { is_removed: true, ..NOTHING }, rest),
         b"yours" => (Signal { hand_over: Some(hand_over(None)), ..NOTHING }, rest),
         b"granted" => {
             let mut words = rest.splitn(2, |byte| *byte == b' ');

@@ -5,14 +5,15 @@ use std::pin::Pin;
 use futures_util::future::BoxFuture;
 
 use super::{
-    acquire_all::ordered,
     any_guard::run_and_release,
     arguments::{Arguments, IntoLockName, IntoTtl, share_setters},
     grants::Grants,
     lead::lead,
+    name_list::NameList,
 };
 use crate::{
-    AcquireAll, AfterTerm, BoundTo, Error, Guard, Leaders, LockName, Locker, Result, Ttl, Wait,
+    AcquireAll, AcquireAny, Activity, AfterTerm, BoundTo, Error, Guard, Leaders, LockName, Locker,
+    LostSignal, Result, Ttl, Wait,
     spi::{Backend, TokenOf},
 };
 #[cfg(doc)]
@@ -27,7 +28,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Contended`] when waiting was over, with [the holder](Error::holder), and at once if the caller
+    /// [`ErrorKind::Contended`] when waiting was over, with [the holder](Error::holder) or [the waiter](Error::waiter) in the way, and at once if the caller
     /// [would wait for itself](crate#no-upgrade-no-re-entrancy);
     /// [`ErrorKind::Invalid`] for a bad name, before any I/O, and outside of a Tokio runtime;
     /// [`ErrorKind::Unavailable`], [`ErrorKind::Indeterminate`] or [`ErrorKind::Corrupt`] when the store fails. Nothing is
@@ -122,7 +123,38 @@ impl<B: Backend> Locker<B> {
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
     ) -> AcquireAll<'_, Guard<TokenOf<B>>> {
-        AcquireAll::new(self, ordered(names))
+        AcquireAll::new(self, NameList::ordered(names))
+    }
+
+    /// Acquires one of `names`, 1 to 1,000 of them: the first in this order that is free, or else the first that is granted.
+    ///
+    /// It waits in the queue of every name. Before it returns, it has left the other queues, and released a further grant.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> cerrojo::Result<()> {
+    /// # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+    /// let first = locks.acquire_any(["gpu/0", "gpu/1"]).await?;
+    /// let second = locks.acquire_any(["gpu/0", "gpu/1"]).await?;
+    /// assert_eq!([first.name().as_str(), second.name().as_str()], ["gpu/0", "gpu/1"]);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Contended`] when all names were refused, with the reason for one of them. A name that is in use with
+    /// another number of permits is asked again each second, unless all names are: that is [`ErrorKind::Invalid`].
+    /// Any other error of [`Locker::acquire`] for one name ends the whole request.
+    ///
+    /// # Cancel safety
+    ///
+    /// As [`Locker::acquire`].
+    pub fn acquire_any(
+        &self,
+        names: impl IntoIterator<Item: IntoLockName>,
+    ) -> AcquireAny<'_, Guard<TokenOf<B>>> {
+        AcquireAny::new(self, NameList::of(names))
     }
 
     /// Stands for election as `candidate`, runs `work` during each term, and then stands again behind the other candidates.
@@ -171,6 +203,26 @@ impl<B: Backend> Grants<Guard<TokenOf<B>>> for Locker<B> {
         arguments: Arguments,
     ) -> BoxFuture<'_, Result<Guard<TokenOf<B>>>> {
         Box::pin(self.acquire_guard(name, arguments))
+    }
+
+    fn check<'a>(
+        &'a self,
+        name: &'a LockName,
+        arguments: &'a Arguments,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.check_own_holds(name, arguments))
+    }
+
+    fn set_activity<'a>(
+        &'a self,
+        hold: &'a LostSignal,
+        activity: Option<&'a Activity>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(Locker::set_activity(self, hold.name(), hold.owner(), activity))
+    }
+
+    fn stand_back<'a>(&'a self, arguments: &'a Arguments) -> BoxFuture<'a, ()> {
+        Box::pin(self.pause_after_term(arguments))
     }
 
     fn is_closed(&self) -> bool {

@@ -1,15 +1,18 @@
 //! A locker of either kind.
 
+use std::time::Duration;
+
 use futures_util::{TryFutureExt, future::BoxFuture};
 
 use super::{
-    acquire_all::ordered, any_guard::not_fenced, arguments::Arguments, forward::forward,
-    grants::Grants,
+    any_guard::not_fenced, arguments::Arguments, forward::forward, grants::Grants,
+    name_list::NameList,
 };
 use crate::{
-    AcquireAll, AfterTerm, AnyGuard, AnyRenewed, Break, Deadline, Delegated, Erased, FencedLocker,
-    FencingToken, HolderInfo, IntoLockName, IntoTtl, Leaders, LockName, LockRequest, Locker,
-    NoToken, OwnerId, OwnerOrigin, Result, Ttl, Wait, WaiterInfo, spi::Request,
+    AcquireAll, AcquireAny, Activity, AfterTerm, AnyGuard, AnyRenewed, Break, Deadline, Delegated,
+    Erased, FencedLocker, FencingToken, HolderInfo, Identity, IntoLockName, IntoTtl, Leaders,
+    LockName, LockRequest, Locker, LostSignal, NoToken, OwnerId, OwnerOrigin, Result, Ttl, Wait,
+    WaiterInfo, spi::Request,
 };
 
 /// A locker whose backend was chosen at run time. Each [guard](AnyGuard) says which promise the store makes.
@@ -67,7 +70,15 @@ impl AnyLocker {
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
     ) -> AcquireAll<'_, AnyGuard> {
-        AcquireAll::new(self, ordered(names))
+        AcquireAll::new(self, NameList::ordered(names))
+    }
+
+    /// See [`Locker::acquire_any`], also for errors and cancel safety.
+    pub fn acquire_any(
+        &self,
+        names: impl IntoIterator<Item: IntoLockName>,
+    ) -> AcquireAny<'_, AnyGuard> {
+        AcquireAny::new(self, NameList::of(names))
     }
 
     /// See [`Locker::lead`], also for errors and cancel safety.
@@ -121,6 +132,11 @@ impl AnyLocker {
     }
 
     forward! { Locker:
+        fn identity() -> &Identity;
+        fn stand_back(ttl: Ttl) -> Duration;
+    }
+
+    forward! { Locker:
         async fn acquire_for(request: Request, origin: OwnerOrigin) -> Result<Delegated>;
         async fn resume_for(name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Delegated>;
         async fn release(name: &LockName, owner: OwnerId) -> Result<()>;
@@ -132,6 +148,8 @@ impl AnyLocker {
         async fn break_lock(name: &LockName, when: Break) -> Result<Option<HolderInfo>>;
         async fn break_holder(name: &LockName, holder: &str, when: Break) -> Result<Option<HolderInfo>>;
         async fn downgrade(name: &LockName, owner: OwnerId) -> Result<()>;
+        async fn break_waiter(name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>>;
+        async fn set_activity(name: &LockName, owner: OwnerId, activity: Option<&Activity>) -> Result<()>;
         async fn prune() -> Result<u64>;
         async fn close(deadline: Deadline) -> Result<()>;
     }
@@ -156,6 +174,32 @@ impl Grants<AnyGuard> for AnyLocker {
             Self::Approximate(locker) => {
                 Box::pin(locker.acquire_guard(name, arguments).map_ok(AnyGuard::Approximate))
             }
+        }
+    }
+
+    fn check<'a>(
+        &'a self,
+        name: &'a LockName,
+        arguments: &'a Arguments,
+    ) -> BoxFuture<'a, Result<()>> {
+        match self {
+            Self::Fenced(locker) => locker.check(name, arguments),
+            Self::Approximate(locker) => locker.check(name, arguments),
+        }
+    }
+
+    fn set_activity<'a>(
+        &'a self,
+        hold: &'a LostSignal,
+        activity: Option<&'a Activity>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(AnyLocker::set_activity(self, hold.name(), hold.owner(), activity))
+    }
+
+    fn stand_back<'a>(&'a self, arguments: &'a Arguments) -> BoxFuture<'a, ()> {
+        match self {
+            Self::Fenced(locker) => Grants::stand_back(locker, arguments),
+            Self::Approximate(locker) => Grants::stand_back(locker, arguments),
         }
     }
 

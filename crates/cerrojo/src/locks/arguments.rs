@@ -1,9 +1,9 @@
 //! The settings of one acquisition, and the types that a caller may give for them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::self_wait::Caller;
-use crate::{BoundTo, Error, LockName, Result, Share, Ttl, Wait};
+use crate::{BoundTo, Error, LockName, Result, Share, Ttl, Wait, runtime::flag::Flag};
 
 /// A lock name as a caller has it: `&str`, `String`, `&String`, [`LockName`] or `&LockName`.
 pub trait IntoLockName {
@@ -57,6 +57,18 @@ pub(super) struct Arguments {
     pub(super) is_behind_own_holds: bool,
     /// `None`: the task that polls the request.
     pub(super) caller: Option<Box<Caller>>,
+    /// Ends the wait when it is set. Unlike a request that is dropped, this one tells when it has left the store's queue.
+    pub(super) ended: Option<Arc<Flag>>,
+}
+
+impl Arguments {
+    /// The same with the polling task as the caller, unless there is one.
+    pub(super) async fn with_caller(mut self) -> Self {
+        if self.caller.is_none() {
+            self.caller = Some(Box::new(Caller::this_task().await));
+        }
+        self
+    }
 }
 
 impl Default for Arguments {
@@ -69,6 +81,7 @@ impl Default for Arguments {
             label: None,
             is_behind_own_holds: false,
             caller: None,
+            ended: None,
         }
     }
 }
@@ -82,6 +95,7 @@ impl Clone for Arguments {
             bound_to: self.bound_to.clone(),
             label: self.label.clone(),
             caller: self.caller.clone(),
+            ended: self.ended.clone(),
             ..*self
         }
     }
@@ -111,8 +125,8 @@ macro_rules! share_setters {
             self
         }
 
-        /// Also waits for a hold that this task has acquired. Use it if the task has handed that guard to another task, or
-        /// runs a reader and a writer side by side, as with `join!`.
+        /// Also waits for a hold that this task has acquired. Use it if one task reads and writes a name, and has handed
+        /// the other guard to another task, or keeps it outside of `run` in another branch of a `join!`.
         pub fn behind_own_holds(mut self) -> Self {
             self.arguments.is_behind_own_holds = true;
             self

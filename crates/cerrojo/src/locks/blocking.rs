@@ -29,5 +29,5 @@ pub use self::{
     guard::{AnyGuard, FencedGuard, Guard},
     guards::Guards,
     locker::{AnyLocker, FencedLocker, Leaders, Locker, connect, connect_with},
-    request::{AcquireAll, LockRequest},
+    request::{AcquireAll, AcquireAny, LockRequest},
 };

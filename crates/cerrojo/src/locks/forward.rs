@@ -2,13 +2,13 @@
 
 /// Defines methods that call the method of the same name on the value in either variant.
 macro_rules! forward {
-    ($to:ident: $(fn $name:ident() -> $output:ty;)*) => {$(
+    ($to:ident: $(fn $name:ident($($argument:ident: $type:ty),*) -> $output:ty;)*) => {$(
         #[doc = concat!("See [`", stringify!($to), "::", stringify!($name), "`].")]
         #[must_use]
-        pub fn $name(&self) -> $output {
+        pub fn $name(&self, $($argument: $type),*) -> $output {
             match self {
-                Self::Fenced(inner) => inner.$name(),
-                Self::Approximate(inner) => inner.$name(),
+                Self::Fenced(inner) => inner.$name($($argument),*),
+                Self::Approximate(inner) => inner.$name($($argument),*),
             }
         }
     )*};

@@ -63,7 +63,7 @@ impl<T: Token> Guard<T> {
         self.state() == LeaseState::Lost && self.hold.signal.is_given_out()
     }
 
-    /// What the hold takes of its name.
+    /// What the hold takes of its name. A downgrade by another locker shows at the next renewal.
     pub fn share(&self) -> Share {
         self.hold.signal.share()
     }
@@ -239,6 +239,15 @@ pub(super) async fn run_until_lost<F: Future>(signal: &LostSignal, work: F) -> R
     run_until_any_is_lost(std::slice::from_ref(signal), signal.lost(), work).await
 }
 
+/// Counts the end of a call of `run` when it is dropped.
+struct Runs<'a>(&'a [LostSignal]);
+
+impl Drop for Runs<'_> {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|signal| signal.count_run(false));
+    }
+}
+
 /// `lost` is ready when one of `signals` is lost, and so wakes the task.
 pub(super) async fn run_until_any_is_lost<F: Future>(
     signals: &[LostSignal],
@@ -246,6 +255,8 @@ pub(super) async fn run_until_any_is_lost<F: Future>(
     work: F,
 ) -> Result<F::Output> {
     let (mut work, mut lost) = (pin!(work), pin!(lost));
+    signals.iter().for_each(|signal| signal.count_run(true));
+    let _ends = Runs(signals);
     let check = || signals.iter().try_for_each(check_not_lost);
     std::future::poll_fn(|context| {
         // A loss is final, so the check fails whenever this is ready.

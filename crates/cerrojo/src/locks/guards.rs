@@ -83,6 +83,13 @@ impl<G: LockGuard> Guards<G> {
     }
 }
 
+/// A set of one, for code that takes either.
+impl<G: LockGuard> From<G> for Guards<G> {
+    fn from(guard: G) -> Self {
+        Self::new(vec![guard])
+    }
+}
+
 /// The guards, ordered by name.
 impl<G> IntoIterator for Guards<G> {
     type Item = G;

@@ -54,10 +54,11 @@ pub(super) async fn lead<G: LockGuard, A: AfterTerm>(
         if let ControlFlow::Break(output) = after {
             return Ok(output);
         }
+        locker.stand_back(&arguments).await;
     }
 }
 
-/// Waits for the next term, through outages of any length.
+/// Waits for the next term, through outages of any length. A candidate that an operator removes joins the queue again.
 pub(super) async fn campaign<G>(
     locker: &dyn Grants<G>,
     name: &LockName,
@@ -76,6 +77,7 @@ pub(super) async fn campaign<G>(
                 tell!(warn, lock = %name, %error, "cannot stand for election; trying again");
                 arguments.wait.bound(clock::sleep(backoff.next(OUTAGE_PAUSES))).await;
             }
+            Err(error) if error.is_waiter_removed() && !arguments.wait.is_over() => {}
             term => return term,
         }
     }

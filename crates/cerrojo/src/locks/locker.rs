@@ -9,6 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use futures_util::future::{Either, select};
@@ -16,8 +17,8 @@ use futures_util::future::{Either, select};
 use self::first_runtime::FirstRuntime;
 use super::{arguments::IntoLockName, options::check_label, self_wait::OfTask};
 use crate::{
-    Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LockName, Options, OwnerId,
-    OwnerOrigin, Renewed, Result, Ttl, WaiterInfo,
+    Activity, Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LockName, Options, OwnerId,
+    OwnerOrigin, Renewed, Result, Share, Ttl, WaiterInfo,
     clock::{self, Deadline},
     keeper::{Acquisition, Granted, Shared, Start, delegation, limited, queue::Turn},
     runtime::flag::Flag,
@@ -78,7 +79,7 @@ impl<B: Backend> Locker<B> {
             shared: Arc::new(Shared::new(backend, options.for_keeper())),
             identity: Arc::new(options.identity),
             waiters_max: options.waiters_max,
-            of_task: if options.guards_stay_in_task { OfTask::All } else { OfTask::OtherKinds },
+            of_task: if options.guards_stay_in_task { OfTask::All } else { OfTask::ReadAndWrite },
             first_runtime: FirstRuntime::current(),
             closed: Flag::default(),
             pending: AtomicUsize::new(0),
@@ -150,7 +151,8 @@ impl<B: Backend> Locker<B> {
         self.call("release", self.backend().release(name, owner)).await
     }
 
-    /// [Downgrades](Guard::downgrade) the lease of an owner, wherever it was acquired. A guard of that lease is not told.
+    /// [Downgrades](Guard::downgrade) the lease of an owner, wherever it was acquired. A guard of this locker is a reader's
+    /// at once, and any other guard after its next renewal.
     ///
     /// # Errors
     ///
@@ -160,7 +162,49 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        self.check_offered(Share::Shared)?;
+        let shared = &self.inner.shared;
+        for hold in shared.holds(name, |hold| hold.owner() == owner && hold.share().is_exclusive())
+        {
+            shared.become_reader(&hold);
+        }
         self.call("downgrade", self.backend().downgrade(name, owner)).await
+    }
+
+    /// Tells other clients why this owner keeps `name` without working, or with `None` that it works. They find it as
+    /// [`HolderInfo::activity`], and in their refusals. [`Locker::acquire_all`] does this by itself.
+    ///
+    /// A store that keeps no identity, as Redis in another library's format, keeps no activity either.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when this owner does not hold `name`, and [`ErrorKind::Invalid`] from tables or a server of an earlier
+    /// release; otherwise it is unknown.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.call("activity", self.backend().set_activity(name, owner, activity)).await
+    }
+
+    /// How long a holder with this TTL must stand back after its release, so that a waiter gets the lock before it asks again.
+    ///
+    /// It is zero where waiters are served in order. [`Locker::lead`] pauses so long after each term.
+    #[must_use]
+    pub fn stand_back(&self, ttl: Ttl) -> Duration {
+        self.backend().stand_back(ttl)
+    }
+
+    /// How other clients see this locker's holds and waiters.
+    #[must_use]
+    pub fn identity(&self) -> &Identity {
+        &self.inner.identity
     }
 
     /// Acquires a lease for another process, as a lock server does. That process renews and releases it by its owner id.
@@ -340,6 +384,25 @@ impl<B: Backend> Locker<B> {
     ) -> Result<Option<HolderInfo>> {
         let broken = self.call("break", self.backend().break_holder(name, holder, when)).await?;
         Ok(broken.inspect(|holder| trace_break(holder, when)))
+    }
+
+    /// Removes one waiter for `name` from the store's queue, given by its [`WaiterInfo::id`], and returns it. `None`: there is no such
+    /// waiter.
+    ///
+    /// Its request fails as [`ErrorKind::Contended`], and [says why](Error::is_waiter_removed). A waiter of an earlier release, and
+    /// one that misses the news, joins the queue again at the back. etcd and ZooKeeper refuse to remove the former.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] from a store without a queue; else as [`Locker::break_lock`].
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        let removed = self.call("break", self.backend().break_waiter(name, waiter)).await?;
+        Ok(removed
+            .inspect(|waiter| tell!(warn, lock = %name, waiter = waiter.id, "waiter removed")))
     }
 
     /// Removes records that are no longer needed from the store, and returns their number.

@@ -1,20 +1,24 @@
 //! Notices a caller that would wait for a hold of its own.
 //!
 //! A guard may move to another task, and one task may run several jobs. So a hold is certainly the caller's own only while the
-//! caller is the work that the guard runs. The task that has acquired the hold is a guess. It counts where no program relies on
-//! waiting: for a share of another kind, or if [`Options::guards_stay_in_task`](crate::Options::guards_stay_in_task) says so.
+//! caller is the work that the guard runs. The task that has acquired the hold is a guess. It counts only between a reader
+//! and a writer, unless [`Options::guards_stay_in_task`](crate::Options::guards_stay_in_task) says that it is always right.
 
 use std::{
     cell::RefCell,
     hash::{BuildHasher, Hash},
     task::Poll,
+    time::Duration,
 };
 
 use crate::{
-    Error, ErrorKind, LockName, LostSignal, Share,
+    Error, ErrorKind, LockName, LostSignal, Share, clock,
     keeper::Shared,
     spi::{Admission, Load},
 };
+
+/// How long a request waits beside a hold that may be its caller's own, before that is logged.
+const WARN_AFTER: Duration = Duration::from_secs(5);
 
 thread_local! {
     /// The addresses of the holds whose work this thread is running now. Empty between two polls.
@@ -53,7 +57,8 @@ pub(super) struct Caller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OfTask {
     None,
-    OtherKinds,
+    /// A reader for a request to write, and a writer for one to read, unless the hold runs other work.
+    ReadAndWrite,
     All,
 }
 
@@ -62,6 +67,8 @@ pub(super) enum OfTask {
 pub(super) enum Outlook {
     /// Nothing.
     MayWait,
+    /// The same, but its task has acquired this hold, and may still have the guard.
+    Suspect(LostSignal),
     /// It fits beside its own holds. Whoever keeps it out may be waiting for those, so it must not wait.
     OnlyAtOnce(Error),
     WaitsForItself(Error),
@@ -99,10 +106,16 @@ impl Caller {
         if is_plain && self.running.is_empty() && locker.own_holds.is_unused() {
             return Outlook::MayWait;
         }
-        let is_own = |hold: &LostSignal| self.owns(hold, share, of_task);
-        let mut own = locker.own_holds.of(name, is_own);
-        own.extend(locker.queue.holder(name).filter(is_own));
-        let Some(first) = own.first() else { return Outlook::MayWait };
+        let own = locker.holds(name, |hold| self.owns(hold, share, of_task));
+        let Some(first) = own.first() else {
+            // Loops that hand exclusive guards or permits to new tasks are common.
+            let is_usual =
+                |hold: &LostSignal| share != Share::Shared && hold.share().is_same_kind(share);
+            let is_suspect = |hold: &LostSignal| {
+                of_task != OfTask::None && self.has_idle(hold) && !is_usual(hold)
+            };
+            return locker.holds(name, is_suspect).pop().map_or(Outlook::MayWait, Outlook::Suspect);
+        };
         let error = || self.error(first, share);
         match own.iter().map(LostSignal::share).collect::<Load>().admits(share) {
             Admission::Wait => Outlook::WaitsForItself(error()),
@@ -112,19 +125,28 @@ impl Caller {
     }
 
     fn owns(&self, hold: &LostSignal, asked: Share, of_task: OfTask) -> bool {
-        let counts = || match of_task {
+        let is_guessed = || match of_task {
             OfTask::None => false,
-            OfTask::OtherKinds => !hold.share().is_same_kind(asked),
-            OfTask::All => true,
+            OfTask::ReadAndWrite => self.has_idle(hold) && is_read_and_write(hold.share(), asked),
+            OfTask::All => hold.task() == self.task,
         };
-        let is_own = self.running.contains(&hold.address()) || hold.task() == self.task && counts();
-        is_own && hold.valid_until().is_some()
+        (self.running.contains(&hold.address()) || is_guessed()) && hold.valid_until().is_some()
+    }
+
+    /// A hold that runs other work belongs to another job of the task, and ends without the caller.
+    fn has_idle(&self, hold: &LostSignal) -> bool {
+        hold.task() == self.task && !hold.runs_work()
     }
 
     fn error(&self, own: &LostSignal, asked: Share) -> Error {
         let advice = match (own.share(), asked) {
             (Share::Shared, Share::Exclusive) => "a reader cannot upgrade: release it first",
-            (Share::Exclusive, Share::Shared) => "call `downgrade` on its guard instead",
+            (Share::Shared, Share::Shared) => {
+                "a writer waits for that hold, and a second read would come after the writer: use the first one"
+            }
+            (Share::Exclusive, Share::Shared) => {
+                "a writer may read too: use its guard. To let other readers in, call `Locker::downgrade` with the guard's owner"
+            }
             (Share::Permits(_), Share::Permits(_)) => "ask for all permits in one request",
             _ => "locks are not re-entrant: use its guard, or release it first",
         };
@@ -136,6 +158,29 @@ impl Caller {
         let message = format!(
             "this task holds `{name}` already ({held}), and would wait for itself; {advice}{escape}"
         );
-        Error::new(ErrorKind::Contended, message)
+        Error::new(ErrorKind::Contended, message).about(name)
     }
+}
+
+fn is_read_and_write(held: Share, asked: Share) -> bool {
+    matches!((held, asked), (Share::Shared, Share::Exclusive) | (Share::Exclusive, Share::Shared))
+}
+
+/// Awaits a request, and warns if it takes long while the [suspect](Outlook::Suspect) hold stays.
+pub(super) async fn with_warning<T>(
+    suspect: LostSignal,
+    mut request: impl Future<Output = T> + Unpin,
+) -> T {
+    if let Ok(answer) = clock::within(WARN_AFTER, &mut request).await {
+        return answer;
+    }
+    if suspect.task() != 0 && !suspect.runs_work() && suspect.valid_until().is_some() {
+        let (lock, held) = (suspect.name(), suspect.share());
+        tell!(
+            warn, %lock, %held,
+            "this task waits for a lock that it has acquired before, and waits for ever if it still has that guard. \
+             If another task has it, ask with `behind_own_holds`"
+        );
+    }
+    request.await
 }

@@ -1,13 +1,13 @@
 //! A store whose calls are recorded.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::{
     file::{Fields, HistoryFile, OpenCall, start_of, unless_exclusive},
     lease::{RecordedLease, nothing, promise},
 };
 use crate::{
-    Break, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo,
+    Activity, Break, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo,
     spi::{Acquired, Backend, Inspect, Request},
 };
 
@@ -78,6 +78,19 @@ impl<B: Backend> Backend for Recorded<B> {
         call.end(self.backend.downgrade(name, owner).await, nothing)
     }
 
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.backend.set_activity(name, owner, activity).await
+    }
+
+    fn stand_back(&self, ttl: Ttl) -> Duration {
+        self.backend.stand_back(ttl)
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
         let backend = self.backend.anew().await?.map(Arc::new);
         Ok(backend.map(|backend| Self { backend, file: Arc::clone(&self.file) }))
@@ -133,6 +146,10 @@ impl<B: Backend> Inspect for Recorded<B> {
         let call =
             self.file.ask(op, Fields { owner: Some(start_of(holder)), ..Fields::named(name) });
         end_break(call, self.backend.break_holder(name, holder, when).await)
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.backend.break_waiter(name, waiter).await
     }
 
     async fn prune(&self) -> Result<u64> {

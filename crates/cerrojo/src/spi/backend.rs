@@ -3,7 +3,9 @@
 use std::{fmt::Debug, time::Duration};
 
 use super::{Inspect, Lease, Request};
-use crate::{Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl};
+use crate::{
+    Activity, Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo,
+};
 
 /// The longest that a call may take before its outcome counts as unknown, unless a backend sets less.
 pub const CALL_LIMIT: Duration = Duration::from_secs(5);
@@ -22,15 +24,31 @@ pub enum Acquired<L> {
 /// Why a lock was not granted, as far as the store can tell.
 #[derive(Debug, Default)]
 pub struct Refusal {
-    pub(crate) holder: Option<HolderInfo>,
+    pub(crate) holder: Option<Box<HolderInfo>>,
     pub(crate) why: Option<Box<dyn std::error::Error + Send + Sync>>,
+    pub(crate) waiter: Option<Box<WaiterInfo>>,
+    /// Whether the core need not look for a waiter.
+    pub(crate) is_explained: bool,
+    pub(crate) is_removed: bool,
 }
 
 impl Refusal {
     /// A refusal because of this holder.
     #[must_use]
     pub fn by(holder: Option<HolderInfo>) -> Self {
-        Self { holder, why: None }
+        Self { holder: holder.map(Box::new), ..Self::default() }
+    }
+
+    /// The end of a wait whose waiter was [removed](Inspect::break_waiter).
+    #[must_use]
+    pub fn removed() -> Self {
+        Self { is_removed: true, is_explained: true, ..Self::default() }
+    }
+
+    /// The same refusal from a store that tells which waiter, if any, keeps the request out. Otherwise the core reads the queue.
+    #[must_use]
+    pub fn behind(self, waiter: Option<WaiterInfo>) -> Self {
+        Self { waiter: waiter.map(Box::new), is_explained: true, ..self }
     }
 
     /// The same refusal with the reason that the user finds as the error's source.
@@ -42,7 +60,7 @@ impl Refusal {
     /// The holder, if the store can tell.
     #[must_use]
     pub fn holder(&self) -> Option<&HolderInfo> {
-        self.holder.as_ref()
+        self.holder.as_deref()
     }
 }
 
@@ -143,6 +161,30 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
         _owner: OwnerId,
     ) -> impl Future<Output = Result<()>> + Send {
         std::future::ready(Err(only_exclusive(self.kind())))
+    }
+
+    /// Keeps `activity` with the lease of `owner`, as [`HolderInfo::activity`]. It changes nothing else. Default: it is not kept.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Lost`] when `owner` does not hold the lock. After any other error it is unknown.
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    fn set_activity(
+        &self,
+        _name: &LockName,
+        _owner: OwnerId,
+        _activity: Option<&Activity>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// How long a holder with this TTL must stand back after its release, so that a waiter gets the lock before it. Default: zero,
+    /// which is right for a store that serves its waiters in order.
+    fn stand_back(&self, _ttl: Ttl) -> Duration {
+        Duration::ZERO
     }
 
     /// Opens the same store with new connections, to release or detach the leases of a runtime that has ended. A backend that

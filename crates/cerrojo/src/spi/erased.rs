@@ -3,7 +3,7 @@
 use std::{fmt::Debug, future::Future, pin::Pin, time::Duration};
 
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
+    Activity, HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
     clock::Instant,
     spi::{Acquired, Backend, Break, Inspect, Lease, Request},
 };
@@ -54,6 +54,18 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
         holder: &'a str,
         when: Break,
     ) -> BoxFuture<'a, Result<Option<HolderInfo>>>;
+    fn break_waiter<'a>(
+        &'a self,
+        name: &'a LockName,
+        waiter: &'a str,
+    ) -> BoxFuture<'a, Result<Option<WaiterInfo>>>;
+    fn set_activity<'a>(
+        &'a self,
+        name: &'a LockName,
+        owner: OwnerId,
+        activity: Option<&'a Activity>,
+    ) -> BoxFuture<'a, Result<()>>;
+    fn stand_back(&self, ttl: Ttl) -> Duration;
     fn prune(&self) -> BoxFuture<'_, Result<u64>>;
 }
 
@@ -196,6 +208,27 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
         Box::pin(Inspect::break_holder(self, name, holder, when))
     }
 
+    fn break_waiter<'a>(
+        &'a self,
+        name: &'a LockName,
+        waiter: &'a str,
+    ) -> BoxFuture<'a, Result<Option<WaiterInfo>>> {
+        Box::pin(Inspect::break_waiter(self, name, waiter))
+    }
+
+    fn set_activity<'a>(
+        &'a self,
+        name: &'a LockName,
+        owner: OwnerId,
+        activity: Option<&'a Activity>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(Backend::set_activity(self, name, owner, activity))
+    }
+
+    fn stand_back(&self, ttl: Ttl) -> Duration {
+        Backend::stand_back(self, ttl)
+    }
+
     fn prune(&self) -> BoxFuture<'_, Result<u64>> {
         Box::pin(Inspect::prune(self))
     }
@@ -302,6 +335,19 @@ impl<T: Token> Backend for Erased<T> {
         self.0.downgrade(name, owner).await
     }
 
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.0.set_activity(name, owner, activity).await
+    }
+
+    fn stand_back(&self, ttl: Ttl) -> Duration {
+        self.0.stand_back(ttl)
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
         self.0.anew().await
     }
@@ -339,6 +385,10 @@ impl<T: Token> Inspect for Erased<T> {
         when: Break,
     ) -> Result<Option<HolderInfo>> {
         self.0.break_holder(name, holder, when).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.0.break_waiter(name, waiter).await
     }
 
     async fn prune(&self) -> Result<u64> {

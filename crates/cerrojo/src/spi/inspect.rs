@@ -86,6 +86,23 @@ pub trait Inspect {
         }
     }
 
+    /// Removes the waiter whose [`WaiterInfo::id`] is `waiter` from the queue, and returns it. `None`: there is no such waiter.
+    ///
+    /// Its request ends with [`Refusal::removed`](super::Refusal::removed).
+    ///
+    /// # Errors
+    ///
+    /// As [`Inspect::break_lock`]. Default: [`ErrorKind::Invalid`], for a store without a queue.
+    fn break_waiter(
+        &self,
+        name: &LockName,
+        _waiter: &str,
+    ) -> impl Future<Output = Result<Option<WaiterInfo>>> + Send {
+        let message =
+            format!("this store has no queue from which a waiter for `{name}` can be removed");
+        std::future::ready(Err(Error::new(ErrorKind::Invalid, message)))
+    }
+
     /// Removes records that are no longer needed, and returns their number. Tokens still never repeat.
     ///
     /// # Errors

@@ -25,7 +25,7 @@ pub trait Lease: Debug + Send + 'static {
     /// The TTL that the store granted, not the one asked for.
     fn ttl(&self) -> Ttl;
 
-    /// What the lease took of its name when it was granted or resumed. Default: all of it.
+    /// What the lease takes of its name, by the store's last answer. So a renewal finds a downgrade. Default: all of it.
     fn share(&self) -> Share {
         Share::Exclusive
     }

@@ -1,6 +1,6 @@
 //! The one rule by which holders share a name.
 
-use crate::{Error, ErrorKind, LockName, Share};
+use crate::{Error, ErrorKind, HolderInfo, LockName, Share, WaiterInfo};
 
 /// The shares of the holders of a name, and of the waiters before a request. Add them in the order of the line.
 ///
@@ -70,6 +70,23 @@ impl FromIterator<Share> for Load {
     }
 }
 
+/// The first of `waiters` behind which a request for `share` has to wait. `None`: the holders keep it out, or nobody does.
+#[must_use]
+pub fn blocking_waiter<'a>(
+    holders: &[HolderInfo],
+    waiters: &'a [WaiterInfo],
+    share: Share,
+) -> Option<&'a WaiterInfo> {
+    let mut load: Load = holders.iter().map(|holder| holder.share).collect();
+    if load.admits(share) != Admission::Enter {
+        return None;
+    }
+    waiters.iter().find(|waiter| {
+        load = load.with(waiter.share);
+        load.admits(share) != Admission::Enter
+    })
+}
+
 /// The error for a request whose number of permits differs from the `total` that the name has.
 #[must_use]
 pub fn other_total(name: &LockName, asked: Share, total: u32) -> Error {
@@ -81,7 +98,7 @@ pub fn other_total(name: &LockName, asked: Share, total: u32) -> Error {
         "`{name}` is in use with {total} permits, but this request says {asked}: \
          use the same number everywhere, or wait until the name is free"
     );
-    Error::new(ErrorKind::Invalid, message)
+    Error::new(ErrorKind::Invalid, message).with_other_total(total)
 }
 
 /// The error for downgrading a hold of permits.

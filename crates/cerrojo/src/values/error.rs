@@ -2,7 +2,9 @@
 
 use std::{error::Error as StdError, fmt};
 
-use crate::{HolderInfo, InvalidName, InvalidShare, InvalidTtl, clock::Instant};
+use crate::{
+    HolderInfo, InvalidName, InvalidShare, InvalidTtl, LockName, WaiterInfo, clock::Instant,
+};
 
 /// The result of everything that asks a store.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -53,7 +55,11 @@ pub struct Error(Box<Inner>);
 struct Inner {
     kind: ErrorKind,
     message: String,
+    name: Option<LockName>,
     holder: Option<HolderInfo>,
+    waiter: Option<WaiterInfo>,
+    is_waiter_removed: bool,
+    other_total: Option<u32>,
     source: Option<Box<dyn StdError + Send + Sync>>,
     /// Whether the message has the source's text in it.
     is_source_told: bool,
@@ -67,7 +73,11 @@ impl Error {
         Self(Box::new(Inner {
             kind,
             message: message.into(),
+            name: None,
             holder: None,
+            waiter: None,
+            is_waiter_removed: false,
+            other_total: None,
             source: None,
             is_source_told: false,
             deadline: None,
@@ -107,6 +117,35 @@ impl Error {
         self
     }
 
+    /// Adds the waiter that keeps the request out.
+    #[must_use]
+    pub fn with_waiter(mut self, waiter: Option<WaiterInfo>) -> Self {
+        self.0.waiter = waiter;
+        self
+    }
+
+    /// Adds the name that was refused.
+    pub(crate) fn about(mut self, name: &LockName) -> Self {
+        self.0.name = Some(name.clone());
+        self
+    }
+
+    pub(crate) fn of_removed_waiter(mut self) -> Self {
+        self.0.is_waiter_removed = true;
+        self
+    }
+
+    pub(crate) fn with_other_total(mut self, total: u32) -> Self {
+        self.0.other_total = Some(total);
+        self
+    }
+
+    /// The same error with this text before its message.
+    pub(crate) fn prefixed(mut self, text: &str) -> Self {
+        self.0.message.insert_str(0, text);
+        self
+    }
+
     /// What the caller should do.
     #[must_use]
     pub fn kind(&self) -> ErrorKind {
@@ -118,14 +157,39 @@ impl Error {
     pub fn holder(&self) -> Option<&HolderInfo> {
         self.0.holder.as_ref()
     }
+
+    /// The earlier waiter that kept the request out, if the holders would have let it in.
+    #[must_use]
+    pub fn waiter(&self) -> Option<&WaiterInfo> {
+        self.0.waiter.as_ref()
+    }
+
+    /// The name that was refused as [`ErrorKind::Contended`]. It tells which one of several names that was.
+    #[must_use]
+    pub fn name(&self) -> Option<&LockName> {
+        self.0.name.as_ref()
+    }
+
+    /// Whether the wait was ended by [`Locker::break_waiter`](crate::Locker::break_waiter).
+    #[must_use]
+    pub fn is_waiter_removed(&self) -> bool {
+        self.0.is_waiter_removed
+    }
+
+    /// The number of permits that the name is in use with, if the request is [`ErrorKind::Invalid`] because it names another.
+    #[must_use]
+    pub fn other_total(&self) -> Option<u32> {
+        self.0.other_total
+    }
 }
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.message)?;
-        match &self.0.holder {
-            Some(holder) => write!(f, ": {holder}"),
-            None => Ok(()),
+        match (&self.0.waiter, &self.0.holder) {
+            (Some(waiter), _) => write!(f, ": an earlier waiter comes first: {waiter}"),
+            (None, Some(holder)) => write!(f, ": {holder}"),
+            (None, None) => Ok(()),
         }
     }
 }

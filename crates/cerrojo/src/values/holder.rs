@@ -1,11 +1,9 @@
 //! Holders and waiters, as a store reports them.
 
-use std::{
-    fmt::{self, Write},
-    time::Duration,
-};
+use std::{fmt, time::Duration};
 
-use crate::{LockName, OwnerId, Share};
+use super::shown::Shown;
+use crate::{Activity, LockName, OwnerId, Share};
 
 /// A process's description of itself. It is shown to other clients, and decides nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +41,8 @@ pub struct HolderInfo {
     pub broken: bool,
     /// What the hold takes of the name. Unless it is exclusive, the name may have more holders.
     pub share: Share,
+    /// Why it keeps the lock without working, if it has [said so](crate::Locker::set_activity).
+    pub activity: Option<Activity>,
 }
 
 impl HolderInfo {
@@ -58,13 +58,14 @@ impl HolderInfo {
             ends_in: None,
             broken: false,
             share: Share::Exclusive,
+            activity: None,
         }
     }
 }
 
-/// A store's report on a waiter for a lock.
+/// A store's report on a waiter for a lock. Two reports on one waiter are equal, however long it has waited.
 #[non_exhaustive]
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct WaiterInfo {
     /// A short text that tells waiters apart: the [`HolderInfo::owner`] of the coming grant.
     pub id: String,
@@ -72,13 +73,24 @@ pub struct WaiterInfo {
     pub identity: Identity,
     /// What the waiter asks for.
     pub share: Share,
+    /// How long it has been in the queue. Unknown for a waiter of an earlier release.
+    pub waited_for: Option<Duration>,
+}
+
+impl PartialEq for WaiterInfo {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.id, &self.identity, self.share) == (&other.id, &other.identity, other.share)
+    }
 }
 
 impl WaiterInfo {
-    /// For stores in which holder and waiters are entries of one queue.
+    /// For stores in which holder and waiters are entries of one queue. They tell no time, so our wall clock counts.
     #[cfg(any(feature = "etcd", feature = "zookeeper"))]
-    pub(crate) fn of_entry(entry: HolderInfo) -> Self {
-        Self { id: entry.owner, identity: entry.identity, share: entry.share }
+    pub(crate) fn of_entry(entry: HolderInfo, since_ms: Option<u64>) -> Self {
+        let now_ms = crate::clock::wall_micros() / 1_000;
+        let waited_for =
+            since_ms.map(|since_ms| Duration::from_millis(now_ms.saturating_sub(since_ms)));
+        Self { id: entry.owner, identity: entry.identity, share: entry.share, waited_for }
     }
 
     /// The greatest number of waiters that one call lists.
@@ -87,7 +99,7 @@ impl WaiterInfo {
     /// The waiter that asks as `owner`.
     #[must_use]
     pub fn new(owner: &OwnerId, identity: Identity) -> Self {
-        Self { id: owner.short(), identity, share: Share::Exclusive }
+        Self { id: owner.short(), identity, share: Share::Exclusive, waited_for: None }
     }
 }
 
@@ -99,39 +111,45 @@ impl fmt::Display for HolderInfo {
             Share::Shared => f.write_str("shared")?,
             Share::Permits(_) => write!(f, "{} permits held", self.share)?,
         }
-        write!(f, " by {}", Shown(self.identity.host.as_deref().unwrap_or("an unknown host")))?;
-        if let Some(pid) = self.identity.pid {
-            write!(f, " pid {pid}")?;
-        }
-        if let Some(label) = &self.identity.label {
-            write!(f, " ({})", Shown(label))?;
-        }
+        write!(f, " by {}", Who(&self.identity))?;
         if let Some(held_for) = self.held_for {
             write!(f, " for {:.1} s", held_for.as_secs_f64())?;
         }
-        match self.token {
-            Some(token) => write!(f, ", token {token}"),
-            None => Ok(()),
+        if let Some(token) = self.token {
+            write!(f, ", token {token}")?;
         }
+        self.activity.iter().try_for_each(|activity| write!(f, "; {activity}"))
     }
 }
 
-/// Untrusted text, displayed with escapes.
-struct Shown<'a>(&'a str);
-
-impl fmt::Display for Shown<'_> {
+/// One line, with the id by which an operator removes the waiter. Control characters in its texts are escaped.
+impl fmt::Display for WaiterInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().try_for_each(|c| match acts(c) {
-            true => write!(f, "{}", c.escape_default()),
-            false => f.write_char(c),
-        })
+        write!(f, "{} ", Who(&self.identity))?;
+        match self.share {
+            Share::Exclusive => f.write_str("wants it alone")?,
+            Share::Shared => f.write_str("wants to share it")?,
+            Share::Permits(_) => write!(f, "wants {} permits", self.share)?,
+        }
+        if let Some(waited_for) = self.waited_for {
+            write!(f, " and has waited for {:.1} s", waited_for.as_secs_f64())?;
+        }
+        write!(f, ", waiter {}", Shown(&self.id))
     }
 }
 
-/// Controls a terminal, ends a line, or turns the direction of what follows.
-fn acts(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+/// The host, the process and the label.
+struct Who<'a>(&'a Identity);
+
+impl fmt::Display for Who<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Identity { host, pid, label } = self.0;
+        write!(f, "{}", Shown(host.as_deref().unwrap_or("an unknown host")))?;
+        if let Some(pid) = pid {
+            write!(f, " pid {pid}")?;
+        }
+        label.iter().try_for_each(|label| write!(f, " ({})", Shown(label)))
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use cerrojo::{
     AnyLocker, Break, Deadline, Error, ErrorKind, FencedLocker, Options, Result, Share,
     backend::memory::Memory, clock,
 };
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::join_all, stream};
 
 fn locks() -> FencedLocker {
     FencedLocker::new(Memory::new())
@@ -40,7 +40,7 @@ async fn an_upgrade_and_a_read_under_the_own_write_fail_at_once() -> Result<()> 
     // The release is still on its way.
     drop(reading);
     let mut writing = locks.acquire("x").await?;
-    assert_waits_for_itself(&refusal(locks.acquire("x").shared()).await, "`downgrade`");
+    assert_waits_for_itself(&refusal(locks.acquire("x").shared()).await, "`Locker::downgrade`");
     writing.downgrade().await?;
     let reading = locks.acquire("x").shared().await?;
     reading.release().await?;
@@ -80,7 +80,8 @@ async fn a_reader_reads_again_unless_a_writer_waits_for_it() -> Result<()> {
     let writer = tokio::spawn(async move { other.acquire("x").await?.release().await });
     until_queued(&locks, "x").await;
     let error = reading.run(refusal(locks.acquire("x").shared())).await?;
-    assert_waits_for_itself(&error, "use its guard");
+    assert_waits_for_itself(&error, "a writer waits");
+    assert_eq!(error.waiter().map(|waiter| waiter.share), Some(Share::Exclusive));
     drop(reading);
     writer.await.unwrap()
 }
@@ -116,6 +117,54 @@ async fn a_task_waits_for_the_guards_that_it_has_handed_on() -> Result<()> {
     }
     let job = async |share| work(locks.acquire("stream").share(share).await.unwrap()).await;
     assert_eq!(stream::iter(shares).map(job).buffer_unordered(3).count().await, 3);
+    Ok(())
+}
+
+/// Up to 30 futures of `join_all` share their task's waker.
+#[tokio::test(start_paused = true)]
+async fn jobs_of_one_task_wait_for_each_other_however_many_they_are() -> Result<()> {
+    let locks = locks();
+    let work = async |_: &_| clock::sleep(Duration::from_secs(1)).await;
+    for (count, others) in [3, 31]
+        .into_iter()
+        .flat_map(|count| [(count, Share::Shared), (count, Share::permits(1, 4).unwrap())])
+    {
+        let share = |job| if job == 1 { Share::Exclusive } else { others };
+        let jobs = (0..count).map(|job| locks.acquire("x").share(share(job)).with(work));
+        join_all(jobs).await.into_iter().collect::<Result<()>>()?;
+    }
+    for _ in 0..10 {
+        let permit = locks.acquire("gpu").permits(1, 4).await?;
+        tokio::spawn(async move { permit.run(clock::sleep(Duration::from_secs(1))).await });
+    }
+    locks.acquire("gpu").await?.release().await
+}
+
+// Proves: self-wait
+#[tokio::test(start_paused = true)]
+async fn a_set_with_an_own_hold_fails_before_it_waits_for_an_earlier_name() -> Result<()> {
+    let store = Memory::new();
+    let (locks, other) = (FencedLocker::new(store.clone()), FencedLocker::new(store));
+    let _earlier = other.acquire("a").await?;
+    let error = locks.with("b", async |_| refusal(locks.acquire_all(["a", "b"])).await).await?;
+    assert_waits_for_itself(&error, "not re-entrant");
+    Ok(())
+}
+
+// Proves: any-name
+#[tokio::test(start_paused = true)]
+async fn a_choice_waits_behind_other_tasks_and_never_for_its_own_hold() -> Result<()> {
+    let locks = locks();
+    let (held, other) = (locks.acquire("b").await?, locks.clone());
+    tokio::spawn(async move { (clock::sleep(Duration::from_secs(1)).await, drop(held)) });
+    let _busy = tokio::spawn(async move { other.acquire("c").await }).await.unwrap()?;
+    let got = locks.with("a", async |_| locks.acquire_any(["a", "b", "c"]).await).await??;
+    assert_eq!(got.name().as_str(), "b");
+    let error = refusal(locks.acquire_any(["b", "c"]).wait(Duration::from_secs(9))).await;
+    assert!(
+        error.to_string().contains("none of the 2 names is free") && error.holder().is_some(),
+        "{error}"
+    );
     Ok(())
 }
 

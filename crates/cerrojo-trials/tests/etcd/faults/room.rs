@@ -132,7 +132,7 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     Ok(())
 }
 
-/// Its place has moved to a short lease, and cannot come back.
+/// Its place is on a short lease, and cannot move.
 async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
     let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
     let wait = |locks: Locks, ttl_ms| {
@@ -140,7 +140,6 @@ async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site
     };
     let first = wait(site.locks().await?, ENDLESS_MS);
     site.until_queued(2).await?;
-    site.until_settled().await?;
     let second = wait(site.locks().await?, 6_000);
     site.until_queued(3).await?;
     fill(&site).await?;

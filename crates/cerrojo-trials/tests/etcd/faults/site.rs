@@ -147,10 +147,6 @@ pub(crate) fn etcdctl(servers: &Servers<TestedEtcd>, words: &[&str]) -> io::Resu
 /// None for a key that is no entry.
 fn entry(key: &str, lease: &str) -> Option<Entry> {
     let parts: Vec<&str> = key.split('/').collect();
-    let [name, first, _owner] = parts[..] else { return None };
-    let session = lease.parse().ok()?;
-    // A share may follow.
-    let first = first.split('-').next()?;
-    let has_moved = u64::from_str_radix(first, 16) != Ok(session);
-    Some(Entry { name: name.to_owned(), session, has_moved })
+    let [name, _first_lease, _owner] = parts[..] else { return None };
+    Some(Entry { name: name.to_owned(), session: lease.parse().ok()? })
 }

@@ -136,7 +136,7 @@ pub(crate) async fn a_waiter_whose_lease_died_is_granted_by_the_server_and_not_b
     let guard = locks.acquire(NAME).ttl(ttl(60_000)).await?;
     let (_, others) = site.locks().await?;
     let waiting = tokio::spawn(async move { others.acquire(NAME).wait(LONG).await });
-    site.until_settled().await?;
+    site.until_somebody_waits().await?;
     // The next place may have the same key: its token is a later one.
     let later = locks.acquire("other").await?.token().get();
     site.revoke_lease_of(&site.queue()?[1])?;

@@ -31,8 +31,7 @@ pub(crate) async fn waiters_behind_a_grpc_proxy_enter_at_once(site: Site) -> Out
         let waiting = locks(&site, &proxy).await?;
         let next =
             tokio::spawn(async move { waiting.acquire(NAME).ttl(ttl(30_000)).wait(LONG).await });
-        // Then it watches its predecessor.
-        site.until_settled().await?;
+        site.until_somebody_waits().await?;
         let released = Instant::now();
         guard.release().await?;
         guard = soon("the next", next).await???;

@@ -59,12 +59,8 @@ impl Site {
         Ok(said.lines().filter(|key| !key.is_empty()).map(str::to_owned).collect())
     }
 
-    /// Waits until somebody waits for [`NAME`] in the lease for that: a short wait stays in its first session.
-    pub(crate) async fn until_settled(&self) -> Outcome {
-        let line = format!("{}{NAME}/", self.prefix);
-        let has_moved =
-            || Ok(self.server.etcdctl(&["get", "--prefix", &line])?.contains("\"moves\":1}"));
-        eventually("a waiter has moved", has_moved).await
+    pub(crate) async fn until_somebody_waits(&self) -> Outcome {
+        eventually("a waiter", || Ok(self.queue()?.len() > 1)).await
     }
 
     /// Ends the lease that a place hangs from now, as an administrator may.

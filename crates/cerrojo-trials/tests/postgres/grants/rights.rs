@@ -8,11 +8,13 @@ use super::site::Site;
 use crate::server::ROLE;
 
 /// Those of the functions that users call.
-const CALLED: [&str; 18] = [
+const CALLED: [&str; 21] = [
     "about",
     "acquire",
     "blockers",
     "break",
+    "describe",
+    "dismiss",
     "give_back",
     "guard",
     "guard_share",
@@ -21,6 +23,7 @@ const CALLED: [&str; 18] = [
     "leases",
     "listing",
     "prune",
+    "queue",
     "release",
     "renew",
     "revoke",

@@ -18,7 +18,7 @@ use crate::server::{Locks, connect, until_statistics_are_new};
 
 /// How long waiters are watched.
 const WATCHED: Duration = Duration::from_secs(6);
-/// A new waiter asks once more soon, once more when it begins to hear, and then after half of the tick at the earliest.
+/// A new waiter asks once more soon, once more when it begins to hear, and then after five sixths of the tick at the earliest.
 const FIRST_ASKS: u64 = 3;
 /// Those at the front, who look after the holder.
 const OTHERS_MAX: u64 = 10;
@@ -26,7 +26,7 @@ const OTHERS_MAX: u64 = 10;
 /// Lets so many waiters stand for a while; how often they may have asked in all by then.
 async fn watch(start: Instant, waiters: u64) -> Outcome<i64> {
     clock::sleep(WATCHED).await;
-    let ticks = Instant::now().since(start).as_secs() / (TICK.as_secs() / 2);
+    let ticks = Instant::now().since(start).as_secs() / (TICK.as_secs() * 5 / 6);
     Ok(i64::try_from(waiters * (FIRST_ASKS + ticks) + OTHERS_MAX)?)
 }
 
@@ -100,7 +100,7 @@ pub(crate) async fn a_waiting_process_uses_no_cpu(site: Site) -> Outcome {
     let mut child = Child::open(&site.url(""))?;
     child.wait_for_many(100)?;
     let hearing = "SELECT count(*) FROM LOCK_waiter WHERE channel <> '' \
-        AND wake_at > alive_until - interval '30 s' + interval '2 s'";
+        AND wake_at > alive_until - interval '6 s' + interval '2 s'";
     until("all at rest", async || Ok(site.number(hearing).await? == 100)).await?;
     let before = cpu_ticks(child.0.id())?;
     clock::sleep(WATCHED / 2).await;

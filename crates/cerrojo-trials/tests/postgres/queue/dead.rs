@@ -34,7 +34,7 @@ pub(crate) async fn a_head_of_whom_nothing_was_heard_for_long_has_left_the_line(
 ) -> Outcome {
     let (guard, mut children) = queued(&site, &same(&site, 3)).await?;
     children[0].0.freeze()?;
-    let older = "UPDATE LOCK_waiter SET alive_until = alive_until - interval '30 s' \
+    let older = "UPDATE LOCK_waiter SET alive_until = alive_until - interval '6 s' \
         WHERE place = (SELECT min(place) FROM LOCK_waiter)";
     site.look(older).await?;
     let delay = hand_over::<Site>(guard, &children[1]).await?;

@@ -43,7 +43,7 @@ pub(crate) async fn a_leave_that_is_lost_ends_by_itself(site: Site) -> Outcome {
     let next = Waiter::start(&next, ttl(30_000));
     site.until_waiting(2).await?;
     let lasting = "SELECT count(*) FROM LOCK_waiter \
-        WHERE alive_until > clock_timestamp() + interval '30 s'";
+        WHERE alive_until > clock_timestamp() + interval '6 s'";
     assert_eq!(site.number(lasting).await?, 0);
     let before = Instant::now();
     guard.release().await?;

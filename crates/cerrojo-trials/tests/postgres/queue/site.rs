@@ -194,7 +194,8 @@ impl QueueSite for Site {
 
     async fn is_at_rest(&self) -> Outcome<bool> {
         let awake = "SELECT count(*) FROM LOCK_waiter \
-            WHERE channel = '' OR wake_at < clock_timestamp() + interval '2200 ms'";
+            WHERE channel = '' OR wake_at - interval '2200 ms' < CASE WHEN place = (SELECT min(place) FROM LOCK_waiter) \
+                THEN clock_timestamp() ELSE alive_until - interval '6 s' END";
         Ok(self.number(awake).await? == 0)
     }
 

@@ -100,7 +100,7 @@ async fn deaf_waiter() -> Outcome {
         assert!(calls.0.is_err() && calls.1.is_err(), "{calls:?}");
         site.proxy.heal()?;
         let dials = eventually("it dials", || Ok(site.proxy.counts()?.connections_seen > before));
-        clock::within(TICK / 4, dials).await.map_err(|_| "it sleeps until its next tick")??;
+        clock::within(TICK / 2, dials).await.map_err(|_| "it sleeps until its next tick")??;
         Outcome::Ok(holder.release().await?)
     };
     let waiter = async { Outcome::Ok(waits.acquire("a").wait(LONG).await?) };

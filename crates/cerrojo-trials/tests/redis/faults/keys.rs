@@ -80,8 +80,8 @@ async fn expiries() -> Outcome {
         clock::sleep(millis(300)).await;
         children.iter_mut().try_for_each(|child| child.kill().map(drop))?;
     }
-    // The longest expiry is that of a waiter's place, 30 s.
-    let end = clock::within(LONG + millis(5_000), async {
+    // The longest expiry is that of a waiter's place, 6 s.
+    let end = clock::within(LONG, async {
         while site.server.command(&["DBSIZE"])? != "0" {
             clock::sleep(millis(100)).await;
         }

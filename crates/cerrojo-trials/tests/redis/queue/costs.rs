@@ -16,7 +16,7 @@ use super::site::Site;
 /// How long is counted.
 const COUNTED: Duration = Duration::from_secs(5);
 /// A waiter asks after so long at the earliest.
-const BETWEEN: Duration = Duration::from_secs(TICK.as_secs() / 2);
+const BETWEEN: Duration = Duration::from_secs(TICK.as_secs() * 5 / 6);
 /// Those at the front, who look after the holder, and the renewals of the holder.
 const OTHERS_MAX: i64 = 10;
 

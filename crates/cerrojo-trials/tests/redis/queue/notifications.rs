@@ -1,10 +1,9 @@
 //! News that nobody tells: a lost push, a key that is gone, a holder that is silent, a server that was away.
 
-use cerrojo::Instant;
 use cerrojo_testbed::Proxy;
 use cerrojo_trials::{
-    Outcome, eventually,
-    queue::{PROVISIONAL, QueueSite, SLACK, TICK, queued},
+    Outcome,
+    queue::{QueueSite, SLACK, queued},
     soon, ttl,
     waiter::{NAME, Waiter, all_enter},
 };
@@ -21,23 +20,20 @@ pub(crate) use cerrojo_trials::queue::notifications::{
 /// The first ones leave, and with them all who knew when the holder's TTL ends.
 pub(crate) async fn who_moves_up_looks_after_the_holder(site: Site) -> Outcome {
     let lockers = site.lockers(6).await?;
-    site.hold_silently(5_000).await?;
-    let start = Instant::now();
+    site.hold_silently(600_000).await?;
     let mut waiters = queued(&site, &lockers, 30_000).await?;
     let last = waiters.pop().ok_or("nobody waits")?;
     let owner = site.ask(&["ZRANGE", QUEUE, "-1", "-1"])?.to_string();
-    eventually("the last one's second look", || {
-        let want = site.ask(&["HGET", WANTS, &owner])?.to_string();
-        let numbers: Vec<u64> = want.split(' ').take(2).map_while(|n| n.parse().ok()).collect();
-        // A place is kept for 30 s from when it was asked for.
-        Ok(numbers[1] + 30_000 > numbers[0] + 2_000)
-    })
-    .await?;
+    // A want begins with the end of its place, and the time of its next look.
+    let put_off = "local want = string.gsub(redis.call('HGET', KEYS[1], ARGV[1]), ' ', ' 1', 1) \
+        return redis.call('HSET', KEYS[1], ARGV[1], want)";
+    site.ask(&["EVAL", put_off, "1", WANTS, &owner])?;
     waiters.into_iter().for_each(Waiter::abort);
     site.until_waiting(1).await?;
-    let (_, after) = last.entered_after(start).await?;
-    // By itself it would not have looked a third time before 2 s and half of the tick had passed.
-    assert!(after < PROVISIONAL + TICK / 2, "entered after {after:?}");
+    let want = site.ask(&["HGET", WANTS, &owner])?.to_string();
+    let times: Vec<u64> = want.split(' ').take(2).map_while(|ms| ms.parse().ok()).collect();
+    assert!(times[1] < times[0] + 600_000, "{want}");
+    last.abort();
     Ok(())
 }
 

@@ -55,26 +55,6 @@ impl Site {
         let what = format!("{count} in the queue");
         eventually(&what, || Ok(self.number(&["ZCARD", line])? == count)).await
     }
-
-    /// In how many ms each waiter asks by itself.
-    fn wakes(&self) -> Outcome<Vec<i64>> {
-        const SCRIPT: &str = "local t = redis.call('TIME') \
-            local now = t[1] * 1000 + math.floor(t[2] / 1000) \
-            local found = {} \
-            for _, want in ipairs(redis.call('HVALS', KEYS[1])) do \
-              table.insert(found, tonumber(string.match(want, '^%d+ (%d+) ')) - now) \
-            end return found";
-        match self.ask(&["EVAL", SCRIPT, "1", WANTS])? {
-            Reply::List(wakes) => wakes
-                .into_iter()
-                .map(|wake| match wake {
-                    Reply::Integer(wake) => Ok(wake),
-                    other => Err(format!("no number: {other}").into()),
-                })
-                .collect(),
-            other => Err(format!("no list: {other}").into()),
-        }
-    }
 }
 
 /// Without an allowance for drift, so that validity is as long as it can be.
@@ -125,7 +105,13 @@ impl QueueSite for Site {
     }
 
     async fn is_at_rest(&self) -> Outcome<bool> {
-        Ok(self.wakes()?.iter().all(|in_ms| *in_ms > 2_200))
+        const SCRIPT: &str = "local time = redis.call('TIME') \
+            for place, owner in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do \
+              local ends, wake = string.match(redis.call('HGET', KEYS[2], owner), '^(%d+) (%d+) ') \
+              local since = place == 1 and time[1] * 1000 + time[2] / 1000 or ends - 6000 \
+              if wake - since <= 2200 then return 0 end \
+            end return 1";
+        Ok(self.ask(&["EVAL", SCRIPT, "2", QUEUE, WANTS])? == "1")
     }
 
     async fn free_by_hand(&self) -> Outcome {

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use cerrojo::{Instant, LeaseState, clock};
+use cerrojo::{Activity, Instant, LeaseState, clock};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{LONG, Outcome, eventually, goes_on, millis, trial, ttl};
 use libtest_mimic::{Failed, Trial};
@@ -31,6 +31,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("a_node_that_answers_late_costs_nothing_and_nothing_piles_up", late),
         // Proves: short-outage
         trial("a_node_that_comes_back_takes_part_again", comes_back),
+        // Proves: short-outage
+        trial("reads_do_not_wait_for_a_stopped_node_while_the_others_agree", reads),
     ]
 }
 
@@ -60,6 +62,19 @@ async fn too_slow() -> Outcome {
 
 async fn late() -> Outcome {
     nobody_notices(|node| node.proxy.delay(Direction::ToClient, LIMIT * 4)).await
+}
+
+async fn reads() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = connect(&fleet.url("node_limit_ms=60000&call_limit_ms=60000")).await?;
+    let guard = locks.acquire("a").wait(LONG).await?;
+    fleet.held_everywhere("a", &guard).await?;
+    fleet.nodes[0].server.freeze()?;
+    let awaits = Activity::Awaits("b".parse()?);
+    locks.set_activity(guard.name(), guard.owner(), Some(&awaits)).await?;
+    assert_eq!(locks.holder(guard.name()).await?.and_then(|holder| holder.activity), Some(awaits));
+    assert!(locks.waiters("a").await?.is_empty());
+    Ok(())
 }
 
 async fn warm() -> Result<(Fleet, Locks), Failed> {

@@ -76,11 +76,7 @@ async fn all_down() -> Outcome {
     let locks = fleet.locks().await?;
     fleet.nodes.iter().try_for_each(Node::go_down)?;
     let error = locks.try_acquire("a").await.err().ok_or("granted")?;
-    check_error(
-        &error,
-        &[ErrorKind::Unavailable],
-        &["no quorum: acquired 0, conflicted 0, failed 3"],
-    )?;
+    check_error(&error, &[ErrorKind::Unavailable], &["there is no quorum, since no node voted"])?;
     let summary = summary(&error)?;
     assert_eq!((summary.status, summary.acquired), (Status::NoQuorum, 0));
     for place in fleet.nodes.iter().map(|node| node.proxy.address()) {

@@ -90,11 +90,7 @@ impl Store for TestedZooKeeper {
         let entry = |(session, path): &(u64, String)| {
             let (name, node) = path.strip_prefix(&root)?.split_once('/')?;
             let sequence = node.get(node.len().checked_sub(10)?..)?.to_owned();
-            let (_, rest) = node.split_once("-lock-").unwrap_or_default();
-            // A move puts a number there, and a share its word.
-            let (between, _) = rest.split_once('-').unwrap_or_default();
-            let has_moved = u64::from_str_radix(between, 16).is_ok();
-            Some((sequence, Entry { name: name.to_owned(), session: *session, has_moved }))
+            Some((sequence, Entry { name: name.to_owned(), session: *session }))
         };
         let mut entries: Vec<_> = leader(servers)?.ephemerals()?.iter().filter_map(entry).collect();
         entries.sort_by(|one, other| one.0.cmp(&other.0));

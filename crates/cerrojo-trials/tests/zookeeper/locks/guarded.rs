@@ -44,15 +44,12 @@ pub(crate) async fn what_the_servers_do_not_read_at_once_is_invalid(site: Site) 
     Ok(guard.release().await?)
 }
 
-/// Its entry has changed its session twice.
+/// Its entry has changed its session.
 pub(crate) async fn the_node_of_a_lock_that_was_waited_for_stays(site: Site) -> Outcome {
     let ((store, locks), (_, others)) = (site.locks().await?, site.locks().await?);
     let before = others.acquire(NAME).await?;
     let waiting = tokio::spawn(async move { locks.acquire(NAME).wait(LONG).await });
-    until("it has moved to where it waits", async || {
-        Ok(site.queue().await?.get(1).is_some_and(|entry| entry.matches("-lock-").count() == 2))
-    })
-    .await?;
+    until("it waits", async || Ok(site.queue().await?.len() == 2)).await?;
     before.release().await?;
     let guard = waiting.await??;
     let held = store.held_node(&guard).await?;

@@ -5,7 +5,7 @@ use cerrojo::{
     sessions::{Session, SessionEnd, SessionStore},
     spi::Request,
 };
-use cerrojo_trials::{Outcome, consensus::forks, millis, ttl};
+use cerrojo_trials::{LONG, Outcome, consensus::forks, millis, ttl};
 
 use super::site::{NAME, Site};
 
@@ -29,7 +29,7 @@ pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> O
     let mut opened = Vec::new();
     for _ in 0..2 {
         let session = store.store().open(ttl(6_000), SessionEnd::Closed).await?;
-        session.enter(&Request::new(NAME.parse()?, ttl(6_000))).await?;
+        session.enter(&Request::new(NAME.parse()?, ttl(6_000)).with_wait(LONG)).await?;
         opened.push(session);
     }
     let line = site.queue().await?;

@@ -1,6 +1,6 @@
 //! The store in a bucket, as the keeper sees it.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
     change::Call,
@@ -10,7 +10,7 @@ use super::{
     waiting,
 };
 use crate::{
-    Break, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    Activity, Break, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
     spi::{Acquired, Backend, Inspect, Request},
 };
 
@@ -72,6 +72,23 @@ impl Backend for Bucket {
         self.store.change(&slot, Call::of_holder(), |draft| draft.downgrade(owner)).await?.value?;
         slot.freed.notify_waiters();
         Ok(())
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        let slot = self.store.slots.of(name);
+        self.store
+            .change(&slot, Call::of_holder(), |draft| draft.set_activity(owner, activity))
+            .await?
+            .value
+    }
+
+    fn stand_back(&self, ttl: Ttl) -> Duration {
+        waiting::time_to_win(self.store.place.config.longest_pause(ttl.get()))
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

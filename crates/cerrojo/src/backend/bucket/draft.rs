@@ -7,7 +7,7 @@ use super::{
     slot::Known,
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    Activity, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::Instant,
     kit::objects::values::WriteId,
     spi::{Admission, Load, Request, no_downgrade, not_held, other_total},
@@ -162,6 +162,21 @@ impl<'a> Draft<'a> {
         }
     }
 
+    pub(super) fn set_activity(
+        &mut self,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Decision<Result<()>> {
+        let Some(own) = self.record.holders.iter_mut().find(|holder| holder.owner == owner) else {
+            return self.lost(Whose::owner(owner));
+        };
+        let activity = activity.map(Activity::to_stored);
+        Decision::write_if(
+            std::mem::replace(&mut own.who.activity, activity.clone()) != activity,
+            Ok(()),
+        )
+    }
+
     /// Says whether the lease was held. One that has ended is removed too, so that nobody else has to watch it.
     pub(super) fn release(&mut self, whose: Whose) -> Decision<bool> {
         let before = self.record.holders.len();
@@ -226,6 +241,7 @@ impl<'a> Draft<'a> {
             held_for: holder.since.and_then(|since| self.age(since)),
             ends_in: holder.terms().map(|term| self.left_of(term)).max(),
             broken: holder.closing,
+            activity: holder.who.activity.as_deref().and_then(Activity::from_stored),
             share: holder.share,
             ..HolderInfo::new(self.name.clone(), &holder.owner)
         })

@@ -71,6 +71,7 @@ impl Lease for BucketLease {
         changed.value?;
         let written = changed.written.ok_or_else(|| not_held(&self.terms.name))?;
         self.terms.renewed(written.sent);
+        self.terms.share = written.holder_of(whose.owner).map_or(self.terms.share, |own| own.share);
         self.write = written.write;
         Ok(())
     }

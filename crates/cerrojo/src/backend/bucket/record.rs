@@ -74,6 +74,8 @@ pub(super) struct Who {
     host: Option<String>,
     pid: Option<u32>,
     label: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) activity: Option<String>,
 }
 
 impl Record {
@@ -141,12 +143,12 @@ impl Term {
 impl From<&Identity> for Who {
     fn from(identity: &Identity) -> Self {
         let Identity { host, pid, label } = identity.clone();
-        Self { host, pid, label }
+        Self { host, pid, label, activity: None }
     }
 }
 
 impl From<Who> for Identity {
-    fn from(Who { host, pid, label }: Who) -> Self {
+    fn from(Who { host, pid, label, .. }: Who) -> Self {
         Self { host, pid, label }
     }
 }

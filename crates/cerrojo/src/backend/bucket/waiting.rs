@@ -43,6 +43,11 @@ pub(super) async fn acquire(
     }
 }
 
+/// How long a waiter with this longest pause may need to take a free lock: the pause with its jitter, a look, and a write.
+pub(super) fn time_to_win(longest: Duration) -> Duration {
+    longest * 13 / 10 + Duration::from_millis(500)
+}
+
 /// A fifth of the longest at first, and half as much again each time.
 fn next_pause(last: Duration, longest: Duration) -> Duration {
     (last * 3 / 2).clamp(longest / 5, longest)

@@ -12,9 +12,10 @@ use super::{
     wire::{Compare, KeyValue, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest},
 };
 use crate::{
-    LockName, OwnerId, Result, Share, StoreId, Ttl,
+    Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
     kit::{
         error::{At, StoreError},
+        lease::lost_unless,
         note::Note,
         sessions::{SessionEnd, SessionRuntime, SessionStore, Sessions},
     },
@@ -138,12 +139,28 @@ impl SessionStore for EtcdStore {
         self.inner.cleanup.wait().await;
     }
 
+    fn tries_without_entry(&self) -> bool {
+        true
+    }
+
     fn has_shares(&self) -> bool {
         true
     }
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<Option<Share>> {
         self.inner.downgrade(name, owner).await.at(&self.inner.endpoint)
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        lost_unless(
+            self.inner.set_activity(name, owner, activity).await.at(&self.inner.endpoint)?,
+            name,
+        )
     }
 
     async fn open(&self, ttl: Ttl, end: SessionEnd) -> Result<EtcdSession> {

@@ -14,6 +14,7 @@ use crate::{
         note::Note,
         sessions::{Outlook, Position},
     },
+    spi::Request,
 };
 
 /// An entry in a lock's queue. It is small, because a process may have thousands.
@@ -27,7 +28,7 @@ pub struct Entry {
     /// The last known revision that changed the key.
     pub(super) changed: i64,
     pub(super) note: Arc<[u8]>,
-    /// As it was when the entry was made or found.
+    /// By the last read.
     pub(super) share: Share,
     /// With the keys that block it.
     pub(super) outlook: Outlook<Box<[u8]>>,
@@ -96,6 +97,9 @@ impl Entry {
         self.changed = changed;
         if *self.note != *note {
             self.note = note.into();
+            if Note::read(note).is_some_and(|note| note.downgraded) {
+                self.share = Share::Shared;
+            }
         }
     }
 }
@@ -108,7 +112,12 @@ pub(super) struct Notes(Mutex<Option<EncodedIdentity>>);
 type EncodedIdentity = (Arc<Identity>, Arc<[u8]>);
 
 impl Notes {
-    pub(super) fn of(&self, identity: &Arc<Identity>) -> Arc<[u8]> {
+    /// The entry of a request that may wait says when it came.
+    pub(super) fn of(&self, request: &Request) -> Arc<[u8]> {
+        let identity = request.identity();
+        if request.is_waiting() {
+            return Note::of_waiter(identity).to_bytes().into();
+        }
         let mut last = self.0.lock();
         if let Some((of, note)) = &*last
             && Arc::ptr_eq(of, identity)

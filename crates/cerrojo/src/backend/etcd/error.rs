@@ -83,6 +83,10 @@ pub(super) enum EtcdError {
     )]
     NotOurs(LockName),
     #[error(
+        "this waiter for `{0}` belongs to another program or to Cerrojo 0.1.0, and cannot be told to leave: stop that program"
+    )]
+    ForeignWaiter(LockName),
+    #[error(
         "the lock is broken, and may stay held until its TTL ends or this call is repeated: {0}"
     )]
     OnlyBroken(#[source] Box<Self>),
@@ -189,7 +193,8 @@ impl StoreError for EtcdError {
             | Self::SpeaksTls(_)
             | Self::OnlyReads(_)
             | Self::OtherStore(..)
-            | Self::NotOurs(_) => ErrorKind::Invalid,
+            | Self::NotOurs(_)
+            | Self::ForeignWaiter(_) => ErrorKind::Invalid,
             Self::Dial { error, .. } if tls_error(&**error).is_some() => ErrorKind::Invalid,
             Self::Dial { .. }
             | Self::Handshake { .. }

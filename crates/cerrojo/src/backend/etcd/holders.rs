@@ -1,4 +1,4 @@
-//! Finding the holders of a lock, and downgrading one.
+//! Finding the holders of a lock, and changing the note of one.
 
 use super::{
     client::EtcdClient,
@@ -8,7 +8,7 @@ use super::{
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},
 };
 use crate::{
-    LockName, OwnerId, Share,
+    Activity, LockName, OwnerId, Share,
     kit::{note::Note, sessions::count_holders},
 };
 
@@ -58,6 +58,35 @@ impl EtcdClient {
         }
     }
 
+    /// False: the owner does not hold the lock.
+    pub(super) async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<bool, EtcdError> {
+        let is_own = |it: &KeyValue| owner_of(&it.key) == Some(owner);
+        while let Some(held) = self.holder_from(name, self.first(name).await?, &is_own).await? {
+            if self
+                .rewrite(
+                    &held,
+                    &Note::read(&held.value).unwrap_or_default().with_activity(activity),
+                )
+                .await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// False: the entry has changed since it was read.
+    pub(super) async fn rewrite(&self, entry: &KeyValue, note: &Note) -> Result<bool, EtcdError> {
+        let rewrite = TxnRequest::when([Compare::changed(&entry.key, entry.mod_revision)])
+            .then([RequestOp::change(&entry.key, note.to_bytes())]);
+        Ok(self.link.ask(rewrite).await?.succeeded)
+    }
+
     /// Marks the owner's exclusive hold as a reader's. Returns its share afterwards; `None`: it is not held, or is broken.
     pub(super) async fn downgrade(
         &self,
@@ -72,9 +101,7 @@ impl EtcdClient {
             }
             let mut note = Note::read(&held.value).unwrap_or_default();
             note.downgraded = true;
-            let mark = TxnRequest::when([Compare::changed(&held.key, held.mod_revision)])
-                .then([RequestOp::change(&held.key, note.to_bytes())]);
-            if self.link.ask(mark).await?.succeeded {
+            if self.rewrite(&held, &note).await? {
                 return Ok(Some(Share::Shared));
             }
         }

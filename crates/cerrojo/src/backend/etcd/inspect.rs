@@ -157,6 +157,19 @@ impl EtcdStore {
         }
     }
 
+    /// Retries while the waiter's entry changes.
+    async fn dismiss(&self, name: &LockName, id: &str) -> Result<Option<WaiterInfo>, EtcdError> {
+        loop {
+            let (_, waiters) = self.inner.holders_and_waiters(name, WaiterInfo::LISTED_MAX).await?;
+            let Some(meant) = waiters.iter().find(|entry| short_owner(entry) == id) else {
+                return Ok(None);
+            };
+            if self.inner.dismiss(name, meant).await? {
+                return Ok(Some(waiter_info(name, meant)));
+            }
+        }
+    }
+
     /// Its holder finds the mark at the next renewal.
     async fn mark_broken(&self, name: &LockName, entry: &KeyValue) -> Result<bool, EtcdError> {
         let note = Note::read(&entry.value);
@@ -176,8 +189,16 @@ fn holder_info(name: &LockName, entry: &KeyValue) -> HolderInfo {
         identity: note.as_ref().map_or_else(Identity::default, Note::identity),
         held_for: None,
         ends_in: None,
+        activity: note.as_ref().and_then(Note::activity),
         broken: note.is_some_and(|note| note.broken),
     }
+}
+
+fn waiter_info(name: &LockName, entry: &KeyValue) -> WaiterInfo {
+    WaiterInfo::of_entry(
+        holder_info(name, entry),
+        Note::read(&entry.value).and_then(|note| note.since_ms),
+    )
 }
 
 fn short_owner(entry: &KeyValue) -> String {
@@ -200,7 +221,7 @@ impl Inspect for EtcdStore {
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
         let read = self.inner.holders_and_waiters(name, WaiterInfo::LISTED_MAX).await;
         let (_, waiters) = read.at(&self.inner.endpoint)?;
-        Ok(waiters.iter().map(|entry| WaiterInfo::of_entry(holder_info(name, entry))).collect())
+        Ok(waiters.iter().map(|entry| waiter_info(name, entry)).collect())
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
@@ -214,6 +235,10 @@ impl Inspect for EtcdStore {
         when: Break,
     ) -> Result<Option<HolderInfo>> {
         self.break_one(name, holder, when).await.at(&self.inner.endpoint)
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.dismiss(name, waiter).await.at(&self.inner.endpoint)
     }
 
     /// There is nothing to prune: keys end with their leases.

@@ -4,7 +4,7 @@ use std::{num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
 
 use super::{
     client::EtcdClient,
-    entry::{Entry, is_broken, moved_once_more, moves},
+    entry::{Entry, is_broken, moved_once_more, moves, share_of},
     error::EtcdError,
     heartbeat::Heartbeat,
     keys::{DETACHED, owner_of},
@@ -19,12 +19,13 @@ use crate::{
     clock::{self, Instant},
     kit::{
         error::{At, StoreError},
+        note::Note,
         on_drop::OnDrop,
-        sessions::{HeldEntry, Outlook, Position, Session},
+        sessions::{Dismissal, HeldEntry, Outlook, Position, Session},
         versions::Versions,
     },
     runtime::rng,
-    spi::Request,
+    spi::{Admission, Load, Request, other_total},
 };
 
 /// How often a heartbeat is sent while the leader keeps changing.
@@ -118,9 +119,8 @@ impl EtcdSession {
         let queue = self.store.space.queue(request.name());
         let share = request.share();
         let key = self.store.space.entry(request.name(), (self.lease, share), request.owner());
-        let note = self.store.notes.of(request.identity());
+        let note = self.store.notes.of(request);
         let mut compares = vec![Compare::created(&key, 0)];
-        // A condition cannot add up shares. So other requests create an entry, and remove it if it does not fit.
         if share.is_exclusive() && !request.is_waiting() {
             compares.push(Compare::none_of(&queue));
         }
@@ -151,6 +151,16 @@ impl EtcdSession {
                 Versioned::Outdated => {}
             }
         }
+    }
+
+    /// What the queue says to a request for a share, before that has an entry. A condition cannot add up shares.
+    async fn admission(&self, request: &Request) -> Result<Admission, EtcdError> {
+        let queue = self.store.space.queue(request.name());
+        let entries = self.store.link.ask(RangeRequest::youngest(&queue, 0)).await?.kvs;
+        if entries.iter().any(|entry| owner_of(&entry.key) == Some(request.owner())) {
+            return Ok(Admission::Enter);
+        }
+        Ok(entries.iter().rev().map(share_of).collect::<Load>().admits(request.share()))
     }
 
     async fn holds(&self, name: &LockName, key: &[u8]) -> Result<bool, EtcdError> {
@@ -405,6 +415,15 @@ impl Session for EtcdSession {
     }
 
     async fn enter(&self, request: &Request) -> Result<Option<(Entry, Position)>> {
+        if !request.share().is_exclusive() && !request.is_waiting() {
+            match Box::pin(self.admission(request)).await.at(&self.store.endpoint)? {
+                Admission::Enter => {}
+                Admission::Wait => return Ok(None),
+                Admission::OtherTotal(total) => {
+                    return Err(other_total(request.name(), request.share(), total));
+                }
+            }
+        }
         self.try_enter(request).await.at(&self.store.endpoint)
     }
 
@@ -414,6 +433,14 @@ impl Session for EtcdSession {
 
     async fn news(&self, entry: &mut Entry) -> Result<Position> {
         self.await_turn(entry).await.at(&self.store.endpoint)
+    }
+
+    fn dismissal(&self, entry: &Entry) -> Dismissal {
+        Box::pin(Arc::clone(&self.store).until_dismissed(entry.key.clone()))
+    }
+
+    fn is_dismissed(&self, entry: &Entry) -> bool {
+        Note::is_dismissal(&entry.note)
     }
 
     fn number(&self, entry: &Entry) -> NonZeroU64 {

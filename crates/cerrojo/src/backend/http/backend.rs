@@ -14,10 +14,11 @@ use super::{
     wire::{self, Grant},
 };
 use crate::{
-    Error, ErrorKind, FencingToken, LockName, NoToken, OwnerId, Result, Share, Token, Ttl, Wait,
+    Activity, Error, ErrorKind, FencingToken, LockName, NoToken, OwnerId, Result, Share, Token,
+    Ttl, Wait,
     clock::{self, Instant},
     kit::error::StoreError,
-    spi::{Acquired, Backend, Refusal, Request},
+    spi::{Acquired, Backend, Refusal, Request, other_total},
 };
 
 /// A store may round a short TTL up to this: it is the default minimum of ZooKeeper.
@@ -29,6 +30,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug)]
 pub struct Http<T: Token> {
     pub(super) link: Arc<Link>,
+    /// What the server has said of its store.
+    stand_back: Duration,
     token: PhantomData<T>,
 }
 
@@ -55,7 +58,12 @@ impl Http<FencingToken> {
     pub(crate) async fn connect_any(url: &str) -> Result<Result<Self, Http<NoToken>>> {
         let config = config::parse(url).map_err(|why| HttpError::Config(why).plain())?;
         let (link, info) = Link::open(config).await?;
-        Ok(if info.fenced { Ok(Self::new(link)) } else { Err(Http::new(link)) })
+        let stand_back = Duration::from_millis(info.stand_back_ms);
+        Ok(if info.fenced {
+            Ok(Self::new(link, stand_back))
+        } else {
+            Err(Http::new(link, stand_back))
+        })
     }
 }
 
@@ -63,13 +71,16 @@ impl Http<NoToken> {
     /// As [`Http::connect`], also for errors and cancel safety, but the server may have any store.
     pub async fn connect_approximate(url: &str) -> Result<Self> {
         let any = Http::connect_any(url).await?;
-        Ok(any.map_or_else(|approximate| approximate, |fenced| Self::new(fenced.link)))
+        Ok(any.map_or_else(
+            |approximate| approximate,
+            |fenced| Self::new(fenced.link, fenced.stand_back),
+        ))
     }
 }
 
 impl<T: Token> Http<T> {
-    fn new(link: impl Into<Arc<Link>>) -> Self {
-        Self { link: link.into(), token: PhantomData }
+    fn new(link: impl Into<Arc<Link>>, stand_back: Duration) -> Self {
+        Self { link: link.into(), stand_back, token: PhantomData }
     }
 
     /// One request, which stays open while it waits. It is cancelled by a second request, and not by closing it: only its
@@ -164,15 +175,26 @@ impl<T: Token> Backend for Http<T> {
                 }
             };
             match failed.error {
+                HttpError::Refused(problem) if problem.removed => {
+                    return Ok(Acquired::Refused(Refusal::removed()));
+                }
                 HttpError::Refused(problem) if problem.error_kind() == ErrorKind::Contended => {
                     // The server's clock may be a little faster than ours.
                     if !request.is_waiting()
                         || request.while_queued(clock::sleep(PAUSE)).await.is_none()
                     {
-                        return Ok(Acquired::Refused(Refusal::by(problem.holder.map(Into::into))));
+                        let refusal = Refusal::by(problem.holder.map(Into::into));
+                        return Ok(Acquired::Refused(
+                            refusal.behind(problem.waiter.map(Into::into)),
+                        ));
                     }
                 }
                 ref error => {
+                    if let HttpError::Refused(problem) = error
+                        && let Some(total) = problem.permits
+                    {
+                        return Err(other_total(name, request.share(), total));
+                    }
                     if error.blames_server() {
                         self.note_queued(request, sent).await;
                     }
@@ -200,7 +222,20 @@ impl<T: Token> Backend for Http<T> {
         lease::downgrade(&self.link, name, owner).await
     }
 
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        lease::set_activity(&self.link, name, owner, activity).await
+    }
+
+    fn stand_back(&self, _: Ttl) -> Duration {
+        self.stand_back
+    }
+
     async fn anew(&self) -> Result<Option<Self>> {
-        Ok(Some(Self::new(self.link.anew())))
+        Ok(Some(Self::new(self.link.anew(), self.stand_back)))
     }
 }

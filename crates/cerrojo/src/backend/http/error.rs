@@ -99,6 +99,9 @@ impl StoreError for HttpError {
             Self::Refused(problem) if problem.lacks_shares() => {
                 "; it does not know readers and permits: upgrade `cerrojo serve`"
             }
+            Self::Refused(problem) if problem.detail.contains("unknown field `waiter`") => {
+                "; it cannot remove a waiter: upgrade `cerrojo serve`"
+            }
             _ => "",
         })
     }

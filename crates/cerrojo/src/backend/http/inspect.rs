@@ -107,6 +107,11 @@ impl<T: Token> Inspect for Http<T> {
         }
     }
 
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        let body = json!({"name": name.as_str(), "waiter": waiter});
+        Ok(self.link.post::<Broken>("break", &body).await?.waiter.map(Into::into))
+    }
+
     async fn prune(&self) -> Result<u64> {
         Ok(self.link.post::<Pruned>("prune", &json!({})).await?.pruned)
     }

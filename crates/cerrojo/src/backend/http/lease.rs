@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::{
@@ -11,7 +12,7 @@ use super::{
     wire::{self, Downgraded, Grant, Released, Text},
 };
 use crate::{
-    Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
+    Activity, Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
     clock::Instant,
     kit::lease::lost_unless,
     spi::{Lease, not_held},
@@ -134,7 +135,7 @@ impl<T: Token> Lease for HttpLease<T> {
         if T::number(&renewed.grant) != T::number(&self.grant) {
             return Err(not_held(&self.name));
         }
-        *self = Self { share: self.share, ..renewed.at_most(self.ttl) };
+        *self = Self { share: renewed.share.or(self.share), ..renewed.at_most(self.ttl) };
         Ok(())
     }
 
@@ -160,6 +161,24 @@ pub(super) async fn downgrade(link: &Link, name: &LockName, owner: OwnerId) -> R
         Err(failed) if !failed.error.is_unknown_path() => Err(lost_or(failed, name)),
         _ => Err(lacks_shares(name)),
     }
+}
+
+pub(super) async fn set_activity(
+    link: &Link,
+    name: &LockName,
+    owner: OwnerId,
+    activity: Option<&Activity>,
+) -> Result<()> {
+    let body = json!({
+        "name": name.as_str(),
+        "owner": owner.to_hex(),
+        "kept_until_ms": activity.and_then(Activity::kept_until_ms),
+        "awaits": activity.and_then(Activity::awaits).map(LockName::as_str),
+    });
+    link.post::<IgnoredAny>("activity", &body)
+        .await
+        .map(drop)
+        .map_err(|failed| lost_or(failed, name))
 }
 
 /// A loss reads the same as on every store.

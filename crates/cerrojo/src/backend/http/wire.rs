@@ -4,7 +4,9 @@ use std::{fmt::Display, num::NonZeroU64, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use crate::{ErrorKind, HolderInfo, Identity, LockName, OwnerId, Share, StoreId, WaiterInfo};
+use crate::{
+    Activity, ErrorKind, HolderInfo, Identity, LockName, OwnerId, Share, StoreId, WaiterInfo,
+};
 
 /// A value that JSON has as a string.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +21,8 @@ impl<'de, T: FromStr<Err: Display>> Deserialize<'de> for Text<T> {
 #[derive(Debug, Deserialize)]
 pub(super) struct Info {
     pub(super) fenced: bool,
+    #[serde(default)]
+    pub(super) stand_back_ms: u64,
 }
 
 #[derive(Debug, Deserialize)]
@@ -55,6 +59,8 @@ pub(super) struct Holder {
     held_for_ms: Option<u64>,
     ends_in_ms: Option<u64>,
     broken: bool,
+    kept_until_ms: Option<u64>,
+    awaits: Option<Text<LockName>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -83,6 +89,7 @@ pub(super) struct Waiter {
     host: Option<String>,
     pid: Option<u32>,
     label: Option<String>,
+    waited_for_ms: Option<u64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -93,6 +100,7 @@ pub(super) struct Waiters {
 #[derive(Debug, Deserialize)]
 pub(super) struct Broken {
     pub(super) holder: Option<Holder>,
+    pub(super) waiter: Option<Waiter>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -107,6 +115,10 @@ pub(super) struct Problem {
     pub(super) status: u16,
     pub(super) detail: String,
     pub(super) holder: Option<Holder>,
+    pub(super) waiter: Option<Waiter>,
+    #[serde(default)]
+    pub(super) removed: bool,
+    pub(super) permits: Option<u32>,
     #[serde(default)]
     pub(super) stopping: bool,
 }
@@ -142,13 +154,15 @@ impl From<Holder> for HolderInfo {
             ends_in: holder.ends_in_ms.map(Duration::from_millis),
             broken: holder.broken,
             share: share(holder.share),
+            activity: Activity::of(holder.kept_until_ms, holder.awaits.map(|name| name.0)),
         }
     }
 }
 
 impl From<Waiter> for WaiterInfo {
-    fn from(Waiter { id, share: asked, host, pid, label }: Waiter) -> Self {
-        Self { id, identity: Identity { host, pid, label }, share: share(asked) }
+    fn from(Waiter { id, share: asked, host, pid, label, waited_for_ms }: Waiter) -> Self {
+        let waited_for = waited_for_ms.map(Duration::from_millis);
+        Self { id, identity: Identity { host, pid, label }, share: share(asked), waited_for }
     }
 }
 

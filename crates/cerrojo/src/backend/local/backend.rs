@@ -21,7 +21,8 @@ use super::{
     worker::Worker,
 };
 use crate::{
-    ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo, clock,
+    Activity, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo,
+    clock,
     kit::{
         lease::{Terms, lost_unless},
         on_drop::OnDrop,
@@ -57,19 +58,24 @@ impl Local {
         self.inner.store_id
     }
 
-    async fn attempt(&self, ask: &AcquireStep, ttl: Ttl) -> Result<Result<LocalLease, Conflict>> {
+    async fn attempt(&self, ask: &AcquireStep, ttl: Ttl) -> Result<Attempt> {
         let sent = Sent::now();
         let answer = match self.ask_once(ask).await {
             // The first grant after a while: the mark has been moved up since.
             Err(LocalError::NoTokens) => self.ask_once(ask).await,
             answer => answer,
         };
-        let granted = answer.map_err(|error| match error {
-            LocalError::OtherTotal(total) => other_total(&ask.name, ask.share, total),
-            error => self.inner.error(error),
-        })?;
-        let terms = || Terms::new(&ask.name, ask.owner, ttl, sent.at);
-        Ok(granted.map(|granted| self.lease(terms(), granted, sent)))
+        match answer {
+            Ok(Ok(granted)) => Ok(Attempt::Granted(self.lease(
+                Terms::new(&ask.name, ask.owner, ttl, sent.at),
+                granted,
+                sent,
+            ))),
+            Ok(Err(held)) => Ok(Attempt::Held(held)),
+            Err(LocalError::WaiterRemoved) => Ok(Attempt::Removed),
+            Err(LocalError::OtherTotal(total)) => Err(other_total(&ask.name, ask.share, total)),
+            Err(error) => Err(self.inner.error(error)),
+        }
     }
 
     async fn ask_once(&self, ask: &AcquireStep) -> Result<Result<Granted, Conflict>, LocalError> {
@@ -121,16 +127,31 @@ impl Local {
         loop {
             // Boxed: thousands may wait, and few of them ask at a time.
             match Box::pin(self.attempt(&ask, request.ttl())).await? {
-                Ok(lease) => return Ok(Acquired::Granted(lease)),
-                Err(held) if ask.queued.is_none() => {
-                    return Ok(Acquired::Refused(Refusal::by(Some(held.holder))));
-                }
-                Err(held) => {
+                Attempt::Held(held) if ask.queued.is_some() => {
                     if !entry.wait_for_wake_up(request, &held).await {
                         ask.queued = None;
                     }
                 }
+                last => return Ok(last.into()),
             }
+        }
+    }
+}
+
+/// The answer to one request.
+enum Attempt {
+    Granted(LocalLease),
+    Held(Conflict),
+    /// An operator has removed the waiter.
+    Removed,
+}
+
+impl From<Attempt> for Acquired<LocalLease> {
+    fn from(last: Attempt) -> Self {
+        match last {
+            Attempt::Granted(lease) => Self::Granted(lease),
+            Attempt::Held(held) => Self::Refused(Refusal::by(held.holder)),
+            Attempt::Removed => Self::Refused(Refusal::removed()),
         }
     }
 }
@@ -174,6 +195,7 @@ impl Drop for QueueEntry {
         let (name, owner) = (self.name.clone(), self.owner);
         self.store.worker.send(move |tables| {
             tables.leave(&name, owner)?;
+            tables.forget_removal(owner)?;
             Ok(|| ())
         });
     }
@@ -193,11 +215,8 @@ impl Backend for Local {
     async fn acquire(&self, request: &Request) -> Result<Acquired<LocalLease>> {
         let ask = self.inner.ask(request);
         match self.attempt(&ask, request.ttl()).await? {
-            Ok(lease) => Ok(Acquired::Granted(lease)),
-            Err(held) if !request.is_waiting() => {
-                Ok(Acquired::Refused(Refusal::by(Some(held.holder))))
-            }
-            Err(_) => self.wait_in_queue(request, ask).await,
+            Attempt::Held(_) if request.is_waiting() => self.wait_in_queue(request, ask).await,
+            only => Ok(only.into()),
         }
     }
 
@@ -256,6 +275,21 @@ impl Backend for Local {
         }
     }
 
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        let (asked, activity) = (name.clone(), activity.cloned());
+        lost_unless(
+            self.inner
+                .call(move |tables| tables.set_activity(&asked, owner, activity.as_ref()))
+                .await?,
+            name,
+        )
+    }
+
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         // No lease ends at 0, so the first attempt only reads the real end.
         self.inner.release(name, owner, 0).await
@@ -293,6 +327,11 @@ impl Inspect for Local {
         when: Break,
     ) -> Result<Option<HolderInfo>> {
         self.break_holders(name, Some(holder.to_owned()), when).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        let (name, waiter) = (name.clone(), waiter.to_owned());
+        self.inner.call(move |tables| tables.break_waiter(&name, &waiter)).await
     }
 
     async fn prune(&self) -> Result<u64> {

@@ -61,6 +61,8 @@ pub(super) enum LocalError {
     NoTokens,
     #[error("the name is in use with {0} permits")]
     OtherTotal(u32),
+    #[error("an operator has removed this waiter")]
+    WaiterRemoved,
     #[error("too many requests are waiting for the disk or for the store's write lock")]
     Overloaded,
     #[error("the store's worker thread has ended")]
@@ -119,6 +121,7 @@ impl LocalError {
             | Self::Foreign(_)
             | Self::TimeNamespace
             | Self::OtherTotal(_)
+            | Self::WaiterRemoved
             | Self::Forked => ErrorKind::Invalid,
             Self::Io { error, .. } if error.kind() == io::ErrorKind::PermissionDenied => {
                 ErrorKind::Invalid

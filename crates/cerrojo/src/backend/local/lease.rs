@@ -50,6 +50,7 @@ impl LocalLease {
         let sent = Sent::now();
         self.granted = asked.await?.ok_or_else(|| not_held(&self.terms.name))?;
         self.terms.renewed(sent.at);
+        self.terms.share = self.granted.share;
         self.suspended_ns = sent.suspended_ns;
         Ok(())
     }

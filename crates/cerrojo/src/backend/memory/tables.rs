@@ -3,14 +3,18 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     num::NonZeroU64,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use tokio::sync::Notify;
 
 use crate::{
-    FencedGrant, HolderInfo, Identity, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo,
+    Activity, FencedGrant, HolderInfo, Identity, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    WaiterInfo,
     clock::Instant,
     runtime::scheduling::let_others_take_it,
     spi::{Admission, Break, Load, Request, no_downgrade, not_held, other_total},
@@ -33,6 +37,7 @@ struct LeaseRow {
     expires_at: Instant,
     broken: bool,
     identity: Arc<Identity>,
+    activity: Option<Box<Activity>>,
 }
 
 #[derive(Clone, Debug)]
@@ -40,7 +45,15 @@ struct Waiter {
     owner: OwnerId,
     share: Share,
     identity: Arc<Identity>,
-    woken: Arc<Notify>,
+    since: Instant,
+    news: Arc<News>,
+}
+
+/// What a waiter is told.
+#[derive(Debug, Default)]
+pub(super) struct News {
+    pub(super) woken: Notify,
+    pub(super) is_removed: AtomicBool,
 }
 
 /// A lease as it is after a step.
@@ -54,7 +67,8 @@ pub(super) struct Granted {
 /// Why a request has to wait.
 #[derive(Debug)]
 pub(super) struct Blocked {
-    pub(super) holder: HolderInfo,
+    /// `None`: the name is free, and an earlier waiter is about to enter.
+    pub(super) holder: Option<HolderInfo>,
     /// The earliest end of a lease of the name.
     pub(super) ends_at: Option<Instant>,
 }
@@ -110,6 +124,7 @@ impl Tables {
             expires_at: now + request.ttl().get(),
             broken: false,
             identity: Arc::clone(request.identity()),
+            activity: None,
         };
         let granted = row.granted();
         let rows = self.held.entry(request.name().clone()).or_insert_with(|| Vec::with_capacity(1));
@@ -121,14 +136,10 @@ impl Tables {
 
     fn blocked(&self, request: &Request, now: Instant) -> Blocked {
         let name = request.name();
-        let holder = self.holders(name, now).next().unwrap_or_else(|| {
+        let holder = self.holders(name, now).next();
+        if holder.is_none() {
             self.wake(name, now);
-            let first = self.line(name).next();
-            HolderInfo {
-                share: first.map(|first| first.share).unwrap_or_default(),
-                ..HolderInfo::new(name.clone(), &first.map_or(request.owner(), |first| first.owner))
-            }
-        });
+        }
         Blocked { holder, ends_at: self.live(name, now).map(|row| row.expires_at).min() }
     }
 
@@ -194,14 +205,20 @@ impl Tables {
                 break;
             }
             load = load.with(waiter.share);
-            waiter.woken.notify_one();
+            waiter.news.woken.notify_one();
             let_others_take_it();
         }
     }
 
-    pub(super) fn join(&mut self, request: &Request, woken: Arc<Notify>) {
+    pub(super) fn join(&mut self, request: &Request, news: Arc<News>) {
         let (owner, share) = (request.owner(), request.share());
-        let waiter = Waiter { owner, share, identity: Arc::clone(request.identity()), woken };
+        let waiter = Waiter {
+            owner,
+            share,
+            identity: Arc::clone(request.identity()),
+            since: Instant::now(),
+            news,
+        };
         self.waiting.entry(request.name().clone()).or_default().push_back(waiter);
     }
 
@@ -230,11 +247,26 @@ impl Tables {
     }
 
     pub(super) fn waiters(&self, name: &LockName) -> Vec<WaiterInfo> {
-        let info = |waiter: &Waiter| WaiterInfo {
-            share: waiter.share,
-            ..WaiterInfo::new(&waiter.owner, Identity::clone(&waiter.identity))
-        };
-        self.line(name).map(info).collect()
+        self.line(name).map(Waiter::info).collect()
+    }
+
+    pub(super) fn break_waiter(&mut self, name: &LockName, id: &str) -> Option<WaiterInfo> {
+        let waiter = self.line(name).find(|waiter| waiter.owner.short() == id)?.clone();
+        waiter.news.is_removed.store(true, Ordering::Release);
+        waiter.news.woken.notify_one();
+        self.leave(name, waiter.owner, Instant::now());
+        Some(waiter.info())
+    }
+
+    /// False: the owner does not hold the lock.
+    pub(super) fn set_activity(
+        &mut self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> bool {
+        let own = self.own(name, owner, Instant::now());
+        own.map(|own| own.activity = activity.cloned().map(Box::new)).is_some()
     }
 
     /// Breaks the lease of `holder`, or all leases. Returns the earliest of them.
@@ -269,6 +301,16 @@ impl Tables {
     }
 }
 
+impl Waiter {
+    fn info(&self) -> WaiterInfo {
+        WaiterInfo {
+            share: self.share,
+            waited_for: Some(Instant::now().since(self.since)),
+            ..WaiterInfo::new(&self.owner, Identity::clone(&self.identity))
+        }
+    }
+}
+
 impl LeaseRow {
     fn granted(&self) -> Granted {
         Granted { grant: self.grant, share: self.share, ends_at: self.expires_at }
@@ -281,6 +323,7 @@ impl LeaseRow {
             held_for: Some(now.since(self.granted_at)),
             ends_in: Some(self.expires_at.since(now)),
             broken: self.broken,
+            activity: self.activity.as_deref().cloned(),
             share: self.share,
             ..HolderInfo::new(name.clone(), &self.owner)
         }

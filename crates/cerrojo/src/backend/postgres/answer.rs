@@ -61,6 +61,9 @@ pub(crate) struct Held {
     /// Whether it is a share of the owner that has asked.
     #[serde(default)]
     pub(crate) is_own: bool,
+    /// Whether an operator has removed the waiter that has asked.
+    #[serde(default)]
+    pub(crate) is_removed: bool,
 }
 
 fn share_of_json<'de, D: Deserializer<'de>>(json: D) -> Result<Share, D::Error> {
@@ -94,6 +97,7 @@ impl Held {
             again_ms: 0,
             share: share(row.try_get("share").ok())?,
             is_own: false,
+            is_removed: false,
         };
         Ok((name, held))
     }
@@ -103,12 +107,14 @@ impl Held {
     }
 
     pub(crate) fn info(&self, name: LockName) -> HolderInfo {
+        let (identity, activity) = note::from_array(&self.identity);
         HolderInfo {
             share: self.share,
             name,
             owner: self.owner.clone(),
             token: u64::try_from(self.token).ok(),
-            identity: note::from_array(&self.identity),
+            identity,
+            activity,
             held_for: Some(millis(self.held_ms)),
             ends_in: Some(millis(self.ends_ms)),
             broken: self.broken,
@@ -183,8 +189,8 @@ mod tests {
     fn identities_go_both_ways_and_garbage_is_nobody() {
         let identity =
             Identity { host: Some("h\"".to_owned()), pid: Some(7), label: Some("é".to_owned()) };
-        assert_eq!(note::from_array(&note::to_array(&identity)), identity);
-        assert_eq!(note::from_array("x"), Identity::default());
+        assert_eq!(note::from_array(&note::to_array(&identity)).0, identity);
+        assert_eq!(note::from_array("x").0, Identity::default());
     }
 
     #[test]

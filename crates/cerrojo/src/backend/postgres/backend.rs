@@ -10,12 +10,12 @@ use super::{
     worker::batch::Operation,
 };
 use crate::{
-    FencedGrant, LockName, OwnerId, Result, Share, Ttl,
+    Activity, FencedGrant, LockName, OwnerId, Result, Share, Ttl,
     clock::{self, Instant},
     kit::{
         error::{At, StoreError},
-        lease::Terms,
-        waiters::HandOver,
+        lease::{Terms, lost_unless},
+        waiters::{HandOver, Waiter},
     },
     runtime::backoff::Backoff,
     spi::{Acquired, Backend, Refusal, Request, other_total},
@@ -62,7 +62,7 @@ impl Postgres {
         let Granted { number, ends_us, share } = granted;
         let terms = Terms { share, ..terms };
         let grant = FencedGrant { number, store: self.inner.store()? };
-        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us, share })
+        Ok(PostgresLease { store: Arc::clone(&self.inner), terms, grant, ends_us })
     }
 
     fn granted(
@@ -96,7 +96,15 @@ impl Postgres {
         let (mut backoff, mut busy_since) = (Backoff::default(), None);
         loop {
             let channel = listener.channel();
-            let (asked, held) = match self.attempt(request, Some(channel.clone())).await? {
+            let answer = self.attempt(request, Some(channel.clone())).await?;
+            let (asked, held) = match answer {
+                // In the first answer, that is about an earlier wait of this owner.
+                (_, Answer::Held(Held { is_removed: true, .. })) if waiter.is_some() => {
+                    return Ok(self.removed(request).await);
+                }
+                _ if waiter.as_ref().is_some_and(Waiter::is_removed) => {
+                    return Ok(self.removed(request).await);
+                }
                 (asked, Answer::Granted(granted)) => return self.granted(request, granted, asked),
                 (asked, Answer::Held(held)) => (asked, held),
                 (asked, _) => {
@@ -123,6 +131,7 @@ impl Postgres {
                     Some(lease) => return Ok(Acquired::Granted(lease)),
                     None => waiter.reset(),
                 },
+                Some(None) if waiter.is_removed() => return Ok(self.removed(request).await),
                 Some(None) => waiter.reset(),
                 None => {
                     // It may have changed hands since it was last asked for. Without an answer, it may be free.
@@ -146,6 +155,12 @@ impl Postgres {
         let ends_us = self.inner.workers.reports_ends().then_some(-length_us);
         self.lease(hand_over.terms(request), Granted { number, ends_us, share: request.share() })
             .map(Some)
+    }
+
+    /// A request that was under way may have queued the waiter again, or may have been granted.
+    async fn removed(&self, request: &Request) -> Acquired<PostgresLease> {
+        drop(Box::pin(self.leave(request)).await);
+        Acquired::Refused(Refusal::removed())
     }
 
     /// Waiting is over, and another transaction still holds the row.
@@ -218,6 +233,18 @@ impl Backend for Postgres {
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.inner.downgrade(name, owner).await
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        lost_unless(
+            self.inner.set_activity(name, owner, activity).await.at(&self.inner.endpoint)?,
+            name,
+        )
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

@@ -10,7 +10,7 @@ use super::{
     worker::{queue::Value, sweep},
 };
 use crate::{
-    HolderInfo, LockName, Result, WaiterInfo, clock,
+    Activity, HolderInfo, LockName, OwnerId, Result, WaiterInfo, clock,
     kit::{error::At, note},
     spi::{Break, Inspect},
 };
@@ -21,14 +21,17 @@ const PRUNE_STEP: i64 = 1_000;
 /// The time limit for finding the blocking transactions.
 const BLOCKERS_LIMIT: Duration = Duration::from_millis(250);
 
-/// Asked first, because the call of a missing function makes the client replace its connections.
-const LISTS_WAITERS: &str =
-    r#"SELECT 1 WHERE pg_catalog.to_regproc('"cerrojo"."lock_waiters"') IS NOT NULL"#;
-
 fn waiter_of(row: &tokio_postgres::Row) -> Result<WaiterInfo, PgError> {
     let (identity, share) = with_share(row.try_get("identity").map_err(PgError::Call)?, '\n')?;
     let id = row.try_get("owner").map_err(PgError::Call)?;
-    Ok(WaiterInfo { id, identity: note::from_array(identity), share })
+    // Only `lock_queue` has that column.
+    let waited_ms = row.try_get::<_, i64>("waited_ms").ok();
+    let waited_for = waited_ms.map(|ms| Duration::from_millis(u64::try_from(ms).unwrap_or(0)));
+    Ok(WaiterInfo { id, identity: note::from_array(identity).0, share, waited_for })
+}
+
+fn text(text: &str) -> Value {
+    Value::Text(text.to_owned())
 }
 
 fn number(limit: usize) -> Value {
@@ -60,18 +63,69 @@ impl PgClient {
         holders.collect()
     }
 
+    /// Asked first, because the call of a missing function makes the client replace its connections.
+    async fn has_function(&self, function: &str) -> Result<bool, PgError> {
+        let statement = format!(
+            r#"SELECT 1 WHERE pg_catalog.to_regproc('"cerrojo"."lock_{function}"') IS NOT NULL"#
+        );
+        Ok(!self.workers.query(self.names.fill_in(&statement), Vec::new()).await?.is_empty())
+    }
+
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>, PgError> {
-        if self.workers.query(self.names.fill_in(LISTS_WAITERS), Vec::new()).await?.is_empty() {
-            return Err(PgError::TooOld("to list waiters"));
+        for function in ["queue", "waiters"] {
+            if self.has_function(function).await? {
+                let rows = self
+                    .rows(function, vec![text(name.as_str()), number(WaiterInfo::LISTED_MAX)])
+                    .await?;
+                return rows.iter().map(waiter_of).collect();
+            }
         }
-        let limit = number(WaiterInfo::LISTED_MAX);
-        let rows = self.rows("waiters", vec![Value::Text(name.as_str().to_owned()), limit]).await?;
-        rows.iter().map(waiter_of).collect()
+        Err(PgError::TooOld("to list waiters"))
+    }
+
+    /// Calls a function that answers whether it has changed something. `what` is for [`PgError::TooOld`].
+    async fn change(
+        &self,
+        (function, what): (&str, &'static str),
+        parameters: Vec<Value>,
+    ) -> Result<bool, PgError> {
+        if !self.has_function(function).await? {
+            return Err(PgError::TooOld(what));
+        }
+        let rows = self.rows(function, parameters).await?;
+        rows.first()
+            .ok_or_else(|| PgError::Answer("nothing".to_owned()))?
+            .try_get(0)
+            .map_err(PgError::Call)
+    }
+
+    async fn break_waiter(&self, name: &LockName, id: &str) -> Result<Option<WaiterInfo>, PgError> {
+        let Some(found) = self.waiters(name).await?.into_iter().find(|found| found.id == id) else {
+            return Ok(None);
+        };
+        let is_done = self
+            .change(("dismiss", "to remove a waiter"), vec![text(name.as_str()), text(id)])
+            .await?;
+        Ok(is_done.then_some(found))
+    }
+
+    /// False: the owner does not hold the lock.
+    pub(super) async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<bool, PgError> {
+        let (leases, id) = (self.leases(name, usize::MAX).await?, owner.short());
+        let Some(own) = leases.iter().find(|held| held.owner == id) else { return Ok(false) };
+        let identity = note::to_array_with(&own.info(name.clone()).identity, activity);
+        let parameters = vec![text(name.as_str()), text(&owner.to_hex()), text(&identity)];
+        self.change(("describe", "to keep a holder's activity"), parameters).await
     }
 
     /// The first holders of a name, in the order of their tokens.
     pub(super) async fn leases(&self, name: &LockName, limit: usize) -> Result<Vec<Held>, PgError> {
-        let name = Value::Text(name.as_str().to_owned());
+        let name = text(name.as_str());
         let rows = match self.workers.has_shares().await? {
             true => self.rows("leases", vec![name, number(limit)]).await?,
             false => self.rows("holder", vec![name]).await?,
@@ -83,7 +137,7 @@ impl PgClient {
     pub(super) async fn busy(&self, name: &LockName) -> PgError {
         let told = async {
             match self.workers.names_blockers() {
-                true => self.rows("blockers", vec![Value::Text(name.as_str().to_owned())]).await,
+                true => self.rows("blockers", vec![text(name.as_str())]).await,
                 false => Ok(Vec::new()),
             }
         };
@@ -144,6 +198,10 @@ impl Inspect for Postgres {
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
         let broken = self.inner.break_until_free(name, when).await;
         broken.at(&self.inner.endpoint)
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.inner.break_waiter(name, waiter).await.at(&self.inner.endpoint)
     }
 
     async fn prune(&self) -> Result<u64> {

@@ -7,7 +7,7 @@ use super::{
     client::{PgClient, Whose},
 };
 use crate::{
-    FencedGrant, FencingToken, Result, Share,
+    FencedGrant, FencingToken, Result,
     kit::lease::{Terms, lost_unless, methods_from_terms},
     spi::{Lease, not_held},
 };
@@ -20,13 +20,11 @@ pub struct PostgresLease {
     pub(super) grant: FencedGrant,
     /// The end that the store last reported. Until its first renewal, a handed-over lease has minus its length here.
     pub(super) ends_us: Option<i64>,
-    /// The share that the store last reported. It follows a downgrade, unlike that of the terms.
-    pub(super) share: Share,
 }
 
 impl PostgresLease {
     fn whose(&self) -> Whose<'_> {
-        Whose { name: &self.terms.name, owner: self.terms.owner, share: self.share }
+        Whose { name: &self.terms.name, owner: self.terms.owner, share: self.terms.share }
     }
 }
 
@@ -43,7 +41,7 @@ impl Lease for PostgresLease {
         let ttl = self.terms.ttl;
         let limit = self.store.renewal_limit(ttl);
         let (granted, counted_from) = self.store.renew(self.whose(), ttl, limit).await?;
-        (self.ends_us, self.share) = (granted.ends_us, granted.share);
+        (self.ends_us, self.terms.share) = (granted.ends_us, granted.share);
         // A late request of ours may have got a new grant, with another token. This grant has ended then.
         if granted.number != self.grant.number {
             return Err(not_held(&self.terms.name));

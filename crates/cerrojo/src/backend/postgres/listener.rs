@@ -21,7 +21,7 @@ use super::{
 use crate::{
     OwnerId,
     clock::{self, Instant},
-    kit::{on_drop::OnDrop, waiters::Waiters},
+    kit::{mutex::Mutex, on_drop::OnDrop, waiters::Waiters},
     runtime::rng,
 };
 
@@ -50,10 +50,10 @@ pub(super) struct Listener {
 #[derive(Debug)]
 struct ListenerState {
     config: Config,
-    channel: String,
+    /// Empty while notifications do not arrive.
+    channel: Mutex<String>,
     waiters: Arc<Waiters>,
     workers: Weak<Workers>,
-    is_listening: AtomicBool,
     is_running: AtomicBool,
     has_warned: AtomicBool,
     ended: CancellationToken,
@@ -65,10 +65,9 @@ impl Listener {
         let ended = CancellationToken::new();
         let shared = ListenerState {
             config: config.clone(),
-            channel: format!("cerrojo_{}", OwnerId::random().to_hex()),
+            channel: Mutex::default(),
             waiters,
             workers: Arc::downgrade(workers),
-            is_listening: AtomicBool::new(false),
             is_running: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
             ended: ended.clone(),
@@ -84,16 +83,16 @@ impl Listener {
             // The task ends with its runtime. The next caller then starts another one.
             let shared = Arc::clone(&self.shared);
             let running = OnDrop::new(move || {
-                shared.set_listening(false);
+                shared.set_channel(String::new());
                 shared.is_running.store(false, Ordering::Release);
             });
             tokio::spawn(listen(Arc::clone(&self.shared), running));
         }
-        if self.is_listening() { self.shared.channel.clone() } else { String::new() }
+        self.shared.channel.lock().clone()
     }
 
     pub(super) fn is_listening(&self) -> bool {
-        self.shared.is_listening.load(Ordering::Relaxed)
+        !self.shared.channel.lock().is_empty()
     }
 
     /// The pause before a waiter's next request, if the store has suggested `after`.
@@ -109,8 +108,10 @@ impl Listener {
 
 impl ListenerState {
     /// On a change all waiters ask again: they may have missed notifications, and must update their channel.
-    fn set_listening(&self, is_listening: bool) {
-        if self.is_listening.swap(is_listening, Ordering::Relaxed) != is_listening {
+    fn set_channel(&self, channel: String) {
+        let has_changed = *self.channel.lock() != channel;
+        *self.channel.lock() = channel;
+        if has_changed {
             self.waiters.wake_all();
         }
     }
@@ -129,7 +130,7 @@ async fn listen(shared: Arc<ListenerState>, _running: OnDrop<impl FnOnce()>) {
             () = shared.ended.cancelled() => return,
             stopped = listen_once(&shared) => stopped,
         };
-        shared.set_listening(false);
+        shared.set_channel(String::new());
         match stopped {
             // The store was dropped while the listener connected: a short job must not end with a warning.
             _ if shared.ended.is_cancelled() || shared.workers.strong_count() == 0 => return,
@@ -172,14 +173,16 @@ async fn listen_once(shared: &Arc<ListenerState>) -> Stopped {
     connection.set_handler(handler(shared, &received));
     let start = Instant::now();
     let end = start + shared.config.call_limit;
-    if let Err(why) = connection.run(end, &format!("LISTEN \"{}\"", shared.channel)).await {
+    // A new one, since the server may not have noticed the end of the last connection.
+    let channel = format!("cerrojo_{}", OwnerId::random().to_hex());
+    if let Err(why) = connection.run(end, &format!("LISTEN \"{channel}\"")).await {
         closing::close(connection, start).await;
         return Stopped::NotConnected(why);
     }
-    match self_test(shared, &mut connection, &received).await {
-        Ok(()) => shared.set_listening(true),
+    match self_test(shared, &mut connection, (&channel, &received)).await {
+        Ok(()) => shared.set_channel(prove_presence(shared, &mut connection, channel).await),
         Err(why @ PgError::NoNotifications(_)) => {
-            unlisten(shared, &mut connection).await;
+            unlisten(shared, &mut connection, &channel).await;
             return Stopped::NoNotifications(why);
         }
         Err(why) => return Stopped::NotConnected(why),
@@ -195,17 +198,31 @@ async fn listen_once(shared: &Arc<ListenerState>) -> Stopped {
     }
 }
 
-/// A pooler lends the listening connection to other clients. Our next statement most likely gets it again.
-async fn unlisten(shared: &ListenerState, connection: &mut Connection) {
+/// Takes an advisory lock, by which the server sees when this connection has closed: see `lock_is_there`. Returns the channel
+/// that says so, or the plain one for a role without that right.
+async fn prove_presence(
+    shared: &ListenerState,
+    connection: &mut Connection,
+    channel: String,
+) -> String {
     let end = Instant::now() + shared.config.call_limit;
-    drop(connection.run(end, &format!("UNLISTEN \"{}\"", shared.channel)).await);
+    let lock = format!(
+        "LISTEN \"{channel}+\"; SELECT pg_catalog.pg_advisory_lock(pg_catalog.hashtextextended('{channel}+', 0))"
+    );
+    if connection.run(end, &lock).await.is_ok() { channel + "+" } else { channel }
+}
+
+/// A pooler lends the listening connection to other clients. Our next statement most likely gets it again.
+async fn unlisten(shared: &ListenerState, connection: &mut Connection, channel: &str) {
+    let end = Instant::now() + shared.config.call_limit;
+    drop(connection.run(end, &format!("UNLISTEN \"{channel}\"")).await);
 }
 
 /// Sends the test notification on a worker's connection, and waits for it.
 async fn self_test(
     shared: &ListenerState,
     connection: &mut Connection,
-    received: &Notify,
+    (channel, received): (&str, &Notify),
 ) -> Result<(), PgError> {
     let Some(workers) = shared.workers.upgrade() else {
         return Err(PgError::Closed);
@@ -213,7 +230,7 @@ async fn self_test(
     let text = |text: &str| Value::Text(text.to_owned());
     let limit = shared.config.call_limit;
     let row_wait = text(&(limit / 2).as_millis().to_string());
-    let parameters = vec![text(&shared.channel), text(HELLO), row_wait];
+    let parameters = vec![text(channel), text(HELLO), row_wait];
     workers.query(NOTIFY.to_owned(), parameters).await?;
     drop(workers);
     tokio::select! {

@@ -3,7 +3,7 @@
 use crate::kit::sql::Names;
 
 /// In the order in which they are applied.
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     include_str!("sql/tables.sql"),
     include_str!("sql/life.sql"),
     include_str!("sql/line.sql"),
@@ -15,6 +15,7 @@ const FILES: [&str; 13] = [
     include_str!("sql/break.sql"),
     include_str!("sql/guard.sql"),
     include_str!("sql/holders.sql"),
+    include_str!("sql/queue.sql"),
     include_str!("sql/prune.sql"),
     include_str!("sql/done.sql"),
 ];

@@ -174,12 +174,21 @@ fn state(answer: Value) -> Result<LockState, RedisError> {
     }
 }
 
+/// The answer of `remove_waiter.lua` or `details.lua`: whether it was done.
+pub(crate) fn of_change(answer: &Value) -> Result<bool, RedisError> {
+    match answer {
+        Value::Int(done @ (0 | 1)) => Ok(*done == 1),
+        other => Err(wrong(std::slice::from_ref(other))),
+    }
+}
+
 /// The answer of `waiters.lua`.
 pub(crate) fn of_waiters(answer: Value) -> Result<Vec<WaiterInfo>, RedisError> {
     let read = |waiter: &Value| match waiter.as_sequence() {
-        Some([Value::BulkString(owner), Value::BulkString(details)]) => {
-            let (share, identity) = read_details(&String::from_utf8_lossy(details));
-            Ok(WaiterInfo { id: shown(owner), identity, share })
+        Some([Value::BulkString(owner), Value::BulkString(details), Value::Int(waited_ms)]) => {
+            let (share, (identity, _)) = read_details(&String::from_utf8_lossy(details));
+            let waited_for = u64::try_from(*waited_ms).ok().map(Duration::from_millis);
+            Ok(WaiterInfo { id: shown(owner), identity, share, waited_for })
         }
         _ => Err(wrong(&[])),
     };

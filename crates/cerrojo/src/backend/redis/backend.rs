@@ -12,7 +12,7 @@ use super::{
     timing::millis,
 };
 use crate::{
-    LockName, OwnerId, Result, Share, Ttl,
+    Activity, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::{
         error::StoreError,
@@ -58,7 +58,7 @@ impl Redis {
     }
 
     fn lease(&self, terms: Terms, stamp: Stamp) -> RedisLease {
-        RedisLease { store: Arc::clone(&self.inner), share_seen: terms.share, terms, stamp }
+        RedisLease { store: Arc::clone(&self.inner), terms, stamp }
     }
 
     /// Waits in the store's queue until the lock is granted or the request ends.
@@ -81,12 +81,18 @@ impl Redis {
                 Some(_) => waiter.reset(),
                 None => return self.give_up(keys, request, &refusal).await,
             }
+            if waiter.is_removed() {
+                break;
+            }
             asked = Instant::now();
             refusal = match self.attempt(keys, request, (asked, true)).await? {
+                Ok(_) if waiter.is_removed() => break,
                 Ok(lease) => return Ok(Acquired::Granted(lease)),
                 Err(refusal) => refusal,
             };
         }
+        self.leave(keys, request).await;
+        Ok(Acquired::Refused(Refusal::removed()))
     }
 
     /// Leaves the queue. Reads the holder in the same round trip, since it may have changed. Without an answer, the lock may be free.
@@ -160,6 +166,15 @@ impl Backend for Redis {
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.inner.downgrade(name, owner).await
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.inner.set_activity(name, owner, activity).await
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

@@ -24,14 +24,14 @@ use super::{
     listener::listener,
     replicas::Replicas,
     script::{self, Script},
-    timing::{POLL, PROVISIONAL, QUEUE_TTL, TICK, millis},
+    timing::{POLL, PROVISIONAL, QUEUE_TTL, millis, next_tick},
 };
 use crate::{
-    ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
+    Activity, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::{
         error::{At, StoreError},
-        lease::Terms,
+        lease::{Terms, lost_unless},
         waiters::Waiters,
     },
     runtime::rng,
@@ -171,7 +171,7 @@ impl RedisClient {
             .arg(self.config.format.details_with(request.share(), request.identity()))
             .arg(if waits { self.channel.as_str() } else { "" })
             .arg(millis(QUEUE_TTL))
-            .arg(millis(rng::jitter(TICK)))
+            .arg(millis(next_tick()))
             .arg(millis(rng::jitter(POLL)))
             .arg(asked.as_nanos());
         call
@@ -208,18 +208,17 @@ impl RedisClient {
     }
 
     /// Returns the new end, by the server's clock, and the lease's share. Unless `since` is 0, only the grant with that start is
-    /// renewed. The share that was `seen` last only saves a call.
+    /// renewed. The share of the terms only saves a call.
     pub(super) async fn renew(
         &self,
         terms: &Terms,
         since: u64,
-        seen: Share,
         limit: Duration,
     ) -> Result<(u64, Share)> {
         let Terms { ref name, owner, ttl, .. } = *terms;
         let (keys, renewal) = (self.keys(name)?, (millis(ttl.get()), since));
         let mut renewed = Ok(Renewed::IsShared);
-        if seen.is_exclusive() {
+        if terms.share.is_exclusive() {
             renewed = self.renew_batched(&keys, owner, renewal, limit).await;
         }
         if matches!(renewed, Ok(Renewed::IsShared)) {
@@ -237,7 +236,7 @@ impl RedisClient {
     /// three tenths of its TTL at most. So a silent connection is replaced after a quarter of the TTL, and the renewal is sent again
     /// if the call has not ended by then.
     pub(super) async fn renew_by_id(&self, terms: &Terms) -> Result<(u64, Share)> {
-        let renew = || self.renew(terms, 0, Share::Exclusive, self.link.limit());
+        let renew = || self.renew(terms, 0, self.link.limit());
         let again = async {
             self.link.time_out_each((terms.ttl.get() / 8).max(RENEWAL_LIMIT_MIN)).await;
             let answer = Box::pin(renew()).await;
@@ -357,6 +356,20 @@ impl RedisClient {
             Downgraded::NotHeld => Err(not_held(name)),
             Downgraded::HasPermits => Err(no_downgrade(name)),
         }
+    }
+
+    pub(super) async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        let holders = self.holders(name, Share::HOLDERS_MAX).await?;
+        let details = format::details_of(self.config.format, &holders, owner, activity)
+            .ok_or_else(|| not_held(name))?;
+        let mut call = self.call_of(&script::DETAILS, &self.keys(name)?.all(), owner);
+        let answer = self.link.run(&script::DETAILS, call.arg(details)).await;
+        lost_unless(answer.and_then(|answer| answer::of_change(&answer)).at(&self.endpoint)?, name)
     }
 
     pub(super) async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {

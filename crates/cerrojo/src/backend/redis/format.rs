@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use crate::{HolderInfo, Identity, LockName, OwnerId, Share, kit::note};
+use crate::{Activity, HolderInfo, Identity, LockName, OwnerId, Share, kit::note};
 
 /// The format of a lock's key and value, so that fleets can be mixed.
 ///
@@ -92,7 +92,7 @@ impl Format {
 }
 
 /// Reads what [`Format::details_with`] writes.
-pub(super) fn read_details(details: &str) -> (Share, Identity) {
+pub(super) fn read_details(details: &str) -> (Share, (Identity, Option<Activity>)) {
     let (share, identity) = split_share(details);
     (share, note::from_array(identity))
 }
@@ -212,21 +212,20 @@ impl LockState {
         u64::try_from(self.pttl).map_or(NEVER, |left| self.at.saturating_add(left))
     }
 
-    /// Whether it is the grant that was seen before. It may have been broken or downgraded since.
+    /// Whether it is the grant that was seen before. It may have been broken or downgraded since, or have another activity.
     pub(crate) fn is_grant_of(&self, before: &Self, owner_len: usize) -> bool {
         let parts = |seen: &Self| {
             let (owner, rest) = seen.value.split_at_checked(owner_len)?;
             Some((owner.to_vec(), rest.get(1..).unwrap_or_default().to_vec()))
         };
-        let is_downgraded = || {
-            let start = |seen: &Self| seen.start_and_details(owner_len).map(|(since, _)| since);
-            self.share(owner_len) == Share::Shared
-                && self.owner(owner_len) == before.owner(owner_len)
-                && start(self) == start(before).or(Some(0))
+        let start = |seen: &Self| seen.start_and_details(owner_len).map(|(since, _)| since);
+        let has_same_start = || match start(before) {
+            None => start(self) == Some(0) && self.share(owner_len) == Share::Shared,
+            before => start(self) == before,
         };
         self.value == before.value
             || parts(self).is_some_and(|now| parts(before) == Some(now))
-            || is_downgraded()
+            || self.owner(owner_len) == before.owner(owner_len) && has_same_start()
     }
 
     pub(crate) fn share(&self, owner_len: usize) -> Share {
@@ -260,9 +259,23 @@ pub(crate) fn holder(format: Format, name: &LockName, seen: &LockState) -> Optio
     info.share = share;
     if let Some((since, details)) = seen.start_and_details(length) {
         info.held_for = (since > 0).then(|| Duration::from_millis(seen.at.saturating_sub(since)));
-        info.identity = read_details(details).1;
+        (info.identity, info.activity) = read_details(details).1;
     }
     Some(info)
+}
+
+/// The details by which `owner` shows this activity. `None`: it is not among the holders.
+pub(crate) fn details_of(
+    format: Format,
+    holders: &[HolderInfo],
+    owner: OwnerId,
+    activity: Option<&Activity>,
+) -> Option<String> {
+    let id = shown(&format.owner(owner));
+    holders
+        .iter()
+        .find(|holder| holder.owner == id)
+        .map(|own| note::to_array_with(&own.identity, activity))
 }
 
 /// Enough to tell owners apart, not enough to act as one.

@@ -72,6 +72,19 @@ impl Inspect for Redis {
         self.inner.break_leases(name, Some(holder), when).await
     }
 
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        let Some(found) = self.waiters(name).await?.into_iter().find(|found| found.id == waiter)
+        else {
+            return Ok(None);
+        };
+        let mut call = self.inner.call(&script::REMOVE_WAITER, &self.inner.keys(name)?.all(), b"");
+        let answer = self.inner.link.run(&script::REMOVE_WAITER, call.arg(waiter)).await;
+        Ok(answer
+            .and_then(|answer| answer::of_change(&answer))
+            .at(&self.inner.endpoint)?
+            .then_some(found))
+    }
+
     /// There is never anything to remove: all that a lock leaves has an expiry.
     async fn prune(&self) -> Result<u64> {
         Ok(0)

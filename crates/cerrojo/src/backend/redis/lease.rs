@@ -7,7 +7,7 @@ use super::{
     client::RedisClient,
 };
 use crate::{
-    NoToken, Result, Share,
+    NoToken, Result,
     clock::Instant,
     kit::{
         error::At,
@@ -23,8 +23,6 @@ pub struct RedisLease {
     pub(super) terms: Terms,
     /// From the server's last answer. Another end means that another process has renewed the lease.
     pub(super) stamp: Stamp,
-    /// From the server's last answer too. It differs from the terms after a downgrade.
-    pub(super) share_seen: Share,
 }
 
 impl Lease for RedisLease {
@@ -36,8 +34,8 @@ impl Lease for RedisLease {
 
     async fn renew(&mut self) -> Result<()> {
         let (counted_from, limit) = (Instant::now(), self.store.renewal_limit(self.terms.ttl));
-        (self.stamp.ends, self.share_seen) =
-            self.store.renew(&self.terms, self.stamp.since, self.share_seen, limit).await?;
+        (self.stamp.ends, self.terms.share) =
+            self.store.renew(&self.terms, self.stamp.since, limit).await?;
         self.terms.renewed(counted_from);
         Ok(())
     }

@@ -38,6 +38,8 @@ script!(RENEW_SHARE, "value", "line", "shares", "hand_over", "renew_share");
 script!(RELEASE, "release_quickly", "value", "line", "shares", "hand_over", "release");
 script!(DOWNGRADE, "value", "line", "shares", "hand_over", "downgrade");
 script!(BREAK, "value", "line", "shares", "hand_over", "break");
+script!(REMOVE_WAITER, "value", "line", "shares", "hand_over", "remove_waiter");
+script!(DETAILS, "value", "line", "shares", "details");
 script!(WAITERS, "value", "line", "waiters");
 script!(HOLDER, "value", "line", "shares", "holder");
 pub(super) static BATCH: LazyLock<Script> =

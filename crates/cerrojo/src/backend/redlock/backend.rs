@@ -12,12 +12,15 @@ use super::{
     version::{Version, VersionMatch},
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
+    Activity, Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     backend::redis::{config::Config, error::RedisError, format},
     clock::{self, Instant},
     kit::{error::StoreError, lease::Terms},
     spi::{Acquired, Backend, Inspect, Lease, Refusal, Request, not_held},
 };
+
+/// A free lock goes to the first that asks. In this time the waiter that a release has called can win a round.
+const STAND_BACK: Duration = Duration::from_millis(100);
 
 /// Locks on a majority of independent Redis servers. Clones share one connection for each.
 #[derive(Clone, Debug)]
@@ -41,6 +44,10 @@ impl Redlock {
         loop {
             let asked = Instant::now();
             let failed = match inner.round(request, owner, waiting.id.as_deref()).await {
+                Ok(mut lease) if waiting.is_removed() && !request.is_owner_shared() => {
+                    Box::pin(lease.release()).await.ok();
+                    return Ok(Acquired::Refused(Refusal::removed()));
+                }
                 Ok(mut lease) => {
                     if request.is_owner_shared() {
                         // A new version, which no failed round of the other process withdraws.
@@ -57,6 +64,10 @@ impl Redlock {
             let goes_on = Box::pin(self.is_due(request, &mut waiting, (asked, again_in))).await
                 || is_split
                     && Box::pin(self.splits_go_on(request, again_in, &mut splits_end)).await;
+            if waiting.is_removed() {
+                Box::pin(self.leave(request, owner, &waiting, &failed.late)).await;
+                return Ok(Acquired::Refused(Refusal::removed()));
+            }
             if !goes_on {
                 let leave = Box::pin(self.leave(request, owner, &waiting, &failed.late));
                 let by_now = Box::pin(self.holder_by_now(request, &waiting));
@@ -194,11 +205,10 @@ impl Backend for Redlock {
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<RedlockLease> {
         self.inner.check(ttl)?;
         let (terms, identity) = (Terms::new(name, owner, ttl, Instant::now()), Arc::default());
-        let renewed = self.inner.renew(&terms, Share::Exclusive, &identity).await?;
+        let renewed = self.inner.renew(&terms, &identity).await?;
         let (version, share) = renewed.ok_or_else(|| not_held(name))?;
         Ok(RedlockLease {
             version,
-            share_seen: share,
             store: Arc::clone(&self.inner),
             terms: Terms { share, ..terms },
             identity,
@@ -209,6 +219,19 @@ impl Backend for Redlock {
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.inner.downgrade(name, owner).await
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.inner.set_activity(name, owner, activity).await
+    }
+
+    fn stand_back(&self, _: Ttl) -> Duration {
+        STAND_BACK
     }
 
     async fn anew(&self) -> Result<Option<Self>> {

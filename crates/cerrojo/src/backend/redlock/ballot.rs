@@ -47,7 +47,10 @@ pub(super) async fn until_decided<T>(
     }
 }
 
-/// The same, then reads further answers for `wait_max`.
+/// How much longer than for a majority a call waits that would like to hear all nodes.
+pub(super) const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
+
+/// As [`until_decided`], then reads further answers for `wait_max`.
 pub(super) async fn until_decided_and_longer<T>(
     asked: &mut NodeCalls<T>,
     wait_max: Duration,
@@ -153,6 +156,8 @@ pub(super) struct Tally {
     found: Vec<Share>,
     /// The answers of the nodes where another owner has the lock.
     pub(super) conflicts: Vec<LockState>,
+    /// When the first place of a writer before this reader ends, unless that writer asks again.
+    pub(super) place_ends_in: Duration,
     failures: Vec<Failure>,
 }
 
@@ -164,6 +169,7 @@ impl Tally {
             acquired: 0,
             found: Vec::new(),
             conflicts: Vec::new(),
+            place_ends_in: Duration::MAX,
             failures: Vec::new(),
         }
     }
@@ -177,6 +183,10 @@ impl Tally {
                 self.found.push(share);
             }
             Vote::Conflicted(seen) => self.conflicts.push(seen),
+            Vote::BehindWriter(seen, place_ends_in) => {
+                self.conflicts.push(seen);
+                self.place_ends_in = self.place_ends_in.min(place_ends_in);
+            }
             Vote::Failed(reason) => {
                 self.failures.push(failure(endpoint, &reason));
                 return self.is_decided();

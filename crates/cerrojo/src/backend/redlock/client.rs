@@ -7,7 +7,7 @@ use redis::Cmd;
 
 use super::{
     ballot::{
-        Late, NodeCalls, Nodes, YesOrNo, finish_in_background, until_decided,
+        Late, NodeCalls, Nodes, STRAGGLER_WAIT, YesOrNo, finish_in_background, until_decided,
         until_decided_and_longer,
     },
     config::Settings,
@@ -17,17 +17,17 @@ use super::{
     version::{Version, VersionMatch},
 };
 use crate::{
-    Drift, Error, ErrorKind, Identity, LockName, OwnerId, Result, Share, Ttl,
+    Activity, Drift, Error, ErrorKind, Identity, LockName, OwnerId, Result, Share, Ttl,
     backend::redis::{
         Format,
         config::{Config, endpoint},
         dial::Dial,
         error::RedisError,
-        format::Keys,
+        format::{self, Keys},
         handshake::Handshake,
         link::Link,
         listener::listener,
-        script::Script,
+        script::{DETAILS, Script},
         timing::millis,
     },
     kit::{
@@ -35,7 +35,7 @@ use crate::{
         mutex::Mutex,
         waiters::Waiters,
     },
-    spi::Request,
+    spi::{Request, not_held},
 };
 
 /// How many released owners are remembered.
@@ -186,7 +186,7 @@ impl RedlockClient {
         poll
     }
 
-    fn answer(&self, what: &str, name: &LockName, poll: &YesOrNo) -> Result<bool> {
+    pub(super) fn answer(&self, what: &str, name: &LockName, poll: &YesOrNo) -> Result<bool> {
         poll.answer().ok_or_else(|| {
             let why = poll.failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
             let message = format!(
@@ -248,10 +248,9 @@ impl RedlockClient {
     pub(super) async fn renew(
         &self,
         terms: &Terms,
-        mut share: Share,
         identity: &Identity,
     ) -> Result<Option<(Version, Share)>> {
-        let Terms { ref name, owner, ttl, .. } = *terms;
+        let Terms { ref name, owner, ttl, mut share, .. } = *terms;
         let version = Version::next();
         let (limit, ttl_ms) = (self.limit(ttl), millis(ttl.get()));
         let (keys, owned_by) = (self.keys(name), self.format.owner(owner));
@@ -295,6 +294,35 @@ impl RedlockClient {
             async move { node.downgrade(limit, &call).await }
         });
         lost_unless(self.answer("downgrade", name, &self.poll(asked).await)?, name)
+    }
+
+    pub(super) async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        let details = format::details_of(self.format, &self.holders(name).await?, owner, activity);
+        let mut call = self.call(&DETAILS, name, &self.format.owner(owner));
+        call.arg(details.ok_or_else(|| not_held(name))?);
+        let poll = self.change(&DETAILS, call).await;
+        lost_unless(self.answer("describe the holder of", name, &poll)?, name)
+    }
+
+    /// Which nodes have made the change. It gives all of them a moment, since a read may take any node's word.
+    pub(super) async fn change(&self, script: &'static Script, call: Cmd) -> YesOrNo {
+        let (limit, call) = (self.limit(self.settings.ttl_max), Arc::new(call));
+        let mut asked = self.ask_all(|node| {
+            let call = Arc::clone(&call);
+            async move { node.change(limit, script, &call).await }
+        });
+        let mut poll = YesOrNo::new(self.count());
+        until_decided_and_longer(&mut asked, STRAGGLER_WAIT, |number, answer| {
+            poll.count(number, answer)
+        })
+        .await;
+        finish_in_background(asked);
+        poll
     }
 
     /// An owner that was released never acquires again, unless another process has named it.

@@ -1,6 +1,10 @@
 //! The holders that a majority of the nodes has, and breaking their leases.
 
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use redis::Cmd;
 
@@ -47,7 +51,8 @@ impl RedlockClient {
                 breaking.of(&node.link, limit, &is_meant).await
             }
         });
-        let broken = self.by_owner(self.receive(asked, ErrorKind::Indeterminate).await?);
+        let broken =
+            self.by_owner(self.receive(asked, ErrorKind::Indeterminate, |_, _| false).await?);
         let earliest = self.with_majority(name, broken).into_iter().next();
         Ok(earliest.map(|holder| HolderInfo { broken: true, ..holder }))
     }
@@ -75,7 +80,14 @@ impl RedlockClient {
             let call = Arc::clone(&call);
             async move { node.read_lock(limit, &call).await }
         });
-        Ok(self.by_owner(self.receive(asked, ErrorKind::Unavailable).await?))
+        let length = self.format.owner_len();
+        let alike = |one: &Vec<LockState>, other: &Vec<LockState>| {
+            let [one, other] = [one, other].map(|leases| {
+                leases.iter().map(|seen| seen.owner(length)).collect::<BTreeSet<_>>()
+            });
+            one == other
+        };
+        Ok(self.by_owner(self.receive(asked, ErrorKind::Unavailable, alike).await?))
     }
 
     fn by_owner(&self, nodes: Vec<Vec<LockState>>) -> Leases {

@@ -7,8 +7,11 @@ use std::{
 
 use super::{
     Redlock,
-    ballot::{NodeCalls, finish_in_background, until_decided, until_decided_and_longer},
+    ballot::{
+        NodeCalls, STRAGGLER_WAIT, finish_in_background, until_decided, until_decided_and_longer,
+    },
     client::RedlockClient,
+    script,
 };
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo,
@@ -17,9 +20,6 @@ use crate::{
     kit::error::StoreError,
     spi::{Break, Inspect},
 };
-
-/// How much longer than for a majority a start waits for the others.
-const STRAGGLER_WAIT: Duration = Duration::from_millis(100);
 
 /// A larger difference between the nodes' clocks is logged.
 const SKEW_MAX: Duration = Duration::from_millis(10);
@@ -75,20 +75,25 @@ impl RedlockClient {
     }
 
     /// The answers of the nodes. Without a majority of them, fails with this kind.
-    pub(super) async fn receive<T>(
+    ///
+    /// A majority of answers that are `alike` tells what has a majority, so a node that hangs is not awaited then.
+    pub(super) async fn receive<T: Send + 'static>(
         &self,
         mut asked: NodeCalls<Result<T, RedisError>>,
         kind: ErrorKind,
+        alike: impl Fn(&T, &T) -> bool,
     ) -> Result<Vec<T>> {
         let (mut seen, mut failures) = (Vec::new(), Vec::new());
-        until_decided(&mut asked, |_, answer| {
+        until_decided_and_longer(&mut asked, STRAGGLER_WAIT, |_, answer| {
             match answer {
                 Ok(one) => seen.push(one),
                 Err(error) => failures.push(error),
             }
-            false
+            let count = |last| seen.iter().filter(|one| alike(one, last)).count();
+            seen.last().map_or(0, count) >= self.count().quorum()
         })
         .await;
+        finish_in_background(asked);
         if seen.len() < self.count().quorum() {
             return Err(unanswered(kind, &failures));
         }
@@ -161,7 +166,7 @@ impl Inspect for Redlock {
             let call = call.clone();
             async move { node.read_queue(limit, &call).await }
         });
-        let queues = inner.receive(asked, ErrorKind::Unavailable);
+        let queues = inner.receive(asked, ErrorKind::Unavailable, PartialEq::eq);
         let (queues, holders) = tokio::try_join!(queues, inner.holders(name))?;
         let mut waiters = in_a_majority(queues, inner.count().quorum());
         waiters.retain(|waiter| holders.iter().all(|holder| holder.owner != waiter.id));
@@ -179,6 +184,20 @@ impl Inspect for Redlock {
         when: Break,
     ) -> Result<Option<HolderInfo>> {
         self.inner.break_leases(name, Some(holder), when).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        // The queues also have the entry of a holder, which this list leaves out.
+        let Some(found) = self.waiters(name).await?.into_iter().find(|found| found.id == waiter)
+        else {
+            return Ok(None);
+        };
+        let mut call = self.inner.call(&script::REMOVE_WAITER, name, b"");
+        call.arg(waiter);
+        let poll = self.inner.change(&script::REMOVE_WAITER, call).await;
+        // A waiter that one node has told may have left the others by itself.
+        let is_removed = poll.yes > 0 || self.inner.answer("remove a waiter for", name, &poll)?;
+        Ok(is_removed.then_some(found))
     }
 
     /// There is never anything to remove: all that a lock leaves has an expiry.

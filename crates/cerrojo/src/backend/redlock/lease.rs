@@ -8,7 +8,7 @@ use super::{
     version::{Version, VersionMatch},
 };
 use crate::{
-    Identity, NoToken, Result, Share,
+    Identity, NoToken, Result,
     clock::Instant,
     kit::lease::{Terms, lost_unless, methods_from_terms},
     spi::{Lease, not_held},
@@ -22,8 +22,6 @@ pub struct RedlockLease {
     pub(super) identity: Arc<Identity>,
     /// As it was seen last.
     pub(super) version: Version,
-    /// It differs from the terms after a downgrade.
-    pub(super) share_seen: Share,
     /// Its id in the nodes' queues, if it waited.
     pub(super) queue_id: Option<Vec<u8>>,
     /// The nodes that had not voted yet when it was granted.
@@ -48,8 +46,8 @@ impl Lease for RedlockLease {
 
     async fn renew(&mut self) -> Result<()> {
         let counted_from = Instant::now();
-        let renewed = self.store.renew(&self.terms, self.share_seen, &self.identity).await?;
-        (self.version, self.share_seen) = renewed.ok_or_else(|| not_held(&self.terms.name))?;
+        let renewed = self.store.renew(&self.terms, &self.identity).await?;
+        (self.version, self.terms.share) = renewed.ok_or_else(|| not_held(&self.terms.name))?;
         self.terms.renewed(counted_from);
         Ok(())
     }

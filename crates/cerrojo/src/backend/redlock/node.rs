@@ -89,6 +89,8 @@ pub(super) enum Vote {
     Found(Share),
     /// The earliest holder. Its value is empty if the lock is free, and a reader stands behind a writer.
     Conflicted(LockState),
+    /// The same for a reader behind a writer, whose place in the queue ends so soon unless the writer asks again.
+    BehindWriter(LockState, Duration),
     Failed(Reason),
 }
 
@@ -192,7 +194,10 @@ impl Node {
         match answer.and_then(answer::of_acquire) {
             Ok(Answer::Granted(_)) => Vote::Acquired,
             Ok(Answer::Found(_, share)) => Vote::Found(share),
-            Ok(Answer::Refused(Denial { seen: Some(seen), .. })) => Vote::Conflicted(seen),
+            Ok(Answer::Refused(Denial { seen: Some(seen), ask_again_in })) => match ask_again_in {
+                Duration::ZERO => Vote::Conflicted(seen),
+                place_ends_in => Vote::BehindWriter(seen, place_ends_in),
+            },
             Ok(Answer::Refused(_) | Answer::OtherTotal(_)) => Vote::Failed(Reason::Error(
                 RedisError::Answer("a refusal without a holder".to_owned()),
             )),
@@ -299,6 +304,16 @@ impl Node {
             return Ok(true);
         }
         release_by_itself(&mut exchange, node_release, which).await
+    }
+
+    /// Runs a script that answers whether it has changed something.
+    pub(super) async fn change(
+        &self,
+        limit: Duration,
+        script: &Script,
+        call: &Cmd,
+    ) -> Result<bool, RedisError> {
+        answer::of_change(&self.link.run_within(limit, script, call).await?)
     }
 
     pub(super) async fn read_lock(

@@ -13,7 +13,7 @@ use crate::{
     backend::redis::{
         Format,
         format::shown,
-        timing::{POLL, TICK},
+        timing::{POLL, next_tick},
     },
     clock::Instant,
     kit::{lease::Terms, waiters::Waiter},
@@ -80,7 +80,6 @@ impl RedlockClient {
             return Ok(RedlockLease {
                 store: Arc::clone(self),
                 terms: Terms { share, ..terms },
-                share_seen: share,
                 identity: Arc::clone(identity),
                 version: Version::first(),
                 queue_id: queue_id.map(<[u8]>::to_vec),
@@ -130,6 +129,10 @@ impl QueueEntry {
         Self { id, waiter: None, backoff: Backoff::default() }
     }
 
+    pub(super) fn is_removed(&self) -> bool {
+        self.waiter.as_ref().is_some_and(Waiter::is_removed)
+    }
+
     /// The pause before the next round, unless a notification comes first. `None`: too few nodes vote, and no
     /// quarantine will end that.
     pub(super) fn again_in(&mut self, failed: &Failed, format: Format) -> Option<Duration> {
@@ -142,8 +145,8 @@ impl QueueEntry {
         if tally.holder(format.owner_len()).is_some() {
             self.backoff = Backoff::default();
             // Another library's release sends no notification.
-            let look = if format.is_foreign() { POLL } else { TICK };
-            return Some(Duration::from_millis(free_in + 1).min(rng::jitter(look)));
+            let look = if format.is_foreign() { rng::jitter(POLL) } else { next_tick() };
+            return Some(Duration::from_millis(free_in + 1).min(look).min(tally.place_ends_in));
         }
         // No client has a majority: exponential back-off with jitter, from about one round trip.
         let first = (*took).clamp(RETRY.first, RETRY.max);

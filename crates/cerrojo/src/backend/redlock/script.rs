@@ -34,11 +34,12 @@ macro_rules! script {
     };
 }
 
-// Beside these the scripts of a single server serve: HOLDER and WAITERS.
+// Beside these the scripts of a single server serve: HOLDER, WAITERS and DETAILS.
 script!(ACQUIRE, ["../redis/lua/deadline.lua", "../redis/lua/rights.lua"], "lua/acquire.lua");
 script!(RELEASE, ["lua/release_quickly.lua"], "lua/release.lua");
 script!(RENEW_SHARE, [], "lua/renew_share.lua");
 script!(DOWNGRADE, [], "lua/downgrade.lua");
+script!(REMOVE_WAITER, [], "../redis/lua/remove_waiter.lua");
 script!(BREAK, [], "../redis/lua/break.lua");
 
 pub(super) static TAKE: LazyLock<Script> = LazyLock::new(|| {

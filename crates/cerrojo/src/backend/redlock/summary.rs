@@ -68,13 +68,23 @@ pub struct Failure {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { status, acquired, conflicted, failures } = self;
-        let what = match status {
-            Status::Conflicted => "conflicted",
-            Status::NoQuorum => "no quorum",
-            Status::Expired => "expired",
-        };
-        let failed = failures.len();
-        write!(f, "{what}: acquired {acquired}, conflicted {conflicted}, failed {failed}")?;
+        let nodes =
+            |count: usize| if count == 1 { "1 node".to_owned() } else { format!("{count} nodes") };
+        match (status, acquired) {
+            (Status::Conflicted, 0) => write!(f, "{} refused it", nodes(*conflicted))?,
+            (Status::Conflicted, _) => {
+                write!(f, "{} refused it, and only {acquired} granted it", nodes(*conflicted))?;
+            }
+            (Status::NoQuorum, _) if acquired + conflicted == 0 => {
+                f.write_str("there is no quorum, since no node voted")?;
+            }
+            (Status::NoQuorum, _) => {
+                write!(f, "there is no quorum, since only {} voted", nodes(acquired + conflicted))?;
+            }
+            (Status::Expired, _) => {
+                write!(f, "{} granted it, but too slowly for its TTL", nodes(*acquired))?;
+            }
+        }
         failures.iter().try_for_each(|failure| write!(f, "; {}: {}", failure.node, failure.why))
     }
 }
@@ -97,7 +107,7 @@ mod tests {
         };
         assert_eq!(
             summary.to_string(),
-            "no quorum: acquired 1, conflicted 0, failed 1; h:1: refused"
+            "there is no quorum, since only 1 node voted; h:1: refused"
         );
     }
 }

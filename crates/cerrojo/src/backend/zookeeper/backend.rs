@@ -15,7 +15,8 @@ use super::{
     tree::Tree,
 };
 use crate::{
-    LockName, OwnerId, Result, Share, StoreId, Ttl,
+    Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    kit::lease::lost_unless,
     kit::{
         error::StoreError,
         sessions::{SessionEnd, SessionRuntime, SessionStore, Sessions, Sharing, WAITER_TTL},
@@ -259,6 +260,10 @@ impl SessionStore for ZooKeeperStore {
         true
     }
 
+    fn tries_without_entry(&self) -> bool {
+        true
+    }
+
     fn has_shares(&self) -> bool {
         true
     }
@@ -267,6 +272,19 @@ impl SessionStore for ZooKeeperStore {
         let (tree, hold) = (&*self.tree, (name, owner));
         self.change(|connection| async move { holders::downgrade(&connection, tree, hold).await })
             .await
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        let (tree, hold) = (&*self.tree, (name, owner));
+        let set = |connection| async move {
+            holders::set_activity(&connection, tree, hold, activity).await
+        };
+        lost_unless(self.change(set).await?, name)
     }
 
     async fn open(&self, ttl: Ttl, end: SessionEnd) -> Result<ZooKeeperSession> {

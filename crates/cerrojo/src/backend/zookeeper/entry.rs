@@ -12,7 +12,7 @@ use crate::{
 pub struct Entry {
     /// That of the lock's node, a slash, and its own name there.
     path: Box<str>,
-    /// As it was when the entry was made or found.
+    /// By the last read.
     pub(super) share: Share,
     /// With the names of the entries that block it.
     pub(super) outlook: Outlook<Box<str>>,
@@ -20,6 +20,8 @@ pub struct Entry {
     pub(super) number: NonZeroU64,
     /// Whether only the first entry was watched.
     is_next: bool,
+    /// Whether the last read has found the mark of an operator who removes the waiter.
+    pub(super) is_dismissed: bool,
 }
 
 impl fmt::Debug for Entry {
@@ -32,7 +34,14 @@ impl fmt::Debug for Entry {
 impl Entry {
     pub(super) fn new(lock: &str, node: &str, number: NonZeroU64, share: Share) -> Self {
         let path = path(lock, node);
-        Self { path, share, outlook: Outlook::unknown(), number, is_next: false }
+        Self {
+            path,
+            share,
+            outlook: Outlook::unknown(),
+            number,
+            is_next: false,
+            is_dismissed: false,
+        }
     }
 
     pub(super) fn path(&self) -> &str {

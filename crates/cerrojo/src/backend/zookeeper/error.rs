@@ -83,6 +83,10 @@ pub(super) enum ZkError {
     )]
     Foreign(String),
     #[error(
+        "the waiter {0} belongs to another program or to Cerrojo 0.1.0, and cannot be told to leave: stop that program"
+    )]
+    ForeignWaiter(String),
+    #[error(
         "the lock is broken, and may stay held until its TTL ends or this call is repeated: {0}"
     )]
     OnlyBroken(#[source] Box<Self>),
@@ -131,6 +135,7 @@ impl StoreError for ZkError {
             | Self::Forked
             | Self::TtlTooLong { .. }
             | Self::Foreign(_)
+            | Self::ForeignWaiter(_)
             | Self::TooLarge(_)
             | Self::Write(..)
             | Self::OnlyReads(_)

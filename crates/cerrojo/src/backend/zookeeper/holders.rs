@@ -1,4 +1,4 @@
-//! Finding the entry by which an owner holds a lock, and downgrading it.
+//! Finding the entry by which an owner holds a lock, and changing its note.
 
 use super::{
     connection::{Connection, Content},
@@ -6,9 +6,9 @@ use super::{
     queue::{Queue, asked_share},
     tree::Tree,
 };
-use crate::{LockName, OwnerId, Share, kit::note::Note};
+use crate::{Activity, LockName, OwnerId, Share, kit::note::Note};
 
-/// How often a downgrade is tried while the entry keeps changing.
+/// How often a change is tried while the entry keeps changing.
 const TRIES_MAX: usize = 5;
 
 /// What a queue and its entries say of an owner.
@@ -69,8 +69,34 @@ pub(super) async fn hold_of(
 pub(super) async fn downgrade(
     connection: &Connection,
     tree: &Tree,
-    (name, owner): (&LockName, OwnerId),
+    hold: (&LockName, OwnerId),
 ) -> Result<Option<Share>, ZkError> {
+    change_note(connection, tree, hold, |mut note, share| {
+        note.downgraded |= share.is_exclusive();
+        (note, if share.is_exclusive() { Share::Shared } else { share })
+    })
+    .await
+}
+
+/// False: the lock is not held, or is broken.
+pub(super) async fn set_activity(
+    connection: &Connection,
+    tree: &Tree,
+    hold: (&LockName, OwnerId),
+    activity: Option<&Activity>,
+) -> Result<bool, ZkError> {
+    Ok(change_note(connection, tree, hold, |note, _| (note.with_activity(activity), ()))
+        .await?
+        .is_some())
+}
+
+/// Writes the note that `change` makes of the holder's note and share, unless it is the same. `None`: the lock is not held, or is broken.
+async fn change_note<T>(
+    connection: &Connection,
+    tree: &Tree,
+    (name, owner): (&LockName, OwnerId),
+    change: impl Fn(Note, Share) -> (Note, T),
+) -> Result<Option<T>, ZkError> {
     let (lock, mut lost) = (tree.lock(name), None);
     for _ in 0..TRIES_MAX {
         let queue = connection.settled_queue(tree, &lock).await?;
@@ -79,16 +105,15 @@ pub(super) async fn downgrade(
             Hold::None => return Ok(None),
             Hold::Changed => continue,
         };
-        let Some(mut note) = Note::read(&content).filter(|note| !note.broken) else {
+        let Some(before) = Note::read(&content).filter(|note| !note.broken) else {
             return Ok(None);
         };
-        let share = share_of(&node, &content);
-        if !share.is_exclusive() {
-            return Ok(Some(share));
+        let (note, result) = change(before.clone(), share_of(&node, &content));
+        if note == before {
+            return Ok(Some(result));
         }
-        note.downgraded = true;
         match connection.replace(&format!("{lock}/{node}"), &note.to_bytes(), &stat).await {
-            Ok(true) => return Ok(Some(Share::Shared)),
+            Ok(true) => return Ok(Some(result)),
             Ok(false) => {}
             // The next read shows whether it was done.
             Err(error) if error.is_connection_loss() => lost = Some(error),

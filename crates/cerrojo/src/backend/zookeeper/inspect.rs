@@ -30,6 +30,12 @@ struct Seen {
     holder: HolderInfo,
 }
 
+impl Seen {
+    fn into_waiter(self) -> WaiterInfo {
+        WaiterInfo::of_entry(self.holder, u64::try_from(self.content.1.ctime).ok())
+    }
+}
+
 fn holder(name: &LockName, entry: &str, (content, stat): &Content) -> HolderInfo {
     let token = u64::try_from(stat.czxid).ok();
     match (owner_of(entry), Note::read(content)) {
@@ -39,6 +45,7 @@ fn holder(name: &LockName, entry: &str, (content, stat): &Content) -> HolderInfo
             HolderInfo {
                 token: note.token.map(Into::into).or(token),
                 identity: note.identity(),
+                activity: note.activity(),
                 broken: is_broken,
                 share: share_of(entry, content),
                 ..HolderInfo::new(name.clone(), &owner)
@@ -157,7 +164,7 @@ impl ZooKeeperStore {
         &self,
         connection: &Connection,
         name: &LockName,
-    ) -> Result<Vec<WaiterInfo>, ZkError> {
+    ) -> Result<Vec<Seen>, ZkError> {
         let (lock, mut waiters) = (self.tree.lock(name), Vec::new());
         let mut queue = connection.queue(&lock).await?;
         if let Some(next) = queue.waiters().first().cloned() {
@@ -165,10 +172,29 @@ impl ZooKeeperStore {
         }
         let entries = queue.waiters();
         for page in entries.get(..WaiterInfo::LISTED_MAX).unwrap_or(entries).chunks(PAGE) {
-            let found = self.follow(connection, name, page).await?;
-            waiters.extend(found.into_iter().map(|seen| WaiterInfo::of_entry(seen.holder)));
+            waiters.extend(self.follow(connection, name, page).await?);
         }
         Ok(waiters)
+    }
+
+    /// Retries while the waiter's entry changes.
+    async fn dismiss(
+        &self,
+        connection: &Connection,
+        name: &LockName,
+        id: &str,
+    ) -> Result<Option<WaiterInfo>, ZkError> {
+        for _ in 0..TRIES_MAX {
+            let waiters = self.waiters_of(connection, name).await?;
+            let Some(meant) = waiters.into_iter().find(|seen| seen.holder.owner == id) else {
+                return Ok(None);
+            };
+            let path = format!("{}/{}", self.tree.lock(name), meant.node);
+            if removal::dismiss(connection, &path, &meant.content).await? {
+                return Ok(Some(meant.into_waiter()));
+            }
+        }
+        Err(ZkError::KeptChanging(name.clone()))
     }
 
     async fn holder_of_each(
@@ -314,7 +340,8 @@ impl Inspect for ZooKeeperStore {
     }
 
     async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
-        self.ask(|connection| async move { self.waiters_of(&connection, name).await }).await
+        let look = |connection| async move { self.waiters_of(&connection, name).await };
+        Ok(self.ask(look).await?.into_iter().map(Seen::into_waiter).collect())
     }
 
     async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
@@ -334,6 +361,10 @@ impl Inspect for ZooKeeperStore {
         let look = |connection| async move { self.holders_of(&connection, name).await };
         let meant = self.ask(look).await?.into_iter().find(|seen| seen.holder.owner == holder);
         self.break_grants(name, meant.as_slice(), when).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.change(|connection| async move { self.dismiss(&connection, name, waiter).await }).await
     }
 
     /// The servers remove empty nodes themselves, but not at once.

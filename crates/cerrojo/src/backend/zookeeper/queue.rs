@@ -94,6 +94,13 @@ impl Queue {
         })
     }
 
+    /// Adds an entry that is not made yet, and returns its name.
+    pub(super) fn suppose(&mut self, prefix: &str, share: Share) -> String {
+        let node = new_name(prefix, share) + &"0".repeat(DIGITS);
+        self.entries.push(node.clone());
+        node
+    }
+
     pub(super) fn downgrade_first(&mut self) {
         self.is_downgraded = true;
     }

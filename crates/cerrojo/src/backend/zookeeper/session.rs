@@ -17,9 +17,10 @@ use super::{
     connection::{Connection, Content, NewEntry, next_event, until_ended},
     entry::Entry,
     error::ZkError,
-    holders::{Hold, hold_of, share_of},
+    holders::{Hold, hold_of, is_downgraded, share_of},
     position::position_in,
-    queue,
+    queue::{self, Queue},
+    removal,
     shared_connection::SharedConnection,
     tree::Tree,
 };
@@ -28,9 +29,9 @@ use crate::{
     clock::Instant,
     kit::{
         note::Note,
-        sessions::{HeldEntry, Outlook, Position, Session, SessionRuntime},
+        sessions::{Dismissal, HeldEntry, Outlook, Position, Session, SessionRuntime},
     },
-    spi::Request,
+    spi::{Admission, Request, other_total},
 };
 
 /// How often a step is tried while the lock's node disappears or the entry keeps changing.
@@ -110,6 +111,44 @@ impl ZooKeeperSession {
         answer.map_err(|error| self.tree.error(error.of_session()))
     }
 
+    /// What the queue says to a request before that has an entry. Our server's word is enough to go on, but not to refuse.
+    async fn admission(&self, request: &Request) -> Result<Admission, ZkError> {
+        let (connection, lock) = (self.connection()?, self.tree.lock(request.name()));
+        match self.admission_by(&connection, request, connection.local_queue(&lock).await?).await? {
+            Admission::Enter => Ok(Admission::Enter),
+            _ => {
+                self.admission_by(
+                    &connection,
+                    request,
+                    connection.settled_queue(&self.tree, &lock).await?,
+                )
+                .await
+            }
+        }
+    }
+
+    async fn admission_by(
+        &self,
+        connection: &Connection,
+        request: &Request,
+        mut queue: Queue,
+    ) -> Result<Admission, ZkError> {
+        let prefix = queue::prefix(request.owner(), self.number);
+        if !queue.with(&prefix).is_empty() {
+            return Ok(Admission::Enter);
+        }
+        let node = queue.suppose(&prefix, request.share());
+        let mut entry =
+            Entry::new(&self.tree.lock(request.name()), &node, NonZeroU64::MIN, request.share());
+        Ok(match position_in(connection, &mut entry, queue).await? {
+            Position::Behind => {
+                entry.outlook.other_total.map_or(Admission::Wait, Admission::OtherTotal)
+            }
+            // Gone: the queue was read again, since its first entry has changed.
+            Position::First | Position::Gone => Admission::Enter,
+        })
+    }
+
     /// Always creates an entry. The leader orders it after this owner's earlier requests, so the following read shows
     /// their entries too. The oldest one is kept.
     async fn make(&self, request: &Request) -> Result<(Entry, Position), ZkError> {
@@ -146,7 +185,9 @@ impl ZooKeeperSession {
         prefix: &str,
         request: &Request,
     ) -> Result<NewEntry, ZkError> {
-        let mut note = Note::new(request.identity());
+        let identity = request.identity();
+        let mut note =
+            if request.is_waiting() { Note::of_waiter(identity) } else { Note::new(identity) };
         note.ttl_ms = Some(self.ttl_ms());
         let note = note.to_bytes();
         let name = queue::new_name(prefix, request.share());
@@ -188,6 +229,9 @@ impl ZooKeeperSession {
         if entry.outlook.holds() {
             let content =
                 self.as_heartbeat(self.read_in_batch(connection, entry.path().into())).await?;
+            if content.as_ref().is_some_and(|(content, _)| is_downgraded(content)) {
+                entry.share = Share::Shared;
+            }
             return Ok(if is_unbroken(content.as_ref())? {
                 Position::First
             } else {
@@ -197,6 +241,7 @@ impl ZooKeeperSession {
         let (lock, _) = entry.parts();
         let (queue, content) = self.as_heartbeat(connection.queue_with(lock, entry.path())).await?;
         if !is_unbroken(content.as_ref())? {
+            entry.is_dismissed = content.is_some_and(|(content, _)| Note::is_dismissal(&content));
             return Ok(Position::Gone);
         }
         position_in(&connection, entry, queue).await
@@ -223,6 +268,15 @@ impl ZooKeeperSession {
         }
         let queue = self.connection()?.local_queue(entry.parts().0).await?;
         Ok(entry.position(&queue))
+    }
+
+    /// The position of a waiter whose turn has come. The list of the queue does not show an operator's mark.
+    async fn unless_dismissed(&self, entry: &mut Entry) -> Result<Position, ZkError> {
+        let Some((content, _)) = self.connection()?.read(entry.path()).await? else {
+            return Ok(Position::Gone);
+        };
+        entry.is_dismissed = Note::is_dismissal(&content);
+        Ok(if entry.is_dismissed { Position::Gone } else { Position::First })
     }
 
     async fn remove_all_of(&self, name: &LockName, owner: OwnerId) -> Result<bool, ZkError> {
@@ -321,6 +375,15 @@ impl Session for ZooKeeperSession {
     }
 
     async fn enter(&self, request: &Request) -> Result<Option<(Entry, Position)>> {
+        if !request.is_waiting() {
+            match self.convert(Box::pin(self.admission(request)).await)? {
+                Admission::Enter => {}
+                Admission::Wait => return Ok(None),
+                Admission::OtherTotal(total) => {
+                    return Err(other_total(request.name(), request.share(), total));
+                }
+            }
+        }
         self.convert(Box::pin(self.make(request)).await).map(Some)
     }
 
@@ -334,7 +397,18 @@ impl Session for ZooKeeperSession {
             Share::Exclusive => Box::pin(self.wait_for_predecessor(entry)).await,
             _ => Box::pin(self.wait_for_room(entry)).await,
         };
-        self.convert(position)
+        match self.convert(position)? {
+            Position::First => self.convert(Box::pin(self.unless_dismissed(entry)).await),
+            position => Ok(position),
+        }
+    }
+
+    fn dismissal(&self, entry: &Entry) -> Dismissal {
+        Box::pin(removal::until_dismissed(self.connection.clone(), entry.path().into()))
+    }
+
+    fn is_dismissed(&self, entry: &Entry) -> bool {
+        entry.is_dismissed
     }
 
     fn number(&self, entry: &Entry) -> NonZeroU64 {

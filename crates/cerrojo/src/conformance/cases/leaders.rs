@@ -10,7 +10,7 @@ use super::super::{
     site::{Site, job},
     verdict::{Failure, Verdict, check},
 };
-use crate::{Break, Leaders, Locker, Ttl, spi::Backend};
+use crate::{Break, Leaders, Locker, Ttl, clock, spi::Backend};
 
 /// A term that has begun. It ends when `resign` is used or dropped, and `resign` is closed when the term has ended.
 struct Term {
@@ -80,4 +80,30 @@ pub(super) async fn leaders_take_turns_stand_again_and_are_seen<H: Harness>(
     };
     tokio::try_join!(story, candidates.0, candidates.1)?;
     Ok(())
+}
+
+// Proves: leaders
+pub(super) async fn a_leader_that_resigns_lets_another_win<H: Harness>(site: Site<H>) -> Verdict {
+    let (one, two) = (site.locker().await?, site.locker().await?);
+    let ((sender, mut terms), ttl) = (mpsc::unbounded_channel(), site.short_ttl());
+    let candidates = (stand(&one, "one", ttl, sender.clone()), stand(&two, "two", ttl, sender));
+    let story = async {
+        let (mut term, mut changes) = (next_term(&mut terms).await?, 0);
+        for _ in 0..4 {
+            // The other candidate stands by then.
+            clock::sleep(one.stand_back(ttl) + Duration::from_millis(200)).await;
+            let last = term.candidate;
+            check!(term.resign.send(ControlFlow::Continue(())).is_ok(), "the term ended by itself");
+            term = next_term(&mut terms).await?;
+            changes += usize::from(term.candidate != last);
+        }
+        // A busy machine may delay the other one once.
+        check!(changes >= 3, "{changes} of 4 terms went to the other candidate");
+        Ok(())
+    };
+    tokio::select! {
+        verdict = story => verdict,
+        verdict = candidates.0 => verdict,
+        verdict = candidates.1 => verdict,
+    }
 }

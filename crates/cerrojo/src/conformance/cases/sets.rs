@@ -48,6 +48,37 @@ pub(super) async fn a_set_is_lost_with_any_name_and_releases_the_rest<H: Harness
     Ok(other.acquire_all(["a", "b", "c"]).wait(PATIENCE).await?.release().await?)
 }
 
+// Proves: any-name
+pub(super) async fn a_choice_gets_one_name_and_leaves_the_others_free<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
+    let (locker, other, ttl) = (site.locker().await?, site.locker().await?, site.short_ttl());
+    let (names, first) = (["c", "a", "b"], other.acquire("c").ttl(ttl).await?);
+    let free = locker.acquire_any(names).ttl(ttl).await?;
+    check!(free.name().as_str() == "a", "{free:?} is not the first that was free");
+    free.release().await?;
+    let rest = other.acquire_all(["a", "b"]).ttl(ttl).wait(PATIENCE).await?;
+    let refused = locker.acquire_any(names).wait(Duration::from_millis(100)).await;
+    check!(
+        refused.as_ref().is_err_and(|error| error.kind() == ErrorKind::Contended),
+        "{refused:?}"
+    );
+    // Two names become free at once, while it waits.
+    let releases = async {
+        clock::sleep(Duration::from_millis(300)).await;
+        rest.release().await
+    };
+    let (one, released) =
+        tokio::join!(locker.acquire_any(names).ttl(site.long_ttl()).wait(PATIENCE), releases);
+    let one = released.and(one)?;
+    first.release().await?;
+    for name in names.into_iter().filter(|name| *name != one.name().as_str()) {
+        let free = other.try_acquire(name).await;
+        check!(free.is_ok(), "`{name}` is not free beside {one:?}: {free:?}");
+    }
+    Ok(one.release().await?)
+}
+
 /// Three of the names, in an order that differs between processes and rounds.
 fn set_of(process: usize, round: usize) -> Vec<&'static str> {
     let step = 1 + process % (NAMES.len() - 1);

@@ -5,6 +5,7 @@ pub(super) mod downgrade;
 pub(super) mod leases;
 pub(super) mod permits;
 pub(super) mod readers;
+pub(super) mod reasons;
 
 use std::time::Duration;
 

@@ -7,12 +7,13 @@ use tokio::sync::Semaphore;
 use super::{
     SessionStore,
     client::{Client, TRIES_MAX, ended_too_soon, remove_all},
+    contention::Contention,
     lease::SessionLease,
     pool::{Pool, Sharing},
-    waiting::{Entered, Outcome},
+    waiting::Outcome,
 };
 use crate::{
-    HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
+    Activity, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
     kit::{lease::lost_unless, mutex::Mutex},
     spi::{
         Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held,
@@ -52,6 +53,7 @@ impl<S: SessionStore> Sessions<S> {
                 sharing,
                 uncertain: Mutex::default(),
                 moving: Semaphore::new(MOVING_MAX),
+                contention: Contention::default(),
             }),
         }
     }
@@ -83,19 +85,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
             if tries >= TRIES_MAX && request.while_waiting(clock::sleep(PAUSE)).await.is_none() {
                 break;
             }
-            let slot = Box::pin(client.session_for(request)).await?;
-            if request.is_owner_shared() {
-                // An earlier request of this owner may have left a removal, which must not take the new entry.
-                Box::pin(slot.cancel_removals(request.owner())).await;
-            }
-            let entering = Box::pin(client.enter(&slot, request));
-            let entered = client.in_session(&slot, request, entering).await?;
-            let outcome = match entered {
-                Some(Entered::Done(outcome)) => outcome,
-                Some(Entered::Behind(entry)) => Box::pin(client.wait(slot, request, entry)).await?,
-                None => Outcome::Gone,
-            };
-            match outcome {
+            match client.attempt(request).await? {
                 Outcome::Granted(lease) => return Ok(Acquired::Granted(lease)),
                 Outcome::Refused => {
                     // The refusal is certain even if the holder cannot be read.
@@ -105,6 +95,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
                 Outcome::OtherTotal(total) => {
                     return Err(other_total(request.name(), request.share(), total));
                 }
+                Outcome::Removed => return Ok(Acquired::Refused(Refusal::removed())),
                 Outcome::Gone => {}
             }
         }
@@ -139,6 +130,15 @@ impl<S: SessionStore> Backend for Sessions<S> {
             Some(_) => Err(no_downgrade(name)),
             None => Err(not_held(name)),
         }
+    }
+
+    async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.client.store.set_activity(name, owner, activity).await
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -195,6 +195,10 @@ impl<S: SessionStore> Inspect for Sessions<S> {
         when: Break,
     ) -> Result<Option<HolderInfo>> {
         self.client.store.break_holder(name, holder, when).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        self.client.store.break_waiter(name, waiter).await
     }
 
     async fn prune(&self) -> Result<u64> {

@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use super::{
     Session, SessionStore,
     cleanup::Target,
+    contention::Contention,
     live::{LiveSession, Reservation},
     pool::{self, Pool, Sharing},
 };
@@ -40,6 +41,7 @@ pub(super) struct Client<S: SessionStore> {
     pub(super) uncertain: Mutex<UncertainByOwner<S>>,
     /// Limits how many entries change their session at a time.
     pub(super) moving: Semaphore,
+    pub(super) contention: Contention,
 }
 
 type UncertainByOwner<S> = HashMap<OwnerId, Uncertain<<S as SessionStore>::Session>>;
@@ -111,8 +113,8 @@ impl<S: SessionStore> Client<S> {
         error.kind() == ErrorKind::Unavailable && self.store.has_few_sessions()
     }
 
-    /// The session in which the owner may have an entry already, or else the one for its TTL.
-    pub(super) async fn session_for(&self, request: &Request) -> Result<SlotOf<S>> {
+    /// The session in which the owner may have an entry already. `None`: it has none.
+    pub(super) async fn earlier_session(&self, request: &Request) -> Result<Option<SlotOf<S>>> {
         let Uncertain { mut sessions, has_moved } =
             self.uncertain.lock().remove(&request.owner()).unwrap_or_default();
         sessions.retain(|live| !live.has_ended());
@@ -122,7 +124,7 @@ impl<S: SessionStore> Client<S> {
             let guard = live.removal_guard(all_of(request), Instant::now());
             live.cancel_removals(request.owner()).await;
             guard.disarm();
-            return Ok(self.slot(live, request));
+            return Ok(Some(self.slot(live, request)));
         }
         for live in &sessions {
             let cleared = remove_all(live, request.name(), request.owner()).await;
@@ -134,7 +136,7 @@ impl<S: SessionStore> Client<S> {
                 return Err(error);
             }
         }
-        Ok(self.slot(&self.session_asked(request, request.ttl()).await?, request))
+        Ok(None)
     }
 
     pub(super) fn slot(&self, live: &Arc<LiveSession<S::Session>>, request: &Request) -> SlotOf<S> {

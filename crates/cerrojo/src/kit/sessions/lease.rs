@@ -25,7 +25,7 @@ pub struct SessionLease<S: SessionStore> {
     pub(super) attached: Option<Attached<S::Session>>,
     pub(super) length: Length,
     pub(super) number: NonZeroU64,
-    /// As it was granted or resumed. Only the store knows of a later downgrade.
+    /// By the store's last answer.
     pub(super) share: Share,
     pub(super) counted_from: Instant,
 }
@@ -112,6 +112,7 @@ impl<S: SessionStore> SessionLease<S> {
     async fn follow(&mut self) -> Result<()> {
         let mut found = self.client.resume(&self.name, self.owner, self.length.ttl).await?;
         (self.attached, self.counted_from) = (found.attached.take(), found.counted_from);
+        self.share = found.share;
         Ok(())
     }
 }
@@ -158,6 +159,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
             return Box::pin(self.follow()).await;
         }
         self.counted_from = sent.min(heartbeat? + spare);
+        self.share = live.session.share(entry);
         Ok(())
     }
 

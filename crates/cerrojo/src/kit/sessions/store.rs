@@ -1,16 +1,19 @@
 //! The traits that a store with sessions implements.
 
-use std::{fmt::Debug, future::Future, num::NonZeroU64, ops::Range, time::Duration};
+use std::{fmt::Debug, future::Future, num::NonZeroU64, ops::Range, pin::Pin, time::Duration};
 
 use super::runtime::SessionRuntime;
 use crate::{
-    LockName, OwnerId, Result, Share, StoreId, Ttl,
+    Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::Instant,
     spi::{Inspect, Request},
 };
 
 /// How much the entries of a session may [weigh](SessionStore::weight) together.
 pub const WEIGHT_MAX: usize = 512 * 1024;
+
+/// See [`Session::dismissal`].
+pub type Dismissal = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A store that keeps entries in order. Each entry belongs to a session.
 ///
@@ -55,6 +58,12 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether [`Session::enter`] refuses a request that does not wait without making an entry, and [`Session::take`] moves an entry;
+    /// false by default. A waiter then has no entry in a long session, not even for a moment.
+    fn tries_without_entry(&self) -> bool {
+        false
+    }
+
     /// Whether entries may be readers and permits; false by default. Such a store also implements [`downgrade`](Self::downgrade),
     /// [`Session::share`], [`Session::other_total`], [`Inspect::holders`] and [`Inspect::break_holder`].
     fn has_shares(&self) -> bool {
@@ -78,6 +87,17 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
     ) -> impl Future<Output = Result<Option<Share>>> + Send {
         let _ = (name, owner);
         std::future::ready(Ok(None))
+    }
+
+    /// As [`Backend::set_activity`](crate::spi::Backend::set_activity), also for errors and cancel safety.
+    fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        let _ = (name, owner, activity);
+        std::future::ready(Ok(()))
     }
 
     /// Opens a session that outlives its last heartbeat by `ttl`, or by more if the store grants nothing shorter.
@@ -174,10 +194,22 @@ pub trait Session: Debug + Send + Sync + 'static {
     /// Waits until an entry that blocks this one has gone or changed, then reads the position.
     fn news(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;
 
+    /// Ready when [`Inspect::break_waiter`] has marked this waiting entry, which its owner then removes. Default: never.
+    fn dismissal(&self, entry: &Self::Entry) -> Dismissal {
+        let _ = entry;
+        Box::pin(std::future::pending())
+    }
+
+    /// Whether the last read has found that mark, and so [`Position::Gone`]. Default: false.
+    fn is_dismissed(&self, entry: &Self::Entry) -> bool {
+        let _ = entry;
+        false
+    }
+
     /// The fencing token of this entry.
     fn number(&self, entry: &Self::Entry) -> NonZeroU64;
 
-    /// What the entry took of its name when it was made or found. Default: all of it.
+    /// What the entry takes of its name, by the last read. Default: all of it.
     fn share(&self, entry: &Self::Entry) -> Share {
         let _ = entry;
         Share::Exclusive

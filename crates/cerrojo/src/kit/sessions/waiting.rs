@@ -6,7 +6,7 @@
 use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
-    Position, Session, SessionStore,
+    Dismissal, Position, Session, SessionStore,
     cleanup::Target,
     client::{Client, SlotOf, TRIES_MAX, all_of},
     lease::SessionLease,
@@ -24,8 +24,8 @@ use crate::{
 const RECHECK: Duration = Duration::from_secs(20);
 /// The TTL of a waiter's session, if the store grants it. A short pause of a process or store costs no position.
 pub(crate) const WAITER_TTL: Duration = Duration::from_secs(6);
-/// How long a waiter stays in the session in which it has asked.
-const MOMENT: Duration = Duration::from_millis(100);
+/// A shorter wait does not watch its own entry for a dismissal.
+const DISMISSAL_AFTER: Duration = Duration::from_secs(1);
 /// The pause between checks while the store cannot be reached.
 const PAUSE: Duration = Duration::from_millis(300);
 
@@ -35,15 +35,10 @@ pub(super) enum Outcome<S: SessionStore> {
     Refused,
     /// The name has this number of permits, and the request names another.
     OtherTotal(u32),
+    /// An operator has removed the waiter.
+    Removed,
     /// The entry has disappeared, alone or with its session. The request starts again.
     Gone,
-}
-
-/// The state of a request after it has joined the queue.
-pub(super) enum Entered<S: SessionStore> {
-    Done(Outcome<S>),
-    /// Another entry is ahead.
-    Behind(EntryOf<S>),
 }
 
 /// The result of one step of waiting.
@@ -75,34 +70,7 @@ impl<S: SessionStore> MovedWaiter<S> {
 }
 
 impl<S: SessionStore> Client<S> {
-    pub(super) async fn enter(
-        self: &Arc<Self>,
-        live: &SlotOf<S>,
-        request: &Request,
-    ) -> Result<Entered<S>> {
-        // In one round trip.
-        let (entered, heartbeat) =
-            tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
-        let Some((entry, position)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
-        heartbeat?;
-        Ok(match position {
-            Position::First => Entered::Done(self.granted(live, request, entry).await?),
-            // Only a new entry is refused. Later, an entry with another number is one that is about to leave.
-            Position::Behind => match live.session.other_total(&entry) {
-                Some(total) => {
-                    leave(live, request, entry).await?;
-                    Entered::Done(Outcome::OtherTotal(total))
-                }
-                None => Entered::Behind(entry),
-            },
-            Position::Gone => {
-                leave(live, request, entry).await?;
-                Entered::Done(Outcome::Gone)
-            }
-        })
-    }
-
-    async fn granted(
+    pub(super) async fn granted(
         self: &Arc<Self>,
         live: &SlotOf<S>,
         request: &Request,
@@ -117,24 +85,20 @@ impl<S: SessionStore> Client<S> {
         Ok(Outcome::Granted(lease))
     }
 
-    /// Waits until the entry may enter or has gone, or the request ends.
+    /// Waits until the entry, which has this position, may enter or has gone, or the request ends.
     pub(super) async fn wait(
         self: &Arc<Self>,
         live: SlotOf<S>,
         request: &Request,
-        entry: EntryOf<S>,
+        (entry, position): (EntryOf<S>, Position),
     ) -> Result<Outcome<S>> {
-        let soon = Box::pin(self.wait_a_moment(&live, request, entry));
-        match self.in_session(&live, request, soon).await? {
-            Some(Entered::Behind(entry)) => {
-                let made_in = Arc::downgrade(&live.session());
-                let outcome = self.wait_on(live, request, entry).await;
-                self.mark_moved(request, &made_in);
-                outcome
-            }
-            Some(Entered::Done(outcome)) => Ok(outcome),
-            None => Ok(Outcome::Gone),
-        }
+        let made_in = Arc::downgrade(&live.session());
+        let outcome = match position {
+            Position::First => Box::pin(self.take_turn(live, request, entry)).await,
+            _ => self.wait_on(live, request, entry).await,
+        };
+        self.mark_moved(request, &made_in);
+        outcome
     }
 
     /// Waits in a short session, as soon as there is one.
@@ -144,43 +108,39 @@ impl<S: SessionStore> Client<S> {
         request: &Request,
         mut entry: EntryOf<S>,
     ) -> Result<Outcome<S>> {
-        let mut entry = loop {
+        let mut dismissal = None;
+        loop {
             let moving = Box::pin(self.move_to_short_session(&at, request, &mut entry));
             let moved = keep_alive_during(&at, request, moving).await?;
+            let same_entry = dismissal.take().filter(|_| matches!(moved, MovedWaiter::Not));
             let Some(slot) = moved.from(at) else { return Ok(Outcome::Gone) };
             at = slot;
-            match self
-                .in_session(&at, request, Box::pin(self.wait_step(&at, request, entry)))
-                .await?
-            {
-                Some(Step::First(first)) => break first,
+            let dismissal =
+                dismissal.insert(same_entry.unwrap_or_else(|| dismissal_of(&*at.session, &entry)));
+            let step = Box::pin(self.wait_step(&at, request, (entry, dismissal)));
+            match self.in_session(&at, request, step).await? {
+                Some(Step::First(first)) => {
+                    return Box::pin(self.take_turn(at, request, first)).await;
+                }
                 Some(Step::Behind(behind)) => entry = behind,
                 Some(Step::Never(outcome)) => return Ok(outcome),
                 None => return Ok(Outcome::Gone),
             }
-        };
+        }
+    }
+
+    /// Gives an entry that may enter its TTL.
+    async fn take_turn(
+        self: &Arc<Self>,
+        at: SlotOf<S>,
+        request: &Request,
+        mut entry: EntryOf<S>,
+    ) -> Result<Outcome<S>> {
         let moving = Box::pin(self.move_to_own_ttl(&at, request, &mut entry));
         let moved = keep_alive_during(&at, request, moving).await?;
         let Some(own) = moved.from(at) else { return Ok(Outcome::Gone) };
         let granted = Box::pin(self.granted(&own, request, entry));
         Ok(self.in_session(&own, request, granted).await?.unwrap_or(Outcome::Gone))
-    }
-
-    /// Where locks are held for moments, no entry needs to move.
-    async fn wait_a_moment(
-        self: &Arc<Self>,
-        live: &SlotOf<S>,
-        request: &Request,
-        mut entry: EntryOf<S>,
-    ) -> Result<Entered<S>> {
-        let news = clock::within(MOMENT, final_position(live, &mut entry));
-        match request.while_queued(news).await {
-            Some(Ok(Ok(Position::First))) => {
-                self.granted(live, request, entry).await.map(Entered::Done)
-            }
-            // The next step finds any other result again.
-            _ => Ok(Entered::Behind(entry)),
-        }
     }
 
     /// Moves the entry to a short session, unless there is none or the request ends.
@@ -256,10 +216,18 @@ impl<S: SessionStore> Client<S> {
         &self,
         live: &SlotOf<S>,
         request: &Request,
-        mut entry: EntryOf<S>,
+        (mut entry, dismissal): (EntryOf<S>, &mut Dismissal),
     ) -> Result<Step<S>> {
         let is_short = live.session.ttl() < request.ttl();
-        match request.while_queued(next_position(live, &mut entry)).await {
+        let position = tokio::select! {
+            biased;
+            () = dismissal => None,
+            position = request.while_queued(next_position(live, &mut entry)) => Some(position),
+        };
+        let Some(position) = position.filter(|_| !live.session.is_dismissed(&entry)) else {
+            return leave(live, request, entry).await.map(|()| Step::Never(Outcome::Removed));
+        };
+        match position {
             Some(Ok(Position::First)) => Ok(Step::First(entry)),
             Some(Ok(Position::Behind)) => Ok(Step::Behind(entry)),
             Some(Ok(Position::Gone)) => {
@@ -346,7 +314,7 @@ async fn has_no_entry<S: Session>(live: &LiveSession<S>, request: &Request) -> b
     }
 }
 
-async fn leave<S: Session>(
+pub(super) async fn leave<S: Session>(
     live: &LiveSession<S>,
     request: &Request,
     entry: S::Entry,
@@ -354,17 +322,12 @@ async fn leave<S: Session>(
     live.remove(Target::Entry(request.owner(), entry)).await.map(drop)
 }
 
-/// The entry's position once it no longer waits.
-async fn final_position<S: Session>(
-    live: &LiveSession<S>,
-    entry: &mut S::Entry,
-) -> Result<Position> {
-    loop {
-        match next_position(live, entry).await? {
-            Position::Behind => {}
-            position => return Ok(position),
-        }
-    }
+fn dismissal_of<S: Session>(session: &S, entry: &S::Entry) -> Dismissal {
+    let dismissal = session.dismissal(entry);
+    Box::pin(async {
+        clock::sleep(DISMISSAL_AFTER).await;
+        dismissal.await;
+    })
 }
 
 /// The entry's position after the next notification or periodic check. Sends heartbeats meanwhile.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{guard::Guard, thread::LockerThread};
 use crate::{
-    AnyRenewed, Break, Deadline, HolderInfo, IntoLockName, IntoTtl, LockGuard, LockName, Options,
-    OwnerId, Result, WaiterInfo,
+    Activity, AnyRenewed, Break, Deadline, HolderInfo, IntoLockName, IntoTtl, LockGuard, LockName,
+    Options, OwnerId, Result, WaiterInfo,
 };
 
 /// Acquires locks from one store. Cheap to clone, and shared by any number of threads.
@@ -123,6 +123,29 @@ impl<G: LockGuard> Locker<G> {
         let (locker, name, holder) =
             (self.locker.clone(), name.into_lock_name()?, holder.to_owned());
         self.thread.call(async move { locker.break_holder(&name, &holder, when).await })
+    }
+
+    /// See [`crate::Locker::break_waiter`], also for errors.
+    pub fn break_waiter(
+        &self,
+        name: impl IntoLockName,
+        waiter: &str,
+    ) -> Result<Option<WaiterInfo>> {
+        let (locker, name, waiter) =
+            (self.locker.clone(), name.into_lock_name()?, waiter.to_owned());
+        self.thread.call(async move { locker.break_waiter(&name, &waiter).await })
+    }
+
+    /// See [`crate::Locker::set_activity`], also for errors.
+    pub fn set_activity(
+        &self,
+        name: impl IntoLockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        let (locker, name, activity) =
+            (self.locker.clone(), name.into_lock_name()?, activity.cloned());
+        self.thread.call(async move { locker.set_activity(&name, owner, activity.as_ref()).await })
     }
 
     /// See [`crate::Locker::downgrade`], also for errors.

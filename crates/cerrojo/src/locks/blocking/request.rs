@@ -1,16 +1,18 @@
 //! The calls by which a blocking locker acquires, and their settings.
 
-use std::{collections::BTreeSet, ops::ControlFlow};
+use std::ops::ControlFlow;
 
 use super::{guard::Guard, guards::Guards, locker::Locker};
 use crate::{
     AfterTerm, IntoLockName, LockGuard, LockName, Result, Wait,
     locks::{
-        acquire_all::{grant_all, ordered},
+        acquire_all::grant_all,
+        acquire_any::grant_any,
         any_guard::unless_lost,
         arguments::{Arguments, setters},
         grants::Grants,
         lead::campaign,
+        name_list::{NameList, name_setters},
         self_wait::{Caller, as_work_of},
     },
 };
@@ -43,7 +45,17 @@ impl<G: LockGuard> Locker<G> {
 
     /// An acquisition of several names with settings.
     pub fn request_all(&self, names: impl IntoIterator<Item: IntoLockName>) -> AcquireAll<'_, G> {
-        AcquireAll { locker: self, names: ordered(names), arguments: of_this_thread() }
+        AcquireAll { locker: self, names: NameList::ordered(names), arguments: of_this_thread() }
+    }
+
+    /// See [`crate::Locker::acquire_any`], also for errors.
+    pub fn acquire_any(&self, names: impl IntoIterator<Item: IntoLockName>) -> Result<Guard<G>> {
+        self.request_any(names).acquire()
+    }
+
+    /// An acquisition of one of several names with settings.
+    pub fn request_any(&self, names: impl IntoIterator<Item: IntoLockName>) -> AcquireAny<'_, G> {
+        AcquireAny { locker: self, names: NameList::of(names), arguments: of_this_thread() }
     }
 
     /// See [`crate::Locker::lead`], also for errors. A loss cannot stop the work: it should [check](Guard::check) between its
@@ -98,10 +110,17 @@ impl<G: LockGuard> LockRequest<'_, G> {
     ) -> Result<A::Output> {
         let name = self.name?;
         let arguments = Arguments { label: Some(candidate.into()), ..self.arguments };
+        let mut has_led = false;
         loop {
             let (locker, name, arguments) =
                 (self.locker.locker.clone(), name.clone(), arguments.clone());
-            let elected = async move { campaign(&locker, &name, &arguments).await };
+            let stands_back = std::mem::replace(&mut has_led, true);
+            let elected = async move {
+                if stands_back {
+                    Grants::stand_back(&locker, &arguments).await;
+                }
+                campaign(&locker, &name, &arguments).await
+            };
             let term = self.locker.guard(self.locker.thread.call(elected)?)?;
             let after = as_work_of(&[term.lost_signal()], || work(&term));
             if let ControlFlow::Break(output) = after.into_control_flow() {
@@ -116,20 +135,42 @@ impl<G: LockGuard> LockRequest<'_, G> {
 #[derive(Debug)]
 pub struct AcquireAll<'a, G> {
     locker: &'a Locker<G>,
-    names: Result<BTreeSet<LockName>>,
+    names: Result<NameList>,
     arguments: Arguments,
 }
 
 impl<G: LockGuard> AcquireAll<'_, G> {
     setters!();
+    name_setters!();
 
     /// [`Locker::acquire_all`] with these settings.
     pub fn acquire(self) -> Result<Guards<G>> {
         let (locker, names, arguments) = (self.locker.locker.clone(), self.names?, self.arguments);
-        let grant = async move { grant_all(&locker, &names, &arguments).await };
+        let grant = async move { grant_all(&locker, &names, arguments).await };
         let guards = self.locker.thread.call(grant)?;
         let signal = guards.signal();
         let narrowed = guards.into_iter().map(self.locker.narrow).collect::<Result<_>>()?;
         Ok(Guards::new(narrowed, signal, &self.locker.thread))
+    }
+}
+
+/// An acquisition of one of several names that has not started yet. Each setting applies to all names.
+#[must_use = "nothing is acquired until `acquire` is called"]
+#[derive(Debug)]
+pub struct AcquireAny<'a, G> {
+    locker: &'a Locker<G>,
+    names: Result<NameList>,
+    arguments: Arguments,
+}
+
+impl<G: LockGuard> AcquireAny<'_, G> {
+    setters!();
+    name_setters!();
+
+    /// [`Locker::acquire_any`] with these settings.
+    pub fn acquire(self) -> Result<Guard<G>> {
+        let (locker, names, arguments) = (self.locker.locker.clone(), self.names?, self.arguments);
+        let grant = async move { grant_any(&locker, &names, arguments).await };
+        self.locker.guard(self.locker.thread.call(grant)?)
     }
 }

@@ -1,1 +1,1 @@
-INSERT INTO waiter (name, owner, peer, share) VALUES (?1, ?2, ?3, ?4) ON CONFLICT (owner) DO NOTHING
+INSERT INTO waiter (name, owner, peer, share, identity, since) VALUES (?1, ?2, ?3, ?4, ?5, ?6) ON CONFLICT (owner) DO NOTHING

@@ -22,7 +22,8 @@ use crate::{
 /// Why an acquire was refused.
 #[derive(Clone, Debug)]
 pub(crate) struct Conflict {
-    pub(crate) holder: HolderInfo,
+    /// `None`: the name is free, and an earlier waiter is about to enter.
+    pub(crate) holder: Option<HolderInfo>,
     /// The time until the first lease of the name ends.
     pub(crate) ends_in: Option<Duration>,
     /// The holders and waiters whose end may let the request in early.
@@ -34,6 +35,9 @@ type Answer = Outcome<Result<Granted, Conflict>>;
 impl Tables {
     /// Grants to a holder again, or to a request for which the holders and the waiters before it leave enough.
     pub(crate) fn acquire(&mut self, ask: &AcquireStep) -> Answer {
+        if let Some(this_peer) = &ask.queued {
+            self.check_standing(this_peer, Some(ask.owner))?;
+        }
         let answer = match self.held(&ask.name)? {
             Held::Free if ask.share.is_exclusive() => self.acquire_free(ask),
             Held::Free => self.acquire_beside(Group::empty(&ask.name, self.now), ask),
@@ -53,8 +57,7 @@ impl Tables {
         let is_queued = queue.iter().any(|waiter| waiter.owner == ask.owner);
         if let Some(first) = self.first_of(queue)?.filter(|first| first.owner != ask.owner) {
             self.wake(&ask.name, &first);
-            let holder = first.as_holder(&ask.name);
-            return Ok(Err(Conflict { holder, ends_in: None, proofs: Vec::new() }));
+            return Ok(Err(Conflict { holder: None, ends_in: None, proofs: Vec::new() }));
         }
         let granted = self.grant(ask)?;
         if is_queued {
@@ -75,7 +78,7 @@ impl Tables {
         }
         let proofs = lease.proof.take().into_iter().collect();
         let holder = lease.into_holder(self.now);
-        Ok(Err(Conflict { ends_in: holder.ends_in, holder, proofs }))
+        Ok(Err(Conflict { ends_in: holder.ends_in, holder: Some(holder), proofs }))
     }
 
     /// A request for a name with shares, or for the first share of a name.
@@ -83,7 +86,7 @@ impl Tables {
         if let Some(mut own) = self.live_share(&mut group, ask.owner)? {
             if own.broken {
                 // It has to end first.
-                return self.refuse(&group, ask, own.proof.take().into_iter().collect());
+                return self.refuse(&group, own.proof.take().into_iter().collect());
             }
             if let Some(granted) = self.lengthen_share(&mut group, own, ask.ttl_ns)? {
                 return Ok(Ok(granted));
@@ -111,7 +114,7 @@ impl Tables {
             }
             Admission::Wait => {
                 proofs.append(&mut place.proofs);
-                self.refuse(&group, ask, proofs)
+                self.refuse(&group, proofs)
             }
             Admission::OtherTotal(total) => Err(LocalError::OtherTotal(total)),
         }
@@ -132,15 +135,9 @@ impl Tables {
         Ok(granted)
     }
 
-    /// Names the earliest share, or else the waiter that is about to enter.
-    fn refuse(&self, group: &Group, ask: &AcquireStep, proofs: Vec<Proof>) -> Answer {
-        let holder = match self.shares(group, 1)?.pop() {
-            Some(earliest) => earliest.into_holder(self.now),
-            None => match self.head_of_queue(&ask.name)?.pop() {
-                Some(first) => first.as_holder(&ask.name),
-                None => HolderInfo::new(ask.name.clone(), &ask.owner),
-            },
-        };
+    /// Names the earliest share.
+    fn refuse(&self, group: &Group, proofs: Vec<Proof>) -> Answer {
+        let holder = self.shares(group, 1)?.pop().map(|earliest| earliest.into_holder(self.now));
         Ok(Err(Conflict { holder, ends_in: self.first_end_in(group)?, proofs }))
     }
 
@@ -166,8 +163,14 @@ impl Tables {
         };
         self.heartbeat(this_peer)?;
         let share = (!ask.share.is_exclusive()).then(|| ask.share.to_string());
-        let row =
-            params![ask.name.as_str(), ask.owner.as_bytes(), this_peer.peer.as_bytes(), share];
+        let row = params![
+            ask.name.as_str(),
+            ask.owner.as_bytes(),
+            this_peer.peer.as_bytes(),
+            share,
+            ask.identity,
+            signed(self.now)
+        ];
         self.execute(sql!("join"), row)
     }
 }

@@ -9,7 +9,7 @@ use super::{
     record::{LeaseRow, signed, unsigned},
     shares::{Group, Held},
 };
-use crate::{HolderInfo, LockName, backend::local::error::Outcome, spi::Break};
+use crate::{Activity, HolderInfo, LockName, OwnerId, backend::local::error::Outcome, spi::Break};
 
 /// The grants that a break has read: the end of each, by its token.
 pub(crate) type Seen = BTreeMap<i64, u64>;
@@ -55,6 +55,23 @@ impl Tables {
             }
         }
         Ok(listed)
+    }
+
+    /// False: the owner does not hold the lock.
+    pub(crate) fn set_activity(
+        &mut self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Outcome<bool> {
+        let (leases, group) = self.leases(name, usize::MAX)?;
+        let Some(own) = leases.into_iter().find(|lease| lease.owner == owner) else {
+            return Ok(false);
+        };
+        let update = if group.is_some() { sql!("share/identity") } else { sql!("identity") };
+        let token = own.token;
+        self.execute(update, params![name.as_str(), token, own.identity_with(activity)])?;
+        Ok(true)
     }
 
     /// The grant of the holder with this short owner id, or all grants of the name.

@@ -18,7 +18,7 @@ const LOG_LONG_BYTES: u64 = 256 * 1_024;
 pub(super) const APPLICATION_ID: i64 = 0x4345_5252;
 const SCHEMA: i64 = 1;
 /// Later additions to the schema: the name, the query that finds it, and the statement that creates it.
-const ADDED: [(&str, &str, &str); 3] = [
+const ADDED: [(&str, &str, &str); 4] = [
     (
         "lease_never_shorter",
         "SELECT count(*) FROM sqlite_schema WHERE name = ?1",
@@ -30,6 +30,7 @@ const ADDED: [(&str, &str, &str); 3] = [
         sql!("suspends"),
     ),
     ("share", "SELECT count(*) FROM sqlite_schema WHERE name = ?1", sql!("shares")),
+    ("removed_waiter", "SELECT count(*) FROM sqlite_schema WHERE name = ?1", sql!("removals")),
 ];
 
 impl Tables {

@@ -6,7 +6,7 @@ use rusqlite::Row;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    HolderInfo, Identity, LockName, OwnerId, Share, Ttl,
+    Activity, HolderInfo, Identity, LockName, OwnerId, Share, Ttl,
     backend::local::{
         error::{LocalError, Outcome},
         process::Proof,
@@ -25,7 +25,7 @@ pub(super) struct LeaseRow {
     /// From when on the TTL counts that set `expires_at`, or earlier.
     pub(super) counts_from: u64,
     pub(super) broken: bool,
-    identity: Identity,
+    note: Box<Note>,
     pub(super) proof: Option<Proof>,
     /// In `lease`, any but the exclusive share marks the row of a group.
     pub(super) share: Share,
@@ -52,7 +52,7 @@ impl LeaseRow {
             // A program of the first release does not note it. No TTL is longer than the longest.
             counts_from: counts_from.max(expires_at.saturating_sub(nanos(Ttl::MAX))),
             broken: row.get(5)?,
-            identity: parse::<Note>(row.get_ref(6)?.as_str().unwrap_or_default())?.identity(),
+            note: parse(row.get_ref(6)?.as_str().unwrap_or_default())?,
             proof: read_proof(read_text(row, 7)?)?,
             share,
             taken: taken.unwrap_or_default(),
@@ -72,12 +72,17 @@ impl LeaseRow {
         Self { granted_at, expires_at: now.saturating_add(ttl_ns), counts_from: now, ..self }
     }
 
+    /// Its column `identity` with this activity.
+    pub(super) fn identity_with(self, activity: Option<&Activity>) -> Arc<str> {
+        text_of(&self.note.with_activity(activity))
+    }
+
     pub(super) fn into_holder(self, now: u64) -> HolderInfo {
         let mut holder = HolderInfo::new(self.name, &self.owner);
         let ends_in = self.expires_at.saturating_sub(now.max(self.counts_from));
         let now = Instant::from_nanos(now);
         holder.token = u64::try_from(self.token).ok();
-        holder.identity = self.identity;
+        (holder.identity, holder.activity) = (self.note.identity(), self.note.activity());
         holder.held_for = Some(now.since(Instant::from_nanos(self.granted_at)));
         holder.ends_in = Some(Duration::from_nanos(ends_in));
         holder.broken = self.broken;

@@ -9,17 +9,20 @@ use super::{
     record::{read_name, read_proof, read_share, read_text, signed, unsigned},
 };
 use crate::{
-    HolderInfo, Identity, LockName, OwnerId, Share, WaiterInfo,
+    Identity, LockName, OwnerId, Share, WaiterInfo,
     backend::local::{
-        error::Outcome,
+        error::{LocalError, Outcome},
         process::Proof,
         sockets::{PeerId, Wake},
     },
     clock::Instant,
+    kit::note::Note,
 };
 
 /// How long a heartbeat is valid. A stopped process at the head of a queue delays the others for so long.
 const HEARTBEAT_TTL: Duration = Duration::from_secs(2);
+/// After so long without a heartbeat, the waiters of a process join again at the back.
+const PLACE_TTL: Duration = Duration::from_secs(6);
 
 /// A process with waiters.
 #[derive(Clone, Debug)]
@@ -38,13 +41,6 @@ pub(super) struct QueueRow {
     pub(super) is_alive: bool,
     /// As it is stored: few are ever read.
     pub(super) proof: Option<String>,
-}
-
-impl QueueRow {
-    /// For a refusal while the name has no holder.
-    pub(super) fn as_holder(&self, name: &LockName) -> HolderInfo {
-        HolderInfo { share: self.share, ..HolderInfo::new(name.clone(), &self.owner) }
-    }
 }
 
 /// A waiter of this process, as the tables have it.
@@ -66,9 +62,28 @@ impl Tables {
         self.execute(sql!("heartbeat"), row)
     }
 
+    /// Takes the places of a process that was silent for too long. Fails if an operator has removed this waiter.
+    pub(super) fn check_standing(&self, this_peer: &Peer, waiter: Option<OwnerId>) -> Outcome<()> {
+        let (peer, owner) = (this_peer.peer.as_bytes(), waiter.as_ref().map(OwnerId::as_bytes));
+        let (alive_until, is_removed): (Option<i64>, bool) = self
+            .statement(sql!("standing"))?
+            .query_row(params![peer, owner], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        if is_removed {
+            return Err(LocalError::WaiterRemoved);
+        }
+        let silence = alive_until
+            .map(|until| Instant::from_nanos(self.now).since(Instant::from_nanos(unsigned(until))));
+        if silence.is_some_and(|silence| silence + HEARTBEAT_TTL >= PLACE_TTL) {
+            // They have been passed over, so nobody needs a wake-up.
+            self.rows(sql!("forget_waiters"), [peer], |_| Ok(()))?;
+        }
+        Ok(())
+    }
+
     /// Records a heartbeat, and returns the state of the process's waiters.
     pub(crate) fn tick(&mut self, this_peer: &Peer) -> Outcome<Vec<WaiterState>> {
         let now = self.now;
+        self.check_standing(this_peer, None)?;
         self.heartbeat(this_peer)?;
         self.wake_own_fronts(this_peer)?;
         self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), signed(now)], |row| {
@@ -111,18 +126,54 @@ impl Tables {
         Ok(read_proof(waiter.proof.as_deref())?.is_some_and(|proof| proof.all_gone(&self.machine)))
     }
 
-    /// The waiters whose process has a recent heartbeat. Of a waiter's identity the tables have only the pid.
+    /// The waiters whose process has a recent heartbeat.
     pub(crate) fn waiters(&self, name: &LockName) -> Outcome<Vec<WaiterInfo>> {
         let mut listed = Vec::new();
         self.queue_until(name, &mut |waiter| {
             if waiter.is_alive {
-                let pid = read_proof(waiter.proof.as_deref())?.as_ref().and_then(Proof::first_pid);
-                let info = WaiterInfo::new(&waiter.owner, Identity { pid, ..Identity::default() });
-                listed.push(WaiterInfo { share: waiter.share, ..info });
+                listed.push(self.waiter_info(waiter)?);
             }
             Ok(listed.len() == WaiterInfo::LISTED_MAX)
         })?;
         Ok(listed)
+    }
+
+    /// Of an earlier release's waiter the tables have only the pid.
+    fn waiter_info(&self, waiter: &QueueRow) -> Outcome<WaiterInfo> {
+        let (note, since): (Option<String>, Option<i64>) = self
+            .statement(sql!("waiter"))?
+            .query_row([waiter.owner.as_bytes()], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        let pid = read_proof(waiter.proof.as_deref())?.as_ref().and_then(Proof::first_pid);
+        let note = note.and_then(|note| Note::read(note.as_bytes()));
+        let identity = note.map_or(Identity { pid, ..Identity::default() }, |note| note.identity());
+        let waited_for =
+            since.map(|since| Duration::from_nanos(self.now.saturating_sub(unsigned(since))));
+        Ok(WaiterInfo {
+            share: waiter.share,
+            waited_for,
+            ..WaiterInfo::new(&waiter.owner, identity)
+        })
+    }
+
+    /// Removes the waiter with this short owner id, and wakes it. Its next request finds that out.
+    pub(crate) fn break_waiter(
+        &mut self,
+        name: &LockName,
+        id: &str,
+    ) -> Outcome<Option<WaiterInfo>> {
+        let last = self.queue_until(name, &mut |waiter| Ok(waiter.owner.short() == id))?.pop();
+        let Some(waiter) = last.filter(|last| last.owner.short() == id) else { return Ok(None) };
+        let info = self.waiter_info(&waiter)?;
+        self.leave(name, waiter.owner)?;
+        self.forget_removal(waiter.owner)?;
+        self.execute(sql!("note_removal"), [waiter.owner.as_bytes(), waiter.peer.as_bytes()])?;
+        self.wake(name, &waiter);
+        Ok(Some(info))
+    }
+
+    /// Also forgets the removals that processes have not seen before their end.
+    pub(crate) fn forget_removal(&self, owner: OwnerId) -> Outcome<()> {
+        self.execute(sql!("forget_removal"), [owner.as_bytes()])
     }
 
     /// The queue up to its first waiter with a recent heartbeat. A lock server may have thousands behind that one.

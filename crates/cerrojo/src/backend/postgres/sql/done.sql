@@ -11,7 +11,7 @@ REVOKE ALL ON FUNCTION
     "cerrojo"."lock_settle", "cerrojo"."lock_shown", "cerrojo"."lock_earliest", "cerrojo"."lock_own", "cerrojo"."lock_ask",
     "cerrojo"."lock_ends_as", "cerrojo"."lock_leave", "cerrojo"."lock_granted", "cerrojo"."lock_prolong", "cerrojo"."lock_quit",
     "cerrojo"."lock_downgrade", "cerrojo"."lock_dissent", "cerrojo"."lock_enter", "cerrojo"."lock_open", "cerrojo"."lock_seal",
-    "cerrojo"."lock_pin"
+    "cerrojo"."lock_pin", "cerrojo"."lock_since", "cerrojo"."lock_is_there", "cerrojo"."lock_provisional"
     FROM PUBLIC;
 
 DO $$
@@ -26,7 +26,8 @@ BEGIN
             "cerrojo"."lock_about", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_give_back", "cerrojo"."lock_release",
             "cerrojo"."lock_sharing", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_revoke", "cerrojo"."lock_guard",
             "cerrojo"."lock_guard_share", "cerrojo"."lock_leases", "cerrojo"."lock_listing", "cerrojo"."lock_holders", "cerrojo"."lock_holder",
-            "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune"
+            "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune",
+            "cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe"
             FROM PUBLIC;
     END IF;
     -- A role that may use a function of the first release may use the later ones that do its work.
@@ -35,6 +36,7 @@ BEGIN
         FROM (VALUES
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_give_back", "cerrojo"."lock_take_away", "cerrojo"."lock_blockers", "cerrojo"."lock_waiters"'),
             ('"cerrojo"."lock_release"', '"cerrojo"."lock_sharing", "cerrojo"."lock_revoke", "cerrojo"."lock_leases", "cerrojo"."lock_listing"'),
+            ('"cerrojo"."lock_release"', '"cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe"'),
             ('"cerrojo"."lock_guard"', '"cerrojo"."lock_guard_share"')) AS f (earlier, functions),
             pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
         WHERE p.oid = f.earlier::regproc AND a.grantee <> p.proowner

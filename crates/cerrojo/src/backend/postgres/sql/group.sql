@@ -113,7 +113,7 @@ DECLARE
     head "cerrojo"."lock_waiter";
     ends timestamptz;
 BEGIN
-    SELECT w.* INTO head FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.alive_until > now ORDER BY w.place LIMIT 1;
+    SELECT w.* INTO head FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND "cerrojo"."lock_is_there"(w) ORDER BY w.place LIMIT 1;
     SELECT CASE WHEN head.owner IS NOT NULL AND "cerrojo"."lock_wish"(head.identity) IS NULL THEN max(s.expires_at) ELSE min(s.expires_at) END
     INTO ends FROM "cerrojo"."lock_share" s WHERE s.name = held.name AND s.of_group = held.owner;
     RETURN CASE WHEN ends > now THEN least(ends, head.alive_until) ELSE now + interval '100 ms' END;
@@ -135,11 +135,11 @@ DECLARE
     is_blocked boolean := false;
 BEGIN
     FOR waiter IN SELECT w.* FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name ORDER BY w.place LOOP
-        IF waiter.alive_until > clock_timestamp() THEN
+        IF "cerrojo"."lock_is_there"(waiter) THEN
             wish := "cerrojo"."lock_wish"(waiter.identity);
             is_blocked := wish IS NULL OR NOT "cerrojo"."lock_fits"(held, waiter.owner, wish, load.taken, load.total);
             EXIT WHEN is_blocked;
-            ms := least(waiter.ttl_ms, 2000);
+            ms := "cerrojo"."lock_provisional"(waiter);
             granted := "cerrojo"."lock_grant"(held, waiter.owner, wish, split_part(waiter.identity, chr(10), 1), waiter.ttl_ms, ms);
             PERFORM "cerrojo"."lock_tell"(waiter, 'granted', ms, granted.token);
             load.taken := load.taken + "cerrojo"."lock_taken"(wish);

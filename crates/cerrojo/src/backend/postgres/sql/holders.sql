@@ -67,10 +67,18 @@ BEGIN
 END
 $$;
 
--- The first `number` waiters for a name, the next one first. For their shares, see lock_wish.
-CREATE OR REPLACE FUNCTION "cerrojo"."lock_waiters"(of_name text, number bigint) RETURNS TABLE (owner text, identity text)
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+-- Replaces what is shown of a holder. It waits for the name's row for a second, and then fails.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_describe"(of_name text, by_owner text, as_identity text, OUT is_held boolean)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT left(w.owner::text, 8), w.identity FROM "cerrojo"."lock_waiter" w
-    WHERE w.name = of_name AND w.alive_until > clock_timestamp() ORDER BY w.place LIMIT number
+BEGIN
+    PERFORM "cerrojo"."lock_begin"(of_name, 1000);
+    UPDATE "cerrojo"."lock" l SET identity = as_identity
+    WHERE l.name = of_name AND l.owner = by_owner::uuid AND NOT "cerrojo"."lock_is_group"(l.owner, as_identity);
+    IF NOT FOUND THEN
+        UPDATE "cerrojo"."lock_share" s SET identity = as_identity WHERE s.name = of_name AND s.owner = by_owner::uuid;
+    END IF;
+    is_held := FOUND;
+    PERFORM "cerrojo"."lock_end"(false);
+END
 $$;

@@ -51,7 +51,7 @@ $$;
 --
 -- A restart lengthens no lease. A promoted server may lack the last renewals, so there each lease that runs has its whole TTL again. Its clock may be up to
 -- 10 s ahead of the old one, so any other lease gets those 10 s more. But one that ended before the last commit that was replayed stays ended: both times are
--- by the old clock. A waiter's place is such a lease, of 30 s.
+-- by the old clock. A waiter's place is such a lease, of 6 s. It stays though its connection has closed, see lock_is_there.
 --
 -- The caller may have sequential scans turned off: their cost then seems so high that each statement would be compiled first.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_live"() RETURNS void
@@ -95,7 +95,7 @@ BEGIN
         ELSE 'infinity' END)
     WHERE l.owner IS NOT NULL;
     UPDATE "cerrojo"."lock_waiter" w
-    SET alive_until = least(clock_timestamp() + interval '30 s', CASE
+    SET channel = rtrim(w.channel, '+'), alive_until = least(clock_timestamp() + interval '6 s', CASE
         WHEN NOT is_promoted THEN w.alive_until
         WHEN w.alive_until <= last_commit THEN least(w.alive_until, since)
         WHEN w.alive_until <= since THEN w.alive_until + interval '10 s'

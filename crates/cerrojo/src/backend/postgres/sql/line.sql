@@ -96,6 +96,28 @@ CREATE OR REPLACE FUNCTION "cerrojo"."lock_wish"(identity text) RETURNS text
 LANGUAGE sql IMMUTABLE
 AS $$ SELECT nullif(pg_catalog.split_part(identity, pg_catalog.chr(10), 2), '') $$;
 
+-- When a waiter came, as lock_micros has it. That is its third line.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_since"(identity text) RETURNS bigint
+LANGUAGE sql IMMUTABLE
+AS $$ SELECT nullif(pg_catalog.split_part(identity, pg_catalog.chr(10), 3), '')::bigint $$;
+
+-- Whether a waiter has asked lately, and its connection has not closed. The session that listens on a channel with `+` at its end has an
+-- advisory lock on that name.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_is_there"(waiter "cerrojo"."lock_waiter") RETURNS boolean
+LANGUAGE sql VOLATILE
+AS $$
+    SELECT CASE WHEN waiter.alive_until <= pg_catalog.clock_timestamp() THEN false WHEN pg_catalog.right(waiter.channel, 1) <> '+' THEN true
+        ELSE NOT pg_catalog.pg_try_advisory_xact_lock_shared(pg_catalog.hashtextextended(waiter.channel, 0)) END
+$$;
+
+-- For how many ms a lock that is handed over is the waiter's, until its first renewal. One that has been silent for long gets less, so that it
+-- delays the others little beyond the end of its place.
+CREATE OR REPLACE FUNCTION "cerrojo"."lock_provisional"(waiter "cerrojo"."lock_waiter") RETURNS bigint
+LANGUAGE sql VOLATILE
+AS $$
+    SELECT least(waiter.ttl_ms, 2000, greatest(1000, (1000 * pg_catalog.date_part('epoch', waiter.alive_until - pg_catalog.clock_timestamp()))::bigint))
+$$;
+
 -- The holder, or the earliest of several, as other clients may see it.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_held"(held "cerrojo"."lock", again_ms bigint) RETURNS "cerrojo"."lock_answer"
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -154,7 +176,7 @@ DECLARE
 BEGIN
     LOOP
         SELECT w.* INTO waiter FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name ORDER BY w.place LIMIT 1;
-        IF NOT FOUND OR waiter.alive_until > clock_timestamp() THEN
+        IF NOT FOUND OR "cerrojo"."lock_is_there"(waiter) THEN
             RETURN waiter;
         END IF;
         DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name AND w.place = waiter.place;
@@ -171,7 +193,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     waiter "cerrojo"."lock_waiter" := "cerrojo"."lock_first"(of_name);
-    ms bigint := least(waiter.ttl_ms, 2000);
+    ms bigint := "cerrojo"."lock_provisional"(waiter);
     now timestamptz := clock_timestamp();
     token bigint;
 BEGIN
@@ -186,7 +208,7 @@ BEGIN
     UPDATE "cerrojo"."lock" l
     SET owner = waiter.owner, token = "cerrojo"."lock_next_token"(), granted_at = now,
         expires_at = now + ms * interval '1 ms', ttl_ms = waiter.ttl_ms, broken = false,
-        identity = waiter.identity,
+        identity = split_part(waiter.identity, chr(10), 1),
         waiting = EXISTS (SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = of_name)
     WHERE l.name = of_name
     RETURNING l.token INTO token;
@@ -197,8 +219,8 @@ $$;
 
 -- Joins the queue or records a heartbeat, and reports the holder.
 --
--- A waiter is gone when nothing has been heard of it for 30 s. It asks again each 5 to 10 s; soon after it came; and if it is one of the
--- first three, when the holder's TTL ends.
+-- A waiter is gone when nothing has been heard of it for 6 s, and then joins at the back. It asks again each 2.5 to 3 s; soon after it came; when the place before its own
+-- ends; and if it is one of the first three, when the holder's TTL ends. A waiter that was removed is told `is_removed` once, see lock_dismiss.
 CREATE OR REPLACE FUNCTION "cerrojo"."lock_join"(
     held "cerrojo"."lock", by_owner uuid, for_ms bigint, as_identity text, on_channel text, at_asked bigint
 ) RETURNS "cerrojo"."lock_answer"
@@ -206,25 +228,39 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     now timestamptz := clock_timestamp();
-    again_ms bigint := 10000 * (1 + random()) / 2;
+    again_ms bigint := 2500 + 500 * random();
     mine bigint;
+    since bigint;
     before bigint;
+    answer "cerrojo"."lock_answer";
 BEGIN
-    SELECT w.place INTO mine FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.owner = by_owner;
+    DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.owner = by_owner AND w.alive_until <= now;
+    SELECT w.place, "cerrojo"."lock_since"(w.identity) INTO mine, since FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.owner = by_owner;
     IF NOT FOUND THEN
+        IF EXISTS (SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = '' AND w.owner = by_owner AND w.alive_until > now) THEN
+            answer := "cerrojo"."lock_held"(held, 0);
+            DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = '' AND w.owner = by_owner AND answer.outcome = 'held';
+            answer.held := (answer.held::jsonb || '{"is_removed": true}')::text;
+            RETURN answer;
+        END IF;
         mine := nextval('"cerrojo"."lock_token"');
+        since := "cerrojo"."lock_micros"(now);
         again_ms := least(again_ms, 2000);
         INSERT INTO "cerrojo"."lock_waiter" VALUES
             (held.name, mine, by_owner, for_ms, as_identity, on_channel, at_asked, now, now);
     END IF;
+    again_ms := least(again_ms, (
+        SELECT 1 + (1000 * extract(epoch FROM w.alive_until - now))::bigint FROM "cerrojo"."lock_waiter" w
+        WHERE w.name = held.name AND w.place < mine AND w.alive_until > now ORDER BY w.place DESC LIMIT 1));
     SELECT count(*) INTO before FROM (
-        SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.place < mine LIMIT 3) AS earlier;
+        SELECT FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.place < mine AND w.alive_until > now LIMIT 3) AS earlier;
     IF before < 3 THEN
         again_ms := least(again_ms, 1 + (1000 * extract(epoch FROM held.expires_at - now))::bigint);
     END IF;
     UPDATE "cerrojo"."lock_waiter" w
-    SET ttl_ms = for_ms, identity = as_identity, channel = on_channel, asked = at_asked,
-        wake_at = now + again_ms * interval '1 ms', alive_until = now + interval '30 s'
+    SET ttl_ms = for_ms, channel = on_channel, asked = at_asked,
+        identity = concat(split_part(as_identity, chr(10), 1), chr(10), "cerrojo"."lock_wish"(as_identity), chr(10), since),
+        wake_at = now + again_ms * interval '1 ms', alive_until = now + interval '6 s'
     WHERE w.name = held.name AND w.place = mine;
     IF NOT held.waiting THEN
         UPDATE "cerrojo"."lock" l SET waiting = true WHERE l.name = held.name;

@@ -92,7 +92,7 @@ BEGIN
         RETURN NULL;
     END IF;
     SELECT w.owner, "cerrojo"."lock_total"("cerrojo"."lock_wish"(w.identity)) AS total INTO waiter FROM "cerrojo"."lock_waiter" w
-    WHERE w.name = held.name AND w.alive_until > clock_timestamp() AND "cerrojo"."lock_wish"(w.identity) <> 'shared'
+    WHERE w.name = held.name AND "cerrojo"."lock_wish"(w.identity) <> 'shared' AND "cerrojo"."lock_is_there"(w)
     ORDER BY w.place LIMIT 1;
     RETURN CASE WHEN waiter.owner <> by_owner THEN nullif(waiter.total, wished) END;
 END

@@ -1,7 +1,7 @@
 -- Schema 1 of a PostgreSQL store: the tables. All times are the server's.
 --
 -- Apply the files in this order, as the role that is to own the store: tables, life, line, group, acquire, renew, release, sharing,
--- break, guard, holders, prune, done; then grant for each role that is to use it. `cerrojo store init` does so in one transaction, and
+-- break, guard, holders, queue, prune, done; then grant for each role that is to use it. `cerrojo store init` does so in one transaction, and
 -- `cerrojo store init --print` shows the text with a schema and a table of your choice in place of "cerrojo" and "lock".
 
 DO $$
@@ -37,7 +37,7 @@ CREATE TABLE IF NOT EXISTS "cerrojo"."lock_waiter" (
     place       bigint NOT NULL,
     owner       uuid NOT NULL,
     ttl_ms      bigint NOT NULL,
-    -- A waiter for a share has that in a second line, see lock_wish.
+    -- Its second line has the share, and the third when it came: see lock_wish and lock_since.
     identity    text NOT NULL,
     -- Where it hears; empty: it hears nothing, and asks often.
     channel     text NOT NULL,

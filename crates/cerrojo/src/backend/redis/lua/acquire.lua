@@ -53,9 +53,9 @@ local function has_entered(group, at, want)
 end
 
 -- The name's number of permits, if it is not the asker's. All who hold or wait have the same, so one of them tells it.
-local function other_total(group, at, is_queued)
+local function other_total(group, at)
   if group and group.total > 0 then return group.total ~= total and group.total end
-  if is_queued then return false end
+  if line and has_place(owner, at) then return false end
   local other
   local found = find_waiter(at, function(want)
     other = select(2, share_in(want.details)) or 0
@@ -66,7 +66,8 @@ end
 
 local function ask_again_in(at, is_new, pttl)
   local rank = redis.call('ZRANK', line, owner)
-  local again = tick
+  -- Nobody else notices that a waiter has fallen silent.
+  local again = math.min(tick, place_before_ends_in(rank, at) + 1)
   if is_new then again = math.min(again, provisional) end
   if is_foreign and rank == 0 then again = math.min(again, poll) end
   if rank <= LOOKOUTS and pttl > 0 then again = math.min(again, pttl + 1) end
@@ -76,9 +77,9 @@ end
 
 local function wait_in_line(at, pttl)
   if not line then return math.min(tick, provisional) end
-  -- One that is stopped would leave it to nobody to see a foreign release.
-  if is_foreign then first(at) end
-  local again = ask_again_in(at, join(owner), pttl)
+  -- Dead waiters must not count among those who look after the holder.
+  first(at)
+  local again = ask_again_in(at, join(owner, at), pttl)
   local want = {owner = owner, wake = at + again, ttl = tonumber(ttl), asked = ARGV[10], channel = channel, details = details}
   keep_until(want, at, lease)
   return again
@@ -92,13 +93,12 @@ if own and not is_broken(own.value, owner) then
   if group then let_in(group, at) end
   return found
 end
-local is_queued = line and redis.call('ZSCORE', line, owner)
 -- A queued waiter is served also when the server's memory is full.
-if is_queued then need_no_room() end
+if line and redis.call('ZSCORE', line, owner) then need_no_room() end
 local is_ours = not held and is_our_turn(at)
 if not held and not is_ours then held, group = look(at) end
 local first_waiter = group and let_in(group, at, owner)
-local other = taken and total > 0 and other_total(group, at, is_queued)
+local other = taken and total > 0 and other_total(group, at)
 if other then
   give_up(held, group, at)
   return {2, other}

@@ -6,10 +6,11 @@ local function move_up(group, at)
   warn(at, (group and next_end() - at or redis.call('PTTL', lock)) + 1, LOOKOUTS + 1)
 end
 
--- Takes the waiter out of the queue. Answers for how long the lock is its own, if it has heard that.
+-- Takes the waiter out of the queue. Answers for how long the lock is its own, if it has heard that. One that has been silent for
+-- long gets less, so that it delays the others little beyond the end of its place.
 local function grant(want, at)
   leave(want.owner)
-  local ms = math.min(want.ttl, provisional)
+  local ms = math.min(want.ttl, provisional, math.max(want.lease_end - at, provisional / 2))
   return tell(want, 'granted', ms, whole(at + ms) .. ' ') and ms
 end
 
@@ -55,9 +56,14 @@ local function move_on(group, at)
   end
 end
 
+local function after_leave(held, group, at)
+  if held and not group then move_up(nil, at) else move_on(group, at) end
+end
+
 -- Whether the owner was a waiter.
 local function give_up(held, group, at)
   if not leave(owner) then return false end
-  if held and not group then move_up(nil, at) else move_on(group, at) end
+  after_leave(held, group, at)
   return true
 end
+

@@ -1,7 +1,7 @@
 -- The shared part of all scripts: the lock, and its queue of waiters.
 --
 -- KEYS[1]  the lock, as value.lua says; alone while a slot of a cluster moves, when the queue may be on another node
--- KEYS[2]  the queue: owners by their order
+-- KEYS[2]  the queue: owners by their order; a score is 1,000 times the ms at which the waiter came, unless an earlier release has set it
 -- KEYS[3]  what each of them wants: `UNTIL WAKE TTL ASKED CHANNEL DETAILS`; the details begin with the share, as shares.lua says
 -- ARGV[1]  the owner who asks
 -- ARGV[2]  how long a lock that was handed over is the waiter's before its first renewal, in ms
@@ -18,9 +18,17 @@ local overtakes = string.find(ARGV[3], 'o', 1, true)
 local hears_nothing = string.find(ARGV[3], 'c', 1, true)
 -- How many waiters behind the first look after a holder that may be gone.
 local LOOKOUTS = 2
+-- Among how many waiters the nearest live one before a waiter is looked for.
+local PASSED_MAX = 16
 
 local function whole(number)
   return string.format('%.0f', number)
+end
+
+-- As `shown` in format.rs.
+local function shown(who)
+  if not string.find(who, '[^!-~]') then return string.sub(who, 1, 8) end
+  return string.format('%02x%02x%02x%02x', string.byte(who, 1, 4))
 end
 
 local function value_of(who, details, at)
@@ -58,11 +66,16 @@ local function keep(want)
   redis.call('HSET', wants, want.owner, record)
 end
 
--- Whether the waiter is new. A known waiter keeps its position.
-local function join(who)
-  if redis.call('ZSCORE', line, who) then return false end
+local function has_place(who, at)
+  local want = want_of(who)
+  return want and want.lease_end > at and redis.call('ZSCORE', line, who)
+end
+
+-- Whether the waiter is new. A known waiter keeps its position, unless its place has ended.
+local function join(who, at)
+  if has_place(who, at) then return false end
   local last = redis.call('ZRANGE', line, -1, -1, 'WITHSCORES')[2]
-  redis.call('ZADD', line, whole((last or 0) + 1), who)
+  redis.call('ZADD', line, whole(1000 * math.max(at, math.floor((last or 0) / 1000) + 1)), who)
   return true
 end
 
@@ -90,6 +103,15 @@ local function first(at)
     head = redis.call('ZRANGE', line, 0, 0)[1]
   end
   return nil
+end
+
+-- In how many ms the place of the nearest live waiter before this rank ends, unless it asks again.
+local function place_before_ends_in(rank, at)
+  for before = rank - 1, math.max(rank - PASSED_MAX, 0), -1 do
+    local want = want_of(redis.call('ZRANGE', line, before, before)[1])
+    if want and want.lease_end > at then return want.lease_end - at end
+  end
+  return math.huge
 end
 
 -- Whether anybody has heard it, as far as the server can tell. `more` stands before the owner, which may have spaces.

@@ -11,8 +11,8 @@
 -- ARGV[8]  how long the place is kept, in ms
 -- ARGV[9]  as rights.lua says; or `back`: a reader's lease is put back, whoever waits. Behind it, as deadline.lua says
 --
--- Answers {1}, or as `prolong_lease` does, if the owner holds it already. Or {0, 0, and the earliest holder as holder.lua has it}; the
--- value is empty if the lock is free, and a writer's to take.
+-- Answers {1}, or as `prolong_lease` does, if the owner holds it already. Or {0, MS, and the earliest holder as holder.lua has it}; the
+-- value is empty if the lock is free, and a writer's to take. Unless MS is 0, the place of a writer before this reader ends then.
 
 local ttl, details, place = tonumber(ARGV[4]), ARGV[5], ARGV[6]
 local is_reader, at = share_in(details), now()
@@ -54,8 +54,11 @@ elseif not held then
   redis.call('SET', lock, value, 'PX', ARGV[4])
   return {1}
 end
+local again = 0
 if ARGV[7] ~= '' then
-  join(place)
+  join(place, at)
+  local writer = is_reader and find_waiter(at, function(want) return want.owner == place or not share_in(want.details) end)
+  if writer and writer.owner ~= place then again = writer.lease_end - at + 1 end
   keep_until({owner = place, wake = at + ARGV[8], ttl = ttl, asked = '0', channel = ARGV[7], details = details}, at, tonumber(ARGV[8]))
 end
-return {0, 0, unpack(holders(held, group, at, 1)[1] or {provisional, '', at})}
+return {0, again, unpack(holders(held, group, at, 1)[1] or {provisional, '', at})}

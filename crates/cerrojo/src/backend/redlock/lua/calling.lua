@@ -34,10 +34,9 @@ end
 -- A writer's entry stays while it holds, and would keep readers out afterwards. Its id begins as the owner is shown.
 -- Answers whether there was one.
 local function leave_as(who)
-  local shown, has_left = string.sub(who, 1, 8), false
-  if string.find(who, '[^!-~]') then shown = string.format('%02x%02x%02x%02x', string.byte(who, 1, 4)) end
+  local id, has_left = shown(who), false
   for _, place in ipairs(redis.call('ZRANGE', line, 0, NEAR - 1)) do
-    local want = is_of(place, shown) and want_of(place)
+    local want = is_of(place, id) and want_of(place)
     if want then
       -- Another process may still wait with this owner.
       tell(want, 'free', 0)
@@ -52,6 +51,10 @@ local function move_on(group, at, writer)
   if not group then redis.call('DEL', lock) end
   if writer then leave_as(writer) end
   call_next(group, at)
+end
+
+local function after_leave(held, group, at)
+  if group or not held then call_next(group, at) end
 end
 
 -- Makes the owner's exclusive lease a reader's, of the same version. Answers its group.

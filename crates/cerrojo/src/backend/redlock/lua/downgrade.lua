@@ -4,7 +4,7 @@ local at = now()
 local held, group = look(at)
 local own = lease_of(held, group, owner)
 if not own then
-  if leave_as(owner) and (group or not held) then call_next(group, at) end
+  if leave_as(owner) then after_leave(held, group, at) end
   return 0
 end
 if is_broken(own.value, owner) then return 0 end

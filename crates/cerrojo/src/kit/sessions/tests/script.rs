@@ -45,6 +45,7 @@ struct State {
     refuses_moves: bool,
     fails_to_open: bool,
     closes_late: bool,
+    tries_without_entry: bool,
     /// Of each entry.
     weight: usize,
     /// After the answer that is lost, nothing can be asked any more.
@@ -107,6 +108,10 @@ impl Script {
     /// Later requests overtake the one that closes a session.
     pub(super) fn close_late(&self) {
         self.state().closes_late = true;
+    }
+
+    pub(super) fn try_without_entry(&self) {
+        self.state().tries_without_entry = true;
     }
 
     pub(super) fn refuse_moves(&self) {
@@ -242,6 +247,10 @@ impl SessionStore for Script {
         StoreId::from_bytes([7; 16])
     }
 
+    fn tries_without_entry(&self) -> bool {
+        self.state().tries_without_entry
+    }
+
     fn weight(&self, _: &LockName) -> usize {
         self.state().weight
     }
@@ -308,6 +317,11 @@ impl Session for ScriptedSession {
         let is_own = |entry: &Entry| Entry { session: self.id, ..entry.clone() } == own;
         let before =
             state.entries.iter().find(|(_, entry)| is_own(entry)).map(|(number, _)| *number);
+        let is_taken =
+            before.is_none() && state.entries.values().any(|entry| entry.name == own.name);
+        if state.tries_without_entry && is_taken && !request.is_waiting() {
+            return Ok(None);
+        }
         let number = before.unwrap_or_else(|| {
             state.last += 1;
             let number = state.last;

@@ -27,16 +27,18 @@ async fn a_waiter_has_a_short_session_and_a_holder_one_with_its_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entry_stays_where_it_is_while_locks_are_free_again_in_a_moment() {
+async fn a_waiter_needs_no_move_to_be_in_a_short_session_and_a_free_lock_needs_no_short_one() {
     let script = Script::default();
+    script.try_without_entry();
+    script.refuse_moves();
     let (locks, others) = (shared(&script), shared(&script));
-    let mut held = granted(&others, "a", secs(300)).await;
-    let waits = Request::new(name("a"), secs(300)).with_wait(Wait::Forever);
-    let waiting = tokio::spawn(async move { ask(&locks, &waits).await });
+    let waits = || Request::new(name("a"), secs(300)).with_wait(Wait::Forever);
+    let _held = ask(&others, &waits()).await.unwrap().unwrap();
+    assert_eq!((script.session_ttls_of("a"), script.opened()), (vec![secs(300)], 1));
+    let waiting = tokio::spawn(async move { ask(&locks, &waits()).await });
     pass(Duration::from_millis(50)).await;
-    held.release().await.unwrap();
-    let lease = waiting.await.unwrap().unwrap().unwrap();
-    assert_eq!((lease.ttl(), script.opened()), (secs(300), 2));
+    assert_eq!(script.session_ttls_of("a"), [secs(300), secs(6)]);
+    waiting.abort();
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,1 @@
+UPDATE lease SET identity = ?3 WHERE name = ?1 AND token = ?2

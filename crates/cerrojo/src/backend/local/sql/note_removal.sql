@@ -1,0 +1,1 @@
+INSERT OR REPLACE INTO removed_waiter (owner, peer) VALUES (?1, ?2)

@@ -1,0 +1,1 @@
+UPDATE share SET identity = ?3 WHERE name = ?1 AND token = ?2

@@ -1,0 +1,1 @@
+SELECT identity, since FROM waiter WHERE owner = ?1

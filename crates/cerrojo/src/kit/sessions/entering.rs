@@ -1,0 +1,118 @@
+//! Joining the queue, and the session in which that is done.
+//!
+//! A request that may have to wait first tries in a session with its own TTL, which makes an entry only if that holds. Otherwise it
+//! queues in a short session. So a waiter that dies, at whatever moment, leaves no entry for the length of its TTL.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    Position, Session, SessionStore,
+    client::{Client, SlotOf},
+    store::EntryOf,
+    waiting::{Outcome, WAITER_TTL, leave},
+};
+use crate::{
+    Result, Ttl,
+    spi::{Request, Wait},
+};
+
+/// The state of a request after it has joined the queue.
+enum Entered<S: SessionStore> {
+    Done(Outcome<S>),
+    /// It holds, but in a session that is shorter than its TTL.
+    First(EntryOf<S>),
+    /// Another entry is ahead.
+    Behind(EntryOf<S>),
+}
+
+impl<S: SessionStore> Client<S> {
+    /// Joins the queue, and waits until the entry may enter or has gone, or the request ends.
+    pub(super) async fn attempt(self: &Arc<Self>, request: &Request) -> Result<Outcome<S>> {
+        match Box::pin(self.join(request)).await? {
+            (_, Entered::Done(outcome)) => Ok(outcome),
+            (slot, Entered::First(entry)) => {
+                Box::pin(self.wait(slot, request, (entry, Position::First))).await
+            }
+            (slot, Entered::Behind(entry)) => {
+                Box::pin(self.wait(slot, request, (entry, Position::Behind))).await
+            }
+        }
+    }
+
+    async fn join(self: &Arc<Self>, request: &Request) -> Result<(SlotOf<S>, Entered<S>)> {
+        if let Some(earlier) = Box::pin(self.earlier_session(request)).await? {
+            return self.enter_in(earlier, request).await;
+        }
+        let is_long = request.ttl().get() > WAITER_TTL;
+        if !(is_long && request.is_waiting() && self.store.tries_without_entry()) {
+            return self.enter_in(self.own_session(request).await?, request).await;
+        }
+        if !self.contention.is_likely(request.name()) {
+            let once = request.clone().with_wait(Wait::No);
+            match self.enter_in(self.own_session(request).await?, &once).await? {
+                (_, Entered::Done(Outcome::Refused)) => {}
+                joined => return Ok(joined),
+            }
+        }
+        // Without a short session it waits in its own, and moves as soon as there is one.
+        let slot = match self.short_session(request).await {
+            Some(short) => short,
+            None => self.own_session(request).await?,
+        };
+        let joined = self.enter_in(slot, request).await?;
+        self.contention.set(request.name(), matches!(joined.1, Entered::Behind(_)));
+        Ok(joined)
+    }
+
+    async fn own_session(&self, request: &Request) -> Result<SlotOf<S>> {
+        Ok(self.slot(&Box::pin(self.session_asked(request, request.ttl())).await?, request))
+    }
+
+    async fn short_session(&self, request: &Request) -> Option<SlotOf<S>> {
+        let short = request
+            .while_waiting(self.session_asked(request, Ttl::try_from(WAITER_TTL).ok()?))
+            .await?
+            .ok()?;
+        if self.store.has_few_sessions() && short.session.ttl() < request.ttl() {
+            self.pool.close_when_idle(request.ttl());
+        }
+        Some(self.slot(&short, request))
+    }
+
+    async fn enter_in(
+        self: &Arc<Self>,
+        slot: SlotOf<S>,
+        request: &Request,
+    ) -> Result<(SlotOf<S>, Entered<S>)> {
+        if request.is_owner_shared() {
+            // An earlier request of this owner may have left a removal, which must not take the new entry.
+            Box::pin(slot.cancel_removals(request.owner())).await;
+        }
+        let entered = self.in_session(&slot, request, Box::pin(self.enter(&slot, request))).await?;
+        Ok((slot, entered.unwrap_or(Entered::Done(Outcome::Gone))))
+    }
+
+    async fn enter(self: &Arc<Self>, live: &SlotOf<S>, request: &Request) -> Result<Entered<S>> {
+        // In one round trip.
+        let (entered, heartbeat) =
+            tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
+        let Some((entry, position)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
+        heartbeat?;
+        Ok(match position {
+            Position::First if live.session.ttl() < request.ttl() => Entered::First(entry),
+            Position::First => Entered::Done(self.granted(live, request, entry).await?),
+            // Only a new entry is refused. Later, an entry with another number is one that is about to leave.
+            Position::Behind => match live.session.other_total(&entry) {
+                Some(total) => {
+                    leave(live, request, entry).await?;
+                    Entered::Done(Outcome::OtherTotal(total))
+                }
+                None => Entered::Behind(entry),
+            },
+            Position::Gone => {
+                leave(live, request, entry).await?;
+                Entered::Done(Outcome::Gone)
+            }
+        })
+    }
+}
