@@ -36,6 +36,7 @@ fn router(state: Arc<State>) -> Router {
         .route("/v1/hold", post(hold::hold))
         .route("/v1/renew", post(lease::renew))
         .route("/v1/downgrade", post(lease::downgrade))
+        .route("/v1/activity", post(lease::activity))
         .route("/v1/release", post(lease::release))
         .route("/v1/cancel", post(lease::cancel))
         .route("/v1/lock", get(inspect::lock))

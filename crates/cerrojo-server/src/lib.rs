@@ -27,6 +27,7 @@ mod net;
 mod owners;
 mod page;
 mod peer;
+mod probes;
 mod protocol;
 pub mod proxy;
 mod server;
@@ -35,6 +36,7 @@ mod state;
 mod store;
 
 pub use self::{
+    probes::Probes,
     server::Server,
     settings::{Limits, Settings, StoreSource, TlsFiles},
 };

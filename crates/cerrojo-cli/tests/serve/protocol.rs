@@ -10,7 +10,8 @@ use crate::rig::{
 };
 
 const GRANT: &str = "name owner share token store_id ttl_ms valid_for_ms waited_ms";
-const HOLDER: &str = "name held owner share token host pid label held_for_ms ends_in_ms broken";
+const HOLDER: &str =
+    "name held owner share token host pid label held_for_ms ends_in_ms broken kept_until_ms awaits";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -125,11 +126,14 @@ fn answers_have_the_fields_of_the_command_line() {
     let store = server.store().unwrap();
     let timeless = |mut holder: Value| {
         (holder["held_for_ms"], holder["ends_in_ms"]) = (Value::Null, Value::Null);
-        // The command line has a line for each holder in place of this list.
-        holder.as_object_mut().unwrap().remove("holders");
+        // The command line has a line for each holder in place of a list, and the server a request of its own for the queue.
+        holder
+            .as_object_mut()
+            .unwrap()
+            .retain(|field, _| !["holders", "waiters", "waiting"].contains(&field.as_str()));
         holder
     };
-    assert_eq!(client.look("x"), command_line(store, &["show", "x"]));
+    assert_eq!(timeless(client.look("x")), timeless(command_line(store, &["show", "x"])));
     client.take("x");
     assert_eq!(timeless(client.look("x")), timeless(command_line(store, &["show", "x"])));
     let listed = client.get("/v1/locks").ok()["locks"][0].clone();
@@ -213,7 +217,7 @@ fn a_break_for_one_holder_spares_any_other() {
 fn info_tells_the_version_and_the_rights() {
     let (_server, client) = serve(&[]);
     let info = client.get("/v1/info").ok();
-    assert_fields(&info, "version fenced client rights prefixes");
+    assert_fields(&info, "version fenced stand_back_ms client rights prefixes");
     assert_eq!(
         (text(&info["version"]), &info["fenced"]),
         (env!("CARGO_PKG_VERSION"), &json!(true))

@@ -16,6 +16,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_downgrade_lets_readers_in_and_a_hold_goes_on),
         trial(a_retry_finds_its_own_share_and_gets_no_other),
         trial(a_break_means_one_holder_or_some_or_all),
+        trial(a_refusal_names_the_waiter_or_the_activity_and_a_break_removes_a_waiter),
         trial(a_page_ends_after_a_thousand_holders),
     ]
 }
@@ -197,4 +198,30 @@ fn a_release_elsewhere_gives_back_the_room_of_that_reader_only() {
     second.release(&readers[1]).ok();
     until("there is room", || client.attempt("y").status == 200);
     client.attempt("z").problem(429, "limit");
+}
+
+// Proves: reasons
+fn a_refusal_names_the_waiter_or_the_activity_and_a_break_removes_a_waiter() {
+    let (_server, client) = serve(IN_MEMORY);
+    let reader = attempt(&client, "shared").ok();
+    let mut writer = client.begin("acquire", &asking("exclusive"));
+    client.await_places("x", 1);
+    let id = &attempt(&client, "shared").problem(409, "contended")["waiter"]["id"];
+    client.post("break", &json!({"name": "x", "waiter": id, "now": true})).invalid(422, "`waiter`");
+    client.post("break", &json!({"name": "x", "waiter": null})).invalid(400, "waiter");
+    assert_eq!(client.post("break", &json!({"name": "x", "waiter": id})).ok()["waiter"]["id"], *id);
+    assert_eq!(writer.answer().problem(409, "contended")["removed"], true);
+
+    let tell = |mut fields: Value| {
+        (fields["name"], fields["owner"]) = ("x".into(), reader["owner"].clone());
+        client.post("activity", &fields)
+    };
+    tell(json!({"awaits": "y", "kept_until_ms": 1})).invalid(422, "not both");
+    for (field, value) in [("awaits", json!("y")), ("kept_until_ms", json!(1_800_000_000_000_u64))]
+    {
+        tell(json!({field: value})).ok();
+        assert_eq!(client.attempt("x").problem(409, "contended")["holder"][field], value);
+    }
+    client.release(&reader).ok();
+    tell(json!({})).problem(410, "lost");
 }

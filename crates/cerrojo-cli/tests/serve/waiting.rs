@@ -56,7 +56,7 @@ fn the_waiters_of_all_servers_are_shown() {
     await_shown(&client, &[STRANGER]);
     let _next = client.queue("acquire", &json!({"name": "x", "owner": OWNER}));
     await_shown(&client, &[STRANGER, OWNER]);
-    assert_fields(&shown(&client)[0], "id share host pid label");
+    assert_fields(&shown(&client)[0], "id share host pid label waited_for_ms");
 }
 
 fn a_waiter_that_goes_leaves_the_queue() {

@@ -142,6 +142,7 @@ impl Harness for HttpHarness {
             .with(Capability::Processes)
             .with(Capability::Sever)
             .with(Capability::ListsWaiters)
+            .with(Capability::Explains)
             .with(Capability::Push)
             .with(Capability::PromisesStand)
             .with(Capability::OutlivesRuntime)

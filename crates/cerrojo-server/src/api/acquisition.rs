@@ -161,6 +161,7 @@ impl Acquisition {
     fn refusal(&self, error: Error) -> Problem {
         let name = self.request.name();
         if error.kind() == ErrorKind::Contended
+            && !error.is_waiter_removed()
             && !self.caller.client.may(Right::Look, name.as_str())
         {
             return Problem::new(Kind::Contended, format!("`{name}` is taken"));

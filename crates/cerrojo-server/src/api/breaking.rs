@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Take a lock from its holders, or from some of them
+/// Take a lock from its holders, or from some of them; or remove a waiter
 ///
 /// They can no longer renew. A holder's share is free when it releases or its validity ends.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/break", request_body = BreakRequest,
@@ -26,13 +26,39 @@ pub(super) async fn break_lock(
     Json(fields): Json<BreakRequest>,
 ) -> Result<Json<Broken>, Problem> {
     let name = caller.lock(Right::Break, &fields.name)?;
+    if let Some(waiter) = fields.waiter {
+        if fields.holder.is_some() || fields.holders.is_some() || fields.now.is_some() {
+            return Err(Problem::new(
+                Kind::Invalid,
+                "give `waiter` without `holder`, `holders` and `now`",
+            ));
+        }
+        let work = async move |caller: Caller| {
+            let waiter =
+                caller.state.store.locker().break_waiter(&name, &waiter).await?.map(Into::into);
+            Ok(Json(Broken {
+                name: fields.name,
+                free: "now",
+                holder: None,
+                holders: Vec::new(),
+                waiter,
+            }))
+        };
+        return caller.finish(work).await;
+    }
     let when = if fields.now == Some(true) { Break::Now } else { Break::AtExpiry };
     let meant = values::holders(fields.holder, fields.holders)?;
     let work = async move |caller: Caller| {
         let broken = Breaking { caller: &caller, name: &name, when }.run(meant).await?;
         let free = if when == Break::Now || broken.is_empty() { "now" } else { "at_expiry" };
         let (holder, holders) = (broken.first().map(Into::into), broken.iter().map(Into::into));
-        Ok(Json(Broken { name: fields.name, free, holder, holders: holders.collect() }))
+        Ok(Json(Broken {
+            name: fields.name,
+            free,
+            holder,
+            holders: holders.collect(),
+            waiter: None,
+        }))
     };
     caller.finish(work).await
 }

@@ -1,4 +1,4 @@
-//! The requests that name a lease by its owner id: `renew`, `downgrade`, `release` and `cancel`.
+//! The requests that name a lease by its owner id: `renew`, `downgrade`, `activity`, `release` and `cancel`.
 
 use cerrojo::{ErrorKind, FencingToken, HolderInfo, LockName, OwnerId, Share};
 
@@ -8,8 +8,8 @@ use crate::{
     events::Change,
     protocol::{
         Problem,
-        answers::{Cancelled, Downgraded, Grant, Released, Terms},
-        requests::{OwnerRequest, RenewRequest},
+        answers::{Cancelled, Described, Downgraded, Grant, Released, Terms},
+        requests::{ActivityRequest, OwnerRequest, RenewRequest},
         values,
     },
     state::State,
@@ -62,6 +62,24 @@ pub(super) async fn downgrade(
         caller.state.store.locker().downgrade(&name, owner).await?;
         expectation.done(|| HolderInfo::new(name.clone(), &owner));
         Ok(Json(Downgraded { name: fields.name, share: Share::Shared.to_string() }))
+    };
+    caller.finish(work).await
+}
+
+/// Tell others why a lock is kept without work
+///
+/// They find it in the holder's fields of the same names. A request with neither field clears it.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/activity", request_body = ActivityRequest,
+    responses((status = 200, description = "The store keeps it, if it can.", body = Described))))]
+pub(super) async fn activity(
+    caller: Caller,
+    Json(fields): Json<ActivityRequest>,
+) -> Result<Json<Described>, Problem> {
+    let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
+    let activity = values::activity(fields.kept_until_ms.as_ref(), fields.awaits.as_deref())?;
+    let work = async move |caller: Caller| {
+        caller.state.store.locker().set_activity(&name, owner, activity.as_ref()).await?;
+        Ok(Json(Described { name: fields.name }))
     };
     caller.finish(work).await
 }

@@ -16,6 +16,7 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
         hold::hold,
         lease::renew,
         lease::downgrade,
+        lease::activity,
         lease::release,
         lease::cancel,
         inspect::lock,
@@ -37,7 +38,11 @@ const PROBLEMS: [(u16, &str, &[&str]); 12] = [
     (403, "`forbidden`: the client lacks the right.", &[]),
     (408, "`invalid`: the body came too slowly.", &POSTS),
     (409, "`contended`: someone else has the lock.", &["acquire", "hold", "break"]),
-    (410, "`lost`: this owner does not hold the lock.", &["renew", "downgrade", "release"]),
+    (
+        410,
+        "`lost`: this owner does not hold the lock.",
+        &["renew", "downgrade", "activity", "release"],
+    ),
     (413, "`invalid`: the body is too large.", &POSTS),
     (422, "`invalid`: a value is wrong.", &[]),
     (429, "`limit`: retry later.", &[]),
@@ -45,8 +50,8 @@ const PROBLEMS: [(u16, &str, &[&str]); 12] = [
     (503, "`unavailable`: nothing was done. Retry.", &[]),
     (504, "`indeterminate`: the request may have taken effect.", &POSTS),
 ];
-const POSTS: [&str; 8] =
-    ["acquire", "hold", "renew", "downgrade", "release", "cancel", "break", "prune"];
+const POSTS: [&str; 9] =
+    ["acquire", "hold", "renew", "downgrade", "activity", "release", "cancel", "break", "prune"];
 
 fn document() -> Value {
     let mut document = serde_json::to_value(Api::openapi()).unwrap();
@@ -105,7 +110,7 @@ fn add_bounds(field: &str, schema: &mut Value) {
             "description": "The lock name: 1 to 512 bytes without control characters.",
             "minLength": 1, "maxLength": longest, "pattern": pattern, "examples": ["report"],
         }),
-        "prefix" | "after" => json!({"maxLength": longest, "pattern": pattern}),
+        "prefix" | "after" | "awaits" => json!({"maxLength": longest, "pattern": pattern}),
         "owner" => json!({"pattern": "^[0-9a-fA-F]{32}$"}),
         "share" => json!({"pattern": "^(exclusive|shared|[0-9]+/[0-9]+)$", "examples": ["2/4"]}),
         "holders" => json!({"minItems": 1, "maxItems": values::BROKEN_MAX}),

@@ -7,8 +7,8 @@ use cerrojo::{Instant, LockName, Share};
 use crate::{limits::Purpose, meters, mutex::Mutex};
 
 /// Each request that may change something has a line in the log.
-const CHANGING: [&str; 8] =
-    ["acquire", "hold", "renew", "downgrade", "release", "cancel", "break", "prune"];
+const CHANGING: [&str; 9] =
+    ["acquire", "hold", "renew", "downgrade", "activity", "release", "cancel", "break", "prune"];
 const READING: [&str; 5] = ["lock", "locks", "waiters", "events", "info"];
 
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::{extract, http::header::CONTENT_TYPE, response::IntoResponse};
+use cerrojo::Ttl;
 use serde::Serialize;
 
 use super::{
@@ -11,7 +12,7 @@ use super::{
 };
 use crate::{
     access::Right,
-    protocol::{Kind, Problem, requests::NoFields},
+    protocol::{Kind, Problem, answers::millis, requests::NoFields},
     state::State,
 };
 
@@ -21,6 +22,8 @@ pub(super) struct Info {
     version: &'static str,
     /// Whether grants have a fencing token.
     fenced: bool,
+    /// How long a leader should pause after its term, so that another candidate wins.
+    stand_back_ms: u64,
     /// The name of the client that asks.
     client: String,
     rights: Vec<Right>,
@@ -34,6 +37,7 @@ pub(super) async fn info(caller: Caller, _: Query<NoFields>) -> Json<Info> {
     Json(Info {
         version: env!("CARGO_PKG_VERSION"),
         fenced: caller.state.store.locker().is_fenced(),
+        stand_back_ms: millis(caller.state.store.locker().stand_back(Ttl::default())),
         client: caller.client.name.to_string(),
         rights: caller.client.rights.clone(),
         prefixes: caller.client.prefixes.clone(),

@@ -23,8 +23,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Also returns the address, with the port that was chosen.
 pub(crate) fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
+    bind_for("--listen", address)
+}
+
+/// The same for an address that the user has given with this option.
+pub(crate) fn bind_for(option: &str, address: SocketAddr) -> Result<(TcpListener, SocketAddr)> {
     listen(address).map_err(|error| {
-        invalid(format!("cannot listen on {address}: {error}; choose another with --listen"))
+        invalid(format!("cannot listen on {address}: {error}; choose another with {option}"))
     })
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use cerrojo::{HolderInfo, Identity, Instant, LockName, OwnerId, Share, StoreId, Ttl, WaiterInfo};
+use cerrojo::{
+    Activity, HolderInfo, Identity, Instant, LockName, OwnerId, Share, StoreId, Ttl, WaiterInfo,
+};
 use serde::Serialize;
 
 /// A lease. You may act until `waited_ms + valid_for_ms` after you sent the request.
@@ -84,6 +86,10 @@ pub(crate) struct Holder {
     ends_in_ms: Option<u64>,
     /// Renewals are refused.
     broken: bool,
+    /// Its job has ended, and it keeps the lock until this time, in milliseconds since 1970.
+    kept_until_ms: Option<u64>,
+    /// It needs this name too, and waits for it.
+    awaits: Option<String>,
 }
 
 impl From<&HolderInfo> for Holder {
@@ -100,6 +106,8 @@ impl From<&HolderInfo> for Holder {
             held_for_ms: holder.held_for.map(millis),
             ends_in_ms: holder.ends_in.map(millis),
             broken: holder.broken,
+            kept_until_ms: holder.activity.as_ref().and_then(Activity::kept_until_ms),
+            awaits: holder.activity.as_ref().and_then(Activity::awaits).map(ToString::to_string),
         }
     }
 }
@@ -148,12 +156,20 @@ pub(crate) struct Waiter {
     #[cfg_attr(test, schema(format = Int64))]
     pid: Option<u32>,
     label: Option<String>,
+    waited_for_ms: Option<u64>,
 }
 
 impl From<WaiterInfo> for Waiter {
-    fn from(WaiterInfo { id, identity, share, .. }: WaiterInfo) -> Self {
+    fn from(WaiterInfo { id, identity, share, waited_for, .. }: WaiterInfo) -> Self {
         let Identity { host, pid, label } = identity;
-        Self { id, share: share.to_string(), host, pid, label }
+        Self {
+            id,
+            share: share.to_string(),
+            host,
+            pid,
+            label,
+            waited_for_ms: waited_for.map(millis),
+        }
     }
 }
 
@@ -198,6 +214,15 @@ pub(crate) struct Broken {
     pub(crate) holder: Option<Holder>,
     /// The holders that were broken.
     pub(crate) holders: Vec<Holder>,
+    /// The waiter that was removed, if the request has named one and it was there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waiter: Option<Waiter>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Described {
+    pub(crate) name: String,
 }
 
 #[derive(Debug, Serialize)]

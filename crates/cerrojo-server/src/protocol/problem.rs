@@ -12,7 +12,7 @@ use axum::{
 use cerrojo::{Error, ErrorKind};
 use serde::Serialize;
 
-use super::answers::Holder;
+use super::answers::{Holder, Waiter};
 
 /// What the client should do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -66,6 +66,16 @@ pub(crate) struct Details {
     /// Who has the lock, if the store can tell and the client may look.
     #[serde(skip_serializing_if = "Option::is_none")]
     holder: Option<Holder>,
+    /// The earlier waiter that keeps the request out, if the holders would let it in and the client may look.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiter: Option<Waiter>,
+    /// An operator has removed this waiter from the queue. Do not ask again by yourself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removed: Option<bool>,
+    /// The number of permits that the name is in use with, if the request names another.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(format = Int64))]
+    permits: Option<u32>,
     /// The server is stopping. Ask another one, or the same one later.
     #[serde(skip_serializing_if = "Option::is_none")]
     stopping: Option<bool>,
@@ -78,7 +88,21 @@ impl Problem {
 
     fn with_status(kind: Kind, status: StatusCode, detail: String) -> Self {
         let (title, status) = (status.canonical_reason().unwrap_or_default(), status.as_u16());
-        Self(Box::new(Details { title, status, detail, kind, holder: None, stopping: None }), None)
+        let (holder, waiter, removed, permits, stopping) = Default::default();
+        Self(
+            Box::new(Details {
+                title,
+                status,
+                detail,
+                kind,
+                holder,
+                waiter,
+                removed,
+                permits,
+                stopping,
+            }),
+            None,
+        )
     }
 
     /// A request that cannot be read.
@@ -138,8 +162,11 @@ impl From<Error> for Problem {
         let detail = causes.map(ToString::to_string).fold(error.to_string(), |detail, cause| {
             if detail.contains(&cause) { detail } else { format!("{detail}: {cause}") }
         });
-        let Self(details, _) =
+        let Self(mut details, _) =
             Self::new(kind, detail).with_holder(error.holder().map(Holder::from));
+        details.waiter = error.waiter().cloned().map(Waiter::from);
+        (details.removed, details.permits) =
+            (error.is_waiter_removed().then_some(true), error.other_total());
         Self(details, (kind == Kind::Invalid).then_some(RefusedByStore))
     }
 }

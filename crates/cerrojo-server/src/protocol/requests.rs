@@ -57,6 +57,29 @@ pub(crate) struct BreakRequest {
     pub(crate) holder: Option<String>,
     /// Break only these holders, one after the other. Not together with `holder`.
     pub(crate) holders: Option<Vec<String>>,
+    /// Break no holder, but remove the waiter with this `id` from the queue. Not together with the other optional fields.
+    #[serde(default, deserialize_with = "not_null")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) waiter: Option<String>,
+}
+
+/// A script that has found no waiter sends `null`. That must not break the holders.
+fn not_null<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(field).map(Some)
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ActivityRequest {
+    pub(crate) name: String,
+    /// The owner id of the grant.
+    pub(crate) owner: String,
+    /// The job has ended, and the lock is kept until this time, in milliseconds since 1970.
+    #[cfg_attr(test, schema(value_type = Option<u64>, maximum = 9_007_199_254_740_991_u64))]
+    pub(crate) kept_until_ms: Option<serde_json::Number>,
+    /// The holder needs this name too, and waits for it. Not together with `kept_until_ms`.
+    pub(crate) awaits: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,8 +1,8 @@
 //! Turns the fields of a request into the library's values. An error names its field.
 
-use std::{collections::HashSet, fmt::Display, time::Duration};
+use std::{collections::HashSet, fmt::Display, str::FromStr, time::Duration};
 
-use cerrojo::{Identity, LockName, OwnerId, Share, Ttl};
+use cerrojo::{Activity, Identity, LockName, OwnerId, Share, Ttl};
 use serde::Deserialize;
 use serde_json::Number;
 
@@ -62,7 +62,7 @@ pub(crate) fn holders(
 }
 
 /// JSON does not tell 30 from 30.0.
-fn whole(number: &Number) -> Option<u32> {
+fn whole<N: FromStr>(number: &Number) -> Option<N> {
     // Adding zero turns -0 into 0.
     (number.as_f64()? + 0.0).to_string().parse().ok()
 }
@@ -71,11 +71,27 @@ pub(crate) fn pid(number: &Number) -> Result<u32, Problem> {
     whole(number).ok_or_else(|| wrong("pid", "it must be a whole number from 0 to 4294967295"))
 }
 
+pub(crate) fn activity(
+    kept_until_ms: Option<&Number>,
+    awaits: Option<&str>,
+) -> Result<Option<Activity>, Problem> {
+    if kept_until_ms.is_some() && awaits.is_some() {
+        return Err(Problem::new(Kind::Invalid, "give `kept_until_ms` or `awaits`, not both"));
+    }
+    let time = |ms| {
+        whole(ms).ok_or_else(|| wrong("kept_until_ms", "it must be whole milliseconds since 1970"))
+    };
+    Ok(Activity::of(
+        kept_until_ms.map(time).transpose()?,
+        awaits.map(|text| name("awaits", text)).transpose()?,
+    ))
+}
+
 pub(crate) fn duration(field: &str, length: &Length) -> Result<Duration, Problem> {
     match length {
         Length::Seconds(seconds) => {
             let why = "a number is whole seconds, from 0 to 4294967295; for a part of a second write \"1500ms\"";
-            Ok(Duration::from_secs(whole(seconds).ok_or_else(|| wrong(field, why))?.into()))
+            Ok(Duration::from_secs(whole::<u32>(seconds).ok_or_else(|| wrong(field, why))?.into()))
         }
         Length::Text(text) => cerrojo::parse_duration(text).map_err(|why| wrong(field, why)),
     }
