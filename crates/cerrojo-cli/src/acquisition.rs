@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use cerrojo::{
-    AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Guards, HolderInfo, Result, Share, Ttl, Wait,
-    clock,
-};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Guards, Result, Share, Ttl, clock};
 
-use crate::{args::LockArgs, deadlock, names::Names};
+use crate::{args::LockArgs, deadlock::Around, names::Names};
 
-/// Between the attempts of a request that must not queue up.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Between the attempts of a request for permits, while the name is in use with another number of them.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The locks of one request.
 pub(crate) type Held = Guards<AnyGuard>;
@@ -26,39 +23,43 @@ pub(crate) struct Acquisition<'a> {
 
 impl Acquisition<'_> {
     pub(crate) async fn acquire(&self, store: &AnyLocker) -> Result<Held> {
-        match deadlock::check(store, self.names, self.share).await?.as_slice() {
-            [] => self.ask(store, self.lock_args.waiting()).await,
-            outer_holds => self.inside_of(outer_holds, store).await,
-        }
+        let around = Around::read(store, self.names, self.share, self.lock_args).await?;
+        let held = while_in_other_use(self.lock_args, || self.ask(store, &around)).await;
+        held.map_err(|error| around.explain(error))
     }
 
-    /// A name that an enclosing run holds may refuse only once. The other names are polled until the wait is over.
-    async fn inside_of(&self, outer_holds: &[HolderInfo], store: &AnyLocker) -> Result<Held> {
-        let wait = self.lock_args.waiting();
-        loop {
-            let refusal = match self.ask(store, Wait::No).await {
-                Err(error) if error.kind() == ErrorKind::Contended => error,
-                answer => return answer,
-            };
-            if let Some(outer) = outer_holds.iter().find(|outer| is_about(&refusal, outer)) {
-                return Err(deadlock::behind(outer.clone()));
-            }
-            if wait.is_over() {
-                return Err(refusal);
-            }
-            wait.bound(clock::sleep(POLL_INTERVAL)).await;
+    async fn ask(&self, store: &AnyLocker, around: &Around) -> Result<Held> {
+        let (wait, bound_to) = (self.lock_args.waiting(), self.bound_to.clone());
+        let names = self.names.iter().filter(|name| !around.blocks(name));
+        if self.names.is_choice() {
+            let request = store.acquire_any(names).without_waiting_for(around.shared_names());
+            return request
+                .share(self.share)
+                .ttl(self.ttl)
+                .wait(wait)
+                .bound_to(bound_to)
+                .await
+                .map(Held::from);
         }
-    }
-
-    async fn ask(&self, store: &AnyLocker, wait: Wait) -> Result<Held> {
-        let request = store.acquire_all(self.names.distinct()).share(self.share);
-        request.ttl(self.ttl).wait(wait).bound_to(self.bound_to.clone()).await
+        let request = store.acquire_all(names).without_waiting_for(around.shared_names());
+        request.share(self.share).ttl(self.ttl).wait(wait).bound_to(bound_to).await
     }
 }
 
-/// A refusal that names no holder may be about any name.
-fn is_about(refusal: &Error, outer: &HolderInfo) -> bool {
-    refusal.holder().is_none_or(|holder| holder.name == outer.name)
+/// With `--wait`, asks again while the name has another number of permits. Without it, that mistake would never be reported.
+pub(crate) async fn while_in_other_use<T, F>(lock_args: &LockArgs, ask: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    loop {
+        let is_last = lock_args.wait.is_none() || lock_args.waiting().is_over();
+        match ask().await {
+            Err(error) if error.other_total().is_some() && !is_last => {
+                lock_args.waiting().bound(clock::sleep(POLL_INTERVAL)).await;
+            }
+            answer => return answer,
+        }
+    }
 }
 
 /// The guard of a request for one name.

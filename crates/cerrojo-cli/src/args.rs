@@ -106,7 +106,7 @@ pub(crate) struct LabArgs {
     _json: bool,
 }
 
-/// List the held locks, sorted by name, one line for each holder
+/// List the held locks, sorted by name, one line for each holder, with the number of waiters
 #[derive(Debug, clap::Args)]
 pub(crate) struct LsArgs {
     /// List only the locks whose names start with this text
@@ -117,7 +117,7 @@ pub(crate) struct LsArgs {
 #[derive(Clone, Debug)]
 struct Prefix(Option<LockName>);
 
-/// Show who holds a lock; exits with 1 when nobody does
+/// Show who holds a lock and who waits for it; exits with 1 when nobody holds it
 #[derive(Debug, clap::Args)]
 pub(crate) struct ShowArgs {
     /// The lock name
@@ -126,9 +126,13 @@ pub(crate) struct ShowArgs {
     /// Print who leads, which is the exclusive holder, and then each change until a signal comes
     #[arg(short, long)]
     pub(crate) follow: bool,
+
+    /// With --follow, ask the store this often [default: 100ms]
+    #[arg(long, value_name = "DURATION", value_parser = duration::duration, requires = "follow")]
+    pub(crate) every: Option<std::time::Duration>,
 }
 
-/// Take a lock from all its holders; exits with 1 when nobody holds it
+/// Take a lock from all its holders, or remove a waiter; exits with 1 when there is none
 ///
 /// A holder can no longer renew and sees the lease as lost. The lock is free when the holder releases it or its
 /// validity ends.
@@ -140,6 +144,10 @@ pub(crate) struct BreakArgs {
     /// Take it only from this holder, whose id `show --json` prints as `owner`; exits with 1 if there is no such holder
     #[arg(long, value_name = "ID", value_parser = holder_id)]
     pub(crate) holder: Option<String>,
+
+    /// Leave the holders alone, and remove the waiter with this id, which `show` prints. Its command exits with 75
+    #[arg(long, value_name = "ID", value_parser = holder_id, conflicts_with_all = ["holder", "now"])]
+    pub(crate) waiter: Option<String>,
 
     /// Confirm the break
     #[arg(long)]

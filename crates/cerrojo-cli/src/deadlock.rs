@@ -1,53 +1,70 @@
 //! Detects a deadlock: this process would wait for a lock that an enclosing `cerrojo run` holds.
 
-use std::{env, time::Duration};
-
 use cerrojo::{
-    AnyLocker, Error, ErrorKind, HolderInfo, OwnerId, Result, Share, clock,
+    AnyLocker, Error, ErrorKind, HolderInfo, Instant, LockName, Result, Share,
     spi::{Admission, Load},
 };
 
-use crate::names::Names;
+use crate::{args::LockArgs, enclosing::Enclosing, names::Names, store};
 
-/// The time limit of each question to the store. It is short, because the wait for the lock may be short too.
-const LIMIT: Duration = Duration::from_secs(1);
-
-/// The variable in which `cerrojo run` lists the enclosing runs: the first digits of their owner ids, the innermost
-/// last.
-pub(crate) const OWNERS: &str = "CERROJO_LOCK_HOLDERS";
-
-/// The value of [`OWNERS`] with more owners.
-pub(crate) fn owners_with(ours: impl Iterator<Item = OwnerId>) -> String {
-    let mut owners = owners();
-    owners.extend(ours.map(|owner| owner.short()));
-    owners.join(" ")
+/// The holds of enclosing runs on the names of one request.
+#[derive(Debug, Default)]
+pub(crate) struct Around {
+    /// The request would wait for these. Only a choice of names goes on without them.
+    blocking: Vec<HolderInfo>,
+    /// The request fits beside these. It must not queue up for their names: whoever keeps it out may be waiting for them.
+    beside: Vec<HolderInfo>,
 }
 
-/// Refuses a request that would wait for an enclosing run. Store errors are ignored here: the acquisition reports them.
-///
-/// Returns the enclosing holds beside which the request fits. It must not queue up for their names: whoever keeps it out
-/// may be waiting for them.
-pub(crate) async fn check(
-    store: &AnyLocker,
-    names: &Names,
-    asked: Share,
-) -> Result<Vec<HolderInfo>> {
-    let (owners, mut beside) = (owners(), Vec::new());
-    if owners.is_empty() {
-        return Ok(beside);
-    }
-    for name in names.distinct() {
-        let Ok(Ok(mut enclosing)) = clock::within(LIMIT, store.holders(name)).await else { break };
-        enclosing.retain(|holder| owners.contains(&holder.owner));
-        let load: Load = enclosing.iter().map(|holder| holder.share).collect();
-        let Some(outer) = enclosing.pop() else { continue };
-        match load.admits(asked) {
-            Admission::Wait => return Err(waits_for(outer, asked)),
-            Admission::Enter => beside.push(outer),
-            Admission::OtherTotal(_) => {}
+impl Around {
+    /// Refuses a request that would wait for an enclosing run. Without the store's answer the request is not made, so an outage is
+    /// waited for as long as one at the start.
+    pub(crate) async fn read(
+        store: &AnyLocker,
+        names: &Names,
+        asked: Share,
+        lock_args: &LockArgs,
+    ) -> Result<Self> {
+        let (enclosing, mut around) = (Enclosing::read(), Self::default());
+        let (end, names_asked) = (Instant::now() + lock_args.connect_timeout(), names.distinct());
+        for name in names_asked.iter().filter(|name| enclosing.may_hold(name)) {
+            let mut outer = match store::retry_until(end, async || store.holders(*name).await).await
+            {
+                Err(error) if store::is_outage(&error) => return Err(error),
+                // A client of a lock server may lack the right to look.
+                holders => holders.unwrap_or_default(),
+            };
+            outer.retain(|holder| enclosing.has_owner(&holder.owner));
+            let load: Load = outer.iter().map(|holder| holder.share).collect();
+            match load.admits(asked) {
+                Admission::Enter => around.beside.extend(outer.pop()),
+                Admission::OtherTotal(_) if lock_args.wait.is_none() => {}
+                Admission::Wait | Admission::OtherTotal(_) => around.blocking.extend(outer.pop()),
+            }
+        }
+        let has_other_choice = names.is_choice() && around.blocking.len() < names_asked.len();
+        match around.blocking.first() {
+            Some(outer) if !has_other_choice => Err(waits_for(outer.clone(), asked)),
+            _ => Ok(around),
         }
     }
-    Ok(beside)
+
+    pub(crate) fn blocks(&self, name: &LockName) -> bool {
+        self.blocking.iter().any(|outer| outer.name == *name)
+    }
+
+    /// The names that the request may only try.
+    pub(crate) fn shared_names(&self) -> impl Iterator<Item = &LockName> {
+        self.beside.iter().map(|outer| &outer.name)
+    }
+
+    /// Says why a request has not waited, if it was refused such a name.
+    pub(crate) fn explain(&self, error: Error) -> Error {
+        match self.beside.iter().find(|outer| error.name() == Some(&outer.name)) {
+            Some(outer) => behind(outer.clone()).with_waiter(error.waiter().cloned()),
+            None => error,
+        }
+    }
 }
 
 fn waits_for(outer: HolderInfo, asked: Share) -> Error {
@@ -67,7 +84,7 @@ fn waits_for(outer: HolderInfo, asked: Share) -> Error {
 }
 
 /// The error for a request that fits beside an enclosing run, but is refused.
-pub(crate) fn behind(outer: HolderInfo) -> Error {
+fn behind(outer: HolderInfo) -> Error {
     let name = &outer.name;
     let message = match outer.share {
         Share::Shared => format!(
@@ -81,9 +98,4 @@ pub(crate) fn behind(outer: HolderInfo) -> Error {
         ),
     };
     Error::new(ErrorKind::Contended, message).with_holder(Some(outer))
-}
-
-fn owners() -> Vec<String> {
-    let owners = env::var(OWNERS).unwrap_or_default();
-    owners.split_whitespace().map(str::to_owned).collect()
 }

@@ -81,7 +81,9 @@ impl Exit {
                 "done (for `run`: the command's own code, whatever it is)"
             }
             Self::Signal(_) => "the command was ended by signal N, or signal N ended the wait",
-            Self::Free => "`show`, `break`: the lock is free; `fence read`: there is no data",
+            Self::Free => {
+                "`show`, `break`: the lock is free, or has no such holder or waiter; `fence read`: there is no data"
+            }
             Self::Usage => "usage error",
             Self::Damaged => "`fence`: a file of the fence is damaged, or is not a fence file",
             Self::Store => {
@@ -91,7 +93,7 @@ impl Exit {
             Self::Stale => "`fence`: stale, a greater token has been admitted",
             Self::Output => "the output could not be written",
             Self::NotAcquired | Self::NotAcquiredAs(_) => {
-                "not acquired: someone else holds the lock"
+                "not acquired: a holder or an earlier waiter is in the way, or an operator has ended the wait"
             }
             Self::OtherStore => "`fence`: the token is from a different store than earlier tokens",
             Self::LeaseLost => {

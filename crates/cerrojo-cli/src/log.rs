@@ -23,8 +23,10 @@ const VARIABLE: &str = "CERROJO_LOG";
 const DRIVER: &str = "zookeeper_client";
 
 /// Logs go to stderr, so that stdout is the child's or the answer's alone.
+///
+/// By default they lack the library's record of a break, which `cerrojo break` tells in its own words.
 pub(crate) fn start() -> Result<(), Failure> {
-    let log = lines().without_time().with_filter(wanted("")?);
+    let log = lines().without_time().with_filter(wanted("warn,cerrojo::locks::locker=error")?);
     registry().with(log).with(failures::layer()).init();
     Ok(())
 }

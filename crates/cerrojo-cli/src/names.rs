@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cerrojo::LockName;
+use cerrojo::{AnyGuard, Guards, LockName};
 
 /// The most names of one `run`. They all fit into one message to the guardian.
 pub(crate) const NAMES_MAX: usize = 100;
@@ -12,12 +12,34 @@ pub(crate) const NAMES_MAX: usize = 100;
 pub(crate) struct Names {
     first: LockName,
     more: Vec<LockName>,
+    /// Whether any one of them will do.
+    is_choice: bool,
 }
 
 impl Names {
     /// `None` if there is no name.
     pub(crate) fn of(mut names: impl Iterator<Item = LockName>) -> Option<Self> {
-        Some(Self { first: names.next()?, more: names.collect() })
+        Some(Self { first: names.next()?, more: names.collect(), is_choice: false })
+    }
+
+    /// The same names, of which any one will do.
+    pub(crate) fn into_choice(self) -> Self {
+        Self { is_choice: true, ..self }
+    }
+
+    pub(crate) fn is_choice(&self) -> bool {
+        self.is_choice
+    }
+
+    /// The names that a request for these has got.
+    pub(crate) fn held(&self, held: &Guards<AnyGuard>) -> Self {
+        let mut names = self.iter().filter(|name| held.get(*name).is_some()).cloned();
+        let first = names.next().unwrap_or_else(|| self.first.clone());
+        Self {
+            first,
+            more: if self.is_choice { Vec::new() } else { names.collect() },
+            is_choice: false,
+        }
     }
 
     pub(crate) fn first(&self) -> &LockName {
@@ -46,6 +68,6 @@ impl Names {
 
 impl From<&LockName> for Names {
     fn from(name: &LockName) -> Self {
-        Self { first: name.clone(), more: Vec::new() }
+        Self { first: name.clone(), more: Vec::new(), is_choice: false }
     }
 }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{AnyGuard, HolderInfo, LockName};
+use cerrojo::{Activity, AnyGuard, HolderInfo, LockName, WaiterInfo};
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -18,6 +18,7 @@ use crate::{
     escape,
     exit::{Exit, Failure},
     names::Names,
+    standing::Standing,
     stderr,
 };
 
@@ -44,10 +45,30 @@ impl Output {
         self.answer(|| sentence(holder), || holder_json(holder))
     }
 
+    /// A lock that is held, and how many wait for it. `None`: the store cannot tell.
+    pub(crate) fn awaited_holder(
+        self,
+        holder: &HolderInfo,
+        waiting: Option<usize>,
+    ) -> Result<(), Failure> {
+        let human = || match waiting.unwrap_or(0) {
+            0 => sentence(holder),
+            1 => sentence(holder) + "; 1 waits",
+            count @ WaiterInfo::LISTED_MAX.. => {
+                format!("{}; {count} or more wait", sentence(holder))
+            }
+            count => format!("{}; {count} wait", sentence(holder)),
+        };
+        let mut json = holder_json(holder);
+        if let Value::Object(fields) = &mut json {
+            fields.insert("waiting".to_owned(), json!(waiting));
+        }
+        self.answer(human, || json)
+    }
+
     /// A lock that nobody holds.
     pub(crate) fn free(self, name: &LockName) -> Result<(), Failure> {
-        let free = || json!({"name": name.as_str(), "held": false});
-        self.answer(|| format!("{name} is free"), free)
+        self.answer(|| format!("{name} is free"), || free_json(name))
     }
 
     /// A lock that we hold for as long as the program runs. The reader may be slow.
@@ -130,9 +151,29 @@ impl Output {
     }
 
     /// Reports on stderr that we wait for a lock.
-    pub(crate) fn waiting(self, name: &LockName, holder: Option<&HolderInfo>) {
-        let json = || json!({"name": name.as_str(), "holder": holder.map(holder_json)});
-        self.notice(|| waiting(name, holder), || json!({"waiting": json()}));
+    pub(crate) fn waiting(self, standing: &Standing) {
+        let Standing { name, holder, waiter, place, waiting, .. } = standing;
+        let (holder, waiter) = (holder.as_ref().map(holder_json), waiter.as_ref().map(waiter_json));
+        let json = json!({"name": name.as_str(), "holder": holder, "waiter": waiter, "place": place, "waiting": waiting});
+        let human = || {
+            let place =
+                standing.place().map(|place| format!("; {place} in the queue")).unwrap_or_default();
+            escape::line(&format!(
+                "cerrojo: waiting for {}, {}{place}",
+                standing.awaited(),
+                standing.reason()
+            ))
+        };
+        self.notice(human, || json!({"waiting": json}));
+    }
+
+    /// Tells on stderr where the probes listen, since the user may have left the port to the system.
+    #[cfg(feature = "serve")]
+    pub(crate) fn probes(self, url: &str) {
+        self.notice(
+            || format!("cerrojo: the probes listen on {url}"),
+            || json!({"probes": {"url": url}}),
+        );
     }
 
     /// Reports on stderr that we wait for the store, so the holder is unknown.
@@ -262,16 +303,13 @@ fn failure_json(failure: &Failure) -> String {
     if let Some(holder) = failure.store_error().and_then(cerrojo::Error::holder) {
         error.insert("holder".to_owned(), holder_json(holder));
     }
+    if let Some(waiter) = failure.store_error().and_then(cerrojo::Error::waiter) {
+        error.insert("waiter".to_owned(), waiter_json(waiter));
+    }
+    if failure.store_error().is_some_and(cerrojo::Error::is_waiter_removed) {
+        error.insert("removed".to_owned(), true.into());
+    }
     escape::json(&json!({"error": error}).to_string())
-}
-
-/// The line that reports a wait for a lock.
-pub(crate) fn waiting(name: &LockName, holder: Option<&HolderInfo>) -> String {
-    let holder = match holder {
-        Some(holder) => holder.to_string(),
-        None => "which nobody holds now".to_owned(),
-    };
-    escape::line(&format!("cerrojo: waiting for `{name}`, {holder}"))
 }
 
 /// The line that reports a wait for the store.
@@ -282,17 +320,23 @@ pub(crate) fn waiting_for_store(error: &cerrojo::Error) -> String {
 
 fn sentence(holder: &HolderInfo) -> String {
     let mut line = format!("{} is {}", holder.name, one_holder(holder));
-    if let Some(ends_in) = holder.ends_in {
+    let is_kept = holder.activity.as_ref().and_then(Activity::kept_until_ms).is_some();
+    if let Some(ends_in) = holder.ends_in.filter(|_| !is_kept) {
         line += &format!(", ends in {:.1} s", ends_in.as_secs_f64());
     }
     if holder.broken {
         line += ", broken: cannot be renewed";
     }
+    if let Some(activity) = &holder.activity {
+        line += &format!("; {activity}");
+    }
     escape::line(&line)
 }
 
-/// One of several holders is shown with its id, for `break --holder`.
+/// One of several holders is shown with its id, for `break --holder`. Its activity is left out.
 pub(crate) fn one_holder(holder: &HolderInfo) -> String {
+    let mut holder = holder.clone();
+    holder.activity = None;
     match holder.share.is_exclusive() {
         true => holder.to_string(),
         false => format!("{holder}, holder {}", holder.owner),
@@ -313,6 +357,23 @@ pub(crate) fn holder_json(holder: &HolderInfo) -> Value {
         "held_for_ms": holder.held_for.map(millis),
         "ends_in_ms": holder.ends_in.map(millis),
         "broken": holder.broken,
+        "kept_until_ms": holder.activity.as_ref().and_then(Activity::kept_until_ms),
+        "awaits": holder.activity.as_ref().and_then(Activity::awaits).map(LockName::as_str),
+    })
+}
+
+pub(crate) fn free_json(name: &LockName) -> Value {
+    json!({"name": name.as_str(), "held": false})
+}
+
+pub(crate) fn waiter_json(waiter: &WaiterInfo) -> Value {
+    json!({
+        "id": waiter.id,
+        "share": waiter.share.to_string(),
+        "host": waiter.identity.host,
+        "pid": waiter.identity.pid,
+        "label": waiter.identity.label,
+        "waited_for_ms": waiter.waited_for.map(millis),
     })
 }
 

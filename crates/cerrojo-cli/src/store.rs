@@ -6,7 +6,9 @@ pub(crate) mod limits;
 
 use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
 
-use cerrojo::{AnyLocker, Deadline, Error, ErrorKind, Identity, Instant, Options, clock};
+use cerrojo::{
+    AnyLocker, Deadline, Error, ErrorKind, Instant, LockName, Options, WaiterInfo, clock,
+};
 
 use crate::{args::LockArgs, exit::Failure, output::Output};
 
@@ -132,6 +134,17 @@ pub(crate) fn exists(url: &str, output: Output) -> Result<bool, Failure> {
     Ok(exists)
 }
 
+/// The queue of a name. `None`: the store has none, as a bucket.
+pub(crate) async fn waiters(
+    store: &AnyLocker,
+    name: &LockName,
+) -> cerrojo::Result<Option<Vec<WaiterInfo>>> {
+    match store.waiters(name).await {
+        Err(error) if error.kind() == ErrorKind::Invalid => Ok(None),
+        waiters => waiters.map(Some),
+    }
+}
+
 /// Opens a store for a command that acquires: with `--fenced` it has to give tokens.
 pub(crate) async fn connect_to_acquire(
     url: &str,
@@ -148,18 +161,8 @@ pub(crate) async fn connect_for(
     pid: Option<u32>,
     output: Output,
 ) -> Result<AnyLocker, Failure> {
-    connect_as(url, lock_args, Identity { pid, ..Options::default().identity }, output).await
-}
-
-/// The same, with all that others are shown of the holder.
-pub(crate) async fn connect_as(
-    url: &str,
-    lock_args: &LockArgs,
-    identity: Identity,
-    output: Output,
-) -> Result<AnyLocker, Failure> {
     let mut options = Options::default();
-    options.identity = identity;
+    (options.identity.pid, options.identity.label) = (pid, lock_args.label.clone());
     let store = connect_with_retries(url, options, lock_args, output).await?;
     default_folder::link_from_home(url);
     if url == "memory:" && !lock_args.quiet {

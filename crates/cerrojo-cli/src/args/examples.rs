@@ -17,6 +17,7 @@ pub(super) const RUN: Examples = &[
     ("Read beside other readers", "cerrojo run --shared catalog -- ./report.sh"),
     ("Run at most four jobs at a time", "cerrojo run --permits 1/4 gpu -- ./train.sh"),
     ("Hold two locks", "cerrojo run -a account/7 -a account/9 -- ./transfer.sh"),
+    ("Take whichever device is free first", "cerrojo run --any gpu/0 --any gpu/1 -- ./train.sh"),
 ];
 
 pub(super) const LEAD: Examples = &[

@@ -2,9 +2,9 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use cerrojo::{Identity, LockName};
+use cerrojo::{LockName, Options};
 
-use super::{JobArgs, LockArgs, duration::duration, examples};
+use super::{JobArgs, LockArgs, duration::duration, examples, lock::label};
 use crate::exit::Failure;
 
 /// The shortest pause between two terms, so that a command that fails at once does not spin.
@@ -32,6 +32,12 @@ pub(crate) struct LeadArgs {
     #[arg(long, value_name = "DURATION", value_parser = pause)]
     pub(crate) again_after: Option<Duration>,
 
+    /// Answer probes by HTTP on this address: /leader has the status 200 while this candidate leads, /standby while it
+    /// stands by and reaches the store, /readyz in both cases, and /healthz always
+    #[cfg(feature = "serve")]
+    #[arg(long, value_name = "ADDRESS:PORT", value_parser = probes)]
+    pub(crate) probes: Option<std::net::SocketAddr>,
+
     #[command(flatten)]
     pub(crate) job: JobArgs,
 
@@ -56,16 +62,14 @@ impl LeadArgs {
     pub(crate) fn lock_args(&self) -> LockArgs {
         let mut lock_args = LockArgs::endless();
         (lock_args.quiet, lock_args.fenced) = (self.quiet, self.fenced);
+        lock_args.label = self.label.clone().or_else(|| Options::default().identity.host);
         lock_args
     }
 }
 
-fn label(text: &str) -> Result<String, String> {
-    let (bytes, max) = (text.len(), Identity::LABEL_MAX_BYTES);
-    match (1..=max).contains(&bytes) {
-        true => Ok(text.to_owned()),
-        false => Err(format!("a label has 1 to {max} bytes, this one has {bytes}")),
-    }
+#[cfg(feature = "serve")]
+fn probes(text: &str) -> Result<std::net::SocketAddr, &'static str> {
+    super::serve::address(text).map_err(|_| "write an address and a port, such as 0.0.0.0:7422")
 }
 
 fn pause(text: &str) -> Result<Duration, String> {

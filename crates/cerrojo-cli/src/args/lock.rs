@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cerrojo::{Deadline, Instant, Options, Wait};
+use cerrojo::{Deadline, Identity, Instant, Options, Wait};
 use serde::{Deserialize, Serialize};
 
 use super::duration::duration;
@@ -35,6 +35,10 @@ pub(crate) struct LockArgs {
     #[arg(long)]
     pub(crate) fenced: bool,
 
+    /// What others see of this holder or waiter, such as "deploy of 4f2a by CI": at most 256 bytes
+    #[arg(long, value_name = "TEXT", value_parser = label)]
+    pub(crate) label: Option<String>,
+
     /// The program's start, on the clock that all processes of the machine share. The wait counts from this instant.
     #[arg(skip = Instant::now().as_nanos())]
     since_ns: u64,
@@ -53,6 +57,7 @@ impl LockArgs {
             conflict_exit_code: None,
             quiet: false,
             fenced: false,
+            label: None,
             since_ns: Instant::now().as_nanos(),
             is_endless: true,
         }
@@ -85,5 +90,13 @@ impl LockArgs {
 
     fn since(&self) -> Instant {
         Instant::from_nanos(self.since_ns)
+    }
+}
+
+pub(super) fn label(text: &str) -> Result<String, String> {
+    let (bytes, max) = (text.len(), Identity::LABEL_MAX_BYTES);
+    match (1..=max).contains(&bytes) {
+        true => Ok(text.to_owned()),
+        false => Err(format!("a label has 1 to {max} bytes, this one has {bytes}")),
     }
 }

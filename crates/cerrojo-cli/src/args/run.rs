@@ -26,13 +26,18 @@ use crate::{
 #[command(after_help = examples::help(examples::RUN))]
 pub(crate) struct RunArgs {
     /// The lock name
-    #[arg(required_unless_present = "and")]
+    #[arg(required_unless_present_any = ["and", "any"])]
     name: Option<LockName>,
 
     /// One more lock name; may be repeated, up to 100 names. The command runs when all are held, and ends if any is lost.
     /// It gets the names and their tokens as CERROJO_LOCK_1, CERROJO_TOKEN_1 and so on
     #[arg(short, long, value_name = "NAME")]
     and: Vec<LockName>,
+
+    /// One of several names, of which any will do; may be repeated, up to 100 names. The command gets the first that is
+    /// free, as CERROJO_LOCK
+    #[arg(long, value_name = "NAME", conflicts_with = "and")]
+    any: Vec<LockName>,
 
     #[command(flatten)]
     pub(crate) share: ShareArgs,
@@ -74,9 +79,16 @@ impl RunArgs {
 
     /// The names, the one without `-a` first.
     pub(crate) fn names(&self) -> Result<Names, Failure> {
-        let names = self.name.iter().chain(&self.and);
+        if let (Some(name), false) = (&self.name, self.any.is_empty()) {
+            return Err(Failure::usage(format!(
+                "`{name}` stands beside --any: write `--any` before each lock name, and `--` before the command"
+            )));
+        }
+        let names = self.name.iter().chain(&self.and).chain(&self.any);
         let count = names.clone().count();
-        Names::of(names.cloned()).filter(|_| count <= NAMES_MAX).ok_or_else(|| {
+        let names = Names::of(names.cloned())
+            .map(|names| if self.any.is_empty() { names } else { names.into_choice() });
+        names.filter(|_| count <= NAMES_MAX).ok_or_else(|| {
             Failure::usage(format!("one run has 1 to {NAMES_MAX} lock names, this one has {count}"))
         })
     }

@@ -4,7 +4,7 @@ mod named;
 
 use std::time::Duration;
 
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, ErrorKind, Identity, Options, OwnerId, clock};
+use cerrojo::{AnyGuard, AnyLocker, BoundTo, ErrorKind, OwnerId, clock};
 
 use crate::{
     acquisition::{self, Acquisition},
@@ -24,6 +24,7 @@ const DISMISS_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(args: AcquireArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     output.check_name(&args.name);
+    store::limits::check_label(store, args.lock_args.label.as_deref())?;
     let owner = args.owner()?;
     let signals = Signals::catch()?;
     let code = args.lock_args.conflict_exit_code;
@@ -43,14 +44,13 @@ async fn acquire_and_detach(
     output: Output,
 ) -> Result<Exit, Failure> {
     // This process is gone in a moment; its parent is the script that has the lock.
-    let identity = Identity { pid: parent(), ..Options::default().identity };
-    let store = store::connect_as(store, &args.lock_args, identity.clone(), output);
+    let store = store::connect_for(store, &args.lock_args, parent(), output);
     let store = match unless_interrupted(&mut signals, store).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
     let outcome = match owner {
-        Some(owner) => for_named_owner(args, (owner, identity), &store, &mut signals, output).await,
+        Some(owner) => for_named_owner(args, owner, &store, &mut signals, output).await,
         None => for_new_owner(args, &store, &mut signals, output).await,
     };
     store::close(&store, output).await;
@@ -59,7 +59,7 @@ async fn acquire_and_detach(
 
 async fn for_named_owner(
     args: &AcquireArgs,
-    owner: (OwnerId, Identity),
+    owner: OwnerId,
     store: &AnyLocker,
     signals: &mut Signals,
     output: Output,

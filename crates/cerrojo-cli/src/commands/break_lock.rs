@@ -1,4 +1,4 @@
-//! `cerrojo break`: takes a lock from its holders, or from one of them.
+//! `cerrojo break`: takes a lock from its holders, or from one of them; or removes a waiter.
 
 use cerrojo::{AnyLocker, Break, HolderInfo, LockName, Result};
 use serde_json::{Value, json};
@@ -15,14 +15,25 @@ pub(crate) async fn run(args: &BreakArgs, store: &str, output: Output) -> Result
     if !args.yes {
         return Err(unconfirmed(args));
     }
+    if let Some(id) = &args.waiter {
+        return remove_waiter(&args.name, id, store, output).await;
+    }
     let when = if args.now { Break::Now } else { Break::AtExpiry };
-    let take = async |store: &AnyLocker| match &args.holder {
-        Some(id) => Ok(store.break_holder(&args.name, id, when).await?.into_iter().collect()),
-        None => Ok(break_all(store, &args.name, when).await?),
+    let take = async |store: &AnyLocker| {
+        let Some(id) = &args.holder else {
+            return Ok((break_all(store, &args.name, when).await?, false));
+        };
+        let broken = store.break_holder(&args.name, id, when).await?;
+        let is_waiter = broken.is_none()
+            && store
+                .waiters(&args.name)
+                .await
+                .is_ok_and(|all| all.iter().any(|waiter| waiter.id == *id));
+        Ok((broken.into_iter().collect(), is_waiter))
     };
-    let broken: Vec<HolderInfo> = store::with(store, output, take).await?;
+    let (broken, is_waiter) = store::with(store, output, take).await?;
     if broken.is_empty() {
-        return nobody(args, output).map(|()| Exit::Free);
+        return nobody(args, is_waiter, output).map(|()| Exit::Free);
     }
     for mut holder in broken {
         // Some stores report the state before the break, others the state after it.
@@ -30,6 +41,25 @@ pub(crate) async fn run(args: &BreakArgs, store: &str, output: Output) -> Result
         output.answer(|| sentence(&holder, when), || json(&holder, when))?;
     }
     Ok(Exit::Success)
+}
+
+async fn remove_waiter(
+    name: &LockName,
+    id: &str,
+    store: &str,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let removed =
+        store::with(store, output, async |store| Ok(store.break_waiter(name, id).await?)).await?;
+    let human = || match &removed {
+        Some(waiter) => escape::line(&format!("removed from the queue of {name}: {waiter}")),
+        None => escape::line(&format!("{name} has no waiter {id}")),
+    };
+    output.answer(
+        human,
+        || json!({"name": name.as_str(), "waiter": removed.as_ref().map(output::waiter_json)}),
+    )?;
+    Ok(if removed.is_some() { Exit::Success } else { Exit::Free })
 }
 
 /// The store returns only the earliest holder. The others are those that stood behind it a moment before.
@@ -41,14 +71,21 @@ async fn break_all(store: &AnyLocker, name: &LockName, when: Break) -> Result<Ve
     Ok([earliest.clone()].into_iter().chain(others).collect())
 }
 
-fn nobody(args: &BreakArgs, output: Output) -> Result<(), Failure> {
+fn nobody(args: &BreakArgs, is_waiter: bool, output: Output) -> Result<(), Failure> {
     let name = &args.name;
     let Some(id) = &args.holder else { return output.free(name) };
     let json = || json!({"name": name.as_str(), "holder": null});
-    output.answer(|| escape::line(&format!("{name} has no holder {id}")), json)
+    let advice = if is_waiter { ": that is a waiter, which --waiter removes" } else { "" };
+    output.answer(|| escape::line(&format!("{name} has no holder {id}{advice}")), json)
 }
 
 fn unconfirmed(args: &BreakArgs) -> Failure {
+    if let Some(id) = &args.waiter {
+        return Failure::usage(format!(
+            "nothing was done. Add --yes to remove the waiter {id} from the queue of `{}`. It then gives up without the lock",
+            args.name
+        ));
+    }
     let name = match &args.holder {
         Some(id) => format!("the hold {id} of `{}`", args.name),
         None => format!("`{}`", args.name),

@@ -2,10 +2,13 @@
 //!
 //! Each term is a run with a guardian of its own. The store and the signals stay from term to term.
 
+mod probes;
+
 use std::time::Duration;
 
-use cerrojo::{AnyLocker, BoundTo, Identity, Options, Result, Share, clock};
+use cerrojo::{AnyLocker, BoundTo, Result, Share, clock};
 
+use self::probes::Probes;
 use super::run::{Job, Runner, is_known, tokens};
 use crate::{
     acquisition::{Acquisition, Held},
@@ -27,6 +30,7 @@ struct Candidate<'a> {
     store: &'a AnyLocker,
     lock_args: &'a LockArgs,
     again_after: Option<Duration>,
+    probes: &'a Probes,
 }
 
 /// What follows a term.
@@ -38,21 +42,28 @@ enum Next {
 pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exit, Failure> {
     let words = args.checked_words()?;
     // The leader works all the same, so a service that has named a label keeps running.
-    if let Some(Err(error)) = args.label.as_ref().map(|_| store::limits::check_label(url)) {
+    if let Err(error) = store::limits::check_label(url, args.label.as_deref()) {
         output.warning(&error);
     }
     output.check_name(&args.name);
     let (mut children, mut signals) = (Children::watch()?, Signals::catch()?);
     let (names, lock_args) = (Names::from(&args.name), args.lock_args());
-    let connect = store::connect_as(url, &lock_args, identity(args.label), output);
+    let probes = &Probes::start(&args, output)?;
+    let connect = store::connect_to_acquire(url, &lock_args, output);
     let store = match unless_interrupted(&mut signals, connect).await {
         Waited::Ready(store) => store?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
+    probes.set_store(&store);
     let on_lost = OnLost::Term;
     let job = Job { names: &names, args: &args.job, words: &words, on_lost, store: url, output };
-    let candidate =
-        Candidate { job, store: &store, lock_args: &lock_args, again_after: args.again_after };
+    let candidate = Candidate {
+        job,
+        store: &store,
+        lock_args: &lock_args,
+        again_after: args.again_after,
+        probes,
+    };
     loop {
         let pause = match candidate.stand(&mut signals, &mut children).await {
             Next::StandAfter(pause) => pause,
@@ -64,11 +75,6 @@ pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exi
             return Ok(signal.into());
         }
     }
-}
-
-fn identity(label: Option<String>) -> Identity {
-    let identity = Options::default().identity;
-    Identity { label: label.or_else(|| identity.host.clone()), ..identity }
 }
 
 impl Candidate<'_> {
@@ -110,7 +116,7 @@ impl Candidate<'_> {
         next
     }
 
-    /// Waits for the lock, through outages of any length.
+    /// Waits for the lock, through outages of any length. A candidate that an operator removes joins the queue again.
     async fn campaign(&self, bound_to: BoundTo) -> Result<Held> {
         let Self { job, store, lock_args, .. } = self;
         let (names, ttl) = (job.names, job.args.ttl);
@@ -121,13 +127,16 @@ impl Candidate<'_> {
                     job.output.waiting_for_store(Some(names.first()), &error);
                     clock::sleep(OUTAGE_PAUSE).await;
                 }
+                Err(error) if error.is_waiter_removed() => job.output.warning(&error),
                 held => return held,
             }
         }
     }
 
     async fn term(&self, held: Held, runner: &mut Runner<'_>) -> Next {
+        self.probes.set_term(Some(held.signal()));
         let (ended, tokens) = (self.job.run(&held, runner).await, tokens(&held));
+        self.probes.set_term(None);
         let released = held.release().await;
         let is_settled = is_known(&released);
         let next = self.after(self.job.conclude(ended, released, &tokens), runner);
@@ -139,9 +148,11 @@ impl Candidate<'_> {
 
     fn after(&self, outcome: Result<Exit, Failure>, runner: &Runner<'_>) -> Next {
         let (name, output) = (self.job.names.first(), self.job.output);
+        let stand_back = self.store.stand_back(self.job.args.ttl);
         match (outcome, self.again_after) {
             (outcome, _) if runner.is_told_to_end() => Next::End(outcome),
             (Ok(exit), Some(pause)) => {
+                let pause = pause.max(stand_back);
                 if !self.lock_args.quiet {
                     output.standing_again(name, exit, pause);
                 }
@@ -149,7 +160,7 @@ impl Candidate<'_> {
             }
             (Err(failure), _) if failure.exit() == Exit::LeaseLost => {
                 output.lost_term(&failure);
-                Next::StandAfter(PAUSE_MIN)
+                Next::StandAfter(PAUSE_MIN.max(stand_back))
             }
             (outcome, _) => Next::End(outcome),
         }

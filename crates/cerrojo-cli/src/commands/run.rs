@@ -36,6 +36,7 @@ pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Ex
     if let Some(hold) = args.hold_at_least {
         store::limits::check_minimum_hold(store, hold, args.job.ttl, &args.lock_args)?;
     }
+    store::limits::check_label(store, args.lock_args.label.as_deref())?;
     names.iter().for_each(|name| output.check_name(name));
     let outcome = match &args.job.words() {
         Some(words) => {
@@ -93,6 +94,8 @@ impl Run<'_> {
             Waited::Ready(held) => held?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
+        let names = &names.held(&held);
+        let job = Job { names, ..*job };
         let (output, is_quiet) = (job.output, args.lock_args.quiet);
         let since = Instant::now();
         let hold = |length| MinimumHold { store, names, ttl, length, since, output, is_quiet };

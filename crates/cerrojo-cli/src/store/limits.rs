@@ -29,10 +29,10 @@ pub(crate) fn check_minimum_hold(
 }
 
 /// On Redis and Redlock, the value of another library's lock has no room for a label.
-pub(crate) fn check_label(url: &str) -> Result<()> {
+pub(crate) fn check_label(url: &str, label: Option<&str>) -> Result<()> {
     let is_redis = url.starts_with("redis") || url.starts_with("redlock");
     match option(url, "format") {
-        Some(format) if is_redis && format != "cerrojo" => refuse(
+        Some(format) if label.is_some() && is_redis && format != "cerrojo" => refuse(
             "--label cannot be stored in another library's `format`, so nobody would see it: leave out --label",
         ),
         _ => Ok(()),

@@ -13,6 +13,7 @@
 #![cfg(target_os = "linux")]
 
 mod child;
+mod choice;
 mod exit_codes;
 mod fence;
 mod inspect;

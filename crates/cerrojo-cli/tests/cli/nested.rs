@@ -66,3 +66,23 @@ fn a_reader_inside_of_a_reader_still_waits_for_its_other_names() {
     world.leave("in", other);
     run.finish().assert_code(0);
 }
+
+#[test]
+fn it_waits_for_its_other_names_in_their_queues() {
+    let world = World::new();
+    let other = world.enter("in", &["y"]);
+    let run = nested(&world, "x -s", "", "x -a y -s");
+    eventually("it is in the queue", || world.objects(&["show", "y"])[0]["waiting"] == 1);
+    world.leave("in", other);
+    run.finish().assert_code(0);
+}
+
+#[test]
+fn a_fence_knows_the_reader_of_any_enclosing_run() {
+    let (world, cerrojo) = (World::new(), env!("CARGO_BIN_EXE_cerrojo"));
+    let script = format!(
+        "export OUTER=$CERROJO_TOKEN; {cerrojo} run report -c 'echo x | {cerrojo} fence write catalog.txt --token $OUTER'"
+    );
+    let run = world.run_script(&["catalog", "-s"], &script);
+    assert!(run.code() == 64 && run.stderr.contains("reader"), "{run:?}");
+}

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use crate::world::{Running, World};
+use crate::world::{Running, World, eventually};
 
 const CERROJO: &str = env!("CARGO_BIN_EXE_cerrojo");
 
@@ -44,4 +44,22 @@ fn ctrl_c_reaches_the_command() {
     terminal.write("\u{3}");
     terminal.finish().assert_code(6);
     world.run(&["show", "x"]).assert_code(1);
+}
+
+#[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs `script`")]
+fn a_wait_shows_its_place_and_its_time_on_one_line() {
+    let world = World::new();
+    let _holder = world.hold("x");
+    let terminal = on_a_terminal(&world, &format!("exec {CERROJO} run x -- true"));
+    eventually("it is redrawn", || {
+        terminal.told().matches("\r\x1b[Kcerrojo: waiting for `x` (").count() >= 2
+    });
+    assert!(
+        terminal.told().contains(" s, place 1 of 1), held by") && !terminal.told().contains('\n'),
+        "{:?}",
+        terminal.told()
+    );
+    world.let_go();
+    terminal.finish().assert_code(0);
 }

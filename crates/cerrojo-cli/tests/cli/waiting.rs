@@ -97,3 +97,34 @@ fn what_is_no_level_of_the_log_is_a_usage_error() {
     run.assert_code(64);
     assert!(run.stderr.contains("CERROJO_LOG: `wran`") && run.stderr.contains("warn"), "{run:?}");
 }
+
+#[test]
+fn a_log_gets_a_line_when_the_place_or_the_holder_changes() {
+    let world = World::new();
+    let first = world.enter("first", &["x", "--label", "one"]);
+    let second = world.queue("second", &["x", "--label", "two"]).waiting();
+    let third = world.queue("third", &["x"]).waiting();
+    world.leave("first", first);
+    eventually("it tells of the next holder", || third.said().contains("(two)"));
+    let lines: Vec<_> = third.said().lines().map(str::to_owned).collect();
+    assert!(
+        lines.len() == 2
+            && lines[0].contains("(one)")
+            && lines[0].ends_with("place 2 of 2 in the queue"),
+        "{lines:?}"
+    );
+    assert!(lines[1].ends_with("place 1 of 1 in the queue"), "{lines:?}");
+    world.await_file("second");
+    world.leave("second", second);
+}
+
+#[test]
+fn with_wait_another_number_of_permits_is_waited_out() {
+    let world = World::new();
+    let other = world.enter("in", &["x", "--permits", "1/2"]);
+    world.run_script(&["x", "--permits", "1/3"], "true").assert_code(69);
+    world.run_script(&["x", "--permits", "1/3", "-w", "300ms"], "true").assert_code(69);
+    let run = world.start_script(&["x", "--permits", "1/3", "-w", "50s"], "true").waiting();
+    world.leave("in", other);
+    run.finish().assert_code(0);
+}

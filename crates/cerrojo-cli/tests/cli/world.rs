@@ -88,8 +88,16 @@ impl World {
     /// A command in this folder and with this store in its environment.
     pub(crate) fn prepare(&self, mut command: Command) -> Command {
         command.current_dir(self.folder.path()).env("CERROJO_STORE", self.store());
-        for name in ["LOG", "LOCK", "LOCK_STORE", "LOCK_SHARE", "LOCK_HOLDERS", "TOKEN", "STORE_ID"]
-        {
+        for name in [
+            "LOG",
+            "LOCK",
+            "LOCK_STORE",
+            "LOCK_SHARE",
+            "LOCK_HOLDERS",
+            "LOCK_HOLDS",
+            "TOKEN",
+            "STORE_ID",
+        ] {
             command.env_remove(format!("CERROJO_{name}"));
         }
         command.env_remove("COLUMNS");

@@ -12,10 +12,11 @@ use crate::{
 
 pub(crate) fn page() -> Page {
     let marks = ["[dependencies]", "fn main", "store init", "cargo run", "cerrojo break"];
-    Page::new("docs/guides/worker.md", &["postgres", "psql", "systemd-analyze"])
+    Page::new("docs/guides/worker.md", &["curl", "postgres", "psql", "systemd-analyze"])
         .trial(marks, a_worker_is_told_of_its_loss_and_the_next_continues)
         .trial(marks, an_overtaken_worker_commits_no_more_batches)
         .trial(["store init", "[Service]", "cerrojo break"], a_standby_unit_takes_over)
+        .trial(["store init", "kind: Deployment"], the_leader_and_the_standby_pass_their_probes)
 }
 
 fn a_worker_is_told_of_its_loss_and_the_next_continues([blocks @ .., take_away]: [&str; 5]) {
@@ -52,6 +53,29 @@ fn a_standby_unit_takes_over([init, unit, take_away]: [&str; 3]) {
     finish(standby, 0);
     assert_eq!(site.read("log"), "begin\nbegin\nend\n");
     assert!(token().unwrap() > first);
+}
+
+fn the_leader_and_the_standby_pass_their_probes([init, manifest]: [&str; 2]) {
+    let (mut site, _server) = Site::with_postgres();
+    site.run(init, 0);
+    let (secret, deployment) = manifest.split_once("---\n").unwrap();
+    for port in launch::values(deployment, "port: ") {
+        assert!(deployment.contains(&format!("0.0.0.0:{port}")), "nobody listens on {port}");
+    }
+    site.replace("0.0.0.0:7422", "127.0.0.1:0");
+    let script = format!("exec {}", launch::pod(deployment, secret));
+    let pods = [site.hold(&script), site.start(&script)];
+    site.await_waiters(DATABASE, "indexer", 1);
+    for (pod, role) in pods.iter().zip(["leads", "stands by"]) {
+        let line = pod.line(LONG).unwrap();
+        let (_, url) = line.split_once("the probes listen on ").unwrap();
+        let answer = |path| site.run(&format!("curl -fsS --noproxy '*' {url}{path}"), 0);
+        let answers: Vec<_> =
+            launch::values(deployment, "path: ").into_iter().map(answer).collect();
+        assert_eq!(answers.iter().map(|text| text.trim()).collect::<Vec<_>>(), ["ok", role]);
+    }
+    site.end_jobs();
+    pods.into_iter().for_each(|pod| drop(finish(pod, 0)));
 }
 
 /// One worker that has finished a batch, and one that stands by.

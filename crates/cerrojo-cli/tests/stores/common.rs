@@ -3,6 +3,8 @@
 mod fenced;
 mod loss;
 mod minimum_hold;
+mod probes;
+pub(crate) mod queue;
 mod scripts;
 mod secrets;
 mod sessions;
@@ -72,6 +74,8 @@ pub(crate) fn trials<S: Store + Default + 'static>(own: &[Trials<S>]) -> Vec<Tri
         minimum_hold::TRIALS,
         secrets::TRIALS,
         waiting::TRIALS,
+        queue::TRIALS,
+        probes::TRIALS,
     ];
     common.extend(facts.is_fenced.then_some(fenced::TRIALS));
     common.extend(facts.has_sessions.then_some(sessions::TRIALS));

@@ -23,13 +23,31 @@ mod zookeeper;
 
 use std::process::ExitCode;
 
-use libtest_mimic::Arguments;
+use libtest_mimic::{Arguments, Trial};
+
+use self::{common::queue, world::World};
 
 const THREADS: usize = 8;
 
 fn main() -> ExitCode {
-    let stores = [zookeeper::trials(), postgres::trials(), etcd::trials(), redis::trials()];
+    let stores =
+        [zookeeper::trials(), postgres::trials(), etcd::trials(), redis::trials(), local()];
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(THREADS);
     libtest_mimic::run(&arguments, stores.into_iter().flatten().collect()).exit_code()
+}
+
+/// The embedded store has the tests that need no server.
+fn local() -> Vec<Trial> {
+    let trial = |name: &str, proof: fn(&World)| {
+        Trial::test(format!("local::{name}"), move || {
+            proof(&World::new());
+            Ok(())
+        })
+    };
+    vec![
+        trial("dead_waiters_leave_whatever_their_ttl", queue::dead_waiters_leave),
+        trial("an_operator_sees_and_removes_waiters", queue::waiters_are_seen_and_removed),
+        trial("a_refusal_names_an_ended_job_and_a_set", queue::a_refusal_names_its_reason),
+    ]
 }

@@ -7,7 +7,7 @@ use cerrojo::{
     fence::{PresentedToken, state::DEFAULT_WAIT},
 };
 
-use crate::{args::duration::duration, exit::Failure};
+use crate::{args::duration::duration, enclosing::Enclosing, exit::Failure};
 
 /// The grant that an access presents.
 #[derive(Debug, clap::Args)]
@@ -28,29 +28,33 @@ pub(crate) struct FenceGrantArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct FenceShareArgs {
     /// How the token's lock is held: `shared` may only read; `exclusive` and permits such as `1/4` may write
-    /// [default: CERROJO_LOCK_SHARE for a token of the enclosing run, otherwise exclusive]
+    /// [default: the hold's own share for a token of an enclosing run, otherwise exclusive]
     #[arg(long)]
     share: Option<Share>,
 }
 
 impl FenceShareArgs {
     pub(crate) fn present(&self, token: PresentedToken) -> Result<PresentedToken, Failure> {
-        let share = self.share.map_or_else(|| share_in_run(token), Ok)?;
+        let share = match (self.share, share_in_run(token)?) {
+            (Some(share), _) | (None, Some(share)) => share,
+            (None, None) => Enclosing::read().share_of(token.get()).unwrap_or_default(),
+        };
         Ok(if share == Share::Shared { token.as_reader() } else { token })
     }
 }
 
-/// The run's share says nothing about the token of another lock. Scripts set `CERROJO_TOKEN` themselves, so it proves nothing.
-fn share_in_run(token: PresentedToken) -> Result<Share, Failure> {
+/// The innermost run's share says nothing about the token of another lock. Scripts set `CERROJO_TOKEN` themselves, so it proves nothing.
+fn share_in_run(token: PresentedToken) -> Result<Option<Share>, Failure> {
     let tokens = (1..).map_while(|number| env::var(format!("CERROJO_TOKEN_{number}")).ok());
     let is_of_run = tokens
         .filter_map(|text| text.parse::<PresentedToken>().ok())
         .any(|own| own.get() == token.get());
     match env::var("CERROJO_LOCK_SHARE") {
-        Ok(text) if is_of_run => {
-            text.parse().map_err(|why| Failure::usage(format!("CERROJO_LOCK_SHARE: {why}")))
-        }
-        _ => Ok(Share::Exclusive),
+        Ok(text) if is_of_run => text
+            .parse()
+            .map(Some)
+            .map_err(|why| Failure::usage(format!("CERROJO_LOCK_SHARE: {why}"))),
+        _ => Ok(None),
     }
 }
 

@@ -1,12 +1,15 @@
 //! `cerrojo acquire --owner`: a request that may be repeated, by the rule of the server's `/v1/acquire`.
 
-use std::{env, pin::pin};
+use std::{cell::Cell, env, pin::pin};
 
-use cerrojo::{AnyLocker, Error, Identity, OwnerId, OwnerOrigin, Result, Wait, spi::Request};
+use cerrojo::{
+    AnyLocker, BoundTo, Error, ErrorKind, OwnerId, OwnerOrigin, Result, Wait, spi::Request,
+};
 
 use crate::{
+    acquisition::{Acquisition, while_in_other_use},
     args::AcquireArgs,
-    deadlock,
+    deadlock::Around,
     grant::Grant,
     names::Names,
     output::Output,
@@ -17,28 +20,43 @@ use crate::{
 /// Finds the owner's grant, or acquires the lock with that id. No failure releases it: an earlier call may have handed it out.
 pub(super) async fn acquire(
     args: &AcquireArgs,
-    (owner, identity): (OwnerId, Identity),
+    owner: OwnerId,
     store: &AnyLocker,
     signals: &mut Signals,
     output: Output,
 ) -> Result<Waited<Grant>> {
     let (names, share) = (Names::from(&args.name), args.share.get());
     let request = Request::new(args.name.clone(), args.ttl).with_share(share);
-    let request = request.with_owner(owner).with_identity(identity);
-    let cancel = request.cancel_handle();
+    let request = request.with_owner(owner).with_identity(store.identity().clone());
+    let (lock_args, asking) = (&args.lock_args, Cell::new(false));
     let ask = async {
+        let around = Around::read(store, &names, share, lock_args).await?;
         // Beside the hold of an enclosing run, a request must not queue up.
-        let may_wait = deadlock::check(store, &names, share).await?.is_empty();
-        let wait = if may_wait { args.lock_args.waiting() } else { Wait::No };
-        store.acquire_for(request.with_wait(wait), OwnerOrigin::Named).await
+        let wait =
+            if around.shared_names().next().is_none() { lock_args.waiting() } else { Wait::No };
+        let ask = || async {
+            if request.is_cancelled() {
+                return Err(Error::new(ErrorKind::Contended, "a signal has ended the wait"));
+            }
+            asking.set(true);
+            let lease =
+                store.acquire_for(request.clone().with_wait(wait), OwnerOrigin::Named).await;
+            asking.set(false);
+            lease
+        };
+        while_in_other_use(lock_args, ask).await.map_err(|error| around.explain(error))
     };
-    let mut ask = pin!(waiting::with_progress(store, &names, &args.lock_args, output, ask));
+    let awaited =
+        Acquisition { names: &names, share, ttl: args.ttl, lock_args, bound_to: BoundTo::Nothing };
+    let mut ask = pin!(waiting::with_progress(store, &awaited, output, ask));
     let lease = match unless_interrupted(signals, &mut ask).await {
         Waited::Ready(lease) => lease?,
         Waited::Interrupted(signal) => {
             // Only a request that runs to its end leaves the store's queue.
-            cancel.cancel();
-            drop(ask.await);
+            request.cancel_handle().cancel();
+            if asking.get() {
+                drop(ask.await);
+            }
             return Ok(Waited::Interrupted(signal));
         }
     };

@@ -7,7 +7,7 @@ use rustix::process::Pid;
 
 use crate::{
     acquisition::Held,
-    deadlock,
+    enclosing::Enclosing,
     guardian::Start,
     names::{NAMES_MAX, Names},
     store::{self, LOCK, LOCK_STORE},
@@ -33,9 +33,9 @@ pub(super) fn of_command(held: &Held, names: &Names, url: &str, command: Pid) ->
         ("CERROJO_LOCK_COUNT", Some(guards.len().to_string())),
         ("CERROJO_STORE", None),
         (LOCK_STORE, store::without_secret(url).map(str::to_owned)),
-        (deadlock::OWNERS, Some(deadlock::owners_with(held.iter().map(AnyGuard::owner)))),
     ];
-    let environment = ours.into_iter().chain(of_service(command));
+    let environment =
+        ours.into_iter().chain(Enclosing::read().with(held.iter())).chain(of_service(command));
     let environment = environment.map(|(name, value)| (name.to_owned(), value));
     Start { environment: environment.chain(numbered(&guards)).collect() }
 }

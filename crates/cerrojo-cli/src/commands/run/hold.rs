@@ -54,6 +54,7 @@ async fn under_lock(
         Waited::Ready(held) => held?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
+    let names = &names.held(&held);
     if !lock_args.quiet {
         output.only_holding(names);
     }

@@ -1,11 +1,15 @@
 //! `--hold-at-least`: keeps the locks after a successful command.
 
-use std::{convert::Infallible, time::Duration};
+use std::{
+    convert::Infallible,
+    time::{Duration, SystemTime},
+};
 
 use cerrojo::{
-    AnyGuard, AnyLocker, Error, ErrorKind, Instant, LockName, OwnerOrigin, Result, Ttl, Wait,
-    clock, spi::Request,
+    Activity, AnyGuard, AnyLocker, Error, ErrorKind, Instant, LockName, OwnerOrigin, Result, Ttl,
+    Wait, clock, spi::Request,
 };
+use futures_util::future::join_all;
 
 use super::runner::{Ended, Runner};
 use crate::{
@@ -19,6 +23,9 @@ use crate::{
 
 /// No process stays for a lease that outlasts the hold by less than this.
 const SLACK: Duration = Duration::from_secs(1);
+
+/// How long the runner stays to tell others that the job has ended.
+const TELL_LIMIT: Duration = Duration::from_secs(2);
 
 /// Why the runner waits for the store. Each follows a lock's name.
 const MUST_STAY_HELD: &str = "has to stay held for --hold-at-least";
@@ -115,6 +122,10 @@ impl MinimumHold<'_> {
             runner.unless_interrupted(self.release(&valid, end)).await;
             return Err(loss);
         }
+        let waited = match waited {
+            Waited::Ready(()) => runner.unless_interrupted(self.tell_of_end(&left)).await,
+            interrupted @ Waited::Interrupted(_) => interrupted,
+        };
         // After an outage, less of the hold is left.
         let needs_release = !left.is_empty() && (needs_release || outlasts_by(SLACK));
         let may_stay = matches!(waited, Waited::Ready(())) && !runner.is_told_to_end();
@@ -122,6 +133,18 @@ impl MinimumHold<'_> {
             runner.unless_interrupted(self.release_at_end(&left)).await;
         }
         Ok(())
+    }
+
+    /// Others see why the locks are held. That is only shown, so a failure changes nothing.
+    async fn tell_of_end(&self, grants: &[&Grant]) {
+        #[expect(clippy::disallowed_methods, reason = "the time is for people")]
+        let end =
+            (SystemTime::now() + self.end().remaining()).duration_since(SystemTime::UNIX_EPOCH);
+        let ended = Activity::Ended { kept_until_ms: millis(end.unwrap_or_default()) };
+        let each = grants
+            .iter()
+            .map(|grant| self.store.set_activity(&grant.name, grant.owner, Some(&ended)));
+        drop(clock::within(TELL_LIMIT.min(self.end().remaining()), join_all(each)).await);
     }
 
     async fn release_at_end(&self, grants: &[&Grant]) {

@@ -2,7 +2,7 @@
 
 use std::{io, time::Duration};
 
-use cerrojo::{AnyLocker, HolderInfo, LockName, clock};
+use cerrojo::{AnyLocker, HolderInfo, Leaders, LockName, clock};
 
 use crate::{
     exit::{Exit, Failure},
@@ -17,9 +17,14 @@ const CREATION_INTERVAL: Duration = Duration::from_millis(100);
 /// Between the questions to a store that fails.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(name: &LockName, url: &str, output: Output) -> Result<Exit, Failure> {
+pub(super) async fn run(
+    name: &LockName,
+    every: Option<Duration>,
+    url: &str,
+    output: Output,
+) -> Result<Exit, Failure> {
     let mut signals = Signals::catch()?;
-    let mut follower = Follower { name, output, has_told_of_nobody: false };
+    let mut follower = Follower { name, every, output, has_told_of_nobody: false };
     let store = match unless_interrupted(&mut signals, follower.connect(url)).await {
         Waited::Ready(Ok(Some(store))) => store,
         Waited::Ready(ended) => return ended.map(|_| Exit::Success),
@@ -35,6 +40,7 @@ pub(super) async fn run(name: &LockName, url: &str, output: Output) -> Result<Ex
 
 struct Follower<'a> {
     name: &'a LockName,
+    every: Option<Duration>,
     output: Output,
     /// Whether the last line said that nobody leads.
     has_told_of_nobody: bool,
@@ -54,7 +60,7 @@ impl Follower<'_> {
 
     /// Ends when the reader of stdout is gone. Each outage is reported once.
     async fn follow(&mut self, store: &AnyLocker) -> Result<(), Failure> {
-        let (mut leaders, mut is_out) = (store.leaders(self.name), false);
+        let (mut leaders, mut is_out) = (self.leaders(store), false);
         loop {
             match leaders.next().await {
                 Ok(leader) if self.tell(leader.as_ref()).await? => is_out = false,
@@ -65,10 +71,18 @@ impl Follower<'_> {
                     }
                     clock::sleep(OUTAGE_PAUSE).await;
                     // A new follower tells who leads, also if that has not changed.
-                    (leaders, self.has_told_of_nobody) = (store.leaders(self.name), false);
+                    (leaders, self.has_told_of_nobody) = (self.leaders(store), false);
                 }
                 Err(error) => return Err(error.into()),
             }
+        }
+    }
+
+    fn leaders(&self, store: &AnyLocker) -> Leaders {
+        let leaders = store.leaders(self.name);
+        match self.every {
+            Some(interval) => leaders.every(interval),
+            None => leaders,
         }
     }
 

@@ -4,7 +4,7 @@ use cerrojo_testbed::RedisServer;
 
 use super::{PASSWORD, Servers};
 use crate::{
-    common::{Trials, as_owner},
+    common::{Trials, as_owner, queue},
     world::{World, answer},
 };
 
@@ -19,6 +19,15 @@ pub(crate) const TRIALS: Trials<Servers> = &[
     ("redlock_keeps_to_its_longest_ttl", redlock_keeps_to_its_longest_ttl),
     ("redlock_refuses_a_minimum_hold_above_its_longest_ttl_before_the_job", minimum_hold),
     ("a_label_that_the_format_cannot_store_gives_a_warning", label_in_another_format),
+    ("redlock_dead_waiters_leave_whatever_their_ttl", |_| {
+        on_three_nodes(queue::dead_waiters_leave);
+    }),
+    ("redlock_an_operator_sees_and_removes_waiters", |_| {
+        on_three_nodes(queue::waiters_are_seen_and_removed);
+    }),
+    ("redlock_a_refusal_names_an_ended_job_and_a_set", |_| {
+        on_three_nodes(queue::a_refusal_names_its_reason);
+    }),
 ];
 
 /// The options of servers that were started a moment ago, on a machine that may be busy.
@@ -35,6 +44,11 @@ fn started(options: &str) -> (Vec<RedisServer>, World) {
     let hosts: Vec<_> = servers.iter().map(RedisServer::address).collect();
     let world = World::on(format!("redlock://locker:{PASSWORD}@{}?{options}", hosts.join(",")));
     (servers, world)
+}
+
+fn on_three_nodes(proof: fn(&World)) {
+    let (_servers, world) = started(&format!("{AT_ONCE}&ttl_max_ms=600000"));
+    proof(&world);
 }
 
 /// Those of a single server, but for the one that is for replicas.

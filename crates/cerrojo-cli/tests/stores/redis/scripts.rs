@@ -15,6 +15,7 @@ pub(crate) const TRIALS: Trials<Servers> = &[
     ("there_is_nothing_to_make", there_is_nothing_to_make),
     ("a_lock_without_an_end_is_freed_as_its_break_says", a_lock_without_an_end),
     ("a_run_says_why_its_renewals_fail", a_run_says_why_its_renewals_fail),
+    ("a_nested_run_does_not_wait_for_its_outer_run_on_a_slow_store", nested_on_a_slow_store),
 ];
 
 fn a_command_gets_no_token_and_no_store_id(servers: &Servers) {
@@ -83,4 +84,18 @@ fn a_run_says_why_its_renewals_fail(servers: &Servers) {
     let first: Value = serde_json::from_str(first).unwrap();
     let message = first["warning"]["message"].as_str().unwrap_or_default();
     assert!(message.contains("renewals of `x` fail") && message.contains("replica"), "{run:?}");
+}
+
+// Proves: self-wait
+fn nested_on_a_slow_store(servers: &Servers) {
+    let site = servers.store();
+    let proxy = cerrojo_testbed::Proxy::start(site.server.port()).unwrap();
+    proxy
+        .delay(cerrojo_testbed::Direction::ToClient, std::time::Duration::from_millis(1_200))
+        .unwrap();
+    let slow = format!("redis://:{}@{}?call_limit_ms=5000", super::PASSWORD, proxy.address());
+    let inner =
+        [env!("CARGO_BIN_EXE_cerrojo"), "--store", &slow, "run", "x", "-w", "40s", "--", "true"];
+    let run = site.world.run(&[&["run", "x", "-s", "--"], &inner[..]].concat());
+    assert!(run.code() == 75 && run.stderr.contains("deadlock"), "{run:?}");
 }

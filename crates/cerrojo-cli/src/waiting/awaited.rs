@@ -1,0 +1,54 @@
+//! Asks the store where a waiting request stands.
+
+use cerrojo::{AnyLocker, HolderInfo, LockName, Result, Share, spi::blocking_waiter};
+
+use crate::{names::Names, standing::Standing, store};
+
+/// At how many names of a choice it looks.
+const CHOICES_MAX: usize = 8;
+
+/// What a request waits for.
+pub(super) struct Awaited<'a> {
+    pub(super) store: &'a AnyLocker,
+    pub(super) names: &'a Names,
+    pub(super) share: Share,
+}
+
+impl Awaited<'_> {
+    /// Of a set, the first name that is not held yet counts. Of a choice, the one with the best place.
+    pub(super) async fn standing(&self) -> Result<Standing> {
+        let names = self.names.distinct();
+        let mut best: Option<Standing> = None;
+        let looked_at = if self.names.is_choice() { CHOICES_MAX } else { names.len() };
+        for name in names.iter().take(looked_at) {
+            let holders = self.store.holders(*name).await?;
+            if self.names.is_choice() {
+                let next = Standing {
+                    alternatives: names.len() - 1,
+                    ..self.standing_at(name, holders).await
+                };
+                let rank = |standing: &Standing| standing.place.unwrap_or(usize::MAX);
+                best = best.into_iter().chain([next]).min_by_key(rank);
+            } else if names.last() == Some(name)
+                || !holders.iter().any(|holder| holder.identity == *self.store.identity())
+            {
+                return Ok(self.standing_at(name, holders).await);
+            }
+        }
+        Ok(best.unwrap_or_else(|| Standing::of(self.names.first())))
+    }
+
+    async fn standing_at(&self, name: &LockName, holders: Vec<HolderInfo>) -> Standing {
+        let waiters = store::waiters(self.store, name).await.ok().flatten();
+        let queue = waiters.as_deref().unwrap_or_default();
+        let own = queue.iter().position(|waiter| waiter.identity == *self.store.identity());
+        let before = own.and_then(|own| queue.get(..own)).unwrap_or(queue);
+        Standing {
+            waiter: blocking_waiter(&holders, before, self.share).cloned(),
+            holder: holders.into_iter().next(),
+            place: own.map(|own| own + 1),
+            waiting: waiters.map(|waiters| waiters.len()),
+            ..Standing::of(name)
+        }
+    }
+}
