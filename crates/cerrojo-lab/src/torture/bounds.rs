@@ -10,20 +10,18 @@ pub(super) fn of(url: &str) -> Bounds {
         recovery_ms: 2000,
         hand_off_ms: 3000,
         late_end_ms: 1000,
-        silent_waiter_ms: 30_000,
+        silent_waiter_ms: 7000,
         validity_percent: 99,
     };
     let is = |schemes: &[&str]| schemes.iter().any(|scheme| url.starts_with(scheme));
     if is(&["local:"]) {
         Bounds { call_limit_ms: 5000, silent_waiter_ms: 2500, ..usual }
-    } else if is(&["postgres"]) {
-        Bounds { silent_waiter_ms: 40_000, ..usual }
-    } else if is(&["redis"]) {
+    } else if is(&["postgres", "redis"]) {
         usual
     } else if is(&["redlock"]) {
         Bounds { call_limit_ms: 50, ..usual }
     } else if is(&["etcd"]) {
-        Bounds { call_limit_ms: 1000, recovery_ms: 3000, silent_waiter_ms: 7000, ..usual }
+        Bounds { call_limit_ms: 1000, recovery_ms: 3000, ..usual }
     } else if is(&["zookeeper"]) {
         let sessions = Bounds { recovery_ms: 3000, silent_waiter_ms: 8000, ..usual };
         Bounds { late_end_ms: 2000, validity_percent: 66, ..sessions }
@@ -42,7 +40,7 @@ pub(super) fn of(url: &str) -> Bounds {
             recovery_ms: 3000,
             hand_off_ms: 7000,
             late_end_ms: 12_000,
-            silent_waiter_ms: 40_000,
+            silent_waiter_ms: 8000,
             validity_percent: 66,
             ..usual
         }
