@@ -3,6 +3,7 @@
 mod bucket;
 mod choice;
 mod cycles;
+mod dead_waiters;
 mod etcd;
 mod fences;
 mod figures;
@@ -25,12 +26,13 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 64] = [
+const ALL: [(&str, SetUp); 65] = [
     ("bucket-cycles-gs", bucket::on_google),
     ("bucket-cycles-s3", bucket::on_s3),
     ("bucket-waiting", bucket::waiting),
     ("choice", choice::question),
     ("cycles", cycles::question),
+    ("dead-waiters", dead_waiters::question),
     ("etcd-cycles-1", etcd::of_1_task),
     ("etcd-cycles-16", etcd::of_16_tasks),
     ("etcd-cycles-64", etcd::of_64_tasks),

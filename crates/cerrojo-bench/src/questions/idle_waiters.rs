@@ -26,7 +26,7 @@ const LENGTH_MS: u64 = 30_000;
 type Counted = (String, Box<dyn Fn() -> Result<f64>>);
 type Start = fn() -> Result<Counted>;
 
-const STORES: [(&str, Start); 5] = [
+pub(super) const STORES: [(&str, Start); 5] = [
     ("redis", redis),
     ("redlock", redlock),
     ("postgres", postgres),
