@@ -47,17 +47,14 @@ pub(super) fn question(args: &Args) -> Result<Question> {
 async fn measure(program: &Path, url: &str) -> Result<Measurement> {
     let locker = cerrojo::connect(url, Options::default()).await?;
     let mut measurement = Measurement::default();
-    for (signal, figure) in
-        [("KILL", "longest delay after KILL"), ("STOP", "longest delay after STOP")]
-    {
+    for (signal, figure) in [("KILL", "delay after KILL"), ("STOP", "delay after STOP")] {
         let delays =
             try_join_all(AGES_MS.map(|age_ms| delay((program, url), &locker, signal, age_ms)))
                 .await?;
-        measurement = measurement.figure(figure, "s", vec![delays.into_iter().fold(0.0, f64::max)]);
+        measurement = measurement.figure(figure, "s", delays);
     }
     let rows = RELEASES_MS.map(|release_ms| delay_of_row((program, url), &locker, release_ms));
-    let longest = try_join_all(rows).await?.into_iter().fold(0.0, f64::max);
-    Ok(measurement.figure("longest delay after STOP of six in a row", "s", vec![longest]))
+    Ok(measurement.figure("delay after STOP of six in a row", "s", try_join_all(rows).await?))
 }
 
 /// Killed when it is dropped.
@@ -105,9 +102,12 @@ async fn delay(
 ) -> Result<f64> {
     let name = format!("{signal}-{age_ms}");
     let first = locker.acquire(&name).shared().await?;
-    let writer = [Writer::queue(command, locker, (&name, 1)).await?];
+    let mut writer = [Writer::queue(command, locker, (&name, 1)).await?];
     clock::sleep(Duration::from_millis(age_ms)).await;
     let since = send(signal, &writer)?;
+    if signal == "KILL" {
+        writer[0].0.wait()?;
+    }
     let second = locker.acquire(&name).shared().behind_own_holds().wait(TTL * 2).await?;
     let delay = Instant::now().since(since);
     second.release().await?;
