@@ -78,3 +78,17 @@ async fn a_test_beside_them_has_its_real_time() {
     let slept = Instant::now().since(start);
     assert!(slept >= length && slept < MINUTE, "{slept:?}");
 }
+
+// Proves: progress
+#[cfg(feature = "conformance")]
+#[tokio::test(start_paused = true)]
+async fn a_short_wait_is_not_refused_because_of_an_own_release_whose_answer_was_lost() {
+    use cerrojo::conformance::{Call, Fault, Faulty};
+
+    let (store, faults) = Faulty::new(Memory::new());
+    let locks = Locker::new(store);
+    faults.keep(Call::Release, Fault::LosesReply);
+    locks.acquire("job").await.unwrap().release().await.unwrap_err();
+    let again = locks.acquire("job").wait(Duration::from_millis(40)).await.unwrap();
+    assert_eq!(again.state(), LeaseState::Held);
+}

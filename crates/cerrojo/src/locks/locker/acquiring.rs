@@ -183,7 +183,7 @@ impl<B: Backend> Locker<B> {
             return Ok(None);
         }
         match self.inner.shared.queue.free_turn(name, share) {
-            None => Box::pin(self.wait_for_turn((name, share), wait, ended)).await.map(Some),
+            None => Box::pin(self.wait_for_turn((name, share), wait, ended)).await,
             free => Ok(free),
         }
     }
@@ -193,7 +193,7 @@ impl<B: Backend> Locker<B> {
         (name, share): (&LockName, Share),
         wait: Wait,
         ended: Option<&Flag>,
-    ) -> Result<Turn> {
+    ) -> Result<Option<Turn>> {
         let shared = &self.inner.shared;
         let turn = shared.queue.turn_within((name, share), wait, &shared.schedule);
         tokio::select! {
@@ -201,7 +201,9 @@ impl<B: Backend> Locker<B> {
             () = self.inner.closed.wait() => Err(closed()),
             Some(()) = OptionFuture::from(ended.map(Flag::wait)) => Err(no_longer_wanted(name)),
             turn = turn => match turn {
-                Some(turn) => Ok(turn),
+                Some(turn) => Ok(Some(turn)),
+                // That hold's release is in doubt, so only the store can tell whether the lock is taken.
+                None if shared.queue.holder(name).is_some_and(|hold| hold.valid_until().is_none()) => Ok(None),
                 None => Err(Box::pin(self.refused_in_queue(name, share)).await),
             },
         }
