@@ -1,6 +1,9 @@
 //! Why a request waits or is refused, and removing a waiter.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use super::{
     super::super::{
@@ -163,12 +166,16 @@ pub(crate) async fn a_try_that_is_refused_keeps_nobody_out<H: Harness>(site: Sit
         cases.push((Share::permits(3, 4)?, Share::permits(2, 4)?, Share::permits(1, 4)?));
     }
     for (held, too_much, fitting) in cases {
-        let (guard, other) = (clients.take(held).await?, clients.site.locker().await?);
+        let (guard, other) = (clients.take_soon(held).await?, clients.site.locker().await?);
+        // A try that was dropped could still be granted after the release.
+        let is_over = AtomicBool::new(false);
         let in_vain = async {
-            while other.try_acquire(job()?).share(too_much).await.is_err() {
+            while !is_over.load(Ordering::Relaxed) {
+                let is_refused = other.try_acquire(job()?).share(too_much).await.is_err();
+                check!(is_refused, "`{too_much}` entered beside `{held}`");
                 tokio::task::yield_now().await;
             }
-            Err(Failure::new(format!("`{too_much}` entered beside `{held}`")))
+            Verdict::Ok(())
         };
         let fits = async {
             for round in 0..20 {
@@ -177,12 +184,10 @@ pub(crate) async fn a_try_that_is_refused_keeps_nobody_out<H: Harness>(site: Sit
                     "`{fitting}` was refused in round {round}"
                 );
             }
+            is_over.store(true, Ordering::Relaxed);
             Ok(())
         };
-        tokio::select! {
-            verdict = in_vain => verdict,
-            verdict = fits => verdict,
-        }?;
+        tokio::try_join!(in_vain, fits)?;
         guard.release().await?;
     }
     Ok(())
