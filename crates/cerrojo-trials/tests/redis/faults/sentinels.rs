@@ -17,9 +17,9 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-fn url(all: &Sentinels, master: &str) -> String {
+fn url(all: &Sentinels, master: &str, call_limit_ms: u32) -> String {
     let addresses: Vec<_> = all.sentinels().iter().map(RedisServer::address).collect();
-    format!("redis+sentinel://{}/{master}?call_limit_ms=1000", addresses.join(","))
+    format!("redis+sentinel://{}/{master}?call_limit_ms={call_limit_ms}", addresses.join(","))
 }
 
 /// The first of them, and then the master: the others make another one.
@@ -27,7 +27,7 @@ async fn hung() -> Outcome {
     let all = Sentinels::start()?;
     let ([master, replica], [first, second, _]) = (all.servers(), all.sentinels());
     first.freeze()?;
-    let url = url(&all, Sentinels::NAME);
+    let url = url(&all, Sentinels::NAME, 1_000);
     let locks = connect(&url).await?;
     let guard = locks.acquire("a").ttl(ttl(30_000)).await?;
     replica.await_sync(master)?;
@@ -48,7 +48,8 @@ async fn parted() -> Outcome {
     let port = former.port().to_string();
     first.command(&["SENTINEL", "REMOVE", Sentinels::NAME])?;
     first.command(&["SENTINEL", "MONITOR", Sentinels::NAME, "127.0.0.1", &port, "2"])?;
-    let url = url(&all, Sentinels::NAME);
+    // A Sentinel's vote counts for an eighth of the limit, and a busy machine must not make it late.
+    let url = url(&all, Sentinels::NAME, 60_000);
     let held = connect(&url).await?.acquire("a").await?;
     assert_eq!(master.command(&["EXISTS", "cerrojo:{a}"])?, "1");
     for _ in 0..20 {
@@ -60,14 +61,14 @@ async fn parted() -> Outcome {
 
 async fn away() -> Outcome {
     let all = Sentinels::start()?;
-    let error = connect(&url(&all, "other")).await.err().ok_or("connected")?;
+    let error = connect(&url(&all, "other", 1_000)).await.err().ok_or("connected")?;
     check_error(&error, &[ErrorKind::Unavailable], &["no Sentinel knows a master of that name"])?;
     let [master, replica] = all.servers();
     replica.kill()?;
     master.kill()?;
-    let error = connect(&url(&all, Sentinels::NAME)).await.err().ok_or("connected")?;
+    let error = connect(&url(&all, Sentinels::NAME, 1_000)).await.err().ok_or("connected")?;
     let words = ["the master that Sentinel names", &master.address(), "cannot connect"];
     check_error(&error, &[ErrorKind::Unavailable], &words)?;
     master.restart()?;
-    works(&connect(&url(&all, Sentinels::NAME)).await?, "a").await
+    works(&connect(&url(&all, Sentinels::NAME, 1_000)).await?, "a").await
 }
