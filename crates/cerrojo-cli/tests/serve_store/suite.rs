@@ -133,8 +133,8 @@ impl Harness for HttpHarness {
         };
         let ttl_max =
             if matches!(self.set_up, SetUp::ZooKeeper) { Ttl::secs(30) } else { Ok(Ttl::MAX) };
-        // On 2 cores, a debug build of the server and ZooKeeper need more than one call's limit for a thousand hand-offs.
-        let releases_max = if matches!(self.set_up, SetUp::ZooKeeper) { 100 } else { usize::MAX };
+        // On 2 cores, a debug build of the server and ZooKeeper need about one call's limit for a thousand hand-offs.
+        let releases_max = if matches!(self.set_up, SetUp::ZooKeeper) { 250 } else { usize::MAX };
         Capabilities::none()
             .with_releases_max(releases_max)
             .with(Capability::Fenced)
