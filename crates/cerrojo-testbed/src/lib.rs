@@ -20,6 +20,7 @@
 //! | [`EtcdGrpcProxy`] | etcd's own proxy in front of a server |
 //! | [`BucketServer`] | a private S3, Google or Azure with one bucket: with a wrong clock, or a rate limit |
 //! | [`Certificates`] | a throw-away authority, a server's and a client's certificate |
+//! | [`Nginx`] | a private nginx in front of HTTP servers |
 //! | [`Proxy`] | a TCP proxy in front of a server: delays, holds, drops, cuts, resets, refuses, while it runs |
 //! | [`Relay`] | an HTTP proxy in front of a server: refuses, repeats or withholds single requests, or loses their answers |
 //! | [`Port`] | a free port that stays one's own while nobody listens on it |
@@ -39,6 +40,7 @@ mod etcd;
 mod http;
 mod links;
 mod need;
+mod nginx;
 mod port;
 mod postgres;
 mod process;
@@ -58,6 +60,7 @@ pub use etcd::{EtcdBuilder, EtcdCluster, EtcdGrpcProxy, EtcdServer};
 pub use http::{Fault, HttpServer, Relay, Request, Response};
 pub use links::Traffic;
 pub use need::{Need, need, need_namespaces};
+pub use nginx::Nginx;
 pub use port::Port;
 pub use postgres::{PgBouncer, PgBouncerBuilder, PostgresBackup, PostgresBuilder, PostgresServer};
 pub use process::Process;
