@@ -1,4 +1,4 @@
-//! The page `/`: one static file.
+//! The page `/`: its markup, style and scripts, joined into one answer.
 
 use std::sync::LazyLock;
 
@@ -9,11 +9,30 @@ use axum::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ring::digest::{SHA256, digest};
 
-const HTML: &str = include_str!("page/index.html");
+const MARKUP: &str = include_str!("page/index.html");
+const STYLE: &str = include_str!("page/style.css");
+/// The files share one scope. `state.js` must be the first, and `start.js` the last.
+const SCRIPT: &str = concat!(
+    include_str!("page/state.js"),
+    include_str!("page/text.js"),
+    include_str!("page/requests.js"),
+    include_str!("page/table.js"),
+    include_str!("page/updates.js"),
+    include_str!("page/search.js"),
+    include_str!("page/breaking.js"),
+    include_str!("page/login.js"),
+    include_str!("page/start.js"),
+);
+
+static HTML: LazyLock<String> = LazyLock::new(|| {
+    MARKUP
+        .replace("<style></style>", &format!("<style>{STYLE}</style>"))
+        .replace("<script></script>", &format!("<script>{SCRIPT}</script>"))
+});
 
 /// Only the page's own script and style run, and it talks only to this server.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
-    let (script, style) = (hash_of("script"), hash_of("style"));
+    let (script, style) = (hash_of(SCRIPT), hash_of(STYLE));
     format!(
         "default-src 'none'; script-src {script}; style-src {style}; connect-src 'self'; img-src data:; \
          form-action 'none'; base-uri 'none'; frame-ancestors 'none'"
@@ -21,9 +40,7 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// A browser hashes the text with LF line ends, however the file was checked out.
-fn hash_of(element: &str) -> String {
-    let text = HTML.split_once(&format!("<{element}>")).map_or("", |(_, rest)| rest);
-    let text = text.split_once(&format!("</{element}>")).map_or("", |(text, _)| text);
+fn hash_of(text: &str) -> String {
     format!("'sha256-{}'", STANDARD.encode(digest(&SHA256, text.replace("\r\n", "\n").as_bytes())))
 }
 
@@ -33,5 +50,5 @@ pub(crate) async fn page() -> Response {
         (CONTENT_SECURITY_POLICY, POLICY.as_str()),
         (REFERRER_POLICY, "same-origin"),
     ];
-    (headers, HTML).into_response()
+    (headers, HTML.as_str()).into_response()
 }
