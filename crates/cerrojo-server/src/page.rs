@@ -16,6 +16,7 @@ const SCRIPT: &str = concat!(
     include_str!("page/state.js"),
     include_str!("page/text.js"),
     include_str!("page/requests.js"),
+    include_str!("page/listing.js"),
     include_str!("page/table.js"),
     include_str!("page/updates.js"),
     include_str!("page/search.js"),

@@ -7,7 +7,8 @@ import { Site } from "./site.ts";
 
 const executablePath = process.env.PATH?.split(":").map((folder) => `${folder}/chromium`).find(existsSync);
 // A request to elsewhere is reported, but reaches nobody.
-const args = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server", "--disable-gpu", "--disable-quic"];
+const hosts = "MAP locks.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1";
+const args = [`--host-resolver-rules=${hosts}`, "--no-proxy-server", "--disable-gpu", "--disable-quic"];
 const browser = await chromium.launch({ executablePath, args });
 const page = await browser.newPage({ locale: "en-GB" });
 

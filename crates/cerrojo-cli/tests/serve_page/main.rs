@@ -20,7 +20,7 @@ use libtest_mimic::{Arguments, Trial};
 
 use crate::driver::Driver;
 
-const PROGRAMS: [&str; 3] = ["node", "chromium", "redis-server"];
+const PROGRAMS: [&str; 4] = ["node", "chromium", "redis-server", "nginx"];
 const PACKAGES: [&str; 3] = ["amaro", "axe-core", "playwright-core"];
 
 fn main() -> ExitCode {
@@ -46,7 +46,7 @@ fn missing() -> Vec<&'static str> {
     programs.chain(PACKAGES.into_iter().filter(is_missing)).collect()
 }
 
-/// Such as `search::a_search_finds_names_by_their_start`.
+/// Such as `search::a_search_finds_names_by_their_start_and_survives_a_reload`.
 fn names() -> Vec<String> {
     let files = fs::read_dir(sources().join("trials")).unwrap();
     let mut names: Vec<_> = files.flat_map(|file| names_in(&file.unwrap().path())).collect();

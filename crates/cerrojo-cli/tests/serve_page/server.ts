@@ -16,6 +16,9 @@ const TRIAL: Client = { name: "trial", rights: ["acquire", "look", "break"] };
 
 export const bearerOf = (name: string): string => `${name}-0123456789abcdef0123456789abcdef`;
 
+/** The fields for an owner id that is shown as these eight digits. */
+export const ownedBy = (digits: string): Fields => ({ owner: digits.padEnd(32, "0") });
+
 export function writeClients(clients: Client[]): void {
   const entry = ({ name, rights, prefixes = [""] }: Client) => {
     const sha256 = createHash("sha256").update(bearerOf(name)).digest("hex");
@@ -48,6 +51,17 @@ export class Server {
 
   acquire(name: string, fields: Fields = {}): Promise<Grant> {
     return this.post("acquire", { name, ttl: "1h", wait: 0, ...fields });
+  }
+
+  /** Returns once the lock is clearly older than the next one. */
+  async acquireApart(name: string, fields: Fields = {}): Promise<Grant> {
+    const grant = await this.acquire(name, fields);
+    await eventually(async () => (await this.#ask(`lock?${new URLSearchParams({ name })}`)).held_for_ms >= 100, true);
+    return grant;
+  }
+
+  async acquireAll(names: string[]): Promise<void> {
+    for (let at = 0; at < names.length; at += 50) await Promise.all(names.slice(at, at + 50).map((name) => this.acquire(name)));
   }
 
   async release({ name, owner }: Grant): Promise<void> {

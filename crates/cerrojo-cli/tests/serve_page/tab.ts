@@ -40,6 +40,11 @@ export class Tab {
     return this.shows("tbody th", names);
   }
 
+  /** Replaces the text of a search field. */
+  search(text: string, name: "Name or holder" | "Name starts with" = "Name or holder"): Promise<void> {
+    return this.page.getByRole("searchbox", { name }).fill(text);
+  }
+
   isLive(): Promise<void> {
     return this.shows("#liveness", ["Live"]);
   }

@@ -41,9 +41,11 @@ function askToBreak(kind, holders) {
   fill(byId("break-title"), words.title);
   fill(byId("break-who"), words.who);
   fill(byId("break-legend"), words.legend);
-  fill(byId("break-name"), verbatim(holder.name));
+  fill(byId("break-name"), lockName(holder.name));
+  byId("break-fold").hidden = !byId("break-name").querySelector(".short");
+  toggleFold(byId("break-fold"), false);
   const all = [shares(holders), element("div", "soft", "A holder that comes later is not broken.")];
-  fill(byId("break-holder"), ...(kind === "several" ? all : identity(holder, holder.owner)));
+  fill(byId("break-holder"), ...(kind === "several" ? all : holderLines(holder)));
   fill(byId("break-problem"));
   fill(byId("at-expiry-effect"), isBroken
     ? words.done
@@ -71,10 +73,10 @@ async function confirmBreak() {
   if (isShown()) byId("confirm").setAttribute("aria-disabled", false);
   if (isShown() && !isSettled) return fill(byId("break-problem"), verbatim(words));
   if (isShown()) byId("break").close();
-  fill(byId("outcome"), verbatim(shown.holders[0].name), ": ", verbatim(words));
+  fill(byId("outcome"), lockName(shown.holders[0].name), ": ", verbatim(words));
   clearTimeout(outcomeTimer);
   outcomeTimer = setTimeout(() => fill(byId("outcome")), OUTCOME_MS);
-  watch();
+  refresh();
 }
 
 /** @type {(kind: Kind, holders: Holder[], now: boolean) => Promise<{words: string, isSettled: boolean}>} */

@@ -17,7 +17,8 @@ function setBearer(bearer) {
 /** @type {(reason: string) => void} */
 function askForBearer(reason) {
   state.watch.abort();
-  Object.assign(state, {afters: [], stream: "connecting", isStale: false});
+  state.scan?.stop();
+  Object.assign(state, {afters: [], scan: null, stream: "connecting", isStale: false, isDelayed: false});
   setBearer("");
   byId("break").close();
   clearListing();

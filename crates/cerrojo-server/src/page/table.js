@@ -1,6 +1,6 @@
 // The table, and what stands around it.
 
-/** The start or the end of a lease. The store tells a duration, so the browser's clock need not agree with it. */
+/** The start or the end of a lease. */
 class Moment {
   /** By `performance.now()`. @type {?number} */ at = null;
 
@@ -11,12 +11,11 @@ class Moment {
     this.words = words;
   }
 
-  /** @param {?number} aheadMs */
-  set(aheadMs) {
-    const at = aheadMs == null ? null : performance.now() + aheadMs;
+  /** @param {?number} at */
+  set(at) {
     // The time of an answer on its way must not make the shown second jump.
     if (at == null || this.at == null || Math.abs(at - this.at) > 1000) {
-      const date = new Date(aheadMs == null ? NaN : Date.now() + aheadMs);
+      const date = new Date(at == null ? NaN : Date.now() + at - performance.now());
       const isDate = !Number.isNaN(date.getTime());
       this.at = at;
       this.absolute.setAttribute("datetime", isDate ? date.toISOString() : "");
@@ -43,6 +42,7 @@ class Row {
     this.name = name;
     this.part(".action button").addEventListener("click", () => askToBreak(this.kind, this.holders));
     this.part(".holder button").addEventListener("click", () => toggleHolders(name));
+    this.part(".fold").addEventListener("click", () => toggleFold(this.part(".fold")));
   }
 
   /** @param {string} selector */
@@ -50,23 +50,24 @@ class Row {
     return /** @type {HTMLElement} */ (this.node.querySelector(selector));
   }
 
-  /** @param {Kind} kind @param {Holder[]} holders */
-  show(kind, holders) {
+  /** @param {Kind} kind @param {Holder[]} holders @param {HeldLock} lock */
+  show(kind, holders, lock) {
     Object.assign(this, {kind, holders});
     const [holder] = holders, name = verbatim(this.name), isSeveral = kind === "several";
     this.node.className = kind;
-    const title = kind === "member" ? [shareOf(holder), element("span", "unseen", " of ", name)] : [element("span", "mono", name)];
+    const title = kind === "member" ? [shareOf(holder), element("span", "unseen", " of ", name)] : [element("span", "mono", lockName(this.name))];
     const subject = {only: "", several: "all of ", member: `${holder.label ?? holder.host ?? "owner"} (${holder.owner}) of `}[kind];
     this.part(".action button").setAttribute("aria-label", `Break ${subject}${name.textContent}`);
     fill(this.part(".action button"), isSeveral ? "Break all" : "Break");
     fill(this.part(".name > span"), ...title);
+    this.part(".fold").hidden = !this.part(".name .short");
     this.part(".name .tag").hidden = !holders.every(({broken}) => broken);
-    fill(this.part(".holder > div"), ...(isSeveral ? [shares(holders)] : identity(holder, holder.owner)));
-    this.part(".holder button").hidden = holders.length <= HOLDERS_UNFOLDED;
-    fill(this.part(".holder button"), state.unfolded.has(this.name) ? `Show the first ${HOLDERS_UNFOLDED}` : `Show all ${holders.length}`);
+    fill(this.part(".holder > div"), ...(isSeveral ? [shares(holders)] : holderLines(holder)));
+    this.part(".holder button").hidden = !isSeveral || firstMembers(lock).length === holders.length;
+    fill(this.part(".holder button"), state.unfolded.has(this.name) ? "Show fewer" : `Show all ${holders.length}`);
     fill(this.part(".token .mono"), holder.token ?? "");
-    this.since.set(holder.held_for_ms == null ? null : -holder.held_for_ms);
-    this.until.set(holder.ends_in_ms);
+    this.since.set(holder.since);
+    this.until.set(holder.until);
   }
 
   /** @param {?Waiter[]} waiters `null` if the store could not be asked. */
@@ -75,7 +76,7 @@ class Row {
     const others = (waiters ?? []).filter((waiter) => !owners.has(waiter.id));
     const hasShares = this.kind === "several" || !others.every(isExclusive);
     const share = (/** @type {Waiter} */ waiter) => (hasShares ? element("div", "soft", shareOf(waiter)) : "");
-    const items = others.map((waiter) => element("li", "", ...identity(waiter, waiter.id), share(waiter)));
+    const items = others.map((waiter) => element("li", "", ...waiterLines(waiter), share(waiter)));
     const folded = items.splice(WAITERS_UNFOLDED);
     if (!folded.length && document.activeElement === this.part("summary")) this.part(".name").focus();
     fill(this.part(".waiters > span"), items.length ? "" : waiters ? "none" : "unknown");
@@ -89,13 +90,16 @@ class Row {
 /** In the order of the table. The key is the lock name, and for a member also its owner. @type {Map<string, Row>} */
 let rows = new Map();
 
-/** @type {(lock: HeldLock) => {key: string, kind: Kind, holders: Holder[]}[]} */
+/** The readers or holders of permits that have a row without **Show all**. @type {(lock: HeldLock) => Holder[]} */
+const firstMembers = (lock) => lock.found.slice(0, HOLDERS_UNFOLDED);
+
+/** @type {(lock: HeldLock) => {key: string, kind: Kind, holders: Holder[], lock: HeldLock}[]} */
 function rowsOf(lock) {
-  const {name, holders = [lock]} = lock;
-  if (isExclusive(lock)) return [{key: name, kind: "only", holders}];
-  const members = state.unfolded.has(name) ? holders : holders.slice(0, HOLDERS_UNFOLDED);
-  const member = (/** @type {Holder} */ holder) => ({key: `${name}\n${holder.owner}`, kind: /** @type {Kind} */ ("member"), holders: [holder]});
-  return [{key: name, kind: "several", holders}, ...members.map(member)];
+  const {name, holders} = lock;
+  if (isExclusive(holders[0])) return [{key: name, kind: "only", holders, lock}];
+  const members = state.unfolded.has(name) ? holders : firstMembers(lock);
+  const member = (/** @type {Holder} */ holder) => ({key: `${name}\n${holder.owner}`, kind: /** @type {Kind} */ ("member"), holders: [holder], lock});
+  return [{key: name, kind: "several", holders, lock}, ...members.map(member)];
 }
 
 /** @type {(locks: HeldLock[]) => void} */
@@ -104,10 +108,13 @@ function showRows(locks) {
   rows = new Map(wanted.map(({key, holders}) => [key, before.get(key) ?? new Row(holders[0].name)]));
   for (const [key, row] of before) if (!rows.has(key)) row.node.remove();
   for (const name of state.unfolded) if (!rows.has(name)) state.unfolded.delete(name);
-  for (const {key, kind, holders} of wanted) rows.get(key)?.show(kind, holders);
-  // To move a row would take its focus. Names and holders keep their order, so only new rows are out of place.
+  for (const {key, kind, holders, lock} of wanted) rows.get(key)?.show(kind, holders, lock);
+  // To move a row would take its focus. So the others move around the one that has it.
   let place = body.firstElementChild;
-  for (const {node} of rows.values()) node === place ? (place = node.nextElementSibling) : body.insertBefore(node, place);
+  for (const {node} of rows.values()) {
+    if (node === place || node.contains(document.activeElement)) place = node.nextElementSibling;
+    else body.insertBefore(node, place);
+  }
   byId("table").hidden = !rows.size;
 }
 
@@ -133,29 +140,58 @@ function focusNear(place) {
   (heir?.part(".name") ?? byId("title")).focus({preventScroll: true});
 }
 
-/** @type {(locks: HeldLock[], next: ?string) => void} */
-function showListing(locks, next) {
-  Object.assign(state, {next, listedAt: Date.now(), isStale: false});
+/** @type {(listing: Listing) => void} */
+function showListing({locks, next, listedAt, totals}) {
+  Object.assign(state, {next, listedAt, isStale: false, isDelayed: (totals?.restMs ?? 0) > POLL_MS});
   const page = state.afters.length + 1, isPaged = page > 1 || next != null;
-  const count = `${counted(locks.length, "lock")}${isPaged ? ` on page ${page}` : ""}`;
-  const none = state.prefix ? ["No held lock starts with ", verbatim(state.prefix), "."] : ["No lock is held."];
+  const count = totals
+    ? (searchWords().length ? `${totals.found.toLocaleString("en")} of ` : "") + counted(totals.read, "lock")
+    : counted(locks.length, "lock") + (isPaged ? ` on page ${page}` : "");
+  const pages = `Page ${page}${totals ? ` of ${Math.ceil(totals.found / PAGE_ROWS)}` : ""}`;
   showRows(locks);
+  showSort();
   fill(byId("problem"));
   fill(byId("count"), count);
-  fill(byId("page"), `Page ${page}`);
-  fill(byId("empty"), ...none);
+  fill(byId("bound"), ...boundNote(totals));
+  fill(byId("page"), pages);
+  fill(byId("empty"), ...emptyNote(totals));
   byId("empty").hidden = locks.length > 0;
   byId("pages").hidden = !isPaged;
   byId("previous").setAttribute("aria-disabled", page === 1);
   byId("next").setAttribute("aria-disabled", next == null);
-  if (state.isAsked) byId("found").textContent = count;
+  const order = state.sort === "name" ? "" : `, the ${state.sort} first`, place = totals && isPaged ? `. ${pages}` : "";
+  if (state.isAsked) byId("found").textContent = count + order + place + (totals?.cutAfter ? ". Not all locks were read." : "");
   state.isAsked = false;
+}
+
+function showSort() {
+  byId("by-name").parentElement.ariaSort = state.sort === "name" ? "ascending" : null;
+  byId("by-age").parentElement.ariaSort = {name: null, oldest: "ascending", newest: "descending"}[state.sort];
+}
+
+/** @type {(totals?: Totals) => (Node | string)[]} */
+function boundNote(totals) {
+  if (!totals?.cutAfter) return [];
+  return [
+    element("strong", "", "Not all locks were read."),
+    ` The search and the order cover only the first ${counted(totals.read, "lock")} by name, up to `,
+    element("span", "mono", lockName(totals.cutAfter)),
+    ". Use “Name starts with” to reach the others.",
+  ];
+}
+
+/** @type {(totals?: Totals) => (Node | string)[]} */
+function emptyNote(totals) {
+  if (!totals?.read) return state.prefix ? ["No held lock starts with ", verbatim(state.prefix), "."] : ["No lock is held."];
+  const scope = totals.cutAfter ? [" that was read"] : state.prefix ? [" that starts with ", verbatim(state.prefix)] : [];
+  return ["No held lock", ...scope, " matches ", verbatim(state.search.trim()), "."];
 }
 
 function clearListing() {
   Object.assign(state, {next: null, listedAt: null});
   showRows([]);
   fill(byId("count"));
+  fill(byId("bound"));
   byId("empty").hidden = byId("pages").hidden = true;
 }
 
@@ -173,6 +209,7 @@ function showLiveness() {
   const [words, tone] =
     state.isPaused ? ["Paused", ""]
     : state.isStale ? ["Not live", "bad"]
+    : state.isDelayed ? ["Delayed: many locks to read", "warn"]
     : state.stream === "closed" ? [`Not live: refreshed every ${POLL_MS / 1000} s`, "warn"]
     : state.stream === "open" ? ["Live", "good"]
     : ["Connecting", ""];
@@ -181,11 +218,25 @@ function showLiveness() {
   byId("table").classList.toggle("stale", state.isStale);
 }
 
+/** Most addresses start with the kind. @type {(kind: string, address?: ?string) => (Node | string)[]} */
+function storeName(kind, address) {
+  if (!address) return [verbatim(kind)];
+  return [...(address.startsWith(kind) ? [] : [verbatim(kind), " "]), element("span", "mono", verbatim(address))];
+}
+
+/** A server of 0.1.0 tells none of these facts. @type {(id: string, parts: (Node | string)[]) => void} */
+function showFact(id, parts) {
+  fill(byId(id), ...parts);
+  byId(id).parentElement.hidden = !parts.length;
+}
+
 /** @type {(info: ?Info) => void} */
 function showInfo(info) {
   state.info = info;
   byId("locks").hidden = byId("about").hidden = byId("store").hidden = byId("client").hidden = !info;
   byId("sign-out").hidden = !info || !state.bearer;
+  showFact("store-name", info?.store ? storeName(info.store, info.store_address) : []);
+  showFact("server-name", info?.server ? [verbatim(info.server)] : []);
   if (!info) return;
   const prefixes = info.prefixes.includes("") ? [] : info.prefixes;
   const scope = prefixes.flatMap((prefix, at) => [at ? ", " : " · names that start with ", verbatim(prefix)]);

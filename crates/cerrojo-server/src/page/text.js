@@ -30,16 +30,55 @@ function verbatim(text) {
   return element("bdi", "", ...parts);
 }
 
-/** @type {(who: Identity, id: string) => HTMLElement[]} */
-function identity({host, pid, label}, id) {
+/** The start and the end of a long name, or `null` for a short one. @type {(name: string) => ?HTMLElement} */
+function folded(name) {
+  const characters = (/** @type {Node} */ part) => (part instanceof Text ? [...part.data] : [part]);
+  const pieces = [...verbatim(name).childNodes].flatMap((part) => /** @type {(string | Node)[]} */ (characters(part)));
+  /** How many of these pieces fit. A code point is as wide as its `U+202E`. @type {(all: typeof pieces, room: number) => number} */
+  const fitting = (all, room) => all.filter((piece) => (room -= typeof piece === "string" ? 1 : 7) >= 0).length;
+  if (fitting(pieces, FOLD.max) === pieces.length) return null;
+  const head = pieces.splice(0, fitting(pieces, FOLD.head));
+  const tail = pieces.splice(-fitting(pieces.toReversed(), FOLD.tail));
+  const hidesUnseen = pieces.some((piece) => typeof piece !== "string");
+  const short = element("bdi", "", ...head, element("span", hidesUnseen ? "gap code-point" : "gap", "…"), ...tail);
+  short.normalize();
+  return short;
+}
+
+/** A lock name. The style shows a long one folded, and a screen reader gets all of it. @type {(name: string) => HTMLElement} */
+function lockName(name) {
+  const short = folded(name);
+  if (!short) return verbatim(name);
+  short.setAttribute("aria-hidden", "true");
+  return element("span", "", element("span", "short", short), element("span", "whole", verbatim(name)));
+}
+
+/** Folds or unfolds the name beside this button. @type {(button: Element, isUnfolded?: boolean) => void} */
+function toggleFold(button, isUnfolded = button.ariaExpanded !== "true") {
+  button.ariaExpanded = `${isUnfolded}`;
+  button.parentElement?.classList.toggle("unfolded", isUnfolded);
+}
+
+/** The label, and the host with the pid, as far as they are known. @type {(who: Identity) => HTMLElement[]} */
+function identity({host, pid, label}) {
   const place = [host ? verbatim(host) : "", host && pid != null ? ", " : "", pid != null ? `pid\u00a0${pid}` : ""];
   const lines = [label ? [verbatim(label)] : [], place.filter(Boolean)].filter((line) => line.length);
-  if (!lines.length) lines.push(["owner ", verbatim(id)]);
   return lines.map((line, at) => element("div", at ? "soft" : "", ...line));
 }
 
+/** The server's log names a holder by the same digits. @type {(holder: Holder) => HTMLElement[]} */
+function holderLines(holder) {
+  return [...identity(holder), element("div", "soft owner", "owner ", verbatim(holder.owner))];
+}
+
+/** @type {(waiter: Waiter) => HTMLElement[]} */
+function waiterLines(waiter) {
+  const lines = identity(waiter);
+  return lines.length ? lines : [element("div", "", "owner ", verbatim(waiter.id))];
+}
+
 /** @type {(count: number, noun: string) => string} */
-const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
+const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 
 /** @type {(who: {share?: string}) => boolean} */
 const isExclusive = ({share}) => (share ?? "exclusive") === "exclusive";

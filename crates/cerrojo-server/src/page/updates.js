@@ -8,6 +8,12 @@ function watch() {
   if (!document.hidden && byId("login").hidden) keepListing(state.watch.signal);
 }
 
+/** The same, without the locks of an earlier scan. */
+function refresh() {
+  state.scan?.stop();
+  watch();
+}
+
 /** Events only say when to list. So a burst costs no more than one event, and a missed one does no harm. @param {AbortSignal} signal */
 async function keepListing(signal) {
   let change = new AbortController(), isFollowing = false;
@@ -24,6 +30,7 @@ async function keepListing(signal) {
     // A slow store gets as much rest as it took.
     await sleep(Math.max(LISTING_GAP_MS, Math.min(performance.now() - start, POLL_MS)), signal);
     await sleep(POLL_MS - LISTING_GAP_MS, change.signal);
+    await state.scan?.rested;
   }
 }
 
@@ -34,8 +41,8 @@ async function list(signal) {
     const info = await get("v1/info", {}, signal);
     keepingFocus(() => showInfo(info));
     if (!info.rights.includes("look")) throw new Problem("forbidden", "this client lacks the right “look”, which the list needs");
-    const {locks, next} = await lastFilledPage(signal);
-    keepingFocus(() => showListing(locks, next));
+    const listing = await (needsScan() ? pageOfScan : pageOfServer)(signal);
+    keepingFocus(() => showListing(listing));
   } catch (error) {
     if (signal.aborted) return false;
     const problem = asProblem(error);
@@ -44,14 +51,6 @@ async function list(signal) {
   }
   showLiveness();
   return !state.isStale && !signal.aborted;
-}
-
-/** The current page, or an earlier one if all its locks are gone. @type {(signal: AbortSignal) => Promise<{locks: HeldLock[], next: ?string}>} */
-async function lastFilledPage(signal) {
-  for (;; state.afters.pop()) {
-    const page = await get("v1/locks", {prefix: state.prefix, after: state.afters.at(-1), limit: `${PAGE_ROWS}`}, signal);
-    if (page.locks.length || page.next != null || !state.afters.length) return page;
-  }
 }
 
 /** @param {AbortSignal} signal */
@@ -101,11 +100,12 @@ async function follow(onChange, signal) {
   let timer = setTimeout(() => silence.abort(), ANSWER_MS_MAX);
   try {
     const answer = await send("v1/events", {prefix: state.prefix}, {signal: AbortSignal.any([signal, silence.signal])});
-    const reader = /** @type {ReadableStream} */ (answer.body).getReader();
-    while (!(await reader.read()).done) {
+    const reader = /** @type {ReadableStream} */ (answer.body).pipeThrough(new TextDecoderStream()).getReader();
+    for (let text; (text = (await reader.read()).value) != null;) {
       clearTimeout(timer);
       timer = setTimeout(() => silence.abort(), SILENCE_MS_MAX);
-      onChange();
+      // An empty comment line only keeps the stream open.
+      if (/[^:\n]/.test(text)) onChange();
       if (state.stream === "open") continue;
       state.stream = "open";
       showLiveness();
@@ -117,15 +117,16 @@ async function follow(onChange, signal) {
 
 function tick() {
   // A holder may have renewed since an old listing, so its time stands still.
-  if (document.hidden || state.isPaused || state.isStale) return;
+  if (document.hidden || state.isPaused || state.isStale || state.isDelayed) return;
   for (const row of rows.values()) for (const moment of [row.since, row.until]) moment.tick();
 }
 
 function togglePause() {
   state.isPaused = !state.isPaused;
   fill(byId("pause"), state.isPaused ? "Resume" : "Pause");
-  if (!state.isPaused) return watch();
+  if (!state.isPaused) return refresh();
   state.watch.abort();
+  state.scan?.stop();
   state.stream = "connecting";
   showLiveness();
 }

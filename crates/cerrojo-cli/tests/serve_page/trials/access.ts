@@ -24,6 +24,7 @@ export async function a_pasted_bearer_token_lasts_until_the_sign_out_or_its_remo
 
   await tab.button("Sign out").click();
   assert.equal(await tab.page.evaluate("sessionStorage.length + rows.size"), 0);
+  await tab.shows("#facts", []);
   await tab.signIn(`“${bearerOf("admin")}”`);
   await tab.isLive();
   writeClients([]);
@@ -41,9 +42,10 @@ export async function a_client_sees_only_its_names_and_what_its_rights_allow(sit
   await tab.isLive();
   await tab.lists(["billing/1", "mail/1"]);
   await tab.shows("#client", ["Client viewer · names that start with billing/, mail/"]);
-  await tab.shows("button", ["Sign out", "Pause"]);
+  await tab.shows("button", ["Sign out", "Pause", "Name", "Since"]);
   await tab.button("Sign out").click();
   await tab.signIn(bearerOf("worker"));
   await tab.shows("#problem", /lacks the right “look”/);
   await tab.lists([]);
+  await tab.shows("#facts > div", ["Store local"]);
 }

@@ -8,7 +8,7 @@ export async function axe_finds_nothing_in_light_and_dark_and_a_narrow_table_is_
   const server = await Server.withClients([]);
   await server.acquire("report\u200b", { label: "nightly" });
   await server.post("break", { name: "report\u200b" });
-  await server.acquire("mail");
+  await server.acquireAll(["mail", "x".repeat(512)]);
   for (const host of ["one", "two", "three"]) await server.enqueue("mail", { host });
   // axe-core would take longer under the quick pace's polls.
   const tab = await site.open(server.url, { pace: "unpolled" });
@@ -23,7 +23,7 @@ export async function axe_finds_nothing_in_light_and_dark_and_a_narrow_table_is_
   await tab.page.setViewportSize({ width: 360, height: 700 });
   const table = tab.page.getByRole("table", { name: "Held locks" });
   const counts = (["row", "columnheader", "rowheader", "cell"] as const).map((role) => table.getByRole(role).count());
-  assert.deepEqual(await Promise.all(counts), [3, 7, 2, 12]);
+  assert.deepEqual(await Promise.all(counts), [4, 7, 3, 18]);
   await tab.button("Break mail").click();
   await tab.assertAccessible();
 }

@@ -1,9 +1,6 @@
 // How the table follows the store.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer, request } from "node:http";
-import type { AddressInfo } from "node:net";
 import { order } from "../orders.ts";
 import { Server } from "../server.ts";
 import type { Site } from "../site.ts";
@@ -68,29 +65,10 @@ export async function a_pause_keeps_the_table_and_a_search_still_works(site: Sit
   // Timers fire in order, so the page's next poll would come before this one.
   await tab.page.evaluate("new Promise((end) => setTimeout(end, 5000))");
   await tab.lists(["a"]);
-  await tab.page.getByRole("searchbox").fill("b");
+  await tab.search("b", "Name starts with");
   await tab.lists(["b"]);
   await server.acquire("b2");
   await tab.button("Resume").click();
   await tab.isLive();
   await tab.lists(["b", "b2"]);
-}
-
-export async function under_a_proxys_path_and_without_events_the_page_polls(site: Site) {
-  const server = await Server.start();
-  const proxy = createServer((asked, answer) => {
-    const path = asked.url!.replace("/tools/locks", "");
-    if (path.startsWith("/v1/events")) return answer.writeHead(502).end("<h1>Bad Gateway</h1>");
-    const onward = request(server.url + path, { method: asked.method, headers: asked.headers });
-    onward.on("response", (got) => got.pipe(answer.writeHead(got.statusCode!, got.headers)));
-    asked.pipe(onward.on("error", () => answer.destroy()));
-  });
-  await once(proxy.listen(0, "127.0.0.1"), "listening");
-  const tab = await site.open(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}/tools/locks/`);
-  await tab.shows("#liveness", ["Not live: refreshed every 3 s"]);
-  await server.acquire("report");
-  await tab.button("Break report").click();
-  await tab.button("Break at expiry").click();
-  await tab.lists(["report broken"]);
-  proxy.close();
 }
