@@ -39,6 +39,7 @@ pub(crate) mod note;
 #[cfg(feature = "object-store")]
 pub(crate) mod objects;
 pub(crate) mod on_drop;
+pub(crate) mod places;
 pub(crate) mod polling;
 pub(crate) mod reconnect;
 pub(crate) mod server_clock;

@@ -34,7 +34,7 @@
 //! | Required methods of [`Backend`], [`Lease`] and [`Inspect`], and the contract | Stable. No method is added or changed. |
 //! | Provided methods | Stable. More may come, each with a default. A backend that wraps another one should forward all of them. |
 //! | [`Acquired`], [`Wait`], [`BoundTo`], [`Break`], [`Admission`] | Stable. No variant is added. |
-//! | [`Request`], [`Refusal`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
+//! | [`Request`], [`Presence`], [`Refusal`], [`HolderInfo`](crate::HolderInfo), [`WaiterInfo`](crate::WaiterInfo), [`ErrorKind`] | May get more methods, fields or variants. |
 //! | [`poll_until_granted`], [`not_held`], [`Load`], [`blocking_waiter`], [`sessions`](crate::sessions), [`clock`](crate::clock), the suite's `Harness`, `Instance` and `Capabilities` | Stable. More functions and provided methods may come. |
 //! | [`Poll`], [`FencedGrant`](crate::FencedGrant), [`Identity`](crate::Identity) | Stable. No field is added. |
 //! | Conformance cases | A new case that asks more of a store needs a new capability, which a backend has to declare. |
@@ -45,6 +45,7 @@ pub(crate) mod erased;
 mod inspect;
 mod lease;
 mod load;
+mod presence;
 mod request;
 
 pub(crate) use self::backend::{TokenOf, only_exclusive};
@@ -53,7 +54,8 @@ pub use self::{
     inspect::{Break, Inspect},
     lease::{Lease, not_held},
     load::{Admission, Load, blocking_waiter, no_downgrade, other_total},
-    request::{BoundTo, CancelHandle, Request, Wait},
+    presence::Presence,
+    request::{BoundTo, CancelHandle, PLACE_KEPT, Request, Wait},
 };
 #[cfg(doc)]
 use crate::ErrorKind;

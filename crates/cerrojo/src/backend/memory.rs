@@ -19,6 +19,7 @@ use crate::{
     kit::{
         lease::{Terms, lost_unless, methods_from_terms},
         mutex::Mutex,
+        places::keep_place,
     },
     spi::{Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held},
 };
@@ -115,22 +116,22 @@ impl Store {
     }
 }
 
-/// A waiter in the store's queue. It leaves the queue when dropped.
-struct QueueEntry<'a> {
-    store: &'a Store,
-    request: &'a Request,
+/// A waiter in the store's queue. It leaves the queue when dropped, unless another request of its owner has taken its place.
+struct QueueEntry {
+    store: Arc<Store>,
+    name: LockName,
     news: Arc<News>,
 }
 
-impl<'a> QueueEntry<'a> {
-    fn join(store: &'a Store, request: &'a Request) -> Self {
+impl QueueEntry {
+    fn join(store: &Arc<Store>, request: &Request) -> Self {
         let news = Arc::default();
         store.tables.lock().join(request, Arc::clone(&news));
-        Self { store, request, news }
+        Self { store: Arc::clone(store), name: request.name().clone(), news }
     }
 
     /// Waits for a wake-up or the end of a holder's TTL. False: the request has ended.
-    async fn wait_for_wake_up(&self, blocked: &Blocked) -> bool {
+    async fn wait_for_wake_up(&self, request: &Request, blocked: &Blocked) -> bool {
         let ends_in = blocked.ends_at.map_or(Duration::from_secs(1), Instant::remaining);
         let chance = async {
             tokio::select! {
@@ -138,13 +139,13 @@ impl<'a> QueueEntry<'a> {
                 () = clock::sleep(ends_in) => {}
             }
         };
-        self.request.while_queued(chance).await.is_some()
+        request.while_queued(chance).await.is_some()
     }
 }
 
-impl Drop for QueueEntry<'_> {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
-        self.store.tables.lock().leave(self.request.name(), self.request.owner(), Instant::now());
+        self.store.tables.lock().leave(&self.name, &self.news, Instant::now());
     }
 }
 
@@ -177,7 +178,10 @@ impl Memory {
                 Err(blocked) if last => {
                     return Ok(Acquired::Refused(Refusal::by(blocked.holder)));
                 }
-                Err(blocked) => last = !queue.wait_for_wake_up(&blocked).await,
+                Err(blocked) => last = !queue.wait_for_wake_up(request, &blocked).await,
+            }
+            if request.keeps_place() {
+                return Ok(keep_place(queue));
             }
         }
         Ok(Acquired::Refused(Refusal::removed()))
@@ -297,6 +301,11 @@ impl Lease for MemoryLease {
         let (name, owner) = (&self.terms.name, self.terms.owner);
         let released = self.store.call(|tables| tables.release(name, owner));
         lost_unless(released.await?, name)
+    }
+
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        let (name, owner) = (&self.terms.name, self.terms.owner);
+        Ok(self.store.call(|tables| tables.end_of(name, owner)).await? == Some(self.ends_at))
     }
 
     async fn abandon(&mut self) -> Result<()> {

@@ -402,6 +402,10 @@ impl<L: Lease> Lease for FaultyLease<L> {
         self.faults.pass(fault, self.inner.abandon(), drop).await
     }
 
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        self.inner.is_unchanged().await
+    }
+
     async fn detach(&mut self) -> Result<()> {
         self.inner.detach().await
     }

@@ -11,6 +11,7 @@ use super::{
     hold::{Granted, Origin, start_hold},
     inline_task::InlineTask,
     queue::Turn,
+    record::Others,
     refusal::refused,
     shared::Shared,
     shutdown::Step,
@@ -63,7 +64,8 @@ impl<B: Backend> Acquisition<B> {
                 Start::Acquire => obtain(&shared, &mut request, &open).await,
                 Start::Resume => Box::pin(resume_here(&shared, &request)).await,
             }?;
-            let origin = Origin { name, ttl: request.ttl(), turn, open, process, is_resumed };
+            let (ttl, others) = (request.ttl(), Others::Ignored);
+            let origin = Origin { name, ttl, turn, open, process, is_resumed, others };
             Ok(start_hold(&shared, kept_on, lease, origin))
         };
         InlineTask::new(runtime, schedule, process.confine(Box::pin(work), || Err(forked())))
@@ -176,7 +178,8 @@ pub(super) async fn acquire<B: Backend>(
             outage.since = Instant::now();
         }
         may_be_granted |= error.kind() == ErrorKind::Indeterminate;
-        let is_last = !error.kind().may_pass() || outage.is_over(request, patience);
+        let is_last =
+            !error.kind().may_pass() || request.has_presence() || outage.is_over(request, patience);
         // After a broken connection, the request may still arrive. It would undo a release that came sooner.
         if let Some(deadline) = error.deadline() {
             Box::pin(clock::sleep_until(deadline)).await;
@@ -187,7 +190,7 @@ pub(super) async fn acquire<B: Backend>(
         if is_last || request.is_cancelled() {
             return Attempts { answer: Err(error), may_be_granted };
         }
-        tell!(debug, lock = %request.name(), %error, "acquire failed, asking again");
+        tell!(debug, lock = request.name().as_str(), %error, "acquire failed, asking again");
     }
 }
 
@@ -238,7 +241,12 @@ async fn give_back<B: Backend>(shared: &Shared<B>, request: &Request) -> bool {
     match clock::within(CALL_LIMIT, given).await {
         Ok(given) if is_known(&given) => true,
         failed => {
-            tell!(debug, lock = %request.name(), ?failed, "the release after an unfinished acquisition failed");
+            tell!(
+                debug,
+                lock = request.name().as_str(),
+                ?failed,
+                "the release after an unfinished acquisition failed"
+            );
             false
         }
     }
@@ -283,6 +291,6 @@ async fn freshen<B: Backend>(shared: &Shared<B>, lease: &mut B::Lease) -> bool {
 /// One attempt to release a lease that cannot be used.
 pub(super) async fn give_up<L: Lease>(mut lease: L, name: &LockName) {
     if let Ok(Err(error)) = clock::within(CALL_LIMIT, lease.release()).await {
-        tell!(debug, lock = %name, %error, "an unusable grant was not given back");
+        tell!(debug, lock = name.as_str(), %error, "an unusable grant was not given back");
     }
 }

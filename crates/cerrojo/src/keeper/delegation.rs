@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+pub(crate) use super::record::Others;
 use super::{
     acquisition::{Attempts, acquire, give_up, is_fresh, obtain, resume},
     calls::{did_nothing, limited, renew_once},
@@ -10,10 +11,13 @@ use super::{
     shared::Shared,
 };
 use crate::{
-    Error, ErrorKind, HolderInfo, LockName, Result, clock,
+    Error, ErrorKind, HolderInfo, LockName, Result, Share, clock,
     runtime::process::Process,
     spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request},
 };
+
+/// How often a request for a named owner begins again, because another request of that owner has overtaken it.
+const ROUNDS_MAX: u32 = 3;
 
 /// Who has chosen the owner id of a [request for another process](crate::Locker::acquire_for).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,10 +38,7 @@ pub(crate) async fn obtain_for<B: Backend>(
     let open = shared.open.token();
     let mut lease = match origin {
         OwnerOrigin::New => obtain(shared, request, &open).await?,
-        OwnerOrigin::Named => {
-            request.share_owner();
-            obtain_named(shared, request).await?
-        }
+        OwnerOrigin::Named => Box::pin(obtain_named(shared, request)).await?,
     };
     if is_fresh(shared, &lease) {
         return Ok(lease);
@@ -56,33 +57,67 @@ pub(crate) async fn obtain_for<B: Backend>(
 
 /// Never asks for a lock that the owner holds. A failed attempt could remove that lease, and in another session the owner would
 /// wait behind itself.
-async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
-    let refusal = match Box::pin(own_hold(shared, request)).await? {
-        Some(own) if own.share != request.share() => return Err(other_share(request, &own)),
-        Some(own) => Refusal::by(Some(own)),
-        None => match acquire(shared, request).await {
+async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &mut Request) -> Result<B::Lease> {
+    let mut refusal = Refusal::default();
+    for _ in 0..ROUNDS_MAX {
+        let holders = Box::pin(limited("acquire", shared.backend.holders(request.name()))).await;
+        let holders = holders.map_err(did_nothing)?;
+        request.share_owner(!holders.is_empty());
+        let own = holders.into_iter().find(|holder| may_be_own(request, holder)).map(Box::new);
+        // A server that was frozen finds requests whose clients have gone on elsewhere.
+        if !request.is_still_wanted().await {
+            break;
+        }
+        if let Some(own) = own {
+            if own.broken {
+                refusal = Refusal::by(Some(*own));
+                break;
+            }
+            if let Some(lease) = Box::pin(own_lease(shared, request)).await? {
+                return Ok(lease);
+            }
+        }
+        refusal = match acquire(shared, request).await {
             Attempts { answer: Ok(Acquired::Granted(lease)), .. } => return Ok(lease),
             Attempts { answer: Ok(Acquired::Refused(refusal)), .. } => refusal,
             Attempts { answer: Err(error), may_be_granted } => {
                 return Err(Box::pin(withdraw(shared, request, error, may_be_granted)).await);
             }
-        },
-    };
-    // A refusal names only one of several holders.
-    let may_be_own = |holder: &HolderInfo| is_own(request, holder) || !holder.share.is_exclusive();
-    if request.is_cancelled() || !refusal.holder().is_some_and(may_be_own) {
-        return Err(Box::pin(refused(shared, request, refusal)).await);
-    }
-    match Box::pin(resume_for(shared, request)).await {
-        Err(error) if error.kind() == ErrorKind::Lost => {
-            Err(Box::pin(refused(shared, request, refusal)).await)
+        };
+        // A refusal names only one of several holders.
+        let may_hold =
+            |holder: &HolderInfo| may_be_own(request, holder) || !holder.share.is_exclusive();
+        if !request.is_cancelled()
+            && refusal.holder().is_some_and(may_hold)
+            && let Some(lease) = Box::pin(own_lease(shared, request)).await?
+        {
+            return Ok(lease);
         }
-        resumed => resumed,
+        // A store refuses a request that still waits only if its owner held the lock just then.
+        if refusal.is_removed || !request.is_waiting() {
+            break;
+        }
+    }
+    Err(Box::pin(refused(shared, request, refusal)).await)
+}
+
+/// Renews the owner's lease, which only the whole owner id can do. `None`: it has none.
+async fn own_lease<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<Option<B::Lease>> {
+    let found = async {
+        let lease = renew_for(shared, request).await?;
+        if lease.share() != request.share() {
+            return Err(other_share(request, lease.share()));
+        }
+        ready_to_keep(shared, request, lease).await
+    };
+    match found.await {
+        Err(error) if error.kind() == ErrorKind::Lost => Ok(None),
+        found => found.map(Some),
     }
 }
 
-fn other_share(request: &Request, own: &HolderInfo) -> Error {
-    let (name, held, asked) = (request.name(), own.share, request.share());
+fn other_share(request: &Request, held: Share) -> Error {
+    let (name, asked) = (request.name(), request.share());
     let message = format!(
         "this owner holds `{name}` as {held}, but this request says {asked}; \
          for another share, release and acquire with a new owner id"
@@ -90,13 +125,9 @@ fn other_share(request: &Request, own: &HolderInfo) -> Error {
     Error::new(ErrorKind::Invalid, message)
 }
 
-fn is_own(request: &Request, holder: &HolderInfo) -> bool {
+/// The store shows only the first digits of an owner id, and another one may have the same.
+fn may_be_own(request: &Request, holder: &HolderInfo) -> bool {
     holder.owner == request.owner().short()
-}
-
-async fn own_hold<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<Option<HolderInfo>> {
-    let holders = limited("acquire", shared.backend.holders(request.name())).await;
-    Ok(holders.map_err(did_nothing)?.into_iter().find(|holder| is_own(request, holder)))
 }
 
 /// The owner's lease, ready to be kept here but not bound to this process, as a resumed one may be.
@@ -104,8 +135,18 @@ pub(crate) async fn resume_for<B: Backend>(
     shared: &Shared<B>,
     request: &Request,
 ) -> Result<B::Lease> {
-    let renewed = shared.backend.renew(request.name(), request.owner(), request.ttl());
-    let lease = limited("renew", renewed).await?;
+    ready_to_keep(shared, request, renew_for(shared, request).await?).await
+}
+
+async fn renew_for<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
+    limited("renew", shared.backend.renew(request.name(), request.owner(), request.ttl())).await
+}
+
+async fn ready_to_keep<B: Backend>(
+    shared: &Shared<B>,
+    request: &Request,
+    lease: B::Lease,
+) -> Result<B::Lease> {
     if lease.ends_by_itself() { Ok(lease) } else { resume(shared, request).await }
 }
 
@@ -129,8 +170,14 @@ async fn withdraw<B: Backend>(
 /// Starts to renew the lease here. It counts as resumed: no failure of this process releases it.
 ///
 /// Must be called inside a runtime.
-pub(crate) fn keep<B: Backend>(shared: &Arc<Shared<B>>, name: LockName, lease: B::Lease) -> Hold {
+pub(crate) fn keep<B: Backend>(
+    shared: &Arc<Shared<B>>,
+    name: LockName,
+    lease: B::Lease,
+    others: Others,
+) -> Hold {
     let (open, process) = (shared.open.token(), Process::this());
-    let origin = Origin { name, ttl: lease.ttl(), turn: None, open, process, is_resumed: true };
+    let origin =
+        Origin { name, ttl: lease.ttl(), turn: None, open, process, is_resumed: true, others };
     start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin).1
 }

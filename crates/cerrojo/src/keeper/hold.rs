@@ -18,7 +18,7 @@ use super::{
     inline_task::InlineTask,
     own_holds::OwnHold,
     queue::Turn,
-    record::{EndRequest, Kept, LeaseRecord, Message, Slot},
+    record::{EndRequest, Kept, LeaseRecord, Message, Others, Slot},
     release,
     renewal::keep,
     schedule::{Scheduled, Ticket, Work},
@@ -143,6 +143,7 @@ pub(super) struct Origin {
     pub(super) open: TaskTrackerToken,
     pub(super) process: Process,
     pub(super) is_resumed: bool,
+    pub(super) others: Others,
 }
 
 /// Makes the record of a new lease and schedules its first renewal.
@@ -152,7 +153,7 @@ pub(super) fn start_hold<B: Backend>(
     lease: B::Lease,
     origin: Origin,
 ) -> Granted<B> {
-    let Origin { name, ttl, turn, open, process, is_resumed } = origin;
+    let Origin { name, ttl, turn, open, process, is_resumed, others } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
     let published = published.with_share(lease.share()).sleeping_along(lease.suspended().is_some());
@@ -170,7 +171,7 @@ pub(super) fn start_hold<B: Backend>(
         slot: Mutex::new(Slot::InUse { message: None, waker: None }),
         candidate: Mutex::new(Some(shared.rescue.candidate())),
     });
-    tell!(debug, lock = %published.name, token = record.token_of(&lease), "acquired");
+    tell!(debug, lock = published.name.as_str(), token = record.token_of(&lease), "acquired");
     let signal = LostSignal::new(published);
     let turn = turn.filter(|_| lease.share().is_exclusive()).and_then(|turn| turn.held_by(&signal));
     let own = turn.is_none().then(|| shared.own_holds.add(&signal));
@@ -179,6 +180,7 @@ pub(super) fn start_hold<B: Backend>(
         renew_at: validity.renew_at(shared.settings.tick),
         lease,
         backoff: Backoff::default(),
+        others,
         due: None,
         _turn: turn,
         _open: open,
@@ -201,7 +203,7 @@ impl<L: Lease> Kept<L> {
 
 impl<B: Backend> LeaseRecord<B> {
     fn span(&self) -> Option<tracing::Span> {
-        events::span(|| tracing::debug_span!("lease", lock = %self.name()))
+        events::span(|| tracing::debug_span!("lease", lock = self.name().as_str()))
     }
 
     /// Takes the lease out, for the guard's own task.

@@ -90,11 +90,23 @@ pub(super) struct Kept<L> {
     pub(super) granted_at: Instant,
     pub(super) renew_at: Instant,
     pub(super) backoff: Backoff,
+    pub(super) others: Others,
     pub(super) due: Option<Due>,
     /// Kept until the lease is released. Then the next task of this locker asks the store.
     pub(super) _turn: Option<HeldTurn>,
     /// Keeps `Locker::close` waiting.
     pub(super) _open: TaskTrackerToken,
+}
+
+/// What the keeper knows of renewals by other processes that have the owner id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Others {
+    /// It does not look. A release ends the lease for all.
+    Ignored,
+    /// It looks before each of its own renewals, which would hide theirs, and has seen none.
+    Absent,
+    /// One may rely on the lease, so a release only detaches it.
+    Seen,
 }
 
 /// A lease that cannot be parked, since its guard has ended.
@@ -204,7 +216,7 @@ impl<B: Backend> LeaseRecord<B> {
         let _ = self.published.change(|status| status.state = LeaseState::Lost);
         drop(self.take_candidate());
         let token = self.token_of(lease);
-        tell!(warn, lock = %self.name(), token, cause = cause.as_str(), "lost");
+        tell!(warn, lock = self.name().as_str(), token, cause = cause.as_str(), "lost");
         self.shared.meters.lost(self.name(), cause.as_str());
     }
 

@@ -6,13 +6,13 @@ use super::{
     calls::{Cause, is_known, lost_error, pauses, wait_for_retry},
     cleanup::Cleanup,
     own_releases::Releasing,
-    record::{EndRequest, Kept, LeaseRecord},
+    record::{EndRequest, Kept, LeaseRecord, Others},
     schedule::Work,
 };
 use crate::{
     Error, ErrorKind, LeaseState, LockName, Result, clock,
     runtime::{backoff::Backoff, scheduling::let_others_take_it},
-    spi::{Backend, CALL_LIMIT, Lease},
+    spi::{Backend, CALL_LIMIT, Lease, not_held},
 };
 
 /// The first pause before a detach is retried. It is short, because a program often ends soon after a detach.
@@ -84,13 +84,17 @@ async fn end_hold<B: Backend>(
 /// Done, not held, or unknown. A lease that is to be detached is never released: another process may work under it.
 async fn attempt<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>) -> Result<()> {
     let name = record.name();
-    let (step, answer) = if record.published.is_detached() {
+    let (step, answer) = if record.published.is_detached() || kept.others == Others::Seen {
         let answer = clock::within(CALL_LIMIT, Box::pin(kept.lease.detach())).await;
-        tell!(debug, lock = %name, ?answer, "detach");
+        tell!(debug, lock = name.as_str(), ?answer, "detach");
         ("detach", answer)
+    } else if kept.others == Others::Absent {
+        let answer = clock::within(CALL_LIMIT, Box::pin(kept.lease.abandon())).await;
+        tell!(debug, lock = name.as_str(), ?answer, "release");
+        ("release", answer)
     } else {
         let answer = clock::within(CALL_LIMIT, kept.lease.release()).await;
-        tell!(debug, lock = %name, released = matches!(answer, Ok(Ok(()))), "release");
+        tell!(debug, lock = name.as_str(), released = matches!(answer, Ok(Ok(()))), "release");
         ("release", answer)
     };
     match answer {
@@ -101,6 +105,7 @@ async fn attempt<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>)
         Ok(Err(error)) if error.kind() != ErrorKind::Lost => {
             Err(unknown(step, name).with_source(error))
         }
+        Ok(Ok(())) if kept.others == Others::Seen => Err(not_held(name)),
         Ok(known) => known,
         Err(elapsed) => Err(unknown(step, name).with_source(elapsed)),
     }
@@ -135,7 +140,7 @@ pub(super) async fn abandon<B: Backend>(
     let ends_by_itself = cause == Cause::ValidityEnded && kept.lease.ends_by_itself();
     if !ends_by_itself && !may_be_relied_on(record, cause) {
         let abandoned = clock::within(CALL_LIMIT, kept.lease.abandon()).await;
-        tell!(debug, lock = %record.name(), ?abandoned, "clean-up of a lost lease");
+        tell!(debug, lock = record.name().as_str(), ?abandoned, "clean-up of a lost lease");
     }
 }
 

@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    calls::{Cause, Renewal, lost_error, pauses, renew},
+    calls::{Cause, Renewal, attempt_limit, lost_error, pauses, renew},
     cleanup::Cleanup,
-    record::{EndRequest, Kept, LeaseRecord, Message},
+    record::{EndRequest, Kept, LeaseRecord, Message, Others},
     release::{abandon, end_in_keeper, release_lost},
     schedule::{Ticket, Work},
 };
@@ -102,6 +102,17 @@ async fn clean_up_after_loss<B: Backend>(
     }
 }
 
+async fn look_and_renew<L: Lease>(kept: &mut Kept<L>) -> Renewal {
+    if kept.others == Others::Absent {
+        let limit = attempt_limit(kept.lease.ttl()) / 2;
+        let look = clock::within(limit, Box::pin(kept.lease.is_unchanged())).await;
+        if !matches!(look, Ok(Ok(true))) {
+            kept.others = Others::Seen;
+        }
+    }
+    renew(&mut kept.lease).await
+}
+
 impl<B: Backend> LeaseRecord<B> {
     /// The next renewal, or the end of the validity.
     fn next_due(&self, kept: &Kept<B::Lease>) -> Instant {
@@ -112,10 +123,13 @@ impl<B: Backend> LeaseRecord<B> {
     async fn renew(&self, kept: &mut Kept<B::Lease>) -> Option<End> {
         let renewal = tokio::select! {
             biased;
-            end_request = self.end_request() => return Some(End::Asked(end_request)),
+            // A release that names the lease's state needs the answer of the renewal.
+            end_request = self.end_request(), if kept.others != Others::Absent => {
+                return Some(End::Asked(end_request));
+            }
             // Races the renewal: a store that hangs cannot delay the end of validity.
             () = self.published.validity_ends() => Renewal::Lost(Cause::ValidityEnded),
-            renewal = renew(&mut kept.lease) => renewal,
+            renewal = look_and_renew(kept) => renewal,
         };
         match renewal {
             Renewal::Renewed if self.publish_renewal(&kept.lease) => {
@@ -172,9 +186,9 @@ impl<B: Backend> LeaseRecord<B> {
         let (lock, token) = (self.name(), self.token_of(lease));
         let until = self.shared.validity(lease).until;
         if until.remaining() > lease.certain_for() / 3 {
-            tell!(info, %lock, token, %error, "a renewal failed; trying again");
+            tell!(info, lock = lock.as_str(), token, %error, "a renewal failed; trying again");
         } else {
-            tell!(warn, %lock, token, %error, "renewals fail; trying again until the validity ends");
+            tell!(warn, lock = lock.as_str(), token, %error, "renewals fail; trying again until the validity ends");
         }
     }
 

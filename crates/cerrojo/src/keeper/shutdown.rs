@@ -200,7 +200,7 @@ async fn release_leftovers<B: Backend>(backend: &B, inbox: UnboundedReceiver<Job
     let backend = &backend;
     let finish = |Job { leftover, done }| async move {
         let finished = leftover.finish(backend).await;
-        tell!(debug, lock = %leftover.name, step = ?leftover.step, ?finished, "its runtime has shut down");
+        tell!(debug, lock = leftover.name.as_str(), step = ?leftover.step, ?finished, "its runtime has shut down");
         drop(done);
     };
     jobs.for_each_concurrent(CALLS_MAX, finish).await;

@@ -31,6 +31,7 @@ mod entering;
 mod lease;
 mod live;
 mod moves;
+mod places;
 mod pool;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod repeats;
@@ -54,7 +55,9 @@ pub(crate) use repeats::{Repeats, kept_being_voided};
 pub use runtime::SessionRuntime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use shares::{Blockers, Outlook, count_holders, decode_share, encode_share};
-pub use store::{Dismissal, HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX};
+pub use store::{
+    Dismissal, FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX,
+};
 #[cfg(feature = "zookeeper")]
 pub(crate) use waiting::WAITER_TTL;
 

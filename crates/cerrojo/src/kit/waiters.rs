@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 
 use super::{lease::Terms, mutex::Mutex};
@@ -156,11 +157,30 @@ impl Waiter {
         self.sender.send_if_modified(|known| known.add(Signal::due_in(after)));
     }
 
+    /// [`Waiter::due`] while the request is queued. `None`: the request has ended.
+    ///
+    /// A removal needs no sign of life: the next request of the owner may go to another process, which would not hear of it.
+    pub(crate) async fn next(
+        &mut self,
+        request: &Request,
+        asked: Instant,
+    ) -> Option<Option<HandOver>> {
+        let mut signal = self.sender.subscribe();
+        let removed = request.has_presence().then(|| {
+            Box::pin(async move { drop(signal.wait_for(|signal| signal.is_removed).await) })
+        });
+        tokio::select! {
+            biased;
+            Some(()) = OptionFuture::from(removed) => Some(None),
+            next = request.while_queued(self.due(asked)) => next,
+        }
+    }
+
     /// Waits until the next request is due, the lock is handed over, or the waiter is removed. Cancel safe.
     ///
     /// Only the last request, which was sent at `asked`, can be handed a lock. It would have found an earlier grant, so a
     /// notification for an earlier request is a late copy, and its lease may be over.
-    pub(crate) async fn due(&mut self, asked: Instant) -> Option<HandOver> {
+    async fn due(&mut self, asked: Instant) -> Option<HandOver> {
         loop {
             let Signal { due, hand_over, is_removed } = *self.signal.borrow_and_update();
             if is_removed {

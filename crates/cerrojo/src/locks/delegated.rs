@@ -8,7 +8,11 @@ use futures_util::future::BoxFuture;
 use crate::ErrorKind;
 use crate::{
     ApproximateGuard, Guard, Instant, LockName, OwnerId, Result, Share, StoreId, Token, Ttl,
-    keeper::{Shared, delegation, limited},
+    keeper::{
+        Shared,
+        delegation::{self, Others},
+        limited,
+    },
     spi::{Backend, Lease, TokenOf},
 };
 
@@ -116,7 +120,20 @@ impl Delegated {
     ///
     /// Outside of a Tokio runtime.
     pub fn keep(self) -> ApproximateGuard {
-        self.lease.keep()
+        self.lease.keep(Others::Ignored)
+    }
+
+    /// As [`keep`](Self::keep), but the guard releases nothing once another process has renewed the lease. Both `release` and
+    /// `detach` then leave the lease in the store, and report [`ErrorKind::Lost`].
+    ///
+    /// Each renewal costs a read more. That read misses a renewal that comes between it and the keeper's own. After a failed
+    /// read or renewal, the lease counts as renewed by another process.
+    ///
+    /// # Panics
+    ///
+    /// Outside of a Tokio runtime.
+    pub fn keep_until_taken_over(self) -> ApproximateGuard {
+        self.lease.keep(Others::Absent)
     }
 }
 
@@ -133,7 +150,7 @@ impl fmt::Debug for Delegated {
 trait AnyLease: Send {
     fn release(&mut self) -> BoxFuture<'_, Result<()>>;
     fn detach(&mut self) -> BoxFuture<'_, Result<()>>;
-    fn keep(self: Box<Self>) -> ApproximateGuard;
+    fn keep(self: Box<Self>, others: Others) -> ApproximateGuard;
 }
 
 struct StoreLease<B: Backend> {
@@ -151,8 +168,8 @@ impl<B: Backend> AnyLease for StoreLease<B> {
         Box::pin(self.lease.detach())
     }
 
-    fn keep(self: Box<Self>) -> ApproximateGuard {
-        let guard = Guard::new(((), delegation::keep(&self.shared, self.name, self.lease)));
+    fn keep(self: Box<Self>, others: Others) -> ApproximateGuard {
+        let guard = Guard::new(((), delegation::keep(&self.shared, self.name, self.lease, others)));
         guard.accept();
         guard
     }

@@ -74,7 +74,7 @@ pub(super) async fn campaign<G>(
             Err(error)
                 if error.kind().may_pass() && !locker.is_closed() && !arguments.wait.is_over() =>
             {
-                tell!(warn, lock = %name, %error, "cannot stand for election; trying again");
+                tell!(warn, lock = name.as_str(), %error, "cannot stand for election; trying again");
                 arguments.wait.bound(clock::sleep(backoff.next(OUTAGE_PAUSES))).await;
             }
             Err(error) if error.is_waiter_removed() && !arguments.wait.is_over() => {}

@@ -401,8 +401,10 @@ impl<B: Backend> Locker<B> {
     /// When dropped, it may or may not take effect.
     pub async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
         let removed = self.call("break", self.backend().break_waiter(name, waiter)).await?;
-        Ok(removed
-            .inspect(|waiter| tell!(warn, lock = %name, waiter = waiter.id, "waiter removed")))
+        if let Some(waiter) = &removed {
+            tell!(warn, lock = name.as_str(), waiter = waiter.id, "waiter removed");
+        }
+        Ok(removed)
     }
 
     /// Removes records that are no longer needed from the store, and returns their number.
@@ -506,7 +508,14 @@ pub(super) fn late(name: &LockName) -> Error {
 }
 
 fn trace_break(holder: &HolderInfo, when: Break) {
-    tell!(warn, lock = %holder.name, ?when, owner = holder.owner, token = holder.token, "broken");
+    tell!(
+        warn,
+        lock = holder.name.as_str(),
+        ?when,
+        owner = holder.owner,
+        token = holder.token,
+        "broken"
+    );
 }
 
 fn closed() -> Error {

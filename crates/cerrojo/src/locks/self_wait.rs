@@ -177,7 +177,7 @@ pub(super) async fn with_warning<T>(
     if suspect.task() != 0 && !suspect.runs_work() && suspect.valid_until().is_some() {
         let (lock, held) = (suspect.name(), suspect.share());
         tell!(
-            warn, %lock, %held,
+            warn, lock = lock.as_str(), %held,
             "this task waits for a lock that it has acquired before, and waits for ever if it still has that guard. \
              If another task has it, ask with `behind_own_holds`"
         );

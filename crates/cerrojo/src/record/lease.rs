@@ -90,6 +90,10 @@ impl<L: Lease> Lease for RecordedLease<L> {
         self.ask("abandon").end(self.lease.abandon().await, nothing)
     }
 
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        self.lease.is_unchanged().await
+    }
+
     async fn detach(&mut self) -> Result<()> {
         self.ask("detach").end(self.lease.detach().await, nothing)
     }

@@ -82,6 +82,7 @@ trait DynLease<T: Token>: Debug + Send + 'static {
     fn renew(&mut self) -> BoxFuture<'_, Result<()>>;
     fn release(&mut self) -> BoxFuture<'_, Result<()>>;
     fn abandon(&mut self) -> BoxFuture<'_, Result<()>>;
+    fn is_unchanged(&mut self) -> BoxFuture<'_, Result<bool>>;
     fn detach(&mut self) -> BoxFuture<'_, Result<()>>;
     fn ended(&mut self) -> BoxFuture<'_, ()>;
     fn may_end(&mut self) -> bool;
@@ -283,6 +284,10 @@ impl<T: Token, L: Lease<Token = T>> DynLease<T> for L {
         Box::pin(Lease::abandon(self))
     }
 
+    fn is_unchanged(&mut self) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(Lease::is_unchanged(self))
+    }
+
     fn detach(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(Lease::detach(self))
     }
@@ -445,6 +450,10 @@ impl<T: Token> Lease for ErasedLease<T> {
 
     async fn abandon(&mut self) -> Result<()> {
         self.0.abandon().await
+    }
+
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        self.0.is_unchanged().await
     }
 
     async fn detach(&mut self) -> Result<()> {

@@ -93,6 +93,19 @@ pub trait Lease: Debug + Send + 'static {
         self.release()
     }
 
+    /// Whether the lease is as the store's last answer has left it: no other process has renewed it since. Default: true.
+    ///
+    /// # Errors
+    ///
+    /// When the store could not be asked.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any await.
+    fn is_unchanged(&mut self) -> impl Future<Output = Result<bool>> + Send {
+        std::future::ready(Ok(true))
+    }
+
     /// Makes the lease independent of this process: it lasts for one TTL from now, and no longer. Default: nothing, which is
     /// right if a lease depends on neither a session nor a process.
     ///

@@ -8,7 +8,13 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::Either;
+
+use super::Presence;
 use crate::{Identity, LockName, OwnerId, Share, Ttl, clock::Deadline, runtime::flag::Flag};
+
+/// How long a [kept place](Request::keeps_place) lasts at least, if no other request takes it.
+pub const PLACE_KEPT: Duration = Duration::from_secs(2);
 
 /// How long a request waits for a lock that someone else holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +96,8 @@ pub struct Request {
     bound_to: BoundTo,
     is_delegated: bool,
     is_owner_shared: bool,
+    may_have_place: bool,
+    presence: Option<Presence>,
     signals: Arc<Signals>,
 }
 
@@ -97,6 +105,7 @@ pub struct Request {
 #[derive(Debug, Default)]
 struct Signals {
     cancelled: Flag,
+    keeps_place: AtomicBool,
     was_queued: AtomicBool,
 }
 
@@ -123,6 +132,8 @@ impl Request {
             bound_to: BoundTo::default(),
             is_delegated: false,
             is_owner_shared: false,
+            may_have_place: false,
+            presence: None,
             signals: Arc::default(),
         }
     }
@@ -162,6 +173,28 @@ impl Request {
         self
     }
 
+    /// The same request for a process that has to show that it is there. A failure of the store ends it: that process asks again.
+    #[must_use]
+    pub fn with_presence(mut self, presence: Presence) -> Self {
+        self.presence = Some(presence);
+        self
+    }
+
+    pub(crate) fn has_presence(&self) -> bool {
+        self.presence.is_some()
+    }
+
+    /// Waits while the process that asks is away. False: the request is cancelled.
+    pub(crate) async fn is_still_wanted(&self) -> bool {
+        if let Some(presence) = &self.presence {
+            tokio::select! {
+                () = presence.until_there() => {}
+                () = self.cancelled() => {}
+            }
+        }
+        !self.is_cancelled()
+    }
+
     /// The same request by a new owner: an owner that was released is never acquired with again.
     #[must_use]
     pub(crate) fn with_new_owner(&self) -> Self {
@@ -177,8 +210,13 @@ impl Request {
         self.is_delegated
     }
 
-    pub(crate) fn share_owner(&mut self) {
-        self.is_owner_shared = true;
+    /// `is_held`: whether the name has a holder, so that an earlier request of this owner may be in its queue.
+    pub(crate) fn share_owner(&mut self, is_held: bool) {
+        (self.is_owner_shared, self.may_have_place) = (true, is_held);
+    }
+
+    pub(crate) fn may_have_place(&self) -> bool {
+        self.may_have_place
     }
 
     /// Whether another process may ask with the same owner at the same time. If so, leaving the queue must not end a lease of
@@ -246,6 +284,13 @@ impl Request {
         self.signals.cancelled.is_set()
     }
 
+    /// Whether the request is cancelled, and another one of its owner may go on with the wait, also in another process. The backend
+    /// then makes no last attempt, and leaves the place in the queue for [`PLACE_KEPT`] or until it ends by itself.
+    #[must_use]
+    pub fn keeps_place(&self) -> bool {
+        self.signals.keeps_place.load(Ordering::Acquire)
+    }
+
     /// Whether the caller still waits: the wait is not over, and the request is not cancelled.
     #[must_use]
     pub fn is_waiting(&self) -> bool {
@@ -269,14 +314,25 @@ impl Request {
     }
 
     /// [`Request::while_waiting`] after the store has answered "not yet". That answer ends an outage: a later error gets the whole
-    /// [`outage_patience`](crate::Options::outage_patience) again.
+    /// [`outage_patience`](crate::Options::outage_patience) again. With a [`Presence`], it also waits for a sign of life.
     ///
     /// # Cancel safety
     ///
     /// As cancel safe as `work`.
     pub fn while_queued<F: Future>(&self, work: F) -> impl Future<Output = Option<F::Output>> {
         self.signals.was_queued.store(true, Ordering::Relaxed);
-        self.while_waiting(work)
+        match &self.presence {
+            None => Either::Left(self.while_waiting(work)),
+            Some(presence) => Either::Right(Box::pin(self.while_present(presence, Box::pin(work)))),
+        }
+    }
+
+    async fn while_present<F: Future>(&self, presence: &Presence, work: F) -> Option<F::Output> {
+        let output = self.while_waiting(presence.confirm_after(work)).await;
+        if output.is_none() && !presence.is_there() {
+            self.cancel_handle().cancel_keeping_place();
+        }
+        output
     }
 
     /// Whether the request was queued since this was last asked.
@@ -295,5 +351,11 @@ impl CancelHandle {
     /// Cancels the request.
     pub fn cancel(&self) {
         self.0.cancelled.set();
+    }
+
+    /// Cancels the request, and [keeps its place](Request::keeps_place) for the next request of its owner.
+    pub fn cancel_keeping_place(&self) {
+        self.0.keeps_place.store(true, Ordering::Release);
+        self.cancel();
     }
 }

@@ -192,12 +192,14 @@ impl<'a> Draft<'a> {
 
     /// Releases, unless another write than `last` has started a term that still runs.
     pub(super) fn abandon(&mut self, whose: Whose, last: &WriteId) -> Decision<bool> {
+        if self.has_other_term(whose, last) { Decision::Leave(false) } else { self.release(whose) }
+    }
+
+    /// Whether another write than `last` has started a term of this holder that still runs.
+    pub(super) fn has_other_term(&self, whose: Whose, last: &WriteId) -> bool {
         let is_anothers =
             |term: &Term| term.write != *last && self.now < self.known.watch.end_of_term(term);
-        match self.record.holders.iter().any(|own| whose.is(own) && own.terms().any(is_anothers)) {
-            true => Decision::Leave(false),
-            false => self.release(whose),
-        }
+        self.record.holders.iter().any(|own| whose.is(own) && own.terms().any(is_anothers))
     }
 
     /// Forbids the renewals of these holders. Says whether that changes anything.

@@ -81,6 +81,12 @@ impl Lease for BucketLease {
         free(&self.store, &self.slot, |draft| draft.release(whose)).await
     }
 
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        let (whose, last) = (self.whose(), &self.write);
+        let read = |draft: &mut Draft<'_>| Decision::Leave(!draft.has_other_term(whose, last));
+        Ok(self.store.change(&self.slot, Call::of_holder(), read).await?.value)
+    }
+
     async fn abandon(&mut self) -> Result<()> {
         let (whose, last) = (self.whose(), &self.write);
         free(&self.store, &self.slot, |draft| draft.abandon(whose, last)).await

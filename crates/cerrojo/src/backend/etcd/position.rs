@@ -20,7 +20,7 @@ use crate::{
 impl EtcdSession {
     /// Proves that the entry exists in this session, and finds what blocks it, in one step. A holder reads only its
     /// own key: a range read scans every key that was ever in the queue.
-    pub(super) async fn find(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
+    pub(super) async fn position(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
         let look = match entry.outlook.holds() {
             true => RangeRequest::one(&entry.key),
             false => RangeRequest {
@@ -48,11 +48,11 @@ impl EtcdSession {
     pub(super) async fn await_turn(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
         let watched = subjects(entry);
         if watched.is_empty() {
-            return self.find(entry).await;
+            return self.position(entry).await;
         }
         let watches = watched.iter().map(|subject| self.store.watches.of(subject, Urgency::Waiter));
         let watches = try_join_all(watches).await;
-        let position = self.find(entry).await?;
+        let position = self.position(entry).await?;
         if position != Position::Behind || subjects(entry) != watched {
             return Ok(position);
         }
@@ -67,7 +67,7 @@ impl EtcdSession {
         {
             clock::sleep(pause).await;
         }
-        self.find(entry).await
+        self.position(entry).await
     }
 }
 

@@ -21,7 +21,7 @@ use crate::{
         error::{At, StoreError},
         note::Note,
         on_drop::OnDrop,
-        sessions::{Dismissal, HeldEntry, Outlook, Position, Session},
+        sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, count_holders},
         versions::Versions,
     },
     runtime::rng,
@@ -145,7 +145,7 @@ impl EtcdSession {
                         return Ok(None);
                     }
                     let mut entry = Entry::new(own)?;
-                    let position = self.find(&mut entry).await?;
+                    let position = self.position(&mut entry).await?;
                     return Ok(Some((entry, position)));
                 }
                 Versioned::Outdated => {}
@@ -219,6 +219,20 @@ impl EtcdSession {
                 return answer.found().next_all();
             }
         }
+    }
+
+    /// The owner's earliest entry, and whether it holds, from one read of the queue.
+    async fn earliest(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> Result<Option<(KeyValue, bool)>, EtcdError> {
+        let read = RangeRequest::youngest(&self.store.space.queue(name), 0);
+        let entries = self.store.link.ask(read).await?.kvs;
+        let holders = count_holders(entries.iter().rev().map(share_of));
+        let mut entries = entries.into_iter().rev().enumerate();
+        let own = entries.find(|(_, entry)| owner_of(&entry.key) == Some(owner));
+        Ok(own.map(|(at, own)| (own, at < holders)))
     }
 
     /// The owner's entry, if it holds and is not broken.
@@ -427,8 +441,22 @@ impl Session for EtcdSession {
         self.try_enter(request).await.at(&self.store.endpoint)
     }
 
+    async fn find(&self, name: &LockName, owner: OwnerId) -> Result<Option<FoundEntry<Entry>>> {
+        let found = self.earliest(name, owner).await.at(&self.store.endpoint)?;
+        let Some((own, holds)) = found else { return Ok(None) };
+        Ok(Some(match FoundEntry::unless_waiting(&own.value, holds) {
+            Some(found) => found,
+            None => FoundEntry::Waiting(Entry::new(own).at(&self.store.endpoint)?),
+        }))
+    }
+
+    async fn has_earlier(&self, name: &LockName, owner: OwnerId, entry: &Entry) -> Result<bool> {
+        let found = self.earliest(name, owner).await.at(&self.store.endpoint)?;
+        Ok(found.is_some_and(|(own, _)| own.create_revision < entry.created()))
+    }
+
     async fn look(&self, entry: &mut Entry) -> Result<Position> {
-        self.find(entry).await.at(&self.store.endpoint)
+        self.position(entry).await.at(&self.store.endpoint)
     }
 
     async fn news(&self, entry: &mut Entry) -> Result<Position> {

@@ -26,6 +26,7 @@ use crate::{
     kit::{
         lease::{Terms, lost_unless},
         on_drop::OnDrop,
+        places::keep_place,
     },
     spi::{
         Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
@@ -131,6 +132,9 @@ impl Local {
                     if !entry.wait_for_wake_up(request, &held).await {
                         ask.queued = None;
                     }
+                    if request.keeps_place() {
+                        return Ok(keep_place(entry.place));
+                    }
                 }
                 last => return Ok(last.into()),
             }
@@ -156,10 +160,16 @@ impl From<Attempt> for Acquired<LocalLease> {
     }
 }
 
-/// A waiter in the store's queue. It leaves the queue when dropped.
+/// A waiter in the store's queue.
 struct QueueEntry {
-    store: Arc<LocalClient>,
+    /// Before the place, which looks whether its owner still waits here: fields are dropped in order.
     waiter: Waiter,
+    place: Place,
+}
+
+/// Leaves the queue when dropped, unless another request of the owner has taken it.
+struct Place {
+    store: Arc<LocalClient>,
     name: LockName,
     owner: OwnerId,
 }
@@ -171,13 +181,14 @@ impl QueueEntry {
             .enter(request.owner(), &store.worker)
             .map_err(|error| store.error(error))?;
         let (name, owner) = (request.name().clone(), request.owner());
-        Ok(Self { store: Arc::clone(store), waiter, name, owner })
+        Ok(Self { waiter, place: Place { store: Arc::clone(store), name, owner } })
     }
 
     /// Waits for a wake-up or the end of a holder's TTL. False: the request has ended, and makes one last attempt.
     async fn wait_for_wake_up(&self, request: &Request, held: &Conflict) -> bool {
+        let store = &self.place.store;
         for proof in &held.proofs {
-            self.store.waiters.watch(proof, &self.store.machine);
+            store.waiters.watch(proof, &store.machine);
         }
         let ends_in = held.ends_in.unwrap_or(Duration::MAX);
         let chance = async {
@@ -190,12 +201,15 @@ impl QueueEntry {
     }
 }
 
-impl Drop for QueueEntry {
+impl Drop for Place {
     fn drop(&mut self) {
         let (name, owner) = (self.name.clone(), self.owner);
+        let waiters = Arc::clone(&self.store.waiters);
         self.store.worker.send(move |tables| {
-            tables.leave(&name, owner)?;
-            tables.forget_removal(owner)?;
+            if !waiters.has(owner) {
+                tables.leave_from(&name, owner, waiters.this_peer().peer)?;
+                tables.forget_removal(owner)?;
+            }
             Ok(|| ())
         });
     }
@@ -253,7 +267,7 @@ impl Backend for Local {
         undo.run_if(false);
         match bound {
             Err(error) if error.kind() != ErrorKind::Lost => {
-                tell!(debug, lock = %name, %error, "the lease was resumed, but may not be bound to this process");
+                tell!(debug, lock = name.as_str(), %error, "the lease was resumed, but may not be bound to this process");
                 Ok(lease)
             }
             existing_lease => existing_lease,
@@ -291,8 +305,16 @@ impl Backend for Local {
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        // No lease ends at 0, so the first attempt only reads the real end.
-        self.inner.release(name, owner, 0).await
+        let asked = name.clone();
+        let read = self.inner.call(move |tables| {
+            tables.leave(&asked, owner)?;
+            // No lease ends at 0, so this only reads the real end.
+            tables.release(&asked, owner, Some(0))
+        });
+        match read.await? {
+            Ended::Renewed(ends) => self.inner.release(name, owner, ends).await,
+            ended => lost_unless(ended == Ended::Done, name),
+        }
     }
 }
 

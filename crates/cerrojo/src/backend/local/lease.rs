@@ -94,6 +94,14 @@ impl Lease for LocalLease {
         self.store.release(&self.terms.name, self.terms.owner, self.granted.ends).await
     }
 
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        self.check_process()?;
+        let (name, owner) = (self.terms.name.clone(), self.terms.owner);
+        // No lease ends at 0, so this only reads the real end.
+        let read = self.store.call(move |tables| tables.release(&name, owner, Some(0)));
+        Ok(read.await? == Ended::Renewed(self.granted.ends))
+    }
+
     async fn abandon(&mut self) -> Result<()> {
         self.check_process()?;
         let (name, owner, seen) = (self.terms.name.clone(), self.terms.owner, self.granted.ends);

@@ -89,6 +89,10 @@ impl Waiters {
         Ok(Waiter { waiters: Arc::clone(self), owner, woken })
     }
 
+    pub(super) fn has(&self, owner: OwnerId) -> bool {
+        self.state.lock().waiting.contains_key(&owner)
+    }
+
     fn start_listening(self: &Arc<Self>, worker: &Worker) -> Result<(), LocalError> {
         let socket = self.sockets.bind(self.peer)?;
         let listener =

@@ -130,7 +130,7 @@ impl Tables {
         let rows = self.held.entry(request.name().clone()).or_insert_with(|| Vec::with_capacity(1));
         rows.retain(|row| now < row.expires_at);
         rows.push(row);
-        self.leave(request.name(), request.owner(), now);
+        self.remove_waiter(request.name(), request.owner(), now);
         granted
     }
 
@@ -167,6 +167,10 @@ impl Tables {
         own.share = Share::Shared;
         self.wake(name, now);
         Ok(())
+    }
+
+    pub(super) fn end_of(&mut self, name: &LockName, owner: OwnerId) -> Option<Instant> {
+        self.own(name, owner, Instant::now()).map(|row| row.expires_at)
     }
 
     /// Releases the lease unless it has been renewed since.
@@ -212,6 +216,14 @@ impl Tables {
 
     pub(super) fn join(&mut self, request: &Request, news: Arc<News>) {
         let (owner, share) = (request.owner(), request.share());
+        let line = self.waiting.entry(request.name().clone()).or_default();
+        // Only such an owner asks twice, and the queue may be long.
+        if request.is_owner_shared()
+            && let Some(earlier) = line.iter_mut().find(|waiter| waiter.owner == owner)
+        {
+            (earlier.share, earlier.news) = (share, news);
+            return;
+        }
         let waiter = Waiter {
             owner,
             share,
@@ -219,10 +231,17 @@ impl Tables {
             since: Instant::now(),
             news,
         };
-        self.waiting.entry(request.name().clone()).or_default().push_back(waiter);
+        line.push_back(waiter);
     }
 
-    pub(super) fn leave(&mut self, name: &LockName, owner: OwnerId, now: Instant) {
+    pub(super) fn leave(&mut self, name: &LockName, news: &Arc<News>, now: Instant) {
+        let own = self.line(name).find(|waiter| Arc::ptr_eq(&waiter.news, news));
+        if let Some(owner) = own.map(|waiter| waiter.owner) {
+            self.remove_waiter(name, owner, now);
+        }
+    }
+
+    fn remove_waiter(&mut self, name: &LockName, owner: OwnerId, now: Instant) {
         let Some(line) = self.waiting.get_mut(name) else { return };
         line.retain(|waiter| waiter.owner != owner);
         if line.is_empty() {
@@ -254,7 +273,7 @@ impl Tables {
         let waiter = self.line(name).find(|waiter| waiter.owner.short() == id)?.clone();
         waiter.news.is_removed.store(true, Ordering::Release);
         waiter.news.woken.notify_one();
-        self.leave(name, waiter.owner, Instant::now());
+        self.remove_waiter(name, waiter.owner, Instant::now());
         Some(waiter.info())
     }
 

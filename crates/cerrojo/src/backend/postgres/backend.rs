@@ -126,13 +126,14 @@ impl Postgres {
                 true => Duration::ZERO,
                 false => listener.ask_again_in(held.ask_again_in()),
             });
-            match request.while_queued(waiter.due(asked)).await {
+            match waiter.next(request, asked).await {
                 Some(Some(hand_over)) => match self.handed_over(request, hand_over)? {
                     Some(lease) => return Ok(Acquired::Granted(lease)),
                     None => waiter.reset(),
                 },
                 Some(None) if waiter.is_removed() => return Ok(self.removed(request).await),
                 Some(None) => waiter.reset(),
+                None if request.keeps_place() => return Ok(refused(request, &held)),
                 None => {
                     // It may have changed hands since it was last asked for. Without an answer, it may be free.
                     return match self.leave(request).await {
@@ -165,7 +166,9 @@ impl Postgres {
 
     /// Waiting is over, and another transaction still holds the row.
     async fn busy_to_the_end(&self, request: &Request) -> Result<Acquired<PostgresLease>> {
-        drop(self.leave(request).await);
+        if !request.keeps_place() {
+            drop(self.leave(request).await);
+        }
         if request.is_cancelled() {
             return Ok(Acquired::Refused(Refusal::default()));
         }
@@ -184,7 +187,7 @@ impl Postgres {
             true => return Ok(CurrentHolder::Unknown),
         };
         let left = left.inspect_err(|error| {
-            tell!(debug, lock = %request.name(), %error, "could not leave the queue");
+            tell!(debug, lock = request.name().as_str(), %error, "could not leave the queue");
         });
         Ok(match left? {
             Answer::Gone(present) => present,

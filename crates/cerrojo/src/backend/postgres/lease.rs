@@ -54,6 +54,18 @@ impl Lease for PostgresLease {
         self.store.release(self.whose(), self.ends_us).await
     }
 
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        if self.ends_us.is_none() {
+            return Ok(true);
+        }
+        // No lease ends at 0, so this only reads the real end.
+        Ok(match self.store.release_once(self.whose(), Some(0)).await? {
+            // Until its first renewal, the end of a lease that was handed over is not known.
+            Answer::Renewed(held) => held.ends_us == self.ends_us || self.ends_us < Some(0),
+            _ => false,
+        })
+    }
+
     async fn abandon(&mut self) -> Result<()> {
         let answer = self.store.release_once(self.whose(), self.ends_us).await?;
         lost_unless(matches!(answer, Answer::Released), &self.terms.name)

@@ -72,13 +72,14 @@ impl Redis {
             self.inner.waiters.register(self.inner.config.format.owner(request.owner()), asked);
         loop {
             waiter.ask_again_in(refusal.ask_again_in);
-            match request.while_queued(waiter.due(asked)).await {
+            match waiter.next(request, asked).await {
                 // With `replicas`, the waiter asks again so that they acknowledge the grant.
                 Some(Some(hand_over)) if self.inner.replicas.is_none() => {
                     let lease = self.lease(hand_over.terms(request), stamp_of(hand_over));
                     return Ok(Acquired::Granted(lease));
                 }
                 Some(_) => waiter.reset(),
+                None if request.keeps_place() => return Ok(self.refused(request, &refusal)),
                 None => return self.give_up(keys, request, &refusal).await,
             }
             if waiter.is_removed() {
@@ -118,7 +119,7 @@ impl Redis {
             true => self.inner.leave_queue(keys, request.owner()).await,
         };
         if let Err(error) = left {
-            tell!(debug, lock = %request.name(), %error, "could not leave the queue");
+            tell!(debug, lock = request.name().as_str(), %error, "could not leave the queue");
         }
     }
 

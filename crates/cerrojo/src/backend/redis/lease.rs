@@ -16,6 +16,9 @@ use crate::{
     spi::Lease,
 };
 
+/// Two reads of the same end differ by less. It is half of `RISE` in value.lua.
+const SAME_END_MS: u64 = 5;
+
 /// A lease of a [`Redis`](super::Redis) store.
 #[derive(Debug)]
 pub struct RedisLease {
@@ -42,6 +45,16 @@ impl Lease for RedisLease {
 
     async fn release(&mut self) -> Result<()> {
         self.store.release(&self.terms.name, self.terms.owner, &mut self.stamp.ends).await
+    }
+
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        let keys = self.store.keys(&self.terms.name)?;
+        // No lease ends at 0, so this only reads the real end.
+        let answer = self.store.release_once(&keys, self.terms.owner, 0).await;
+        Ok(match answer.at(&self.store.endpoint)? {
+            Released::Ends(ends) => ends.abs_diff(self.stamp.ends) < SAME_END_MS,
+            Released::Done | Released::NotHeld => false,
+        })
     }
 
     async fn abandon(&mut self) -> Result<()> {

@@ -94,7 +94,7 @@ impl Redlock {
         let waiter =
             waiting.waiter.get_or_insert_with(|| self.inner.waiters.register(id.clone(), asked));
         waiter.ask_again_in(again_in);
-        let due = request.while_queued(waiter.due(asked)).await.is_some();
+        let due = waiter.next(request, asked).await.is_some();
         waiter.reset();
         due
     }
@@ -118,7 +118,7 @@ impl Redlock {
 
     /// If this fails, the entries expire by themselves.
     async fn leave(&self, request: &Request, owner: OwnerId, waiting: &QueueEntry, late: &Late) {
-        let Some(id) = &waiting.id else {
+        let Some(id) = waiting.id.as_ref().filter(|_| !request.keeps_place()) else {
             return;
         };
         // The round's votes are withdrawn already. A lease of a shared owner is another process's.
@@ -126,7 +126,7 @@ impl Redlock {
         let (name, ttl, then) = (request.name(), request.ttl(), QueueAction::Leave(Some(id)));
         let release = Release { which: VersionMatch::Any, name, owner, ttl, then, late };
         if let Err(error) = self.inner.release(release).await {
-            tell!(debug, lock = %request.name(), %error, "could not leave the queues");
+            tell!(debug, lock = request.name().as_str(), %error, "could not leave the queues");
         }
     }
 

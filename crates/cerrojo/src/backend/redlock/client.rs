@@ -229,6 +229,17 @@ impl RedlockClient {
         self.answer("release", name, &poll)
     }
 
+    /// Whether a majority has this version of the lease. A renewal by another process has changed it on a majority.
+    pub(super) async fn has_version(&self, terms: &Terms, version: &Version) -> Result<bool> {
+        let release = self.node_release(&terms.name, terms.owner, QueueAction::Leave(None));
+        let (limit, call) = (self.limit(terms.ttl), Arc::new((release, version.clone())));
+        let asked = self.ask_all(|node| {
+            let call = Arc::clone(&call);
+            async move { node.has_version(limit, &call.0, &call.1).await }
+        });
+        self.answer("read", &terms.name, &self.poll(asked).await)
+    }
+
     /// For a caller that has only the owner id.
     pub(super) async fn release_by_owner(
         &self,

@@ -56,6 +56,10 @@ impl Lease for RedlockLease {
         self.give_back(VersionMatch::Latest(self.version.clone())).await
     }
 
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        self.store.has_version(&self.terms, &self.version).await
+    }
+
     async fn abandon(&mut self) -> Result<()> {
         self.give_back(VersionMatch::LockState(self.version.clone())).await
     }

@@ -306,6 +306,18 @@ impl Node {
         release_by_itself(&mut exchange, node_release, which).await
     }
 
+    /// Whether the owner's lease has this version here.
+    pub(super) async fn has_version(
+        &self,
+        limit: Duration,
+        node_release: &NodeRelease,
+        version: &Version,
+    ) -> Result<bool, RedisError> {
+        // No lease has this version, so the release only reports the real one.
+        let found = self.link.run_within(limit, &script::RELEASE, &node_release.call(b"?")).await?;
+        Ok(matches!(found, Value::BulkString(found) if found == version.as_bytes()))
+    }
+
     /// Runs a script that answers whether it has changed something.
     pub(super) async fn change(
         &self,

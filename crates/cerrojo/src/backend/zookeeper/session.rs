@@ -17,7 +17,7 @@ use super::{
     connection::{Connection, Content, NewEntry, next_event, until_ended},
     entry::Entry,
     error::ZkError,
-    holders::{Hold, hold_of, is_downgraded, share_of},
+    holders::{Hold, hold_of, is_downgraded, read_downgrade, share_of},
     position::position_in,
     queue::{self, Queue},
     removal,
@@ -29,7 +29,7 @@ use crate::{
     clock::Instant,
     kit::{
         note::Note,
-        sessions::{Dismissal, HeldEntry, Outlook, Position, Session, SessionRuntime},
+        sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, SessionRuntime},
     },
     spi::{Admission, Request, other_total},
 };
@@ -308,6 +308,31 @@ impl ZooKeeperSession {
         Err(ZkError::KeptChanging(name.clone()))
     }
 
+    async fn find_earliest(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> Result<Option<FoundEntry<Entry>>, ZkError> {
+        let (connection, lock) = (self.connection()?, self.tree.lock(name));
+        for _ in 0..TRIES_MAX {
+            let mut queue = connection.queue(&lock).await?;
+            let Some(node) = queue.first_of(owner).map(str::to_owned) else { return Ok(None) };
+            if !read_downgrade(&connection, (&lock, &mut queue), &node).await? {
+                continue;
+            }
+            let Some(content) = connection.read(&format!("{lock}/{node}")).await? else { continue };
+            let holds = queue.holders().contains(&node);
+            return Ok(Some(match FoundEntry::unless_waiting(&content.0, holds) {
+                Some(found) => found,
+                None => {
+                    let share = share_of(&node, &content.0);
+                    FoundEntry::Waiting(Entry::new(&lock, &node, number(&content)?, share))
+                }
+            }));
+        }
+        Err(ZkError::KeptChanging(name.clone()))
+    }
+
     /// A node cannot change its session, so a new entry replaces it, with the same sequence number and token. This is
     /// done within a session too, so that an earlier keeper cannot remove the entry.
     async fn take_over(&self, entry: &mut Entry) -> Result<bool, ZkError> {
@@ -385,6 +410,17 @@ impl Session for ZooKeeperSession {
             }
         }
         self.convert(Box::pin(self.make(request)).await).map(Some)
+    }
+
+    async fn find(&self, name: &LockName, owner: OwnerId) -> Result<Option<FoundEntry<Entry>>> {
+        self.convert(self.find_earliest(name, owner).await)
+    }
+
+    /// Our server has made the new entry, so it knows all earlier ones.
+    async fn has_earlier(&self, _: &LockName, owner: OwnerId, entry: &Entry) -> Result<bool> {
+        let ((lock, node), connection) = (entry.parts(), self.convert(self.connection())?);
+        let queue = self.convert(connection.local_queue(lock).await)?;
+        Ok(queue.first_of(owner).is_some_and(|first| queue::digits(first) != queue::digits(node)))
     }
 
     async fn look(&self, entry: &mut Entry) -> Result<Position> {

@@ -85,8 +85,11 @@ impl<S: SessionStore> Backend for Sessions<S> {
             if tries >= TRIES_MAX && request.while_waiting(clock::sleep(PAUSE)).await.is_none() {
                 break;
             }
-            match client.attempt(request).await? {
+            match client.attempt(request, tries == 0).await? {
                 Outcome::Granted(lease) => return Ok(Acquired::Granted(lease)),
+                Outcome::Refused if request.keeps_place() => {
+                    return Ok(Acquired::Refused(Refusal::default()));
+                }
                 Outcome::Refused => {
                     // The refusal is certain even if the holder cannot be read.
                     let holder = Box::pin(client.store.holder(request.name())).await;

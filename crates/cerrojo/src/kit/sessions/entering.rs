@@ -17,9 +17,9 @@ use crate::{
 };
 
 /// The state of a request after it has joined the queue.
-enum Entered<S: SessionStore> {
+pub(super) enum Entered<S: SessionStore> {
     Done(Outcome<S>),
-    /// It holds, but in a session that is shorter than its TTL.
+    /// It may enter, and still has to be moved.
     First(EntryOf<S>),
     /// Another entry is ahead.
     Behind(EntryOf<S>),
@@ -27,8 +27,21 @@ enum Entered<S: SessionStore> {
 
 impl<S: SessionStore> Client<S> {
     /// Joins the queue, and waits until the entry may enter or has gone, or the request ends.
-    pub(super) async fn attempt(self: &Arc<Self>, request: &Request) -> Result<Outcome<S>> {
-        match Box::pin(self.join(request)).await? {
+    pub(super) async fn attempt(
+        self: &Arc<Self>,
+        request: &Request,
+        is_first: bool,
+    ) -> Result<Outcome<S>> {
+        let may_have_place = request.may_have_place() || request.is_owner_shared() && !is_first;
+        let found = match may_have_place {
+            true => Box::pin(self.rejoin(request)).await?,
+            false => None,
+        };
+        let joined = match found {
+            Some(found) => found,
+            None => Box::pin(self.join(request)).await?,
+        };
+        match joined {
             (_, Entered::Done(outcome)) => Ok(outcome),
             (slot, Entered::First(entry)) => {
                 Box::pin(self.wait(slot, request, (entry, Position::First))).await
@@ -37,6 +50,25 @@ impl<S: SessionStore> Client<S> {
                 Box::pin(self.wait(slot, request, (entry, Position::Behind))).await
             }
         }
+    }
+
+    /// Goes on with the entry that an earlier request of the owner has made, in any process. `None`: there is none.
+    async fn rejoin(
+        self: &Arc<Self>,
+        request: &Request,
+    ) -> Result<Option<(SlotOf<S>, Entered<S>)>> {
+        let short = match request.ttl().get() > WAITER_TTL && request.is_waiting() {
+            true => self.short_session(request).await,
+            false => None,
+        };
+        let slot = match short {
+            Some(short) => short,
+            None => self.own_session(request).await?,
+        };
+        let taking = Box::pin(self.take_place(&slot, request));
+        let found = self.in_session(&slot, request, taking).await?;
+        let found = found.unwrap_or(Some(Entered::Done(Outcome::Gone)));
+        Ok(found.map(|entered| (slot, entered)))
     }
 
     async fn join(self: &Arc<Self>, request: &Request) -> Result<(SlotOf<S>, Entered<S>)> {
@@ -98,6 +130,10 @@ impl<S: SessionStore> Client<S> {
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
         let Some((entry, position)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
         heartbeat?;
+        if Box::pin(Self::is_second_entry(live, request, (&entry, position))).await? {
+            leave(live, request, entry).await?;
+            return Ok(Entered::Done(Outcome::Gone));
+        }
         Ok(match position {
             Position::First if live.session.ttl() < request.ttl() => Entered::First(entry),
             Position::First => Entered::Done(self.granted(live, request, entry).await?),

@@ -172,6 +172,12 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         lost_unless(was_there, &self.name)
     }
 
+    /// Another process's renewal moves the entry.
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        let Some(Attached { live, entry, .. }) = &mut self.attached else { return Ok(false) };
+        Ok(live.session.look(entry).await? == Position::First)
+    }
+
     /// Removes the entry only from the known session: elsewhere another process relies on it. A lock with a longer
     /// promise is detached instead.
     async fn abandon(&mut self) -> Result<()> {

@@ -155,6 +155,18 @@ pub struct HeldEntry<E> {
     pub ttl: Ttl,
 }
 
+/// The earliest entry of an owner, in any session.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FoundEntry<E> {
+    /// It waits. [`Session::take`] must fail if it has been moved since.
+    Waiting(E),
+    /// It may enter, holds the lock, or is [broken](crate::Break).
+    Holding,
+    /// An operator has [removed the waiter](Inspect::break_waiter).
+    Removed,
+}
+
 /// A store's proof that a process lives.
 ///
 /// All futures may be dropped at any time, unless said otherwise. A call that was dropped, or whose outcome is unknown, may still take effect, but
@@ -187,6 +199,30 @@ pub trait Session: Debug + Send + Sync + 'static {
         &self,
         request: &Request,
     ) -> impl Future<Output = Result<Option<(Self::Entry, Position)>>> + Send;
+
+    /// Finds the owner's earliest entry in any session. By default there is none: an owner that asks through two lock servers
+    /// then gets two entries.
+    ///
+    /// Implement both this and [`has_earlier`](Session::has_earlier), or neither. They need [`take`](Session::take).
+    fn find(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> impl Future<Output = Result<Option<FoundEntry<Self::Entry>>>> + Send {
+        let _ = (name, owner);
+        std::future::ready(Ok(None))
+    }
+
+    /// Whether the owner has an entry before this new one, in any session. Default: false.
+    fn has_earlier(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        entry: &Self::Entry,
+    ) -> impl Future<Output = Result<bool>> + Send {
+        let _ = (name, owner, entry);
+        std::future::ready(Ok(false))
+    }
 
     /// Reads the entry's position.
     fn look(&self, entry: &mut Self::Entry) -> impl Future<Output = Result<Position>> + Send;

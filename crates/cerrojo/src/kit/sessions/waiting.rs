@@ -239,6 +239,10 @@ impl<S: SessionStore> Client<S> {
                 Ok(Step::Behind(entry))
             }
             Some(Err(error)) => Err(error),
+            None if request.keeps_place() => {
+                Self::keep_place(live, request, entry);
+                Ok(Step::Never(Outcome::Refused))
+            }
             None => leave(live, request, entry).await.map(|()| Step::Never(Outcome::Refused)),
         }
     }
@@ -251,7 +255,7 @@ impl<S: SessionStore> Client<S> {
         entry: &mut EntryOf<S>,
     ) -> Result<MovedWaiter<S>> {
         if short.session.ttl() >= request.ttl() {
-            return Ok(MovedWaiter::Not);
+            return self.stay(short, request, entry).await;
         }
         let mut why = None;
         for _ in 0..TRIES_MAX {
@@ -267,7 +271,7 @@ impl<S: SessionStore> Client<S> {
             let own = match self.insist(open, may_pass).await {
                 Ok(own) if own.session.ttl() > short.session.ttl() => own,
                 // A fresh grant would get no longer session.
-                Ok(_) => return Ok(MovedWaiter::Not),
+                Ok(_) => return self.stay(short, request, entry).await,
                 Err(error) => {
                     why = Some(error);
                     break;
@@ -283,6 +287,23 @@ impl<S: SessionStore> Client<S> {
             let message = format!("`{}` is free, but could not be given its TTL", request.name());
             Error::new(ErrorKind::Unavailable, message)
         }))
+    }
+
+    /// Leaves an entry that may enter in its session. If another process may take it, it is moved there once more: that voids
+    /// a move that is under way, and fails after one that is done.
+    async fn stay(
+        &self,
+        live: &SlotOf<S>,
+        request: &Request,
+        entry: &mut EntryOf<S>,
+    ) -> Result<MovedWaiter<S>> {
+        if !request.is_owner_shared() {
+            return Ok(MovedWaiter::Not);
+        }
+        match self.in_session(live, request, Box::pin(live.session.take(entry))).await? {
+            Some(true) => Ok(MovedWaiter::Not),
+            _ => Ok(MovedWaiter::Gone),
+        }
     }
 }
 

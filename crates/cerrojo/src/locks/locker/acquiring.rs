@@ -48,7 +48,7 @@ impl<B: Backend> Locker<B> {
             let request = Request::of(identity, name.clone(), ttl).with_share(share);
             request.with_wait(wait).with_bound_to(arguments.bound_to.clone())
         };
-        let span = tracing::debug_span!("acquire", lock = %name, ?ttl);
+        let span = tracing::debug_span!("acquire", lock = name.as_str(), ?ttl);
         let guard =
             pin!(self.valid_guard((&name, share), (wait, arguments.ended.as_deref()), request));
         let guard = match suspect {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     LockName, OwnerId, Share,
-    backend::local::{error::Outcome, machine::Machine, process::Proof},
+    backend::local::{error::Outcome, machine::Machine, process::Proof, sockets::PeerId},
     spi::Load,
 };
 
@@ -169,6 +169,18 @@ impl Tables {
     /// Removes a waiter from its queue, and wakes those whom it has kept out.
     pub(crate) fn leave(&mut self, name: &LockName, owner: OwnerId) -> Outcome<()> {
         let left = self.statement(sql!("leave"))?.execute([owner.as_bytes()])?;
+        if left > 0 { self.wake_next(name) } else { Ok(()) }
+    }
+
+    /// The same, unless another process has taken the waiter's place.
+    pub(crate) fn leave_from(
+        &mut self,
+        name: &LockName,
+        owner: OwnerId,
+        peer: PeerId,
+    ) -> Outcome<()> {
+        let left =
+            self.statement(sql!("leave_from"))?.execute([owner.as_bytes(), peer.as_bytes()])?;
         if left > 0 { self.wake_next(name) } else { Ok(()) }
     }
 

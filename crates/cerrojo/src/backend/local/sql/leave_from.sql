@@ -1,0 +1,1 @@
+DELETE FROM waiter WHERE owner = ?1 AND peer = ?2
