@@ -1,6 +1,6 @@
 //! The locks of a `cerrojo serve`, for a machine that has no credentials for the store itself.
 //!
-//! The locks are fenced if the server's store is. Each call is one request of `docs/server/protocol.md`, and all requests share
+//! The locks are fenced if the server's store is. The requests are those of `docs/server/protocol.md`, and they share
 //! one HTTP/2 connection. `docs/backends/http.md` has the URL, the promises and the limits.
 //!
 //! ```no_run
@@ -18,6 +18,8 @@ mod error;
 mod inspect;
 mod lease;
 mod link;
+mod servers;
+mod waiting;
 mod wire;
 
 pub use self::{backend::Http, lease::HttpLease};

@@ -13,6 +13,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use rustls::crypto::ring;
+use serde_json::Value;
 use tokio_rustls::TlsConnector;
 
 use super::{
@@ -45,9 +46,23 @@ pub(super) struct Call {
     /// After `/v1/`, with the query.
     pub(super) path: String,
     pub(super) body: Option<Bytes>,
+    /// For how long the server may be silent by design.
+    pub(super) due_in: Duration,
+}
+
+impl Call {
+    pub(super) fn get(path: &str) -> Self {
+        Self { path: path.to_owned(), body: None, due_in: Duration::ZERO }
+    }
+
+    pub(super) fn post(path: &str, body: &Value) -> Self {
+        Self { body: Some(body.to_string().into()), ..Self::get(path) }
+    }
 }
 
 pub(super) struct Channel {
+    /// Of its server in the list.
+    pub(super) index: usize,
     pub(super) server: String,
     client: Client<Dial, Full<Bytes>>,
     authorization: Option<HeaderValue>,
@@ -55,7 +70,11 @@ pub(super) struct Channel {
 
 impl Channel {
     /// Reads the files of `config`, and connects to nothing yet.
-    pub(super) fn new(config: &Config, server: &str, version: Version) -> Result<Self, HttpError> {
+    pub(super) fn new(
+        config: &Config,
+        (index, server): (usize, &str),
+        version: Version,
+    ) -> Result<Self, HttpError> {
         let tls = config.tls.as_ref().map(|tls| tls_connector(tls, version)).transpose()?;
         let client = Client::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -67,7 +86,7 @@ impl Channel {
             .http2_max_concurrent_reset_streams(CANCELLED_MAX)
             .build(Dial { tcp: connector(config.call_limit), tunnel: None, tls });
         let authorization = config.bearer.as_ref().map(Bearer::header).transpose()?;
-        Ok(Self { server: server.to_owned(), client, authorization })
+        Ok(Self { index, server: server.to_owned(), client, authorization })
     }
 
     /// The caller sets the time limit.

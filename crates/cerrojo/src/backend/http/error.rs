@@ -34,6 +34,37 @@ pub(super) enum HttpError {
     Refused(Box<Problem>),
 }
 
+/// An error, and the server that it is about.
+#[derive(Debug)]
+pub(super) struct Failed {
+    pub(super) error: HttpError,
+    pub(super) server: String,
+    /// Whether another request of the same call may have taken effect, or may still do so.
+    pub(super) has_strays: bool,
+}
+
+impl Failed {
+    pub(super) fn at(server: &str, error: HttpError) -> Self {
+        Self { error, server: server.to_owned(), has_strays: false }
+    }
+
+    pub(super) fn with_strays(self, has_strays: bool) -> Self {
+        Self { has_strays, ..self }
+    }
+}
+
+impl From<Failed> for Error {
+    fn from(Failed { error, server, has_strays }: Failed) -> Self {
+        match error.kind() {
+            // That would say that nothing was done.
+            ErrorKind::Unavailable if has_strays => {
+                Self::new(ErrorKind::Indeterminate, error.message(&server))
+            }
+            _ => error.at(&server),
+        }
+    }
+}
+
 impl HttpError {
     /// For a request that failed before its answer began.
     pub(super) fn of_request(error: hyper_util::client::legacy::Error) -> Self {
@@ -48,17 +79,23 @@ impl HttpError {
         matches!(self, Self::Refused(problem) if problem.status == StatusCode::NOT_FOUND)
     }
 
-    /// Whether the next request should use a new connection, to the next server.
+    /// Whether the request may succeed at another server, on a new connection, or with new credentials.
     pub(super) fn blames_server(&self) -> bool {
         match self {
-            Self::Refused(problem) => problem.stopping || problem.kind == "unauthenticated",
+            Self::Refused(problem) => {
+                problem.error_kind().may_pass() || problem.kind == "unauthenticated"
+            }
             _ => true,
         }
     }
 
-    /// Whether the request certainly did nothing, and may succeed at another server or with new credentials.
-    pub(super) fn may_ask_elsewhere(&self) -> bool {
-        matches!(self, Self::Dial(_) | Self::Tls(_) | Self::Refused(_)) && self.blames_server()
+    /// Whether a server cannot serve, and a balancer at the same address may have one that can.
+    pub(super) fn may_be_one_of_several(&self) -> bool {
+        match self {
+            Self::Refused(problem) => problem.error_kind().may_pass() && problem.kind != "limit",
+            Self::Foreign(status) => status.is_server_error(),
+            _ => false,
+        }
     }
 }
 
@@ -91,6 +128,9 @@ impl StoreError for HttpError {
                 if root(&**cause).downcast_ref().is_some_and(hyper::Error::is_parse) =>
             {
                 "; check the port, and http:// or https://"
+            }
+            Self::Foreign(status) if status.is_server_error() => {
+                "; a proxy in front of it may have no server that answers"
             }
             Self::Foreign(_) => "; check the port, the path, and http:// or https://",
             Self::Refused(problem) if problem.kind == "unauthenticated" => {

@@ -33,7 +33,7 @@ impl<T: Token> Http<T> {
     ) -> Result<Option<HolderInfo>> {
         // A server that does not know shares refuses `holders`. It would take `holder` for the only one.
         let body = json!({"name": name.as_str(), "now": when == Break::Now, "holders": owners});
-        Ok(self.link.post::<Broken>("break", &body).await?.holder.map(Into::into))
+        Ok(self.link.post_once::<Broken>("break", &body).await?.holder.map(Into::into))
     }
 }
 
@@ -109,10 +109,10 @@ impl<T: Token> Inspect for Http<T> {
 
     async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
         let body = json!({"name": name.as_str(), "waiter": waiter});
-        Ok(self.link.post::<Broken>("break", &body).await?.waiter.map(Into::into))
+        Ok(self.link.post_once::<Broken>("break", &body).await?.waiter.map(Into::into))
     }
 
     async fn prune(&self) -> Result<u64> {
-        Ok(self.link.post::<Pruned>("prune", &json!({})).await?.pruned)
+        Ok(self.link.post_once::<Pruned>("prune", &json!({})).await?.pruned)
     }
 }

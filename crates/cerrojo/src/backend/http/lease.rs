@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 
 use super::{
     channel::Call,
-    error::lacks_shares,
-    link::{Failed, Link},
+    error::{Failed, lacks_shares},
+    link::{Link, Plan},
     wire::{self, Downgraded, Grant, Released, Text},
 };
 use crate::{
     Activity, Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
-    clock::Instant,
+    clock::{self, Instant},
     kit::lease::lost_unless,
-    spi::{Lease, not_held},
+    spi::{CALL_LIMIT, Lease, not_held},
 };
 
 /// The shortest time limit of a renewal.
@@ -35,6 +35,8 @@ pub struct HttpLease<T: Token> {
     ttl: Ttl,
     counted_from: Instant,
     certain_for: Duration,
+    /// Whether a server may still act on a request for it, and grant the lock again after the release.
+    has_strays: bool,
 }
 
 impl<T: Token> HttpLease<T> {
@@ -58,7 +60,12 @@ impl<T: Token> HttpLease<T> {
             ttl,
             counted_from: (sent + Duration::from_millis(answer.waited_ms)).min(Instant::now()),
             certain_for: Duration::from_millis(answer.valid_for_ms).min(ttl.get()),
+            has_strays: false,
         })
+    }
+
+    pub(super) fn with_strays(self, has_strays: bool) -> Self {
+        Self { has_strays, ..self }
     }
 
     /// On etcd and ZooKeeper, a renewal answers the longest TTL that anyone has asked for. The keeper goes on at its own pace.
@@ -81,9 +88,9 @@ impl<T: Token> HttpLease<T> {
         let body = json!({
             "name": name.as_str(), "owner": owner.to_hex(), "ttl": wire::duration(ttl.get()),
         });
-        let sent = Instant::now();
-        let answer = link.ask(|| Call::post("renew", &body), Some(limit)).await;
-        Self::of(link, (name, ttl), &answer.map_err(|failed| lost_or(failed, name))?, sent)
+        let answer = link.ask(|_| Call::post("renew", &body), Plan::repeating(limit)).await;
+        let answer = answer.map_err(|failed| lost_or(failed, name))?;
+        Self::of(link, (name, ttl), &answer.value, answer.sent)
     }
 }
 
@@ -119,13 +126,9 @@ impl<T: Token> Lease for HttpLease<T> {
     }
 
     async fn renew(&mut self) -> Result<()> {
-        // Under the keeper's limit, so that its next attempt has a new connection. With another server to ask, it is shorter.
-        let config = &self.link.config;
-        let limit = match config.servers.len() {
-            1 => self.ttl.get() * 3 / 10,
-            _ => self.certain_for / 8,
-        };
-        let limit = limit.max(RENEWAL_LIMIT_MIN).min(config.call_limit);
+        // Under the keeper's limit, so that its next attempt has a new connection.
+        let limit =
+            (self.ttl.get() * 3 / 10).max(RENEWAL_LIMIT_MIN).min(self.link.config.call_limit);
         let renewed =
             Self::renewed(&self.link, (&self.name, self.owner), self.asked, limit).await?;
         if T::store(&renewed.grant) != T::store(&self.grant) {
@@ -135,11 +138,15 @@ impl<T: Token> Lease for HttpLease<T> {
         if T::number(&renewed.grant) != T::number(&self.grant) {
             return Err(not_held(&self.name));
         }
-        *self = Self { share: renewed.share.or(self.share), ..renewed.at_most(self.ttl) };
+        let (share, has_strays) = (renewed.share.or(self.share), self.has_strays);
+        *self = Self { share, has_strays, ..renewed.at_most(self.ttl) };
         Ok(())
     }
 
     async fn release(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.has_strays) {
+            release_strays(&self.link, &self.name, self.owner);
+        }
         release(&self.link, &self.name, self.owner).await
     }
 }
@@ -150,8 +157,32 @@ pub(super) fn owned(name: &LockName, owner: OwnerId) -> Value {
 }
 
 pub(super) async fn release(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
-    let answer = link.post::<Released>("release", &owned(name, owner)).await;
-    lost_unless(answer.map_err(|failed| lost_or(failed, name))?.released, name)
+    let failed = match link.post::<Released>("release", &owned(name, owner)).await {
+        Ok(answer) => return lost_unless(answer.released, name),
+        Err(failed) => failed,
+    };
+    let has_strays = failed.has_strays;
+    match lost_or(failed, name) {
+        error if error.kind() == ErrorKind::Lost && has_strays => {
+            let message = format!(
+                "`{name}` is not held by this owner now, but the first request to release it had no answer"
+            );
+            Err(Error::new(ErrorKind::Indeterminate, message))
+        }
+        error => Err(error),
+    }
+}
+
+/// Releases twice more in the background, the last time when any call of a running server to its store has ended.
+pub(super) fn release_strays(link: &Arc<Link>, name: &LockName, owner: OwnerId) {
+    let (link, name) = (Arc::downgrade(link), name.clone());
+    drop(tokio::spawn(async move {
+        for pause in [CALL_LIMIT / 5, CALL_LIMIT] {
+            clock::sleep(pause).await;
+            let Some(link) = link.upgrade() else { return };
+            drop(release(&link, &name, owner).await);
+        }
+    }));
 }
 
 pub(super) async fn downgrade(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {

@@ -1,39 +1,67 @@
-//! Sends each call to the current server, and changes to the next one when that fails.
+//! Gets the answer to one call from any server.
+//!
+//! Behind a load balancer, each request may reach a server that is frozen. So a request that may be repeated is not given up when
+//! it is late. It gets copies, and the first answer counts.
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{
     channel::{Call, Channel, Version},
     config::Config,
-    error::HttpError,
+    error::{Failed, HttpError},
+    servers::Servers,
     wire::Info,
 };
 use crate::{
-    Error, ErrorKind, Result, clock,
+    Error, ErrorKind, Result,
+    clock::{self, Instant},
     kit::{error::StoreError, mutex::Mutex},
 };
 
+/// No request is late before this.
+const PATIENCE_MIN: Duration = Duration::from_millis(100);
+/// How often a call is tried while servers say that they cannot serve. A balancer may choose the same one several times.
+const TRIES_MAX: usize = 10;
+/// The pause before each try, once every server has had one.
+const PAUSE: Duration = Duration::from_millis(25);
+/// For how long a server that has no short requests is not asked for them.
+const OLDER_FOR: Duration = Duration::from_secs(60);
+const NEVER: Instant = Instant::from_nanos(u64::MAX);
+
 pub(super) struct Link {
     pub(super) config: Config,
-    version: Version,
-    current: Mutex<Current>,
+    pub(super) servers: Servers,
+    is_older_until: Mutex<Instant>,
 }
 
-#[derive(Default)]
-struct Current {
-    /// How many servers were given up.
-    failures: usize,
-    channel: Option<Arc<Channel>>,
+/// How a call is made.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Plan {
+    /// The time that the server may take after the answer is due. `None`: no limit.
+    pub(super) limit: Option<Duration>,
+    /// False: it is sent again only if it certainly did nothing.
+    pub(super) may_repeat: bool,
 }
 
-/// An error, and the server that it is about.
-#[derive(Debug)]
-pub(super) struct Failed {
-    pub(super) error: HttpError,
-    server: String,
+pub(super) struct Answered<T> {
+    pub(super) value: T,
+    /// When the request was sent that got this answer.
+    pub(super) sent: Instant,
+    pub(super) channel: Arc<Channel>,
+    /// Whether another request of this call may have taken effect, or may still do so.
+    pub(super) has_strays: bool,
+}
+
+/// One request of a call.
+#[derive(Clone)]
+struct Sent {
+    channel: Arc<Channel>,
+    at: Instant,
+    due: Instant,
 }
 
 impl fmt::Debug for Link {
@@ -42,138 +70,234 @@ impl fmt::Debug for Link {
     }
 }
 
-impl From<Failed> for Error {
-    fn from(Failed { error, server }: Failed) -> Self {
-        error.at(&server)
-    }
-}
-
-impl Call {
-    pub(super) fn post(path: &str, body: &Value) -> Self {
-        Self { path: path.to_owned(), body: Some(body.to_string().into()) }
+impl Plan {
+    pub(super) fn repeating(limit: Duration) -> Self {
+        Self { limit: Some(limit), may_repeat: true }
     }
 }
 
 impl Link {
-    fn new(config: Config, version: Version) -> Self {
-        Self { config, version, current: Mutex::default() }
+    fn new(config: Config, servers: Servers) -> Self {
+        Self { config, servers, is_older_until: Mutex::new(Instant::now()) }
     }
 
     /// Finds a server that answers, and the version of HTTP that reaches it.
     pub(super) async fn open(config: Config) -> Result<(Self, Info)> {
-        let link = Self::new(config.clone(), Version::Http2);
+        let link = Self::new(config.clone(), Servers::new(Version::Http2));
         let failed = match link.greet().await {
             Ok(info) => return Ok((link, info)),
             Err(failed) => failed,
         };
         let may_lack_http2 =
             matches!(failed.error, HttpError::Broken(_) | HttpError::Tls(_) | HttpError::Dial(_));
-        let link = Self::new(config, Version::Http1);
+        let link = Self::new(config, Servers::new(Version::Http1));
         let info = if may_lack_http2 { link.greet().await } else { Err(failed) };
-        Ok((link, info.map_err(|Failed { error, server }| error.at_first(&server))?))
+        Ok((link, info.map_err(|failed| failed.error.at_first(&failed.server))?))
     }
 
-    /// Asks each server in turn, also after a silent one.
     async fn greet(&self) -> Result<Info, Failed> {
-        let call = Call { path: "info".to_owned(), body: None };
-        for _ in 1..self.config.servers.len() {
-            if let Ok(info) = self.ask_current(&call, Some(self.config.call_limit)).await {
-                return Ok(info);
-            }
+        let plan = Plan::repeating(self.config.call_limit);
+        let info: Info = self.ask(|_| Call::get("info"), plan).await?.value;
+        if info.answer_within_ms_max.is_none() {
+            self.note_older();
         }
-        self.ask_current(&call, Some(self.config.call_limit)).await
+        Ok(info)
     }
 
     /// The same servers, with no connection yet.
     pub(super) fn anew(&self) -> Self {
-        let link = Self::new(self.config.clone(), self.version);
-        link.current.lock().failures = self.current.lock().failures;
-        link
+        Self::new(self.config.clone(), self.servers.anew())
+    }
+
+    /// Records a server without `answer_within`. It may be upgraded, and a balancer may have newer ones.
+    pub(super) fn note_older(&self) {
+        *self.is_older_until.lock() = Instant::now() + OLDER_FOR;
+    }
+
+    pub(super) fn has_short_requests(&self) -> bool {
+        Instant::now() >= *self.is_older_until.lock()
     }
 
     /// A call that changes nothing, so its outcome is never unknown.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
-        let call = || Call { path: path.to_owned(), body: None };
-        let answer = self.ask(call, Some(self.config.call_limit)).await;
-        answer.map_err(|Failed { error, server }| match error.kind() {
-            ErrorKind::Indeterminate => Error::new(ErrorKind::Unavailable, error.message(&server)),
-            _ => error.at(&server),
+        let answer = self.ask(|_| Call::get(path), Plan::repeating(self.config.call_limit)).await;
+        answer.map(|answered| answered.value).map_err(|Failed { error, server, .. }| {
+            match error.kind() {
+                ErrorKind::Indeterminate => {
+                    Error::new(ErrorKind::Unavailable, error.message(&server))
+                }
+                _ => error.at(&server),
+            }
         })
     }
 
+    /// A call that does no harm if it arrives twice.
     pub(super) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &Value,
     ) -> Result<T, Failed> {
-        self.ask(|| Call::post(path, body), Some(self.config.call_limit)).await
+        let plan = Plan::repeating(self.config.call_limit);
+        Ok(self.ask(|_| Call::post(path, body), plan).await?.value)
     }
 
-    /// Sends a request again only if it certainly did nothing. The same server gets a second try, with its files read anew.
+    /// A call whose second answer would hide what the first has done.
+    pub(super) async fn post_once<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &Value,
+    ) -> Result<T, Failed> {
+        let plan = Plan { limit: Some(self.config.call_limit), may_repeat: false };
+        Ok(self.ask(|_| Call::post(path, body), plan).await?.value)
+    }
+
+    /// `call` is told whether it makes the first request. After a failure the same server gets a second try, with its files read anew.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
-        call: impl Fn() -> Call,
-        limit: Option<Duration>,
-    ) -> Result<T, Failed> {
-        let end = limit.map(|limit| clock::Instant::now() + limit);
-        let left = || end.map(clock::Instant::remaining);
-        for _ in &self.config.servers {
-            match self.ask_current(&call(), left()).await {
-                Err(failed) if failed.error.may_ask_elsewhere() => {}
-                answer => return answer,
+        call: impl Fn(bool) -> Call,
+        plan: Plan,
+    ) -> Result<Answered<T>, Failed> {
+        let first = call(true);
+        let mut asking = Asking::new(self, plan, &first)?;
+        let mut open = FuturesUnordered::new();
+        open.push(exchange(asking.last.clone(), first));
+        loop {
+            let answer = clock::until(asking.wake_at(), async {
+                match open.next().await {
+                    Some(answer) => answer,
+                    None => std::future::pending().await,
+                }
+            });
+            match answer.await {
+                Ok((sent, Ok(value))) => return Ok(asking.answered(sent, value, open.len())),
+                Ok((sent, Err(error))) => asking.failed(&sent, error, open.len())?,
+                Err(clock::Elapsed) => {
+                    if asking.is_time_for_another()? {
+                        let another = call(false);
+                        open.push(exchange(asking.send(&another)?, another));
+                    }
+                }
             }
-        }
-        self.ask_current(&call(), left()).await
-    }
-
-    async fn ask_current<T: DeserializeOwned>(
-        &self,
-        call: &Call,
-        limit: Option<Duration>,
-    ) -> Result<T, Failed> {
-        let channel = self.channel()?;
-        let exchange = exchange(&channel, call);
-        let answer = match limit {
-            Some(limit) => {
-                clock::within(limit, exchange).await.unwrap_or(Err(HttpError::Silent(limit)))
-            }
-            None => exchange.await,
-        };
-        answer.map_err(|error| {
-            if error.blames_server() {
-                self.give_up(&channel);
-            }
-            Failed { error, server: channel.server.clone() }
-        })
-    }
-
-    fn channel(&self) -> Result<Arc<Channel>, Failed> {
-        let mut current = self.current.lock();
-        if let Some(channel) = &current.channel {
-            return Ok(Arc::clone(channel));
-        }
-        let servers = &self.config.servers;
-        let server = servers.get(current.failures % servers.len()).cloned().unwrap_or_default();
-        match Channel::new(&self.config, &server, self.version) {
-            Ok(channel) => Ok(Arc::clone(current.channel.insert(Arc::new(channel)))),
-            Err(error) => Err(Failed { error, server }),
-        }
-    }
-
-    /// Requests that are open on it go on.
-    fn give_up(&self, channel: &Arc<Channel>) {
-        let mut current = self.current.lock();
-        if current.channel.take_if(|current| Arc::ptr_eq(current, channel)).is_some() {
-            current.failures = current.failures.wrapping_add(1);
         }
     }
 }
 
-async fn exchange<T: DeserializeOwned>(channel: &Channel, call: &Call) -> Result<T, HttpError> {
-    let (status, body) = channel.send(call).await?;
-    let foreign = |_| HttpError::Foreign(status);
-    match status.is_success() {
-        true => serde_json::from_slice(&body).map_err(foreign),
-        false => Err(serde_json::from_slice(&body).map_or_else(foreign, HttpError::Refused)),
+/// The requests of one call so far.
+struct Asking<'a> {
+    link: &'a Link,
+    plan: Plan,
+    start: Instant,
+    end: Instant,
+    last: Sent,
+    /// How many were sent because the one before was late.
+    copies: usize,
+    failures: usize,
+    retry_at: Option<Instant>,
+    /// Whether one has failed with an unknown outcome.
+    may_have_acted: bool,
+}
+
+impl<'a> Asking<'a> {
+    fn new(link: &'a Link, plan: Plan, first: &Call) -> Result<Self, Failed> {
+        let last = Sent::now(link, first)?;
+        let (start, end) = (last.at, plan.limit.map_or(NEVER, |limit| last.due + limit));
+        let (copies, failures, retry_at, may_have_acted) = Default::default();
+        Ok(Self { link, plan, start, end, last, copies, failures, retry_at, may_have_acted })
     }
+
+    fn send(&mut self, call: &Call) -> Result<Sent, Failed> {
+        let has_strays = self.may_have_acted || self.copies > 0;
+        self.last = Sent::now(self.link, call).map_err(|failed| failed.with_strays(has_strays))?;
+        Ok(self.last.clone())
+    }
+
+    fn wake_at(&self) -> Instant {
+        self.retry_at.unwrap_or_else(|| self.copy_at()).min(self.end)
+    }
+
+    /// The first copy goes out after a quarter of the time limit, and each further one after an eighth.
+    fn copy_at(&self) -> Instant {
+        let Some(limit) = self.plan.limit.filter(|_| self.plan.may_repeat) else { return NEVER };
+        let (since, patience) = match self.copies {
+            0 => (self.last.due, limit / 4),
+            _ => (self.last.at, limit / 8),
+        };
+        since + patience.max(PATIENCE_MIN).max(self.link.servers.usual_delay())
+    }
+
+    /// An error: the time limit has passed.
+    fn is_time_for_another(&mut self) -> Result<bool, Failed> {
+        let now = Instant::now();
+        if now >= self.end {
+            self.link.servers.give_up(&self.last.channel);
+            let silent = HttpError::Silent(self.end.since(self.start));
+            return Err(Failed::at(&self.last.channel.server, silent));
+        }
+        if self.retry_at.take().is_some() {
+            return Ok(true);
+        }
+        // Other answers may have shown meanwhile that the server is only slow.
+        let is_late = now >= self.copy_at();
+        if is_late {
+            self.link.servers.give_up(&self.last.channel);
+            self.copies += 1;
+        }
+        Ok(is_late)
+    }
+
+    /// `open`: how many other requests have no answer yet.
+    fn answered<T>(&self, sent: Sent, value: T, open: usize) -> Answered<T> {
+        let servers = &self.link.servers;
+        servers.note_answer(Instant::now().since(sent.due));
+        if self.copies > 0 {
+            servers.prefer(&sent.channel);
+            if sent.at > self.start {
+                servers.note_silence();
+            }
+        }
+        let has_strays = self.may_have_acted || open > 0;
+        Answered { value, sent: sent.at, channel: sent.channel, has_strays }
+    }
+
+    /// Plans the next try. An error ends the call.
+    fn failed(&mut self, sent: &Sent, error: HttpError, open: usize) -> Result<(), Failed> {
+        let (servers, named) = (&self.link.servers, self.link.config.servers.len());
+        let has_strays = self.may_have_acted || open > 0;
+        if !error.blames_server() {
+            servers.note_answer(Instant::now().since(sent.due));
+            return Err(Failed::at(&sent.channel.server, error).with_strays(has_strays));
+        }
+        servers.give_up(&sent.channel);
+        let is_unknown = error.kind() == ErrorKind::Indeterminate;
+        (self.failures, self.may_have_acted) =
+            (self.failures + 1, self.may_have_acted || is_unknown);
+        let has_tries =
+            self.failures <= named || error.may_be_one_of_several() && self.failures < TRIES_MAX;
+        let pause = if self.failures <= named { Duration::ZERO } else { PAUSE };
+        let retry_at = Instant::now() + pause;
+        if has_tries && retry_at < self.end && (self.plan.may_repeat || !is_unknown) {
+            self.retry_at = Some(retry_at);
+        } else if open == 0 {
+            return Err(Failed::at(&sent.channel.server, error).with_strays(has_strays));
+        }
+        Ok(())
+    }
+}
+
+impl Sent {
+    fn now(link: &Link, call: &Call) -> Result<Self, Failed> {
+        let (channel, at) = (link.servers.channel(&link.config)?, Instant::now());
+        Ok(Self { channel, at, due: at + call.due_in })
+    }
+}
+
+async fn exchange<T: DeserializeOwned>(sent: Sent, call: Call) -> (Sent, Result<T, HttpError>) {
+    let answer = sent.channel.send(&call).await.and_then(|(status, body)| {
+        let foreign = |_| HttpError::Foreign(status);
+        match status.is_success() {
+            true => serde_json::from_slice(&body).map_err(foreign),
+            false => Err(serde_json::from_slice(&body).map_or_else(foreign, HttpError::Refused)),
+        }
+    });
+    (sent, answer)
 }

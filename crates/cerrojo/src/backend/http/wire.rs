@@ -23,6 +23,21 @@ pub(super) struct Info {
     pub(super) fenced: bool,
     #[serde(default)]
     pub(super) stand_back_ms: u64,
+    pub(super) answer_within_ms_max: Option<u64>,
+}
+
+/// The answer to `acquire`, unless it is an error.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Acquire {
+    Granted(Grant),
+    NotYet(NotYet),
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct NotYet {
+    pub(super) queued: bool,
+    pub(super) resume: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -119,14 +134,18 @@ pub(super) struct Problem {
     #[serde(default)]
     pub(super) removed: bool,
     pub(super) permits: Option<u32>,
-    #[serde(default)]
-    pub(super) stopping: bool,
 }
 
 impl Problem {
     /// Whether a server has refused a field that came with shares.
     pub(super) fn lacks_shares(&self) -> bool {
         ["unknown field `share`", "unknown field `holders`"]
+            .iter()
+            .any(|it| self.detail.contains(it))
+    }
+
+    pub(super) fn lacks_short_requests(&self) -> bool {
+        ["unknown field `answer_within`", "unknown field `resume`"]
             .iter()
             .any(|it| self.detail.contains(it))
     }

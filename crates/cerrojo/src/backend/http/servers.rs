@@ -1,0 +1,96 @@
+//! Which server is asked, and what its latest answers have shown.
+
+use std::{sync::Arc, time::Duration};
+
+use super::{
+    channel::{Channel, Version},
+    config::Config,
+    error::Failed,
+};
+use crate::{clock::Instant, kit::mutex::Mutex};
+
+/// For how long the slowest answer is remembered.
+const SLOW_FOR: Duration = Duration::from_secs(5);
+/// For how long a server that was silent is expected behind the same address.
+const SILENT_FOR: Duration = Duration::from_secs(30);
+
+pub(super) struct Servers {
+    version: Version,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The index of the current server.
+    current: usize,
+    channel: Option<Arc<Channel>>,
+    /// By how much the slowest answer was late, and until when that counts.
+    slowest: (Duration, Instant),
+    is_wary_until: Instant,
+}
+
+impl Servers {
+    pub(super) fn new(version: Version) -> Self {
+        let now = Instant::now();
+        let state =
+            State { current: 0, channel: None, slowest: (Duration::ZERO, now), is_wary_until: now };
+        Self { version, state: Mutex::new(state) }
+    }
+
+    /// The same current server, with no connection yet.
+    pub(super) fn anew(&self) -> Self {
+        let servers = Self::new(self.version);
+        servers.state.lock().current = self.state.lock().current;
+        servers
+    }
+
+    pub(super) fn channel(&self, config: &Config) -> Result<Arc<Channel>, Failed> {
+        let mut state = self.state.lock();
+        if let Some(channel) = &state.channel {
+            return Ok(Arc::clone(channel));
+        }
+        let index = state.current % config.servers.len();
+        let server = config.servers.get(index).cloned().unwrap_or_default();
+        match Channel::new(config, (index, &server), self.version) {
+            Ok(channel) => Ok(Arc::clone(state.channel.insert(Arc::new(channel)))),
+            Err(error) => Err(Failed::at(&server, error)),
+        }
+    }
+
+    /// The next request goes to the next server, or on a new connection to the only one. Open requests go on.
+    pub(super) fn give_up(&self, channel: &Arc<Channel>) {
+        let mut state = self.state.lock();
+        if state.channel.take_if(|current| Arc::ptr_eq(current, channel)).is_some() {
+            state.current = channel.index + 1;
+        }
+    }
+
+    /// The next request goes on this channel.
+    pub(super) fn prefer(&self, channel: &Arc<Channel>) {
+        let mut state = self.state.lock();
+        (state.current, state.channel) = (channel.index, Some(Arc::clone(channel)));
+    }
+
+    /// Records an answer that came so long after it was due.
+    pub(super) fn note_answer(&self, late_by: Duration) {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        if late_by >= state.slowest.0 || now >= state.slowest.1 {
+            state.slowest = (late_by, now + SLOW_FOR);
+        }
+    }
+
+    /// By how much a healthy server may be late at present. Copies of requests would only add to the load of a slow one.
+    pub(super) fn usual_delay(&self) -> Duration {
+        let (late_by, until) = self.state.lock().slowest;
+        if Instant::now() < until { late_by * 2 } else { Duration::ZERO }
+    }
+
+    /// Records that a copy was answered while an earlier request was not.
+    pub(super) fn note_silence(&self) {
+        self.state.lock().is_wary_until = Instant::now() + SILENT_FOR;
+    }
+
+    /// Whether a balancer may still have a frozen server behind it.
+    pub(super) fn is_wary(&self) -> bool {
+        Instant::now() < self.state.lock().is_wary_until
+    }
+}
