@@ -31,10 +31,11 @@ pub(crate) fn start() -> Result<(), Failure> {
     Ok(())
 }
 
-/// A server's lines have the time, and there is one for each request that may change something.
+/// A server's lines have the time, and there is one for each request that may change something. That of a break says more than
+/// the library's record.
 #[cfg(feature = "serve")]
 pub(crate) fn start_for_server(is_json: bool) -> Result<(), Failure> {
-    let filter = wanted("warn,cerrojo_server=info")?;
+    let filter = wanted("warn,cerrojo_server=info,cerrojo::locks::locker=error")?;
     if is_json {
         stderr::IS_JSON.store(true, std::sync::atomic::Ordering::Relaxed);
         let lines = lines().json().flatten_event(true).with_current_span(false);

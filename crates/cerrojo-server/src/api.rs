@@ -6,6 +6,7 @@ mod breaking;
 mod caller;
 mod door;
 mod events;
+mod head;
 mod hold;
 mod inspect;
 mod json;
@@ -26,7 +27,7 @@ use axum::{
     routing::{get, post},
 };
 
-pub(crate) use self::door::Door;
+pub(crate) use self::{door::Door, head::HEAD_BYTES_MAX};
 use crate::{page, protocol::Problem, state::State};
 
 /// A handler that takes a `Caller` runs only for a path that [`report`] knows, and that the door has checked.

@@ -34,6 +34,7 @@ mod server;
 mod settings;
 mod state;
 mod store;
+mod wait;
 
 pub use self::{
     probes::Probes,

@@ -13,14 +13,20 @@ use governor::{DefaultDirectRateLimiter, Quota, RateLimiter};
 
 use crate::{meters, mutex::Mutex, protocol::Problem, settings::Limits};
 
-/// How many more requests may be open if they keep or end a lease.
+/// How many more requests may be open if they keep or end a lease. Others get a part of that.
 pub(crate) const RESERVE: u32 = 4_096;
+/// A quarter of the connections is kept for requests that do not last, but no more than this.
+const RESERVED_CONNECTIONS_MAX: u32 = 1_024;
 
-/// What a request is for. Asking for new locks must not crowd out the renewals of held ones.
+/// What a request is for. Each purpose has its own rate, and none can crowd out those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
+    /// To keep or end a lease.
     Keeping,
-    Other,
+    /// What an operator needs to see.
+    Looking,
+    /// To get a lock, or events. Only one that goes on with a wait or a lease may use the reserve.
+    Asking,
 }
 
 /// How many of something are in use.
@@ -53,8 +59,9 @@ impl Drop for Counted {
 /// What one client uses.
 #[derive(Debug)]
 pub(crate) struct Usage {
-    rate: DefaultDirectRateLimiter,
     keeping_rate: DefaultDirectRateLimiter,
+    looking_rate: DefaultDirectRateLimiter,
+    asking_rate: DefaultDirectRateLimiter,
     waits: Count,
     locks: Count,
 }
@@ -116,7 +123,8 @@ impl Limiter {
         let rate = || RateLimiter::direct(Quota::per_second(self.limits.client_rate_max));
         let new = || {
             let (waits, locks) = Default::default();
-            let usage = Usage { rate: rate(), keeping_rate: rate(), waits, locks };
+            let (keeping_rate, looking_rate, asking_rate) = (rate(), rate(), rate());
+            let usage = Usage { keeping_rate, looking_rate, asking_rate, waits, locks };
             Known { usage: Arc::new(usage), was_used: true }
         };
         let mut clients = self.clients.lock();
@@ -135,7 +143,8 @@ impl Limiter {
     pub(crate) fn request(&self, usage: &Usage, purpose: Purpose) -> Result<Counted, Reached> {
         let (rate, reserve) = match purpose {
             Purpose::Keeping => (&usage.keeping_rate, RESERVE),
-            Purpose::Other => (&usage.rate, 0),
+            Purpose::Looking => (&usage.looking_rate, RESERVE / 2),
+            Purpose::Asking => (&usage.asking_rate, RESERVE / 4),
         };
         rate.check().map_err(|_| Reached {
             label: "rate",
@@ -143,10 +152,34 @@ impl Limiter {
             option: "--client-rate-max",
             max: self.limits.client_rate_max,
         })?;
+        let max = self.limits.requests_max.get().saturating_add(reserve);
+        self.requests.take(max).ok_or(self.too_many_requests())
+    }
+
+    /// Refuses a request that has got in only by the reserve.
+    pub(crate) fn check_requests(&self) -> Result<(), Reached> {
+        match self.requests.get() > self.limits.requests_max.get() {
+            true => Err(self.too_many_requests()),
+            false => Ok(()),
+        }
+    }
+
+    fn too_many_requests(&self) -> Reached {
         let max = self.limits.requests_max;
-        let reached =
-            Reached { label: "requests", what: "open requests", option: "--requests-max", max };
-        self.requests.take(max.get().saturating_add(reserve)).ok_or(reached)
+        Reached { label: "requests", what: "open requests", option: "--requests-max", max }
+    }
+
+    /// Also says whether the connection is one of the reserve. `None`: there is no room at all.
+    pub(crate) fn connection(&self) -> Option<(Counted, bool)> {
+        let max = self.limits.connections_max.get();
+        let counted = self.connections.take(max)?;
+        Some((counted, self.connections.get() > max - (max / 4).min(RESERVED_CONNECTIONS_MAX)))
+    }
+
+    pub(crate) fn too_few_connections(&self) -> Reached {
+        let what = "connections for one more that stays open";
+        let max = self.limits.connections_max;
+        Reached { label: "connections", what, option: "--connections-max", max }
     }
 
     pub(crate) fn wait(&self, usage: &Usage) -> Result<Counted, Reached> {

@@ -1,4 +1,4 @@
-//! The open request of each owner id. A store takes one at a time, so a retry replaces the request before it.
+//! The open request of each owner id. A store takes one at a time, so a request replaces the one before it, and gets its wait.
 
 use std::{
     collections::BTreeMap,
@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use crate::{
     mutex::Mutex,
     protocol::{Kind, Problem},
+    wait::Wait,
 };
 
 /// Sorted, so that the first digits of an id find its request.
@@ -27,6 +28,8 @@ struct Open {
     /// A bit for each [`Signal`] that was given.
     signals: AtomicU8,
     signalled: Notify,
+    /// What it leaves to the request that replaces it.
+    wait: Mutex<Option<Box<Wait>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -76,22 +79,21 @@ fn key(owner: OwnerId) -> u128 {
 }
 
 impl Owners {
-    /// Ends the owner's earlier request, and waits for that.
+    /// Ends the owner's earlier request, and waits for that. Also returns its wait, if that goes on.
     pub(crate) async fn turn(
         &self,
         name: &LockName,
         owner: OwnerId,
         identity: Arc<Identity>,
-    ) -> Result<Turn, Problem> {
-        let (signals, signalled) = Default::default();
-        let open = Arc::new(Open { name: name.clone(), identity, signals, signalled });
+    ) -> Result<(Turn, Option<Box<Wait>>), Problem> {
+        let (signals, signalled, wait) = Default::default();
+        let open = Arc::new(Open { name: name.clone(), identity, signals, signalled, wait });
         let earlier = self.replace(owner, &open)?;
         let turn = Turn { owners: self.clone(), owner, open };
-        if let Some(earlier) = earlier {
-            earlier.give(Signal::Replaced);
-            earlier.wait_for(Signal::Ended).await;
-        }
-        Ok(turn)
+        let Some(earlier) = earlier else { return Ok((turn, None)) };
+        earlier.give(Signal::Replaced);
+        earlier.wait_for(Signal::Ended).await;
+        Ok((turn, earlier.wait.lock().take()))
     }
 
     /// Stores tell their waiters apart by the owner id alone.
@@ -140,6 +142,11 @@ impl Turn {
 
     pub(crate) async fn replaced(&self) {
         self.open.wait_for(Signal::Replaced).await;
+    }
+
+    /// Only for a request that is replaced.
+    pub(crate) fn hand_on(self, wait: Box<Wait>) {
+        *self.open.wait.lock() = Some(wait);
     }
 
     pub(crate) fn mark_answered(&self) {

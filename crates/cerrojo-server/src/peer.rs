@@ -16,6 +16,8 @@ pub(crate) struct Peer {
     pub(crate) address: Arc<str>,
     /// The names of its verified certificate.
     pub(crate) certificate: Arc<[String]>,
+    /// Whether it came when few connections were left. It is closed after one request, which must not last.
+    pub(crate) is_of_reserve: bool,
     activity: Mutex<Activity>,
 }
 
@@ -30,11 +32,17 @@ struct Activity {
 pub(crate) struct OpenRequest(Arc<Peer>);
 
 impl Peer {
-    pub(crate) fn new(socket: SocketAddr, certificate: Vec<String>, closes_at: Instant) -> Self {
+    pub(crate) fn new(
+        socket: SocketAddr,
+        certificate: Vec<String>,
+        closes_at: Instant,
+        is_of_reserve: bool,
+    ) -> Self {
         Self {
             socket,
             address: socket.ip().to_canonical().to_string().into(),
             certificate: certificate.into(),
+            is_of_reserve,
             activity: Mutex::new(Activity { open: 0, closes_at }),
         }
     }

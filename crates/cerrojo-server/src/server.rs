@@ -5,8 +5,16 @@ use std::{sync::Arc, time::Duration};
 use cerrojo::{Result, clock};
 
 use crate::{
-    access::Access, api::Door, events::Events, grants::Grants, limits::Limiter, meters,
-    net::Listener, settings::Settings, state::State, store::Store,
+    access::Access,
+    api::Door,
+    events::Events,
+    grants::Grants,
+    limits::Limiter,
+    meters,
+    net::Listener,
+    settings::{Limits, Settings},
+    state::State,
+    store::Store,
 };
 
 /// A waiter needs up to two calls to the store to leave its queue.
@@ -35,10 +43,14 @@ impl Server {
         settings.check()?;
         let (access, listener) = (Access::load(&settings)?, Listener::bind(&settings)?);
         let prometheus = meters::install()?;
+        let store = Store::connect(settings.store).await?;
+        let host = store.locker().identity().host.clone().unwrap_or_default();
+        let limits = Limits { connections_max: listener.connections_max, ..settings.limits };
         let state = State {
-            store: Store::connect(settings.store).await?,
+            name: format!("{host} ({})", listener.address()),
+            store,
             access,
-            limiter: Limiter::new(settings.limits),
+            limiter: Limiter::new(limits),
             grants: Grants::new(),
             owners: Default::default(),
             events: Events::new(),

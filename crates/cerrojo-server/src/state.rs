@@ -15,6 +15,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct State {
+    /// Tells people this server from the others.
+    pub(crate) name: String,
     pub(crate) store: Store,
     pub(crate) access: Access,
     pub(crate) limiter: Limiter,

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use crate::{
     files::{self, Contents},
     meters,
+    mutex::Mutex,
     settings::{StoreSource, invalid},
 };
 
@@ -32,6 +33,7 @@ pub(crate) struct Store {
     /// The files as they were before the first connection.
     first: Contents,
     store_id: Option<StoreId>,
+    address: Mutex<String>,
     locker: watch::Sender<AnyLocker>,
     is_up: AtomicBool,
 }
@@ -39,10 +41,17 @@ pub(crate) struct Store {
 impl Store {
     pub(crate) async fn connect(source: StoreSource) -> Result<Self> {
         let first = contents(&source);
-        let locker = open(&source).await?;
+        let (locker, address) = open(&source).await?;
         let (store_id, locker) = (store_id(&source, &locker).await?, watch::Sender::new(locker));
         meters::store_checked(&Ok(()));
-        Ok(Self { source, first, store_id, locker, is_up: AtomicBool::new(true) })
+        Ok(Self {
+            source,
+            first,
+            store_id,
+            address: Mutex::new(address),
+            locker,
+            is_up: AtomicBool::new(true),
+        })
     }
 
     pub(crate) fn locker(&self) -> AnyLocker {
@@ -52,6 +61,11 @@ impl Store {
     /// The locker, and each one that replaces it.
     pub(crate) fn lockers(&self) -> watch::Receiver<AnyLocker> {
         self.locker.subscribe()
+    }
+
+    /// For people. It has no secret.
+    pub(crate) fn address(&self) -> String {
+        self.address.lock().clone()
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -108,11 +122,12 @@ impl Store {
 
     /// The old locker lives until its last request has ended.
     async fn reopen(&self) -> Result<()> {
-        let locker = open(&self.source).await?;
+        let (locker, address) = open(&self.source).await?;
         if store_id(&self.source, &locker).await? != self.store_id {
             return Err(invalid("the new URL names another store: that needs a restart"));
         }
         self.locker.send_replace(locker);
+        *self.address.lock() = address;
         Ok(())
     }
 }
@@ -130,11 +145,13 @@ pub(crate) async fn retired(mut lockers: watch::Receiver<AnyLocker>, locker: &An
     .await;
 }
 
-async fn open(source: &StoreSource) -> Result<AnyLocker> {
+/// Also returns the store's address.
+async fn open(source: &StoreSource) -> Result<(AnyLocker, String)> {
     let mut options = Options::default();
     // The server has limits of its own.
     options.waiters_max = usize::MAX;
-    cerrojo::connect(&url(source)?, options).await
+    let url = url(source)?;
+    Ok((cerrojo::connect(&url, options).await?, address_of(&url)))
 }
 
 /// The id of a fenced store whose URL may change. Only a grant tells it.
@@ -168,4 +185,38 @@ fn contents(source: &StoreSource) -> Contents {
         paths.push(path.clone());
     }
     Contents::of(&paths)
+}
+
+/// The URL without its logins and options. A password may have any character, so all before the last `@` goes.
+fn address_of(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once(':') else { return String::new() };
+    let slashes = if rest.starts_with("//") { "//" } else { "" };
+    let (before, options) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
+    let place = match before.rsplit_once('@') {
+        // It cannot be told whether the `?` or the `@` is a part of a password.
+        _ if options.contains('@') => "",
+        Some((_, place)) => place,
+        None => before.trim_start_matches(slashes),
+    };
+    format!("{scheme}:{slashes}{place}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_has_no_secret() {
+        for (url, wanted) in [
+            ("postgres://app:s3cret@db:5432/app?password=s3cret", "postgres://db:5432/app"),
+            ("redis://:s3@cr/et@a,b/0", "redis://a,b/0"),
+            ("redis://:s3?cret@a", "redis://"),
+            ("postgres://db/app?password=s3@cret", "postgres://"),
+            ("local:/var/lib/cerrojo", "local:/var/lib/cerrojo"),
+            ("file:///srv/locks", "file:///srv/locks"),
+            ("host=db password=s3cret", ""),
+        ] {
+            assert_eq!(address_of(url), wanted);
+        }
+    }
 }

@@ -29,7 +29,7 @@ fn the_server_renews_and_says_so() {
     let (mut hold, grant) = client.hold(&json!({"name": "x", "ttl": "15s"}));
     assert_fields(&grant, "event name owner share token store_id ttl_ms valid_for_ms waited_ms");
     let held = hold.expect("held");
-    assert_fields(&held, "event name valid_for_ms");
+    assert_fields(&held, "event name valid_for_ms waited_ms");
     assert!(held["name"] == "x" && held["valid_for_ms"].as_u64().unwrap() < 15_000);
     client.await_renewal("x");
     assert_eq!(client.look("x")["token"], grant["token"]);

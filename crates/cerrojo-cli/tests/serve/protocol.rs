@@ -217,7 +217,9 @@ fn a_break_for_one_holder_spares_any_other() {
 fn info_tells_the_version_and_the_rights() {
     let (_server, client) = serve(&[]);
     let info = client.get("/v1/info").ok();
-    assert_fields(&info, "version fenced stand_back_ms client rights prefixes");
+    let about_the_server = "answer_within_ms_max store store_address server";
+    let fields = format!("version fenced stand_back_ms client rights prefixes {about_the_server}");
+    assert_fields(&info, &fields);
     assert_eq!(
         (text(&info["version"]), &info["fenced"]),
         (env!("CARGO_PKG_VERSION"), &json!(true))

@@ -102,8 +102,8 @@ fn a_downgrade_lets_readers_in_and_a_hold_goes_on() {
         assert_eq!(downgrade(&client, &writer).ok(), json!({"name": "x", "share": "shared"}));
     }
     let reader = waiter.answer().ok();
-    let renewed = client.renew(&writer).ok();
-    assert!(renewed["share"] == "shared" && renewed["token"] == writer["token"], "{renewed}");
+    let earliest = client.look("x");
+    assert!(earliest["share"] == "shared" && earliest["token"] == writer["token"], "{earliest}");
     drop(hold);
     assert_eq!(expect(&mut events, "granted", &writer)["share"], "exclusive");
     assert_eq!(expect(&mut events, "downgraded", &writer)["exact"], true);

@@ -31,7 +31,7 @@ fn term_sends_waiters_and_holds_elsewhere_and_releases_nothing() {
     for mut waiter in waiters {
         waiter.answer().problem(503, "unavailable");
     }
-    assert_fields(&hold.expect("reconnect"), "event name valid_for_ms");
+    assert_fields(&hold.expect("reconnect"), "event name valid_for_ms waited_ms");
     assert_eq!(hold.line(), None);
     events.await_end();
     second.await_places("x", 0);

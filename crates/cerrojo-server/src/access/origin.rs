@@ -30,7 +30,9 @@ pub(super) fn check_site(request: &Parts) -> Result<(), Problem> {
     if is_own {
         Ok(())
     } else {
-        Err(Problem::forbidden("requests from other web sites are refused"))
+        Err(Problem::forbidden(
+            "requests from other web sites are refused; a proxy must pass on the browser's header `Host` with its port: in nginx, `proxy_set_header Host $http_host`",
+        ))
     }
 }
 
@@ -43,7 +45,7 @@ pub(super) fn check_host(request: &Parts) -> Result<(), Problem> {
     match authority(request).is_none_or(|text| text.parse().is_ok_and(is_own)) {
         true => Ok(()),
         false => Err(Problem::forbidden(
-            "this server answers only to `localhost` and IP addresses: for other host names, start it with --tokens or --without-credentials",
+            "this server has no credentials, so it answers only to `localhost` and IP addresses. A proxy must pass on the client's header `Host`: in nginx, `proxy_set_header Host $http_host`. For other host names, start the server with --tokens, or with --without-credentials, which opens it to all who can reach it",
         )),
     }
 }

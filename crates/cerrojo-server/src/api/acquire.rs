@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use cerrojo::{LockName, OwnerId, OwnerOrigin, clock};
 
 use super::{
-    acquisition::{Acquired, Acquisition, Answer, settle},
+    acquisition::{Acquired, Acquisition, Answer},
     caller::Caller,
     json::Json,
     later::Later,
@@ -15,6 +15,7 @@ use crate::{
     grants::KeptLease,
     protocol::{Problem, answers::Grant, requests::AcquireRequest},
     state::State,
+    wait::settle,
 };
 
 /// How long a lease stays in a session of this server. On etcd and ZooKeeper, a lock that is released sooner saves three writes.
@@ -22,9 +23,11 @@ const IN_SESSION_MAX: Duration = Duration::from_millis(100);
 
 /// Acquire a lock
 ///
-/// The request stays open while it waits. A client that closes it leaves the queue.
+/// With `answer_within`, a wait is a series of short requests. Without it, the request stays open while it waits, and a client that
+/// closes it leaves the queue.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/acquire", request_body = AcquireRequest,
-    responses((status = 200, description = "The lock is granted.", body = Grant))))]
+    responses((status = 200, description = "The lock is granted.", body = Grant),
+        (status = 202, description = "Not yet: repeat the request at once.", body = crate::protocol::answers::NotYet))))]
 pub(super) async fn acquire(
     caller: Caller,
     Json(fields): Json<AcquireRequest>,

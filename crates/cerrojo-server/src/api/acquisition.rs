@@ -1,33 +1,62 @@
 //! From the fields of `acquire` or `hold` to a lease.
 
-use std::pin::pin;
+use std::time::Duration;
 
+use axum::{
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
 use cerrojo::{
-    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerOrigin, Share,
-    Wait, spi::Request,
+    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, Instant, LockName, OwnerOrigin,
+    Share, clock, spi::Request,
 };
 use tokio::sync::{oneshot, watch};
 
-use super::caller::{Caller, failed};
+use super::{
+    caller::{Caller, failed},
+    json::Json,
+};
 use crate::{
     access::Right,
     events::Change,
     limits::{Counted, LockRoom},
     owners::Turn,
-    protocol::{Kind, Problem, answers::Terms, requests::AcquireRequest, values},
+    protocol::{
+        Kind, Problem,
+        answers::{NotYet, Terms},
+        requests::AcquireRequest,
+        values,
+    },
     store::retired,
+    wait::{Series, Wait, settle},
 };
 
-pub(super) type Answer<T> = oneshot::Sender<Result<T, Problem>>;
+/// How long a wait stays here for the next request of its series. Then the store keeps the place for a little longer.
+const LINGER: Duration = Duration::from_secs(1);
+
+pub(super) type Answer<T> = oneshot::Sender<Result<T, NoGrant>>;
+
+pub(super) enum NoGrant {
+    Refused(Problem),
+    NotYet(NotYet),
+}
 
 /// A request that is checked, and has room under the limits.
 pub(super) struct Acquisition {
     caller: Caller,
     request: Request,
     origin: OwnerOrigin,
+    /// `None` for a request that stays open for the whole wait.
+    short: Option<Short>,
     /// `None` for a retry, whose lock is counted already.
     room: Option<LockRoom>,
     _waiting: Option<Counted>,
+}
+
+/// One request of a series.
+struct Short {
+    answer_by: Instant,
+    resume: Option<String>,
 }
 
 pub(super) struct Acquired {
@@ -40,39 +69,58 @@ pub(super) struct Acquired {
     pub(super) lockers: watch::Receiver<AnyLocker>,
 }
 
-/// Why a wait was ended early.
+/// Why a request no longer attends to its wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Interruption {
-    ByClient,
+    /// The client has closed the request, or has to send the next one.
+    ClientAway,
+    Cancelled,
     Replaced,
     Stopping,
     /// Its connection to the store was replaced, and no longer works.
     Retired,
 }
 
+impl From<Problem> for NoGrant {
+    fn from(problem: Problem) -> Self {
+        Self::Refused(problem)
+    }
+}
+
+impl IntoResponse for NoGrant {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Refused(problem) => problem.into_response(),
+            Self::NotYet(not_yet) => (StatusCode::ACCEPTED, Json(not_yet)).into_response(),
+        }
+    }
+}
+
 impl Acquisition {
-    pub(super) async fn new(caller: Caller, fields: AcquireRequest) -> Result<Self, Problem> {
+    pub(super) async fn new(caller: Caller, mut fields: AcquireRequest) -> Result<Self, Problem> {
+        let short = short_of(&caller, &mut fields)?;
         let (request, origin) = request_of(&caller, fields)?;
         let (state, name, owner) = (&caller.state, request.name(), request.owner());
         let replaces = state.owners.is_open(name, owner);
+        let is_known = replaces || state.grants.has(name, owner);
+        if !is_known {
+            caller.check_room(request.is_waiting())?;
+        }
         let waiting = match request.is_waiting() {
             true if replaces => caller.usage.replacing_wait(),
             true => Some(state.limiter.wait(&caller.usage)?),
             false => None,
         };
-        let room = match replaces || state.grants.has(name, owner) {
-            true => None,
-            false => Some(room(&caller).await?),
-        };
-        Ok(Self { caller, request, origin, room, _waiting: waiting })
+        let room = if is_known { None } else { Some(room(&caller).await?) };
+        Ok(Self { caller, request, origin, short, room, _waiting: waiting })
     }
 
     /// Acquires in a task, which runs to its end. `granted` gets the lease, and sends the answer. Dropping the returned future
-    /// ends the wait.
+    /// means that the client has gone.
     pub(super) fn start<T: Send + 'static, F: Future<Output = ()> + Send>(
         self,
         granted: impl FnOnce(Acquired, Answer<T>) -> F + Send + 'static,
-    ) -> impl Future<Output = Result<T, Problem>> {
+    ) -> impl Future<Output = Result<T, NoGrant>> {
         let (mut answer, answered) = oneshot::channel();
         let (tasks, mut this) = (self.caller.state.tasks.clone(), Box::new(self));
         tasks.spawn(async move {
@@ -80,29 +128,28 @@ impl Acquisition {
             drop(this);
             match acquired {
                 Ok(acquired) => Box::pin(granted(*acquired, answer)).await,
-                Err(problem) => drop(answer.send(Err(problem))),
+                Err(no_grant) => drop(answer.send(Err(no_grant))),
             }
         });
-        async { answered.await.unwrap_or_else(|_| Err(failed())) }
+        async { answered.await.unwrap_or_else(|_| Err(failed().into())) }
     }
 
-    async fn obtain<T>(&mut self, answer: &mut Answer<T>) -> Result<Box<Acquired>, Problem> {
+    async fn obtain<T>(&mut self, answer: &mut Answer<T>) -> Result<Box<Acquired>, NoGrant> {
         let (caller, name) = (self.caller.clone(), self.request.name().clone());
         let (state, owner) = (&caller.state, self.request.owner());
-        if state.owners.is_open(&name, owner) || state.grants.has(&name, owner) {
-            Box::pin(self.check_share()).await?;
-        }
-        let turn = state.owners.turn(&name, owner, self.request.identity().clone()).await?;
-        if self.room.is_none() && !state.grants.has(&name, owner) {
-            // The request that this one replaces has just left its room.
-            self.room = Some(state.limiter.lock(&caller.usage)?);
-        }
-        if let Some(earlier) = state.grants.take_lease(&name, owner) {
-            Box::pin(settle(earlier.lease)).await;
-        }
+        let (turn, mut wait) = Box::pin(self.begin()).await?;
         let expectation = state.events.expect(&name, owner.short(), Change::Granted);
-        let lockers = state.store.lockers();
-        let lease = self.ask(&lockers, &turn, answer.closed()).await?;
+        let lease = match self.attend(&mut wait, &turn, answer).await {
+            Ok(answer) => answer.map_err(|error| self.refusal(error))?,
+            Err(Interruption::Replaced) => {
+                let no_grant = self.replaced(&wait);
+                drop(expectation);
+                turn.hand_on(wait);
+                return Err(no_grant);
+            }
+            Err(interruption) => Box::pin(self.end(&mut wait, interruption)).await?,
+        };
+        let Wait { started, room, lockers, .. } = *wait;
         let terms = Terms {
             owner: lease.owner(),
             share: lease.share(),
@@ -115,46 +162,126 @@ impl Acquisition {
         // An earlier lease of this owner may have been broken.
         state.grants.remove(&name, |known| known == terms.owner);
         if terms.share.is_exclusive() {
-            state.grants.forget_others((&name, terms.owner), caller.report.received);
+            state.grants.forget_others((&name, terms.owner), started);
         }
-        caller.note((&name, terms.owner), terms.valid_until, self.room.take());
+        caller.note((&name, terms.owner), terms.valid_until, room);
         expectation.done(|| self.holder(&terms));
         if terms.share != self.request.share() {
             Box::pin(settle(lease)).await;
-            return Err(self.other_share(terms.share));
+            return Err(self.other_share(terms.share).into());
         }
         Ok(Box::new(Acquired { name, origin: self.origin, terms, lease, turn, lockers }))
     }
 
-    async fn ask(
-        &self,
-        lockers: &watch::Receiver<AnyLocker>,
-        turn: &Turn,
-        gone: impl Future<Output = ()>,
-    ) -> Result<Delegated, Problem> {
-        let locker = lockers.borrow().clone();
-        let mut answer = pin!(locker.acquire_for(self.request.clone(), self.origin));
-        let interruption = tokio::select! {
-            biased;
-            answer = &mut answer => return answer.map_err(|error| self.refusal(error)),
-            () = gone => Interruption::ByClient,
-            () = turn.cancelled() => Interruption::ByClient,
-            () = turn.replaced() => Interruption::Replaced,
-            () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
-            () = retired(lockers.clone(), &locker) => Interruption::Retired,
+    /// Replaces the owner's earlier request, and goes on with its wait if that is possible.
+    async fn begin(&mut self) -> Result<(Turn, Box<Wait>), Problem> {
+        let (caller, name) = (self.caller.clone(), self.request.name());
+        let (state, owner) = (&caller.state, self.request.owner());
+        if state.grants.has(name, owner) {
+            self.check_share().await?;
+        }
+        let (turn, mut earlier) =
+            state.owners.turn(name, owner, self.request.identity().clone()).await?;
+        let mut room = self.room.take().or_else(|| earlier.as_mut()?.room.take());
+        if room.is_none() && earlier.is_none() && !state.grants.has(name, owner) {
+            // The request that this one replaces has just left its room.
+            room = Some(state.limiter.lock(&caller.usage)?);
+        }
+        if let Some(kept) = state.grants.take_lease(name, owner) {
+            settle(kept.lease).await;
+        }
+        let goes_on = |wait: &mut Box<Wait>| {
+            let short = self.short.as_ref();
+            short.is_some_and(|short| wait.goes_on_for(&self.request, short.resume.as_deref()))
         };
-        self.request.cancel_handle().cancel();
-        answer.await.map_err(|error| match (error.kind(), interruption) {
-            (ErrorKind::Contended, Interruption::Stopping) => Problem::stopping(),
-            (ErrorKind::Contended, Interruption::Replaced) => {
-                Problem::new(Kind::Unavailable, "a newer request of this owner waits instead")
+        let mut wait = earlier.take_if(goes_on).unwrap_or_else(|| {
+            let series = self.short.is_some().then(Series::new);
+            Wait::new(&state.store, (self.request.clone(), self.origin), series, earlier)
+        });
+        wait.room = room;
+        Ok((turn, wait))
+    }
+
+    /// Waits for the store's answer. A short request may be answered before, and its wait then lingers for the next one.
+    async fn attend<T>(
+        &self,
+        wait: &mut Wait,
+        turn: &Turn,
+        answer: &mut Answer<T>,
+    ) -> Result<cerrojo::Result<Delegated>, Interruption> {
+        match self.short.as_ref().zip(wait.series.clone()) {
+            None => self.watch(wait, turn, answer.closed()).await,
+            Some(short) => Box::pin(self.attend_briefly((wait, turn), short, answer)).await,
+        }
+    }
+
+    async fn attend_briefly<T>(
+        &self,
+        (wait, turn): (&mut Wait, &Turn),
+        (short, series): (&Short, Series),
+        answer: &mut Answer<T>,
+    ) -> Result<cerrojo::Result<Delegated>, Interruption> {
+        series.presence.arrive();
+        let away = async {
+            tokio::select! {
+                () = answer.closed() => {}
+                _ = clock::until(short.answer_by, series.presence.wanted()) => {}
             }
+        };
+        match self.watch(wait, turn, away).await {
+            Err(Interruption::ClientAway) => series.presence.leave(),
+            end => return end,
+        }
+        let (closed, _) = oneshot::channel();
+        let not_yet = self.not_yet(&series, Some(series.id()));
+        drop(std::mem::replace(answer, closed).send(Err(not_yet)));
+        self.watch(wait, turn, clock::sleep(LINGER)).await
+    }
+
+    async fn watch(
+        &self,
+        wait: &mut Wait,
+        turn: &Turn,
+        away: impl Future<Output = ()>,
+    ) -> Result<cerrojo::Result<Delegated>, Interruption> {
+        Err(tokio::select! {
+            biased;
+            answer = &mut wait.answer => return Ok(answer),
+            () = turn.replaced() => Interruption::Replaced,
+            () = turn.cancelled() => Interruption::Cancelled,
+            () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
+            () = retired(wait.lockers.clone(), &wait.locker) => Interruption::Retired,
+            () = away => Interruption::ClientAway,
+        })
+    }
+
+    /// Ends the wait, which may still be granted. The next request of a series may come to another server, and finds the place there.
+    async fn end(&self, wait: &mut Wait, interruption: Interruption) -> Result<Delegated, Problem> {
+        match wait.series.is_some() && interruption != Interruption::Cancelled {
+            true => wait.request.cancel_handle().cancel_keeping_place(),
+            false => wait.request.cancel_handle().cancel(),
+        }
+        (&mut wait.answer).await.map_err(|error| match (error.kind(), interruption) {
+            (ErrorKind::Contended, Interruption::Stopping) => Problem::stopping(),
             (ErrorKind::Contended, Interruption::Retired) => Problem::new(
                 Kind::Unavailable,
                 "the server has connected to the store anew: ask again",
             ),
             _ => self.refusal(error),
         })
+    }
+
+    fn replaced(&self, wait: &Wait) -> NoGrant {
+        let detail = "a newer request of this owner waits instead";
+        match &wait.series {
+            Some(series) => self.not_yet(series, None),
+            None => Problem::new(Kind::Unavailable, detail).into(),
+        }
+    }
+
+    fn not_yet(&self, series: &Series, resume: Option<String>) -> NoGrant {
+        let (name, queued) = (self.request.name().to_string(), series.presence.is_queued());
+        NoGrant::NotYet(NotYet { name, queued, resume })
     }
 
     /// Only a client that may look learns who the holder is.
@@ -197,11 +324,26 @@ impl Acquisition {
     }
 }
 
+fn short_of(caller: &Caller, fields: &mut AcquireRequest) -> Result<Option<Short>, Problem> {
+    let invalid = |detail| Err(Problem::new(Kind::Invalid, detail));
+    match (&fields.answer_within, fields.resume.take()) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => invalid("`resume`: it needs `answer_within`"),
+        (Some(_), _) if fields.owner.is_none() => invalid(
+            "`answer_within`: it needs an `owner`, by which the next request finds its place",
+        ),
+        (Some(within), resume) => {
+            let answer_by = caller.report.received + values::answer_within(within)?;
+            Ok(Some(Short { answer_by, resume }))
+        }
+    }
+}
+
 fn request_of(caller: &Caller, fields: AcquireRequest) -> Result<(Request, OwnerOrigin), Problem> {
     let name = caller.lock(Right::Acquire, &fields.name)?;
     let wait = match fields.wait.map(|wait| values::duration("wait", &wait)).transpose()? {
-        None => Wait::Forever,
-        Some(wait) if wait.is_zero() => Wait::No,
+        None => cerrojo::Wait::Forever,
+        Some(wait) if wait.is_zero() => cerrojo::Wait::No,
         Some(wait) => wait.into(),
     };
     let identity = Identity {
@@ -226,13 +368,4 @@ async fn room(caller: &Caller) -> Result<LockRoom, Problem> {
     }
     Box::pin(state.grants.audit(&state.store)).await;
     Ok(limiter.lock(&caller.usage)?)
-}
-
-/// Leaves a lease to the store alone.
-pub(super) async fn settle(lease: Delegated) {
-    if lease.is_in_session()
-        && let Err(error) = lease.detach().await
-    {
-        tracing::debug!(%error, "a lease was not detached, and ends with its TTL");
-    }
 }

@@ -34,8 +34,9 @@ pub(super) async fn break_lock(
             ));
         }
         let work = async move |caller: Caller| {
+            let waiter = caller.state.store.locker().break_waiter(&name, &waiter).await?;
             let waiter =
-                caller.state.store.locker().break_waiter(&name, &waiter).await?.map(Into::into);
+                waiter.inspect(|it| caller.report.set_waiter(it.id.clone())).map(Into::into);
             Ok(Json(Broken {
                 name: fields.name,
                 free: "now",
@@ -72,15 +73,11 @@ struct Breaking<'a> {
 impl Breaking<'_> {
     /// `meant`: the only holders that may be broken. Returns those that were.
     async fn run(&self, meant: Option<Vec<String>>) -> Result<Vec<HolderInfo>, Problem> {
-        let broken = match meant {
-            Some(meant) => self.named(meant).await?,
-            None => self.all().await?,
-        };
-        if let Some(first) = broken.first() {
-            self.caller.report.set_holder(first.owner.clone(), first.token);
-            self.caller.report.set_share(first.share);
+        self.caller.report.set_break(self.when == Break::Now);
+        match meant {
+            Some(meant) => self.named(meant).await,
+            None => self.all().await,
         }
-        Ok(broken)
     }
 
     async fn named(&self, meant: Vec<String>) -> Result<Vec<HolderInfo>, Problem> {
@@ -122,7 +119,7 @@ impl Breaking<'_> {
         self.caller.state.events.expect(self.name, owner.to_owned(), change)
     }
 
-    /// Tells the listeners and the table.
+    /// Tells the listeners, the log and the table.
     fn record<'a>(
         &self,
         broken: impl IntoIterator<Item = (Expectation<'a>, HolderInfo)>,
@@ -132,6 +129,7 @@ impl Breaking<'_> {
             // Some stores report the state before the break, others the state after it.
             holder.broken = true;
             expectation.done(|| holder.clone());
+            self.caller.report.add_broken(&holder);
             holders.push(holder);
         }
         let owners: HashSet<_> = holders.iter().map(|holder| &holder.owner).collect();

@@ -26,6 +26,8 @@ pub(super) struct Admitted {
     pub(super) address: Arc<str>,
     pub(super) usage: Arc<Usage>,
     pub(super) report: Arc<Report>,
+    /// Whether its connection may stay open for long.
+    pub(super) may_last: bool,
     pub(super) _counted: (OpenRequest, Counted),
 }
 
@@ -36,6 +38,14 @@ impl Caller {
         self.report.set_lock(&name);
         self.client.check(right, &name)?;
         Ok(name)
+    }
+
+    /// Refuses a request for something new that would use a reserve.
+    pub(super) fn check_room(&self, is_waiting: bool) -> Result<(), Problem> {
+        if !self.may_last && (is_waiting || self.report.is_hold()) {
+            return Err(self.state.limiter.too_few_connections().into());
+        }
+        Ok(self.state.limiter.check_requests()?)
     }
 
     /// Runs the work to its end, even if the client goes: a change in the store may need several steps.

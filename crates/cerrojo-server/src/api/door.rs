@@ -7,7 +7,7 @@ use axum::{
     body::Body,
     extract::Request,
     http::{
-        HeaderValue,
+        HeaderValue, StatusCode,
         header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS},
         request::Parts,
     },
@@ -20,7 +20,7 @@ use tower_service::Service;
 use super::{
     caller::{Admitted, Caller},
     json, later,
-    report::Report,
+    report::{NOT_YET, Report},
 };
 use crate::{
     access::Credentials,
@@ -85,6 +85,7 @@ impl Door {
         report: Arc<Report>,
     ) -> Result<Caller, Problem> {
         let state = Arc::clone(&self.state);
+        super::head::check(head)?;
         state.access.check_origin(head)?;
         let (certificate, address) = (Arc::clone(&peer.certificate), Arc::clone(&peer.address));
         let credentials = Credentials::of(&head.headers, certificate, Arc::clone(&address));
@@ -96,8 +97,18 @@ impl Door {
         }
         let usage = state.limiter.usage(&client.name);
         let counted = (open, state.limiter.request(&usage, report.purpose())?);
-        Ok(Admitted { state, client, credentials, address, usage, report, _counted: counted }
-            .into())
+        let may_last = !peer.is_of_reserve;
+        Ok(Admitted {
+            state,
+            client,
+            credentials,
+            address,
+            usage,
+            report,
+            may_last,
+            _counted: counted,
+        }
+        .into())
     }
 }
 
@@ -117,7 +128,8 @@ async fn finish(
     }
     if let Some(mut reporting) = reporting {
         let kind = response.extensions().get::<Kind>();
-        reporting.outcome = kind.map_or("ok", |kind| kind.describe().0);
+        let success = if response.status() == StatusCode::ACCEPTED { NOT_YET } else { "ok" };
+        reporting.outcome = kind.map_or(success, |kind| kind.describe().0);
     }
     // No cache may keep an owner id, and no browser may take a user's text for HTML.
     let headers = response.headers_mut();

@@ -20,8 +20,6 @@ use crate::{
     protocol::{Kind, Problem, requests::EventsQuery, values},
 };
 
-/// Keeps load balancers from closing the stream.
-const COMMENT_INTERVAL: Duration = Duration::from_secs(15);
 /// How often a silent stream's credentials are checked again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -42,6 +40,7 @@ pub(super) async fn events(
         (None, prefix) => Filter::Prefix(values::prefix(prefix)?),
         _ => return Err(Problem::new(Kind::Invalid, "give `name` or `prefix`, not both")),
     };
+    caller.check_room(true)?;
     let counted = caller.state.limiter.wait(&caller.usage)?;
     let (events, is_ready) = caller.state.events.listen();
     // The first listing of a large store takes a while, so the first comment comes soon.
@@ -79,7 +78,8 @@ impl Listener {
                 Err(_) => drop(self.client()?),
             }
         }
-        self.comment_at = Instant::now() + COMMENT_INTERVAL;
+        // The loop may end one check late.
+        self.comment_at = Instant::now() + values::SILENCE_MAX.saturating_sub(CHECK_INTERVAL);
         Some(Bytes::from_static(b":\n\n"))
     }
 

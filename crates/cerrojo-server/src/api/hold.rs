@@ -3,7 +3,9 @@
 use std::{convert::Infallible, time::Duration};
 
 use axum::{body::Body, response::Response};
-use cerrojo::{AnyLocker, ApproximateGuard, ErrorKind, Instant, LockName, OwnerOrigin, clock};
+use cerrojo::{
+    AnyLocker, ApproximateGuard, Delegated, ErrorKind, Instant, LockName, OwnerOrigin, clock,
+};
 use tokio::sync::{mpsc, watch};
 
 use super::{
@@ -17,24 +19,27 @@ use crate::{
     owners::Turn,
     protocol::{
         Problem,
-        answers::{Grant, HoldLine, Terms, millis},
+        answers::{Grant, HoldLine, Term, Terms, millis},
         requests::AcquireRequest,
+        values::SILENCE_MAX,
     },
 };
 
-const LINE_INTERVAL: Duration = Duration::from_secs(3);
 /// No line promises more: the lock of a silent machine is released soon after.
 const PROMISE_MAX: Duration = Duration::from_secs(20);
+/// How long a move waits for the old connection to the store.
+const DETACH_LIMIT: Duration = Duration::from_secs(1);
 /// For a client that does not read. The last one is kept free for the last line.
 const LINES_MAX: usize = 4;
 
 /// Hold a lock by a connection
 ///
 /// It waits like `acquire`. Then the answer stays open, with one JSON object on each line, and the server renews the lease.
-/// When the client goes, the lock is released, unless the client has named the owner.
+/// When the client goes, the lock is released, unless the client has named the owner, or has renewed the lease by it.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/hold", request_body = AcquireRequest,
     responses((status = 200, description = "The lock is granted. The schema is that of one line.",
-        body = HoldLine, content_type = "application/x-ndjson"))))]
+        body = HoldLine, content_type = "application/x-ndjson"),
+        (status = 202, description = "Not yet: repeat the request at once.", body = crate::protocol::answers::NotYet))))]
 pub(super) async fn hold(
     caller: Caller,
     Json(fields): Json<AcquireRequest>,
@@ -67,6 +72,8 @@ struct Hold {
     lines: mpsc::Sender<String>,
     /// Until when the client may rely on the last line.
     promised: Instant,
+    /// Whether the server has connected to the store anew, and the guard is still of the old connection.
+    needs_move: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,24 +88,36 @@ impl Hold {
     async fn new(caller: Caller, acquired: Acquired, lines: mpsc::Sender<String>) -> Self {
         let Acquired { name, origin, terms, lease, mut turn, lockers } = acquired;
         if turn.owner() != terms.owner {
-            turn = caller
-                .state
-                .owners
-                .turn(&name, terms.owner, Default::default())
-                .await
-                .unwrap_or(turn);
+            let other = caller.state.owners.turn(&name, terms.owner, Default::default()).await;
+            turn = other.map_or(turn, |(other, _)| other);
         }
         turn.mark_answered();
-        let (guard, promised) = (lease.keep(), Instant::now() + PROMISE_MAX);
+        let (guard, promised) = (keep(lease, origin), Instant::now() + PROMISE_MAX);
         let promised = promised.min(terms.valid_until);
-        Self { caller, name, origin, terms, guard, turn, lockers, lines, promised }
+        Self {
+            caller,
+            name,
+            origin,
+            terms,
+            guard,
+            turn,
+            lockers,
+            lines,
+            promised,
+            needs_move: false,
+        }
     }
 
     async fn run(mut self) {
         let mut grant = Grant::new(&self.name, &self.terms, self.caller.report.received);
         grant.valid_for_ms = grant.valid_for_ms.min(millis(PROMISE_MAX));
         self.send(&HoldLine::Granted(grant));
-        let end = self.keep().await;
+        let end = loop {
+            if let Some(end) = self.keep().await {
+                break end;
+            }
+            self = Box::pin(self.moved()).await;
+        };
         let caller = self.caller.clone();
         let outcome = match end {
             End::ClientGone if self.origin == OwnerOrigin::New => self.release().await,
@@ -108,44 +127,53 @@ impl Hold {
         caller.report.log("hold_end", outcome);
     }
 
-    async fn keep(&mut self) -> End {
-        let mut needs_move = false;
+    /// `None`: it is time to try a move.
+    async fn keep(&mut self) -> Option<End> {
         loop {
             let until = self.guard.valid_until().unwrap_or(self.promised);
             let taken = self.caller.note((&self.name, self.terms.owner), until, None);
             self.caller.state.events.renewed(&self.name, self.terms.owner.short(), until);
             tokio::select! {
                 biased;
-                () = self.turn.replaced() => return End::Replaced,
-                () = self.lines.closed() => return End::ClientGone,
-                () = self.guard.lost() => return End::Lost,
-                () = taken.cancelled() => return End::Lost,
-                () = self.caller.state.stopping.cancelled() => return End::Stopping,
-                Ok(()) = self.lockers.changed() => needs_move = true,
-                () = clock::sleep(LINE_INTERVAL.min(self.terms.ttl.get() / 3)) => {}
+                () = self.turn.replaced() => return Some(End::Replaced),
+                () = self.lines.closed() => return Some(End::ClientGone),
+                () = self.guard.lost() => return Some(End::Lost),
+                () = taken.cancelled() => return Some(End::Lost),
+                () = self.caller.state.stopping.cancelled() => return Some(End::Stopping),
+                Ok(()) = self.lockers.changed() => self.needs_move = true,
+                () = clock::sleep(SILENCE_MAX.min(self.terms.ttl.get() / 3)) => {}
             }
             self.say_held();
-            needs_move = needs_move && !Box::pin(self.move_to_new_locker()).await;
+            if self.needs_move {
+                return None;
+            }
         }
     }
 
     fn say_held(&mut self) {
-        let valid_for = self.guard.remaining().min(PROMISE_MAX);
-        if self.lines.capacity() > 1 && !valid_for.is_zero() {
-            self.promised = Instant::now() + valid_for;
-            let (name, valid_for_ms) = (self.name.to_string(), millis(valid_for));
-            self.send(&HoldLine::Held { name, valid_for_ms });
+        if let Some(until) = self.guard.valid_until().filter(|_| self.lines.capacity() > 1) {
+            self.promised = until.min(Instant::now() + PROMISE_MAX);
+            let term = Term::new(&self.name, self.caller.report.received, self.promised);
+            self.send(&HoldLine::Held(term));
         }
     }
 
-    /// The old connection to the store may have a password that no longer works. False: try again.
-    async fn move_to_new_locker(&mut self) -> bool {
+    /// The old connection to the store may have a password that no longer works. If the new one fails, the move is tried again.
+    async fn moved(mut self) -> Self {
         let locker = self.lockers.borrow_and_update().clone();
-        let resumed = locker.resume_for(&self.name, self.terms.owner, self.terms.ttl).await;
-        let Ok(lease) = resumed else { return false };
-        let old = std::mem::replace(&mut self.guard, lease.keep());
-        self.caller.state.tasks.spawn(old.detach());
-        true
+        let (name, Terms { owner, ttl, .. }) = (&self.name, self.terms);
+        let Ok(mut lease) = locker.resume_for(name, owner, ttl).await else { return self };
+        let detached = self.caller.state.tasks.spawn(self.guard.detach());
+        if self.origin == OwnerOrigin::New {
+            // The new guard would take the old one's last call for a renewal by the client.
+            let is_alone = matches!(clock::within(DETACH_LIMIT, detached).await, Ok(Ok(Ok(()))));
+            let again = locker.resume_for(name, owner, ttl).await;
+            if !is_alone || again.is_err() {
+                self.origin = OwnerOrigin::Named;
+            }
+            lease = again.unwrap_or(lease);
+        }
+        Self { guard: keep(lease, self.origin), needs_move: false, ..self }
     }
 
     fn send(&self, line: &HoldLine) {
@@ -177,16 +205,21 @@ impl Hold {
             let renewed = locker.renew(&name, terms.owner, terms.ttl).await;
             left = renewed.map(|renewed| until = Some(renewed.valid_until()));
             let is_lost = left.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost);
-            let name = name.to_string();
             let line = match until.filter(|_| !is_lost) {
-                Some(until) => {
-                    HoldLine::Reconnect { name, valid_for_ms: millis(until.remaining()) }
-                }
-                None => HoldLine::Lost { name },
+                Some(until) => HoldLine::Reconnect(Term::new(&name, caller.report.received, until)),
+                None => HoldLine::Lost { name: name.to_string() },
             };
             send(&lines, &line);
         }
         outcome(&left)
+    }
+}
+
+/// A client that has not named the owner learns it from the grant, and may go on with it at any server.
+fn keep(lease: Delegated, origin: OwnerOrigin) -> ApproximateGuard {
+    match origin {
+        OwnerOrigin::New => lease.keep_until_taken_over(),
+        OwnerOrigin::Named => lease.keep(),
     }
 }
 

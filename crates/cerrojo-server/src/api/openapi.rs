@@ -8,6 +8,16 @@ use crate::protocol::{Details, values};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
 
+/// From 10 ms to 24 h, in each unit.
+const TTL_PATTERN: &str = concat!(
+    "^0*(",
+    "([1-9][0-9]{1,6}|[1-7][0-9]{7}|8[0-5][0-9]{6}|86[0-3][0-9]{5}|86400000)ms|",
+    "([1-9][0-9]{0,3}|[1-7][0-9]{4}|8[0-5][0-9]{3}|86[0-3][0-9]{2}|86400)s?|",
+    "([1-9][0-9]{0,2}|1[0-3][0-9]{2}|14[0-3][0-9]|1440)m|",
+    "([1-9]|1[0-9]|2[0-4])h",
+    ")$"
+);
+
 #[derive(OpenApi)]
 #[openapi(
     info(title = "Cerrojo", description = "Distributed locks that say what they promise."),
@@ -59,7 +69,7 @@ fn document() -> Value {
         "bearer": {"type": "http", "scheme": "bearer", "description": "Needed if the server has --tokens."},
         "certificate": {"type": "mutualTLS"},
     });
-    document["security"] = json!([{"bearer": []}, {"certificate": []}]);
+    document["security"] = json!([{"bearer": []}, {"certificate": []}, {}]);
     for (path, item) in document["paths"].as_object_mut().unwrap() {
         let word = path.trim_start_matches("/v1/");
         item.as_object_mut().unwrap().values_mut().for_each(|it| complete_operation(word, it));
@@ -91,6 +101,19 @@ fn complete_schemas(schemas: &mut Value) {
         {"type": "string", "pattern": "^[0-9]+(ms|s|m|h)?$", "examples": ["30s"]},
         {"type": "integer", "minimum": 0, "maximum": u32::MAX},
     ]);
+    let given = |field: &str| json!({"required": [field], "properties": {field: {"not": {"type": "null"}}}});
+    let never_both = |pairs: &[(&str, &str)]| {
+        let both = pairs.iter().map(|(one, other)| json!({"allOf": [given(one), given(other)]}));
+        json!({"anyOf": both.collect::<Vec<_>>()})
+    };
+    let with_waiter = ["holder", "holders", "now"].map(|other| ("waiter", other));
+    schemas["BreakRequest"]["not"] =
+        never_both(&[&[("holder", "holders")], &with_waiter[..]].concat());
+    schemas["ActivityRequest"]["not"] = never_both(&[("kept_until_ms", "awaits")]);
+    schemas["AcquireRequest"]["allOf"] = [("answer_within", "owner"), ("resume", "answer_within")]
+        .map(|(field, needed)| json!({"anyOf": [{"not": given(field)}, given(needed)]}))
+        .into_iter()
+        .collect();
     // A holder has the fields of a free lock too.
     schemas["Lock"]["oneOf"][1]["properties"]["held"]["const"] = false.into();
     for (name, schema) in schemas.as_object_mut().unwrap() {
@@ -113,7 +136,15 @@ fn add_bounds(field: &str, schema: &mut Value) {
         "prefix" | "after" | "awaits" => json!({"maxLength": longest, "pattern": pattern}),
         "owner" => json!({"pattern": "^[0-9a-fA-F]{32}$"}),
         "share" => json!({"pattern": "^(exclusive|shared|[0-9]+/[0-9]+)$", "examples": ["2/4"]}),
-        "holders" => json!({"minItems": 1, "maxItems": values::BROKEN_MAX}),
+        "holder" => json!({"minLength": 1}),
+        "holders" => json!({
+            "minItems": 1, "maxItems": values::BROKEN_MAX, "items": {"type": "string", "minLength": 1},
+        }),
+        "ttl" => json!({"oneOf": [
+            {"type": "null"},
+            {"type": "string", "pattern": TTL_PATTERN, "examples": ["30s"]},
+            {"type": "integer", "minimum": 1, "maximum": cerrojo::Ttl::MAX.get().as_secs()},
+        ], "description": "The length of the lease, from 10 ms to 24 h. Default: 30 s."}),
         "host" | "label" => json!({"maxLength": label}),
         _ => return,
     };

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use cerrojo::{Instant, LockName, Share};
+use cerrojo::{HolderInfo, Instant, LockName, Share};
 
 use crate::{limits::Purpose, meters, mutex::Mutex};
 
@@ -10,6 +10,8 @@ use crate::{limits::Purpose, meters, mutex::Mutex};
 const CHANGING: [&str; 9] =
     ["acquire", "hold", "renew", "downgrade", "activity", "release", "cancel", "break", "prune"];
 const READING: [&str; 5] = ["lock", "locks", "waiters", "events", "info"];
+/// The outcome of a short request whose wait goes on. It has no line in the log.
+pub(super) const NOT_YET: &str = "waiting";
 
 #[derive(Debug)]
 pub(super) struct Report {
@@ -26,6 +28,10 @@ struct Facts {
     owner: Option<String>,
     share: Share,
     token: Option<u64>,
+    /// Of a break.
+    now: Option<bool>,
+    holders: Option<String>,
+    waiter: Option<String>,
 }
 
 impl Report {
@@ -39,9 +45,14 @@ impl Report {
 
     pub(super) fn purpose(&self) -> Purpose {
         match self.request {
-            "renew" | "downgrade" | "release" | "cancel" => Purpose::Keeping,
-            _ => Purpose::Other,
+            "renew" | "downgrade" | "release" | "cancel" | "break" => Purpose::Keeping,
+            "acquire" | "hold" | "events" => Purpose::Asking,
+            _ => Purpose::Looking,
         }
+    }
+
+    pub(super) fn is_hold(&self) -> bool {
+        self.request == "hold"
     }
 
     pub(super) fn set_client(&self, client: &Arc<str>) {
@@ -62,9 +73,28 @@ impl Report {
         self.facts.lock().share = share;
     }
 
+    pub(super) fn set_break(&self, is_now: bool) {
+        self.facts.lock().now = Some(is_now);
+    }
+
+    /// Adds to the holders that a break has hit. `owner`, `share` and `token` are those of the first.
+    pub(super) fn add_broken(&self, holder: &HolderInfo) {
+        let mut facts = self.facts.lock();
+        if let Some(holders) = &mut facts.holders {
+            holders.extend([",", &holder.owner]);
+            return;
+        }
+        (facts.holders, facts.owner) = (Some(holder.owner.clone()), Some(holder.owner.clone()));
+        (facts.share, facts.token) = (holder.share, holder.token);
+    }
+
+    pub(super) fn set_waiter(&self, id: String) {
+        self.facts.lock().waiter = Some(id);
+    }
+
     pub(super) fn answered(&self, outcome: &'static str) {
         meters::answered(self.request, outcome, Instant::now().since(self.received));
-        if CHANGING.contains(&self.request) {
+        if CHANGING.contains(&self.request) && outcome != NOT_YET {
             self.log(self.request, outcome);
         }
     }
@@ -80,6 +110,9 @@ impl Report {
             owner = facts.owner,
             share = (!facts.share.is_exclusive()).then(|| facts.share.to_string()),
             token = facts.token.map(|token| token.to_string()),
+            now = facts.now,
+            holders = facts.holders,
+            waiter = facts.waiter,
             outcome,
             elapsed_ms = (elapsed.as_secs_f64() * 1e6).round() / 1e3,
         );

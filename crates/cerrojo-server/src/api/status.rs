@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     access::Right,
-    protocol::{Kind, Problem, answers::millis, requests::NoFields},
+    protocol::{Kind, Problem, answers::millis, requests::NoFields, values::SILENCE_MAX},
     state::State,
 };
 
@@ -24,6 +24,14 @@ pub(super) struct Info {
     fenced: bool,
     /// How long a leader should pause after its term, so that another candidate wins.
     stand_back_ms: u64,
+    /// `acquire` and `hold` take `answer_within`. A longer one counts as this.
+    answer_within_ms_max: u64,
+    /// The scheme of the store's URL, such as `postgres`.
+    store: String,
+    /// The store's URL without its login and options. Null without the right `look`.
+    store_address: Option<String>,
+    /// The host and the address of the server that answers. Null without the right `look`.
+    server: Option<String>,
     /// The name of the client that asks.
     client: String,
     rights: Vec<Right>,
@@ -34,10 +42,16 @@ pub(super) struct Info {
 #[cfg_attr(test, utoipa::path(get, path = "/v1/info",
     responses((status = 200, description = "The description.", body = Info))))]
 pub(super) async fn info(caller: Caller, _: Query<NoFields>) -> Json<Info> {
+    let (state, may_look) = (&caller.state, caller.client.rights.contains(&Right::Look));
+    let address = state.store.address();
     Json(Info {
         version: env!("CARGO_PKG_VERSION"),
         fenced: caller.state.store.locker().is_fenced(),
         stand_back_ms: millis(caller.state.store.locker().stand_back(Ttl::default())),
+        answer_within_ms_max: millis(SILENCE_MAX),
+        store: address.split(':').next().unwrap_or_default().to_owned(),
+        store_address: may_look.then_some(address),
+        server: may_look.then(|| state.name.clone()),
         client: caller.client.name.to_string(),
         rights: caller.client.rights.clone(),
         prefixes: caller.client.prefixes.clone(),

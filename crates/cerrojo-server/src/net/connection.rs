@@ -10,19 +10,18 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto::Builder,
 };
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, sync::Notify};
 use tokio_rustls::TlsAcceptor;
 
 use super::socket::Stream;
 use crate::{
     access::certificate,
-    api::Door,
+    api::{Door, HEAD_BYTES_MAX},
     limits::{Counted, RESERVE},
     peer::Peer,
     state::State,
 };
 
-const HEAD_BYTES_MAX: u16 = 32 * 1024;
 /// How much an HTTP/2 client may send before the server has read it.
 const WINDOW_BYTES: u32 = 256 * 1024;
 /// How long an unused connection gets to close in order.
@@ -58,6 +57,7 @@ impl Http {
 pub(super) struct Connection {
     pub(super) http: Arc<Http>,
     pub(super) peer: SocketAddr,
+    pub(super) is_of_reserve: bool,
     pub(super) _counted: Counted,
 }
 
@@ -67,7 +67,7 @@ impl Connection {
         // Boxed: a connection without TLS needs no memory for it.
         match tls {
             Some(tls) => Box::pin(self.serve_tls(stream, tls, closes_at)).await,
-            None => self.serve_http(stream, Peer::new(self.peer, Vec::new(), closes_at)).await,
+            None => self.serve_http(stream, self.peer(Vec::new(), closes_at)).await,
         }
     }
 
@@ -82,7 +82,11 @@ impl Connection {
         };
         let own = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let names = own.map(|own| certificate::names(own)).unwrap_or_default();
-        self.serve_http(stream, Peer::new(self.peer, names, closes_at)).await;
+        self.serve_http(stream, self.peer(names, closes_at)).await;
+    }
+
+    fn peer(&self, certificate: Vec<String>, closes_at: Instant) -> Peer {
+        Peer::new(self.peer, certificate, closes_at, self.is_of_reserve)
     }
 
     /// The stream is boxed so that the program has the code of HTTP once.
@@ -92,13 +96,17 @@ impl Connection {
 
     async fn serve_stream(&self, stream: Box<dyn Stream>, peer: Arc<Peer>) {
         let Http { door, builder } = &*self.http;
+        let has_request = Notify::new();
         let service = service_fn(|request: Request<Incoming>| {
+            has_request.notify_one();
             door.answer(&peer, request.map(Body::new)).map(Ok::<_, Infallible>)
         });
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
             _ = connection.as_mut() => return,
             () = peer.unused() => {}
+            // The next renewal needs its place.
+            () = has_request.notified(), if self.is_of_reserve => {}
             () = self.http.state().stopping.cancelled() => {}
         }
         connection.as_mut().graceful_shutdown();

@@ -1,6 +1,6 @@
 //! Accepts connections, up to their limit.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use cerrojo::{Result, clock};
 use tokio::{
@@ -32,7 +32,7 @@ pub(crate) struct Listener {
     socket: TcpListener,
     address: SocketAddr,
     tls: Option<Tls>,
-    connections_max: u32,
+    pub(crate) connections_max: NonZeroU32,
     refusals: Count,
 }
 
@@ -41,9 +41,14 @@ impl Listener {
         let tls = settings.tls.clone().map(Tls::load).transpose()?;
         let (socket, address) = bind(settings.listen)?;
         let files = raise_open_files();
-        let connections_max = files.saturating_sub(FILES_KEPT).max(files / 2);
-        let connections_max = settings.limits.connections_max.get().min(connections_max);
+        let by_files = NonZeroU32::new(files.saturating_sub(FILES_KEPT).max(files / 2));
+        let connections_max =
+            settings.limits.connections_max.min(by_files.unwrap_or(NonZeroU32::MIN));
         Ok(Self { socket, address, tls, connections_max, refusals: Count::default() })
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
     }
 
     pub(crate) fn url(&self) -> String {
@@ -63,9 +68,10 @@ impl Listener {
         let state = http.state();
         loop {
             let (stream, peer) = accept(&self.socket).await;
-            match state.limiter.connections.take(self.connections_max) {
-                Some(counted) if configure(&stream).is_ok() => {
-                    let connection = Connection { http: Arc::clone(http), peer, _counted: counted };
+            match state.limiter.connection() {
+                Some((counted, is_of_reserve)) if configure(&stream).is_ok() => {
+                    let http = Arc::clone(http);
+                    let connection = Connection { http, peer, is_of_reserve, _counted: counted };
                     let tls = self.tls.as_ref().map(Tls::acceptor);
                     state.tasks.spawn(connection.serve(stream, tls));
                 }
@@ -79,7 +85,7 @@ impl Listener {
     fn refuse(&self, stream: TcpStream) {
         meters::refused("connections");
         if let Some(counted) = self.refusals.take(REFUSALS_MAX).filter(|_| self.tls.is_none()) {
-            let answer = answer_refusal(stream, self.connections_max, counted);
+            let answer = answer_refusal(stream, self.connections_max.get(), counted);
             tokio::spawn(clock::within(REFUSAL_LIMIT, answer));
         }
     }

@@ -50,10 +50,45 @@ impl Grant {
             store_id: terms.store_id.map(|id| id.to_string()),
             ttl_ms: millis(terms.ttl.get()),
             valid_for_ms: millis(whole - waited),
-            // The client's clock may be slower than ours.
-            waited_ms: millis(waited - waited / 100),
+            waited_ms: waited_ms(waited),
         }
     }
+}
+
+/// Less the allowance for drift: the client's clock may be slower than ours.
+fn waited_ms(waited: Duration) -> u64 {
+    millis(waited - waited / 100)
+}
+
+/// You may act until `waited_ms + valid_for_ms` after you sent the request.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct Term {
+    name: String,
+    valid_for_ms: u64,
+    waited_ms: u64,
+}
+
+impl Term {
+    pub(crate) fn new(name: &LockName, received: Instant, valid_until: Instant) -> Self {
+        let now = Instant::now().min(valid_until);
+        Self {
+            name: name.to_string(),
+            valid_for_ms: millis(valid_until.since(now)),
+            waited_ms: waited_ms(now.since(received)),
+        }
+    }
+}
+
+/// Neither a grant nor a refusal so far. Repeat the request at once, at any server, with what is left of `wait`.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub(crate) struct NotYet {
+    pub(crate) name: String,
+    /// False: the store has not answered this server yet. If that lasts, ask another server.
+    pub(crate) queued: bool,
+    /// Send it with the next request.
+    pub(crate) resume: Option<String>,
 }
 
 /// A line of a hold.
@@ -62,9 +97,9 @@ impl Grant {
 #[serde(tag = "event", rename_all = "lowercase")]
 pub(crate) enum HoldLine {
     Granted(Grant),
-    Held { name: String, valid_for_ms: u64 },
+    Held(Term),
     Lost { name: String },
-    Reconnect { name: String, valid_for_ms: u64 },
+    Reconnect(Term),
 }
 
 /// A holder of a lock. Fields that the store does not know are null.

@@ -5,7 +5,7 @@ use std::error::Error as StdError;
 use axum::{
     http::{
         HeaderValue, StatusCode,
-        header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
+        header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
     },
     response::{IntoResponse, Response},
 };
@@ -183,6 +183,7 @@ impl IntoResponse for Problem {
         let (name, value) = match self.kind() {
             Kind::Limit | Kind::Unavailable => (RETRY_AFTER, "1"),
             Kind::Unauthenticated => (WWW_AUTHENTICATE, "Bearer"),
+            _ if status == StatusCode::REQUEST_TIMEOUT => (CONNECTION, "close"),
             _ => return response,
         };
         response.headers_mut().insert(name, HeaderValue::from_static(value));

@@ -17,6 +17,10 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait: Option<Length>,
     /// A new random id of yours, which makes a retry find the same grant. The server then never releases the lease by itself.
     pub(crate) owner: Option<String>,
+    /// Answer within this time, and within 3 s at most: with 202 if the wait goes on. It needs `owner`. Default: no limit.
+    pub(crate) answer_within: Option<Length>,
+    /// The `resume` of the last 202, if you have sent no other request for this owner since. It saves calls to the store.
+    pub(crate) resume: Option<String>,
     /// Shown to other clients. Default: the client's address.
     pub(crate) host: Option<String>,
     /// Shown to other clients.
@@ -53,7 +57,7 @@ pub(crate) struct BreakRequest {
     pub(crate) name: String,
     /// Free the lock at once, though the holder may still be working. Default: false.
     pub(crate) now: Option<bool>,
-    /// Break only the holder with this `owner`. Default: all holders.
+    /// Break only the holder with this `owner`, of eight digits or whole. Default: all holders.
     pub(crate) holder: Option<String>,
     /// Break only these holders, one after the other. Not together with `holder`.
     pub(crate) holders: Option<Vec<String>>,

@@ -11,6 +11,9 @@ use super::{Kind, Problem};
 /// The most holders that one break names.
 pub(crate) const BROKEN_MAX: usize = 1_000;
 
+/// No short request and no open answer is silent for longer. Proxies end what is idle for some seconds.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
+
 /// `"500ms"`, `"30s"`, `"5m"`, `"2h"`, or a whole number of seconds.
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Duration))]
@@ -48,7 +51,9 @@ pub(crate) fn holders(
     one: Option<String>,
     several: Option<Vec<String>>,
 ) -> Result<Option<Vec<String>>, Problem> {
-    let Some(mut several) = several else { return Ok(one.map(|one| vec![one])) };
+    let Some(several) = several else {
+        return one.map(|one| Ok(vec![holder("holder", one)?])).transpose();
+    };
     if one.is_some() {
         return Err(Problem::new(Kind::Invalid, "give `holder` or `holders`, not both"));
     }
@@ -56,9 +61,21 @@ pub(crate) fn holders(
         let why = format!("it names 1 to {BROKEN_MAX} holders; leave it out to break all");
         return Err(wrong("holders", why));
     }
-    let mut seen = HashSet::new();
+    let several = several.into_iter().map(|one| holder("holders", one));
+    let (mut several, mut seen) = (several.collect::<Result<Vec<_>, _>>()?, HashSet::new());
     several.retain(|owner| seen.insert(owner.clone()));
     Ok(Some(several))
+}
+
+/// A holder as the store shows it.
+fn holder(field: &str, text: String) -> Result<String, Problem> {
+    if text.is_empty() {
+        return Err(wrong(
+            field,
+            "it is empty: give a holder's `owner`, or leave it out to break all",
+        ));
+    }
+    Ok(text.parse::<OwnerId>().map_or(text, |owner| owner.short()))
 }
 
 /// JSON does not tell 30 from 30.0.
@@ -95,6 +112,10 @@ pub(crate) fn duration(field: &str, length: &Length) -> Result<Duration, Problem
         }
         Length::Text(text) => cerrojo::parse_duration(text).map_err(|why| wrong(field, why)),
     }
+}
+
+pub(crate) fn answer_within(length: &Length) -> Result<Duration, Problem> {
+    Ok(duration("answer_within", length)?.min(SILENCE_MAX))
 }
 
 pub(crate) fn ttl(length: Option<&Length>) -> Result<Ttl, Problem> {
