@@ -46,7 +46,11 @@ fn long_form() -> Vec<Trial> {
     };
     // The bucket needs no program.
     let mut trials = Vec::from_iter(stores.chain([("bucket".to_owned(), Kind::Local)]).map(on));
+    let name = "random_faults_break_no_promise_of_shares::nginx";
+    let behind_nginx = trial(name, Kind::Postgres, || shares_hold("nginx"));
+    let is_ignored = behind_nginx.has_ignored_flag() || need("nginx").is_ignored();
     trials.extend([
+        behind_nginx.with_ignored_flag(is_ignored),
         trial("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
         trial("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
         trial("without_the_command_the_run_says_so", Kind::Local, without_the_command),
@@ -100,7 +104,8 @@ fn finds_nothing(store: &str, minutes: &str, options: &[&str]) -> String {
     for fault in ["client killed: ", "client stopped: ", "packet held back: "] {
         assert!(text.contains(fault), "no `{fault}` in:\n{text}");
     }
-    assert_eq!(text.contains("store restored: "), store != "bucket", "{text}");
+    assert_eq!(text.contains("store restored: "), !["bucket", "nginx"].contains(&store), "{text}");
+    assert!(store != "nginx" || text.contains("server cut off: server-"), "{text}");
     let summary = |line: &&str| ["Busy", "Jobs", "To repeat"].iter().any(|it| line.starts_with(it));
     text.lines().filter(summary).for_each(|line| println!("{store}: {line}"));
     text

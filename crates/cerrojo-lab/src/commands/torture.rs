@@ -26,8 +26,8 @@ const MINUTES_MAX: f64 = 120.0;
 /// Force random faults on programs and scripts that use locks, and judge the run
 #[derive(clap::Args)]
 pub(super) struct Torture {
-    /// local, postgres, etcd, zookeeper, redis, redlock or bucket: the lab starts the servers. Or the URL of your own store: then only
-    /// the clients and their connections get faults
+    /// local, postgres, etcd, zookeeper, redis, redlock, bucket or nginx: the lab starts the servers. Or the URL of your own store: then
+    /// only the clients and their connections get faults
     #[arg(long, value_name = "URL|KIND", env = "CERROJO_LAB_STORE", hide_env_values = true)]
     store: String,
     /// How long to run, up to 120. It goes on until every kind of fault has come once
@@ -102,12 +102,17 @@ fn store(text: &str) -> Result<Store, Failure> {
     if text.eq_ignore_ascii_case("bucket") {
         return Ok(Store::Bucket);
     }
+    if text.eq_ignore_ascii_case("nginx") {
+        return Ok(Store::Nginx);
+    }
     if text.starts_with("memory") {
         return Err(Failure::bad_input("--store: processes cannot share `memory`; take `local`"));
     }
     if !text.contains(':') {
         let kinds = Kind::ALL.map(|kind| kind.to_string()).join(", ");
-        return Err(Failure::bad_input(format!("--store: give a URL, or one of {kinds}, bucket")));
+        return Err(Failure::bad_input(format!(
+            "--store: give a URL, or one of {kinds}, bucket, nginx"
+        )));
     }
     Ok(Store::Url(text.to_owned()))
 }

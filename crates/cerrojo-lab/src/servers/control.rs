@@ -32,7 +32,7 @@ pub trait Servers: Debug + Send + Sync {
     /// A name for each server. The embedded store has none.
     fn names(&self) -> Vec<String>;
 
-    /// Each server's port for clients on 127.0.0.1, the same over restarts and restores.
+    /// Each server's port for clients on 127.0.0.1, the same over restarts and restores. Behind a load balancer, only its port.
     fn ports(&self) -> Vec<u16>;
 
     /// The store's URL for a client that reaches the servers by these ports, such as those of proxies.
@@ -43,6 +43,11 @@ pub trait Servers: Debug + Send + Sync {
 
     /// Waits until every server serves clients.
     fn await_ready(&self) -> io::Result<()>;
+
+    /// Waits until a load balancer in front of the servers, if there is one, sends requests to each of them.
+    fn await_in_use(&self) -> io::Result<()> {
+        Ok(())
+    }
 
     /// The server that leads; `None` for a store without a leader. It waits until one does.
     fn leader(&self) -> io::Result<Option<usize>>;

@@ -1,5 +1,11 @@
 //! Which programs are missing, and how to get them.
 
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
 use cerrojo_testbed::{Need, need};
 
 use super::kind::Kind;
@@ -23,6 +29,18 @@ pub fn missing_programs(programs: &[(&str, &str)]) -> Option<String> {
     };
     let (programs, packages) = (programs.join(" and "), packages.join(" "));
     Some(format!("{programs} {verb} not installed: sudo apt install {packages}"))
+}
+
+/// The program `cerrojo` beside this one, or else on the PATH, if it writes a history.
+pub(crate) fn find_command(folder: &Path) -> Option<PathBuf> {
+    let beside = env::current_exe().map(|program| program.with_file_name("cerrojo"));
+    let program =
+        beside.ok().filter(|program| program.is_file()).unwrap_or_else(|| "cerrojo".into());
+    let history = tempfile::NamedTempFile::new_in(folder).ok()?;
+    let mut command = Command::new(&program);
+    command.args(["run", "--store", "memory:", "--quiet", "probe", "--", "true"]);
+    command.env("CERROJO_HISTORY", history.path()).output().ok()?;
+    (history.as_file().metadata().ok()?.len() > 0).then_some(program)
 }
 
 #[cfg(test)]

@@ -46,3 +46,8 @@ pub(super) fn of(url: &str) -> Bounds {
         }
     }
 }
+
+/// For the lab's own lock servers. They add the call's limit of `http://` to the bounds of their store, and nothing else.
+pub(super) fn of_lock_servers() -> Bounds {
+    Bounds { call_limit_ms: 4000, ..of("postgres:") }
+}

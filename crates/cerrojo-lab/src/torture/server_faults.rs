@@ -22,6 +22,8 @@ type Fault = Drawn<ServerFault>;
 /// Any fault but a restore, which also needs the clients.
 pub(super) fn force(stage: &Stage, site: &Site, fault: &Fault) -> io::Result<()> {
     let Some(servers) = site.servers() else { return Ok(()) };
+    // A fault of the only server in use would be an outage of all, which outlasts the fault. This wait excuses nothing.
+    servers.await_in_use()?;
     let (kind, names) = (FaultKind::Server(fault.kind), servers.names());
     let leader = if fault.form(2) == 0 { servers.leader()? } else { None };
     let server = leader.unwrap_or(fault.target(names.len()));

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     blocking::block_on,
     history::{Bounds, Note, Start},
-    servers::{self, Ability, Bucket, Kind, Servers},
+    servers::{self, Ability, BehindNginx, Bucket, Kind, Servers},
     stage::{self, PATIENCE, Stage},
 };
 
@@ -35,6 +35,7 @@ pub(super) type Variables = Vec<(&'static str, &'static str)>;
 pub(crate) enum Store {
     Kind(Kind),
     Bucket,
+    Nginx,
     Url(String),
 }
 
@@ -44,6 +45,7 @@ impl fmt::Display for Store {
         match self {
             Self::Kind(kind) => kind.fmt(f),
             Self::Bucket => f.pad("bucket"),
+            Self::Nginx => f.pad("nginx"),
             Self::Url(url) => {
                 write!(f, "your {}: store", url.split(':').next().unwrap_or_default())
             }
@@ -82,6 +84,7 @@ impl Site {
                 Place::Own(servers::start_without_restores(*kind, ttl_max)?)
             }
             (Store::Bucket, _) => Place::Own(Box::new(start_bucket()?)),
+            (Store::Nginx, _) => Place::Own(Box::new(BehindNginx::start()?)),
             (Store::Url(url), _) => {
                 prefix = their_prefix();
                 try_out(url, &prefix, &TTLS)?;
@@ -102,7 +105,8 @@ impl Site {
     }
 
     pub(super) fn bounds(&self) -> Bounds {
-        let mut bounds = bounds::of(&self.plain_url());
+        let mut bounds =
+            if self.is_nginx() { bounds::of_lock_servers() } else { bounds::of(&self.plain_url()) };
         if self.servers().is_none() || self.is_embedded() {
             return bounds;
         }
@@ -144,6 +148,11 @@ impl Site {
     /// Whether it is the lab's own bucket.
     pub(super) fn is_bucket(&self) -> bool {
         self.servers().is_some() && self.plain_url().starts_with("gs:")
+    }
+
+    /// Whether it is the lab's own lock servers.
+    fn is_nginx(&self) -> bool {
+        self.servers().is_some() && self.plain_url().starts_with("http:")
     }
 
     pub(super) fn is_etcd(&self) -> bool {

@@ -17,12 +17,12 @@ use cerrojo_testbed::Fork;
 use super::{
     auditor,
     draw::{self, Job, Limits},
-    script,
     user::Board,
     world::World,
 };
 use crate::{
     interrupt,
+    servers::find_command,
     torture::{
         plan::Plan,
         result::{Failure, Judged},
@@ -76,7 +76,7 @@ pub(in crate::torture) fn run(plan: &Plan, is_over: &AtomicBool) -> io::Result<J
         site.ttl_max
     );
     let stage = site.stage(plan.start("jobs", &about))?;
-    let (command, fork) = (script::find_command(stage.folder()), Fork::new()?);
+    let (command, fork) = (find_command(stage.folder()), Fork::new()?);
     let (end, [by_library, by_command]) = (Deadline::after(plan.length), Default::default());
     let world =
         World { stage: &stage, site: &site, command, fork, end, is_over, by_library, by_command };

@@ -1,7 +1,6 @@
 //! A user that is a script. It does one act after another with the program `cerrojo`.
 
 use std::{
-    env,
     fs::{self, File},
     io,
     os::{fd::OwnedFd, unix::process::ExitStatusExt},
@@ -37,18 +36,6 @@ const TERM: i32 = Signal::TERM.as_raw();
 
 /// How often the work is asked whether it still runs.
 const ASK_EVERY: Duration = Duration::from_millis(100);
-
-/// The program beside this one, or else on the PATH, if it writes a history.
-pub(super) fn find_command(folder: &Path) -> Option<PathBuf> {
-    let beside = env::current_exe().map(|program| program.with_file_name("cerrojo"));
-    let program =
-        beside.ok().filter(|program| program.is_file()).unwrap_or_else(|| "cerrojo".into());
-    let history = tempfile::NamedTempFile::new_in(folder).ok()?;
-    let mut command = Command::new(&program);
-    command.args(["run", "--store", "memory:", "--quiet", "probe", "--", "true"]);
-    command.env("CERROJO_HISTORY", history.path()).output().ok()?;
-    (history.as_file().metadata().ok()?.len() > 0).then_some(program)
-}
 
 pub(super) struct Script<'a> {
     world: &'a World<'a>,
