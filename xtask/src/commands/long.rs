@@ -45,6 +45,7 @@ const OTHER_STORES: &[&str] =
     &["cerrojo-trials/bucket", "cerrojo-trials/postgres", "cerrojo-trials/local"];
 const FENCES: &[&str] =
     &["cerrojo-trials/fences", "cerrojo-trials/fenced_file", "cerrojo-cli/fence_proxy"];
+const SERVER: &[&str] = &["cerrojo-cli/serve", "cerrojo-cli/serve_files"];
 const TESTBED: &[&str] = &[
     "cerrojo-testbed/etcd",
     "cerrojo-testbed/postgres",
@@ -65,7 +66,7 @@ const PARTS: &[Part] = &[
     part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
     part("fences", Work::Tests(FENCES, &[])),
-    part("server", Work::Tests(&["cerrojo-cli/serve"], &[])),
+    part("server", Work::Tests(SERVER, &[])),
     part("fleets", Work::Other(|| long_forms(&programs::build_benchmarks()?, FLEETS, &[]))),
     part("testbed", Work::Tests(TESTBED, &[])),
     part("lab", Work::Tests(LAB, &["--include-ignored"])),
@@ -73,6 +74,7 @@ const PARTS: &[Part] = &[
     part("torture-postgres", Work::Torture(&["postgres", "redis", "local"], "10")),
     part("torture-etcd", Work::Torture(&["etcd"], "10")),
     part("torture-redlock", Work::Torture(&["redlock", "bucket"], "10")),
+    part("torture-nginx", Work::Torture(&["nginx"], "10")),
     // A verdict needs 20 faults of each kind, and ZooKeeper's servers start slowly.
     part("torture-zookeeper", Work::Torture(&["zookeeper"], "14")),
     part("versions-redis", Work::Versions("redis")),
@@ -230,7 +232,7 @@ mod tests {
         };
         assert_eq!(names(&[]).unwrap().len(), PARTS.len());
         assert_eq!(names(&["lab", "faults-redis"]).unwrap(), ["faults-redis", "lab"]);
-        assert_eq!(names(&["torture"]).unwrap().len(), 5);
+        assert_eq!(names(&["torture"]).unwrap().len(), 6);
         assert!(names(&["redis"]).unwrap_err().contains("versions-redis"));
     }
 
