@@ -218,16 +218,10 @@ function showLiveness() {
   byId("table").classList.toggle("stale", state.isStale);
 }
 
-/** Most addresses start with the kind. @type {(kind: string, address?: ?string) => (Node | string)[]} */
-function storeName(kind, address) {
-  if (!address) return [verbatim(kind)];
-  return [...(address.startsWith(kind) ? [] : [verbatim(kind), " "]), element("span", "mono", verbatim(address))];
-}
-
-/** A server of 0.1.0 tells none of these facts. @type {(id: string, parts: (Node | string)[]) => void} */
-function showFact(id, parts) {
-  fill(byId(id), ...parts);
-  byId(id).parentElement.hidden = !parts.length;
+/** A server of 0.1.0 tells none of these facts. @type {(id: string, text?: ?string) => void} */
+function showFact(id, text) {
+  fill(byId(id), text ? verbatim(text) : "");
+  byId(id).parentElement.hidden = !text;
 }
 
 /** @type {(info: ?Info) => void} */
@@ -235,8 +229,9 @@ function showInfo(info) {
   state.info = info;
   byId("locks").hidden = byId("about").hidden = byId("store").hidden = byId("client").hidden = !info;
   byId("sign-out").hidden = !info || !state.bearer;
-  showFact("store-name", info?.store ? storeName(info.store, info.store_address) : []);
-  showFact("server-name", info?.server ? [verbatim(info.server)] : []);
+  // An address starts with the kind of its store.
+  showFact("store-name", info?.store_address ?? info?.store);
+  showFact("server-name", info?.server);
   if (!info) return;
   const prefixes = info.prefixes.includes("") ? [] : info.prefixes;
   const scope = prefixes.flatMap((prefix, at) => [at ? ", " : " · names that start with ", verbatim(prefix)]);

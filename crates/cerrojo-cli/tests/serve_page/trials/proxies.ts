@@ -8,7 +8,7 @@ import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { eventually } from "../eventually.ts";
 import { order } from "../orders.ts";
-import { Server } from "../server.ts";
+import { bearerOf, Server } from "../server.ts";
 import type { Site } from "../site.ts";
 
 /** Balances all servers of the trial. To such a host name over plain HTTP, a browser sends no `Sec-Fetch-Site`. */
@@ -42,9 +42,10 @@ export async function behind_nginx_with_two_servers_the_page_lists_stays_live_an
 }
 
 export async function a_break_behind_nginx_without_the_host_header_is_refused_with_the_remedy(site: Site) {
-  const server = await Server.start("--without-credentials");
+  const server = await Server.withClients([]);
   await server.acquire("report");
   const tab = await site.open(await startNginx(""));
+  await tab.signIn(bearerOf("trial"));
   await tab.button("Break report").click();
   await tab.button("Break at expiry").click();
   await tab.shows("#break-problem", /\bHost\b.* Nothing was broken\.$/);
