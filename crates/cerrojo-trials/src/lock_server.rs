@@ -150,10 +150,13 @@ impl LockServer {
         self.process.id()
     }
 
+    pub fn log_file(&self) -> PathBuf {
+        log_in(self.folder.path())
+    }
+
     /// Its stderr so far, also from before a restart.
     pub fn log(&self) -> String {
-        String::from_utf8_lossy(&fs::read(log_in(self.folder.path())).unwrap_or_default())
-            .into_owned()
+        String::from_utf8_lossy(&fs::read(self.log_file()).unwrap_or_default()).into_owned()
     }
 
     /// Sends SIGKILL, and waits for the end.

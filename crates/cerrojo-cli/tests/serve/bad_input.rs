@@ -15,6 +15,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_wrong_query_is_named),
         trial(an_unknown_path_is_404_and_a_wrong_method_405),
         trial(odd_names_and_labels_come_back_unchanged),
+        trial(a_request_needs_one_valid_host),
         trial(what_is_no_http_ends_only_its_connection),
     ]
 }
@@ -183,4 +184,15 @@ fn what_is_no_http_ends_only_its_connection() {
         assert!(client.connect().send(hello).is_closed_soon());
     }
     client.take("x");
+}
+
+fn a_request_needs_one_valid_host() {
+    let (_server, client) = serve(&[]);
+    let ask = |version: &str, hosts: &str| {
+        client.connect().send(format!("GET /v1/info HTTP/{version}\r\n{hosts}\r\n")).answer()
+    };
+    for hosts in ["", "Host: localhost\r\nHost: localhost\r\n", "Host: user@localhost\r\n"] {
+        ask("1.1", hosts).invalid(400, "`Host`");
+    }
+    ask("1.0", "").ok();
 }

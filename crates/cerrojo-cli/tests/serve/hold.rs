@@ -1,5 +1,7 @@
 //! A lock that is held by a connection.
 
+use std::time::{Duration, Instant};
+
 use cerrojo_trials::LONG;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
@@ -9,10 +11,13 @@ use crate::rig::{
 };
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let mut trials =
-        long([needing(Island::PROGRAMS, a_machine_that_stops_answering_loses_its_lock)]);
+    let mut trials = long([
+        trial(a_hold_of_200_ttls_stays_valid_with_fresh_requests),
+        needing(Island::PROGRAMS, a_machine_that_stops_answering_loses_its_lock),
+    ]);
     trials.extend([
         trial(the_server_renews_and_says_so),
+        trial(a_line_that_is_read_late_promises_no_more_than_the_lease_has),
         trial(a_broken_hold_is_lost),
         trial(a_hold_that_is_released_ends),
         trial(an_earlier_break_does_not_end_a_new_hold),
@@ -33,6 +38,56 @@ fn the_server_renews_and_says_so() {
     assert!(held["name"] == "x" && held["valid_for_ms"].as_u64().unwrap() < 15_000);
     client.await_renewal("x");
     assert_eq!(client.look("x")["token"], grant["token"]);
+}
+
+/// The protocol's rule of time.
+fn end_of(line: &Value, sent: Instant) -> Instant {
+    let millis = |field: &str| Duration::from_millis(line[field].as_u64().unwrap());
+    sent + millis("waited_ms") + millis("valid_for_ms")
+}
+
+/// The lines stay in the socket until the next holder has the lock.
+// Proves: loss-on-time
+fn a_line_that_is_read_late_promises_no_more_than_the_lease_has() {
+    let (mut server, client) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let sent = Instant::now();
+    let (mut hold, grant) = client.hold(&json!({"name": "x", "ttl": "6s", "owner": OWNER}));
+    client.await_renewal("x");
+    client.await_renewal("x");
+    assert!(server.terminate().unwrap().success());
+    second.post("acquire", &json!({"name": "x"})).ok();
+    let (taken, mut ends) = (Instant::now(), vec![end_of(&grant, sent)]);
+    while let Some(line) = hold.line() {
+        ends.push(end_of(&serde_json::from_str(&line).unwrap(), sent));
+    }
+    assert!(hold.seen.contains("held") && hold.seen.contains("reconnect"), "{}", hold.seen);
+    assert!(ends.iter().all(|end| *end <= taken) && ends.last() > ends.first(), "{}", hold.seen);
+}
+
+/// Without fresh requests, the allowance for drift would take the whole validity after 100 TTLs.
+// Proves: loss-on-time
+fn a_hold_of_200_ttls_stays_valid_with_fresh_requests() {
+    const TTL: Duration = Duration::from_secs(2);
+    let (server, first) = serve(&[]);
+    let (_other, second) = beside(&server);
+    let (start, fields) = (Instant::now(), json!({"name": "x", "ttl": "2s", "owner": OWNER}));
+    let (mut _earlier, grant) = first.hold(&fields);
+    let mut valid_until = end_of(&grant, start);
+    for client in [&first, &second, &second].into_iter().cycle() {
+        let sent = Instant::now();
+        let (mut hold, mut line) = client.hold(&fields);
+        assert_eq!(line["token"], grant["token"]);
+        while sent.elapsed() < TTL * 9 {
+            assert!(Instant::now() < valid_until, "{}", hold.seen);
+            valid_until = valid_until.max(end_of(&line, sent));
+            line = hold.expect("held");
+        }
+        _earlier = hold;
+        if start.elapsed() > TTL * 200 {
+            return;
+        }
+    }
 }
 
 fn a_broken_hold_is_lost() {

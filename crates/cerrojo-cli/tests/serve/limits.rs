@@ -27,6 +27,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_retry_at_the_limits_takes_the_room_of_its_first_request),
         trial(the_rate_is_limited_and_renewals_have_their_own),
         trial(open_requests_are_limited_and_renewals_have_a_reserve),
+        trial(waiters_leave_connections_for_holders_and_operators),
         trial(a_connection_too_many_is_503),
         trial(few_open_files_mean_few_connections),
         needing(&["curl"], with_tls_a_connection_too_many_is_closed),
@@ -78,7 +79,10 @@ fn a_large_body_is_413() {
 fn a_large_head_is_431() {
     let (_server, client) = capped(&[]);
     client.with("Cookie", &"c".repeat(31 * 1024)).get("/v1/info").ok();
-    assert_eq!(client.with("Cookie", &"c".repeat(100 * 1024)).get("/v1/info").status, 431);
+    for kibibytes in [33, 40, 100] {
+        let answer = client.with("Cookie", &"c".repeat(kibibytes * 1024)).get("/v1/info");
+        assert_eq!(answer.status, 431);
+    }
 }
 
 /// After a stall the server may close a connection before it has read the request.
@@ -95,7 +99,9 @@ fn admitted(client: &Client) -> Connection {
 fn a_slow_body_is_408() {
     let (_server, client) = capped(&["--request-time", "1s"]);
     let request = client.request("POST /v1/acquire", r#"{"name": "x"}"#);
-    admitted(&client).send(&request[..request.len() - 1]).answer().problem(408, "invalid");
+    let answer = admitted(&client).send(&request[..request.len() - 1]).answer();
+    answer.problem(408, "invalid");
+    assert_eq!(answer.header("connection"), Some("close"));
 }
 
 fn a_connection_without_a_valid_request_is_closed() {
@@ -240,34 +246,60 @@ fn open_requests_are_limited_and_renewals_have_a_reserve() {
     let mut waiter = app.queue("acquire", &fields);
     let _open = (ops.events(""), ops.hold(&json!({"name": "y", "ttl": "10m"})));
     assert_limited(&ops.attempt("z"));
-    assert_eq!(ops.get("/healthz").status, 200);
-    app.renew(&grant).ok();
+    assert_limited(&ops.get("/v1/events"));
+    has_room(&ops, &grant);
+    // A wait that goes on takes no more room.
+    let mut retry = app.begin("acquire", &fields);
+    std::mem::swap(&mut waiter, &mut retry);
+    retry.answer().problem(503, "unavailable");
     assert_eq!(app.post("cancel", &fields).ok()["cancelled"], true);
     waiter.answer().problem(409, "contended");
     until("there is room", || ops.attempt("z").status == 200);
-    until("there is room", || ops.get("/metrics").status == 200);
     assert_counted(&ops, "requests");
 }
 
-/// Opens connections until one is refused, and returns the others.
-fn fill(client: &Client, most: usize) -> Vec<Connection> {
-    let mut open = Vec::new();
-    loop {
-        let mut connection = client.send("GET /v1/info", "");
-        let answer = connection.answer();
-        if answer.status != 200 {
-            answer.problem(503, "limit");
-            return open;
-        }
-        open.push(connection);
-        assert!(open.len() <= most);
+/// What must work however many clients wait.
+#[track_caller]
+fn has_room(client: &Client, grant: &serde_json::Value) {
+    for target in ["/healthz", "/readyz", "/metrics", "/v1/locks", "/v1/waiters?name=x"] {
+        assert_eq!(client.get(target).status, 200, "{target}");
     }
+    client.renew(grant).ok();
+    client.post("break", &json!({"name": "another"})).ok();
+}
+
+// Proves: bounded-cost
+fn waiters_leave_connections_for_holders_and_operators() {
+    let server = launch(&[]).open_files(256).start().unwrap();
+    let client = Client::of(&server);
+    let (grant, mut open) = (client.take("x"), Vec::new());
+    let refused = || client.metric("cerrojo_server_refused_total", &[("limit", "connections")]);
+    for count in 1..=140 {
+        open.push(client.begin("acquire", &json!({"name": "x", "ttl": "10m"})));
+        until("it waits or is refused", || {
+            client.metric("cerrojo_waiters", &[]) + refused() == count
+        });
+    }
+    let mut last = open.pop().unwrap();
+    assert_limited(&last.answer());
+    assert!(last.is_closed_soon());
+    // Clients that keep their connections do not use up the reserve either.
+    for _ in 0..100 {
+        let mut idle = client.send("GET /v1/info", "");
+        idle.answer().ok();
+        open.push(idle);
+    }
+    has_room(&client, &grant);
+    client.release(&client.take("one attempt")).ok();
+    client.release(&grant).ok();
+    open[0].answer().ok();
 }
 
 fn a_connection_too_many_is_503() {
-    let (_server, client) = capped(&["--connections-max", "5"]);
-    let mut open = fill(&client, 5);
-    assert_eq!(open.len(), 5);
+    let (_server, client) = capped(&["--connections-max", "5", "--request-time", "5m"]);
+    let mut open = vec![admitted(&client)];
+    open.extend((1..5).map(|_| client.connect()));
+    client.connect().answer().problem(503, "limit");
     let metrics = open[0].send(client.request("GET /metrics", "")).answer().body;
     assert!(metrics.contains("cerrojo_server_refused_total{limit=\"connections\"} 1"), "{metrics}");
     drop(open);
@@ -275,11 +307,14 @@ fn a_connection_too_many_is_503() {
 }
 
 fn few_open_files_mean_few_connections() {
-    let server = launch(&[]).open_files(400).start().unwrap();
+    let server = launch(&["--request-time", "5m"]).open_files(400).start().unwrap();
     let client = Client::of(&server);
-    let mut open = fill(&client, 400);
+    let mut first = admitted(&client);
+    // They send nothing, and so may take the reserve too.
+    let _silent: Vec<_> = (0..300).map(|_| client.connect()).collect();
+    client.connect().answer().problem(503, "limit");
     // The store still has the files that it needs.
-    open[0].send(client.request("POST /v1/acquire", r#"{"name": "x"}"#)).answer().ok();
+    first.send(client.request("POST /v1/acquire", r#"{"name": "x"}"#)).answer().ok();
 }
 
 fn with_tls_a_connection_too_many_is_closed() {

@@ -18,6 +18,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(each_request_that_may_change_something_is_one_line),
         trial(a_line_says_who_did_what),
+        trial(a_break_is_one_line_that_says_all),
         trial(a_name_cannot_forge_a_line),
         trial(the_level_warn_turns_the_lines_off),
         trial(a_log_that_nobody_reads_does_not_stop_the_server),
@@ -68,9 +69,26 @@ fn a_line_says_who_did_what() {
     assert!(await_log(&server, "acquire", "unauthenticated")["peer"].is_string());
 }
 
+fn a_break_is_one_line_that_says_all() {
+    let (mut server, client) = serve(&[]);
+    let readers =
+        [(); 2].map(|()| client.post("acquire", &json!({"name": "x", "share": "shared"})).ok());
+    let owners = readers.each_ref().map(|grant| &text(&grant["owner"])[..8]);
+    client.post("break", &json!({"name": "x", "now": true, "holders": owners})).ok();
+    server.terminate().unwrap();
+    let lines = logged(&server).into_iter().filter(|line| line["lock"] == "x");
+    let [line] = &lines.filter(|line| line["request"] != "acquire").collect::<Vec<_>>()[..] else {
+        panic!("{}", server.log())
+    };
+    assert!(line["client"] == "127.0.0.1" && line["now"] == true, "{line}");
+    assert_eq!(line["holders"], owners.join(","));
+}
+
 fn a_name_cannot_forge_a_line() {
-    let server = launch(&[]).plain().start().unwrap();
+    let server = launch(&[]).plain().env("CERROJO_LOG", "info").start().unwrap();
     let client = Client::of(&server);
+    let field = client.take(r#"a" outcome="forged"#);
+    client.post("break", &json!({"name": field["name"]})).ok();
     client.attempt("x\nforged\u{1b}[31m");
     client.post("acquire", &json!({"name": "x", "y\nforged": 1}));
     client.post("acquire", &json!({"name": "x", "label": "y\nforged\u{1b}[31m"}));
@@ -78,6 +96,7 @@ fn a_name_cannot_forge_a_line() {
     until("the last request is logged", || server.log().contains("last"));
     let log = server.log();
     assert!(!log.contains("\nforged") && !log.contains('\u{1b}'), "{log}");
+    assert!(!log.contains(r#"outcome="forged"#), "{log}");
 }
 
 fn the_level_warn_turns_the_lines_off() {

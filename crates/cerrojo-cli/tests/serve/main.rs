@@ -16,9 +16,11 @@ mod manual;
 mod metrics;
 mod openapi;
 mod protocol;
+mod proxies;
 mod retries;
 mod rig;
 mod rotation;
+mod series;
 mod shares;
 mod shutdown;
 mod stores;
@@ -40,6 +42,8 @@ fn main() -> ExitCode {
         openapi::trials(),
         events::trials(),
         stores::trials(),
+        series::trials(),
+        proxies::trials(),
         shares::trials(),
         rotation::trials(),
         hold::trials(),

@@ -212,6 +212,11 @@ fn a_break_for_one_holder_spares_any_other() {
     client.renew(&grant).ok();
     break_of(text(&client.look("x")["owner"])).ok();
     assert_eq!(client.look("x")["held"], false);
+
+    let grant = client.take("x");
+    break_of("").invalid(422, "`holder`");
+    break_of(STRANGER).problem(409, "contended");
+    assert_eq!(break_of(text(&grant["owner"])).ok()["holder"]["token"], grant["token"]);
 }
 
 fn info_tells_the_version_and_the_rights() {

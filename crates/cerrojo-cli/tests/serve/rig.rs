@@ -19,6 +19,6 @@ pub(crate) use curl::curl;
 pub(crate) use island::Island;
 pub(crate) use pages::{block, first_column, repository};
 pub(crate) use program::{
-    await_log, beside, cerrojo, command, launch, logged, refusal, serve, serve_on,
+    await_log, beside, cerrojo, command, launch, logged, logged_in, refusal, serve, serve_on,
 };
 pub(crate) use trial::{long, needing, trial};

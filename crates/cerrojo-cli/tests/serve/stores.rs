@@ -6,7 +6,10 @@ use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{Client, OWNER, STRANGER, cerrojo, needing, serve_on, text};
+use crate::{
+    rig::{Client, OWNER, STRANGER, cerrojo, needing, serve_on, text},
+    series::serve_one_owner,
+};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -54,6 +57,7 @@ fn redlock_serves_a_round() {
 
 fn round(store: &str) {
     let ((mut server, first), (mut other, second)) = (serve_on(store), serve_on(store));
+    serve_one_owner(&server, [&first, &second]);
     retry_and_hand_over(&first, &second);
     hold_and_go(&first, &second);
     read_and_downgrade(&first, &second);

@@ -115,14 +115,9 @@ async fn a_late_answer_counts_from_its_request() -> Outcome {
     let server = server(&[])?;
     let (proxy, direct) = (proxy(&server)?, locker(server.url()).await?);
     let locks = locker(&format!("http://{}?call_limit_ms=60000", proxy.address())).await?;
-    let first = direct.acquire("job").ttl(ttl(600_000)).await?;
-    let asking = locks.clone();
-    let asked = tokio::spawn(async move { asking.acquire("job").ttl(ttl(60_000)).await });
-    until("it waits", async || Ok(!direct.waiters("job").await?.is_empty())).await?;
     proxy.hold(Direction::ToClient)?;
-    first.release().await?;
-    eventually("answered", || Ok(server.log().matches(r#""request":"acquire""#).count() == 2))
-        .await?;
+    let asked = tokio::spawn(async move { locks.acquire("job").ttl(ttl(60_000)).await });
+    until("granted", async || Ok(direct.holder("job").await?.is_some())).await?;
     let granted_by = Instant::now();
     // The delay is the fault.
     clock::sleep(millis(2_000)).await;

@@ -1,5 +1,6 @@
 //! The store `http://` on a real `cerrojo serve`: the conformance suite, and the faults of the server and of the way to it.
 
+mod balancer;
 mod connecting;
 mod faults;
 mod older;
@@ -9,5 +10,6 @@ mod suite;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    suite::set_ups().run_with(|| vec![faults::theme(), connecting::theme(), older::theme()])
+    suite::set_ups()
+        .run_with(|| vec![balancer::theme(), faults::theme(), connecting::theme(), older::theme()])
 }

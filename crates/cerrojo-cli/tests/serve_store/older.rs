@@ -23,12 +23,14 @@ pub(crate) fn theme() -> Theme {
 fn answer(path: &str, fields: &Value) -> (u16, Value) {
     let invalid =
         |status, detail| (status, json!({"status": status, "kind": "invalid", "detail": detail}));
-    let unknown = ["share", "holders"].into_iter().find(|field| fields.get(field).is_some());
+    let unknown =
+        ["share", "holders", "answer_within"].into_iter().find(|field| fields.get(field).is_some());
     if let Some(field) = unknown.filter(|_| fields["name"] != "careless") {
         return invalid(400, format!("the body is wrong: {field}: unknown field `{field}`"));
     }
     let body = match path.trim_start_matches("/v1/") {
-        "info" => json!({"fenced": true}),
+        // Behind a balancer, a newer server may have answered this.
+        "info" => json!({"fenced": true, "answer_within_ms_max": 3_000}),
         "acquire" | "renew" => json!({
             "owner": fields["owner"], "token": "1", "store_id": "1".repeat(32),
             "ttl_ms": 600_000, "valid_for_ms": 590_000, "waited_ms": 0,

@@ -11,7 +11,9 @@ use cerrojo::{
     backend::http::Http,
     conformance::{Capabilities, Capability, Harness, Instance, Severed},
 };
-use cerrojo_testbed::{Certificates, EtcdServer, PostgresServer, Shared, ZooKeeperServer};
+use cerrojo_testbed::{
+    Certificates, EtcdServer, Nginx, PostgresServer, Proxy, Shared, ZooKeeperServer,
+};
 use cerrojo_trials::{
     connected,
     lock_server::LockServer,
@@ -27,7 +29,11 @@ enum SetUp {
     Local,
     /// With a bearer token.
     Tls,
+    /// Two servers behind nginx with its defaults.
+    Nginx,
     Etcd,
+    /// Each request of a waiter may have to move its entry to the other server's session.
+    NginxEtcd,
     Postgres,
     ZooKeeper,
 }
@@ -43,7 +49,7 @@ struct HttpHarness {
 
 struct HttpInstance {
     way: Namespace<HttpHarness>,
-    _server: Mutex<LockServer>,
+    _servers: Mutex<(Option<Nginx>, Vec<LockServer>)>,
     _certificates: Option<Certificates>,
 }
 
@@ -52,10 +58,18 @@ pub(crate) fn set_ups() -> Suite {
     let on = |set_up| HttpHarness { set_up, store: Arc::default() };
     let suite = Suite::new(&on(SetUp::Local), &[])
         .variant(&on(SetUp::Tls))
+        .further_variants_need("nginx")
+        .variant(&on(SetUp::Nginx))
         .further_variants_need("etcd")
         .variant(&on(SetUp::Etcd));
-    let more =
-        rounds(vec![], vec![(SetUp::Postgres, "postgres"), (SetUp::ZooKeeper, "zkServer.sh")]);
+    let more = rounds(
+        vec![],
+        vec![
+            (SetUp::NginxEtcd, "etcd"),
+            (SetUp::Postgres, "postgres"),
+            (SetUp::ZooKeeper, "zkServer.sh"),
+        ],
+    );
     more.into_iter().fold(suite, |suite, (set_up, program)| {
         suite.further_variants_need(program).variant(&on(set_up))
     })
@@ -88,7 +102,7 @@ impl HttpHarness {
     async fn start_server(&self, certificates: Option<&Certificates>) -> io::Result<LockServer> {
         match (self.set_up, certificates) {
             (_, Some(certificates)) => site::guarded(certificates),
-            (SetUp::Local, _) => site::server(&[]),
+            (SetUp::Local | SetUp::Nginx, _) => site::server(&[]),
             _ => {
                 let store = self.store.get_or_start(|| self.start_store())?;
                 let url = format!("{}c{}", store.0, OwnerId::random().to_hex());
@@ -101,7 +115,13 @@ impl HttpHarness {
     async fn start(&self) -> io::Result<HttpInstance> {
         let certificates = matches!(self.set_up, SetUp::Tls).then(Certificates::new).transpose()?;
         let server = self.start_server(certificates.as_ref()).await?;
-        let proxy = site::proxy(&server)?;
+        let (proxy, servers) = if matches!(self.set_up, SetUp::Nginx | SetUp::NginxEtcd) {
+            let second = site::beside(&server)?;
+            let nginx = Nginx::before(&[server.address(), second.address()])?;
+            (Proxy::start(nginx.port())?, (Some(nginx), vec![server, second]))
+        } else {
+            (site::proxy(&server)?, (None, vec![server]))
+        };
         let url = match &certificates {
             None => format!("http://{}", proxy.address()),
             Some(certificates) => {
@@ -110,7 +130,7 @@ impl HttpHarness {
             }
         };
         let way = Namespace::new(self.clone(), url, vec![Arc::new(proxy)]);
-        Ok(HttpInstance { way, _server: server.into(), _certificates: certificates })
+        Ok(HttpInstance { way, _servers: servers.into(), _certificates: certificates })
     }
 }
 
@@ -127,7 +147,7 @@ impl Harness for HttpHarness {
 
     fn capabilities(&self) -> Capabilities {
         let ttl_min = match self.set_up {
-            SetUp::Etcd => Ttl::secs(1),
+            SetUp::Etcd | SetUp::NginxEtcd => Ttl::secs(1),
             SetUp::ZooKeeper => Ttl::secs(2),
             _ => Ok(Ttl::MIN),
         };

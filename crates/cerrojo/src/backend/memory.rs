@@ -180,7 +180,7 @@ impl Memory {
                 }
                 Err(blocked) => last = !queue.wait_for_wake_up(request, &blocked).await,
             }
-            if request.keeps_place() {
+            if request.keeps_place() && !queue.news.is_removed.load(Ordering::Acquire) {
                 return Ok(keep_place(queue));
             }
         }

@@ -1,6 +1,6 @@
 //! The program under test: as a server, and as a command beside it.
 
-use std::{env, ffi::OsStr, path::Path, process::Command};
+use std::{env, ffi::OsStr, fs, path::Path, process::Command};
 
 use cerrojo_trials::lock_server::{Launch, LockServer};
 use serde_json::Value;
@@ -57,7 +57,11 @@ pub(crate) fn cerrojo(store: &str, arguments: &[&str]) -> Command {
 
 /// The complete lines of the log. All must be JSON.
 pub(crate) fn logged(server: &LockServer) -> Vec<Value> {
-    let log = server.log();
+    logged_in(&server.log_file())
+}
+
+pub(crate) fn logged_in(file: &Path) -> Vec<Value> {
+    let log = String::from_utf8_lossy(&fs::read(file).unwrap()).into_owned();
     let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     lines.map(|line| serde_json::from_str(line).unwrap_or_else(|_| panic!("{line}"))).collect()
 }

@@ -124,8 +124,9 @@ impl QueueEntry {
     pub(super) fn of(request: &Request, owner: OwnerId, format: Format) -> Self {
         let waits = request.is_waiting();
         // The entry stays while the lock is held. Its id begins as the owner is shown, so `waiters` can leave it out.
-        let id =
-            waits.then(|| (shown(&format.owner(owner)) + &OwnerId::random().to_hex()).into_bytes());
+        // All requests of a shared owner have the same entry.
+        let rest = if request.is_owner_shared() { owner } else { OwnerId::random() };
+        let id = waits.then(|| (shown(&format.owner(owner)) + &rest.to_hex()).into_bytes());
         Self { id, waiter: None, backoff: Backoff::default() }
     }
 

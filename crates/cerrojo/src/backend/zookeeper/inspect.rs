@@ -32,7 +32,9 @@ struct Seen {
 
 impl Seen {
     fn into_waiter(self) -> WaiterInfo {
-        WaiterInfo::of_entry(self.holder, u64::try_from(self.content.1.ctime).ok())
+        // An entry that has moved is a new node.
+        let since_ms = Note::read(&self.content.0).and_then(|note| note.since_ms);
+        WaiterInfo::of_entry(self.holder, since_ms.or(u64::try_from(self.content.1.ctime).ok()))
     }
 }
 

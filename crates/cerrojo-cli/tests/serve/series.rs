@@ -1,0 +1,333 @@
+//! A wait as a series of short requests, and other requests that one owner sends to two servers.
+
+use std::{path::Path, thread};
+
+use cerrojo::OwnerId;
+use cerrojo_trials::lock_server::LockServer;
+use libtest_mimic::Trial;
+use serde_json::{Value, json};
+
+use crate::rig::{
+    Answer, Client, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in, serve,
+    serve_on, text, trial, until,
+};
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![
+        trial(two_servers_on_the_embedded_store_serve_one_owner),
+        trial(a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing),
+        trial(a_place_in_memory_outlasts_its_requests),
+        trial(a_wait_ends_with_a_grant_or_at_its_deadline),
+        trial(a_request_that_resumes_does_not_ask_the_store_anew),
+        trial(a_hold_waits_by_short_requests),
+        trial(a_short_request_needs_an_owner),
+    ]
+}
+
+/// Two servers on one store.
+#[derive(Clone, Copy)]
+struct Pair<'a> {
+    /// That of the first one.
+    log: &'a Path,
+    clients: [&'a Client; 2],
+}
+
+/// All that depends on the store, side by side. Each leaves its lock free.
+pub(crate) fn serve_one_owner(first: &LockServer, clients: [&Client; 2]) {
+    let pair = Pair { log: &first.log_file(), clients };
+    let is_redlock = first.store().unwrap().starts_with("redlock:");
+    let share = if is_redlock { "shared" } else { "1/4" };
+    thread::scope(|scope| {
+        scope.spawn(|| a_place_is_kept_from_server_to_server(pair, "exclusive"));
+        scope.spawn(|| a_place_is_kept_from_server_to_server(pair, share));
+        scope.spawn(|| a_writer_that_stops_asking_keeps_no_reader_out(pair));
+        scope.spawn(|| a_waiter_that_stops_asking_is_not_granted_its_ttl(pair));
+        scope.spawn(|| a_request_at_two_servers_gets_one_share(pair, share));
+        scope.spawn(|| a_removed_waiter_hears_of_it(pair));
+        scope.spawn(|| an_owner_with_the_holders_first_digits_waits(pair));
+        scope.spawn(|| a_hold_that_has_gone_on_elsewhere_releases_nothing(pair));
+        scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "exclusive"));
+        scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "shared"));
+    });
+}
+
+fn asking(name: &str, share: &str) -> Value {
+    let owner = OwnerId::random().to_hex();
+    json!({"name": name, "share": share, "ttl": "10m", "owner": owner, "answer_within": "300ms"})
+}
+
+fn with(fields: &Value, key: &str, value: impl Into<Value>) -> Value {
+    let mut fields = fields.clone();
+    fields[key] = value.into();
+    fields
+}
+
+#[track_caller]
+fn not_yet(answer: &Answer) -> Value {
+    assert_eq!(answer.status, 202, "{answer:?}");
+    serde_json::from_str(&answer.body).unwrap()
+}
+
+/// Asks until the store has queued the owner. Returns the last answer.
+#[track_caller]
+fn queue(client: &Client, fields: &Value) -> Value {
+    let mut answer = Value::Null;
+    until("it is queued", || {
+        answer = not_yet(&client.post("acquire", fields));
+        answer["queued"] == true
+    });
+    answer
+}
+
+/// Asks the servers in turn, until the answer is not 202.
+#[track_caller]
+fn outcome(pair: Pair<'_>, fields: &Value) -> Answer {
+    let (mut clients, mut last) = (pair.clients.iter().cycle(), None);
+    until("the wait ends", || {
+        last.insert(clients.next().unwrap().post("acquire", fields)).status != 202
+    });
+    last.unwrap()
+}
+
+fn waiters(client: &Client, name: &str) -> Vec<Value> {
+    client.get(&format!("/v1/waiters?name={name}")).ok()["waiters"].as_array().unwrap().clone()
+}
+
+// Proves: dead-waiters
+fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
+    let (name, [first, second]) = (format!("kept-{}", share.len()), pair.clients);
+    let (holder, ours) = (first.take(&name), asking(&name, share));
+    let mut resume = queue(first, &ours)["resume"].clone();
+    let mut later = second.begin("acquire", &json!({"name": name, "ttl": "10m"}));
+    until("both wait", || {
+        resume =
+            not_yet(&first.post("acquire", &with(&ours, "resume", resume.take())))["resume"].take();
+        waiters(second, &name).len() == 2
+    });
+    let own_id = waiters(second, &name)[0]["id"].clone();
+    // Every order of two servers, with and without `resume`, for longer than any store keeps a place by itself.
+    let mut steps =
+        [(first, true), (second, true), (second, true), (second, false), (first, false)]
+            .into_iter()
+            .cycle();
+    until("it has waited for long", || {
+        let (client, resumes) = steps.next().unwrap();
+        let fields = with(&ours, "resume", if resumes { resume.take() } else { Value::Null });
+        resume = not_yet(&client.post("acquire", &fields))["resume"].take();
+        let waiters = waiters(second, &name);
+        assert!(waiters.len() == 2 && waiters[0]["id"] == own_id, "{waiters:?}");
+        waiters[0]["waited_for_ms"].as_u64().unwrap() > 8_000
+    });
+    first.release(&holder).ok();
+    let grant = outcome(pair, &ours).ok();
+    assert_eq!(second.look(&name)["holders"].as_array().unwrap().len(), 1);
+    assert_eq!(first.renew(&grant).ok()["token"], grant["token"]);
+    second.release(&grant).ok();
+    first.release(&later.answer().ok()).ok();
+}
+
+// Proves: dead-waiters
+fn a_writer_that_stops_asking_keeps_no_reader_out(pair: Pair<'_>) {
+    let [first, second] = pair.clients;
+    let reading = json!({"name": "behind", "share": "shared", "ttl": "10m"});
+    let reader = first.post("acquire", &reading).ok();
+    queue(first, &asking("behind", "exclusive"));
+    second.release(&second.post("acquire", &reading).ok()).ok();
+    first.release(&reader).ok();
+}
+
+/// Its last request is still open when its turn comes.
+// Proves: dead-waiters
+fn a_waiter_that_stops_asking_is_not_granted_its_ttl(pair: Pair<'_>) {
+    let [first, second] = pair.clients;
+    let (holder, ours) = (first.take("frozen"), asking("frozen", "exclusive"));
+    queue(first, &ours);
+    let owner = &ours["owner"];
+    let mut open = first.begin("acquire", &with(&ours, "answer_within", "3s"));
+    let mut next = second.begin("acquire", &json!({"name": "frozen", "ttl": "10m"}));
+    until("the next one waits", || {
+        waiters(second, "frozen").iter().any(|it| it["id"] != text(owner)[..8])
+    });
+    second.release(&holder).ok();
+    let answer = open.answer();
+    // The request may have reached the store only after the release.
+    if answer.status == 200 {
+        first.release(&answer.ok()).ok();
+    }
+    second.release(&next.answer().ok()).ok();
+}
+
+// Proves: unknown-outcome
+fn a_request_at_two_servers_gets_one_share(pair: Pair<'_>, share: &str) {
+    let [first, _] = pair.clients;
+    for is_held in [false, true].repeat(4) {
+        let writer = is_held.then(|| first.take("twice"));
+        let owner = OwnerId::random().to_hex();
+        let fields = json!({"name": "twice", "share": share, "ttl": "10m", "owner": owner});
+        let requests = pair.clients.map(|client| client.begin("acquire", &fields));
+        if let Some(writer) = writer {
+            until("it waits", || !waiters(first, "twice").is_empty());
+            first.release(&writer).ok();
+        }
+        let [one, other] = requests.map(|mut request| match request.answer() {
+            // Redlock's nodes may disagree while the other request votes.
+            answer if answer.status == 503 => first.post("acquire", &fields).ok(),
+            answer => answer.ok(),
+        });
+        assert_eq!(one["token"], other["token"]);
+        assert_eq!(first.look("twice")["holders"].as_array().unwrap().len(), 1);
+        assert_eq!(first.renew(&one).ok()["token"], one["token"]);
+        first.release(&one).ok();
+        assert_eq!(first.look("twice")["held"], false);
+    }
+}
+
+fn a_removed_waiter_hears_of_it(pair: Pair<'_>) {
+    let [first, second] = pair.clients;
+    let (holder, ours) = (first.take("removed"), asking("removed", "exclusive"));
+    // The news is missed if it comes between two requests, and the waiter then joins again.
+    until("it hears of its removal", || {
+        let resume = queue(first, &ours)["resume"].clone();
+        let fields = with(&with(&ours, "resume", resume), "answer_within", "3s");
+        let mut open = first.begin("acquire", &fields);
+        let Some(waiter) = waiters(second, "removed").pop() else { return false };
+        second.post("break", &json!({"name": "removed", "waiter": waiter["id"]})).ok();
+        let answer = open.answer();
+        let answer = if answer.status == 202 { second.post("acquire", &ours) } else { answer };
+        answer.status != 202 && answer.problem(409, "contended")["removed"] == true
+    });
+    first.release(&holder).ok();
+}
+
+/// As two UUIDs of version 7 have.
+fn an_owner_with_the_holders_first_digits_waits(pair: Pair<'_>) {
+    let [first, second] = pair.clients;
+    let holder = first.take("digits");
+    for share in ["exclusive", "shared"] {
+        let owner = format!("{}{}", &text(&holder["owner"])[..8], &OwnerId::random().to_hex()[8..]);
+        let ours = with(&asking("digits", share), "owner", owner);
+        queue(second, &ours);
+        // It has no lock. The release takes it out of the queue.
+        first.release(&ours);
+    }
+    assert_eq!(second.renew(&holder).ok()["token"], holder["token"]);
+    first.release(&holder).ok();
+}
+
+/// Closes the hold, after so many lines. Returns the outcome that its server logs.
+fn close_after(pair: Pair<'_>, mut hold: Stream, lines: usize, name: &str) -> Value {
+    (0..lines).for_each(|_| drop(hold.expect("held")));
+    drop(hold);
+    let end = || {
+        logged_in(pair.log).into_iter().find(|it| it["request"] == "hold_end" && it["lock"] == name)
+    };
+    until("the hold has ended", || end().is_some());
+    end().unwrap()["outcome"].take()
+}
+
+/// With two lines between the client's renewal and the close, the server has renewed the lease itself since.
+// Proves: owner-only
+fn a_hold_that_has_gone_on_elsewhere_releases_nothing(pair: Pair<'_>) {
+    let go_on_at = |client: &Client, lines| {
+        let name = format!("elsewhere-{}", OwnerId::random().short());
+        let (hold, grant) = pair.clients[0].hold(&json!({"name": name, "ttl": "12s"}));
+        client.renew(&grant).ok();
+        close_after(pair, hold, lines, &name);
+        client.attempt(&name).problem(409, "contended");
+        assert_eq!(client.renew(&grant).ok()["token"], grant["token"]);
+        client.release(&grant).ok();
+    };
+    thread::scope(|scope| {
+        for (client, lines) in [(pair.clients[1], 0), (pair.clients[1], 2), (pair.clients[0], 2)] {
+            scope.spawn(move || go_on_at(client, lines));
+        }
+    });
+}
+
+fn a_hold_that_only_its_server_has_renewed_is_released(pair: Pair<'_>, share: &str) {
+    let name = format!("alone-{share}");
+    let (hold, _) = pair.clients[0].hold(&json!({"name": name, "ttl": "12s", "share": share}));
+    assert_eq!(close_after(pair, hold, 2, &name), "ok");
+    assert_eq!(pair.clients[1].look(&name)["held"], false);
+}
+
+fn two_servers_on_the_embedded_store_serve_one_owner() {
+    let (server, first) = serve(&[]);
+    let (_other, second) = beside(&server);
+    serve_one_owner(&server, [&first, &second]);
+}
+
+/// A bucket has no queue.
+fn a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = format!("file://{}", folder.path().display());
+    assert!(cerrojo(&store, &["store", "init"]).output().unwrap().status.success());
+    let ((server, first), (_other, second)) = (serve_on(&store), serve_on(&store));
+    let pair = Pair { log: &server.log_file(), clients: [&first, &second] };
+    thread::scope(|scope| {
+        scope.spawn(|| a_hold_that_has_gone_on_elsewhere_releases_nothing(pair));
+        scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "exclusive"));
+        scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "shared"));
+    });
+}
+
+fn a_place_in_memory_outlasts_its_requests() {
+    let (server, client) = serve_on("memory:");
+    serve_one_owner(&server, [&client, &client]);
+}
+
+fn a_wait_ends_with_a_grant_or_at_its_deadline() {
+    let (server, client) = serve(&[]);
+    let (pair, ours) =
+        (Pair { log: &server.log_file(), clients: [&client, &client] }, asking("x", "exclusive"));
+    assert_eq!(client.get("/v1/info").ok()["answer_within_ms_max"], 3_000);
+    let holder = client.take("x");
+    // More than the server allows counts as that.
+    assert_fields(
+        &not_yet(&client.post("acquire", &with(&ours, "answer_within", "1h"))),
+        "name queued resume",
+    );
+    let last = with(&with(&ours, "wait", "200ms"), "answer_within", "3s");
+    assert_eq!(outcome(pair, &last).problem(409, "contended")["holder"]["token"], holder["token"]);
+    client.await_places("x", 0);
+
+    let ours = asking("x", "exclusive");
+    queue(&client, &ours);
+    client.release(&holder).ok();
+    let grant = outcome(pair, &ours).ok();
+    assert!(grant["owner"] == ours["owner"] && grant["ttl_ms"] == 600_000, "{grant}");
+    let outcomes: Vec<_> = logged(&server).iter().map(|line| line["outcome"].clone()).collect();
+    assert!(!outcomes.contains(&json!("waiting")), "{outcomes:?}");
+    assert!(client.metric("cerrojo_server_requests_total", &[("outcome", "waiting")]) > 0);
+}
+
+fn a_request_that_resumes_does_not_ask_the_store_anew() {
+    let (_server, client) = serve(&[]);
+    let (_holder, ours) = (client.take("x"), asking("x", "exclusive"));
+    let next =
+        |resume: &Value| not_yet(&client.post("acquire", &with(&ours, "resume", resume.clone())));
+    // After a stall the wait has ended at the server, and a new one begins.
+    until("the same wait goes on", || {
+        let resume = &queue(&client, &ours)["resume"];
+        next(resume)["resume"] == *resume
+    });
+    let resume = &queue(&client, &ours)["resume"];
+    assert_ne!(next(&json!("of another server"))["resume"], *resume);
+}
+
+fn a_hold_waits_by_short_requests() {
+    let (_server, client) = serve(&[]);
+    let (holder, ours) = (client.take("x"), asking("x", "exclusive"));
+    not_yet(&client.post("hold", &ours));
+    client.release(&holder).ok();
+    let (mut hold, _) = client.hold(&with(&ours, "answer_within", "3s"));
+    hold.expect("held");
+}
+
+fn a_short_request_needs_an_owner() {
+    let (_server, client) = serve(&[]);
+    client.post("acquire", &json!({"name": "x", "answer_within": "1s"})).invalid(422, "`owner`");
+    let ours = json!({"name": "x", "owner": OWNER});
+    client.post("acquire", &with(&ours, "resume", "r")).invalid(422, "`answer_within`");
+    client.post("acquire", &with(&ours, "answer_within", "soon")).invalid(422, "`answer_within`");
+}
