@@ -1,5 +1,6 @@
 //! The benchmarks. Each question has one function that sets it up.
 
+mod balancer;
 mod bucket;
 mod choice;
 mod cycles;
@@ -26,7 +27,8 @@ use crate::{Result, args::Args, harness::Question};
 
 type SetUp = fn(&Args) -> Result<Question>;
 
-const ALL: [(&str, SetUp); 65] = [
+const ALL: [(&str, SetUp); 66] = [
+    ("balancer", balancer::question),
     ("bucket-cycles-gs", bucket::on_google),
     ("bucket-cycles-s3", bucket::on_s3),
     ("bucket-waiting", bucket::waiting),

@@ -24,7 +24,9 @@ pub(crate) fn run(args: &[String]) -> Outcome {
 fn needs_no_peer(args: &[String]) -> bool {
     let mut questions = args.iter().take_while(|arg| !arg.starts_with('-')).peekable();
     questions.peek().is_some()
-        && questions.all(|name| name.starts_with("serve") || name.starts_with("fence"))
+        && questions.all(|name| {
+            ["serve", "fence", "balancer", "dead-"].iter().any(|start| name.starts_with(start))
+        })
 }
 
 fn prepare_peers() {

@@ -9,7 +9,7 @@ use std::{
 use cerrojo::{AnyLocker, Instant, Options, clock};
 use futures_util::future::try_join_all;
 
-use super::idle_waiters::STORES;
+use super::{balancer::Balanced, idle_waiters::STORES};
 use crate::{
     Result,
     args::Args,
@@ -40,6 +40,15 @@ pub(super) fn question(args: &Args) -> Result<Question> {
     for (name, start) in STORES {
         let program = cerrojo.clone();
         question.add(name, move || store::two_workers()?.block_on(measure(&program, &start()?.0)));
+    }
+    let [_, _, (_, postgres), (_, etcd), _] = STORES;
+    for (name, start) in [("two servers on postgres", postgres), ("two servers on etcd", etcd)] {
+        let (program, logs) = (cerrojo.clone(), question.folder.path().to_owned());
+        question.add(name, move || {
+            let (url, _store) = start()?;
+            let site = Balanced::start(&program, [&url, &url], &logs)?;
+            store::two_workers()?.block_on(measure(&program, &site.nginx.url()))
+        });
     }
     Ok(question)
 }

@@ -7,6 +7,7 @@ mod site;
 
 use std::{cell::RefCell, rc::Rc};
 
+pub(super) use self::site::Server;
 use self::{
     client::Protocol,
     crowd::{Crowd, Names},

@@ -47,9 +47,9 @@ pub(super) struct Running {
 }
 
 /// `cerrojo serve`; killed when dropped.
-struct Server {
+pub(crate) struct Server {
     process: Worker,
-    address: String,
+    pub(crate) address: String,
 }
 
 impl Site {
@@ -71,7 +71,7 @@ impl Site {
             Entry::Occupied(running) => running.into_mut(),
             Entry::Vacant(place) => place.insert(Server::start(&self.program, &url, &log)?),
         };
-        pids.push(server.process.pid());
+        pids.push(server.pid());
         Ok(Running { address: server.address.clone(), pids })
     }
 
@@ -90,8 +90,12 @@ impl Running {
 }
 
 impl Server {
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.pid()
+    }
+
     /// It writes its default log into `log`.
-    fn start(program: &Path, url: &str, log: &Path) -> Result<Self> {
+    pub(crate) fn start(program: &Path, url: &str, log: &Path) -> Result<Self> {
         let mut serve = Command::new(program);
         serve.args(["serve", "--store", url, "--listen", "127.0.0.1:0"]);
         // The server counts all clients of one address as one.
