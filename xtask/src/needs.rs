@@ -1,5 +1,6 @@
 //! What the tests need beside a Rust toolchain, and how to get it.
 
+mod conda;
 mod promtool;
 
 use std::{
@@ -81,7 +82,13 @@ const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/share/zookeeper/bin", "/usr/share
 pub(crate) fn install() -> Outcome {
     install_packages()?;
     promtool::provide(is_debian())?;
+    conda::provide()?;
     peers::install()
+}
+
+/// Installs, and also fails if the tests of an example would be ignored.
+pub(crate) fn install_all() -> Outcome {
+    install().and_then(|()| conda::require())
 }
 
 fn install_packages() -> Outcome {

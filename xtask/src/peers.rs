@@ -10,10 +10,19 @@ use crate::{
 /// The files that pin the versions.
 const PINS: [&str; 3] = ["requirements.txt", "package.json", "package-lock.json"];
 
-/// Installs them into `target/peers`, unless just these versions are there already.
+/// The folders that have such files, each with the place of its packages.
+const SETS: [(&str, &str); 2] = [
+    ("crates/cerrojo-bench/peers", "target/peers"),
+    ("crates/cerrojo-cli/tests/serve_files/examples/linters", "target/programs/linters"),
+];
+
+/// Installs each set, unless just these versions are there already.
 pub(crate) fn install() -> Outcome {
-    let pins = process::root().join("crates/cerrojo-bench/peers");
-    let place = process::root().join("target/peers");
+    SETS.into_iter().try_for_each(install_set)
+}
+
+fn install_set((pins, place): (&str, &str)) -> Outcome {
+    let (pins, place) = (process::root().join(pins), process::root().join(place));
     let (stamp, wanted) = (place.join("installed"), pinned(&pins)?);
     if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
         return Ok(());
@@ -64,16 +73,18 @@ mod tests {
 
     #[test]
     fn every_version_is_pinned() {
-        let pins = process::root().join("crates/cerrojo-bench/peers");
-        let python = read(&pins.join("requirements.txt")).unwrap();
-        assert!(python.lines().count() > 0 && python.lines().all(|line| line.contains("==")));
-        let node = read(&pins.join("package.json")).unwrap();
-        assert!(!node.contains(['^', '~', '*', '>']), "{node}");
+        for pins in SETS.map(|(pins, _)| process::root().join(pins)) {
+            let python = read(&pins.join("requirements.txt")).unwrap();
+            assert!(python.lines().count() > 0 && python.lines().all(|line| line.contains("==")));
+            let node = read(&pins.join("package.json")).unwrap();
+            assert!(!node.contains(['^', '~', '*', '>']), "{node}");
+        }
     }
 
     #[test]
     fn a_pinned_version_says_nothing_of_where_it_comes_from() {
-        let lock = read(&process::root().join("crates/cerrojo-bench/peers/package-lock.json"));
-        assert!(!lock.unwrap().contains("://"));
+        for pins in SETS.map(|(pins, _)| process::root().join(pins)) {
+            assert!(!read(&pins.join("package-lock.json")).unwrap().contains("://"));
+        }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .step("generated code", wire::is_unchanged_or_up_to_date)
         .step("licenses of dependencies", licenses::are_allowed)
         .step("clippy, and what the tests need", || {
-            side_by_side(needs::install, || clippy(EVERYTHING)).map(drop)
+            side_by_side(needs::install_all, || clippy(EVERYTHING)).map(drop)
         })
         .step("documentation", documentation)
         .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")))
