@@ -1,100 +1,109 @@
 // Holds a lock of `cerrojo serve` while it works. Needs .NET 8. See docs/server/examples.md.
 
 using System.Diagnostics;
+using System.Globalization;
+using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using System.Text.Json.Nodes;
+using System.Text.RegularExpressions;
 
-try
-{
-    var ttl = int.Parse(Environment.GetEnvironmentVariable("CERROJO_TTL_SECONDS") ?? "30");
-    await Lease.With(args.FirstOrDefault("report"), ttl, waitSeconds: 60, async lease =>
-    {
-        // Your work goes here.
-        Console.WriteLine($"holding with token {lease.Token}");
-        using var lines = new StreamReader(Console.OpenStandardInput());
-        while (await lines.ReadLineAsync() is { } line)
-        {
-            lease.Check();
-            Console.WriteLine($"wrote {line} with token {lease.Token}");
-        }
-    });
-    return 0;
-}
-catch (LockException error)
-{
-    Console.Error.WriteLine($"failed: {error.Message}");
-    return 1;
-}
+#pragma warning disable CA1050 // Give the types the namespace of your project.
 
 /// <summary>The lock was not granted, or is lost.</summary>
-public sealed class LockException(string message) : Exception(message);
+public class LockException(string message) : Exception(message);
+
+/// <summary>Someone else had the lock until the wait ended.</summary>
+public sealed class LockTakenException(string message) : LockException(message);
+
+/// <summary>The lock is no longer held.</summary>
+public sealed class LockLostException(string message) : LockException(message);
 
 /// <summary>Pass Token to the resource. Call Check before each step, and pass Lost to what can be cancelled.</summary>
 public sealed class Lease
 {
     const long CallMs = 5000;
-    static readonly string Server =
-        (Environment.GetEnvironmentVariable("CERROJO_URL") ?? "http://127.0.0.1:7420").TrimEnd('/');
-    static readonly string? Bearer = Environment.GetEnvironmentVariable("CERROJO_BEARER");
-    // The default limit of 100 s would cut a long wait.
+    const long CopyMs = 10_000;
+    // The work gets a quarter of the TTL to stop, and at most this.
+    const long GraceMsMax = 5000;
+    static readonly string[] Servers =
+        ServersIn(Environment.GetEnvironmentVariable("CERROJO_URL") ?? "http://127.0.0.1:7420");
+    // A token from a file may have a line end or a byte order mark. An error about them could show the token.
+    static readonly string Bearer =
+        Regex.Replace(Environment.GetEnvironmentVariable("CERROJO_BEARER") ?? "", "[^ -~]", "").Trim();
+    // Each request has a time limit of its own.
     static readonly HttpClient Http = new() { Timeout = Timeout.InfiniteTimeSpan };
     static readonly Stopwatch Clock = Stopwatch.StartNew();
 
-    sealed record Grant(string Owner, ulong? Token, long RenewAt, long ValidUntil)
+    sealed record Grant(string Owner, ulong? Token, long RenewAt, long StopAt);
+
+    sealed record Answer(int Server, long Sent, int Status, string Text)
     {
-        public static Grant From((JsonNode Json, long Sent) answer)
+        public Grant ToGrant(long ttlMs)
         {
-            var (json, sent) = answer;
-            var (start, validity) = (sent + (long)json["waited_ms"]!, (long)json["valid_for_ms"]!);
-            ulong? token = (string?)json["token"] is { } digits ? ulong.Parse(digits) : null;
-            return new((string)json["owner"]!, token, start + validity / 3, start + validity);
+            if (Status == 409) throw new LockTakenException($"{Status} {Text}");
+            if (Status == 410) throw new LockLostException($"{Status} {Text}");
+            if (Status != 200) throw new LockException($"{Status} {Text}");
+            var json = JsonNode.Parse(Text)!;
+            var start = Sent + (long)json["waited_ms"]!;
+            var usable = (long)json["valid_for_ms"]! - Math.Min(ttlMs / 4, GraceMsMax);
+            ulong? token = (string?)json["token"] is { } text ? ulong.Parse(text, CultureInfo.InvariantCulture) : null;
+            return new((string)json["owner"]!, token, start + usable / 3, start + usable);
         }
     }
 
     readonly string name;
     readonly long ttlMs;
-    readonly CancellationTokenSource lost = new();
+    readonly CancellationTokenSource lost;
     volatile Grant grant = new(Convert.ToHexString(RandomNumberGenerator.GetBytes(16)).ToLowerInvariant(), null, 0, 0);
+    int preferred;
 
-    Lease(string name, long ttlMs) => (this.name, this.ttlMs) = (name, ttlMs);
+    Lease(string name, long ttlMs, CancellationTokenSource lost) =>
+        (this.name, this.ttlMs, this.lost) = (name, ttlMs, lost);
 
     /// <summary>Null on an approximate store.</summary>
     public ulong? Token => grant.Token;
 
+    /// <summary>Cancelled at a loss, and before the release.</summary>
     public CancellationToken Lost => lost.Token;
 
     static long Now => Clock.ElapsedMilliseconds;
 
     /// <summary>Holds the lock while the work runs. Throws unless the lock was held throughout.</summary>
-    public static async Task With(string name, int ttlSeconds, int waitSeconds, Func<Lease, Task> work)
+    public static async Task With(
+        string name, int ttlSeconds, int waitSeconds, Func<Lease, Task> work, string? label = null)
     {
-        var lease = new Lease(name, ttlSeconds * 1000L);
-        using var stop = new CancellationTokenSource();
+        var lease = new Lease(name, ttlSeconds * 1000L, new());
         var keeper = Task.CompletedTask;
         try
         {
-            await lease.Acquire(waitSeconds * 1000L);
-            keeper = Task.Run(() => lease.Keep(stop.Token));
+            await lease.Acquire(waitSeconds * 1000L, label);
+            keeper = Task.Run(lease.Keep);
             lease.Check();
             await work(lease);
             lease.Check();
         }
+        catch (OperationCanceledException) when (lease.Lost.IsCancellationRequested)
+        {
+            throw new LockLostException("the lock is lost");
+        }
         finally
         {
-            stop.Cancel();
+            // This stops the keeper, and work that has outlived the block.
+            _ = lease.lost.CancelAsync();
             await keeper;
             // Also after a failed acquire: a request without an answer may have been granted.
-            try { await lease.Call("release", new(), Now + CallMs, CallMs, default); }
-            catch (LockException) { /* The lock was not ours, or the TTL frees it. */ }
+            try { await lease.Call("release", [], Now + CallMs, Now, default); }
+            catch (LockException) { /* The TTL frees the lock. */ }
         }
     }
 
+    /// <summary>Throws LockLostException if the lock is lost or released.</summary>
     public void Check()
     {
         // It reads the clock itself: after a pause of the process, it may run before the keeper.
-        if (Now >= grant.ValidUntil) Lose("its validity ended");
-        if (lost.IsCancellationRequested) throw new LockException("the lock is lost");
+        if (Now >= grant.StopAt) Lose("no renewal in time");
+        if (lost.IsCancellationRequested) throw new LockLostException("the lock is lost");
     }
 
     void Lose(string reason)
@@ -104,66 +113,152 @@ public sealed class Lease
         Console.Error.WriteLine($"lost the lock: {reason}");
     }
 
-    async Task Acquire(long waitMs)
-    {
-        var body = new JsonObject { ["ttl"] = $"{ttlMs}ms", ["wait"] = $"{waitMs}ms" };
-        grant = Grant.From(await Call("acquire", body, Now + waitMs + CallMs, waitMs + CallMs, default));
-        // After a long wait or a late answer, little of the validity is left.
-        if (Now >= grant.RenewAt) await Renew(Now + ttlMs, default);
-    }
-
-    async Task Renew(long deadline, CancellationToken stop)
-    {
-        var renewed = Grant.From(await Call("renew", new() { ["ttl"] = $"{ttlMs}ms" }, deadline, ttlMs / 6, stop));
-        grant = renewed.Token == Token ? renewed : throw new LockException("its token changed");
-    }
-
-    async Task Keep(CancellationToken stop)
-    {
-        try
-        {
-            while (!lost.IsCancellationRequested)
-            {
-                await Task.Delay(Span(grant.RenewAt - Now), stop);
-                await Renew(grant.ValidUntil, stop);
-            }
-        }
-        catch (Exception error)
-        {
-            if (!stop.IsCancellationRequested) Lose(error.Message);
-        }
-    }
-
-    /// <summary>Repeats a request until the deadline. Returns the answer, and when its request was sent.</summary>
-    async Task<(JsonNode, long)> Call(string path, JsonObject body, long deadline, long limitMs, CancellationToken stop)
+    /// <summary>Sends copies to the next servers, from 1 s after the answer is due. The first answer counts.</summary>
+    async Task<Answer> Call(string path, JsonObject body, long deadline, long due, CancellationToken stop)
     {
         (body["name"], body["owner"]) = (name, grant.Owner);
-        for (var sent = Now; sent < deadline; sent = Now)
+        using var over = CancellationTokenSource.CreateLinkedTokenSource(stop);
+        var (copies, server, sendAt) = (new List<Task<Answer>>(), preferred, Now);
+        try
         {
-            long pauseMs = Random.Shared.Next(100, 500);
-            using var request = new HttpRequestMessage(HttpMethod.Post, $"{Server}/v1/{path}");
-            request.Content = new StringContent(body.ToJsonString(), Encoding.UTF8, "application/json");
-            if (!string.IsNullOrEmpty(Bearer)) request.Headers.Authorization = new("Bearer", Bearer);
-            using var limit = CancellationTokenSource.CreateLinkedTokenSource(stop);
-            limit.CancelAfter(Span(Math.Min(limitMs, deadline - sent)));
-            try
+            while (Now < deadline && !stop.IsCancellationRequested)
             {
-                using var answer = await Http.SendAsync(request, limit.Token);
-                var (status, text) = ((int)answer.StatusCode, await answer.Content.ReadAsStringAsync());
-                if (status == 200) return (JsonNode.Parse(text)!, sent);
-                // 502 comes from a load balancer whose server gave no answer.
-                if (status is not (429 or 502 or 503 or 504)) throw new LockException($"{path}: {status} {text}");
-                pauseMs += (long)(answer.Headers.RetryAfter?.Delta?.TotalMilliseconds ?? 0);
-                Console.Error.WriteLine($"retrying {path}: {status}");
+                if (Now >= sendAt)
+                {
+                    copies.Add(Post(server++, path, body.ToJsonString(), Math.Max(Now, due) + CopyMs, over.Token));
+                    // At a fixed rate, a balancer that takes turns could send every copy to the same server.
+                    sendAt = Math.Max(due + 1000, Now + Random.Shared.Next(500, 1000));
+                }
+                var silence = Task.Delay(Until(Math.Min(sendAt, deadline)), over.Token);
+                if (await Task.WhenAny(copies.Append(silence)) is not Task<Answer> copy) continue;
+                var answer = await copy;
+                // 0 is no answer. 502 comes from a load balancer whose server gave none.
+                if (answer.Status is not (0 or 429 or 502 or 503 or 504))
+                {
+                    preferred = answer.Server;
+                    return answer;
+                }
+                copies.Remove(copy);
+                Console.Error.WriteLine($"retrying {path}: {(answer.Status == 0 ? answer.Text : answer.Status)}");
+                sendAt = Math.Min(sendAt, Now + (answer.Status == 429 ? 1000 : Random.Shared.Next(100, 500)));
             }
-            catch (Exception error) when (error is not LockException && !stop.IsCancellationRequested)
-            {
-                Console.Error.WriteLine($"retrying {path}: {error.Message}");
-            }
-            await Task.Delay(Span(Math.Min(pauseMs, deadline - Now)), stop);
+        }
+        finally
+        {
+            await over.CancelAsync();
         }
         throw new LockException($"{path}: no answer in time");
     }
 
-    static TimeSpan Span(long ms) => TimeSpan.FromMilliseconds(Math.Max(0, ms));
+    async Task Acquire(long waitMs, string? label)
+    {
+        var body = new JsonObject { ["ttl"] = $"{ttlMs}ms", ["answer_within"] = "1s" };
+        (body["host"], body["pid"], body["label"]) = (Dns.GetHostName(), Environment.ProcessId, label);
+        var end = Now + waitMs;
+        Answer answer;
+        while (true)
+        {
+            var isShort = body.ContainsKey("answer_within");
+            body["wait"] = $"{Math.Max(0, end - Now)}ms";
+            answer = await Call("acquire", body, end + CallMs, isShort ? Now + 1000 : end, default);
+            if (isShort && answer.Status == 400 && answer.Text.Contains("answer_within"))
+                body.Remove("answer_within"); // A server of 0.1.0 waits in one request.
+            else if (answer.Status != 202)
+                break;
+            else if (!(bool)JsonNode.Parse(answer.Text)!["queued"]!)
+                preferred++; // Its store does not answer.
+        }
+        grant = answer.ToGrant(ttlMs);
+        // After a late answer, little of the validity is left.
+        if (Now >= grant.RenewAt) await Renew(Now + ttlMs);
+    }
+
+    async Task Renew(long deadline)
+    {
+        var renewed = (await Call("renew", new() { ["ttl"] = $"{ttlMs}ms" }, deadline, Now, Lost)).ToGrant(ttlMs);
+        grant = renewed.Token == Token ? renewed : throw new LockLostException("its token changed");
+    }
+
+    async Task Keep()
+    {
+        try
+        {
+            while (true)
+            {
+                await Task.Delay(Until(grant.RenewAt), Lost);
+                await Renew(grant.StopAt);
+            }
+        }
+        catch (Exception error)
+        {
+            Lose(error.Message);
+        }
+    }
+
+    static async Task<Answer> Post(int server, string path, string body, long deadline, CancellationToken stop)
+    {
+        var sent = Now;
+        try
+        {
+            var url = $"{Servers[server % Servers.Length]}/v1/{path}";
+            using var request = new HttpRequestMessage(HttpMethod.Post, url);
+            request.Content = new StringContent(body, Encoding.UTF8, "application/json");
+            if (Bearer != "") request.Headers.Authorization = new("Bearer", Bearer);
+            using var limit = CancellationTokenSource.CreateLinkedTokenSource(stop);
+            limit.CancelAfter(Until(deadline));
+            using var response = await Http.SendAsync(request, limit.Token);
+            return new(server, sent, (int)response.StatusCode, await response.Content.ReadAsStringAsync(limit.Token));
+        }
+        catch (Exception error)
+        {
+            return new(server, sent, 0, error.Message);
+        }
+    }
+
+    /// <summary>Reads both http://A,B and http://A,http://B.</summary>
+    static string[] ServersIn(string list)
+    {
+        IEnumerable<string> urls = list.Split(',');
+        if (list.Split("://").Length == 2)
+        {
+            var hosts = list.Split('/')[2];
+            urls = hosts.Split(',').Select(host => list.Replace($"//{hosts}", $"//{host.Trim()}"));
+        }
+        return urls.Select(url => url.Trim().TrimEnd('/')).ToArray();
+    }
+
+    static TimeSpan Until(long time) => TimeSpan.FromMilliseconds(Math.Max(0, time - Now));
+}
+
+#pragma warning disable CS7022 // If your project has top-level statements, they run instead of this.
+static class LockDemo
+{
+    static async Task<int> Main(string[] args)
+    {
+        var seconds = Environment.GetEnvironmentVariable("CERROJO_TTL_SECONDS") ?? "30";
+        var ttl = int.Parse(seconds, CultureInfo.InvariantCulture);
+        var label = Environment.GetEnvironmentVariable("CERROJO_LABEL");
+        try
+        {
+            await Lease.With(args.FirstOrDefault("report"), ttl, 60, Work, label);
+            return 0;
+        }
+        catch (LockException error)
+        {
+            Console.Error.WriteLine($"failed: {error.Message}");
+            return 1;
+        }
+    }
+
+    // Your work goes here.
+    static async Task Work(Lease lease)
+    {
+        Console.WriteLine($"holding with token {lease.Token}");
+        using var lines = new StreamReader(Console.OpenStandardInput());
+        while (await lines.ReadLineAsync() is { } line)
+        {
+            lease.Check();
+            Console.WriteLine($"wrote {line} with token {lease.Token}");
+        }
+    }
 }

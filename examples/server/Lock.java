@@ -4,31 +4,43 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
+import java.net.InetAddress;
 import java.net.URI;
+import java.net.UnknownHostException;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.security.SecureRandom;
+import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HexFormat;
+import java.util.List;
 import java.util.Objects;
 import java.util.Set;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeoutException;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 
 /** Pass {@link #token} to the resource. Call {@link #check} before each step, or attach an action to {@link #lost}. */
 public final class Lock {
-    private static final String SERVER = env("CERROJO_URL", "http://127.0.0.1:7420").replaceAll("/+$", "");
-    private static final String BEARER = env("CERROJO_BEARER", "");
-    // 502 comes from a load balancer whose server gave no answer.
-    private static final Set<Integer> RETRY = Set.of(429, 502, 503, 504);
+    private static final List<String> SERVERS = servers(env("CERROJO_URL", "http://127.0.0.1:7420"));
+    // A token from a file may have a line end or a byte order mark. An error about them would show the token.
+    private static final String BEARER = env("CERROJO_BEARER", "").replaceAll("[^ -~]", "").strip();
+    // 0 is no answer. 502 comes from a load balancer whose server gave none.
+    private static final Set<Integer> RETRY = Set.of(0, 429, 502, 503, 504);
     private static final long CALL_MS = 5000;
+    private static final long COPY_MS = 10_000;
+    // The work gets a quarter of the TTL to stop, and at most this.
+    private static final long GRACE_MS_MAX = 5000;
+    // Without HTTP/2, each copy of a request has a connection of its own.
     private static final HttpClient HTTP = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
     /** The lock was not granted, or is lost. */
-    public static final class LockException extends Exception {
+    public static class LockException extends Exception {
         private static final long serialVersionUID = 1;
 
         LockException(String message) {
@@ -36,54 +48,83 @@ public final class Lock {
         }
     }
 
+    /** Someone else had the lock until the wait ended. */
+    public static final class LockTakenException extends LockException {
+        private static final long serialVersionUID = 1;
+
+        LockTakenException(String message) {
+            super(message);
+        }
+    }
+
+    /** The lock is no longer held. */
+    public static final class LockLostException extends LockException {
+        private static final long serialVersionUID = 1;
+
+        LockLostException(String message) {
+            super(message);
+        }
+    }
+
+    /** What runs under the lock. */
     public interface Work {
         void run(Lock lock) throws Exception;
     }
 
-    private record Answer(String json, long sent) {
-        /** A grant is flat and its values need no escapes, so this stands in for a JSON library. */
+    private record Grant(String owner, String token, long renewAt, long stopAt) {}
+
+    private record Answer(int server, long sent, int status, String text) {
+        /** An answer is flat and these values need no escapes, so this stands in for a JSON library. */
         String field(String name) {
-            var found = Pattern.compile("\"" + name + "\"\\s*:\\s*\"?([0-9a-fA-F]+)").matcher(json);
-            return found.find() ? found.group(1) : null;
+            var found = Pattern.compile("\"" + name + "\"\\s*:\\s*\"?(\\w+)").matcher(text);
+            return found.find() && !found.group(1).equals("null") ? found.group(1) : null;
         }
 
-        long validUntil() {
-            return sent + Long.parseLong(field("waited_ms")) + Long.parseLong(field("valid_for_ms"));
-        }
-
-        long renewAt() {
-            return validUntil() - Long.parseLong(field("valid_for_ms")) * 2 / 3;
+        Grant grant(long ttlMs) throws LockException {
+            if (status == 409) throw new LockTakenException(status + " " + text);
+            if (status == 410) throw new LockLostException(status + " " + text);
+            if (status != 200) throw new LockException(status + " " + text);
+            long start = sent + Long.parseLong(field("waited_ms"));
+            long usable = Long.parseLong(field("valid_for_ms")) - Math.min(ttlMs / 4, GRACE_MS_MAX);
+            return new Grant(field("owner"), field("token"), start + usable / 3, start + usable);
         }
     }
 
-    /** Completes with the reason of a loss. */
+    /** Completes with the reason of a loss, and before the release. */
     public final CompletableFuture<String> lost = new CompletableFuture<>();
 
     private final String name;
     private final long ttlMs;
-    private String owner;
-    private volatile Answer grant;
+    private volatile Grant grant;
+    private volatile int preferred;
 
     private Lock(String name, long ttlMs) {
         var id = new byte[16];
         new SecureRandom().nextBytes(id);
-        this.owner = HexFormat.of().formatHex(id);
+        this.grant = new Grant(HexFormat.of().formatHex(id), null, 0, 0);
         this.name = name;
         this.ttlMs = ttlMs;
     }
 
     /** Holds the lock while the work runs. Throws unless the lock was held throughout. */
     public static void with(String name, long ttlSeconds, long waitSeconds, Work work) throws Exception {
+        with(name, null, ttlSeconds, waitSeconds, work);
+    }
+
+    /** Holds the lock with a label, which others see beside the host and the process id. */
+    public static void with(String name, String label, long ttlSeconds, long waitSeconds, Work work) throws Exception {
         var lock = new Lock(name, ttlSeconds * 1000);
         var keeper = new Thread(lock::keep, "keeper of " + name);
         keeper.setDaemon(true);
         try {
-            lock.acquire(waitSeconds * 1000);
+            lock.acquire(waitSeconds * 1000, label);
             keeper.start();
             lock.check();
             work.run(lock);
             lock.check();
         } finally {
+            // This stops work that has outlived the block.
+            lock.lost.complete("the lock is released");
             keeper.interrupt();
             // Also after a failed acquire: a request without an answer may have been granted.
             lock.release(keeper);
@@ -92,42 +133,86 @@ public final class Lock {
 
     /** A decimal number, or null on an approximate store. */
     public String token() {
-        return grant.field("token");
+        return grant.token();
     }
 
+    /** Throws {@link LockLostException} if the lock is lost or released. */
     public void check() throws LockException {
         // It reads the clock itself: after a pause of the process, it may run before the keeper.
-        if (now() >= grant.validUntil()) lose("its validity ended");
-        if (lost.isDone()) throw new LockException("the lock is lost");
+        if (now() >= grant.stopAt()) lose("no renewal in time");
+        if (lost.isDone()) throw new LockLostException("the lock is lost");
     }
 
     private void lose(String reason) {
         if (lost.complete(reason)) System.err.println("lost the lock: " + reason);
     }
 
-    private void acquire(long waitMs) throws LockException, InterruptedException {
-        var more = ",\"ttl\":\"" + ttlMs + "ms\",\"wait\":\"" + waitMs + "ms\"";
-        grant = call("acquire", more, now() + waitMs + CALL_MS, waitMs + CALL_MS);
-        owner = grant.field("owner");
-        // After a long wait or a late answer, little of the validity is left.
+    /** Sends copies to the next servers, from 1 s after the answer is due. The first answer counts. */
+    private Answer call(String path, String fields, long deadline, long due)
+            throws LockException, InterruptedException {
+        var body = "{\"name\":" + quote(name) + ",\"owner\":" + quote(grant.owner()) + fields + "}";
+        var answers = new LinkedBlockingQueue<Answer>();
+        var copies = new ArrayList<Future<?>>();
+        int server = preferred;
+        try {
+            for (long sendAt = now(); now() < deadline; ) {
+                if (now() >= sendAt) {
+                    copies.add(post(server++, path, body, msUntil(due) + COPY_MS, answers));
+                    // At a fixed rate, a balancer that takes turns could send every copy to the same server.
+                    sendAt = Math.max(due + 1000, now() + ThreadLocalRandom.current().nextLong(500, 1000));
+                }
+                var answer = answers.poll(msUntil(Math.min(sendAt, deadline)), MILLISECONDS);
+                if (answer == null) continue;
+                int status = answer.status();
+                if (!RETRY.contains(status)) {
+                    preferred = answer.server();
+                    return answer;
+                }
+                System.err.println("retrying " + path + ": " + (status == 0 ? answer.text() : status));
+                long pauseMs = status == 429 ? 1000 : ThreadLocalRandom.current().nextLong(100, 500);
+                sendAt = Math.min(sendAt, now() + pauseMs);
+            }
+        } finally {
+            copies.forEach(copy -> copy.cancel(true));
+        }
+        throw new LockException(path + ": no answer in time");
+    }
+
+    private void acquire(long waitMs, String label) throws LockException, InterruptedException {
+        var fields = ",\"ttl\":\"" + ttlMs + "ms\",\"host\":" + quote(host())
+                + ",\"pid\":" + ProcessHandle.current().pid() + ",\"label\":" + quote(label);
+        var within = ",\"answer_within\":\"1s\"";
+        long end = now() + waitMs;
+        Answer answer;
+        while (true) {
+            var wait = ",\"wait\":\"" + msUntil(end) + "ms\"";
+            answer = call("acquire", fields + wait + within, end + CALL_MS, within.isEmpty() ? end : now() + 1000);
+            if (!within.isEmpty() && answer.status() == 400 && answer.text().contains("answer_within")) {
+                within = ""; // A server of 0.1.0 waits in one request.
+            } else if (answer.status() != 202) {
+                break;
+            } else if (!"true".equals(answer.field("queued"))) {
+                preferred++; // Its store does not answer.
+            }
+        }
+        grant = answer.grant(ttlMs);
+        // After a late answer, little of the validity is left.
         if (now() >= grant.renewAt()) renew(now() + ttlMs);
     }
 
     private void renew(long deadline) throws LockException, InterruptedException {
-        var renewed = call("renew", ",\"ttl\":\"" + ttlMs + "ms\"", deadline, ttlMs / 6);
-        if (!Objects.equals(renewed.field("token"), token())) throw new LockException("its token changed");
+        var renewed = call("renew", ",\"ttl\":\"" + ttlMs + "ms\"", deadline, now()).grant(ttlMs);
+        if (!Objects.equals(renewed.token(), token())) throw new LockLostException("its token changed");
         grant = renewed;
     }
 
     private void keep() {
         try {
             while (!lost.isDone()) {
-                Thread.sleep(Math.max(0, grant.renewAt() - now()));
-                renew(grant.validUntil());
+                Thread.sleep(msUntil(grant.renewAt()));
+                renew(grant.stopAt());
             }
-        } catch (InterruptedException stopped) {
-            // The work has ended.
-        } catch (LockException | RuntimeException error) {
+        } catch (LockException | InterruptedException | RuntimeException error) {
             lose(String.valueOf(error.getMessage()));
         }
     }
@@ -137,57 +222,68 @@ public final class Lock {
         var interrupted = Thread.interrupted();
         try {
             keeper.join();
-            call("release", "", now() + CALL_MS, CALL_MS);
+            call("release", "", now() + CALL_MS, now());
         } catch (LockException error) {
-            // The lock was not ours, or the TTL frees it.
+            // The TTL frees the lock.
         } catch (InterruptedException again) {
             interrupted = true;
         }
         if (interrupted) Thread.currentThread().interrupt();
     }
 
-    /** Repeats a request until the deadline. {@code more} has its fields beside the name and the owner. */
-    private Answer call(String path, String more, long deadline, long limitMs)
-            throws LockException, InterruptedException {
-        var escaped = name.replace("\\", "\\\\").replace("\"", "\\\"");
-        var body = "{\"name\":\"" + escaped + "\",\"owner\":\"" + owner + "\"" + more + "}";
-        var request = HttpRequest.newBuilder(URI.create(SERVER + "/v1/" + path))
+    private static Future<?> post(int server, String path, String body, long limitMs, BlockingQueue<Answer> answers) {
+        var request = HttpRequest.newBuilder(URI.create(SERVERS.get(server % SERVERS.size()) + "/v1/" + path))
                 .header("Content-Type", "application/json")
+                .timeout(Duration.ofMillis(limitMs))
                 .POST(HttpRequest.BodyPublishers.ofString(body));
         if (!BEARER.isEmpty()) request.header("Authorization", "Bearer " + BEARER);
-        for (long sent = now(); sent < deadline; sent = now()) {
-            long pauseMs = ThreadLocalRandom.current().nextLong(100, 500);
-            // The request's own timeout would not cover the body of the answer.
-            var pending = HTTP.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString());
-            try {
-                var answer = pending.get(Math.min(limitMs, deadline - sent), MILLISECONDS);
-                int status = answer.statusCode();
-                if (status == 200) return new Answer(answer.body(), sent);
-                if (!RETRY.contains(status)) throw new LockException(path + ": " + status + " " + answer.body());
-                var seconds = answer.headers().firstValue("Retry-After").filter(text -> text.matches("\\d{1,9}"));
-                pauseMs += 1000 * Long.parseLong(seconds.orElse("0"));
-                System.err.println("retrying " + path + ": " + status);
-            } catch (ExecutionException | TimeoutException error) {
-                System.err.println("retrying " + path + ": " + error);
-            } finally {
-                pending.cancel(true);
-            }
-            Thread.sleep(Math.max(0, Math.min(pauseMs, deadline - now())));
+        long sent = now();
+        var copy = HTTP.sendAsync(request.build(), HttpResponse.BodyHandlers.ofString());
+        copy.whenComplete((response, error) -> answers.add(error == null
+                ? new Answer(server, sent, response.statusCode(), response.body())
+                : new Answer(server, sent, 0, error.toString())));
+        return copy;
+    }
+
+    /** Reads both {@code http://A,B} and {@code http://A,http://B}. */
+    private static List<String> servers(String list) {
+        var urls = Stream.of(list.split(","));
+        if (list.split("://").length == 2) {
+            var hosts = list.split("/")[2];
+            urls = Stream.of(hosts.split(",")).map(host -> list.replace("//" + hosts, "//" + host.strip()));
         }
-        throw new LockException(path + ": no answer in time");
+        return urls.map(url -> url.strip().replaceAll("/+$", "")).toList();
+    }
+
+    private static String host() {
+        try {
+            return InetAddress.getLocalHost().getHostName();
+        } catch (UnknownHostException error) {
+            return System.getenv("HOSTNAME");
+        }
+    }
+
+    private static String quote(String text) {
+        return text == null ? "null" : '"' + text.replace("\\", "\\\\").replace("\"", "\\\"") + '"';
     }
 
     private static long now() {
         return System.nanoTime() / 1_000_000;
     }
 
+    private static long msUntil(long time) {
+        return Math.max(0, time - now());
+    }
+
     private static String env(String name, String fallback) {
         return System.getenv().getOrDefault(name, fallback);
     }
 
+    /** The demo. */
     public static void main(String[] args) throws Exception {
+        long ttl = Long.parseLong(env("CERROJO_TTL_SECONDS", "30"));
         try {
-            with(args.length > 0 ? args[0] : "report", Long.parseLong(env("CERROJO_TTL_SECONDS", "30")), 60, lock -> {
+            with(args.length > 0 ? args[0] : "report", env("CERROJO_LABEL", null), ttl, 60, lock -> {
                 // Your work goes here.
                 System.out.println("holding with token " + lock.token());
                 var lines = new BufferedReader(new InputStreamReader(System.in));

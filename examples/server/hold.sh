@@ -1,81 +1,194 @@
 #!/usr/bin/env bash
 # Usage: hold.sh NAME COMMAND...
 # Runs the command while `curl -N` holds a lock of `cerrojo serve`. Needs Linux. See docs/server/examples.md.
+# shellcheck disable=SC2317,SC2329 # It does not see that `spawn` and `trap` call functions.
 set -u
 (($# >= 2)) || { echo "usage: $0 NAME COMMAND..." >&2; exit 2; }
 
-server=${CERROJO_URL:-http://127.0.0.1:7420}
-wait_seconds=60
-name=${1//\\/\\\\}
-name=${name//\"/\\\"}
+# Sets $now, in milliseconds since the boot. $SECONDS would follow the wall clock.
+tick() { local up; read -r up _ </proc/uptime; now=$((10#${up/./} * 10)); }
+# Sets $left to the seconds until a time, for `read -t`.
+seconds_until() { tick; left=$(($1 > now ? $1 - now : 1)); printf -v left %d.%03d $((left / 1000)) $((left % 1000)); }
+field() { [[ $line =~ \"$1\":\"?([0-9a-z]+) ]] && echo "${BASH_REMATCH[1]}"; }
+quote() { local text=${1//\\/\\\\}; echo "\"${text//\"/\\\"}\""; }
+fail() { echo "$([[ $watcher ]] && echo 'lost the lock' || echo failed): $1" >&2; exit "${2:-1}"; }
+# Sends the main loop a line that belongs to no request.
+tell() { echo "0 0 0 $1" >&4; }
+# Starts a job in a process group of its own, so that a signal reaches its children too.
+spawn() { set -m; "$@" 3<&- <&0 & set +m; }
+
+# Both http://A,B and http://A,http://B name two servers.
+url=${CERROJO_URL:-http://127.0.0.1:7420}
+IFS=', ' read -ra servers <<<"$url"
+if [[ $url =~ ^([a-z]+://)([^/]+)(.*) && $url != *://*://* ]]; then
+  IFS=', ' read -ra servers <<<"${BASH_REMATCH[2]}"
+  for i in "${!servers[@]}"; do servers[i]=${BASH_REMATCH[1]}${servers[i]}${BASH_REMATCH[3]}; done
+fi
+# A token from a file may have a line end or a byte order mark.
+read -r bearer < <(LC_ALL=C tr -cd ' -~' <<<"${CERROJO_BEARER:-}")
+name=$(quote "$1")
 shift
 # With an owner of our own, a cut connection frees nothing, and we can connect again.
 owner=$(od -An -v -N16 -tx1 /dev/urandom | tr -d ' \n')
-connection='' work='' token='' sent=0
-
-# Milliseconds since the boot. $SECONDS would follow the wall clock.
-now() { local up; read -r up _ </proc/uptime; echo $((10#${up/./} * 10)); }
-field() { [[ $line =~ \"$1\":\"?([0-9a-z]+) ]] && echo "${BASH_REMATCH[1]}"; }
-fail() { echo "$([[ $work ]] && echo 'lost the lock' || echo failed): $1" >&2; exit 1; }
-# Starts a job in a process group of its own, so that a signal reaches its children too.
-spawn() { set -m; "$@" 3<&- & set +m; disown; }
+ttl=",\"ttl\":\"${CERROJO_TTL_SECONDS:-30}s\""
+fields="$ttl,\"host\":$(quote "$HOSTNAME"),\"pid\":$$"
+fields+=${CERROJO_LABEL:+,\"label\":$(quote "$CERROJO_LABEL")}
+within=',"answer_within":"1s"'
+# The command gets a quarter of the TTL to stop, and at most this.
+grace_ms_max=5000
+connections=() newest=0 server=0 watcher='' token='' grace=0 lead=0 stop_at=0 is_first_try='' text=''
 
 # post PATH MORE_FIELDS [CURL_OPTION...]. Secrets stay out of curl's arguments, which every user can read.
 post() {
-  curl -sSN "${server%/}/v1/$1" --connect-timeout 5 "${@:3}" --data-binary @- \
-    --header @<(echo "${CERROJO_BEARER:+Authorization: Bearer $CERROJO_BEARER}") \
-    <<<"{\"name\":\"$name\",\"owner\":\"$owner\"$2}"
+  local url=${servers[server % ${#servers[@]}]}
+  curl -sSN "${url%/}/v1/$1" --connect-timeout 10 "${@:3}" --data-binary @- \
+    --header @<(echo "${bearer:+Authorization: Bearer $bearer}") <<<"{\"name\":$name,\"owner\":\"$owner\"$2}"
 }
 
-# If this script is killed, the next line finds no reader, which ends curl and this loop.
+# Puts before each line of the answer which request it belongs to.
+# If this script is killed, the next line finds no reader, which ends curl.
+request() {
+  {
+    # Without tokens, a further hold would take a broken lock again unnoticed. A renewal is refused.
+    [[ $is_first_try && $token == null ]] && post renew "$ttl" --write-out '\n'
+    post "$@" --write-out '\nended %{http_code}\n'
+  } | while read -r line; do echo "$newest $server $now $line" || break; done >&4
+}
+
+# Sends one more request, and leaves the earlier ones open: they may still be answered.
 connect() {
-  while echo "sent $(now)"; do
-    post hold ",\"ttl\":\"${CERROJO_TTL_SECONDS:-30}s\",\"wait\":\"${wait_seconds}s\""
-    printf '\nended\n'
-    sleep 1
-  done >&4
+  tick
+  newest=$((newest + 1))
+  spawn request "$@"
+  connections[newest]=$! server=$((server + 1)) is_first_try=''
+  disown
+}
+
+close_before() {
+  for i in "${!connections[@]}"; do
+    ((i < $1)) && { kill -- "-${connections[i]}" 2>/dev/null; unset 'connections[i]'; }
+  done
 }
 
 run() {
-  CERROJO_TOKEN=${token#null} "$@" 4>&-
-  printf '\nexit %s\n' $? >&4
+  # It outlives the command, so that no zombie stays in the group.
+  trap : TERM
+  CERROJO_TOKEN=${token#null} "$@" 4>&- 5>&-
+  tell "exit $?"
 }
 
-# The work must have ended before the release.
-finish() {
-  if [[ $work ]] && kill -- "-$work"; then
-    for _ in {1..20}; do kill -0 -- "-$work" && sleep 0.1; done
+# Runs the command until the last time that it was sent. So the command also stops if this script is stopped or killed.
+watch() {
+  spawn run "$@"
+  local work=$!
+  disown
+  trap '' HUP INT TERM PIPE
+  while seconds_until "$stop_at" && ((now < stop_at)) && read -r -t "$left" stop_at <&5; do :; done
+  tick
+  local kill_at=$((now + grace))
+  {
+    tell late
+    kill -- "-$work" || return
+    while tick && ((now < kill_at)); do kill -0 -- "-$work" || return; sleep 0.05; done
     kill -KILL -- "-$work"
+  } 2>/dev/null
+}
+
+# The command must have ended before the release. If no server answers within about 5 s, the TTL frees the lock.
+finish() {
+  if [[ $watcher ]]; then
+    echo 0 >&5
+    while kill -0 "$watcher"; do wait "$watcher"; done
   fi
-  kill -- "-$connection"
-  post release '' --max-time 5 --retry 2 --retry-max-time 5 --retry-connrefused
+  close_before $((newest + 1))
+  local first=$((newest + 1))
+  server=$preferred is_first_try=''
+  for _ in {1..7}; do
+    connect release ''
+    due=$((now + 500 + RANDOM % 500))
+    while seconds_until "$due" && read -r -t "$left" id _ _ line <&3; do
+      [[ $line == 'ended '@(200|4[01]?) ]] && ((id >= first)) && break 2
+    done
+  done
+  close_before $((newest + 1))
 } >/dev/null 2>&1
 
-# One pipe has the server's lines and the end of the work, so one loop can wait for both.
-folder=$(mktemp -d) && mkfifo "$folder/lines" && exec 3<>"$folder/lines" 4>"$folder/lines" && rm -r "$folder" || exit 1
+# One pipe has the servers' lines and the end of the command, so one loop can wait for both. The other leads to `watch`.
+folder=$(mktemp -d) && mkfifo "$folder/lines" "$folder/times" &&
+  exec 3<>"$folder/lines" 5<>"$folder/times" && exec 4>"$folder/lines" && rm -r "$folder" || exit 1
+tick
+wait_end=$((now + ${CERROJO_WAIT_SECONDS:-60} * 1000)) due=$now preferred=0
+deadline=$((wait_end + 5000))
 trap finish EXIT
-deadline=$(($(now) + (wait_seconds + 5) * 1000))
-spawn connect
-connection=$!
+# A signal goes through the pipe too. If bash exits in the middle of `read -t`, it cannot read again in `finish`.
+trap 'tell "exit 129"' HUP
+trap 'tell "exit 130"' INT
+trap 'tell "exit 143"' TERM
 
-while left=$((deadline - $(now))) && ((left > 0)) && read -r -t "$((left / 1000)).$((left % 1000 / 100))1" line <&3; do
-  (($(now) < deadline)) || break
+while tick && ((now < deadline)); do
+  if ((now >= due)); then
+    connect hold "$fields$within,\"wait\":\"$((wait_end > now ? wait_end - now : 0))ms\""
+    # Without an answer, a copy follows.
+    # At a fixed rate, a balancer that takes turns could send every copy to the same server.
+    due=$((now + 500 + RANDOM % 500))
+    ((wait_end < now)) || if [[ $within ]]; then due=$((due + 1500)); else due=$((wait_end + 1000)); fi
+  fi
+  # The time can run out in the middle of a line.
+  seconds_until $((due < deadline ? due : deadline))
+  IFS= read -r -t "$left" part <&3 || { text+=$part; continue; }
+  read -r id from sent line <<<"$text$part"
+  text=''
+  tick
+  ((now < deadline)) || break
+  ((id == 0)) || [[ ${connections[id]:-} ]] || continue
   case $line in
-    'sent '*) sent=${line#sent } ;;
     'exit '*) exit "${line#exit }" ;;
-    ended) echo 'retrying hold' >&2 ;;
-    *'"event":"granted"'*'}')
-      [[ -z $work || $(field token) == "$token" ]] || fail 'its token changed'
-      owner=$(field owner) token=$(field token)
-      deadline=$((sent + $(field waited_ms) + $(field valid_for_ms)))
-      if [[ -z $work ]] && (($(now) < deadline)); then
-        spawn run "$@"
-        work=$!
+    late) break ;;
+    'ended '*)
+      unset 'connections[id]'
+      if ((id == newest && due > now)); then
+        echo "retrying hold: ${line#ended }" >&2
+        due=$((now + 100 + RANDOM % 400))
       fi
       ;;
-    *'"event":"held"'*'}' | *'"event":"reconnect"'*'}') deadline=$(($(now) + $(field valid_for_ms))) ;;
+    *'"queued":'*'}')
+      close_before "$id"
+      # A server whose store does not answer says false.
+      [[ $(field queued) == true ]] && server=$from preferred=$from
+      ((id == newest)) && due=$now
+      ;;
+    *'"event":"granted"'*'}')
+      [[ -z $watcher || $(field token) == "$token" ]] || fail 'its token changed'
+      close_before "$id"
+      owner=$(field owner) token=$(field token) grace=$(($(field ttl_ms) / 4))
+      grace=$((grace < grace_ms_max ? grace : grace_ms_max))
+      lead=$((($(field valid_for_ms) - grace * 5 / 4) / 2))
+      ;&
+    *'"event":"held"'*'}' | *'"event":"reconnect"'*'}')
+      # A line counts from its request, however late it is read. A quarter more than the grace leaves time for KILL.
+      valid=$(field valid_for_ms)
+      end=$((sent + $(field waited_ms || echo 0) + valid - grace * 5 / 4))
+      ((end > stop_at)) || continue
+      stop_at=$end preferred=$from is_first_try=yes
+      # Send a fresh request when half of the time is used, or before the allowance for drift is large.
+      due=$((stop_at - lead < sent + valid * 5 ? stop_at - lead : sent + valid * 5)) server=$from
+      # If the next line is overdue before that, ask the next server.
+      ((due < now + 4000)) || due=$((now + 4000)) server=$((from + 1))
+      if [[ $watcher ]]; then
+        deadline=$stop_at
+        echo "$stop_at" >&5
+      elif ((lead > 0 && now < stop_at - lead)); then
+        deadline=$stop_at wait_end=0
+        spawn watch "$@"
+        watcher=$!
+      fi
+      ;;
     *'"kind":"limit"'* | *'"kind":"unavailable"'* | *'"kind":"indeterminate"'*) ;;
-    *'"event":"lost"'* | *'"kind":"'*) fail "$line" ;;
+    *'"kind":"contended"'*) fail "$line" "$([[ $watcher ]] || echo 75)" ;;
+    *'"event":"lost"'*) fail "$line" ;;
+    # A server of 0.1.0 waits in one request.
+    *'unknown field'*answer_within*) [[ $within ]] && within='' due=$now server=$from ;;
+    *'"kind":"'*) fail "$line" ;;
   esac
 done
 fail 'no answer in time'

@@ -1,4 +1,5 @@
 // Holds a lock of `cerrojo serve` while it works. Needs Go 1.19. See docs/server/examples.md.
+// To import this file, give its package another name than main.
 package main
 
 import (
@@ -6,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -14,132 +16,225 @@ import (
 	mathrand "math/rand"
 	"net/http"
 	"os"
-	"strconv"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
 )
 
-const callLimit = 5 * time.Second
-
-var (
-	server = strings.TrimRight(env("CERROJO_URL", "http://127.0.0.1:7420"), "/")
-	bearer = env("CERROJO_BEARER", "")
-	// 502 comes from a load balancer whose server gave no answer.
-	retry = map[int]bool{429: true, 502: true, 503: true, 504: true}
+const (
+	callLimit = 5 * time.Second
+	copyLimit = 10 * time.Second
+	// The work gets a quarter of the TTL to stop, and at most this.
+	graceMax = 5 * time.Second
 )
 
-type request struct {
-	Name  string `json:"name"`
-	Owner string `json:"owner"`
-	TTL   string `json:"ttl,omitempty"`
-	Wait  string `json:"wait,omitempty"`
+var (
+	// ErrTaken says that someone else had the lock until the wait ended.
+	ErrTaken = errors.New("the lock is taken")
+	// ErrLost says that the lock is no longer held.
+	ErrLost = errors.New("the lock is lost")
+
+	server = env("CERROJO_URL", "http://127.0.0.1:7420")
+	// A token from a file may have a line end or a byte order mark.
+	bearer = strings.TrimSpace(regexp.MustCompile(`[^ -~]`).ReplaceAllString(env("CERROJO_BEARER", ""), ""))
+	// 0 is no answer. 502 comes from a load balancer whose server gave none.
+	retry = map[int]bool{0: true, 429: true, 502: true, 503: true, 504: true}
+	// A TLS configuration turns HTTP/2 off, so each copy of a request has a connection of its own.
+	client = http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}}
+)
+
+type fields map[string]any
+
+type answer struct {
+	server int
+	sent   time.Time
+	status int
+	text   []byte
 }
 
 type grant struct {
-	Owner      string `json:"owner"`
-	Token      uint64 `json:"token,string"`
-	ValidForMs int64  `json:"valid_for_ms"`
-	WaitedMs   int64  `json:"waited_ms"`
-	sent       time.Time
+	Owner           string `json:"owner"`
+	Token           uint64 `json:"token,string"`
+	ValidForMs      int64  `json:"valid_for_ms"`
+	WaitedMs        int64  `json:"waited_ms"`
+	renewAt, stopAt time.Time
 }
 
-func (g grant) after(ms int64) time.Time {
-	return g.sent.Add(time.Duration(g.WaitedMs+ms) * time.Millisecond)
+func (a answer) grant(ttl time.Duration) (g grant, err error) {
+	switch a.status {
+	case 200:
+		err = json.Unmarshal(a.text, &g)
+	case 409:
+		err = fmt.Errorf("%w: %s", ErrTaken, a.text)
+	case 410:
+		err = fmt.Errorf("%w: %s", ErrLost, a.text)
+	default:
+		err = fmt.Errorf("%d %s", a.status, a.text)
+	}
+	start := a.sent.Add(time.Duration(g.WaitedMs) * time.Millisecond)
+	usable := time.Duration(g.ValidForMs)*time.Millisecond - shorter(ttl/4, graceMax)
+	g.renewAt, g.stopAt = start.Add(usable/3), start.Add(usable)
+	return g, err
 }
-func (g grant) renewAt() time.Time    { return g.after(g.ValidForMs / 3) }
-func (g grant) validUntil() time.Time { return g.after(g.ValidForMs) }
 
-func post(ctx context.Context, path string, body request, limit time.Duration) (*http.Response, []byte, error) {
+// servers reads both http://A,B and http://A,http://B.
+func servers() []string {
+	if strings.Count(server, "://") != 1 {
+		return strings.Split(server, ",")
+	}
+	var urls []string
+	hosts := strings.Split(server, "/")[2]
+	for _, host := range strings.Split(hosts, ",") {
+		urls = append(urls, strings.Replace(server, "//"+hosts, "//"+strings.TrimSpace(host), 1))
+	}
+	return urls
+}
+
+func post(ctx context.Context, server int, path string, body []byte, limit time.Duration) (int, []byte) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	text, _ := json.Marshal(body) // Strings cannot fail.
-	req, err := http.NewRequestWithContext(ctx, "POST", server+"/v1/"+path, bytes.NewReader(text))
+	urls := servers()
+	url := strings.TrimRight(strings.TrimSpace(urls[server%len(urls)]), "/")
+	request, err := http.NewRequestWithContext(ctx, "POST", url+"/v1/"+path, bytes.NewReader(body))
 	if err != nil {
-		return nil, nil, err
+		return 0, []byte(err.Error())
 	}
-	req.Header.Set("Content-Type", "application/json")
+	request.Header.Set("Content-Type", "application/json")
 	if bearer != "" {
-		req.Header.Set("Authorization", "Bearer "+bearer)
+		request.Header.Set("Authorization", "Bearer "+bearer)
 	}
-	answer, err := http.DefaultClient.Do(req)
+	response, err := client.Do(request)
 	if err != nil {
-		return nil, nil, err
+		return 0, []byte(err.Error())
 	}
-	defer answer.Body.Close()
-	text, err = io.ReadAll(answer.Body)
-	return answer, text, err
-}
-
-// call repeats a request until the deadline.
-func call(ctx context.Context, path string, body request, deadline time.Time, limit time.Duration) (grant, error) {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	for ctx.Err() == nil {
-		pause := time.Duration(100+mathrand.Intn(400)) * time.Millisecond
-		g := grant{sent: time.Now()}
-		switch answer, text, err := post(ctx, path, body, limit); {
-		case err != nil:
-			fmt.Fprintf(os.Stderr, "retrying %s: %v\n", path, err)
-		case answer.StatusCode == 200:
-			err = json.Unmarshal(text, &g)
-			return g, err
-		case !retry[answer.StatusCode]:
-			return g, fmt.Errorf("%s: %d %s", path, answer.StatusCode, text)
-		default:
-			seconds, _ := strconv.Atoi(answer.Header.Get("Retry-After"))
-			pause += time.Duration(seconds) * time.Second
-			fmt.Fprintf(os.Stderr, "retrying %s: %d\n", path, answer.StatusCode)
-		}
-		sleep(ctx, pause)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		return 0, []byte(err.Error())
 	}
-	return grant{}, fmt.Errorf("%s: no answer in time: %w", path, ctx.Err())
-}
-
-func sleep(ctx context.Context, pause time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, pause)
-	defer cancel()
-	<-ctx.Done()
+	return response.StatusCode, text
 }
 
 // Lease is a held lock. Pass Token to the resource, and call Check before each step.
 type Lease struct {
 	Token      uint64 // 0 on an approximate store
+	name       string
 	ttl        time.Duration
-	renewal    request
+	server     int
 	cancelWork context.CancelFunc
 	mutex      sync.Mutex
 	grant      grant
 	loss       error
 }
 
-// Check returns an error if the lock is lost.
+// Check returns ErrLost if the lock is lost or released.
 func (l *Lease) Check() error {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
 	// It reads the clock itself: after a pause of the process, it may run before the keeper.
-	if !time.Now().Before(l.grant.validUntil()) {
-		l.lose(errors.New("its validity ended"))
+	if !time.Now().Before(l.grant.stopAt) {
+		l.lose("no renewal in time")
 	}
 	return l.loss
 }
 
 // lose needs the mutex.
-func (l *Lease) lose(reason error) {
+func (l *Lease) lose(reason string) {
 	if l.loss == nil {
-		l.loss = fmt.Errorf("lost the lock: %w", reason)
+		l.loss = fmt.Errorf("%w: %s", ErrLost, reason)
 		l.cancelWork()
-		fmt.Fprintln(os.Stderr, l.loss)
+		fmt.Fprintln(os.Stderr, "lost the lock:", reason)
+	}
+}
+
+// call sends copies to the next servers, from 1 s after the answer is due. The first answer counts.
+func (l *Lease) call(ctx context.Context, path string, more fields, deadline, due time.Time) (answer, error) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	more["name"], more["owner"] = l.name, l.grant.Owner
+	body, _ := json.Marshal(more) // Strings and numbers cannot fail.
+	answers := make(chan answer)
+	for server, sendAt := l.server, time.Now(); ctx.Err() == nil; {
+		if until(sendAt) == 0 {
+			go func(a answer) {
+				a.status, a.text = post(ctx, a.server, path, body, until(due)+copyLimit)
+				select {
+				case answers <- a:
+				case <-ctx.Done():
+				}
+			}(answer{server: server, sent: time.Now()})
+			// At a fixed rate, a balancer that takes turns could send every copy to the same server.
+			server, sendAt = server+1, time.Now().Add(randomMs(500, 1000))
+			if first := due.Add(time.Second); first.After(sendAt) {
+				sendAt = first
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(until(sendAt)):
+		case a := <-answers:
+			if !retry[a.status] {
+				l.server = a.server
+				return a, nil
+			}
+			fmt.Fprintf(os.Stderr, "retrying %s: %d %q\n", path, a.status, a.text)
+			pause := randomMs(100, 500)
+			if a.status == 429 {
+				pause = time.Second
+			}
+			sendAt = time.Now().Add(shorter(until(sendAt), pause))
+		}
+	}
+	return answer{}, fmt.Errorf("%s: no answer in time: %w", path, ctx.Err())
+}
+
+func (l *Lease) acquire(ctx context.Context, wait time.Duration, label string) error {
+	more := fields{"ttl": ms(l.ttl), "pid": os.Getpid(), "answer_within": "1s"}
+	if host, err := os.Hostname(); err == nil {
+		more["host"] = host
+	}
+	if label != "" {
+		more["label"] = label
+	}
+	for end := time.Now().Add(wait); ; {
+		more["wait"] = ms(until(end))
+		due, isShort := end, more["answer_within"] != nil
+		if isShort {
+			due = time.Now().Add(time.Second)
+		}
+		switch a, err := l.call(ctx, "acquire", more, end.Add(callLimit), due); {
+		case err != nil:
+			return err
+		case isShort && a.status == 400 && bytes.Contains(a.text, []byte("answer_within")):
+			delete(more, "answer_within") // A server of 0.1.0 waits in one request.
+		case a.status != 202:
+			first, err := a.grant(l.ttl)
+			if err == nil {
+				l.grant, l.Token = first, first.Token
+			}
+			// After a late answer, little of the validity is left.
+			if err == nil && until(first.renewAt) == 0 {
+				err = l.renew(ctx, time.Now().Add(l.ttl))
+			}
+			return err
+		case bytes.Contains(a.text, []byte(`"queued":false`)):
+			l.server++ // Its store does not answer.
+		}
 	}
 }
 
 func (l *Lease) renew(ctx context.Context, deadline time.Time) error {
-	renewed, err := call(ctx, "renew", l.renewal, deadline, l.ttl/6)
+	a, err := l.call(ctx, "renew", fields{"ttl": ms(l.ttl)}, deadline, time.Now())
+	if err != nil {
+		return err
+	}
+	renewed, err := a.grant(l.ttl)
 	if err != nil {
 		return err
 	}
 	if renewed.Token != l.Token {
-		return errors.New("its token changed")
+		return fmt.Errorf("%w: its token changed", ErrLost)
 	}
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
@@ -148,58 +243,85 @@ func (l *Lease) renew(ctx context.Context, deadline time.Time) error {
 }
 
 func (l *Lease) keep(ctx context.Context) {
-	for ctx.Err() == nil && l.Check() == nil {
-		sleep(ctx, time.Until(l.grant.renewAt()))
-		if err := l.renew(ctx, l.grant.validUntil()); err != nil && ctx.Err() == nil {
+	for l.Check() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(until(l.grant.renewAt)):
+		}
+		if err := l.renew(ctx, l.grant.stopAt); err != nil {
 			l.mutex.Lock()
-			l.lose(err)
+			l.lose(err.Error())
 			l.mutex.Unlock()
 		}
 	}
 }
 
-// Work runs under a lock. A loss cancels its context.
+// Work runs under a lock. A loss cancels its context, and so does its return.
 type Work func(context.Context, *Lease) error
 
 // WithLock holds the lock while work runs. It returns an error unless the lock was held throughout.
 func WithLock(ctx context.Context, name string, ttl, wait time.Duration, work Work) error {
+	return WithLabeledLock(ctx, name, "", ttl, wait, work)
+}
+
+// WithLabeledLock is WithLock with a label that others see beside the host and the process id.
+func WithLabeledLock(ctx context.Context, name, label string, ttl, wait time.Duration, work Work) error {
 	var id [16]byte
 	if _, err := rand.Read(id[:]); err != nil {
 		return err
 	}
-	owner, ttlText := hex.EncodeToString(id[:]), fmt.Sprintf("%dms", ttl.Milliseconds())
-	// Also after a failed acquire: a request without an answer may have been granted.
-	// If this fails, the lock was not ours, or the TTL frees it.
-	defer func() {
-		_, _ = call(context.Background(), "release", request{name, owner, "", ""}, time.Now().Add(callLimit), callLimit)
-	}()
-	body := request{name, owner, ttlText, fmt.Sprintf("%dms", wait.Milliseconds())}
-	first, err := call(ctx, "acquire", body, time.Now().Add(wait+callLimit), wait+callLimit)
-	if err != nil {
-		return err
-	}
-	owner = first.Owner
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	l := &Lease{Token: first.Token, ttl: ttl, renewal: request{name, owner, ttlText, ""}, cancelWork: cancel, grant: first}
-	// After a long wait or a late answer, little of the validity is left.
-	if !time.Now().Before(first.renewAt()) {
-		if err := l.renew(ctx, time.Now().Add(ttl)); err != nil {
-			return err
-		}
-	}
+	l := &Lease{name: name, ttl: ttl, cancelWork: cancel, grant: grant{Owner: hex.EncodeToString(id[:])}}
 	// The keeper has its own context: cancelled work needs the lock until it has returned.
 	keeping, stop := context.WithCancel(context.Background())
-	stopped := make(chan struct{})
-	go func() { defer close(stopped); l.keep(keeping) }()
-	defer func() { stop(); <-stopped }()
-	if err = l.Check(); err == nil {
+	var keeper sync.WaitGroup
+	defer func() {
+		// This stops the keeper, and work that has outlived its function.
+		l.mutex.Lock()
+		l.loss = ErrLost
+		l.mutex.Unlock()
+		cancel()
+		stop()
+		keeper.Wait()
+		// Also after a failed acquire: a request without an answer may have been granted.
+		// If this fails, the TTL frees the lock.
+		_, _ = l.call(context.Background(), "release", fields{}, time.Now().Add(callLimit), time.Now())
+	}()
+	if err := l.acquire(ctx, wait, label); err != nil {
+		return err
+	}
+	keeper.Add(1)
+	go func() { defer keeper.Done(); l.keep(keeping) }()
+	err := l.Check()
+	if err == nil {
 		err = work(ctx, l)
 	}
 	if loss := l.Check(); loss != nil {
 		return loss
 	}
 	return err
+}
+
+func ms(span time.Duration) string { return fmt.Sprintf("%dms", span.Milliseconds()) }
+
+func randomMs(from, to int) time.Duration {
+	return time.Duration(from+mathrand.Intn(to-from)) * time.Millisecond
+}
+
+func shorter(a, b time.Duration) time.Duration {
+	if a < b {
+		return a
+	}
+	return b
+}
+
+// until is 0 for a time that has come.
+func until(t time.Time) time.Duration {
+	if left := time.Until(t); left > 0 {
+		return left
+	}
+	return 0
 }
 
 func env(name, fallback string) string {
@@ -226,7 +348,7 @@ func main() {
 	name := append(os.Args, "report")[1]
 	ttl, err := time.ParseDuration(env("CERROJO_TTL_SECONDS", "30") + "s")
 	if err == nil {
-		err = WithLock(context.Background(), name, ttl, time.Minute, work)
+		err = WithLabeledLock(context.Background(), name, env("CERROJO_LABEL", ""), ttl, time.Minute, work)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "failed:", err)

@@ -1,23 +1,28 @@
-// Holds a lock of `cerrojo serve` while it works. Needs Node.js 20. See docs/server/examples.md.
+// Holds a lock of `cerrojo serve` while it works. Needs Node.js 20.3. See docs/server/examples.md.
 
 import { randomBytes } from "node:crypto";
+import { existsSync, realpathSync } from "node:fs";
+import { hostname } from "node:os";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 
-const SERVER = (process.env.CERROJO_URL ?? "http://127.0.0.1:7420").replace(/\/+$/, "");
-const BEARER = process.env.CERROJO_BEARER;
-// 502 comes from a load balancer whose server gave no answer.
-const RETRY = [429, 502, 503, 504];
+const SERVERS = servers(process.env.CERROJO_URL ?? "http://127.0.0.1:7420");
+// A token from a file may have a line end or a byte order mark. An error about them would show the token.
+const BEARER = (process.env.CERROJO_BEARER ?? "").replace(/[^ -~]/g, "").trim();
+// 0 is no answer. 502 comes from a load balancer whose server gave none.
+const RETRY = [0, 429, 502, 503, 504];
 const CALL_MS = 5000;
+const COPY_MS = 10_000;
+// The work gets a quarter of the TTL to stop, and at most this.
+const GRACE_MS_MAX = 5000;
 
-interface Grant {
-  owner: string;
-  token: string | null;
-  valid_for_ms: number;
-  waited_ms: number;
-  /** When the request was sent. */
-  sent: number;
-}
+/** The lock was not granted, or is lost. */
+export class LockError extends Error {}
+/** Someone else had the lock until the wait ended. */
+export class LockTakenError extends LockError {}
+/** The lock is no longer held. */
+export class LockLostError extends LockError {}
 
 /** Pass `token` to the resource. Call `check` before each step, and pass `lost` to what takes a signal. */
 export interface Lease {
@@ -26,86 +31,152 @@ export interface Lease {
   check(): void;
 }
 
+type Answer = { server: number; sent: number; status: number; text: string };
+type Grant = { owner: string; token: string | null; renewAt: number; stopAt: number };
+type GrantJson = { owner: string; token: string | null; waited_ms: number; valid_for_ms: number };
+
 const now = (): number => performance.now();
 const msUntil = (time: number): number => Math.max(0, Math.ceil(time - now()));
-const renewAt = (grant: Grant): number => grant.sent + grant.waited_ms + grant.valid_for_ms / 3;
-const validUntil = (grant: Grant): number => grant.sent + grant.waited_ms + grant.valid_for_ms;
 
-async function post(path: string, body: object, limitMs: number): Promise<[Response, string]> {
-  const headers = { "Content-Type": "application/json", ...(BEARER ? { Authorization: `Bearer ${BEARER}` } : {}) };
-  const signal = AbortSignal.timeout(Math.ceil(limitMs));
-  const answer = await fetch(`${SERVER}/v1/${path}`, { method: "POST", headers, body: JSON.stringify(body), signal });
-  return [answer, await answer.text()];
+/** Reads both `http://A,B` and `http://A,http://B`. */
+function servers(list: string): string[] {
+  let urls = list.split(",");
+  if (list.split("://").length === 2) {
+    const hosts = list.split("/")[2] ?? "";
+    urls = hosts.split(",").map((host) => list.replace(`//${hosts}`, `//${host.trim()}`));
+  }
+  return urls.map((url) => url.trim().replace(/\/+$/, ""));
 }
 
-/** Repeats a request until the deadline. */
-async function call(path: string, body: object, deadline: number, limitMs: number, stop?: AbortSignal): Promise<Grant> {
-  for (let sent = now(); sent < deadline; sent = now()) {
-    let pauseMs = 100 + Math.random() * 400;
-    const result = await post(path, body, Math.min(limitMs, deadline - sent)).catch((error: Error) => error);
-    if (result instanceof Error) {
-      console.error(`retrying ${path}: ${result.cause ?? result}`);
-    } else {
-      const [answer, text] = result;
-      if (answer.status === 200) return { ...JSON.parse(text), sent };
-      if (!RETRY.includes(answer.status)) throw new Error(`${path}: ${answer.status} ${text}`);
-      pauseMs += 1000 * (Number(answer.headers.get("Retry-After")) || 0);
-      console.error(`retrying ${path}: ${answer.status}`);
-    }
-    await sleep(Math.min(pauseMs, msUntil(deadline)), null, { signal: stop });
+async function post(server: number, path: string, body: string, limitMs: number, stop: AbortSignal): Promise<Answer> {
+  const headers = { "Content-Type": "application/json", ...(BEARER ? { Authorization: `Bearer ${BEARER}` } : {}) };
+  const [sent, limit] = [now(), AbortSignal.timeout(limitMs)];
+  try {
+    const url = `${SERVERS[server % SERVERS.length]}/v1/${path}`;
+    const response = await fetch(url, { method: "POST", headers, body, signal: AbortSignal.any([stop, limit]) });
+    return { server, sent, status: response.status, text: await response.text() };
+  } catch (error) {
+    return { server, sent, status: 0, text: limit.aborted ? "no answer" : String((error as Error).cause ?? error) };
   }
-  throw new Error(`${path}: no answer in time`);
+}
+
+function grantOf({ sent, status, text }: Answer, ttl: number): Grant {
+  if (status === 409) throw new LockTakenError(`${status} ${text}`);
+  if (status === 410) throw new LockLostError(`${status} ${text}`);
+  if (status !== 200) throw new LockError(`${status} ${text}`);
+  const { owner, token, waited_ms, valid_for_ms } = JSON.parse(text) as GrantJson;
+  const [start, usable] = [sent + waited_ms, valid_for_ms - Math.min((ttl * 1000) / 4, GRACE_MS_MAX)];
+  return { owner, token, renewAt: start + usable / 3, stopAt: start + usable };
 }
 
 /** Holds the lock while `work` runs. Times are in seconds. Throws unless the lock was held throughout. */
-export async function withLock<T>(name: string, work: (lease: Lease) => Promise<T>, ttl = 30, wait = 60): Promise<T> {
-  const [lost, stop] = [new AbortController(), new AbortController()];
-  let owner = randomBytes(16).toString("hex");
-  let grant: Grant;
-  let keeper: Promise<void> | undefined;
-
-  function lose(reason: Error): void {
-    if (lost.signal.aborted || stop.signal.aborted) return;
-    lost.abort(reason);
-    console.error(`lost the lock: ${reason.message}`);
-  }
+export async function withLock<T>(
+  name: string,
+  work: (lease: Lease) => Promise<T>,
+  ttl = 30,
+  wait = 60,
+  label?: string,
+): Promise<T> {
+  const lost = new AbortController();
+  let grant: Grant = { owner: randomBytes(16).toString("hex"), token: null, renewAt: 0, stopAt: 0 };
+  let preferred = 0;
 
   function check(): void {
     // It reads the clock itself: after a pause or a blocked event loop, it runs before the keeper.
-    if (now() >= validUntil(grant)) lose(new Error("its validity ended"));
+    if (now() >= grant.stopAt) lose("no renewal in time");
     lost.signal.throwIfAborted();
   }
 
+  function lose(reason: string): void {
+    if (lost.signal.aborted) return;
+    lost.abort(new LockLostError(reason));
+    console.error(`lost the lock: ${reason}`);
+  }
+
+  /** Sends copies to the next servers, from 1 s after the answer is due. The first answer counts. */
+  async function call(path: string, fields: object, deadline: number, due = now()): Promise<Answer> {
+    const body = JSON.stringify({ name, owner: grant.owner, ...fields });
+    const [copies, stop] = [new Map<number, Promise<Answer>>(), new AbortController()];
+    let [server, sendAt] = [preferred, 0];
+    try {
+      while (now() < deadline && (path === "release" || !lost.signal.aborted)) {
+        if (now() >= sendAt) {
+          copies.set(server, post(server, path, body, msUntil(due) + COPY_MS, stop.signal));
+          // At a fixed rate, a balancer that takes turns could send every copy to the same server.
+          [server, sendAt] = [server + 1, Math.max(due + 1000, now() + 500 + Math.random() * 500)];
+        }
+        const silence = sleep(msUntil(Math.min(sendAt, deadline)), null, { signal: stop.signal });
+        const answer = await Promise.race([...copies.values(), silence]);
+        if (answer === null) continue;
+        if (!RETRY.includes(answer.status)) {
+          preferred = answer.server;
+          return answer;
+        }
+        copies.delete(answer.server);
+        console.error(`retrying ${path}: ${answer.status || answer.text}`);
+        sendAt = Math.min(sendAt, now() + (answer.status === 429 ? 1000 : 100 + Math.random() * 400));
+      }
+    } finally {
+      stop.abort();
+    }
+    throw new LockError(`${path}: no answer in time`);
+  }
+
+  async function acquire(): Promise<void> {
+    const end = now() + wait * 1000;
+    let within: string | undefined = "1s";
+    let answer: Answer;
+    for (;;) {
+      const identity = { host: hostname(), pid: process.pid, label };
+      const fields = { ttl: `${ttl}s`, wait: `${msUntil(end)}ms`, answer_within: within, ...identity };
+      answer = await call("acquire", fields, end + CALL_MS, within ? now() + 1000 : end);
+      if (within && answer.status === 400 && answer.text.includes("answer_within")) {
+        within = undefined; // A server of 0.1.0 waits in one request.
+      } else if (answer.status !== 202) {
+        break;
+      } else if (!(JSON.parse(answer.text) as { queued: boolean }).queued) {
+        preferred += 1; // Its store does not answer.
+      }
+    }
+    grant = grantOf(answer, ttl);
+    // After a late answer, little of the validity is left.
+    if (now() >= grant.renewAt) await renew(now() + ttl * 1000);
+  }
+
   async function renew(deadline: number): Promise<void> {
-    const renewed = await call("renew", { name, owner, ttl: `${ttl}s` }, deadline, (ttl * 1000) / 6, stop.signal);
-    if (renewed.token !== grant.token) throw new Error("its token changed");
+    const renewed = grantOf(await call("renew", { ttl: `${ttl}s` }, deadline), ttl);
+    if (renewed.token !== grant.token) throw new LockLostError("its token changed");
     grant = renewed;
   }
 
   async function keep(): Promise<void> {
-    while (!lost.signal.aborted) {
-      await sleep(msUntil(renewAt(grant)), null, { signal: stop.signal });
-      await renew(validUntil(grant));
+    try {
+      while (!lost.signal.aborted) {
+        await sleep(msUntil(grant.renewAt), null, { signal: lost.signal });
+        await renew(grant.stopAt);
+      }
+    } catch (error) {
+      lose((error as Error).message);
     }
   }
 
   try {
-    const limitMs = wait * 1000 + CALL_MS;
-    grant = await call("acquire", { name, owner, ttl: `${ttl}s`, wait: `${wait}s` }, now() + limitMs, limitMs);
-    owner = grant.owner;
-    // After a long wait or a late answer, little of the validity is left.
-    if (now() >= renewAt(grant)) await renew(now() + ttl * 1000);
-    keeper = keep().catch(lose);
+    await acquire();
+    void keep();
     check();
     const result = await work({ token: grant.token === null ? null : BigInt(grant.token), lost: lost.signal, check });
     check();
     return result;
+  } catch (error) {
+    // What `lost` has aborted throws an error of its own kind.
+    if (error instanceof Error && error.name === "AbortError") lost.signal.throwIfAborted();
+    throw error;
   } finally {
-    stop.abort();
-    await keeper;
+    // This stops the keeper, and work that has outlived the block.
+    lost.abort(new LockLostError("the lock is released"));
     // Also after a failed acquire: a request without an answer may have been granted.
-    // If this fails, the lock was not ours, or the TTL frees it.
-    await call("release", { name, owner }, now() + CALL_MS, CALL_MS).catch(() => {});
+    // If this fails, the TTL frees the lock.
+    await call("release", {}, now() + CALL_MS).catch(() => null);
   }
 }
 
@@ -118,9 +189,11 @@ async function work(lease: Lease): Promise<void> {
   }
 }
 
-try {
-  await withLock(process.argv[2] ?? "report", work, Number(process.env.CERROJO_TTL_SECONDS ?? 30));
-} catch (error) {
-  console.error(`failed: ${error}`);
-  process.exit(1);
+const [, program = "", name = "report"] = process.argv;
+if (existsSync(program) && realpathSync(program) === fileURLToPath(import.meta.url)) {
+  const ttl = Number(process.env.CERROJO_TTL_SECONDS ?? 30);
+  withLock(name, work, ttl, 60, process.env.CERROJO_LABEL).catch((error: unknown) => {
+    console.error(`failed: ${String(error)}`);
+    process.exit(1);
+  });
 }

@@ -2,23 +2,30 @@
 
 import json
 import os
+import queue
 import random
+import re
 import secrets
+import socket
 import sys
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from http.client import HTTPException
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-URL = os.environ.get("CERROJO_URL", "http://127.0.0.1:7420").rstrip("/")
-BEARER = os.environ.get("CERROJO_BEARER")
-# 502 comes from a load balancer whose server gave no answer.
-RETRY = (429, 502, 503, 504)
+URL = os.environ.get("CERROJO_URL", "http://127.0.0.1:7420")
+# A token from a file may have a line end or a byte order mark. An error about them would show the token.
+BEARER = re.sub(r"[^ -~]", "", os.environ.get("CERROJO_BEARER", "")).strip()
+# 0 is no answer. 502 comes from a load balancer whose server gave none.
+RETRY = (0, 429, 502, 503, 504)
 CALL_SECONDS = 5
+COPY_SECONDS = 10
+# The work gets a quarter of the TTL to stop, and at most this.
+GRACE_SECONDS_MAX = 5
 
 Json = dict[str, Any]
 
@@ -27,40 +34,56 @@ class LockError(Exception):
     """The lock was not granted, or is lost."""
 
 
+class LockTakenError(LockError):
+    """Someone else had the lock until the wait ended."""
+
+
+class LockLostError(LockError):
+    """The lock is no longer held."""
+
+
+class Answer(NamedTuple):
+    server: int
+    sent: float
+    status: int
+    text: str
+
+    def grant(self) -> Json:
+        if self.status != 200:
+            kind = {409: LockTakenError, 410: LockLostError}.get(self.status, LockError)
+            raise kind(f"{self.status} {self.text}")
+        return dict(json.loads(self.text))
+
+
 def log(line: str) -> None:
     # One write: print() would let the lines of two threads mix.
     sys.stderr.write(f"{line}\n")
 
 
-def post(path: str, body: Json, limit: float) -> tuple[int, str, bytes]:
-    """Returns the status, Retry-After and the body."""
-    request = Request(f"{URL}/v1/{path}", json.dumps(body).encode(), {"Content-Type": "application/json"})
-    if BEARER:
-        request.add_unredirected_header("Authorization", f"Bearer {BEARER}")
+def servers() -> list[str]:
+    """Reads both `http://A,B` and `http://A,http://B`."""
+    urls = URL.split(",")
+    if URL.count("://") == 1:
+        hosts = URL.split("/")[2]
+        urls = [URL.replace(f"//{hosts}", f"//{host.strip()}") for host in hosts.split(",")]
+    return [url.strip().rstrip("/") for url in urls]
+
+
+def post(server: int, path: str, body: Json, limit: float, answers: queue.SimpleQueue[Answer]) -> None:
+    urls, sent = servers(), time.monotonic()
     try:
-        answer = urlopen(request, timeout=limit)
-    except HTTPError as refusal:
-        answer = refusal
-    with answer:
-        return answer.status, answer.headers.get("Retry-After", ""), answer.read()
-
-
-def call(path: str, body: Json, deadline: float, limit: float, stop: threading.Event) -> tuple[Json, float]:
-    """Repeats a request until the deadline. Returns the answer, and when its request was sent."""
-    while (sent := time.monotonic()) < deadline and not stop.is_set():
-        pause = random.uniform(0.1, 0.5)
+        request = Request(f"{urls[server % len(urls)]}/v1/{path}", json.dumps(body).encode())
+        request.add_header("Content-Type", "application/json")
+        if BEARER:
+            request.add_unredirected_header("Authorization", f"Bearer {BEARER}")
         try:
-            status, retry_after, text = post(path, body, min(limit, deadline - sent))
-            if status == 200:
-                return json.loads(text), sent
-            if status not in RETRY:
-                raise LockError(f"{path}: {status} {text.decode(errors='replace')}")
-            pause += int(retry_after) if retry_after.isdecimal() else 0
-            log(f"retrying {path}: {status}")
-        except (OSError, HTTPException) as error:
-            log(f"retrying {path}: {error}")
-        stop.wait(min(pause, deadline - time.monotonic()))
-    raise LockError(f"{path}: no answer in time")
+            response = urlopen(request, timeout=limit)
+        except HTTPError as refusal:
+            response = refusal
+        with response:
+            answers.put(Answer(server, sent, response.status, response.read().decode(errors="replace")))
+    except (OSError, HTTPException, ValueError) as error:
+        answers.put(Answer(server, sent, 0, str(error)))
 
 
 class Lease:
@@ -70,84 +93,107 @@ class Lease:
         self.token: int | None = None
         self.lost = threading.Event()
         self._name, self._ttl, self._owner = name, ttl, secrets.token_hex(16)
-        self._renew_at = self._valid_until = 0.0
-        self._stop = threading.Event()
+        self._renew_at = self._stop_at = 0.0
+        self._server = 0
 
     def check(self) -> None:
         # It reads the clock itself: after a pause of the process, it may run before the keeper.
-        if time.monotonic() >= self._valid_until:
-            self._lose("its validity ended")
+        if time.monotonic() >= self._stop_at:
+            self._lose("no renewal in time")
         if self.lost.is_set():
-            raise LockError("the lock is lost")
+            raise LockLostError("the lock is lost")
 
     def _lose(self, reason: str) -> None:
-        if not self.lost.is_set() and not self._stop.is_set():
+        if not self.lost.is_set():
             self.lost.set()
             log(f"lost the lock: {reason}")
 
-    def _accept(self, grant: Json, sent: float) -> None:
-        start, validity = sent + grant["waited_ms"] / 1000, grant["valid_for_ms"] / 1000
-        self._renew_at, self._valid_until = start + validity / 3, start + validity
+    def _call(self, path: str, fields: Json, deadline: float, due: float) -> Answer:
+        """Sends copies to the next servers, from 1 s after the answer is due. The first answer counts."""
+        body = {"name": self._name, "owner": self._owner, **fields}
+        answers: queue.SimpleQueue[Answer] = queue.SimpleQueue()
+        server, send_at = self._server, 0.0
+        while (now := time.monotonic()) < deadline and (path == "release" or not self.lost.is_set()):
+            if now >= send_at:
+                limit = max(0, due - now) + COPY_SECONDS
+                threading.Thread(target=post, args=(server, path, body, limit, answers), daemon=True).start()
+                # At a fixed rate, a balancer that takes turns could send every copy to the same server.
+                server, send_at = server + 1, max(due + 1, now + random.uniform(0.5, 1))
+            with suppress(queue.Empty):
+                answer = answers.get(timeout=min(send_at, deadline) - now)
+                if answer.status not in RETRY:
+                    self._server = answer.server
+                    return answer
+                log(f"retrying {path}: {answer.status or answer.text}")
+                pause = 1 if answer.status == 429 else random.uniform(0.1, 0.5)
+                send_at = min(send_at, time.monotonic() + pause)
+        raise LockError(f"{path}: no answer in time")
 
-    def _acquire(self, wait: int) -> None:
-        body = {"name": self._name, "owner": self._owner, "ttl": f"{self._ttl}s", "wait": f"{wait}s"}
-        limit = wait + CALL_SECONDS
-        grant, sent = call("acquire", body, time.monotonic() + limit, limit, self._stop)
+    def _accept(self, grant: Json, sent: float) -> None:
+        start = sent + grant["waited_ms"] / 1000
+        usable = grant["valid_for_ms"] / 1000 - min(self._ttl / 4, GRACE_SECONDS_MAX)
+        self._renew_at, self._stop_at = start + usable / 3, start + usable
+
+    def _acquire(self, wait: int, label: str | None) -> None:
+        fields = {"ttl": f"{self._ttl}s", "host": socket.gethostname(), "pid": os.getpid(), "label": label}
+        fields["answer_within"] = "1s"
+        end = time.monotonic() + wait
+        while True:
+            now, is_short = time.monotonic(), "answer_within" in fields
+            fields["wait"] = f"{max(0, round((end - now) * 1000))}ms"
+            answer = self._call("acquire", fields, end + CALL_SECONDS, now + 1 if is_short else end)
+            if is_short and answer.status == 400 and "answer_within" in answer.text:
+                del fields["answer_within"]  # A server of 0.1.0 waits in one request.
+            elif answer.status != 202:
+                break
+            elif not json.loads(answer.text)["queued"]:
+                self._server += 1  # Its store does not answer.
+        grant = answer.grant()
         self._owner, self.token = grant["owner"], grant["token"] and int(grant["token"])
-        self._accept(grant, sent)
-        # After a long wait or a late answer, little of the validity is left.
+        self._accept(grant, answer.sent)
+        # After a late answer, little of the validity is left.
         if time.monotonic() >= self._renew_at:
             self._renew(time.monotonic() + self._ttl)
 
     def _renew(self, deadline: float) -> None:
-        body = {"name": self._name, "owner": self._owner, "ttl": f"{self._ttl}s"}
-        grant, sent = call("renew", body, deadline, self._ttl / 6, self._stop)
+        answer = self._call("renew", {"ttl": f"{self._ttl}s"}, deadline, time.monotonic())
+        grant = answer.grant()
         if (grant["token"] and int(grant["token"])) != self.token:
-            raise LockError("its token changed")
-        self._accept(grant, sent)
+            raise LockLostError("its token changed")
+        self._accept(grant, answer.sent)
 
     def _keep(self) -> None:
-        while not self._stop.wait(self._renew_at - time.monotonic()) and not self.lost.is_set():
-            # The time limit of urlopen is for each read, and does not cover a name lookup.
-            end = threading.Timer(self._valid_until - time.monotonic(), self._lose, ["its validity ended"])
-            end.start()
-            try:
-                self._renew(self._valid_until)
-            except Exception as error:
-                return self._lose(str(error))
-            finally:
-                end.cancel()
-
-    def _release(self) -> None:
-        body = {"name": self._name, "owner": self._owner}
-        # If this fails, the lock was not ours, or the TTL frees it.
-        with suppress(LockError):
-            call("release", body, time.monotonic() + CALL_SECONDS, CALL_SECONDS, threading.Event())
+        try:
+            while not self.lost.wait(self._renew_at - time.monotonic()):
+                self._renew(self._stop_at)
+        except Exception as error:  # noqa: BLE001 - Whatever ends the renewals must stop the work.
+            self._lose(str(error))
 
 
 @contextmanager
-def lock(name: str, ttl: int = 30, wait: int = 60) -> Iterator[Lease]:
+def lock(name: str, ttl: int = 30, wait: int = 60, label: str | None = None) -> Iterator[Lease]:
     """Holds the lock for a `with` block. Times are in seconds. Raises LockError unless it was held throughout."""
     lease = Lease(name, ttl)
-    keeper = threading.Thread(target=lease._keep, daemon=True)
     try:
-        lease._acquire(wait)
-        keeper.start()
+        lease._acquire(wait, label)
+        threading.Thread(target=lease._keep, daemon=True).start()
         lease.check()
         yield lease
         lease.check()
     finally:
-        lease._stop.set()
-        if keeper.is_alive():
-            keeper.join(CALL_SECONDS)
+        # This stops the keeper, and work that has outlived the block.
+        lease.lost.set()
         # Also after a failed acquire: a request without an answer may have been granted.
-        lease._release()
+        # If this fails, the TTL frees the lock.
+        with suppress(LockError):
+            lease._call("release", {}, time.monotonic() + CALL_SECONDS, time.monotonic())
 
 
 def main() -> None:
     name = sys.argv[1] if len(sys.argv) > 1 else "report"
+    ttl = int(os.environ.get("CERROJO_TTL_SECONDS", "30"))
     try:
-        with lock(name, ttl=int(os.environ.get("CERROJO_TTL_SECONDS", "30"))) as lease:
+        with lock(name, ttl, label=os.environ.get("CERROJO_LABEL")) as lease:
             # Your work goes here.
             print(f"holding with token {lease.token}", flush=True)
             for line in sys.stdin:

@@ -1,9 +1,11 @@
-//! Runs each program of examples/server through the same trials.
+//! Runs each program of examples/server through the same cases.
 
+mod demo;
+mod faults;
 mod language;
 mod on_a_mock;
-mod on_a_server;
-mod running;
+mod scene;
+mod servers;
 
 use std::{
     any::type_name_of_val,
@@ -12,37 +14,94 @@ use std::{
 
 use libtest_mimic::Trial;
 
-use crate::programs::named;
+use crate::programs::{
+    Needed::{self, Optional, Program},
+    named,
+};
 use language::{Example, LANGUAGES, Language};
+use scene::Scene;
 
-/// The first trial of a language builds its example, and the last one removes it.
+const REDIS: &[Needed] = &[Program("redis-server")];
+const NGINX: &[Needed] = &[Program("nginx")];
+const RELEASED_ON_REDIS: &[Needed] = &[Optional(faults::RELEASED), Program("redis-server")];
+const BOTH: &[Needed] = &[Program("redis-server"), Program("nginx")];
+
+/// The first test of a language builds its example, and the last one removes it.
 type Built = (&'static Language, Arc<OnceLock<Example>>);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let all: Vec<Built> = LANGUAGES.iter().map(|language| (language, Arc::default())).collect();
     let (shell, renewing) = all.split_at(1);
+    let lint = |built: &Built| {
+        test(built, built.0.linters, "passes_its_linters", Example::passes_its_linters)
+    };
     // The longest come first.
     let trials = [
-        each(&all, on_a_server::keeps_its_lock_while_the_server_restarts),
-        each(&all, on_a_server::sees_a_broken_lock_as_lost),
-        each(renewing, on_a_mock::sees_another_token_as_a_loss),
-        each(shell, on_a_server::frees_the_lock_when_it_is_killed),
-        each(&all, on_a_server::signals_the_loss_while_the_server_is_silent),
-        each(renewing, on_a_server::does_no_work_after_a_pause_past_the_validity),
-        each(renewing, on_a_mock::retries_with_one_owner_and_releases_that_of_the_answer),
-        each(renewing, on_a_mock::counts_the_validity_from_before_the_request),
-        each(shell, on_a_mock::sees_another_token_after_connecting_again_as_a_loss),
-        each(&all, on_a_server::two_copies_exclude_each_other),
-        each(&all, on_a_server::sends_its_bearer_token_over_tls),
+        case(shell, &[], faults::holds_for_many_ttls),
+        case(&all, REDIS, faults::outlasts_a_frozen_server_of_two),
+        case(&all, REDIS, faults::outlasts_a_killed_server_of_two),
+        case(&all, REDIS, faults::outlasts_a_cut_off_server_of_two),
+        case(&all, BOTH, faults::outlasts_a_frozen_server_behind_nginx),
+        case(&all, BOTH, faults::outlasts_a_killed_server_behind_nginx),
+        case(&all, BOTH, faults::outlasts_a_cut_off_server_behind_nginx),
+        case(&all, BOTH, faults::outlasts_five_requests_in_a_row_to_a_frozen_server),
+        all.iter().map(lint).collect(),
+        case(&all, &[], faults::keeps_its_lock_while_its_server_restarts),
+        case(&all, &[], faults::waits_and_holds_with_a_round_trip_of_800_ms),
+        case(&all, NGINX, faults::keeps_its_place_for_longer_than_the_idle_limit_of_a_proxy),
+        case(&all, &[Optional(faults::RELEASED)], faults::waits_and_holds_at_a_released_server),
+        case(&all, &[], faults::gives_its_work_time_to_stop_when_its_server_is_killed),
+        case(&all, &[], faults::counts_a_late_answer_or_line_from_its_request),
+        case(&all, REDIS, faults::stops_in_time_when_its_server_is_frozen),
+        case(shell, &[], faults::stops_its_command_in_time_when_it_is_killed),
+        case(&all, &[], faults::stops_before_a_break_at_expiry_frees_the_lock),
+        case(&all, &[], faults::does_no_work_beside_the_next_holder_when_it_is_frozen),
+        case(&all, &[], faults::leaves_the_queue_while_it_is_frozen),
+        case(&all, &[], faults::does_not_work_on_a_grant_that_comes_after_its_end),
+        case(
+            shell,
+            RELEASED_ON_REDIS,
+            faults::does_not_take_a_broken_lock_again_on_a_store_without_tokens,
+        ),
+        case(&all, &[], faults::sees_another_token_as_a_loss),
+        case(&all, &[], faults::wakes_its_work_and_reports_the_loss_after_a_break_now),
+        case(&all, &[], faults::tells_a_taken_lock_from_a_lost_one),
+        case(&all, &[], on_a_mock::retries_at_an_older_server_and_releases_the_owner_of_its_answer),
+        each(&all, demo::runs_its_demo_over_tls_and_never_shows_the_bearer_token),
+        case(shell, &[], faults::stops_its_command_before_it_releases_when_it_is_terminated),
+        case(renewing, &[], faults::signals_and_fails_a_check_after_the_block_before_it_releases),
+        case(&all, &[], faults::finds_its_grant_again_when_the_answer_is_lost),
+        case(&all, &[], faults::copies_take_turns_and_say_who_they_are),
+        case(renewing, &[], faults::is_imported_without_running_its_demo),
     ];
     trials.into_iter().flatten().collect()
 }
 
+/// One test for each language, whose history is judged.
+fn case(
+    languages: &[Built],
+    needs: &[Needed],
+    case: impl Fn(&Scene) + Copy + Send + 'static,
+) -> Vec<Trial> {
+    let play = move |example: &Example| Scene::play(example, case);
+    languages.iter().map(|built| test(built, needs, name_of(&case), play)).collect()
+}
+
 fn each(languages: &[Built], proof: impl Fn(&Example) + Copy + Send + 'static) -> Vec<Trial> {
-    let (_, proved) = type_name_of_val(&proof).rsplit_once("::").unwrap();
-    let trial = |(language, built): Built| {
-        let run = move || proof(built.get_or_init(|| language.build()));
-        named(&format!("examples::{}::{proved}", language.name), language.needs, run)
-    };
-    languages.iter().cloned().map(trial).collect()
+    languages.iter().map(|built| test(built, &[], name_of(&proof), proof)).collect()
+}
+
+fn test(
+    built: &Built,
+    needs: &[Needed],
+    name: &str,
+    proof: impl Fn(&Example) + Send + 'static,
+) -> Trial {
+    let (language, example) = built.clone();
+    let run = move || proof(example.get_or_init(|| language.build()));
+    named(&format!("examples::{}::{name}", language.name), &[language.needs, needs].concat(), run)
+}
+
+fn name_of<T>(function: &T) -> &'static str {
+    type_name_of_val(function).rsplit_once("::").unwrap().1
 }

@@ -19,7 +19,7 @@ use libtest_mimic::Arguments;
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     // Most trials wait for a renewal.
-    arguments.test_threads.get_or_insert(16);
+    arguments.test_threads.get_or_insert(64);
     let trials = [examples::trials(), deployment::trials(), monitoring::trials()];
     libtest_mimic::run(&arguments, trials.into_iter().flatten().collect()).exit_code()
 }

@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use cerrojo_testbed::{Need, need};
+use cerrojo_testbed::need;
 use libtest_mimic::Trial;
 
 /// What a trial needs.
@@ -17,8 +17,10 @@ pub(crate) enum Needed {
     Program(&'static str),
     /// A file that `cargo xtask test` puts below the repository.
     File(&'static str),
-    /// A program that takes too long to install. Without it the trial is always ignored.
-    AtHand(&'static str),
+    /// A file that `cargo xtask test` takes from conda-forge if it finds micromamba. `cargo xtask ci` fails without it.
+    CondaForge(&'static str),
+    /// A file below the repository that only the long tests make.
+    Optional(&'static str),
 }
 
 impl Needed {
@@ -28,7 +30,11 @@ impl Needed {
         match self {
             Self::Program(name) => need(name).is_ignored().then_some(name),
             Self::File(path) => (!is_required && !repository(path).exists()).then_some(path),
-            Self::AtHand(name) => (need(name) != Need::There).then_some(name),
+            Self::CondaForge(path) => (!repository("target/programs/conda").join(path).exists())
+                .then_some(
+                    "tools from conda-forge: install micromamba, and run `cargo xtask test`",
+                ),
+            Self::Optional(path) => (!repository(path).exists()).then_some(path),
         }
     }
 }

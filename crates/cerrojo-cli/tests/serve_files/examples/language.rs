@@ -1,29 +1,34 @@
-//! How each example is built and started.
+//! How each example is built, checked and started.
 
-use std::{fs, path::Path, process::Command};
+use std::{env, fs, path::Path, process::Command};
 
 use cerrojo_testbed::temporary_folder;
 use tempfile::TempDir;
 
 use crate::programs::{
-    Needed::{self, AtHand, File, Program},
+    Needed::{self, CondaForge, File, Program},
     repository, run,
 };
 
-const TSC: &str = "target/peers/node/node_modules/typescript/bin/tsc";
+const HERE: &str = "crates/cerrojo-cli/tests/serve_files/examples";
 
-/// The shell example runs a command. This one behaves like the work of the other examples.
+/// The demo of the shell example runs this command, which behaves like the demos of the others.
 const WORK: &str = r#"echo "holding with token $CERROJO_TOKEN"
 while read -r line; do echo "wrote $line with token $CERROJO_TOKEN"; done"#;
 
+/// Each script runs in a folder that has the example, its worker and the linters' settings.
 pub(crate) struct Language {
     pub(crate) name: &'static str,
     pub(crate) needs: &'static [Needed],
-    file: &'static str,
-    /// Builds in a folder that has the file.
-    compile: fn(&Path),
-    /// A shell command in that folder. `$1` is the lock name, and `$CA` may name an authority to trust.
-    start: &'static str,
+    /// What `lint` needs beside.
+    pub(crate) linters: &'static [Needed],
+    /// The example and its worker.
+    files: [&'static str; 2],
+    build: &'static str,
+    lint: &'static str,
+    /// Starts the demo. `$1` is the lock name, and `$CA` names an authority to trust.
+    demo: &'static str,
+    worker: &'static str,
 }
 
 /// The shell comes first: it alone holds by a connection.
@@ -31,118 +36,164 @@ pub(crate) const LANGUAGES: &[Language] = &[
     Language {
         name: "shell",
         needs: &[Program("bash")],
-        file: "hold.sh",
-        compile: |_| {},
-        start: r#"exec env ${CA:+"CURL_CA_BUNDLE=$CA"} ./hold.sh "$1" sh -c "$WORK""#,
+        linters: &[CondaForge("bin/shellcheck")],
+        files: ["hold.sh", "worker.sh"],
+        build: "",
+        lint: "shellcheck hold.sh",
+        demo: r#"CURL_CA_BUNDLE=$CA exec ./hold.sh "$1" sh -c "$WORK""#,
+        worker: "bash worker.sh",
     },
     Language {
         name: "python",
         needs: &[Program("python3")],
-        file: "lock.py",
-        compile: |_| {},
-        start: r#"exec env ${CA:+"SSL_CERT_FILE=$CA"} python3 lock.py "$1""#,
+        linters: &[File("target/programs/linters/python/mypy")],
+        files: ["lock.py", "worker.py"],
+        build: "",
+        lint: r#""$LINTERS/python/bin/ruff" check lock.py
+"$LINTERS/python/bin/ruff" format --diff lock.py
+PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.py"#,
+        demo: r#"SSL_CERT_FILE=$CA exec python3 lock.py "$1""#,
+        worker: "python3 worker.py",
     },
     Language {
         name: "typescript",
-        needs: &[Program("node"), File(TSC)],
-        file: "lock.mts",
-        compile: typescript,
-        start: r#"exec env ${CA:+"NODE_EXTRA_CA_CERTS=$CA"} node lock.mjs "$1""#,
+        needs: &[Program("node"), File("target/programs/linters/node/node_modules/typescript")],
+        linters: &[],
+        files: ["lock.mts", "worker.mts"],
+        build: r#"ln -s "$LINTERS/node/node_modules" .; node_modules/.bin/tsc"#,
+        lint: "node_modules/.bin/eslint --max-warnings 0 lock.mts",
+        demo: r#"NODE_EXTRA_CA_CERTS=$CA exec node lock.mjs "$1""#,
+        worker: "node worker.mjs",
     },
     Language {
         name: "java",
         needs: &[Program("javac")],
-        file: "Lock.java",
-        compile: |folder| {
-            shell(folder, "javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror Lock.java");
-        },
-        start: r#"[ -z "$CA" ] || [ -e "$CA.p12" ] ||
+        linters: &[],
+        files: ["Lock.java", "Worker.java"],
+        build: "javac -J-XX:TieredStopAtLevel=1 Lock.java Worker.java",
+        lint: "javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Xdoclint:all,-missing -Werror -d linted Lock.java",
+        demo: r#"[ -e "$CA.p12" ] ||
   keytool -importcert -noprompt -file "$CA" -keystore "$CA.p12" -storepass changeit
-exec java ${CA:+"-Djavax.net.ssl.trustStore=$CA.p12" -Djavax.net.ssl.trustStorePassword=changeit} \
+exec java "-Djavax.net.ssl.trustStore=$CA.p12" -Djavax.net.ssl.trustStorePassword=changeit \
   -XX:TieredStopAtLevel=1 -cp . Lock "$1""#,
+        worker: "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -XX:-UsePerfData -cp . Worker",
     },
     Language {
         name: "go",
-        needs: &[AtHand("go")],
-        file: "lock.go",
-        compile: go,
-        start: r#"exec env ${CA:+"SSL_CERT_FILE=$CA"} ./lock "$1""#,
+        needs: &[CondaForge("bin/go")],
+        linters: &[],
+        files: ["lock.go", "worker.go"],
+        build: r"go telemetry off
+printf 'module example\ngo 1.19\n' >go.mod
+mkdir lock worker out
+sed 's/^package main$/package lock/' lock.go >lock/lock.go
+mv worker.go worker
+go build -ldflags=-w -o out . ./worker",
+        lint: r#"gofmt -d lock.go; [ -z "$(gofmt -l lock.go)" ]; go vet ."#,
+        demo: r#"SSL_CERT_FILE=$CA exec out/example "$1""#,
+        worker: "out/worker",
     },
     Language {
         name: "csharp",
-        needs: &[AtHand("dotnet")],
-        file: "Lock.cs",
-        compile: csharp,
-        start: r#"exec env ${CA:+"SSL_CERT_FILE=$CA"} dotnet out/Lock.dll "$1""#,
+        needs: &[CondaForge("lib/dotnet/dotnet")],
+        linters: &[],
+        files: ["Lock.cs", "Worker.cs"],
+        build: r#"mkdir Demo Worker
+cp Lock.cs Demo; cp Lock.cs Worker.cs Worker
+echo '<Project Sdk="Microsoft.NET.Sdk"/>' | tee Demo/Demo.csproj >Worker/Worker.csproj
+build='dotnet build --disable-build-servers -warnaserror --source . --output out'
+$build Worker -p:RunAnalyzers=false
+$build Demo"#,
+        // The build of the demo has run the analyzers, and a warning has failed it.
+        lint: "",
+        demo: r#"SSL_CERT_FILE=$CA exec dotnet out/Demo.dll "$1""#,
+        worker: "dotnet out/Worker.dll",
     },
 ];
 
 pub(crate) struct Example {
+    language: &'static Language,
     folder: TempDir,
-    start: &'static str,
 }
 
 impl Language {
-    pub(crate) fn build(&self) -> Example {
+    pub(crate) fn build(&'static self) -> Example {
         let folder = temporary_folder("example-").unwrap();
-        let source = repository("examples/server").join(self.file);
-        fs::copy(source, folder.path().join(self.file)).unwrap();
-        (self.compile)(folder.path());
-        Example { folder, start: self.start }
+        let [example, worker] = self.files;
+        let settings = fs::read_dir(repository(HERE).join("linters")).unwrap();
+        let sources = [
+            repository("examples/server").join(example),
+            repository(HERE).join("workers").join(worker),
+        ];
+        for file in settings.map(|entry| entry.unwrap().path()).chain(sources) {
+            fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
+        }
+        let example = Example { language: self, folder };
+        example.run_tools(self.build);
+        example
     }
 }
 
 impl Example {
     /// Whether it ends its work by a signal. The work of the others checks before each step.
-    pub(crate) fn ends_its_work(&self) -> bool {
-        self.start.contains("$WORK")
+    pub(crate) fn runs_a_command(&self) -> bool {
+        self.language.name == "shell"
+    }
+
+    pub(crate) fn passes_its_linters(&self) {
+        self.run_tools(self.language.lint);
     }
 
     /// Its stderr goes to its stdout.
-    pub(crate) fn command(&self, url: &str, name: &str, ttl_seconds: u64) -> Command {
+    pub(crate) fn demo(&self, name: &str) -> Command {
+        let mut command = self.shell(&format!("exec 2>&1\n{}", self.language.demo));
+        command.arg(name).env("WORK", WORK);
+        command
+    }
+
+    /// It appends its stdout to the file `$EVENTS`, and its stderr to `$ERRORS`.
+    pub(crate) fn worker(&self) -> Command {
+        self.shell(&format!(r#"exec {} "$@" >>"$EVENTS" 2>>"$ERRORS""#, self.language.worker))
+    }
+
+    /// The tools download nothing, report nothing, and leave no process behind.
+    fn run_tools(&self, script: &str) {
+        let mut command = self.shell(r#"exec sh -ec "$1""#);
+        command.arg(script).env("LINTERS", repository("target/programs/linters"));
+        // The cache stays, because Go first compiles its standard library.
+        command.env("GOCACHE", Path::new(env!("CARGO_TARGET_TMPDIR")).join("go"));
+        command.envs(["XDG_CONFIG_HOME", "DOTNET_CLI_HOME"].map(|name| (name, self.folder.path())));
+        run(command.env_remove("GOROOT").envs([
+            ("GOPROXY", "off"),
+            ("GOTOOLCHAIN", "local"),
+            // Without optimisation, the standard library takes a third less time.
+            ("GOFLAGS", "-buildvcs=false '-gcflags=all=-N -l -dwarf=false'"),
+            ("GOGC", "400"),
+            ("CGO_ENABLED", "0"),
+            ("DOTNET_CLI_TELEMETRY_OPTOUT", "1"),
+            ("DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE", "true"),
+            ("DOTNET_GENERATE_ASPNET_CERTIFICATE", "false"),
+            ("DOTNET_NOLOGO", "1"),
+            ("DOTNET_SYSTEM_GLOBALIZATION_INVARIANT", "1"),
+            ("DOTNET_TieredPGO", "0"),
+        ]));
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let conda = repository("target/programs/conda");
+        let path = env::var_os("PATH").unwrap();
+        let path = [conda.join("bin"), conda.join("lib/dotnet")]
+            .into_iter()
+            .chain(env::split_paths(&path));
         let mut command = Command::new("sh");
-        command.args(["-c", &format!("exec 2>&1\n{}", self.start), "example", name]);
-        command.env("CERROJO_URL", url).env("CERROJO_TTL_SECONDS", ttl_seconds.to_string());
+        command.args(["-c", script, "example"]).env("PATH", env::join_paths(path).unwrap());
         command.envs([
-            ("WORK", WORK),
-            ("CA", ""),
             ("no_proxy", "127.0.0.1"),
             ("LC_ALL", "C.UTF-8"),
+            // .NET would leave sockets behind when it is killed.
+            ("DOTNET_EnableDiagnostics", "0"),
         ]);
         command.env_remove("CERROJO_BEARER").current_dir(self.folder.path());
         command
     }
-}
-
-fn shell(folder: &Path, script: &str) {
-    run(Command::new("sh").args(["-c", script]).current_dir(folder));
-}
-
-/// `erasableSyntaxOnly` proves that a newer Node.js runs the file as it is.
-fn typescript(folder: &Path) {
-    let options = "--strict --erasableSyntaxOnly --skipLibCheck --module nodenext --lib es2022";
-    let mut tsc = Command::new("node");
-    tsc.arg(repository(TSC)).args(options.split(' ')).args(["--types", "node", "--typeRoots"]);
-    tsc.arg(repository("target/peers/node/node_modules/@types"));
-    run(tsc.arg("lock.mts").current_dir(folder));
-}
-
-/// The cache stays, because a newer Go first compiles its standard library.
-fn go(folder: &Path) {
-    let cache = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go");
-    run(Command::new("go").args(["build", "lock.go"]).env("GOCACHE", cache).current_dir(folder));
-}
-
-/// The project needs nothing from a registry, and the build leaves no process behind.
-fn csharp(folder: &Path) {
-    let project = r#"<Project Sdk="Microsoft.NET.Sdk"><PropertyGroup>
-  <TargetFramework>net$(BundledNETCoreAppTargetFrameworkVersion)</TargetFramework>
-  <OutputType>Exe</OutputType><UseAppHost>false</UseAppHost><NuGetAudit>false</NuGetAudit>
-  <ImplicitUsings>enable</ImplicitUsings><Nullable>enable</Nullable>
-</PropertyGroup></Project>"#;
-    fs::write(folder.join("Lock.csproj"), project).unwrap();
-    let quiet = r#"DOTNET_CLI_HOME="$PWD" DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 \
-DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE=true DOTNET_GENERATE_ASPNET_CERTIFICATE=false"#;
-    let build = "dotnet build --disable-build-servers -warnaserror --source . --output out";
-    shell(folder, &format!("{quiet} {build}"));
 }

@@ -1,0 +1,53 @@
+//! The examples as programs of their own.
+
+use std::process::Command;
+
+use cerrojo_testbed::Process;
+use cerrojo_trials::{LONG, block_until};
+
+use super::{language::Example, scene::NAME};
+use crate::{
+    api::{Api, serve},
+    secrets::{FIRST, Secrets},
+};
+
+pub(crate) fn runs_its_demo_over_tls_and_never_shows_the_bearer_token(example: &Example) {
+    let secrets = Secrets::new();
+    let [cert, key, clients] =
+        ["tls.crt", "tls.key", "clients.toml"].map(|name| secrets.path(name));
+    let (server, _) = serve(&["--tls-cert", &cert, "--tls-key", &key, "--tokens", &clients]);
+    let api = Api::with_tls(&server, &secrets).bearer(FIRST[0]);
+    let demo = |bearer: &str| {
+        let mut command = example.demo(NAME);
+        command.env("CA", secrets.path("ca.crt")).env("CERROJO_BEARER", bearer);
+        command.envs([("CERROJO_TTL_SECONDS", "600"), ("CERROJO_LABEL", "demo")]);
+        start(command.env("CERROJO_URL", server.url()))
+    };
+
+    // As an editor on Windows saves it.
+    let known = demo(&format!("\u{feff}{} \r\n", FIRST[0]));
+    block_until("the grant", || api.about("/v1/lock", NAME)["label"] == "demo");
+    let lock = api.about("/v1/lock", NAME);
+    let (code, said) = finish(known);
+    let token = lock["token"].as_str().unwrap();
+    let work = format!("holding with token {token}\nwrote hello with token {token}");
+    assert!(code == Some(0) && said.contains(&work), "{code:?}: {said}");
+    assert_eq!(api.about("/v1/lock", NAME)["held"], false);
+
+    let (code, said) = finish(demo("s3cr3t\ns3cr3t\r"));
+    assert!(code == Some(1) && said.contains("unauthenticated"), "{code:?}: {said}");
+    assert!(!said.contains("s3cr3t") && !said.contains("holding"), "{said}");
+}
+
+fn start(command: &mut Command) -> Process {
+    Process::spawn(command).unwrap()
+}
+
+/// Types one line, and returns the exit code and all that the demo has said.
+fn finish(mut demo: Process) -> (Option<i32>, String) {
+    // It may have ended.
+    drop(demo.say("hello"));
+    demo.hang_up();
+    let said = demo.rest(LONG).unwrap().join("\n");
+    (demo.wait(LONG).unwrap().code(), said)
+}
