@@ -1,6 +1,6 @@
 //! What the tests need beside a Rust toolchain, and how to get it.
 
-mod conda;
+pub(crate) mod conda;
 mod promtool;
 
 use std::{

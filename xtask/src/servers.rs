@@ -9,6 +9,7 @@ use std::{
 
 use crate::{
     files,
+    needs::conda,
     process::{self, Outcome},
     programs::{self, Program},
 };
@@ -115,7 +116,9 @@ impl Server {
         }
         files::clear(&folder)?;
         match self.origin {
-            Origin::CondaForge(package) => conda_forge(&format!("{package}={version}"), &folder)?,
+            Origin::CondaForge(package) => {
+                conda::create(&folder, &[&format!("{package}={version}")])?;
+            }
             Origin::DebianUnstable(package) => unstable(package, &folder)?,
         }
         if self.name == "valkey" {
@@ -133,20 +136,6 @@ fn class_path(folder: &Path) -> OsString {
     let jars = ["zookeeper-jute.jar", "zookeeper.jar"];
     let jars = jars.map(|name| folder.join("usr/share/java").join(name).into_os_string());
     jars.join(OsStr::new(":"))
-}
-
-fn conda_forge(package: &str, folder: &Path) -> Outcome {
-    if Command::new("micromamba").arg("--version").output().is_err() {
-        return Err(format!(
-            "not run: {package} comes from conda-forge, which needs `micromamba` on the PATH; \
-             see https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html"
-        ));
-    }
-    // It refuses a folder that it has not made.
-    fs::remove_dir(folder).map_err(|e| said(folder, &e))?;
-    let mut create = Command::new("micromamba");
-    create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);
-    process::run(create.arg("--prefix").arg(folder).arg(package))
 }
 
 /// Unpacked from Debian's next release, with package lists of their own: nothing is installed.
