@@ -6,6 +6,7 @@
 #![cfg(target_os = "linux")]
 
 mod driver;
+mod linters;
 mod servers;
 
 use std::{
@@ -35,7 +36,7 @@ fn main() -> ExitCode {
         let trial = Trial::test(name.clone(), move || Ok(driver.lock().unwrap().run(&name)?));
         trial.with_ignored_flag(!missing.is_empty())
     });
-    libtest_mimic::run(&arguments, trials.collect()).exit_code()
+    libtest_mimic::run(&arguments, trials.chain([linters::trial()]).collect()).exit_code()
 }
 
 fn missing() -> Vec<&'static str> {

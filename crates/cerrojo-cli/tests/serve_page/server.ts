@@ -9,6 +9,7 @@ import { order } from "./orders.ts";
 
 export type Client = { name: string; rights: string[]; prefixes?: string[] };
 export type Grant = { name: string; owner: string; token: string | null };
+type Lock = { held: boolean; broken: boolean; held_for_ms: number };
 export type Fields = Record<string, string | number | boolean>;
 
 const CLIENTS_FILE = `${tmpdir()}/clients.toml`;
@@ -56,7 +57,7 @@ export class Server {
   /** Returns once the lock is clearly older than the next one. */
   async acquireApart(name: string, fields: Fields = {}): Promise<Grant> {
     const grant = await this.acquire(name, fields);
-    await eventually(async () => (await this.#ask(`lock?${new URLSearchParams({ name })}`)).held_for_ms >= 100, true);
+    await eventually(async () => (await this.#ask<Lock>(`lock?${new URLSearchParams({ name })}`)).held_for_ms >= 100, true);
     return grant;
   }
 
@@ -70,7 +71,7 @@ export class Server {
 
   /** Returns once the waiter is in the queue. It leaves when the result is called. */
   async enqueue(name: string, fields: Fields): Promise<() => void> {
-    const count = async () => (await this.#ask(`waiters?${new URLSearchParams({ name })}`)).waiters.length;
+    const count = async () => (await this.#ask<{ waiters: unknown[] }>(`waiters?${new URLSearchParams({ name })}`)).waiters.length;
     const [before, wait] = [await count(), new AbortController()];
     this.#ask("acquire", { method: "POST", body: JSON.stringify({ name, ttl: "1h", ...fields }), signal: wait.signal }).catch(() => {});
     await eventually(count, before + 1);
@@ -78,15 +79,15 @@ export class Server {
   }
 
   async state(name: string): Promise<"free" | "held" | "broken"> {
-    const { held, broken } = await this.#ask(`lock?${new URLSearchParams({ name })}`);
+    const { held, broken } = await this.#ask<Lock>(`lock?${new URLSearchParams({ name })}`);
     return broken ? "broken" : held ? "held" : "free";
   }
 
-  post(request: string, fields: Fields): Promise<any> {
+  post<Answer>(request: string, fields: Fields): Promise<Answer> {
     return this.#ask(request, { method: "POST", body: JSON.stringify(fields) });
   }
 
-  async #ask(path: string, options: RequestInit = {}): Promise<any> {
+  async #ask<Answer>(path: string, options: RequestInit = {}): Promise<Answer> {
     // A kept connection would not survive a restart.
     const answer = await fetch(`${this.url}/v1/${path}`, { ...options, headers: { ...this.#headers, connection: "close" } });
     const text = await answer.text();

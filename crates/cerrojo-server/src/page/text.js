@@ -21,7 +21,7 @@ function fill(parent, ...children) {
 }
 
 /** Characters that hide or reorder text. Joiners and variation selectors are part of emoji and of many scripts. */
-const UNSEEN = /(^ | $|(?!(?<=[^\0-\x7f])[\u200c\u200d\ufe0f])[\p{Cc}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}])/u;
+const UNSEEN = /(^ | $|(?!(?<=[^\0-\x7f])(?:\u200c|\u200d|\ufe0f))[\p{Cc}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}])/u;
 
 /** A user's text, which cannot reorder its neighbours or pass for another text. @type {(text: string) => HTMLElement} */
 function verbatim(text) {
