@@ -54,11 +54,11 @@ impl Open {
         self.signals.load(Ordering::SeqCst) & signal as u8 != 0
     }
 
-    async fn wait_for(&self, signal: Signal) {
+    async fn wait_for(&self, signals: &[Signal]) {
         loop {
             // Made before the check, so that no signal is missed.
             let signalled = self.signalled.notified();
-            if self.has(signal) {
+            if signals.iter().any(|signal| self.has(*signal)) {
                 return;
             }
             signalled.await;
@@ -92,7 +92,7 @@ impl Owners {
         let turn = Turn { owners: self.clone(), owner, open };
         let Some(earlier) = earlier else { return Ok((turn, None)) };
         earlier.give(Signal::Replaced);
-        earlier.wait_for(Signal::Ended).await;
+        earlier.wait_for(&[Signal::Ended]).await;
         Ok((turn, earlier.wait.lock().take()))
     }
 
@@ -117,7 +117,7 @@ impl Owners {
         let is_waiting = |open: &Arc<Open>| open.name == *name && !open.has(Signal::Answered);
         let Some(open) = open.filter(is_waiting) else { return false };
         open.give(Signal::Cancelled);
-        open.wait_for(Signal::Answered).await;
+        open.wait_for(&[Signal::Answered]).await;
         true
     }
 
@@ -136,12 +136,17 @@ impl Turn {
         self.owner
     }
 
-    pub(crate) async fn cancelled(&self) {
-        self.open.wait_for(Signal::Cancelled).await;
+    /// Ready when the wait is cancelled, or the request is replaced.
+    pub(crate) fn interrupted(&self) -> impl Future<Output = ()> {
+        self.open.wait_for(&[Signal::Cancelled, Signal::Replaced])
+    }
+
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.open.has(Signal::Replaced)
     }
 
     pub(crate) async fn replaced(&self) {
-        self.open.wait_for(Signal::Replaced).await;
+        self.open.wait_for(&[Signal::Replaced]).await;
     }
 
     /// Only for a request that is replaced.

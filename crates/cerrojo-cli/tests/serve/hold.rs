@@ -32,7 +32,10 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn the_server_renews_and_says_so() {
     let (_server, client) = serve(&[]);
     let (mut hold, grant) = client.hold(&json!({"name": "x", "ttl": "15s"}));
-    assert_fields(&grant, "event name owner share token store_id ttl_ms valid_for_ms waited_ms");
+    assert_fields(
+        &grant,
+        "event name owner share token store_id version ttl_ms valid_for_ms waited_ms",
+    );
     let held = hold.expect("held");
     assert_fields(&held, "event name valid_for_ms waited_ms");
     assert!(held["name"] == "x" && held["valid_for_ms"].as_u64().unwrap() < 15_000);

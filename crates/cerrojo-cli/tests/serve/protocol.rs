@@ -9,7 +9,7 @@ use crate::rig::{
     trial,
 };
 
-const GRANT: &str = "name owner share token store_id ttl_ms valid_for_ms waited_ms";
+const GRANT: &str = "name owner share token store_id version ttl_ms valid_for_ms waited_ms";
 const HOLDER: &str =
     "name held owner share token host pid label held_for_ms ends_in_ms broken kept_until_ms awaits";
 

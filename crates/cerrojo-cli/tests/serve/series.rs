@@ -45,6 +45,7 @@ pub(crate) fn serve_one_owner(first: &LockServer, clients: [&Client; 2]) {
         scope.spawn(|| a_request_at_two_servers_gets_one_share(pair, share));
         scope.spawn(|| a_removed_waiter_hears_of_it(pair));
         scope.spawn(|| an_owner_with_the_holders_first_digits_waits(pair));
+        scope.spawn(|| a_late_release_leaves_a_renewed_lease_alone(pair));
         scope.spawn(|| a_hold_that_has_gone_on_elsewhere_releases_nothing(pair));
         scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "exclusive"));
         scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "shared"));
@@ -93,7 +94,6 @@ fn waiters(client: &Client, name: &str) -> Vec<Value> {
     client.get(&format!("/v1/waiters?name={name}")).ok()["waiters"].as_array().unwrap().clone()
 }
 
-// Proves: dead-waiters
 fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
     let (name, [first, second]) = (format!("kept-{}", share.len()), pair.clients);
     let (holder, ours) = (first.take(&name), asking(&name, share));
@@ -126,7 +126,6 @@ fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
     first.release(&later.answer().ok()).ok();
 }
 
-// Proves: dead-waiters
 fn a_writer_that_stops_asking_keeps_no_reader_out(pair: Pair<'_>) {
     let [first, second] = pair.clients;
     let reading = json!({"name": "behind", "share": "shared", "ttl": "10m"});
@@ -137,7 +136,6 @@ fn a_writer_that_stops_asking_keeps_no_reader_out(pair: Pair<'_>) {
 }
 
 /// Its last request is still open when its turn comes.
-// Proves: dead-waiters
 fn a_waiter_that_stops_asking_is_not_granted_its_ttl(pair: Pair<'_>) {
     let [first, second] = pair.clients;
     let (holder, ours) = (first.take("frozen"), asking("frozen", "exclusive"));
@@ -157,7 +155,6 @@ fn a_waiter_that_stops_asking_is_not_granted_its_ttl(pair: Pair<'_>) {
     second.release(&next.answer().ok()).ok();
 }
 
-// Proves: unknown-outcome
 fn a_request_at_two_servers_gets_one_share(pair: Pair<'_>, share: &str) {
     let [first, _] = pair.clients;
     for is_held in [false, true].repeat(4) {
@@ -214,6 +211,35 @@ fn an_owner_with_the_holders_first_digits_waits(pair: Pair<'_>) {
     first.release(&holder).ok();
 }
 
+fn a_late_release_leaves_a_renewed_lease_alone(pair: Pair<'_>) {
+    let [first, second] = pair.clients;
+    for (share, client) in [("exclusive", first), ("exclusive", second), ("shared", first)] {
+        let grant =
+            first.post("acquire", &json!({"name": "late", "ttl": "10m", "share": share})).ok();
+        let release = |version: &Value| {
+            client.post(
+                "release",
+                &json!({"name": "late", "owner": grant["owner"], "version": version}),
+            )
+        };
+        // Redlock has no versions.
+        if !grant["version"].is_null() {
+            second.renew(&grant).ok();
+            let stays = release(&grant["version"]).ok();
+            assert!(stays["released"] == false && stays["version"] != grant["version"], "{stays}");
+            first.attempt("late").problem(409, "contended");
+        }
+        let mut version = second.renew(&grant).ok()["version"].take();
+        // On etcd and ZooKeeper, the first server may move the lease meanwhile.
+        until("it is released", || {
+            let mut answer = release(&version).ok();
+            version = answer["version"].take();
+            answer["released"] == true
+        });
+        release(&grant["version"]).problem(410, "lost");
+    }
+}
+
 /// Closes the hold, after so many lines. Returns the outcome that its server logs.
 fn close_after(pair: Pair<'_>, mut hold: Stream, lines: usize, name: &str) -> Value {
     (0..lines).for_each(|_| drop(hold.expect("held")));
@@ -226,7 +252,6 @@ fn close_after(pair: Pair<'_>, mut hold: Stream, lines: usize, name: &str) -> Va
 }
 
 /// With two lines between the client's renewal and the close, the server has renewed the lease itself since.
-// Proves: owner-only
 fn a_hold_that_has_gone_on_elsewhere_releases_nothing(pair: Pair<'_>) {
     let go_on_at = |client: &Client, lines| {
         let name = format!("elsewhere-{}", OwnerId::random().short());
@@ -251,6 +276,7 @@ fn a_hold_that_only_its_server_has_renewed_is_released(pair: Pair<'_>, share: &s
     assert_eq!(pair.clients[1].look(&name)["held"], false);
 }
 
+// Proves: dead-waiters, owner-only, unknown-outcome
 fn two_servers_on_the_embedded_store_serve_one_owner() {
     let (server, first) = serve(&[]);
     let (_other, second) = beside(&server);
@@ -265,6 +291,7 @@ fn a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing() {
     let ((server, first), (_other, second)) = (serve_on(&store), serve_on(&store));
     let pair = Pair { log: &server.log_file(), clients: [&first, &second] };
     thread::scope(|scope| {
+        scope.spawn(|| a_late_release_leaves_a_renewed_lease_alone(pair));
         scope.spawn(|| a_hold_that_has_gone_on_elsewhere_releases_nothing(pair));
         scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "exclusive"));
         scope.spawn(|| a_hold_that_only_its_server_has_renewed_is_released(pair, "shared"));

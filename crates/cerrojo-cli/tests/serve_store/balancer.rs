@@ -32,6 +32,7 @@ pub(crate) fn theme() -> Theme {
     let (postgres, mut trials) = (Arc::<Shared<PostgresServer>>::default(), Vec::new());
     for way in [Way::Named, Way::Nginx] {
         for fault in [Fault::Frozen, Fault::Killed, Fault::CutOff, Fault::Silenced] {
+            // Proves: short-outage
             let (name, postgres) = ("holders_and_newcomers_outlast_one_server", postgres.clone());
             let name = format!("{name}::{way:?}_{fault:?}").to_lowercase();
             let proof = move || holders_and_newcomers_outlast_one_server(postgres, way, fault);
@@ -45,10 +46,7 @@ pub(crate) fn theme() -> Theme {
         self::a_grant_that_comes_after_the_release_is_released_too,
     });
     let is_ignored = need("nginx").is_ignored() || need("postgres").is_ignored();
-    Theme::waiting(
-        "balancer",
-        trials.into_iter().map(|it| it.with_ignored_flag(is_ignored)),
-    )
+    Theme::waiting("balancer", trials.into_iter().map(|it| it.with_ignored_flag(is_ignored)))
 }
 
 /// The first server reaches the store through `to_store`.
@@ -93,7 +91,6 @@ impl Site {
 }
 
 /// Each client has a locker of its own, as each `cerrojo run` has. A newcomer makes one attempt, which ends within a call's limit.
-// Proves: unknown-outcome
 async fn holders_and_newcomers_outlast_one_server(
     postgres: Arc<Shared<PostgresServer>>,
     way: Way,

@@ -19,6 +19,7 @@ pub(crate) fn theme() -> Theme {
         self::a_lost_answer_finds_the_same_grant_through_another_server,
         self::a_late_answer_counts_from_its_request,
         self::a_late_acquire_that_is_given_up_frees_nothing,
+        self::a_late_release_leaves_a_lease_that_was_renewed_since,
         self::a_late_break_leaves_the_next_holder_alone,
         self::a_server_on_another_store_is_a_loss,
     };
@@ -141,6 +142,29 @@ async fn a_late_acquire_that_is_given_up_frees_nothing() -> Outcome {
     until("the late request has ended", async || Ok(proxy.counts()?.connections_open == 0)).await?;
     assert_eq!(kind(direct.acquire("job").wait(millis(500)).await), Some(ErrorKind::Contended));
     assert_eq!(direct.holder("job").await?.and_then(|it| it.token), Some(guard.token().get()));
+    Ok(())
+}
+
+// Proves: unknown-outcome
+async fn a_late_release_leaves_a_lease_that_was_renewed_since() -> Outcome {
+    let server = server(&[])?;
+    let (proxy, direct) = (proxy(&server)?, locker(server.url()).await?);
+    let locks = locker(&format!("http://{}?call_limit_ms=60000", proxy.address())).await?;
+    let guard = locks.acquire("job").ttl(ttl(600_000)).await?;
+    let (name, owner, sent) =
+        (guard.name().clone(), guard.owner(), proxy.counts()?.to_server.arrived);
+    proxy.hold(Direction::ToServer)?;
+    proxy.hold(Direction::ToClient)?;
+    let releasing = tokio::spawn(guard.release());
+    eventually("it is on its way", || Ok(proxy.counts()?.to_server.arrived > sent)).await?;
+    direct.renew(&name, owner, ttl(600_000)).await?;
+    proxy.flow(Direction::ToServer)?;
+    eventually("it has arrived", || Ok(server.log().contains(r#""request":"release""#))).await?;
+    assert!(direct.holder("job").await?.is_some());
+    // A client that hears of the renewal still means to release.
+    proxy.heal()?;
+    soon("the release", releasing).await???;
+    assert!(direct.holder("job").await?.is_none());
     Ok(())
 }
 

@@ -76,6 +76,10 @@ pub(crate) fn set_ups() -> Suite {
 }
 
 impl HttpHarness {
+    fn has_nginx(&self) -> bool {
+        matches!(self.set_up, SetUp::Nginx | SetUp::NginxEtcd)
+    }
+
     /// The URL ends where the name of a case's own part follows.
     fn start_store(&self) -> io::Result<Store> {
         Ok(match self.set_up {
@@ -115,7 +119,7 @@ impl HttpHarness {
     async fn start(&self) -> io::Result<HttpInstance> {
         let certificates = matches!(self.set_up, SetUp::Tls).then(Certificates::new).transpose()?;
         let server = self.start_server(certificates.as_ref()).await?;
-        let (proxy, servers) = if matches!(self.set_up, SetUp::Nginx | SetUp::NginxEtcd) {
+        let (proxy, servers) = if self.has_nginx() {
             let second = site::beside(&server)?;
             let nginx = Nginx::before(&[server.address(), second.address()])?;
             (Proxy::start(nginx.port())?, (Some(nginx), vec![server, second]))
@@ -171,7 +175,8 @@ impl Harness for HttpHarness {
             .with(Capability::Permits)
             .with_ttls(ttl_min.unwrap_or(Ttl::MIN), ttl_max.unwrap_or(Ttl::MAX))
             // A connection that was given up stays for its open requests. With the proxy's, each has three descriptors.
-            .with_descriptors_max(24)
+            // Without HTTP/2, each of a thousand waiters has a connection, and so has a copy of its request.
+            .with_descriptors_max(if self.has_nginx() { 3 * 2_000 } else { 24 })
     }
 
     async fn fresh(&self) -> Result<HttpInstance> {

@@ -50,7 +50,7 @@ async fn hand_out(
     drop(caller);
     if is_gone && origin == OwnerOrigin::New {
         // Nobody knows the owner id. If this fails, the TTL frees the lock.
-        drop(lease::end(&state, &name, terms.owner).await);
+        drop(lease::end(&state, (&name, terms.owner), None).await);
     } else if let Some(kept) = unkept {
         settle(kept.lease).await;
     } else if is_in_session {

@@ -155,6 +155,7 @@ impl Acquisition {
             share: lease.share(),
             token: lease.token(),
             store_id: lease.store_id(),
+            version: lease.version(),
             ttl: lease.ttl(),
             valid_until: lease.valid_until(),
         };
@@ -247,8 +248,10 @@ impl Acquisition {
         Err(tokio::select! {
             biased;
             answer = &mut wait.answer => return Ok(answer),
-            () = turn.replaced() => Interruption::Replaced,
-            () = turn.cancelled() => Interruption::Cancelled,
+            () = turn.interrupted() => match turn.is_replaced() {
+                true => Interruption::Replaced,
+                false => Interruption::Cancelled,
+            },
             () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
             () = retired(wait.lockers.clone(), &wait.locker) => Interruption::Retired,
             () = away => Interruption::ClientAway,

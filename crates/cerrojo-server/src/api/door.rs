@@ -128,7 +128,11 @@ async fn finish(
     }
     if let Some(mut reporting) = reporting {
         let kind = response.extensions().get::<Kind>();
-        let success = if response.status() == StatusCode::ACCEPTED { NOT_YET } else { "ok" };
+        let success = if response.status() == StatusCode::ACCEPTED {
+            NOT_YET
+        } else {
+            reporting.report.success()
+        };
         reporting.outcome = kind.map_or(success, |kind| kind.describe().0);
     }
     // No cache may keep an owner id, and no browser may take a user's text for HTML.

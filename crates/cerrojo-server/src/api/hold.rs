@@ -182,7 +182,8 @@ impl Hold {
 
     async fn release(self) -> &'static str {
         let lease = (&self.name, self.terms.owner);
-        outcome(&lease::recorded(&self.caller.state, lease, self.guard.release()).await)
+        let release = async { self.guard.release().await.map(|()| None) };
+        outcome(&lease::recorded(&self.caller.state, lease, release).await.map(drop))
     }
 
     /// A broken lock stays held for as long as the client may rely on it, so that it can stop its work.

@@ -1,6 +1,6 @@
 //! The requests that name a lease by its owner id: `renew`, `downgrade`, `activity`, `release` and `cancel`.
 
-use cerrojo::{ErrorKind, FencingToken, HolderInfo, LockName, OwnerId, Share};
+use cerrojo::{Delegated, ErrorKind, FencingToken, HolderInfo, LockName, OwnerId, Share};
 
 use super::{caller::Caller, json::Json};
 use crate::{
@@ -9,10 +9,11 @@ use crate::{
     protocol::{
         Problem,
         answers::{Cancelled, Described, Downgraded, Grant, Released, Terms},
-        requests::{ActivityRequest, OwnerRequest, RenewRequest},
+        requests::{ActivityRequest, OwnerRequest, ReleaseRequest, RenewRequest},
         values,
     },
     state::State,
+    wait::settle,
 };
 
 fn named(caller: &Caller, name: &str, owner: &str) -> Result<(LockName, OwnerId), Problem> {
@@ -41,7 +42,8 @@ pub(super) async fn renew(
         }
         caller.note((&name, owner), valid_until, None);
         caller.state.events.renewed(&name, owner.short(), valid_until);
-        let terms = Terms { owner, share, token, store_id, ttl, valid_until };
+        let terms =
+            Terms { owner, share, token, store_id, version: renewed.version(), ttl, valid_until };
         Ok(Json(Grant::new(&name, &terms, caller.report.received)))
     };
     caller.finish(work).await
@@ -86,18 +88,23 @@ pub(super) async fn activity(
 
 /// Release a lock
 ///
-/// It also ends the owner's wait at this server.
-#[cfg_attr(test, utoipa::path(post, path = "/v1/release", request_body = OwnerRequest,
-    responses((status = 200, description = "The lock is released.", body = Released))))]
+/// It also takes the owner out of the queue.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/release", request_body = ReleaseRequest,
+    responses((status = 200, description = "The lock is released, unless it has another `version`.", body = Released))))]
 pub(super) async fn release(
     caller: Caller,
-    Json(fields): Json<OwnerRequest>,
+    Json(fields): Json<ReleaseRequest>,
 ) -> Result<Json<Released>, Problem> {
     let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
+    let version = fields.version.as_deref().map(values::version).transpose()?;
     let work = async move |caller: Caller| {
         caller.state.owners.cancel(&name, owner).await;
-        end(&caller.state, &name, owner).await?;
-        Ok(Json(Released { name: fields.name, released: true }))
+        let present = end(&caller.state, (&name, owner), version).await?;
+        if present.is_some() {
+            caller.report.set_success("changed");
+        }
+        let version = present.map(|version| version.to_string());
+        Ok(Json(Released { name: fields.name, released: version.is_none(), version }))
     };
     caller.finish(work).await
 }
@@ -116,29 +123,56 @@ pub(super) async fn cancel(
     Ok(Json(Cancelled { name: fields.name, cancelled }))
 }
 
-/// Releases with the lease if this server has it, and otherwise by the owner id.
-pub(super) async fn end(state: &State, name: &LockName, owner: OwnerId) -> cerrojo::Result<()> {
+/// Releases with the lease if this server has it, and otherwise by the owner id. Returns the present version of a lease that has
+/// another `version`, and stays.
+pub(super) async fn end(
+    state: &State,
+    (name, owner): (&LockName, OwnerId),
+    version: Option<u64>,
+) -> cerrojo::Result<Option<u64>> {
     let release = async {
-        match state.grants.take_lease(name, owner) {
-            Some(kept) if !kept.lockers.has_changed().unwrap_or(true) => kept.lease.release().await,
-            _ => state.store.locker().release(name, owner).await,
+        let kept = state.grants.take_lease(name, owner);
+        let kept = kept.filter(|kept| !kept.lockers.has_changed().unwrap_or(true));
+        match (kept.map(|kept| kept.lease), version) {
+            (Some(lease), None) => lease.release().await.map(|()| None),
+            (None, None) => state.store.locker().release(name, owner).await.map(|()| None),
+            (lease, Some(version)) => {
+                if let Some(lease) = lease
+                    && release_kept(lease, version).await?
+                {
+                    return Ok(None);
+                }
+                state.store.locker().release_version(name, owner, version).await
+            }
         }
     };
     recorded(state, (name, owner), release).await
 }
 
-/// Runs a release, and tells the table and the listeners.
+/// False: the lease has changed, or another version is meant.
+async fn release_kept(lease: Delegated, version: u64) -> cerrojo::Result<bool> {
+    if lease.version() != Some(version) {
+        settle(lease).await;
+        return Ok(false);
+    }
+    match lease.release_unchanged().await {
+        Err(error) if error.kind() == ErrorKind::Lost => Ok(false),
+        released => released.map(|()| true),
+    }
+}
+
+/// Runs a release, and tells the table and the listeners. A version means that the lease stays.
 pub(super) async fn recorded(
     state: &State,
     (name, owner): (&LockName, OwnerId),
-    release: impl Future<Output = cerrojo::Result<()>>,
-) -> cerrojo::Result<()> {
+    release: impl Future<Output = cerrojo::Result<Option<u64>>>,
+) -> cerrojo::Result<Option<u64>> {
     let expectation = state.events.expect(name, owner.short(), Change::Released);
     let released = release.await;
     match &released {
-        Ok(()) => expectation.done(|| HolderInfo::new(name.clone(), &owner)),
+        Ok(None) => expectation.done(|| HolderInfo::new(name.clone(), &owner)),
         Err(error) if error.kind() == ErrorKind::Lost => {}
-        Err(_) => return released,
+        Ok(Some(_)) | Err(_) => return released,
     }
     state.grants.remove(name, |known| known == owner);
     released

@@ -110,10 +110,9 @@ fn complete_schemas(schemas: &mut Value) {
     schemas["BreakRequest"]["not"] =
         never_both(&[&[("holder", "holders")], &with_waiter[..]].concat());
     schemas["ActivityRequest"]["not"] = never_both(&[("kept_until_ms", "awaits")]);
-    schemas["AcquireRequest"]["allOf"] = [("answer_within", "owner"), ("resume", "answer_within")]
-        .map(|(field, needed)| json!({"anyOf": [{"not": given(field)}, given(needed)]}))
-        .into_iter()
-        .collect();
+    let alone = [("answer_within", "owner"), ("resume", "answer_within")]
+        .map(|(field, needed)| json!({"allOf": [given(field), {"not": given(needed)}]}));
+    schemas["AcquireRequest"]["not"] = json!({"anyOf": alone});
     // A holder has the fields of a free lock too.
     schemas["Lock"]["oneOf"][1]["properties"]["held"]["const"] = false.into();
     for (name, schema) in schemas.as_object_mut().unwrap() {
@@ -136,15 +135,16 @@ fn add_bounds(field: &str, schema: &mut Value) {
         "prefix" | "after" | "awaits" => json!({"maxLength": longest, "pattern": pattern}),
         "owner" => json!({"pattern": "^[0-9a-fA-F]{32}$"}),
         "share" => json!({"pattern": "^(exclusive|shared|[0-9]+/[0-9]+)$", "examples": ["2/4"]}),
-        "holder" => json!({"minLength": 1}),
+        "version" => json!({"pattern": "^[0-9]+$"}),
+        "holder" => json!({"not": {"const": ""}}),
         "holders" => json!({
-            "minItems": 1, "maxItems": values::BROKEN_MAX, "items": {"type": "string", "minLength": 1},
+            "minItems": 1, "maxItems": values::BROKEN_MAX,
+            "items": {"type": "string", "not": {"const": ""}},
         }),
-        "ttl" => json!({"oneOf": [
-            {"type": "null"},
-            {"type": "string", "pattern": TTL_PATTERN, "examples": ["30s"]},
-            {"type": "integer", "minimum": 1, "maximum": cerrojo::Ttl::MAX.get().as_secs()},
-        ], "description": "The length of the lease, from 10 ms to 24 h. Default: 30 s."}),
+        // Beside the type `Duration`, which generated clients know.
+        "ttl" => json!({
+            "pattern": TTL_PATTERN, "minimum": 1, "maximum": cerrojo::Ttl::MAX.get().as_secs(),
+        }),
         "host" | "label" => json!({"maxLength": label}),
         _ => return,
     };

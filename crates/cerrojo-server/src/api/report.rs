@@ -28,6 +28,8 @@ struct Facts {
     owner: Option<String>,
     share: Share,
     token: Option<u64>,
+    /// The outcome of a request without an error, unless it is `ok`.
+    success: Option<&'static str>,
     /// Of a break.
     now: Option<bool>,
     holders: Option<String>,
@@ -71,6 +73,14 @@ impl Report {
 
     pub(super) fn set_share(&self, share: Share) {
         self.facts.lock().share = share;
+    }
+
+    pub(super) fn set_success(&self, outcome: &'static str) {
+        self.facts.lock().success = Some(outcome);
+    }
+
+    pub(super) fn success(&self) -> &'static str {
+        self.facts.lock().success.unwrap_or("ok")
     }
 
     pub(super) fn set_break(&self, is_now: bool) {

@@ -4,7 +4,7 @@ use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Durat
 
 use axum::body::Body;
 use cerrojo::{Instant, clock};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::OptionFuture};
 use hyper::{Request, body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
@@ -96,17 +96,17 @@ impl Connection {
 
     async fn serve_stream(&self, stream: Box<dyn Stream>, peer: Arc<Peer>) {
         let Http { door, builder } = &*self.http;
-        let has_request = Notify::new();
+        // A connection of the reserve is closed after one request: the next renewal needs its place.
+        let is_used = self.is_of_reserve.then(|| Box::new(Notify::new()));
         let service = service_fn(|request: Request<Incoming>| {
-            has_request.notify_one();
+            is_used.iter().for_each(|is_used| is_used.notify_one());
             door.answer(&peer, request.map(Body::new)).map(Ok::<_, Infallible>)
         });
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
             _ = connection.as_mut() => return,
             () = peer.unused() => {}
-            // The next renewal needs its place.
-            () = has_request.notified(), if self.is_of_reserve => {}
+            Some(()) = OptionFuture::from(is_used.as_ref().map(|it| Box::pin(it.notified()))) => {}
             () = self.http.state().stopping.cancelled() => {}
         }
         connection.as_mut().graceful_shutdown();

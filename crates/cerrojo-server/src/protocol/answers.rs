@@ -20,6 +20,8 @@ pub(crate) struct Grant {
     token: Option<String>,
     /// The id of the store that granted the token.
     store_id: Option<String>,
+    /// The state of the lease, for `release`. Each renewal changes it. Null if the store has none.
+    version: Option<String>,
     /// The TTL that the store granted.
     ttl_ms: u64,
     pub(crate) valid_for_ms: u64,
@@ -33,6 +35,7 @@ pub(crate) struct Terms {
     pub(crate) share: Share,
     pub(crate) token: Option<u64>,
     pub(crate) store_id: Option<StoreId>,
+    pub(crate) version: Option<u64>,
     pub(crate) ttl: Ttl,
     pub(crate) valid_until: Instant,
 }
@@ -48,6 +51,7 @@ impl Grant {
             share: terms.share.to_string(),
             token: terms.token.map(|token| token.to_string()),
             store_id: terms.store_id.map(|id| id.to_string()),
+            version: terms.version.map(|version| version.to_string()),
             ttl_ms: millis(terms.ttl.get()),
             valid_for_ms: millis(whole - waited),
             waited_ms: waited_ms(waited),
@@ -228,7 +232,11 @@ pub(crate) struct Downgraded {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Released {
     pub(crate) name: String,
+    /// False only if the request names a `version`, and the lease has another.
     pub(crate) released: bool,
+    /// The present version of a lease that stays.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) version: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -281,7 +289,8 @@ mod tests {
         {
             let valid_until = received + Duration::from_millis(until_ms);
             let (owner, share, ttl) = (OwnerId::random(), Share::Exclusive, Ttl::default());
-            let terms = Terms { owner, share, token: None, store_id: None, ttl, valid_until };
+            let (token, store_id, version) = Default::default();
+            let terms = Terms { owner, share, token, store_id, version, ttl, valid_until };
             let grant = Grant::new(&name, &terms, received);
             assert_eq!((grant.waited_ms, grant.valid_for_ms), wanted);
         }

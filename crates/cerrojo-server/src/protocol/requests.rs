@@ -53,6 +53,17 @@ pub(crate) struct OwnerRequest {
 #[derive(Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
+pub(crate) struct ReleaseRequest {
+    pub(crate) name: String,
+    /// The owner id of the grant or of the waiting request.
+    pub(crate) owner: String,
+    /// Release only if the lease still has this `version`. Default: in any case.
+    pub(crate) version: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
 pub(crate) struct BreakRequest {
     pub(crate) name: String,
     /// Free the lock at once, though the holder may still be working. Default: false.

@@ -42,6 +42,11 @@ pub(crate) fn owner(text: &str) -> Result<OwnerId, Problem> {
     text.parse().map_err(|why| wrong("owner", why))
 }
 
+pub(crate) fn version(text: &str) -> Result<u64, Problem> {
+    let number = text.parse().ok().filter(|_| !text.starts_with('+'));
+    number.ok_or_else(|| wrong("version", "give the `version` of a grant, or leave it out"))
+}
+
 pub(crate) fn share(text: Option<&str>) -> Result<Share, Problem> {
     text.map_or(Ok(Share::Exclusive), str::parse).map_err(|why| wrong("share", why))
 }

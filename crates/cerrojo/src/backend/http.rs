@@ -18,6 +18,7 @@ mod error;
 mod inspect;
 mod lease;
 mod link;
+mod releasing;
 mod servers;
 mod waiting;
 mod wire;

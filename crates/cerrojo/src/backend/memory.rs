@@ -214,6 +214,19 @@ impl Backend for Memory {
         lost_unless(released.await?, name)
     }
 
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        let step = |tables: &mut Tables| match tables.end_of(name, owner).map(Instant::as_nanos) {
+            Some(ends) if ends != version => Ok(Some(ends)),
+            _ => lost_unless(tables.release(name, owner), name).map(|()| None),
+        };
+        self.store.call(step).await?
+    }
+
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<MemoryLease> {
         let terms = Terms::new(name, owner, ttl, Instant::now());
         let granted = self.store.prolong(&terms).await?;
@@ -287,6 +300,10 @@ impl Lease for MemoryLease {
 
     fn grant(&self) -> FencedGrant {
         self.grant
+    }
+
+    fn version(&self) -> Option<u64> {
+        Some(self.ends_at.as_nanos())
     }
 
     async fn renew(&mut self) -> Result<()> {

@@ -277,6 +277,16 @@ impl<B: Backend> Backend for Faulty<B> {
         Ok(FaultyLease { inner, owner, faults: self.faults.clone() })
     }
 
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        let fault = self.faults.called(Call::GiveBack, owner);
+        self.faults.pass(fault, self.inner.release_version(name, owner, version), drop).await
+    }
+
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let fault = self.faults.called(Call::GiveBack, owner);
         self.faults.pass(fault, self.inner.release(name, owner), drop).await
@@ -400,6 +410,10 @@ impl<L: Lease> Lease for FaultyLease<L> {
     async fn abandon(&mut self) -> Result<()> {
         let fault = self.faults.called(Call::Release, self.owner);
         self.faults.pass(fault, self.inner.abandon(), drop).await
+    }
+
+    fn version(&self) -> Option<u64> {
+        self.inner.version()
     }
 
     async fn is_unchanged(&mut self) -> Result<bool> {

@@ -34,6 +34,8 @@ mod moves;
 mod places;
 mod pool;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod removal;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod repeats;
 mod runtime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
@@ -50,6 +52,8 @@ pub use lease::SessionLease;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use moves::keeps_being_moved;
 pub use pool::{SESSIONS_MAX, Sharing};
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+pub(crate) use removal::Removal;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use repeats::{Repeats, kept_being_voided};
 pub use runtime::SessionRuntime;

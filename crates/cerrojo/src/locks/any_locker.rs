@@ -140,6 +140,7 @@ impl AnyLocker {
         async fn acquire_for(request: Request, origin: OwnerOrigin) -> Result<Delegated>;
         async fn resume_for(name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Delegated>;
         async fn release(name: &LockName, owner: OwnerId) -> Result<()>;
+        async fn release_version(name: &LockName, owner: OwnerId, version: u64) -> Result<Option<u64>>;
         async fn list(after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>>;
         async fn holder(name: &LockName) -> Result<Option<HolderInfo>>;
         async fn holder_of(name: impl IntoLockName) -> Result<Option<HolderInfo>>;

@@ -24,6 +24,7 @@ pub struct Delegated {
     ttl: Ttl,
     share: Share,
     valid_until: Instant,
+    version: Option<u64>,
     is_in_session: bool,
     lease: Box<dyn AnyLease>,
 }
@@ -41,6 +42,7 @@ impl Delegated {
             ttl: lease.ttl(),
             share: lease.share(),
             valid_until: shared.validity(&lease).until,
+            version: lease.version(),
             is_in_session: !lease.ends_by_itself(),
             lease: Box::new(StoreLease { shared: Arc::clone(shared), name: name.clone(), lease }),
         }
@@ -82,6 +84,13 @@ impl Delegated {
         self.valid_until
     }
 
+    /// The lease's state when it was granted or found, for [`Locker::release_version`](crate::Locker::release_version). `None`: the
+    /// store has no number for it.
+    #[must_use]
+    pub fn version(&self) -> Option<u64> {
+        self.version
+    }
+
     /// Whether the lease is in a session of this process, and may outlast its TTL there. If so, [detach](Self::detach) it soon.
     #[must_use]
     pub fn is_in_session(&self) -> bool {
@@ -99,6 +108,12 @@ impl Delegated {
     /// When dropped, it may or may not take effect.
     pub async fn release(mut self) -> Result<()> {
         limited("release", self.lease.release()).await
+    }
+
+    /// As [`release`](Self::release), also for errors and cancel safety, but a lease that has been renewed since stays. That is
+    /// [`ErrorKind::Lost`] too.
+    pub async fn release_unchanged(mut self) -> Result<()> {
+        limited("release", self.lease.abandon()).await
     }
 
     /// Takes the lease out of this process's session. It then lasts for one TTL, or longer if it was renewed.
@@ -149,6 +164,7 @@ impl fmt::Debug for Delegated {
 /// A [`StoreLease`] without the type of its backend.
 trait AnyLease: Send {
     fn release(&mut self) -> BoxFuture<'_, Result<()>>;
+    fn abandon(&mut self) -> BoxFuture<'_, Result<()>>;
     fn detach(&mut self) -> BoxFuture<'_, Result<()>>;
     fn keep(self: Box<Self>, others: Others) -> ApproximateGuard;
 }
@@ -162,6 +178,10 @@ struct StoreLease<B: Backend> {
 impl<B: Backend> AnyLease for StoreLease<B> {
     fn release(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(self.lease.release())
+    }
+
+    fn abandon(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(self.lease.abandon())
     }
 
     fn detach(&mut self) -> BoxFuture<'_, Result<()>> {

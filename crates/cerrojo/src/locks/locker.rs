@@ -22,7 +22,7 @@ use crate::{
     clock::{self, Deadline},
     keeper::{Acquisition, Granted, Shared, Start, delegation, limited, queue::Turn},
     runtime::flag::Flag,
-    spi::{Backend, Break, CancelHandle, Lease, Request, TokenOf},
+    spi::{Backend, Break, CancelHandle, Request, TokenOf},
 };
 
 /// Acquires locks from one store. Cheap to clone; clones share everything.
@@ -135,7 +135,7 @@ impl<B: Backend> Locker<B> {
     ) -> Result<Renewed<TokenOf<B>>> {
         let lease = self.call("renew", self.backend().renew(name, owner, ttl)).await?;
         let validity = self.inner.shared.validity(&lease);
-        Ok(Renewed::new(lease.grant(), lease.ttl(), lease.share(), validity.until))
+        Ok(Renewed::new(&lease, validity.until))
     }
 
     /// Releases the lease of an owner, wherever it was acquired.
@@ -149,6 +149,27 @@ impl<B: Backend> Locker<B> {
     /// When dropped, it may or may not take effect.
     pub async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         self.call("release", self.backend().release(name, owner)).await
+    }
+
+    /// Releases for another process, whose request may have been delayed: only if the lease still has the
+    /// [version](Delegated::version) that it has seen. Otherwise the lease stays, and its present version is returned.
+    ///
+    /// No lease has version 0. A store without versions releases in any case.
+    ///
+    /// # Errors
+    ///
+    /// As [`Locker::release`].
+    ///
+    /// # Cancel safety
+    ///
+    /// When dropped, it may or may not take effect.
+    pub async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        self.call("release", self.backend().release_version(name, owner, version)).await
     }
 
     /// [Downgrades](Guard::downgrade) the lease of an owner, wherever it was acquired. A guard of this locker is a reader's
@@ -220,7 +241,11 @@ impl<B: Backend> Locker<B> {
     ///
     /// Do not drop it: [cancel the request](Request::cancel_handle), and await the end. If it is dropped, a grant may stay until
     /// its TTL ends.
-    pub async fn acquire_for(&self, request: Request, origin: OwnerOrigin) -> Result<Delegated> {
+    pub async fn acquire_for(
+        &self,
+        mut request: Request,
+        origin: OwnerOrigin,
+    ) -> Result<Delegated> {
         check_label(request.identity())?;
         self.check_offered(request.share())?;
         if self.inner.closed.is_set() {
@@ -228,7 +253,7 @@ impl<B: Backend> Locker<B> {
         }
         let (shared, name) = (&self.inner.shared, request.name().clone());
         let (_pending, timer) = (self.count_pending()?, shared.meters.acquisition(&name));
-        let mut request = request.delegated();
+        request = request.delegated();
         match delegation::obtain_for(shared, &mut request, origin).await {
             Err(error) if request.is_cancelled() => Err(error),
             lease => {

@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use super::forward::forward;
-use crate::{FencingToken, NoToken, Share, StoreId, Token, Ttl, clock::Instant};
+use crate::{FencingToken, NoToken, Share, StoreId, Token, Ttl, clock::Instant, spi::Lease};
 
 /// A lease that was [renewed by its owner id](crate::Locker::renew). Dropping this changes nothing.
 pub struct Renewed<T: Token> {
@@ -11,11 +11,20 @@ pub struct Renewed<T: Token> {
     ttl: Ttl,
     share: Share,
     valid_until: Instant,
+    version: Option<u64>,
 }
 
 impl<T: Token> Renewed<T> {
-    pub(crate) fn new(grant: T::Grant, ttl: Ttl, share: Share, valid_until: Instant) -> Self {
-        Self { grant, ttl, share, valid_until }
+    pub(crate) fn new(lease: &impl Lease<Token = T>, valid_until: Instant) -> Self {
+        let (grant, ttl, share) = (lease.grant(), lease.ttl(), lease.share());
+        Self { grant, ttl, share, valid_until, version: lease.version() }
+    }
+
+    /// The lease's state after this renewal, for [`Locker::release_version`](crate::Locker::release_version). `None`: the store
+    /// has no number for it.
+    #[must_use]
+    pub fn version(&self) -> Option<u64> {
+        self.version
     }
 
     /// What the lease takes of its name.
@@ -78,6 +87,7 @@ pub enum AnyRenewed {
 impl AnyRenewed {
     forward! { Renewed:
         fn ttl() -> Ttl;
+        fn version() -> Option<u64>;
         fn share() -> Share;
         fn valid_until() -> Instant;
         fn remaining() -> Duration;

@@ -100,6 +100,20 @@ impl<B: Backend> Backend for Recorded<B> {
         self.backend.close().await;
     }
 
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        let call = self.file.ask("release", Fields::of(name, owner));
+        match self.backend.release_version(name, owner, version).await {
+            // A history has no word for a lease that stays, so the call's outcome is unknown there.
+            Ok(Some(present)) => Ok(Some(present)),
+            ended => call.end(ended.map(drop), nothing).map(|()| None),
+        }
+    }
+
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let call = self.file.ask("release", Fields::of(name, owner));
         call.end(self.backend.release(name, owner).await, nothing)

@@ -68,6 +68,10 @@ impl<L: Lease> Lease for RecordedLease<L> {
         self.lease.ends_by_itself()
     }
 
+    fn version(&self) -> Option<u64> {
+        self.lease.version()
+    }
+
     fn suspended(&self) -> Option<Duration> {
         self.lease.suspended()
     }

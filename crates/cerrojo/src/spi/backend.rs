@@ -224,6 +224,21 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
         self.give_back(name, owner)
     }
 
+    /// Releases a lease by its owner id, if it still has this [version](Lease::version). Otherwise it stays, and its present version is
+    /// returned. So a request that has passed through a lock server can be late too. Default: [`Backend::release`].
+    ///
+    /// # Errors
+    ///
+    /// As [`Backend::give_back`].
+    fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        _version: u64,
+    ) -> impl Future<Output = Result<Option<u64>>> + Send {
+        async move { self.release(name, owner).await.map(|()| None) }
+    }
+
     /// Removes what a failed acquire has left in this backend's own sessions. Unlike [`Backend::give_back`] it never ends a lease
     /// that `owner` has got through another backend value. Default: nothing, which is right if all ends by its TTL.
     ///

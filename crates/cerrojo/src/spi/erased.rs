@@ -30,6 +30,12 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
         ttl: Ttl,
     ) -> BoxFuture<'a, Result<ErasedLease<T>>>;
     fn release<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>>;
+    fn release_version<'a>(
+        &'a self,
+        name: &'a LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> BoxFuture<'a, Result<Option<u64>>>;
     fn withdraw<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, ()>;
     fn anew(&self) -> BoxFuture<'_, Result<Option<Erased<T>>>>;
     fn close(&self) -> BoxFuture<'_, ()>;
@@ -76,6 +82,7 @@ trait DynLease<T: Token>: Debug + Send + 'static {
     fn ttl(&self) -> Ttl;
     fn share(&self) -> Share;
     fn is_provisional(&self) -> bool;
+    fn version(&self) -> Option<u64>;
     fn suspended(&self) -> Option<Duration>;
     fn certain_for(&self) -> Duration;
     fn ends_by_itself(&self) -> bool;
@@ -150,6 +157,15 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
 
     fn release<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>> {
         Box::pin(Backend::release(self, name, owner))
+    }
+
+    fn release_version<'a>(
+        &'a self,
+        name: &'a LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> BoxFuture<'a, Result<Option<u64>>> {
+        Box::pin(Backend::release_version(self, name, owner, version))
     }
 
     fn withdraw<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, ()> {
@@ -260,6 +276,10 @@ impl<T: Token, L: Lease<Token = T>> DynLease<T> for L {
         Lease::is_provisional(self)
     }
 
+    fn version(&self) -> Option<u64> {
+        Lease::version(self)
+    }
+
     fn suspended(&self) -> Option<Duration> {
         Lease::suspended(self)
     }
@@ -322,6 +342,15 @@ impl<T: Token> Backend for Erased<T> {
 
     async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<ErasedLease<T>> {
         self.0.renew(name, owner, ttl).await
+    }
+
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        self.0.release_version(name, owner, version).await
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -426,6 +455,10 @@ impl<T: Token> Lease for ErasedLease<T> {
 
     fn is_provisional(&self) -> bool {
         self.0.is_provisional()
+    }
+
+    fn version(&self) -> Option<u64> {
+        self.0.version()
     }
 
     fn suspended(&self) -> Option<Duration> {

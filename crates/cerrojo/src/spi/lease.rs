@@ -30,6 +30,12 @@ pub trait Lease: Debug + Send + 'static {
         Share::Exclusive
     }
 
+    /// A number for the lease's state by the store's last answer, for [`Backend::release_version`](super::Backend::release_version).
+    /// Each renewal by the owner id changes it, and it is never 0. Default: `None`, the store has no such number.
+    fn version(&self) -> Option<u64> {
+        None
+    }
+
     /// Whether the present TTL is a short one, to begin with: a grant that another client's release handed over. The
     /// first renewal sets the full TTL, and is answered before the caller gets its guard.
     fn is_provisional(&self) -> bool {

@@ -39,7 +39,7 @@ pub(crate) const LANGUAGES: &[Language] = &[
         linters: &[CondaForge("bin/shellcheck")],
         files: ["hold.sh", "worker.sh"],
         build: "",
-        lint: "shellcheck hold.sh",
+        lint: "shellcheck hold.sh worker.sh",
         demo: r#"CURL_CA_BUNDLE=$CA exec ./hold.sh "$1" sh -c "$WORK""#,
         worker: "bash worker.sh",
     },
@@ -49,9 +49,9 @@ pub(crate) const LANGUAGES: &[Language] = &[
         linters: &[File("target/programs/linters/python/mypy")],
         files: ["lock.py", "worker.py"],
         build: "",
-        lint: r#""$LINTERS/python/bin/ruff" check lock.py
-"$LINTERS/python/bin/ruff" format --diff lock.py
-PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.py"#,
+        lint: r#""$LINTERS/python/bin/ruff" check lock.py worker.py
+"$LINTERS/python/bin/ruff" format --diff lock.py worker.py
+PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.py worker.py"#,
         demo: r#"SSL_CERT_FILE=$CA exec python3 lock.py "$1""#,
         worker: "python3 worker.py",
     },
@@ -61,7 +61,7 @@ PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.p
         linters: &[],
         files: ["lock.mts", "worker.mts"],
         build: r#"ln -s "$LINTERS/node/node_modules" .; node_modules/.bin/tsc"#,
-        lint: "node_modules/.bin/eslint --max-warnings 0 lock.mts",
+        lint: "node_modules/.bin/eslint --max-warnings 0 lock.mts worker.mts",
         demo: r#"NODE_EXTRA_CA_CERTS=$CA exec node lock.mjs "$1""#,
         worker: "node worker.mjs",
     },
@@ -71,7 +71,7 @@ PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.p
         linters: &[],
         files: ["Lock.java", "Worker.java"],
         build: "javac -J-XX:TieredStopAtLevel=1 Lock.java Worker.java",
-        lint: "javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Xdoclint:all,-missing -Werror -d linted Lock.java",
+        lint: "javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Xdoclint:all,-missing -Werror -d linted Lock.java Worker.java",
         demo: r#"[ -e "$CA.p12" ] ||
   keytool -importcert -noprompt -file "$CA" -keystore "$CA.p12" -storepass changeit
 exec java "-Djavax.net.ssl.trustStore=$CA.p12" -Djavax.net.ssl.trustStorePassword=changeit \
@@ -89,7 +89,7 @@ mkdir lock worker out
 sed 's/^package main$/package lock/' lock.go >lock/lock.go
 mv worker.go worker
 go build -ldflags=-w -o out . ./worker",
-        lint: r#"gofmt -d lock.go; [ -z "$(gofmt -l lock.go)" ]; go vet ."#,
+        lint: r#"gofmt -d lock.go worker; [ -z "$(gofmt -l lock.go worker)" ]; go vet . ./worker"#,
         demo: r#"SSL_CERT_FILE=$CA exec out/example "$1""#,
         worker: "out/worker",
     },
@@ -102,9 +102,9 @@ go build -ldflags=-w -o out . ./worker",
 cp Lock.cs Demo; cp Lock.cs Worker.cs Worker
 echo '<Project Sdk="Microsoft.NET.Sdk"/>' | tee Demo/Demo.csproj >Worker/Worker.csproj
 build='dotnet build --disable-build-servers -warnaserror --source . --output out'
-$build Worker -p:RunAnalyzers=false
+$build Worker
 $build Demo"#,
-        // The build of the demo has run the analyzers, and a warning has failed it.
+        // The build has run the analyzers, and a warning has failed it.
         lint: "",
         demo: r#"SSL_CERT_FILE=$CA exec dotnet out/Demo.dll "$1""#,
         worker: "dotnet out/Worker.dll",

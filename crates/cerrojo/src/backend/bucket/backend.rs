@@ -4,13 +4,14 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
     change::Call,
-    draft::{Decision, Whose},
+    draft::{Decision, Draft, Whose},
     lease::{BucketLease, free},
     store::Store,
     waiting,
 };
 use crate::{
     Activity, Break, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
+    kit::mutex::Mutex,
     spi::{Acquired, Backend, Inspect, Request},
 };
 
@@ -57,6 +58,21 @@ impl Backend for Bucket {
             }
         })
         .await
+    }
+
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        let (whose, other) = (Whose::owner(owner), Mutex::default());
+        let step = |draft: &mut Draft<'_>| {
+            *other.lock() = draft.version(whose).filter(|present| *present != version);
+            if other.lock().is_some() { Decision::Leave(true) } else { draft.release(whose) }
+        };
+        let freed = free(&self.store, &self.store.slots.of(name), step).await;
+        freed.map(|()| *other.lock())
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<BucketLease> {

@@ -195,6 +195,12 @@ impl<'a> Draft<'a> {
         if self.has_other_term(whose, last) { Decision::Leave(false) } else { self.release(whose) }
     }
 
+    /// Of the write that has started the holder's latest term.
+    pub(super) fn version(&self, whose: Whose) -> Option<u64> {
+        let own = self.record.holders.iter().find(|own| whose.is(own))?;
+        Some(own.term.write.number())
+    }
+
     /// Whether another write than `last` has started a term of this holder that still runs.
     pub(super) fn has_other_term(&self, whose: Whose, last: &WriteId) -> bool {
         let is_anothers =

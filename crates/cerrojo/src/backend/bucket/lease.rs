@@ -62,6 +62,10 @@ impl Lease for BucketLease {
         FencedGrant { number: self.token, store: self.store.id }
     }
 
+    fn version(&self) -> Option<u64> {
+        Some(self.write.number())
+    }
+
     async fn renew(&mut self) -> Result<()> {
         let (whose, ttl) = (self.whose(), self.terms.ttl);
         let changed = self

@@ -17,7 +17,7 @@ use crate::{
         error::{At, StoreError},
         lease::lost_unless,
         note::Note,
-        sessions::{SessionEnd, SessionRuntime, SessionStore, Sessions},
+        sessions::{Removal, SessionEnd, SessionRuntime, SessionStore, Sessions},
     },
 };
 
@@ -51,14 +51,25 @@ impl EtcdStore {
     }
 
     /// Retries if the entry is renewed or resumed meanwhile.
-    async fn remove_entry(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
+    async fn remove_entry(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: Option<u64>,
+    ) -> Result<Removal, EtcdError> {
         let read = RangeRequest::all(&self.inner.space.queue(name));
         loop {
             let entries = self.inner.link.ask(read.clone()).await?.kvs;
             let is_owners = |entry: &KeyValue| owner_of(&entry.key) == Some(owner);
-            let Some(entry) = entries.into_iter().find(is_owners) else { return Ok(false) };
+            let Some(entry) = entries.into_iter().find(is_owners) else {
+                return Ok(Removal::Absent);
+            };
+            let present = entry.mod_revision.cast_unsigned();
+            if version.is_some_and(|meant| meant != present) {
+                return Ok(Removal::Stays(present));
+            }
             if self.take_away(&entry).await? {
-                return Ok(true);
+                return Ok(Removal::Done);
             }
         }
     }
@@ -173,6 +184,15 @@ impl SessionStore for EtcdStore {
     }
 
     async fn remove(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
-        self.remove_entry(name, owner).await.at(&self.inner.endpoint)
+        Ok(self.remove_entry(name, owner, None).await.at(&self.inner.endpoint)? == Removal::Done)
+    }
+
+    async fn remove_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        self.remove_entry(name, owner, Some(version)).await.at(&self.inner.endpoint)?.answer(name)
     }
 }

@@ -475,6 +475,10 @@ impl Session for EtcdSession {
         entry.number
     }
 
+    fn version(&self, entry: &Entry) -> Option<u64> {
+        Some(entry.changed.cast_unsigned())
+    }
+
     fn share(&self, entry: &Entry) -> Share {
         entry.share
     }

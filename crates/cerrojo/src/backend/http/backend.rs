@@ -7,7 +7,7 @@ use super::{
     error::{HttpError, lacks_shares},
     lease::{self, HttpLease},
     link::Link,
-    waiting,
+    releasing, waiting,
 };
 use crate::{
     Activity, Error, ErrorKind, FencingToken, LockName, NoToken, OwnerId, Result, Share, Token,
@@ -94,7 +94,21 @@ impl<T: Token> Backend for Http<T> {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        lease::release(&self.link, name, owner).await
+        releasing::give_back(&self.link, name, owner).await
+    }
+
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        releasing::release_once(&self.link, (name, owner), Some(version)).await
+    }
+
+    async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        // No lease has version 0, so the first request only reads the real one.
+        releasing::release(&self.link, (name, owner), &mut Some(0)).await
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<HttpLease<T>> {

@@ -9,13 +9,14 @@ use super::{
     channel::Call,
     error::{Failed, lacks_shares},
     link::{Link, Plan},
-    wire::{self, Downgraded, Grant, Released, Text},
+    releasing,
+    wire::{self, Downgraded, Grant, Text},
 };
 use crate::{
     Activity, Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
-    clock::{self, Instant},
+    clock::Instant,
     kit::lease::lost_unless,
-    spi::{CALL_LIMIT, Lease, not_held},
+    spi::{Lease, not_held},
 };
 
 /// The shortest time limit of a renewal.
@@ -33,6 +34,7 @@ pub struct HttpLease<T: Token> {
     /// The TTL that each renewal asks for.
     asked: Ttl,
     ttl: Ttl,
+    version: Option<u64>,
     counted_from: Instant,
     certain_for: Duration,
     /// Whether a server may still act on a request for it, and grant the lock again after the release.
@@ -56,6 +58,7 @@ impl<T: Token> HttpLease<T> {
             owner: answer.owner.0,
             grant: T::grant(fenced).ok_or_else(|| another_store(name))?,
             share: answer.share.map(|share| share.0),
+            version: answer.version.map(|version| version.0),
             asked,
             ttl,
             counted_from: (sent + Duration::from_millis(answer.waited_ms)).min(Instant::now()),
@@ -117,6 +120,10 @@ impl<T: Token> Lease for HttpLease<T> {
         self.share.unwrap_or_default()
     }
 
+    fn version(&self) -> Option<u64> {
+        self.version
+    }
+
     fn certain_for(&self) -> Duration {
         self.certain_for
     }
@@ -144,45 +151,25 @@ impl<T: Token> Lease for HttpLease<T> {
     }
 
     async fn release(&mut self) -> Result<()> {
-        if std::mem::take(&mut self.has_strays) {
-            release_strays(&self.link, &self.name, self.owner);
+        let released =
+            releasing::release(&self.link, (&self.name, self.owner), &mut self.version).await;
+        let is_over = released.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost);
+        if is_over && std::mem::take(&mut self.has_strays) {
+            releasing::release_strays(&self.link, &self.name, self.owner);
         }
-        release(&self.link, &self.name, self.owner).await
+        released
+    }
+
+    async fn abandon(&mut self) -> Result<()> {
+        let other =
+            releasing::release_once(&self.link, (&self.name, self.owner), self.version).await?;
+        lost_unless(other.is_none(), &self.name)
     }
 }
 
 /// The body of a request that names a lease.
 pub(super) fn owned(name: &LockName, owner: OwnerId) -> Value {
     json!({"name": name.as_str(), "owner": owner.to_hex()})
-}
-
-pub(super) async fn release(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
-    let failed = match link.post::<Released>("release", &owned(name, owner)).await {
-        Ok(answer) => return lost_unless(answer.released, name),
-        Err(failed) => failed,
-    };
-    let has_strays = failed.has_strays;
-    match lost_or(failed, name) {
-        error if error.kind() == ErrorKind::Lost && has_strays => {
-            let message = format!(
-                "`{name}` is not held by this owner now, but the first request to release it had no answer"
-            );
-            Err(Error::new(ErrorKind::Indeterminate, message))
-        }
-        error => Err(error),
-    }
-}
-
-/// Releases twice more in the background, the last time when any call of a running server to its store has ended.
-pub(super) fn release_strays(link: &Arc<Link>, name: &LockName, owner: OwnerId) {
-    let (link, name) = (Arc::downgrade(link), name.clone());
-    drop(tokio::spawn(async move {
-        for pause in [CALL_LIMIT / 5, CALL_LIMIT] {
-            clock::sleep(pause).await;
-            let Some(link) = link.upgrade() else { return };
-            drop(release(&link, &name, owner).await);
-        }
-    }));
 }
 
 pub(super) async fn downgrade(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -213,7 +200,7 @@ pub(super) async fn set_activity(
 }
 
 /// A loss reads the same as on every store.
-fn lost_or(failed: Failed, name: &LockName) -> Error {
+pub(super) fn lost_or(failed: Failed, name: &LockName) -> Error {
     match Error::from(failed) {
         error if error.kind() == ErrorKind::Lost => not_held(name),
         error => error,

@@ -20,6 +20,7 @@ use crate::{
     Error, ErrorKind, Result,
     clock::{self, Instant},
     kit::{error::StoreError, mutex::Mutex},
+    runtime::rng,
 };
 
 /// No request is late before this.
@@ -109,12 +110,12 @@ impl Link {
         Self::new(self.config.clone(), self.servers.anew())
     }
 
-    /// Records a server without `answer_within`. It may be upgraded, and a balancer may have newer ones.
+    /// Records a server without `answer_within` and `version`. It may be upgraded, and a balancer may have newer ones.
     pub(super) fn note_older(&self) {
         *self.is_older_until.lock() = Instant::now() + OLDER_FOR;
     }
 
-    pub(super) fn has_short_requests(&self) -> bool {
+    pub(super) fn is_current(&self) -> bool {
         Instant::now() >= *self.is_older_until.lock()
     }
 
@@ -191,6 +192,8 @@ struct Asking<'a> {
     last: Sent,
     /// How many were sent because the one before was late.
     copies: usize,
+    /// Until the next of them. At even gaps, a balancer that takes turns could send all to the same server.
+    gap: Duration,
     failures: usize,
     retry_at: Option<Instant>,
     /// Whether one has failed with an unknown outcome.
@@ -201,8 +204,8 @@ impl<'a> Asking<'a> {
     fn new(link: &'a Link, plan: Plan, first: &Call) -> Result<Self, Failed> {
         let last = Sent::now(link, first)?;
         let (start, end) = (last.at, plan.limit.map_or(NEVER, |limit| last.due + limit));
-        let (copies, failures, retry_at, may_have_acted) = Default::default();
-        Ok(Self { link, plan, start, end, last, copies, failures, retry_at, may_have_acted })
+        let (copies, gap, failures, retry_at, may_have_acted) = Default::default();
+        Ok(Self { link, plan, start, end, last, copies, gap, failures, retry_at, may_have_acted })
     }
 
     fn send(&mut self, call: &Call) -> Result<Sent, Failed> {
@@ -215,14 +218,14 @@ impl<'a> Asking<'a> {
         self.retry_at.unwrap_or_else(|| self.copy_at()).min(self.end)
     }
 
-    /// The first copy goes out after a quarter of the time limit, and each further one after an eighth.
+    /// The first copy goes out after a quarter of the time limit, and each further one after a sixteenth at most.
     fn copy_at(&self) -> Instant {
         let Some(limit) = self.plan.limit.filter(|_| self.plan.may_repeat) else { return NEVER };
-        let (since, patience) = match self.copies {
-            0 => (self.last.due, limit / 4),
-            _ => (self.last.at, limit / 8),
-        };
-        since + patience.max(PATIENCE_MIN).max(self.link.servers.usual_delay())
+        let usual = self.link.servers.usual_delay();
+        match self.copies {
+            0 => self.last.due + (limit / 4).max(PATIENCE_MIN).max(usual),
+            _ => self.last.at + self.gap.max(usual),
+        }
     }
 
     /// An error: the time limit has passed.
@@ -241,6 +244,7 @@ impl<'a> Asking<'a> {
         if is_late {
             self.link.servers.give_up(&self.last.channel);
             self.copies += 1;
+            self.gap = rng::jitter((self.plan.limit.unwrap_or_default() / 16).max(PATIENCE_MIN));
         }
         Ok(is_late)
     }
@@ -273,7 +277,7 @@ impl<'a> Asking<'a> {
             (self.failures + 1, self.may_have_acted || is_unknown);
         let has_tries =
             self.failures <= named || error.may_be_one_of_several() && self.failures < TRIES_MAX;
-        let pause = if self.failures <= named { Duration::ZERO } else { PAUSE };
+        let pause = if self.failures <= named { Duration::ZERO } else { rng::jitter(PAUSE) };
         let retry_at = Instant::now() + pause;
         if has_tries && retry_at < self.end && (self.plan.may_repeat || !is_unknown) {
             self.retry_at = Some(retry_at);

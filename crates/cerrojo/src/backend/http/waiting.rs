@@ -10,6 +10,7 @@ use super::{
     error::{Failed, HttpError, lacks_shares},
     lease::{self, HttpLease},
     link::{Answered, Link, Plan},
+    releasing,
     wire::{self, Acquire, NotYet},
 };
 use crate::{
@@ -55,12 +56,12 @@ pub(super) async fn acquire<T: Token>(
     Ok(match acquired {
         Acquired::Granted(lease) => Acquired::Granted(lease.with_strays(has_strays && may_release)),
         refused => {
-            if may_release && (series.has_waited || has_strays) {
-                // If this fails, the place ends by itself.
-                drop(Box::pin(lease::release(link, name, owner)).await);
+            if may_release && (series.has_waited || has_strays || request.is_cancelled()) {
+                // It may have a place, or a lock that was handed over as it left. If this fails, both end by themselves.
+                drop(Box::pin(releasing::give_back(link, name, owner)).await);
             }
             if may_release && has_strays {
-                lease::release_strays(link, name, owner);
+                releasing::release_strays(link, name, owner);
             }
             refused
         }
@@ -105,7 +106,7 @@ impl Series<'_> {
     /// One request. It is cancelled by a second request, and not by closing it: only its answer tells whether it was granted.
     async fn ask(&self) -> Option<Result<Answered<Acquire>, Failed>> {
         let (wait, limit) = (wait_left(self.request), self.link.config.call_limit);
-        let is_short = self.link.has_short_requests();
+        let is_short = self.link.is_current();
         let plan = match is_short {
             true => Plan::repeating(limit),
             false => Plan { limit: wait.map(|wait| wait.saturating_add(limit)), may_repeat: false },
@@ -192,7 +193,7 @@ impl Series<'_> {
         self.has_strays |= failed.has_strays;
         match failed.error {
             HttpError::Refused(problem) if problem.removed => Ok(Some(Refusal::removed())),
-            HttpError::Refused(problem) if problem.lacks_short_requests() => {
+            HttpError::Refused(problem) if problem.is_from_older() => {
                 self.link.note_older();
                 Ok(request.is_cancelled().then(Refusal::default))
             }

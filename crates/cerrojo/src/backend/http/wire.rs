@@ -47,6 +47,7 @@ pub(super) struct Grant {
     pub(super) share: Option<Text<Share>>,
     pub(super) token: Option<Text<NonZeroU64>>,
     pub(super) store_id: Option<Text<StoreId>>,
+    pub(super) version: Option<Text<u64>>,
     pub(super) ttl_ms: u64,
     pub(super) valid_for_ms: u64,
     pub(super) waited_ms: u64,
@@ -60,6 +61,7 @@ pub(super) struct Downgraded {
 #[derive(Debug, Deserialize)]
 pub(super) struct Released {
     pub(super) released: bool,
+    pub(super) version: Option<Text<u64>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -144,10 +146,10 @@ impl Problem {
             .any(|it| self.detail.contains(it))
     }
 
-    pub(super) fn lacks_short_requests(&self) -> bool {
-        ["unknown field `answer_within`", "unknown field `resume`"]
-            .iter()
-            .any(|it| self.detail.contains(it))
+    /// Whether a server has refused a field that came with short requests.
+    pub(super) fn is_from_older(&self) -> bool {
+        let fields = ["answer_within", "resume", "version"];
+        fields.iter().any(|field| self.detail.contains(&format!("unknown field `{field}`")))
     }
 
     pub(super) fn error_kind(&self) -> ErrorKind {

@@ -304,16 +304,31 @@ impl Backend for Local {
         )
     }
 
-    async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
         let asked = name.clone();
-        let read = self.inner.call(move |tables| {
-            tables.leave(&asked, owner)?;
-            // No lease ends at 0, so this only reads the real end.
-            tables.release(&asked, owner, Some(0))
+        let released = self.inner.call(move |tables| {
+            let released = tables.release(&asked, owner, Some(version))?;
+            if released == Ended::Gone {
+                tables.leave(&asked, owner)?;
+            }
+            Ok(released)
         });
-        match read.await? {
-            Ended::Renewed(ends) => self.inner.release(name, owner, ends).await,
-            ended => lost_unless(ended == Ended::Done, name),
+        match released.await? {
+            Ended::Renewed(ends) => Ok(Some(ends)),
+            ended => lost_unless(ended == Ended::Done, name).map(|()| None),
+        }
+    }
+
+    async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
+        // No lease ends at 0, so the first attempt only reads the real end.
+        match self.release_version(name, owner, 0).await? {
+            Some(ends) => self.inner.release(name, owner, ends).await,
+            None => Ok(()),
         }
     }
 }

@@ -79,6 +79,10 @@ impl Lease for LocalLease {
         Some(Duration::from_nanos(self.suspended_ns))
     }
 
+    fn version(&self) -> Option<u64> {
+        Some(self.granted.ends)
+    }
+
     async fn renew(&mut self) -> Result<()> {
         let (name, owner, ttl_ns) =
             (self.terms.name.clone(), self.terms.owner, nanos(self.terms.ttl));

@@ -228,6 +228,19 @@ impl Backend for Postgres {
         self.inner.release(Whose::by_id(name, owner), None).await
     }
 
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        let seen = self.inner.workers.reports_ends().then_some(version.cast_signed());
+        match self.inner.release_once(Whose::by_id(name, owner), seen).await? {
+            Answer::Renewed(held) => Ok(Some(held.ends_us.unwrap_or_default().cast_unsigned())),
+            answer => lost_unless(matches!(answer, Answer::Released), name).map(|()| None),
+        }
+    }
+
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         // No lease ends at 0, so the first attempt only reads the real end.
         let unseen = self.inner.workers.reports_ends().then_some(0);

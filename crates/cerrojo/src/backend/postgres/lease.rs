@@ -37,6 +37,10 @@ impl Lease for PostgresLease {
         self.grant
     }
 
+    fn version(&self) -> Option<u64> {
+        self.ends_us.map(i64::cast_unsigned)
+    }
+
     async fn renew(&mut self) -> Result<()> {
         let ttl = self.terms.ttl;
         let limit = self.store.renewal_limit(ttl);

@@ -15,7 +15,7 @@ use crate::{
     Activity, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
     kit::{
-        error::StoreError,
+        error::{At, StoreError},
         lease::{Terms, lost_unless},
         waiters::HandOver,
     },
@@ -180,6 +180,19 @@ impl Backend for Redis {
 
     async fn anew(&self) -> Result<Option<Self>> {
         Self::open(self.inner.config.clone()).await.map(Some)
+    }
+
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        let answer = self.inner.release_once(&self.inner.keys(name)?, owner, version).await;
+        match answer.at(&self.inner.endpoint)? {
+            answer::Released::Ends(ends) => Ok(Some(ends)),
+            answer => lost_unless(answer == answer::Released::Done, name).map(|()| None),
+        }
     }
 
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {

@@ -35,6 +35,10 @@ impl Lease for RedisLease {
 
     fn grant(&self) {}
 
+    fn version(&self) -> Option<u64> {
+        Some(self.stamp.ends).filter(|ends| *ends > 0)
+    }
+
     async fn renew(&mut self) -> Result<()> {
         let (counted_from, limit) = (Instant::now(), self.store.renewal_limit(self.terms.ttl));
         (self.stamp.ends, self.terms.share) =

@@ -19,7 +19,9 @@ use crate::{
     kit::lease::lost_unless,
     kit::{
         error::StoreError,
-        sessions::{SessionEnd, SessionRuntime, SessionStore, Sessions, Sharing, WAITER_TTL},
+        sessions::{
+            Removal, SessionEnd, SessionRuntime, SessionStore, Sessions, Sharing, WAITER_TTL,
+        },
     },
 };
 
@@ -201,14 +203,17 @@ impl ZooKeeperStore {
         &self,
         connection: &Connection,
         name: &LockName,
-        owner: OwnerId,
-    ) -> Result<bool, ZkError> {
+        (owner, version): (OwnerId, Option<u64>),
+    ) -> Result<Removal, ZkError> {
         let (lock, mut was_there) = (self.tree.lock(name), false);
         for _ in 0..TRIES_MAX {
             let queue = connection.settled_queue(&self.tree, &lock).await?;
             let entries = queue.of_owner(owner);
-            if entries.is_empty() {
-                return Ok(was_there);
+            let Some(present) = entries.first().map(|entry| super::queue::version_of(entry)) else {
+                return Ok(if was_there { Removal::Done } else { Removal::Absent });
+            };
+            if version.is_some_and(|meant| meant != present) {
+                return Ok(Removal::Stays(present));
             }
             let mut has_changed = false;
             for path in entries.iter().map(|entry| format!("{lock}/{entry}")) {
@@ -219,7 +224,7 @@ impl ZooKeeperStore {
                 (was_there, has_changed) = (was_there || removed, has_changed || !removed);
             }
             if !has_changed {
-                return Ok(true);
+                return Ok(Removal::Done);
             }
         }
         Err(ZkError::KeptChanging(name.clone()))
@@ -292,8 +297,19 @@ impl SessionStore for ZooKeeperStore {
     }
 
     async fn remove(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
-        self.change(|connection| async move { self.remove_all_of(&connection, name, owner).await })
-            .await
+        let remove = |it| async move { self.remove_all_of(&it, name, (owner, None)).await };
+        Ok(self.change(remove).await? == Removal::Done)
+    }
+
+    async fn remove_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        let remove =
+            |it| async move { self.remove_all_of(&it, name, (owner, Some(version))).await };
+        self.change(remove).await?.answer(name)
     }
 }
 

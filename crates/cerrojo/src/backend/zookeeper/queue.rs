@@ -56,6 +56,12 @@ pub(super) fn owner_of(node: &str) -> Option<OwnerId> {
     node.starts_with(&prefix(owner, session.cast_signed())).then_some(owner)
 }
 
+/// A number for an entry's name, which each move changes. It is FNV-1a, so that all releases agree on it.
+pub(super) fn version_of(node: &str) -> u64 {
+    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    node.bytes().fold(0xcbf2_9ce4_8422_2325, step) | 1
+}
+
 /// The sequence number in an entry's name, with its sign.
 pub(super) fn digits(node: &str) -> Option<&str> {
     let at = node.len().checked_sub(DIGITS)?;

@@ -451,6 +451,10 @@ impl Session for ZooKeeperSession {
         entry.number
     }
 
+    fn version(&self, entry: &Entry) -> Option<u64> {
+        Some(queue::version_of(entry.parts().1))
+    }
+
     fn share(&self, entry: &Entry) -> Share {
         entry.share
     }

@@ -50,6 +50,11 @@ impl WriteId {
         Self(data_encoding::HEXLOWER.encode(&rng::id()))
     }
 
+    /// A part of it that tells writes apart, and is never 0.
+    pub(crate) fn number(&self) -> u64 {
+        self.0.get(..16).and_then(|hex| u64::from_str_radix(hex, 16).ok()).unwrap_or(0) | 1
+    }
+
     /// Whether it is safe as a part of a key.
     pub(crate) fn is_well_formed(&self) -> bool {
         self.0.len() == 32 && self.0.bytes().all(|byte| byte.is_ascii_hexdigit())

@@ -144,6 +144,15 @@ impl<S: SessionStore> Backend for Sessions<S> {
         self.client.store.set_activity(name, owner, activity).await
     }
 
+    async fn release_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        version: u64,
+    ) -> Result<Option<u64>> {
+        self.client.store.remove_version(name, owner, version).await
+    }
+
     async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
         let was_there = self.client.store.remove(name, owner).await?;
         lost_unless(was_there, name)

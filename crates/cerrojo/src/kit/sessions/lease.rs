@@ -28,6 +28,8 @@ pub struct SessionLease<S: SessionStore> {
     /// By the store's last answer.
     pub(super) share: Share,
     pub(super) counted_from: Instant,
+    /// That of an entry that is not attached.
+    pub(super) version: Option<u64>,
 }
 
 /// The entry of a lease, and its session.
@@ -140,6 +142,16 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         self.share
     }
 
+    /// None while `abandon` would only detach.
+    fn version(&self) -> Option<u64> {
+        let Some(attached) = &self.attached else { return self.version };
+        attached
+            .live
+            .session
+            .version(&attached.entry)
+            .filter(|_| !attached.is_promised(self.length))
+    }
+
     fn certain_for(&self) -> Duration {
         self.length.certain_for
     }
@@ -193,7 +205,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
     async fn detach(&mut self) -> Result<()> {
         let detached = self.client.detach(&self.name, self.owner, self.length.ttl).await?;
         self.attached = None;
-        self.counted_from = detached.counted_from;
+        (self.counted_from, self.version) = (detached.counted_from, detached.version);
         Ok(())
     }
 
@@ -226,6 +238,7 @@ impl<S: SessionStore> Client<S> {
         SessionLease {
             number: live.session.number(&entry),
             share: live.session.share(&entry),
+            version: None,
             client: Arc::clone(self),
             name: name.clone(),
             owner,

@@ -183,6 +183,7 @@ impl<S: SessionStore> Client<S> {
             let lease = |entry| SessionLease {
                 number: alone.number(&entry),
                 share: alone.share(&entry),
+                version: alone.version(&entry),
                 client: Arc::clone(self),
                 name: name.clone(),
                 owner,

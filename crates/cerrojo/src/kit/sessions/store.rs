@@ -6,6 +6,7 @@ use super::runtime::SessionRuntime;
 use crate::{
     Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::Instant,
+    kit::lease::lost_unless,
     spi::{Inspect, Request},
 };
 
@@ -122,6 +123,17 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
     ///
     /// When dropped, it may or may not take effect.
     fn remove(&self, name: &LockName, owner: OwnerId) -> impl Future<Output = Result<bool>> + Send;
+
+    /// As [`Backend::release_version`](crate::spi::Backend::release_version), for the versions of [`Session::version`], also for
+    /// errors and cancel safety. Default: [`remove`](Self::remove).
+    fn remove_version(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        _version: u64,
+    ) -> impl Future<Output = Result<Option<u64>>> + Send {
+        async move { lost_unless(self.remove(name, owner).await?, name).map(|()| None) }
+    }
 }
 
 /// When a session ends.
@@ -244,6 +256,12 @@ pub trait Session: Debug + Send + Sync + 'static {
 
     /// The fencing token of this entry.
     fn number(&self, entry: &Self::Entry) -> NonZeroU64;
+
+    /// A number that each move and touch of the entry changes, and that is never 0. Default: `None`.
+    fn version(&self, entry: &Self::Entry) -> Option<u64> {
+        let _ = entry;
+        None
+    }
 
     /// What the entry takes of its name, by the last read. Default: all of it.
     fn share(&self, entry: &Self::Entry) -> Share {

@@ -1,0 +1,93 @@
+//! Releases. Each request names the version of the lease that was seen last, so a late one does nothing to a renewed lease.
+
+use std::sync::Arc;
+
+use super::{
+    error::{Failed, HttpError},
+    lease::{lost_or, owned},
+    link::Link,
+    wire::Released,
+};
+use crate::{
+    Error, ErrorKind, LockName, OwnerId, Result, clock, kit::lease::lost_unless, spi::CALL_LIMIT,
+};
+
+/// How often a release is tried while others keep renewing the lease.
+const TRIES_MAX: usize = 16;
+
+/// Releases the lease, even if it was renewed since `version`.
+pub(super) async fn release(
+    link: &Link,
+    lease: (&LockName, OwnerId),
+    version: &mut Option<u64>,
+) -> Result<()> {
+    for _ in 0..TRIES_MAX {
+        match release_once(link, lease, *version).await? {
+            None => return Ok(()),
+            present => *version = present,
+        }
+    }
+    let message = format!("`{}` was not released: other clients keep renewing it", lease.0);
+    Err(Error::new(ErrorKind::Unavailable, message))
+}
+
+/// Removes whatever the owner has: no other process knows it.
+pub(super) async fn give_back(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
+    release_once(link, (name, owner), None).await.map(drop)
+}
+
+/// Returns the present version if the lease has another one, and stays.
+pub(super) async fn release_once(
+    link: &Link,
+    (name, owner): (&LockName, OwnerId),
+    version: Option<u64>,
+) -> Result<Option<u64>> {
+    let mut body = owned(name, owner);
+    if let Some((fields, version)) = body.as_object_mut().zip(version)
+        && link.is_current()
+    {
+        fields.insert("version".to_owned(), version.to_string().into());
+    }
+    let answer = match link.post::<Released>("release", &body).await {
+        Err(Failed { error: HttpError::Refused(problem), has_strays, .. })
+            if problem.is_from_older() =>
+        {
+            link.note_older();
+            let answer = link.post("release", &owned(name, owner)).await;
+            answer
+                .map_err(|failed| Failed { has_strays: has_strays || failed.has_strays, ..failed })
+        }
+        answer => answer,
+    };
+    match answer {
+        Ok(Released { released: false, version: Some(present) }) => Ok(Some(present.0)),
+        Ok(Released { released, .. }) => lost_unless(released, name).map(|()| None),
+        Err(failed) => Err(not_released(failed, name)),
+    }
+}
+
+fn not_released(failed: Failed, name: &LockName) -> Error {
+    let has_strays = failed.has_strays;
+    match lost_or(failed, name) {
+        error if error.kind() == ErrorKind::Lost && has_strays => {
+            let message = format!(
+                "`{name}` is not held by this owner now, but the first request to release it had no answer"
+            );
+            Error::new(ErrorKind::Indeterminate, message)
+        }
+        error => error,
+    }
+}
+
+/// For an owner that has no lease any more, and whose earlier request may still be granted. Releases twice more in the background,
+/// the last time when any call of a running server to its store has ended.
+pub(super) fn release_strays(link: &Arc<Link>, name: &LockName, owner: OwnerId) {
+    let (link, name) = (Arc::downgrade(link), name.clone());
+    drop(tokio::spawn(async move {
+        for pause in [CALL_LIMIT / 5, CALL_LIMIT] {
+            clock::sleep(pause).await;
+            let Some(link) = link.upgrade() else { return };
+            drop(give_back(&link, &name, owner).await);
+        }
+    }));
+}
