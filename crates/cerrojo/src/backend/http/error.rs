@@ -8,6 +8,7 @@ use super::wire::Problem;
 use crate::{
     Error, ErrorKind, LockName,
     kit::{certificates::Unreadable, error::StoreError},
+    spi::not_held,
 };
 
 type Cause = Box<dyn StdError + Send + Sync>;
@@ -171,4 +172,12 @@ fn root<'a>(error: &'a (dyn StdError + 'static)) -> &'a (dyn StdError + 'static)
 
 fn tls_error<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a rustls::Error> {
     causes(error).find_map(|cause| cause.downcast_ref())
+}
+
+/// A loss reads the same as on every store.
+pub(super) fn lost_or(failed: Failed, name: &LockName) -> Error {
+    match Error::from(failed) {
+        error if error.kind() == ErrorKind::Lost => not_held(name),
+        error => error,
+    }
 }

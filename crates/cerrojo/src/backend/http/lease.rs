@@ -3,14 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
     channel::Call,
-    error::{Failed, lacks_shares},
+    error::{lacks_shares, lost_or},
     link::{Link, Plan},
     releasing,
-    wire::{self, Downgraded, Grant, Text},
+    wire::{self, Downgraded, Grant, Text, owned},
 };
 use crate::{
     Activity, Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
@@ -167,11 +167,6 @@ impl<T: Token> Lease for HttpLease<T> {
     }
 }
 
-/// The body of a request that names a lease.
-pub(super) fn owned(name: &LockName, owner: OwnerId) -> Value {
-    json!({"name": name.as_str(), "owner": owner.to_hex()})
-}
-
 pub(super) async fn downgrade(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
     let answer = link.post::<Downgraded>("downgrade", &owned(name, owner)).await;
     match answer {
@@ -197,14 +192,6 @@ pub(super) async fn set_activity(
         .await
         .map(drop)
         .map_err(|failed| lost_or(failed, name))
-}
-
-/// A loss reads the same as on every store.
-pub(super) fn lost_or(failed: Failed, name: &LockName) -> Error {
-    match Error::from(failed) {
-        error if error.kind() == ErrorKind::Lost => not_held(name),
-        error => error,
-    }
 }
 
 fn another_store(name: &LockName) -> Error {

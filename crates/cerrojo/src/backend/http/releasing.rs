@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use super::{
-    error::{Failed, HttpError},
-    lease::{lost_or, owned},
+    error::{Failed, HttpError, lost_or},
     link::Link,
-    wire::Released,
+    wire::{Released, owned},
 };
 use crate::{
     Error, ErrorKind, LockName, OwnerId, Result, clock, kit::lease::lost_unless, spi::CALL_LIMIT,

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{
     channel::Call,
     error::{Failed, HttpError, lacks_shares},
-    lease::{self, HttpLease},
+    lease::HttpLease,
     link::{Answered, Link, Plan},
     releasing,
     wire::{self, Acquire, NotYet},
@@ -156,7 +156,7 @@ impl Series<'_> {
     }
 
     async fn cancel(&self) -> Infallible {
-        let body = lease::owned(self.request.name(), self.request.owner());
+        let body = wire::owned(self.request.name(), self.request.owner());
         loop {
             // The waiting request gets the answer that counts.
             drop(self.link.post::<IgnoredAny>("cancel", &body).await);

@@ -1,8 +1,9 @@
-//! The server's answers. Unknown fields are ignored, so that a newer server may add some.
+//! What requests and answers hold. Unknown fields are ignored, so that a newer server may add some.
 
 use std::{fmt::Display, num::NonZeroU64, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, de::Error as _};
+use serde_json::{Value, json};
 
 use crate::{
     Activity, ErrorKind, HolderInfo, Identity, LockName, OwnerId, Share, StoreId, WaiterInfo,
@@ -194,4 +195,9 @@ pub(super) fn share(field: Option<Text<Share>>) -> Share {
 /// A duration as a request has it, rounded up.
 pub(super) fn duration(length: Duration) -> String {
     format!("{}ms", length.as_nanos().div_ceil(1_000_000))
+}
+
+/// The body of a request that names a lease.
+pub(super) fn owned(name: &LockName, owner: OwnerId) -> Value {
+    json!({"name": name.as_str(), "owner": owner.to_hex()})
 }
