@@ -26,11 +26,9 @@ public sealed class Lease
     const long CopyMs = 10_000;
     // The work gets a quarter of the TTL to stop, and at most this.
     const long GraceMsMax = 5000;
-    static readonly string[] Servers =
-        ServersIn(Environment.GetEnvironmentVariable("CERROJO_URL") ?? "http://127.0.0.1:7420");
+    static readonly string Urls = Env("CERROJO_URL") ?? "http://127.0.0.1:7420";
     // A token from a file may have a line end or a byte order mark. An error about them could show the token.
-    static readonly string Bearer =
-        Regex.Replace(Environment.GetEnvironmentVariable("CERROJO_BEARER") ?? "", "[^ -~]", "").Trim();
+    static readonly string Bearer = Regex.Replace(Env("CERROJO_BEARER") ?? "", "[^ -~]", "").Trim();
     // Each request has a time limit of its own.
     static readonly HttpClient Http = new() { Timeout = Timeout.InfiniteTimeSpan };
     static readonly Stopwatch Clock = Stopwatch.StartNew();
@@ -39,6 +37,10 @@ public sealed class Lease
 
     sealed record Answer(int Server, long Sent, int Status, string Text)
     {
+        // 0 is no answer. A proxy can send any error, so only the server's 410 refuses a renewal.
+        public bool IsFinal(string path) =>
+            path == "renew" ? Status is 200 or 410 : Status is not (0 or 408 or 429 or >= 500);
+
         public Grant ToGrant(long ttlMs)
         {
             if (Status == 409) throw new LockTakenException($"{Status} {Text}");
@@ -52,6 +54,7 @@ public sealed class Lease
         }
     }
 
+    readonly string[] servers = ServersIn(Urls);
     readonly string name;
     readonly long ttlMs;
     readonly CancellationTokenSource lost;
@@ -132,8 +135,7 @@ public sealed class Lease
                 var silence = Task.Delay(Until(Math.Min(sendAt, deadline)), over.Token);
                 if (await Task.WhenAny(copies.Append(silence)) is not Task<Answer> copy) continue;
                 var answer = await copy;
-                // 0 is no answer. 502 comes from a load balancer whose server gave none.
-                if (answer.Status is not (0 or 429 or 502 or 503 or 504))
+                if (answer.IsFinal(path))
                 {
                     preferred = answer.Server;
                     return answer;
@@ -195,12 +197,12 @@ public sealed class Lease
         }
     }
 
-    static async Task<Answer> Post(int server, string path, string body, long deadline, CancellationToken stop)
+    async Task<Answer> Post(int server, string path, string body, long deadline, CancellationToken stop)
     {
         var sent = Now;
         try
         {
-            var url = $"{Servers[server % Servers.Length]}/v1/{path}";
+            var url = $"{servers[server % servers.Length]}/v1/{path}";
             using var request = new HttpRequestMessage(HttpMethod.Post, url);
             request.Content = new StringContent(body, Encoding.UTF8, "application/json");
             if (Bearer != "") request.Headers.Authorization = new("Bearer", Bearer);
@@ -218,14 +220,18 @@ public sealed class Lease
     /// <summary>Reads both http://A,B and http://A,http://B.</summary>
     static string[] ServersIn(string list)
     {
-        IEnumerable<string> urls = list.Split(',');
-        if (list.Split("://").Length == 2)
-        {
-            var hosts = list.Split('/')[2];
-            urls = hosts.Split(',').Select(host => list.Replace($"//{hosts}", $"//{host.Trim()}"));
-        }
-        return urls.Select(url => url.Trim().TrimEnd('/')).ToArray();
+        var parts = Regex.Match(list, "^([^/]*//)([^/]*)(.*)$");
+        var (scheme, hosts, path) = list.Split("://").Length == 2 && parts.Success
+            ? (parts.Groups[1].Value, parts.Groups[2].Value, parts.Groups[3].Value)
+            : ("", list, "");
+        var urls = hosts.Split(',').Select(host => (scheme + host.Trim() + path).Trim().TrimEnd('/')).ToArray();
+        if (urls.All(url => Regex.IsMatch(url, @"^https?://([\w.-]+|\[[\w:.]+\])(:\d+)?(/[\w.~%/-]*)?$"))) return urls;
+        // It leaves out the value, which may have a secret.
+        throw new LockException("CERROJO_URL must look like http://A:7420,B:7420 or http://A:7420,http://B:7420");
     }
+
+    internal static string? Env(string name) =>
+        Environment.GetEnvironmentVariable(name) is { Length: > 0 } value ? value : null;
 
     static TimeSpan Until(long time) => TimeSpan.FromMilliseconds(Math.Max(0, time - Now));
 }
@@ -235,12 +241,10 @@ static class LockDemo
 {
     static async Task<int> Main(string[] args)
     {
-        var seconds = Environment.GetEnvironmentVariable("CERROJO_TTL_SECONDS") ?? "30";
-        var ttl = int.Parse(seconds, CultureInfo.InvariantCulture);
-        var label = Environment.GetEnvironmentVariable("CERROJO_LABEL");
+        var ttl = int.Parse(Lease.Env("CERROJO_TTL_SECONDS") ?? "30", CultureInfo.InvariantCulture);
         try
         {
-            await Lease.With(args.FirstOrDefault("report"), ttl, 60, Work, label);
+            await Lease.With(args.FirstOrDefault("report"), ttl, 60, Work, Lease.Env("CERROJO_LABEL"));
             return 0;
         }
         catch (LockException error)

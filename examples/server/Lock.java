@@ -16,22 +16,18 @@ import java.util.ArrayList;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Objects;
-import java.util.Set;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.regex.Pattern;
-import java.util.stream.Stream;
 
 /** Pass {@link #token} to the resource. Call {@link #check} before each step, or attach an action to {@link #lost}. */
 public final class Lock {
-    private static final List<String> SERVERS = servers(env("CERROJO_URL", "http://127.0.0.1:7420"));
+    private static final String URLS = env("CERROJO_URL", "http://127.0.0.1:7420");
     // A token from a file may have a line end or a byte order mark. An error about them would show the token.
     private static final String BEARER = env("CERROJO_BEARER", "").replaceAll("[^ -~]", "").strip();
-    // 0 is no answer. 502 comes from a load balancer whose server gave none.
-    private static final Set<Integer> RETRY = Set.of(0, 429, 502, 503, 504);
     private static final long CALL_MS = 5000;
     private static final long COPY_MS = 10_000;
     // The work gets a quarter of the TTL to stop, and at most this.
@@ -80,6 +76,12 @@ public final class Lock {
             return found.find() && !found.group(1).equals("null") ? found.group(1) : null;
         }
 
+        /** 0 is no answer. A proxy can send any error, so only the server's 410 refuses a renewal. */
+        boolean isFinal(String path) {
+            if (path.equals("renew")) return status == 200 || status == 410;
+            return status != 0 && status != 408 && status != 429 && status < 500;
+        }
+
         Grant grant(long ttlMs) throws LockException {
             if (status == 409) throw new LockTakenException(status + " " + text);
             if (status == 410) throw new LockLostException(status + " " + text);
@@ -93,12 +95,13 @@ public final class Lock {
     /** Completes with the reason of a loss, and before the release. */
     public final CompletableFuture<String> lost = new CompletableFuture<>();
 
+    private final List<String> urls = servers(URLS);
     private final String name;
     private final long ttlMs;
     private volatile Grant grant;
     private volatile int preferred;
 
-    private Lock(String name, long ttlMs) {
+    private Lock(String name, long ttlMs) throws LockException {
         var id = new byte[16];
         new SecureRandom().nextBytes(id);
         this.grant = new Grant(HexFormat.of().formatHex(id), null, 0, 0);
@@ -122,6 +125,10 @@ public final class Lock {
             lock.check();
             work.run(lock);
             lock.check();
+        } catch (Exception error) {
+            // What `lost` has interrupted or cancelled throws an exception of its own kind.
+            if (error instanceof LockException || !lock.lost.isDone()) throw error;
+            throw (LockException) new LockLostException("the lock is lost").initCause(error);
         } finally {
             // This stops work that has outlived the block.
             lock.lost.complete("the lock is released");
@@ -164,7 +171,7 @@ public final class Lock {
                 var answer = answers.poll(msUntil(Math.min(sendAt, deadline)), MILLISECONDS);
                 if (answer == null) continue;
                 int status = answer.status();
-                if (!RETRY.contains(status)) {
+                if (answer.isFinal(path)) {
                     preferred = answer.server();
                     return answer;
                 }
@@ -231,8 +238,8 @@ public final class Lock {
         if (interrupted) Thread.currentThread().interrupt();
     }
 
-    private static Future<?> post(int server, String path, String body, long limitMs, BlockingQueue<Answer> answers) {
-        var request = HttpRequest.newBuilder(URI.create(SERVERS.get(server % SERVERS.size()) + "/v1/" + path))
+    private Future<?> post(int server, String path, String body, long limitMs, BlockingQueue<Answer> answers) {
+        var request = HttpRequest.newBuilder(URI.create(urls.get(server % urls.size()) + "/v1/" + path))
                 .header("Content-Type", "application/json")
                 .timeout(Duration.ofMillis(limitMs))
                 .POST(HttpRequest.BodyPublishers.ofString(body));
@@ -246,13 +253,19 @@ public final class Lock {
     }
 
     /** Reads both {@code http://A,B} and {@code http://A,http://B}. */
-    private static List<String> servers(String list) {
-        var urls = Stream.of(list.split(","));
-        if (list.split("://").length == 2) {
-            var hosts = list.split("/")[2];
-            urls = Stream.of(hosts.split(",")).map(host -> list.replace("//" + hosts, "//" + host.strip()));
+    private static List<String> servers(String list) throws LockException {
+        var parts = Pattern.compile("([^/]*//)([^/]*)(.*)").matcher(list);
+        var isShort = list.split("://", -1).length == 2 && parts.matches();
+        var urls = new ArrayList<String>();
+        for (var part : (isShort ? parts.group(2) : list).split(",", -1)) {
+            var url = (isShort ? parts.group(1) + part.strip() + parts.group(3) : part).strip();
+            if (!url.matches("https?://([\\w.-]+|\\[[\\w:.]+\\])(:\\d+)?(/[\\w.~%/-]*)?")) {
+                // It leaves out the value, which may have a secret.
+                throw new LockException("CERROJO_URL must look like http://A:7420,B:7420 or http://A:7420,http://B:7420");
+            }
+            urls.add(url.replaceAll("/+$", ""));
         }
-        return urls.map(url -> url.strip().replaceAll("/+$", "")).toList();
+        return urls;
     }
 
     private static String host() {
@@ -276,7 +289,8 @@ public final class Lock {
     }
 
     private static String env(String name, String fallback) {
-        return System.getenv().getOrDefault(name, fallback);
+        var value = System.getenv(name);
+        return value == null || value.isEmpty() ? fallback : value;
     }
 
     /** The demo. */

@@ -3,7 +3,11 @@
 # Runs the command while `curl -N` holds a lock of `cerrojo serve`. Needs Linux. See docs/server/examples.md.
 # shellcheck disable=SC2317,SC2329 # It does not see that `spawn` and `trap` call functions.
 set -u
+shopt -s extglob
 (($# >= 2)) || { echo "usage: $0 NAME COMMAND..." >&2; exit 2; }
+# The variables and functions below may replace those that the caller has exported. The command gets these back.
+caller=$(declare -px; declare -pfx)
+watcher='' work=''
 
 # Sets $now, in milliseconds since the boot. $SECONDS would follow the wall clock.
 tick() { local up; read -r up _ </proc/uptime; now=$((10#${up/./} * 10)); }
@@ -18,12 +22,18 @@ tell() { echo "0 0 0 $1" >&4; }
 spawn() { set -m; "$@" 3<&- <&0 & set +m; }
 
 # Both http://A,B and http://A,http://B name two servers.
-url=${CERROJO_URL:-http://127.0.0.1:7420}
-IFS=', ' read -ra servers <<<"$url"
-if [[ $url =~ ^([a-z]+://)([^/]+)(.*) && $url != *://*://* ]]; then
-  IFS=', ' read -ra servers <<<"${BASH_REMATCH[2]}"
-  for i in "${!servers[@]}"; do servers[i]=${BASH_REMATCH[1]}${servers[i]}${BASH_REMATCH[3]}; done
+url=${CERROJO_URL:-http://127.0.0.1:7420} scheme='' path='' servers=()
+if [[ $url != *://*://* && $url =~ ^([^/]*//)([^/]*)(.*) ]]; then
+  scheme=${BASH_REMATCH[1]} url=${BASH_REMATCH[2]} path=${BASH_REMATCH[3]}
 fi
+form='^https?://([[:alnum:]_.-]+|\[[[:alnum:]:.]+\])(:[0-9]+)?(/[[:alnum:]_.~%/-]*)?$'
+while read -r -d , part; do
+  read -r part <<<"$scheme$part$path"
+  # The error leaves out the value, which may have a secret.
+  [[ $part =~ $form ]] || fail 'CERROJO_URL must look like http://A:7420,B:7420 or http://A:7420,http://B:7420' 2
+  servers+=("$part")
+done <<<"$url,"
+[[ ${CERROJO_WAIT_SECONDS:-} != *[!0-9]* ]] || fail 'CERROJO_WAIT_SECONDS must be a whole number' 2
 # A token from a file may have a line end or a byte order mark.
 read -r bearer < <(LC_ALL=C tr -cd ' -~' <<<"${CERROJO_BEARER:-}")
 name=$(quote "$1")
@@ -36,7 +46,7 @@ fields+=${CERROJO_LABEL:+,\"label\":$(quote "$CERROJO_LABEL")}
 within=',"answer_within":"1s"'
 # The command gets a quarter of the TTL to stop, and at most this.
 grace_ms_max=5000
-connections=() newest=0 server=0 watcher='' token='' grace=0 lead=0 stop_at=0 is_first_try='' text=''
+connections=() newest=0 server=0 token='' grace=0 lead=0 stop_at=0 is_first_try='' text=''
 
 # post PATH MORE_FIELDS [CURL_OPTION...]. Secrets stay out of curl's arguments, which every user can read.
 post() {
@@ -70,28 +80,36 @@ close_before() {
   done
 }
 
+start() {
+  tell "group $BASHPID"
+  eval "$caller"$'\n'"export CERROJO_TOKEN=${token#null}" 2>/dev/null
+  exec -- "$@" >&6 4>&- 5>&- 6>&-
+}
+
+# The command leads its group, so it stays there if it asks for one of its own, as `timeout` does.
+# This parent is outside, and reports the end even if the whole group is killed.
 run() {
-  # It outlives the command, so that no zombie stays in the group.
-  trap : TERM
-  CERROJO_TOKEN=${token#null} "$@" 4>&- 5>&-
+  spawn start "$@"
+  echo $!
+  wait $! 2>/dev/null
   tell "exit $?"
 }
 
-# Runs the command until the last time that it was sent. So the command also stops if this script is stopped or killed.
-watch() {
-  spawn run "$@"
-  local work=$!
-  disown
-  trap '' HUP INT TERM PIPE
-  while seconds_until "$stop_at" && ((now < stop_at)) && read -r -t "$left" stop_at <&5; do :; done
+stop() {
   tick
   local kill_at=$((now + grace))
-  {
-    tell late
-    kill -- "-$work" || return
-    while tick && ((now < kill_at)); do kill -0 -- "-$work" || return; sleep 0.05; done
-    kill -KILL -- "-$work"
-  } 2>/dev/null
+  kill -- "-$work" || return
+  while tick && ((now < kill_at)); do kill -0 -- "-$work" || return; sleep 0.05; done
+  kill -KILL -- "-$work"
+} 2>/dev/null
+
+# Runs the command until the last time that it was sent. So the command also stops if this script is stopped or killed.
+watch() {
+  { read -r work < <(run "$@"); } 6>&1
+  trap '' HUP INT TERM PIPE
+  while seconds_until "$stop_at" && ((now < stop_at)) && read -r -t "$left" stop_at <&5; do :; done
+  tell late 2>/dev/null
+  stop
 }
 
 # The command must have ended before the release. If no server answers within about 5 s, the TTL frees the lock.
@@ -99,6 +117,8 @@ finish() {
   if [[ $watcher ]]; then
     echo 0 >&5
     while kill -0 "$watcher"; do wait "$watcher"; done
+    # The watcher may have been killed.
+    [[ $work ]] && stop
   fi
   close_before $((newest + 1))
   local first=$((newest + 1))
@@ -107,7 +127,7 @@ finish() {
     connect release ''
     due=$((now + 500 + RANDOM % 500))
     while seconds_until "$due" && read -r -t "$left" id _ _ line <&3; do
-      [[ $line == 'ended '@(200|4[01]?) ]] && ((id >= first)) && break 2
+      [[ $line == 'ended '[24]?? && $line != *@(408|429) ]] && ((id >= first)) && break 2
     done
   done
   close_before $((newest + 1))
@@ -117,7 +137,7 @@ finish() {
 folder=$(mktemp -d) && mkfifo "$folder/lines" "$folder/times" &&
   exec 3<>"$folder/lines" 5<>"$folder/times" && exec 4>"$folder/lines" && rm -r "$folder" || exit 1
 tick
-wait_end=$((now + ${CERROJO_WAIT_SECONDS:-60} * 1000)) due=$now preferred=0
+wait_end=$((now + 10#${CERROJO_WAIT_SECONDS:-60} * 1000)) due=$now preferred=0
 deadline=$((wait_end + 5000))
 trap finish EXIT
 # A signal goes through the pipe too. If bash exits in the middle of `read -t`, it cannot read again in `finish`.
@@ -143,6 +163,7 @@ while tick && ((now < deadline)); do
   ((id == 0)) || [[ ${connections[id]:-} ]] || continue
   case $line in
     'exit '*) exit "${line#exit }" ;;
+    'group '*) work=${line#group } ;;
     late) break ;;
     'ended '*)
       unset 'connections[id]'
@@ -175,6 +196,7 @@ while tick && ((now < deadline)); do
       # If the next line is overdue before that, ask the next server.
       ((due < now + 4000)) || due=$((now + 4000)) server=$((from + 1))
       if [[ $watcher ]]; then
+        kill -0 "$watcher" 2>/dev/null || fail 'the watcher of its command has ended'
         deadline=$stop_at
         echo "$stop_at" >&5
       elif ((lead > 0 && now < stop_at - lead)); then
@@ -183,7 +205,7 @@ while tick && ((now < deadline)); do
         watcher=$!
       fi
       ;;
-    *'"kind":"limit"'* | *'"kind":"unavailable"'* | *'"kind":"indeterminate"'*) ;;
+    *'"kind":"'@(limit|unavailable|indeterminate|corrupt)'"'* | *'"status":408'*) ;;
     *'"kind":"contended"'*) fail "$line" "$([[ $watcher ]] || echo 75)" ;;
     *'"event":"lost"'*) fail "$line" ;;
     # A server of 0.1.0 waits in one request.

@@ -35,11 +35,9 @@ var (
 	// ErrLost says that the lock is no longer held.
 	ErrLost = errors.New("the lock is lost")
 
-	server = env("CERROJO_URL", "http://127.0.0.1:7420")
+	serverList = env("CERROJO_URL", "http://127.0.0.1:7420")
 	// A token from a file may have a line end or a byte order mark.
 	bearer = strings.TrimSpace(regexp.MustCompile(`[^ -~]`).ReplaceAllString(env("CERROJO_BEARER", ""), ""))
-	// 0 is no answer. 502 comes from a load balancer whose server gave none.
-	retry = map[int]bool{0: true, 429: true, 502: true, 503: true, 504: true}
 	// A TLS configuration turns HTTP/2 off, so each copy of a request has a connection of its own.
 	client = http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{}}}
 )
@@ -61,6 +59,14 @@ type grant struct {
 	renewAt, stopAt time.Time
 }
 
+// 0 is no answer. A proxy can send any error, so only the server's 410 refuses a renewal.
+func (a answer) isFinal(path string) bool {
+	if path == "renew" {
+		return a.status == 200 || a.status == 410
+	}
+	return a.status != 0 && a.status != 408 && a.status != 429 && a.status < 500
+}
+
 func (a answer) grant(ttl time.Duration) (g grant, err error) {
 	switch a.status {
 	case 200:
@@ -79,24 +85,28 @@ func (a answer) grant(ttl time.Duration) (g grant, err error) {
 }
 
 // servers reads both http://A,B and http://A,http://B.
-func servers() []string {
-	if strings.Count(server, "://") != 1 {
-		return strings.Split(server, ",")
+func servers(list string) (urls []string, err error) {
+	scheme, hosts, path := "", list, ""
+	parts := regexp.MustCompile(`^([^/]*//)([^/]*)(.*)$`).FindStringSubmatch(list)
+	if parts != nil && strings.Count(list, "://") == 1 {
+		scheme, hosts, path = parts[1], parts[2], parts[3]
 	}
-	var urls []string
-	hosts := strings.Split(server, "/")[2]
+	form := regexp.MustCompile(`^https?://([\w.-]+|\[[\w:.]+\])(:\d+)?(/[\w.~%/-]*)?$`)
 	for _, host := range strings.Split(hosts, ",") {
-		urls = append(urls, strings.Replace(server, "//"+hosts, "//"+strings.TrimSpace(host), 1))
+		url := strings.TrimSpace(scheme + strings.TrimSpace(host) + path)
+		if !form.MatchString(url) {
+			// It leaves out the value, which may have a secret.
+			return nil, errors.New("CERROJO_URL must look like http://A:7420,B:7420 or http://A:7420,http://B:7420")
+		}
+		urls = append(urls, strings.TrimRight(url, "/"))
 	}
-	return urls
+	return urls, nil
 }
 
-func post(ctx context.Context, server int, path string, body []byte, limit time.Duration) (int, []byte) {
+func post(ctx context.Context, url string, body []byte, limit time.Duration) (int, []byte) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	urls := servers()
-	url := strings.TrimRight(strings.TrimSpace(urls[server%len(urls)]), "/")
-	request, err := http.NewRequestWithContext(ctx, "POST", url+"/v1/"+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, "POST", url, bytes.NewReader(body))
 	if err != nil {
 		return 0, []byte(err.Error())
 	}
@@ -121,6 +131,7 @@ type Lease struct {
 	Token      uint64 // 0 on an approximate store
 	name       string
 	ttl        time.Duration
+	urls       []string
 	server     int
 	cancelWork context.CancelFunc
 	mutex      sync.Mutex
@@ -158,7 +169,7 @@ func (l *Lease) call(ctx context.Context, path string, more fields, deadline, du
 	for server, sendAt := l.server, time.Now(); ctx.Err() == nil; {
 		if until(sendAt) == 0 {
 			go func(a answer) {
-				a.status, a.text = post(ctx, a.server, path, body, until(due)+copyLimit)
+				a.status, a.text = post(ctx, l.urls[a.server%len(l.urls)]+"/v1/"+path, body, until(due)+copyLimit)
 				select {
 				case answers <- a:
 				case <-ctx.Done():
@@ -174,7 +185,7 @@ func (l *Lease) call(ctx context.Context, path string, more fields, deadline, du
 		case <-ctx.Done():
 		case <-time.After(until(sendAt)):
 		case a := <-answers:
-			if !retry[a.status] {
+			if a.isFinal(path) {
 				l.server = a.server
 				return a, nil
 			}
@@ -251,7 +262,7 @@ func (l *Lease) keep(ctx context.Context) {
 		}
 		if err := l.renew(ctx, l.grant.stopAt); err != nil {
 			l.mutex.Lock()
-			l.lose(err.Error())
+			l.lose(strings.TrimPrefix(err.Error(), ErrLost.Error()+": "))
 			l.mutex.Unlock()
 		}
 	}
@@ -267,12 +278,16 @@ func WithLock(ctx context.Context, name string, ttl, wait time.Duration, work Wo
 
 // WithLabeledLock is WithLock with a label that others see beside the host and the process id.
 func WithLabeledLock(ctx context.Context, name, label string, ttl, wait time.Duration, work Work) error {
+	urls, err := servers(serverList)
+	if err != nil {
+		return err
+	}
 	var id [16]byte
 	if _, err := rand.Read(id[:]); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	l := &Lease{name: name, ttl: ttl, cancelWork: cancel, grant: grant{Owner: hex.EncodeToString(id[:])}}
+	l := &Lease{name: name, ttl: ttl, urls: urls, cancelWork: cancel, grant: grant{Owner: hex.EncodeToString(id[:])}}
 	// The keeper has its own context: cancelled work needs the lock until it has returned.
 	keeping, stop := context.WithCancel(context.Background())
 	var keeper sync.WaitGroup
@@ -293,8 +308,7 @@ func WithLabeledLock(ctx context.Context, name, label string, ttl, wait time.Dur
 	}
 	keeper.Add(1)
 	go func() { defer keeper.Done(); l.keep(keeping) }()
-	err := l.Check()
-	if err == nil {
+	if err = l.Check(); err == nil {
 		err = work(ctx, l)
 	}
 	if loss := l.Check(); loss != nil {

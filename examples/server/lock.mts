@@ -7,22 +7,28 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-const SERVERS = servers(process.env.CERROJO_URL ?? "http://127.0.0.1:7420");
+const env = (name: string): string | undefined => (process.env[name] === "" ? undefined : process.env[name]);
+
+const URLS = env("CERROJO_URL") ?? "http://127.0.0.1:7420";
 // A token from a file may have a line end or a byte order mark. An error about them would show the token.
-const BEARER = (process.env.CERROJO_BEARER ?? "").replace(/[^ -~]/g, "").trim();
-// 0 is no answer. 502 comes from a load balancer whose server gave none.
-const RETRY = [0, 429, 502, 503, 504];
+const BEARER = (env("CERROJO_BEARER") ?? "").replace(/[^ -~]/g, "").trim();
 const CALL_MS = 5000;
 const COPY_MS = 10_000;
 // The work gets a quarter of the TTL to stop, and at most this.
 const GRACE_MS_MAX = 5000;
 
 /** The lock was not granted, or is lost. */
-export class LockError extends Error {}
+export class LockError extends Error {
+  override name = "LockError";
+}
 /** Someone else had the lock until the wait ended. */
-export class LockTakenError extends LockError {}
+export class LockTakenError extends LockError {
+  override name = "LockTakenError";
+}
 /** The lock is no longer held. */
-export class LockLostError extends LockError {}
+export class LockLostError extends LockError {
+  override name = "LockLostError";
+}
 
 /** Pass `token` to the resource. Call `check` before each step, and pass `lost` to what takes a signal. */
 export interface Lease {
@@ -40,19 +46,25 @@ const msUntil = (time: number): number => Math.max(0, Math.ceil(time - now()));
 
 /** Reads both `http://A,B` and `http://A,http://B`. */
 function servers(list: string): string[] {
-  let urls = list.split(",");
-  if (list.split("://").length === 2) {
-    const hosts = list.split("/")[2] ?? "";
-    urls = hosts.split(",").map((host) => list.replace(`//${hosts}`, `//${host.trim()}`));
+  const parts = list.split("://").length === 2 ? /^([^/]*\/\/)([^/]*)(.*)$/.exec(list) : null;
+  const [, scheme = "", hosts = list, path = ""] = parts ?? [];
+  const urls = hosts.split(",").map((host) => (scheme + host.trim() + path).trim());
+  if (!urls.every((url) => /^https?:\/\/([\w.-]+|\[[\w:.]+\])(:\d+)?(\/[\w.~%/-]*)?$/.test(url))) {
+    // It leaves out the value, which may have a secret.
+    throw new LockError("CERROJO_URL must look like http://A:7420,B:7420 or http://A:7420,http://B:7420");
   }
-  return urls.map((url) => url.trim().replace(/\/+$/, ""));
+  return urls.map((url) => url.replace(/\/+$/, ""));
 }
 
-async function post(server: number, path: string, body: string, limitMs: number, stop: AbortSignal): Promise<Answer> {
+/** 0 is no answer. A proxy can send any error, so only the server's 410 refuses a renewal. */
+function isFinal(path: string, status: number): boolean {
+  return path === "renew" ? [200, 410].includes(status) : status < 500 && ![0, 408, 429].includes(status);
+}
+
+async function post(server: number, url: string, body: string, limitMs: number, stop: AbortSignal): Promise<Answer> {
   const headers = { "Content-Type": "application/json", ...(BEARER ? { Authorization: `Bearer ${BEARER}` } : {}) };
   const [sent, limit] = [now(), AbortSignal.timeout(limitMs)];
   try {
-    const url = `${SERVERS[server % SERVERS.length]}/v1/${path}`;
     const response = await fetch(url, { method: "POST", headers, body, signal: AbortSignal.any([stop, limit]) });
     return { server, sent, status: response.status, text: await response.text() };
   } catch (error) {
@@ -77,7 +89,7 @@ export async function withLock<T>(
   wait = 60,
   label?: string,
 ): Promise<T> {
-  const lost = new AbortController();
+  const [urls, lost] = [servers(URLS), new AbortController()];
   let grant: Grant = { owner: randomBytes(16).toString("hex"), token: null, renewAt: 0, stopAt: 0 };
   let preferred = 0;
 
@@ -101,14 +113,15 @@ export async function withLock<T>(
     try {
       while (now() < deadline && (path === "release" || !lost.signal.aborted)) {
         if (now() >= sendAt) {
-          copies.set(server, post(server, path, body, msUntil(due) + COPY_MS, stop.signal));
+          const url = `${urls[server % urls.length]}/v1/${path}`;
+          copies.set(server, post(server, url, body, msUntil(due) + COPY_MS, stop.signal));
           // At a fixed rate, a balancer that takes turns could send every copy to the same server.
           [server, sendAt] = [server + 1, Math.max(due + 1000, now() + 500 + Math.random() * 500)];
         }
         const silence = sleep(msUntil(Math.min(sendAt, deadline)), null, { signal: stop.signal });
         const answer = await Promise.race([...copies.values(), silence]);
         if (answer === null) continue;
-        if (!RETRY.includes(answer.status)) {
+        if (isFinal(path, answer.status)) {
           preferred = answer.server;
           return answer;
         }
@@ -191,8 +204,8 @@ async function work(lease: Lease): Promise<void> {
 
 const [, program = "", name = "report"] = process.argv;
 if (existsSync(program) && realpathSync(program) === fileURLToPath(import.meta.url)) {
-  const ttl = Number(process.env.CERROJO_TTL_SECONDS ?? 30);
-  withLock(name, work, ttl, 60, process.env.CERROJO_LABEL).catch((error: unknown) => {
+  const ttl = Number(env("CERROJO_TTL_SECONDS") ?? 30);
+  withLock(name, work, ttl, 60, env("CERROJO_LABEL")).catch((error: unknown) => {
     console.error(`failed: ${String(error)}`);
     process.exit(1);
   });

@@ -17,11 +17,9 @@ from typing import Any, NamedTuple
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-URL = os.environ.get("CERROJO_URL", "http://127.0.0.1:7420")
+URL = os.environ.get("CERROJO_URL") or "http://127.0.0.1:7420"
 # A token from a file may have a line end or a byte order mark. An error about them would show the token.
 BEARER = re.sub(r"[^ -~]", "", os.environ.get("CERROJO_BEARER", "")).strip()
-# 0 is no answer. 502 comes from a load balancer whose server gave none.
-RETRY = (0, 429, 502, 503, 504)
 CALL_SECONDS = 5
 COPY_SECONDS = 10
 # The work gets a quarter of the TTL to stop, and at most this.
@@ -48,6 +46,12 @@ class Answer(NamedTuple):
     status: int
     text: str
 
+    def is_final(self, path: str) -> bool:
+        # 0 is no answer. A proxy can send any error, so only the server's 410 refuses a renewal.
+        if path == "renew":
+            return self.status in (200, 410)
+        return self.status < 500 and self.status not in (0, 408, 429)
+
     def grant(self) -> Json:
         if self.status != 200:
             kind = {409: LockTakenError, 410: LockLostError}.get(self.status, LockError)
@@ -63,16 +67,18 @@ def log(line: str) -> None:
 def servers() -> list[str]:
     """Reads both `http://A,B` and `http://A,http://B`."""
     urls = URL.split(",")
-    if URL.count("://") == 1:
-        hosts = URL.split("/")[2]
-        urls = [URL.replace(f"//{hosts}", f"//{host.strip()}") for host in hosts.split(",")]
+    if URL.count("://") == 1 and (parts := re.fullmatch(r"([^/]*//)([^/]*)(.*)", URL)):
+        urls = [parts[1] + host.strip() + parts[3] for host in parts[2].split(",")]
+    if not all(re.fullmatch(r"https?://([\w.-]+|\[[\w:.]+\])(:\d+)?(/[\w.~%/-]*)?", url.strip()) for url in urls):
+        # It leaves out the value, which may have a secret.
+        raise LockError("CERROJO_URL must look like http://A:7420,B:7420 or http://A:7420,http://B:7420")
     return [url.strip().rstrip("/") for url in urls]
 
 
-def post(server: int, path: str, body: Json, limit: float, answers: queue.SimpleQueue[Answer]) -> None:
-    urls, sent = servers(), time.monotonic()
+def post(server: int, url: str, body: Json, limit: float, answers: queue.SimpleQueue[Answer]) -> None:
+    sent = time.monotonic()
     try:
-        request = Request(f"{urls[server % len(urls)]}/v1/{path}", json.dumps(body).encode())
+        request = Request(url, json.dumps(body).encode())
         request.add_header("Content-Type", "application/json")
         if BEARER:
             request.add_unredirected_header("Authorization", f"Bearer {BEARER}")
@@ -94,7 +100,7 @@ class Lease:
         self.lost = threading.Event()
         self._name, self._ttl, self._owner = name, ttl, secrets.token_hex(16)
         self._renew_at = self._stop_at = 0.0
-        self._server = 0
+        self._servers, self._server = servers(), 0
 
     def check(self) -> None:
         # It reads the clock itself: after a pause of the process, it may run before the keeper.
@@ -115,13 +121,14 @@ class Lease:
         server, send_at = self._server, 0.0
         while (now := time.monotonic()) < deadline and (path == "release" or not self.lost.is_set()):
             if now >= send_at:
+                url = f"{self._servers[server % len(self._servers)]}/v1/{path}"
                 limit = max(0, due - now) + COPY_SECONDS
-                threading.Thread(target=post, args=(server, path, body, limit, answers), daemon=True).start()
+                threading.Thread(target=post, args=(server, url, body, limit, answers), daemon=True).start()
                 # At a fixed rate, a balancer that takes turns could send every copy to the same server.
                 server, send_at = server + 1, max(due + 1, now + random.uniform(0.5, 1))
             with suppress(queue.Empty):
                 answer = answers.get(timeout=min(send_at, deadline) - now)
-                if answer.status not in RETRY:
+                if answer.is_final(path):
                     self._server = answer.server
                     return answer
                 log(f"retrying {path}: {answer.status or answer.text}")
@@ -191,9 +198,9 @@ def lock(name: str, ttl: int = 30, wait: int = 60, label: str | None = None) -> 
 
 def main() -> None:
     name = sys.argv[1] if len(sys.argv) > 1 else "report"
-    ttl = int(os.environ.get("CERROJO_TTL_SECONDS", "30"))
+    ttl = int(os.environ.get("CERROJO_TTL_SECONDS") or 30)
     try:
-        with lock(name, ttl, label=os.environ.get("CERROJO_LABEL")) as lease:
+        with lock(name, ttl, label=os.environ.get("CERROJO_LABEL") or None) as lease:
             # Your work goes here.
             print(f"holding with token {lease.token}", flush=True)
             for line in sys.stdin:

@@ -6,6 +6,7 @@ mod language;
 mod on_a_mock;
 mod scene;
 mod servers;
+mod shell;
 
 use std::{
     any::type_name_of_val,
@@ -67,6 +68,16 @@ pub(crate) fn trials() -> Vec<Trial> {
         case(&all, &[], faults::wakes_its_work_and_reports_the_loss_after_a_break_now),
         case(&all, &[], faults::tells_a_taken_lock_from_a_lost_one),
         case(&all, &[], on_a_mock::retries_at_an_older_server_and_releases_the_owner_of_its_answer),
+        case(&all, &[], on_a_mock::keeps_its_lock_after_the_error_pages_of_a_proxy),
+        each(&all, on_a_mock::releases_after_a_refusal_and_takes_a_4xx_as_the_answer),
+        each(&all, demo::refuses_an_odd_list_of_servers_in_one_line),
+        each(&all, demo::takes_an_empty_setting_as_its_default),
+        each(shell, shell::ends_its_command_when_its_watcher_is_killed),
+        each(shell, shell::ends_a_command_that_makes_its_own_process_group),
+        each(shell, shell::releases_when_the_group_of_its_command_is_killed),
+        each(shell, shell::runs_only_programs_and_not_its_functions_or_builtins),
+        each(shell, shell::gives_its_command_the_environment_of_its_caller),
+        each(shell, shell::refuses_a_wait_that_is_no_whole_number),
         each(&all, demo::runs_its_demo_over_tls_and_never_shows_the_bearer_token),
         case(shell, &[], faults::stops_its_command_before_it_releases_when_it_is_terminated),
         case(renewing, &[], faults::signals_and_fails_a_check_after_the_block_before_it_releases),

@@ -39,6 +39,33 @@ pub(crate) fn runs_its_demo_over_tls_and_never_shows_the_bearer_token(example: &
     assert!(!said.contains("s3cr3t") && !said.contains("holding"), "{said}");
 }
 
+pub(crate) fn refuses_an_odd_list_of_servers_in_one_line(example: &Example) {
+    let at = format!("127.0.0.1:{}", example.default_server.port());
+    for list in [
+        "http://A/,A/",
+        "http://,A",
+        "http://A,A,http://A",
+        "A",
+        "http://:s3cr3t@A",
+        " ",
+        "http://A,",
+    ] {
+        let url = list.replace('A', &at);
+        let (code, said) = finish(start(example.demo(NAME).env("CERROJO_URL", url)));
+        assert!(code > Some(0) && said.contains("CERROJO_URL must"), "{list}: {code:?}: {said}");
+        assert!(said.lines().count() == 1 && !said.contains("s3cr3t"), "{list}: {said}");
+    }
+}
+
+pub(crate) fn takes_an_empty_setting_as_its_default(example: &Example) {
+    let settings = ["URL", "BEARER", "TTL_SECONDS", "WAIT_SECONDS", "LABEL"];
+    let empty = settings.map(|name| (format!("CERROJO_{name}"), ""));
+    let (code, said) = finish(start(example.demo(NAME).envs(empty)));
+    assert!(code == Some(1) && said.contains("the default server"), "{code:?}: {said}");
+    // That is how JavaScript prints an error without a name.
+    assert!(!said.contains("failed: Error"), "{said}");
+}
+
 fn start(command: &mut Command) -> Process {
     Process::spawn(command).unwrap()
 }

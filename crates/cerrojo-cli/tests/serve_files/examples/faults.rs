@@ -71,6 +71,7 @@ pub(crate) fn wakes_its_work_and_reports_the_loss_after_a_break_now(scene: &Scen
     scene.break_now(&server);
     rival.holds();
     assert_eq!(ann.process.wait(LONG).unwrap().code(), Some(LOST));
+    assert!(!scene.errors().contains("is lost: the lock is lost"));
 }
 
 pub(crate) fn gives_its_work_time_to_stop_when_its_server_is_killed(scene: &Scene) {

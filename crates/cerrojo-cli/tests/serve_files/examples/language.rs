@@ -1,8 +1,12 @@
 //! How each example is built, checked and started.
 
-use std::{env, fs, path::Path, process::Command};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use cerrojo_testbed::temporary_folder;
+use cerrojo_testbed::{HttpServer, Response, temporary_folder};
 use tempfile::TempDir;
 
 use crate::programs::{
@@ -72,7 +76,8 @@ PYTHONPATH=$LINTERS/python python3 -m mypy --strict --python-version 3.10 lock.p
         files: ["Lock.java", "Worker.java"],
         build: "javac -J-XX:TieredStopAtLevel=1 Lock.java Worker.java",
         lint: "javac -J-XX:TieredStopAtLevel=1 -Xlint:all -Xdoclint:all,-missing -Werror -d linted Lock.java Worker.java",
-        demo: r#"[ -e "$CA.p12" ] ||
+        demo: r#"[ "$CA" ] || exec java -XX:TieredStopAtLevel=1 -cp . Lock "$1"
+[ -e "$CA.p12" ] ||
   keytool -importcert -noprompt -file "$CA" -keystore "$CA.p12" -storepass changeit
 exec java "-Djavax.net.ssl.trustStore=$CA.p12" -Djavax.net.ssl.trustStorePassword=changeit \
   -XX:TieredStopAtLevel=1 -cp . Lock "$1""#,
@@ -114,6 +119,8 @@ $build Demo"#,
 pub(crate) struct Example {
     language: &'static Language,
     folder: TempDir,
+    /// It stands in for the default server, whose port the tests do not own, and refuses each request.
+    pub(crate) default_server: HttpServer,
 }
 
 impl Language {
@@ -128,7 +135,13 @@ impl Language {
         for file in settings.map(|entry| entry.unwrap().path()).chain(sources) {
             fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
         }
-        let example = Example { language: self, folder };
+        let refusal = r#"{"kind":"forbidden","detail":"the default server"}"#;
+        let default_server =
+            HttpServer::start(move |_| Some(Response::new(403, &[], refusal.to_owned())));
+        let example = Example { language: self, folder, default_server: default_server.unwrap() };
+        let address = format!("127.0.0.1:{}", example.default_server.port());
+        let text = fs::read_to_string(example.file()).unwrap();
+        fs::write(example.file(), text.replace("127.0.0.1:7420", &address)).unwrap();
         example.run_tools(self.build);
         example
     }
@@ -138,6 +151,10 @@ impl Example {
     /// Whether it ends its work by a signal. The work of the others checks before each step.
     pub(crate) fn runs_a_command(&self) -> bool {
         self.language.name == "shell"
+    }
+
+    pub(crate) fn file(&self) -> PathBuf {
+        self.folder.path().join(self.language.files[0])
     }
 
     pub(crate) fn passes_its_linters(&self) {

@@ -3,9 +3,13 @@
 use std::sync::{Arc, Mutex};
 
 use cerrojo_testbed::{HttpServer, Response};
+use cerrojo_trials::block_until;
 use serde_json::{Value, json};
 
-use super::scene::{ENDLESS, NAME, Scene};
+use super::{
+    language::Example,
+    scene::{DEFAULT, ENDLESS, NAME, Scene},
+};
 
 const OWNER: &str = "0123456789abcdef0123456789abcdef";
 /// A float would round it.
@@ -39,16 +43,66 @@ pub(crate) fn retries_at_an_older_server_and_releases_the_owner_of_its_answer(sc
     assert!(seen.contains(&release), "{seen:?}");
 }
 
-/// The grant also serves as the first line of a hold.
-fn answer(count: usize) -> (u16, Value) {
-    let grant = json!({
-        "event": "granted", "name": NAME, "owner": OWNER, "token": TOKEN.to_string(),
-        "store_id": OWNER, "ttl_ms": 600_000, "valid_for_ms": 600_000, "waited_ms": 0,
+/// The shell example sends a further hold where the others renew.
+pub(crate) fn keeps_its_lock_after_the_error_pages_of_a_proxy(scene: &Scene) {
+    let (_mock, url, seen) = mock(|count| match count {
+        // Its first renewal is due after 5 s.
+        1 => (200, grant(20_000).to_string()),
+        2 => (500, "<html>Internal Server Error</html>".to_owned()),
+        3 => (404, "<html>Not Found</html>".to_owned()),
+        4 => (500, json!({"kind": "corrupt"}).to_string()),
+        _ => (200, grant(600_000).to_string()),
     });
+    let ann = scene.start("ann", &url, DEFAULT);
+    ann.holds();
+    block_until("a renewal, or the loss", || {
+        seen.lock().unwrap().len() > 4 || ann.said("stopping").is_some()
+    });
+    assert_eq!(ann.said("stopping"), None);
+    ann.finishes();
+}
+
+/// The lock may have been handed to a waiter as it left.
+pub(crate) fn releases_after_a_refusal_and_takes_a_4xx_as_the_answer(example: &Example) {
+    let (_mock, url, seen) = mock(|count| match count {
+        1 => (409, json!({"kind": "contended"}).to_string()),
+        _ => (422, json!({"kind": "invalid"}).to_string()),
+    });
+    let demo = example.demo(NAME).env("CERROJO_URL", url).output().unwrap();
+    assert!(String::from_utf8_lossy(&demo.stdout).contains("contended"), "{demo:?}");
+    let releases = seen.lock().unwrap().iter().filter(|target| *target == "/v1/release").count();
+    // On a busy machine, copies go out before the answer is read. Retries would make seven or more.
+    assert!((1..7).contains(&releases), "{releases}");
+}
+
+/// It answers by the number of the request, and lists their targets.
+fn mock(answer: fn(usize) -> (u16, String)) -> (HttpServer, String, Arc<Mutex<Vec<String>>>) {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let targets = Arc::clone(&seen);
+    let mock = HttpServer::start(move |request| {
+        let mut targets = targets.lock().unwrap();
+        targets.push(request.target);
+        let (status, body) = answer(targets.len());
+        Some(Response::new(status, &[], body + "\n"))
+    });
+    let mock = mock.unwrap();
+    let url = format!("http://127.0.0.1:{}", mock.port());
+    (mock, url, seen)
+}
+
+/// It also serves as the first line of a hold.
+fn grant(ms: u64) -> Value {
+    json!({
+        "event": "granted", "name": NAME, "owner": OWNER, "token": TOKEN.to_string(),
+        "store_id": OWNER, "ttl_ms": ms, "valid_for_ms": ms, "waited_ms": 0,
+    })
+}
+
+fn answer(count: usize) -> (u16, Value) {
     match count {
         1 => (429, json!({"kind": "limit"})),
         2 => (503, json!({"kind": "unavailable"})),
         3 => (504, json!({"kind": "indeterminate"})),
-        _ => (200, grant),
+        _ => (200, grant(600_000)),
     }
 }

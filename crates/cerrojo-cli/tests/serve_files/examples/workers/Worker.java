@@ -26,7 +26,10 @@ final class Worker {
         lock.lost.thenRun(() -> stop(lock));
         var lines = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = lines.readLine()) != null; ) {
-            if (line.equals("await")) lock.lost.get();
+            if (line.equals("await")) {
+                lock.lost.thenRun(Thread.currentThread()::interrupt);
+                Thread.sleep(Long.MAX_VALUE);
+            }
             lock.check();
             say("wrote");
         }
@@ -41,7 +44,7 @@ final class Worker {
         say("started");
         try {
             Lock.with(args[0], label, Long.parseLong(args[2]), Long.parseLong(args[3]), Worker::work);
-        } catch (Lock.LockException error) {
+        } catch (Lock.LockException | InterruptedException error) {
             System.err.println(error);
             System.exit(error instanceof Lock.LockLostException ? 1 : error instanceof Lock.LockTakenException ? 75 : 2);
         }
