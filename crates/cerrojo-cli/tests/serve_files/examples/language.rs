@@ -136,8 +136,7 @@ impl Language {
             fs::copy(&file, folder.path().join(file.file_name().unwrap())).unwrap();
         }
         let refusal = r#"{"kind":"forbidden","detail":"the default server"}"#;
-        let default_server =
-            HttpServer::start(move |_| Some(Response::new(403, &[], refusal.to_owned())));
+        let default_server = HttpServer::start(move |_| Some(Response::new(403, &[], refusal)));
         let example = Example { language: self, folder, default_server: default_server.unwrap() };
         let address = format!("127.0.0.1:{}", example.default_server.port());
         let text = fs::read_to_string(example.file()).unwrap();
