@@ -173,7 +173,16 @@ impl Limiter {
     pub(crate) fn connection(&self) -> Option<(Counted, bool)> {
         let max = self.limits.connections_max.get();
         let counted = self.connections.take(max)?;
-        Some((counted, self.connections.get() > max - (max / 4).min(RESERVED_CONNECTIONS_MAX)))
+        Some((counted, self.connections.get() > max - self.reserved_connections()))
+    }
+
+    pub(crate) fn is_half_of_reserve_used(&self) -> bool {
+        let max = self.limits.connections_max.get();
+        self.connections.get() > max - self.reserved_connections().div_ceil(2)
+    }
+
+    fn reserved_connections(&self) -> u32 {
+        (self.limits.connections_max.get() / 4).min(RESERVED_CONNECTIONS_MAX)
     }
 
     pub(crate) fn too_few_connections(&self) -> Reached {

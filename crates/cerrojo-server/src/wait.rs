@@ -1,9 +1,14 @@
 //! An owner's wait at this server. It is one request to the store, which a series of short HTTP requests may share.
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
 use cerrojo::{
-    AnyLocker, Delegated, Instant, OwnerId, OwnerOrigin, Result,
+    AnyLocker, Delegated, Error, Instant, OwnerId, OwnerOrigin, Result,
     spi::{Presence, Request},
 };
 use futures_util::future::BoxFuture;
@@ -25,7 +30,27 @@ pub(crate) struct Wait {
     /// Reports each newer locker.
     pub(crate) lockers: watch::Receiver<AnyLocker>,
     /// Must be polled to its end.
-    pub(crate) answer: BoxFuture<'static, Result<Delegated>>,
+    pub(crate) answer: Answer,
+}
+
+/// The store's answer to a wait.
+pub(crate) struct Answer {
+    /// The end of the owner's earlier wait, which comes first.
+    earlier: Option<BoxFuture<'static, Result<()>>>,
+    own: BoxFuture<'static, Result<Delegated>>,
+}
+
+impl Future for Answer {
+    type Output = Result<Delegated>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        if let Some(earlier) = &mut self.earlier {
+            let ended = ready!(earlier.as_mut().poll(context));
+            self.earlier = None;
+            ended?;
+        }
+        self.own.as_mut().poll(context)
+    }
 }
 
 /// What the requests of a series share.
@@ -62,14 +87,17 @@ impl Wait {
         let lockers = store.lockers();
         let locker = lockers.borrow().clone();
         let (asking, asked) = (locker.clone(), request.clone());
-        let answer = Box::pin(async move {
-            if let Some(earlier) = earlier {
-                Box::pin(earlier.step_aside()).await?;
-            }
-            asking.acquire_for(asked, origin).await
-        });
-        let started = Instant::now();
+        let own = Box::pin(async move { asking.acquire_for(asked, origin).await });
+        // One that has not asked the store yet is dropped, so that quick retries build no chain.
+        let earlier = earlier
+            .map(|mut it| it.answer.earlier.take().unwrap_or_else(|| Box::pin(it.step_aside())));
+        let (started, answer) = (Instant::now(), Answer { earlier, own });
         Box::new(Self { request, series, started, room: None, locker, lockers, answer })
+    }
+
+    /// Keeps a refusal that no request has heard, for the owner's next one.
+    pub(crate) fn keep(&mut self, refusal: Error) {
+        self.answer.own = Box::pin(std::future::ready(Err(refusal)));
     }
 
     /// Whether the next request of a series can go on with this wait, and need not ask the store anew.

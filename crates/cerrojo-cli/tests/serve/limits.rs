@@ -28,6 +28,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(the_rate_is_limited_and_renewals_have_their_own),
         trial(open_requests_are_limited_and_renewals_have_a_reserve),
         trial(waiters_leave_connections_for_holders_and_operators),
+        trial(holds_of_known_owners_leave_connections_too),
         trial(a_connection_too_many_is_503),
         trial(few_open_files_mean_few_connections),
         needing(&["curl"], with_tls_a_connection_too_many_is_closed),
@@ -293,6 +294,21 @@ fn waiters_leave_connections_for_holders_and_operators() {
     client.release(&client.take("one attempt")).ok();
     client.release(&grant).ok();
     open[0].answer().ok();
+}
+
+// Proves: bounded-cost
+fn holds_of_known_owners_leave_connections_too() {
+    let (_server, client) = capped(&["--connections-max", "80"]);
+    let grants: Vec<_> = (0..76).map(|number| client.take(&format!("x{number}"))).collect();
+    let fields =
+        |at: usize| json!({"name": grants[at]["name"], "owner": grants[at]["owner"], "ttl": "10m"});
+    // The reserve begins after 60 connections, and its last half after 70.
+    let _holds: Vec<_> = (0..64).map(|at| client.hold(&fields(at))).collect();
+    let _more: Vec<_> = (64..76).map(|at| client.begin("hold", &fields(at))).collect();
+    until("six are refused", || {
+        client.metric("cerrojo_server_refused_total", &[("limit", "connections")]) >= 6
+    });
+    has_room(&client, &grants[75]);
 }
 
 fn a_connection_too_many_is_503() {

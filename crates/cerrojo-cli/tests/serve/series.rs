@@ -3,13 +3,14 @@
 use std::{path::Path, thread};
 
 use cerrojo::OwnerId;
+use cerrojo_testbed::{Direction, Proxy, RedisServer};
 use cerrojo_trials::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::rig::{
-    Answer, Client, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in, serve,
-    serve_on, text, trial, until,
+    Answer, Client, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in, needing,
+    serve, serve_on, text, trial, until,
 };
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -21,6 +22,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_request_that_resumes_does_not_ask_the_store_anew),
         trial(a_hold_waits_by_short_requests),
         trial(a_short_request_needs_an_owner),
+        needing(&["redis-server"], retries_that_come_faster_than_the_store_answers_do_not_pile_up),
     ]
 }
 
@@ -44,6 +46,8 @@ pub(crate) fn serve_one_owner(first: &LockServer, clients: [&Client; 2]) {
         scope.spawn(|| a_waiter_that_stops_asking_is_not_granted_its_ttl(pair));
         scope.spawn(|| a_request_at_two_servers_gets_one_share(pair, share));
         scope.spawn(|| a_removed_waiter_hears_of_it(pair));
+        scope.spawn(|| a_removal_between_two_requests_is_kept_for_the_next(pair));
+        scope.spawn(|| a_cancellation_between_two_requests_ends_the_place(pair));
         scope.spawn(|| an_owner_with_the_holders_first_digits_waits(pair));
         scope.spawn(|| a_late_release_leaves_a_renewed_lease_alone(pair));
         scope.spawn(|| a_hold_that_has_gone_on_elsewhere_releases_nothing(pair));
@@ -194,6 +198,51 @@ fn a_removed_waiter_hears_of_it(pair: Pair<'_>) {
         answer.status != 202 && answer.problem(409, "contended")["removed"] == true
     });
     first.release(&holder).ok();
+}
+
+fn a_removal_between_two_requests_is_kept_for_the_next(pair: Pair<'_>) {
+    let [first, second] = pair.clients;
+    let (holder, ours) = (first.take("unheard"), asking("unheard", "exclusive"));
+    // The server keeps it only for a moment.
+    until("it hears of its removal", || {
+        let answer = first.post("acquire", &ours);
+        if let Some(waiter) = waiters(second, "unheard").pop() {
+            second.post("break", &json!({"name": "unheard", "waiter": waiter["id"]})).ok();
+            waiters(second, "unheard");
+        }
+        answer.status != 202 && answer.problem(409, "contended")["removed"] == true
+    });
+    first.release(&holder).ok();
+}
+
+fn a_cancellation_between_two_requests_ends_the_place(pair: Pair<'_>) {
+    let [first, second] = pair.clients;
+    let (holder, ours) = (first.take("cancelled"), asking("cancelled", "exclusive"));
+    // The server keeps the wait only for a moment.
+    until("it is cancelled", || {
+        queue(first, &ours);
+        let fields = json!({"name": "cancelled", "owner": ours["owner"]});
+        first.post("cancel", &fields).ok()["cancelled"] == true
+    });
+    assert_eq!(waiters(second, "cancelled"), [Value::Null; 0]);
+    first.release(&holder).ok();
+}
+
+// Proves: bounded-cost
+fn retries_that_come_faster_than_the_store_answers_do_not_pile_up() {
+    let redis = RedisServer::start().unwrap();
+    let proxy = Proxy::start(redis.port()).unwrap();
+    let (_server, client) = serve_on(&format!("redis://{}", proxy.address()));
+    proxy.hold(Direction::ToClient).unwrap();
+    let mut fields = with(&asking("job", "exclusive"), "answer_within", 0);
+    // With another TTL, no request can go on with the wait of the one before.
+    for seconds in 600..1_600 {
+        fields["ttl"] = seconds.into();
+        assert_ne!(client.post("acquire", &fields).status, 200);
+    }
+    proxy.heal().unwrap();
+    fields["answer_within"] = 3.into();
+    until("it is granted", || client.post("acquire", &fields).status == 200);
 }
 
 /// As two UUIDs of version 7 have.

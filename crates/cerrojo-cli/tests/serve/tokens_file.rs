@@ -66,6 +66,8 @@ fn a_wrong_or_missing_file_leaves_the_last_good_one() {
     old.take("x");
     files.put("clients.toml", admin("app-new"));
     await_status(&nobody.bearing("app-new"), 200);
+    files.put("clients.toml", "client = []\n");
+    await_status(&nobody.bearing("app-new"), 401);
 }
 
 fn a_removed_client_keeps_its_holds_and_waits_and_loses_its_events() {

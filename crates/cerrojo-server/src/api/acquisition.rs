@@ -103,8 +103,9 @@ impl Acquisition {
         let (state, name, owner) = (&caller.state, request.name(), request.owner());
         let replaces = state.owners.is_open(name, owner);
         let is_known = replaces || state.grants.has(name, owner);
-        if !is_known {
-            caller.check_room(request.is_waiting())?;
+        match is_known {
+            true => caller.check_room_to_go_on()?,
+            false => caller.check_room(request.is_waiting())?,
         }
         let waiting = match request.is_waiting() {
             true if replaces => caller.usage.replacing_wait(),
@@ -236,7 +237,15 @@ impl Acquisition {
         let (closed, _) = oneshot::channel();
         let not_yet = self.not_yet(&series, Some(series.id()));
         drop(std::mem::replace(answer, closed).send(Err(not_yet)));
-        self.watch(wait, turn, clock::sleep(LINGER)).await
+        match self.watch(wait, turn, clock::sleep(LINGER)).await {
+            // Only this wait knows of it.
+            Ok(Err(removal)) if removal.is_waiter_removed() => {
+                wait.keep(removal);
+                let _ = clock::within(LINGER, turn.interrupted()).await;
+                Err(interruption_of(turn))
+            }
+            end => end,
+        }
     }
 
     async fn watch(
@@ -248,10 +257,7 @@ impl Acquisition {
         Err(tokio::select! {
             biased;
             answer = &mut wait.answer => return Ok(answer),
-            () = turn.interrupted() => match turn.is_replaced() {
-                true => Interruption::Replaced,
-                false => Interruption::Cancelled,
-            },
+            () = turn.interrupted() => interruption_of(turn),
             () = self.caller.state.stopping.cancelled() => Interruption::Stopping,
             () = retired(wait.lockers.clone(), &wait.locker) => Interruption::Retired,
             () = away => Interruption::ClientAway,
@@ -260,9 +266,15 @@ impl Acquisition {
 
     /// Ends the wait, which may still be granted. The next request of a series may come to another server, and finds the place there.
     async fn end(&self, wait: &mut Wait, interruption: Interruption) -> Result<Delegated, Problem> {
-        match wait.series.is_some() && interruption != Interruption::Cancelled {
-            true => wait.request.cancel_handle().cancel_keeping_place(),
-            false => wait.request.cancel_handle().cancel(),
+        let handle = wait.request.cancel_handle();
+        match &wait.series {
+            Some(series) if interruption == Interruption::Cancelled => {
+                handle.cancel();
+                // A wait that ends while its client is away would keep the place.
+                series.presence.arrive();
+            }
+            Some(_) => handle.cancel_keeping_place(),
+            None => handle.cancel(),
         }
         (&mut wait.answer).await.map_err(|error| match (error.kind(), interruption) {
             (ErrorKind::Contended, Interruption::Stopping) => Problem::stopping(),
@@ -325,6 +337,10 @@ impl Acquisition {
         (holder.identity, holder.share) = (Identity::clone(self.request.identity()), terms.share);
         holder
     }
+}
+
+fn interruption_of(turn: &Turn) -> Interruption {
+    if turn.is_replaced() { Interruption::Replaced } else { Interruption::Cancelled }
 }
 
 fn short_of(caller: &Caller, fields: &mut AcquireRequest) -> Result<Option<Short>, Problem> {

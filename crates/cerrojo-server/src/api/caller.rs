@@ -48,6 +48,15 @@ impl Caller {
         Ok(self.state.limiter.check_requests()?)
     }
 
+    /// Refuses a hold that would use the last half of the reserved connections. Its owner can still renew.
+    pub(super) fn check_room_to_go_on(&self) -> Result<(), Problem> {
+        let limiter = &self.state.limiter;
+        match !self.may_last && self.report.is_hold() && limiter.is_half_of_reserve_used() {
+            true => Err(limiter.too_few_connections().into()),
+            false => Ok(()),
+        }
+    }
+
     /// Runs the work to its end, even if the client goes: a change in the store may need several steps.
     pub(super) async fn finish<T, F>(&self, work: impl FnOnce(Self) -> F) -> Result<T, Problem>
     where
