@@ -2,8 +2,12 @@
 
 use std::{fs, io};
 
-use cerrojo::{AnyLocker, Error, ErrorKind, FencedLocker};
-use cerrojo_testbed::{Certificates, Port, Proxy, RedisServer};
+use cerrojo::{
+    AnyLocker, Error, ErrorKind, FencedLocker, Ttl, Wait,
+    backend::http::Http,
+    spi::{Acquired, Backend, Request},
+};
+use cerrojo_testbed::{Certificates, Direction, Port, Proxy, RedisServer};
 use cerrojo_trials::{
     Outcome, Theme, connected, faults::SilentRoute, goes_on, kind, named, trial, ttl, until,
 };
@@ -18,6 +22,7 @@ pub(crate) fn theme() -> Theme {
     let trials = named! { |name, proof| trial(name, proof);
         self::an_approximate_store_gives_no_tokens,
         self::a_short_lease_outlives_a_silent_connection_of_the_server_to_redis,
+        self::a_lock_that_is_handed_over_as_the_waiter_leaves_is_given_back,
         self::wrong_settings_are_told_without_the_bearer_token,
         self::a_changed_token_file_is_read_again,
         self::a_proxy_without_http2_carries_locks,
@@ -48,6 +53,32 @@ async fn a_short_lease_outlives_a_silent_connection_of_the_server_to_redis() -> 
     route.go_silent()?;
     goes_on(&guard).await?;
     Ok(guard.release().await?)
+}
+
+/// The server hears of the hand-over only after the cancellation. It releases no lease of a named owner.
+// Proves: clean-up
+async fn a_lock_that_is_handed_over_as_the_waiter_leaves_is_given_back() -> Outcome {
+    let redis = RedisServer::start()?;
+    let (proxy, store) = (Proxy::start(redis.port())?, format!("redis://{}", redis.address()));
+    let server = server(&["--store", &format!("redis://{}", proxy.address())])?;
+    let direct = connected(|| AnyLocker::connect(&store)).await?;
+    let http = connected(|| Http::connect_approximate(server.url())).await?;
+    let guard = direct.acquire("job").await?;
+    let request = Request::new("job".parse()?, Ttl::default()).with_wait(Wait::Forever);
+    let leave = async {
+        until("it waits", async || Ok(!direct.waiters(request.name()).await?.is_empty())).await?;
+        proxy.hold(Direction::ToClient)?;
+        guard.release().await?;
+        request.cancel_handle().cancel();
+        until("it is cancelled", async || Ok(server.log().contains("cancel"))).await?;
+        Outcome::Ok(proxy.heal()?)
+    };
+    let (acquired, left) = tokio::join!(http.acquire(&request), leave);
+    left?;
+    assert!(
+        matches!(acquired?, Acquired::Granted(_)) || direct.holder(request.name()).await?.is_none()
+    );
+    Ok(())
 }
 
 async fn refusal(url: &str) -> Outcome<Error> {

@@ -20,6 +20,7 @@ pub(crate) fn theme() -> Theme {
         self::a_late_answer_counts_from_its_request,
         self::a_late_acquire_that_is_given_up_frees_nothing,
         self::a_late_release_leaves_a_lease_that_was_renewed_since,
+        self::a_release_whose_copy_is_answered_first_succeeds,
         self::a_late_break_leaves_the_next_holder_alone,
         self::a_server_on_another_store_is_a_loss,
     };
@@ -166,6 +167,19 @@ async fn a_late_release_leaves_a_lease_that_was_renewed_since() -> Outcome {
     soon("the release", releasing).await???;
     assert!(direct.holder("job").await?.is_none());
     Ok(())
+}
+
+// Proves: unknown-outcome
+async fn a_release_whose_copy_is_answered_first_succeeds() -> Outcome {
+    let server = server(&[])?;
+    let proxy = proxy(&server)?;
+    let url = format!("http://{},{}?call_limit_ms=12000", proxy.address(), server.address());
+    let guard = locker(&url).await?.acquire("job").ttl(ttl(600_000)).await?;
+    proxy.hold(Direction::ToClient)?;
+    let released = tokio::spawn(guard.release());
+    eventually("the copy is refused", || Ok(server.log().contains("lost"))).await?;
+    proxy.heal()?;
+    Ok(soon("the release", released).await???)
 }
 
 /// What the store sends after it has seen a holder, when that holder has gone.

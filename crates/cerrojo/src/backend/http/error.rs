@@ -28,6 +28,9 @@ pub(super) enum HttpError {
     Broken(Cause),
     #[error("no answer within {0:.1?}")]
     Silent(Duration),
+    /// Only for an acquisition. The store may be slow, or this server cut off from it.
+    #[error("it has no answer from its store")]
+    PutOff,
     /// From a proxy, or another program at this address.
     #[error("the answer, with status {0}, is not from `cerrojo serve`")]
     Foreign(StatusCode),
@@ -107,7 +110,9 @@ impl StoreError for HttpError {
         match self {
             Self::Config(_) | Self::File(_) | Self::Tls(_) => ErrorKind::Invalid,
             Self::Dial(_) => ErrorKind::Unavailable,
-            Self::Broken(_) | Self::Silent(_) | Self::Foreign(_) => ErrorKind::Indeterminate,
+            Self::Broken(_) | Self::Silent(_) | Self::PutOff | Self::Foreign(_) => {
+                ErrorKind::Indeterminate
+            }
             Self::Refused(problem) => problem.error_kind(),
         }
     }

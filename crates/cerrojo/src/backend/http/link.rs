@@ -6,6 +6,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -14,7 +15,7 @@ use super::{
     config::Config,
     error::{Failed, HttpError},
     servers::Servers,
-    wire::Info,
+    wire::{Info, NotYet},
 };
 use crate::{
     Error, ErrorKind, Result,
@@ -44,15 +45,33 @@ pub(super) struct Link {
 pub(super) struct Plan {
     /// The time that the server may take after the answer is due. `None`: no limit.
     pub(super) limit: Option<Duration>,
-    /// False: it is sent again only if it certainly did nothing.
-    pub(super) may_repeat: bool,
+    pub(super) repeat: Repeat,
+}
+
+/// What a second request of a call does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Repeat {
+    /// It may do harm. So it is sent only if the first certainly did nothing.
+    Harmful,
+    /// It gets the same answer.
+    Same,
+    /// It is refused if the first has succeeded. So a refusal waits for the answers to all others.
+    Refused,
+}
+
+/// Which request of a call is made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Attempt {
+    First,
+    Another,
+    /// After a server has said that it has no answer from its store yet.
+    Patient,
 }
 
 pub(super) struct Answered<T> {
     pub(super) value: T,
     /// When the request was sent that got this answer.
     pub(super) sent: Instant,
-    pub(super) channel: Arc<Channel>,
     /// Whether another request of this call may have taken effect, or may still do so.
     pub(super) has_strays: bool,
 }
@@ -73,7 +92,11 @@ impl fmt::Debug for Link {
 
 impl Plan {
     pub(super) fn repeating(limit: Duration) -> Self {
-        Self { limit: Some(limit), may_repeat: true }
+        Self { limit: Some(limit), repeat: Repeat::Same }
+    }
+
+    fn may_repeat(self) -> bool {
+        self.repeat != Repeat::Harmful
     }
 }
 
@@ -148,17 +171,17 @@ impl Link {
         path: &str,
         body: &Value,
     ) -> Result<T, Failed> {
-        let plan = Plan { limit: Some(self.config.call_limit), may_repeat: false };
+        let plan = Plan { limit: Some(self.config.call_limit), repeat: Repeat::Harmful };
         Ok(self.ask(|_| Call::post(path, body), plan).await?.value)
     }
 
-    /// `call` is told whether it makes the first request. After a failure the same server gets a second try, with its files read anew.
+    /// After a failure the same server gets a second try, with its files read anew.
     pub(super) async fn ask<T: DeserializeOwned>(
         &self,
-        call: impl Fn(bool) -> Call,
+        call: impl Fn(Attempt) -> Call,
         plan: Plan,
     ) -> Result<Answered<T>, Failed> {
-        let first = call(true);
+        let first = call(Attempt::First);
         let mut asking = Asking::new(self, plan, &first)?;
         let mut open = FuturesUnordered::new();
         open.push(exchange(asking.last.clone(), first));
@@ -170,11 +193,18 @@ impl Link {
                 }
             });
             match answer.await {
-                Ok((sent, Ok(value))) => return Ok(asking.answered(sent, value, open.len())),
+                Ok((sent, Ok(value))) => return Ok(asking.answered(&sent, value, open.len())),
+                Ok((sent, Err(HttpError::PutOff))) => asking.put_off(&sent, open.len()),
+                Ok((sent, Err(error)))
+                    if plan.repeat == Repeat::Refused && !error.blames_server() =>
+                {
+                    let refusal = Failed::at(&sent.channel.server, error);
+                    return Box::pin(asking.hear_out(open, refusal)).await;
+                }
                 Ok((sent, Err(error))) => asking.failed(&sent, error, open.len())?,
                 Err(clock::Elapsed) => {
                     if asking.is_time_for_another()? {
-                        let another = call(false);
+                        let another = call(asking.attempt);
                         open.push(exchange(asking.send(&another)?, another));
                     }
                 }
@@ -190,6 +220,8 @@ struct Asking<'a> {
     start: Instant,
     end: Instant,
     last: Sent,
+    /// The next one.
+    attempt: Attempt,
     /// How many were sent because the one before was late.
     copies: usize,
     /// Until the next of them. At even gaps, a balancer that takes turns could send all to the same server.
@@ -205,7 +237,20 @@ impl<'a> Asking<'a> {
         let last = Sent::now(link, first)?;
         let (start, end) = (last.at, plan.limit.map_or(NEVER, |limit| last.due + limit));
         let (copies, gap, failures, retry_at, may_have_acted) = Default::default();
-        Ok(Self { link, plan, start, end, last, copies, gap, failures, retry_at, may_have_acted })
+        let attempt = Attempt::Another;
+        Ok(Self {
+            link,
+            plan,
+            start,
+            end,
+            last,
+            attempt,
+            copies,
+            gap,
+            failures,
+            retry_at,
+            may_have_acted,
+        })
     }
 
     fn send(&mut self, call: &Call) -> Result<Sent, Failed> {
@@ -220,7 +265,7 @@ impl<'a> Asking<'a> {
 
     /// The first copy goes out after a quarter of the time limit, and each further one after a sixteenth at most.
     fn copy_at(&self) -> Instant {
-        let Some(limit) = self.plan.limit.filter(|_| self.plan.may_repeat) else { return NEVER };
+        let Some(limit) = self.plan.limit.filter(|_| self.plan.may_repeat()) else { return NEVER };
         let usual = self.link.servers.usual_delay();
         match self.copies {
             0 => self.last.due + (limit / 4).max(PATIENCE_MIN).max(usual),
@@ -233,7 +278,12 @@ impl<'a> Asking<'a> {
         let now = Instant::now();
         if now >= self.end {
             self.link.servers.give_up(&self.last.channel);
-            let silent = HttpError::Silent(self.end.since(self.start));
+            // The next call's copies do not wait for a slow answer of long ago.
+            self.link.servers.note_answer(Duration::ZERO);
+            let silent = match self.attempt {
+                Attempt::Patient => HttpError::PutOff,
+                _ => HttpError::Silent(self.end.since(self.start)),
+            };
             return Err(Failed::at(&self.last.channel.server, silent));
         }
         if self.retry_at.take().is_some() {
@@ -250,17 +300,43 @@ impl<'a> Asking<'a> {
     }
 
     /// `open`: how many other requests have no answer yet.
-    fn answered<T>(&self, sent: Sent, value: T, open: usize) -> Answered<T> {
+    fn answered<T>(&self, sent: &Sent, value: T, open: usize) -> Answered<T> {
         let servers = &self.link.servers;
         servers.note_answer(Instant::now().since(sent.due));
         if self.copies > 0 {
             servers.prefer(&sent.channel);
-            if sent.at > self.start {
+            if sent.at > self.start && self.attempt != Attempt::Patient {
                 servers.note_silence();
             }
         }
         let has_strays = self.may_have_acted || open > 0;
-        Answered { value, sent: sent.at, channel: sent.channel, has_strays }
+        Answered { value, sent: sent.at, has_strays }
+    }
+
+    /// The success of a request that is still open, or else the refusal.
+    async fn hear_out<T>(
+        mut self,
+        mut open: FuturesUnordered<impl Future<Output = (Sent, Result<T, HttpError>)>>,
+        refusal: Failed,
+    ) -> Result<Answered<T>, Failed> {
+        while let Ok(Some((sent, answer))) = clock::until(self.end, open.next()).await {
+            match answer {
+                Ok(value) => return Ok(self.answered(&sent, value, open.len())),
+                Err(error) => self.may_have_acted |= error.kind() == ErrorKind::Indeterminate,
+            }
+        }
+        Err(refusal.with_strays(self.may_have_acted || !open.is_empty()))
+    }
+
+    /// The call goes on as one that is late. The same server is asked first, in case that the store is only slow.
+    fn put_off(&mut self, sent: &Sent, open: usize) {
+        self.link.servers.note_answer(Instant::now().since(sent.due));
+        if self.attempt != Attempt::Patient && open == 0 {
+            self.retry_at = Some(Instant::now());
+            self.gap = self.plan.limit.unwrap_or_default() / 4;
+        }
+        (self.attempt, self.may_have_acted) = (Attempt::Patient, true);
+        self.copies = self.copies.max(1);
     }
 
     /// Plans the next try. An error ends the call.
@@ -279,7 +355,7 @@ impl<'a> Asking<'a> {
             self.failures <= named || error.may_be_one_of_several() && self.failures < TRIES_MAX;
         let pause = if self.failures <= named { Duration::ZERO } else { rng::jitter(PAUSE) };
         let retry_at = Instant::now() + pause;
-        if has_tries && retry_at < self.end && (self.plan.may_repeat || !is_unknown) {
+        if has_tries && retry_at < self.end && (self.plan.may_repeat() || !is_unknown) {
             self.retry_at = Some(retry_at);
         } else if open == 0 {
             return Err(Failed::at(&sent.channel.server, error).with_strays(has_strays));
@@ -298,7 +374,9 @@ impl Sent {
 async fn exchange<T: DeserializeOwned>(sent: Sent, call: Call) -> (Sent, Result<T, HttpError>) {
     let answer = sent.channel.send(&call).await.and_then(|(status, body)| {
         let foreign = |_| HttpError::Foreign(status);
+        let is_put_off = || serde_json::from_slice(&body).is_ok_and(|it: NotYet| !it.queued);
         match status.is_success() {
+            true if status == StatusCode::ACCEPTED && is_put_off() => Err(HttpError::PutOff),
             true => serde_json::from_slice(&body).map_err(foreign),
             false => Err(serde_json::from_slice(&body).map_or_else(foreign, HttpError::Refused)),
         }

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use super::{
+    channel::Call,
     error::{Failed, HttpError, lost_or},
-    link::Link,
+    link::{Link, Plan, Repeat},
     wire::{Released, owned},
 };
 use crate::{
@@ -47,12 +50,12 @@ pub(super) async fn release_once(
     {
         fields.insert("version".to_owned(), version.to_string().into());
     }
-    let answer = match link.post::<Released>("release", &body).await {
+    let answer = match post(link, &body).await {
         Err(Failed { error: HttpError::Refused(problem), has_strays, .. })
             if problem.is_from_older() =>
         {
             link.note_older();
-            let answer = link.post("release", &owned(name, owner)).await;
+            let answer = post(link, &owned(name, owner)).await;
             answer
                 .map_err(|failed| Failed { has_strays: has_strays || failed.has_strays, ..failed })
         }
@@ -63,6 +66,11 @@ pub(super) async fn release_once(
         Ok(Released { released, .. }) => lost_unless(released, name).map(|()| None),
         Err(failed) => Err(not_released(failed, name)),
     }
+}
+
+async fn post(link: &Link, body: &Value) -> Result<Released, Failed> {
+    let plan = Plan { limit: Some(link.config.call_limit), repeat: Repeat::Refused };
+    Ok(link.ask(|_| Call::post("release", body), plan).await?.value)
 }
 
 fn not_released(failed: Failed, name: &LockName) -> Error {

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{clock::Instant, kit::mutex::Mutex};
 
-/// For how long the slowest answer is remembered.
+/// For how long the slowest answer counts, although later ones are quicker.
 const SLOW_FOR: Duration = Duration::from_secs(5);
 /// For how long a server that was silent is expected behind the same address.
 const SILENT_FOR: Duration = Duration::from_secs(30);
@@ -23,7 +23,7 @@ struct State {
     /// The index of the current server.
     current: usize,
     channel: Option<Arc<Channel>>,
-    /// By how much the slowest answer was late, and until when that counts.
+    /// By how much the slowest answer was late, and from when the next one replaces it.
     slowest: (Duration, Instant),
     is_wary_until: Instant,
 }
@@ -80,8 +80,7 @@ impl Servers {
 
     /// By how much a healthy server may be late at present. Copies of requests would only add to the load of a slow one.
     pub(super) fn usual_delay(&self) -> Duration {
-        let (late_by, until) = self.state.lock().slowest;
-        if Instant::now() < until { late_by * 2 } else { Duration::ZERO }
+        self.state.lock().slowest.0 * 2
     }
 
     /// Records that a copy was answered while an earlier request was not.
@@ -92,5 +91,23 @@ impl Servers {
     /// Whether a balancer may still have a frozen server behind it.
     pub(super) fn is_wary(&self) -> bool {
         Instant::now() < self.state.lock().is_wary_until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock;
+
+    /// A holder renews less often than the slowest answer is kept.
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_answer_counts_until_a_later_one_is_quick() {
+        let (servers, second) = (Servers::new(Version::Http1), Duration::from_secs(1));
+        servers.note_answer(second);
+        servers.note_answer(Duration::ZERO);
+        clock::sleep(SLOW_FOR * 2).await;
+        assert_eq!(servers.usual_delay(), second * 2);
+        servers.note_answer(Duration::ZERO);
+        assert_eq!(servers.usual_delay(), Duration::ZERO);
     }
 }

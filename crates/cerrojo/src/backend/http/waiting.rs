@@ -9,9 +9,9 @@ use super::{
     channel::Call,
     error::{Failed, HttpError, lacks_shares},
     lease::HttpLease,
-    link::{Answered, Link, Plan},
+    link::{Answered, Attempt, Link, Plan, Repeat},
     releasing,
-    wire::{self, Acquire, NotYet},
+    wire::{self, Acquire},
 };
 use crate::{
     Error, ErrorKind, Result, Token, Wait,
@@ -21,7 +21,7 @@ use crate::{
 
 /// The `answer_within` of a waiter. The stores want a sign of life as often.
 const USUAL: Duration = Duration::from_secs(3);
-/// The same while a server may be frozen, or has no answer from its store.
+/// The same while a server may be frozen, or cut off from the store.
 const QUICK: Duration = Duration::from_millis(500);
 /// The pause before a request is sent again. A cancellation may have overtaken its request, or reached another server.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -31,12 +31,8 @@ struct Series<'a> {
     request: &'a Request,
     /// From the last answer, if no other server may have been asked since.
     resume: Option<String>,
-    /// Whether an answer has said "not yet". The owner may then have a place that no open request removes.
-    has_waited: bool,
-    /// Since when no server has had an answer from the store. `None`: the last answer had one.
-    unanswered_since: Option<Instant>,
-    /// Whether a server was left for that.
-    has_left_server: bool,
+    /// Whether an answer has said that the owner is in the queue.
+    is_queued: bool,
     /// Whether a server may still act on an earlier request.
     has_strays: bool,
 }
@@ -45,10 +41,7 @@ pub(super) async fn acquire<T: Token>(
     link: &Arc<Link>,
     request: &Request,
 ) -> Result<Acquired<HttpLease<T>>> {
-    let (resume, has_waited, has_left_server, has_strays) = Default::default();
-    let unanswered_since = Some(Instant::now());
-    let mut series =
-        Series { link, request, resume, has_waited, unanswered_since, has_left_server, has_strays };
+    let mut series = Series { link, request, resume: None, is_queued: false, has_strays: false };
     let acquired = series.run().await?;
     // Another process may rely on a lease of a shared owner.
     let may_release = !request.is_owner_shared();
@@ -56,7 +49,7 @@ pub(super) async fn acquire<T: Token>(
     Ok(match acquired {
         Acquired::Granted(lease) => Acquired::Granted(lease.with_strays(has_strays && may_release)),
         refused => {
-            if may_release && (series.has_waited || has_strays || request.is_cancelled()) {
+            if may_release && (has_strays || *request.wait() != Wait::No) {
                 // It may have a place, or a lock that was handed over as it left. If this fails, both end by themselves.
                 drop(Box::pin(releasing::give_back(link, name, owner)).await);
             }
@@ -82,12 +75,10 @@ impl Series<'_> {
                     let lease = HttpLease::of(self.link, (name, request.ttl()), &grant, sent);
                     return lease.map(Acquired::Granted);
                 }
-                Some(Ok(Answered {
-                    value: Acquire::NotYet(not_yet), channel, has_strays, ..
-                })) => {
-                    if self.note(not_yet, has_strays).await? {
-                        self.link.servers.give_up(&channel);
-                    }
+                Some(Ok(Answered { value: Acquire::NotYet(not_yet), has_strays, .. })) => {
+                    self.resume = not_yet.resume.filter(|_| !has_strays);
+                    (self.is_queued, self.has_strays) = (true, self.has_strays || has_strays);
+                    request.while_queued(std::future::ready(())).await;
                     request.is_cancelled().then(Refusal::default)
                 }
                 Some(Err(failed)) => Box::pin(self.refusal(failed, sent)).await?,
@@ -109,9 +100,11 @@ impl Series<'_> {
         let is_short = self.link.is_current();
         let plan = match is_short {
             true => Plan::repeating(limit),
-            false => Plan { limit: wait.map(|wait| wait.saturating_add(limit)), may_repeat: false },
+            false => {
+                Plan { limit: wait.map(|wait| wait.saturating_add(limit)), repeat: Repeat::Harmful }
+            }
         };
-        let mut answer = pin!(self.link.ask(|is_first| self.call(is_short, is_first), plan));
+        let mut answer = pin!(self.link.ask(|attempt| self.call(is_short, attempt), plan));
         tokio::select! {
             biased;
             answer = &mut answer => return Some(answer),
@@ -127,10 +120,13 @@ impl Series<'_> {
         }
     }
 
-    fn call(&self, is_short: bool, is_first: bool) -> Call {
+    fn call(&self, is_short: bool, attempt: Attempt) -> Call {
         let (request, identity) = (self.request, self.request.identity());
-        let is_usual = is_first && self.unanswered_since.is_none() && !self.link.servers.is_wary();
-        let within = if is_usual { USUAL } else { QUICK };
+        let within = match attempt {
+            Attempt::First if self.is_queued && !self.link.servers.is_wary() => USUAL,
+            Attempt::First | Attempt::Another => QUICK,
+            Attempt::Patient => USUAL,
+        };
         let mut body = json!({
             "name": request.name().as_str(),
             "owner": request.owner().to_hex(),
@@ -144,7 +140,7 @@ impl Series<'_> {
         let newer = [
             ("share", (!request.share().is_exclusive()).then(|| request.share().to_string())),
             ("answer_within", is_short.then(|| wire::duration(within))),
-            ("resume", self.resume.clone().filter(|_| is_short && is_first)),
+            ("resume", self.resume.clone().filter(|_| is_short && attempt == Attempt::First)),
         ];
         if let Some(fields) = body.as_object_mut() {
             fields.extend(newer.into_iter().filter_map(|(key, it)| Some((key.into(), it?.into()))));
@@ -162,28 +158,6 @@ impl Series<'_> {
             drop(self.link.post::<IgnoredAny>("cancel", &body).await);
             clock::sleep(PAUSE).await;
         }
-    }
-
-    /// True: this server seems to be cut off from the store. An error: all seem to be.
-    async fn note(&mut self, not_yet: NotYet, has_strays: bool) -> Result<bool> {
-        self.resume = not_yet.resume.filter(|_| !has_strays);
-        self.has_waited = true;
-        self.has_strays |= has_strays || !not_yet.queued;
-        if not_yet.queued {
-            (self.unanswered_since, self.has_left_server) = (None, false);
-            self.request.while_queued(std::future::ready(())).await;
-            return Ok(false);
-        }
-        let since = *self.unanswered_since.get_or_insert_with(Instant::now);
-        let (waited, limit) = (Instant::now().since(since), self.link.config.call_limit);
-        if waited >= limit {
-            let name = self.request.name();
-            let message = format!(
-                "the lock server had no answer from its store for `{name}` within {limit:.1?}"
-            );
-            return Err(Error::new(ErrorKind::Indeterminate, message));
-        }
-        Ok(waited >= limit / 2 && !std::mem::replace(&mut self.has_left_server, true))
     }
 
     /// `None`: ask again.
