@@ -1,6 +1,6 @@
 //! The server is killed, frozen or restarted, and the way to it is cut or slow.
 
-use cerrojo::{ErrorKind, FencedGuard, FencedLocker, Instant, LeaseState, Result, clock};
+use cerrojo::{Break, ErrorKind, FencedGuard, FencedLocker, Instant, LeaseState, Result, clock};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
     LONG, Outcome, Theme, eventually, kind, lock_server::LockServer, millis, named, soon, trial,
@@ -21,6 +21,7 @@ pub(crate) fn theme() -> Theme {
         self::a_late_acquire_that_is_given_up_frees_nothing,
         self::a_late_release_leaves_a_lease_that_was_renewed_since,
         self::a_release_whose_copy_is_answered_first_succeeds,
+        self::a_break_frees_only_a_lease_that_it_knows_to_be_broken,
         self::a_late_break_leaves_the_next_holder_alone,
         self::a_server_on_another_store_is_a_loss,
     };
@@ -180,6 +181,25 @@ async fn a_release_whose_copy_is_answered_first_succeeds() -> Outcome {
     eventually("the copy is refused", || Ok(server.log().contains("lost"))).await?;
     proxy.heal()?;
     Ok(soon("the release", released).await???)
+}
+
+/// A request that has no answer may be late, and the holder may have renewed by then.
+// Proves: unknown-outcome
+async fn a_break_frees_only_a_lease_that_it_knows_to_be_broken() -> Outcome {
+    let server = server(&[])?;
+    let (proxy, direct) = (proxy(&server)?, locker(server.url()).await?);
+    let locks = locker(&format!("http://{}", proxy.address())).await?;
+    let guard = direct.acquire("job").ttl(ttl(600_000)).await?;
+    let holder = guard.owner().short();
+    proxy.hold(Direction::ToClient)?;
+    let broken = locks.break_holder(guard.name(), &holder, Break::Now).await;
+    assert_eq!(kind(broken), Some(ErrorKind::Indeterminate));
+    eventually("it has arrived", || Ok(server.log().contains("break"))).await?;
+    assert!(direct.holder("job").await?.is_some_and(|it| it.broken));
+    proxy.heal()?;
+    assert!(locks.break_holder(guard.name(), &holder, Break::Now).await?.is_some());
+    assert!(direct.holder("job").await?.is_none());
+    Ok(())
 }
 
 /// What the store sends after it has seen a holder, when that holder has gone.

@@ -25,7 +25,33 @@ fn encoded(name: &LockName) -> PercentEncode<'_> {
 
 impl<T: Token> Http<T> {
     /// Returns the first of `owners` that was broken. `Contended`: none of them holds the lock, but another one does.
+    ///
+    /// Only leases that are known to be broken are freed. So a late request frees none that was renewed after this call.
     async fn break_named(
+        &self,
+        name: &LockName,
+        owners: &[&str],
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let broken = match self.ask_break(name, owners, Break::AtExpiry).await {
+            Ok(Some(broken)) if when == Break::Now => broken,
+            // The lease of another library cannot be marked.
+            Err(error) if when == Break::Now && error.kind() == ErrorKind::Invalid => {
+                return self.ask_break(name, owners, when).await;
+            }
+            answer => return answer,
+        };
+        match self.ask_break(name, owners, when).await {
+            Err(error) if error.kind() != ErrorKind::Contended => {
+                let message =
+                    format!("`{name}` is broken, but may not be free before its TTL ends");
+                Err(Error::new(ErrorKind::Indeterminate, message).with_source(error))
+            }
+            _ => Ok(Some(broken)),
+        }
+    }
+
+    async fn ask_break(
         &self,
         name: &LockName,
         owners: &[&str],
