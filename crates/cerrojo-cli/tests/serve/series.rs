@@ -225,7 +225,13 @@ fn a_cancellation_between_two_requests_ends_the_place(pair: Pair<'_>) {
         first.post("cancel", &fields).ok()["cancelled"] == true
     });
     assert_eq!(waiters(second, "cancelled"), [Value::Null; 0]);
-    first.release(&holder).ok();
+
+    // Nor is it granted its TTL if its turn has come.
+    let ours = asking("cancelled", "exclusive");
+    queue(first, &ours);
+    second.release(&holder).ok();
+    first.post("cancel", &json!({"name": "cancelled", "owner": ours["owner"]})).ok();
+    second.release(&second.post("acquire", &json!({"name": "cancelled"})).ok()).ok();
 }
 
 // Proves: bounded-cost

@@ -266,15 +266,9 @@ impl Acquisition {
 
     /// Ends the wait, which may still be granted. The next request of a series may come to another server, and finds the place there.
     async fn end(&self, wait: &mut Wait, interruption: Interruption) -> Result<Delegated, Problem> {
-        let handle = wait.request.cancel_handle();
-        match &wait.series {
-            Some(series) if interruption == Interruption::Cancelled => {
-                handle.cancel();
-                // A wait that ends while its client is away would keep the place.
-                series.presence.arrive();
-            }
-            Some(_) => handle.cancel_keeping_place(),
-            None => handle.cancel(),
+        match wait.series.is_some() && interruption != Interruption::Cancelled {
+            true => wait.request.cancel_handle().cancel_keeping_place(),
+            false => wait.request.cancel_handle().cancel(),
         }
         (&mut wait.answer).await.map_err(|error| match (error.kind(), interruption) {
             (ErrorKind::Contended, Interruption::Stopping) => Problem::stopping(),

@@ -178,7 +178,12 @@ impl Memory {
                 Err(blocked) if last => {
                     return Ok(Acquired::Refused(Refusal::by(blocked.holder)));
                 }
-                Err(blocked) => last = !queue.wait_for_wake_up(request, &blocked).await,
+                Err(blocked) => {
+                    last = !queue.wait_for_wake_up(request, &blocked).await;
+                    if request.is_cancelled() && !request.keeps_place() {
+                        return Ok(Acquired::Refused(Refusal::by(blocked.holder)));
+                    }
+                }
             }
             if request.keeps_place() && !queue.news.is_removed.load(Ordering::Acquire) {
                 return Ok(keep_place(queue));

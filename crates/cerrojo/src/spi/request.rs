@@ -329,7 +329,7 @@ impl Request {
 
     async fn while_present<F: Future>(&self, presence: &Presence, work: F) -> Option<F::Output> {
         let output = self.while_waiting(presence.confirm_after(work)).await;
-        if output.is_none() && !presence.is_there() {
+        if output.is_none() && !presence.is_there() && !self.is_cancelled() {
             self.cancel_handle().cancel_keeping_place();
         }
         output

@@ -266,7 +266,7 @@ impl<'a> Asking<'a> {
     /// The first copy goes out after a quarter of the time limit, and each further one after a sixteenth at most.
     fn copy_at(&self) -> Instant {
         let Some(limit) = self.plan.limit.filter(|_| self.plan.may_repeat()) else { return NEVER };
-        let usual = self.link.servers.usual_delay();
+        let usual = self.link.servers.usual_delay().min(limit / 2);
         match self.copies {
             0 => self.last.due + (limit / 4).max(PATIENCE_MIN).max(usual),
             _ => self.last.at + self.gap.max(usual),
@@ -331,8 +331,8 @@ impl<'a> Asking<'a> {
     /// The call goes on as one that is late. The same server is asked first, in case that the store is only slow.
     fn put_off(&mut self, sent: &Sent, open: usize) {
         self.link.servers.note_answer(Instant::now().since(sent.due));
-        if self.attempt != Attempt::Patient && open == 0 {
-            self.retry_at = Some(Instant::now());
+        if open == 0 {
+            self.retry_at = Some(Instant::now() + rng::jitter(PAUSE));
             self.gap = self.plan.limit.unwrap_or_default() / 4;
         }
         (self.attempt, self.may_have_acted) = (Attempt::Patient, true);

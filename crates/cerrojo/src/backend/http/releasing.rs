@@ -23,8 +23,9 @@ pub(super) async fn release(
     lease: (&LockName, OwnerId),
     version: &mut Option<u64>,
 ) -> Result<()> {
+    let mut has_strays = false;
     for _ in 0..TRIES_MAX {
-        match release_once(link, lease, *version).await? {
+        match ask(link, lease, *version, &mut has_strays).await? {
             None => return Ok(()),
             present => *version = present,
         }
@@ -35,14 +36,25 @@ pub(super) async fn release(
 
 /// Removes whatever the owner has: no other process knows it.
 pub(super) async fn give_back(link: &Link, name: &LockName, owner: OwnerId) -> Result<()> {
-    release_once(link, (name, owner), None).await.map(drop)
+    // Usually `lost`, which need not wait for a request at a frozen server.
+    Ok(link.post::<Released>("release", &owned(name, owner)).await.map(drop)?)
 }
 
 /// Returns the present version if the lease has another one, and stays.
 pub(super) async fn release_once(
     link: &Link,
+    lease: (&LockName, OwnerId),
+    version: Option<u64>,
+) -> Result<Option<u64>> {
+    ask(link, lease, version, &mut false).await
+}
+
+/// `has_strays`: whether a request of this release has had no answer, and may have freed the lock.
+async fn ask(
+    link: &Link,
     (name, owner): (&LockName, OwnerId),
     version: Option<u64>,
+    has_strays: &mut bool,
 ) -> Result<Option<u64>> {
     let mut body = owned(name, owner);
     if let Some((fields, version)) = body.as_object_mut().zip(version)
@@ -50,27 +62,25 @@ pub(super) async fn release_once(
     {
         fields.insert("version".to_owned(), version.to_string().into());
     }
-    let answer = match post(link, &body).await {
-        Err(Failed { error: HttpError::Refused(problem), has_strays, .. })
-            if problem.is_from_older() =>
-        {
+    let answer = match post(link, &body, has_strays).await {
+        Err(Failed { error: HttpError::Refused(problem), .. }) if problem.is_from_older() => {
             link.note_older();
-            let answer = post(link, &owned(name, owner)).await;
-            answer
-                .map_err(|failed| Failed { has_strays: has_strays || failed.has_strays, ..failed })
+            post(link, &owned(name, owner), has_strays).await
         }
         answer => answer,
     };
     match answer {
         Ok(Released { released: false, version: Some(present) }) => Ok(Some(present.0)),
         Ok(Released { released, .. }) => lost_unless(released, name).map(|()| None),
-        Err(failed) => Err(not_released(failed, name)),
+        Err(failed) => Err(not_released(failed.with_strays(*has_strays), name)),
     }
 }
 
-async fn post(link: &Link, body: &Value) -> Result<Released, Failed> {
+async fn post(link: &Link, body: &Value, has_strays: &mut bool) -> Result<Released, Failed> {
     let plan = Plan { limit: Some(link.config.call_limit), repeat: Repeat::Refused };
-    Ok(link.ask(|_| Call::post("release", body), plan).await?.value)
+    let answer = link.ask(|_| Call::post("release", body), plan).await;
+    *has_strays |= answer.as_ref().map_or_else(|failed| failed.has_strays, |it| it.has_strays);
+    Ok(answer?.value)
 }
 
 fn not_released(failed: Failed, name: &LockName) -> Error {

@@ -135,6 +135,12 @@ impl Local {
                     if request.keeps_place() {
                         return Ok(keep_place(entry.place));
                     }
+                    // Nobody might hear of a grant. The thread takes the place out before it makes this look.
+                    if request.is_cancelled() {
+                        drop(entry);
+                        drop(Box::pin(self.holder(request.name())).await);
+                        return Ok(Attempt::Held(held).into());
+                    }
                 }
                 last => return Ok(last.into()),
             }
@@ -184,7 +190,7 @@ impl QueueEntry {
         Ok(Self { waiter, place: Place { store: Arc::clone(store), name, owner } })
     }
 
-    /// Waits for a wake-up or the end of a holder's TTL. False: the request has ended, and makes one last attempt.
+    /// Waits for a wake-up or the end of a holder's TTL. False: the request has ended.
     async fn wait_for_wake_up(&self, request: &Request, held: &Conflict) -> bool {
         let store = &self.place.store;
         for proof in &held.proofs {
