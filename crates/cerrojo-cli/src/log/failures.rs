@@ -8,7 +8,10 @@ use std::{
 };
 
 use cerrojo::{Instant, LockName};
-use tracing::{Event, Level, Subscriber, field::Field};
+use tracing::{
+    Event, Level, Subscriber,
+    field::{Field, Visit},
+};
 use tracing_subscriber::{Layer, filter::Targets, layer::Context, registry::LookupSpan};
 
 /// The time and the error for each lock name. One command has at most [`NAMES_MAX`](crate::names::NAMES_MAX) names.
@@ -29,15 +32,32 @@ struct Failures;
 
 impl<S: Subscriber> Layer<S> for Failures {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let (mut lock, mut error) = (None, None);
-        event.record(&mut |field: &Field, value: &dyn Debug| match field.name() {
-            "lock" => lock = Some(format!("{value:?}")),
-            "error" => error = Some(format!("{value:?}")),
-            _ => {}
-        });
-        if let Some((lock, error)) = lock.zip(error) {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        if let Some((lock, error)) = fields.lock.zip(fields.error) {
             let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
             last.insert(lock, (Instant::now(), error));
+        }
+    }
+}
+
+#[derive(Default)]
+struct Fields {
+    lock: Option<String>,
+    error: Option<String>,
+}
+
+impl Visit for Fields {
+    /// Without the quotes that `Debug` adds.
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.record_debug(field, &format_args!("{value}"));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        match field.name() {
+            "lock" => self.lock = Some(format!("{value:?}")),
+            "error" => self.error = Some(format!("{value:?}")),
+            _ => {}
         }
     }
 }
