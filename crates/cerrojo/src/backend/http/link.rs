@@ -266,7 +266,7 @@ impl<'a> Asking<'a> {
     /// The first copy goes out after a quarter of the time limit, and each further one after a sixteenth at most.
     fn copy_at(&self) -> Instant {
         let Some(limit) = self.plan.limit.filter(|_| self.plan.may_repeat()) else { return NEVER };
-        let usual = self.link.servers.usual_delay().min(limit / 2);
+        let usual = self.link.servers.usual_delay();
         match self.copies {
             0 => self.last.due + (limit / 4).max(PATIENCE_MIN).max(usual),
             _ => self.last.at + self.gap.max(usual),
