@@ -73,6 +73,7 @@ pub fn trials<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         loss::a_holder_frozen_for_a_moment_holds_on,
         loss::locks_may_have_a_session_each,
         late::a_lost_request_never_comes_back,
+        renewals::a_lease_that_is_found_stays_in_a_session_of_its_own,
         renewals::a_resume_that_renewals_keep_overtaking_says_so,
         renewals::a_resume_that_resumes_keep_overtaking_says_so,
         shares::shares_stay_when_the_first_release_breaks_the_earliest,

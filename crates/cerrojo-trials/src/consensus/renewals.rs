@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     checks::{check_error, goes_on, is_lost},
+    kind,
     time::{millis, soon, ttl, until},
     trial::Outcome,
     waiter::{NAME, Waiter},
@@ -70,6 +71,40 @@ pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S
     let (next, late) = waiter.entered_after(begun).await?;
     assert!(late >= promised, "free after {late:?}, not {promised:?}");
     Ok(next.release().await?)
+}
+
+/// As a lock server finds it, for a request that is repeated. A second move could undo that of another server.
+pub async fn a_lease_that_is_found_stays_in_a_session_of_its_own<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (locks, others) = (site.locks().await?, site.locks().await?);
+    let name: LockName = NAME.parse()?;
+    let found = async || {
+        let guard = others.try_acquire(NAME).ttl(ttl(KEPT_MS)).await?;
+        let owner = guard.owner();
+        guard.detach().await?;
+        let lease = locks.resume_for(&name, owner, ttl(KEPT_MS)).await?;
+        assert!(!lease.is_in_session());
+        Ok::<_, cerrojo::Error>((owner, lease))
+    };
+    found().await?.1.release().await?;
+    found().await?.1.release_unchanged().await?;
+    let (owner, lease) = found().await?;
+    others.renew(&name, owner, ttl(KEPT_MS)).await?;
+    assert_eq!(kind(lease.release_unchanged().await), Some(ErrorKind::Lost));
+    others.release(&name, owner).await?;
+
+    for is_taken_over in [false, true] {
+        let (owner, lease) = found().await?;
+        if is_taken_over {
+            others.renew(&name, owner, ttl(KEPT_MS)).await?;
+        }
+        let guard = lease.keep_until_taken_over();
+        until("it is kept for longer than its TTL", async || Ok(guard.renewals() > 3)).await?;
+        assert_eq!(kind(guard.release().await), is_taken_over.then_some(ErrorKind::Lost));
+        assert_eq!(others.release(&name, owner).await.is_ok(), is_taken_over);
+    }
+    site.until_queued(0).await
 }
 
 /// Each renewal ends the session that the resume has just seen.

@@ -21,7 +21,7 @@ pub struct SessionLease<S: SessionStore> {
     pub(super) client: Arc<Client<S>>,
     pub(super) name: LockName,
     pub(super) owner: OwnerId,
-    /// `None` after a release or a detach.
+    /// `None` after a release, a detach, or a renewal by the owner id.
     pub(super) attached: Option<Attached<S::Session>>,
     pub(super) length: Length,
     pub(super) number: NonZeroU64,
@@ -30,6 +30,9 @@ pub struct SessionLease<S: SessionStore> {
     pub(super) counted_from: Instant,
     /// That of an entry that is not attached.
     pub(super) version: Option<u64>,
+    /// Whether a renewal by the owner id has moved it to a session of its own, with the TTL that was asked for. It can be
+    /// released or kept as it is: its next renewal attaches it.
+    pub(super) is_alone: bool,
 }
 
 /// The entry of a lease, and its session.
@@ -114,7 +117,7 @@ impl<S: SessionStore> SessionLease<S> {
     async fn follow(&mut self) -> Result<()> {
         let mut found = self.client.resume(&self.name, self.owner, self.length.ttl).await?;
         (self.attached, self.counted_from) = (found.attached.take(), found.counted_from);
-        self.share = found.share;
+        (self.share, self.is_alone) = (found.share, false);
         Ok(())
     }
 }
@@ -156,8 +159,15 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         self.length.certain_for
     }
 
+    fn ends_by_itself(&self) -> bool {
+        self.is_alone
+    }
+
     /// The session lives, and the entry still holds in it.
     async fn renew(&mut self) -> Result<()> {
+        if self.is_alone {
+            return Box::pin(self.follow()).await;
+        }
         if self.attached.as_ref().is_some_and(|attached| attached.may_move_to_own_ttl(self.length))
         {
             Box::pin(self.move_to_own_ttl()).await?;
@@ -177,15 +187,23 @@ impl<S: SessionStore> Lease for SessionLease<S> {
 
     /// Removes the entry from any session.
     async fn release(&mut self) -> Result<()> {
-        let Some(attached) = &self.attached else { return Err(not_held(&self.name)) };
-        let was_there = attached.live.session.leave(&attached.entry).await?
-            || self.client.store.remove(&self.name, self.owner).await?;
-        self.attached = None;
+        let has_left = match &self.attached {
+            Some(attached) => attached.live.session.leave(&attached.entry).await?,
+            None if self.is_alone => false,
+            None => return Err(not_held(&self.name)),
+        };
+        let was_there = has_left || self.client.store.remove(&self.name, self.owner).await?;
+        (self.attached, self.is_alone) = (None, false);
         lost_unless(was_there, &self.name)
     }
 
     /// Another process's renewal moves the entry.
     async fn is_unchanged(&mut self) -> Result<bool> {
+        if self.is_alone {
+            let own = Box::pin(self.client.session(self.length.ttl)).await?;
+            let held = own.session.held(&self.name, self.owner).await?;
+            return Ok(held.is_some_and(|held| own.session.version(&held.entry) == self.version));
+        }
         let Some(Attached { live, entry, .. }) = &mut self.attached else { return Ok(false) };
         Ok(live.session.look(entry).await? == Position::First)
     }
@@ -193,6 +211,10 @@ impl<S: SessionStore> Lease for SessionLease<S> {
     /// Removes the entry only from the known session: elsewhere another process relies on it. A lock with a longer
     /// promise is detached instead.
     async fn abandon(&mut self) -> Result<()> {
+        if let Some(version) = self.version.filter(|_| self.is_alone) {
+            let other = self.client.store.remove_version(&self.name, self.owner, version).await?;
+            return lost_unless(other.is_none(), &self.name);
+        }
         let Some(attached) = &self.attached else { return Err(not_held(&self.name)) };
         if attached.is_promised(self.length) {
             return self.detach().await;
@@ -204,7 +226,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
 
     async fn detach(&mut self) -> Result<()> {
         let detached = self.client.detach(&self.name, self.owner, self.length.ttl).await?;
-        self.attached = None;
+        (self.attached, self.is_alone) = (None, false);
         (self.counted_from, self.version) = (detached.counted_from, detached.version);
         Ok(())
     }
@@ -239,6 +261,7 @@ impl<S: SessionStore> Client<S> {
             number: live.session.number(&entry),
             share: live.session.share(&entry),
             version: None,
+            is_alone: false,
             client: Arc::clone(self),
             name: name.clone(),
             owner,

@@ -189,10 +189,16 @@ impl<S: SessionStore> Client<S> {
                 owner,
                 length: Length::of(&alone),
                 attached: None,
+                is_alone: false,
                 counted_from: begun,
             };
             match moved {
-                Moved::Here(entry) => return Ok(lease(entry)),
+                Moved::Here(entry) => {
+                    let mut lease = lease(entry);
+                    // Without a version, it could not tell another process's renewal.
+                    lease.is_alone = wanted == ttl && lease.version.is_some();
+                    return Ok(lease);
+                }
                 Moved::Stays(entry) => {
                     alone.close().await;
                     return Ok(lease(entry));
