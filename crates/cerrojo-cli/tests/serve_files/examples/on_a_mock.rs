@@ -45,7 +45,7 @@ pub(crate) fn retries_at_an_older_server_and_releases_the_owner_of_its_answer(sc
 
 /// The shell example sends a further hold where the others renew.
 pub(crate) fn keeps_its_lock_after_the_error_pages_of_a_proxy(scene: &Scene) {
-    let (_mock, url, seen) = mock(|count| match count {
+    let (_mock, url, seen) = mock(|count, _| match count {
         // Its first renewal is due after 5 s.
         1 => (200, grant(20_000).to_string()),
         2 => (500, "<html>Internal Server Error</html>".to_owned()),
@@ -64,9 +64,9 @@ pub(crate) fn keeps_its_lock_after_the_error_pages_of_a_proxy(scene: &Scene) {
 
 /// The lock may have been handed to a waiter as it left.
 pub(crate) fn releases_after_a_refusal_and_takes_a_4xx_as_the_answer(example: &Example) {
-    let (_mock, url, seen) = mock(|count| match count {
-        1 => (409, json!({"kind": "contended"}).to_string()),
-        _ => (422, json!({"kind": "invalid"}).to_string()),
+    let (_mock, url, seen) = mock(|_, target| match target {
+        "/v1/release" => (422, json!({"kind": "invalid"}).to_string()),
+        _ => (409, json!({"kind": "contended"}).to_string()),
     });
     let demo = example.demo(NAME).env("CERROJO_URL", url).output().unwrap();
     assert!(String::from_utf8_lossy(&demo.stdout).contains("contended"), "{demo:?}");
@@ -75,14 +75,14 @@ pub(crate) fn releases_after_a_refusal_and_takes_a_4xx_as_the_answer(example: &E
     assert!((1..7).contains(&releases), "{releases}");
 }
 
-/// It answers by the number of the request, and lists their targets.
-fn mock(answer: fn(usize) -> (u16, String)) -> (HttpServer, String, Arc<Mutex<Vec<String>>>) {
+/// It answers by the number and the target of the request, and lists the targets.
+fn mock(answer: fn(usize, &str) -> (u16, String)) -> (HttpServer, String, Arc<Mutex<Vec<String>>>) {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let targets = Arc::clone(&seen);
     let mock = HttpServer::start(move |request| {
         let mut targets = targets.lock().unwrap();
+        let (status, body) = answer(targets.len() + 1, &request.target);
         targets.push(request.target);
-        let (status, body) = answer(targets.len());
         Some(Response::new(status, &[], body + "\n"))
     });
     let mock = mock.unwrap();
