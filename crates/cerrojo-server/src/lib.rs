@@ -30,6 +30,7 @@ mod peer;
 mod probes;
 mod protocol;
 pub mod proxy;
+mod renewals;
 mod server;
 mod settings;
 mod state;

@@ -53,6 +53,7 @@ impl Server {
             limiter: Limiter::new(limits),
             grants: Grants::new(),
             owners: Default::default(),
+            renewals: Default::default(),
             events: Events::new(),
             prometheus,
             stopping: Default::default(),

@@ -8,7 +8,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     access::Access, events::Events, grants::Grants, limits::Limiter, meters, owners::Owners,
-    store::Store,
+    renewals::Renewals, store::Store,
 };
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,6 +22,7 @@ pub(crate) struct State {
     pub(crate) limiter: Limiter,
     pub(crate) grants: Grants,
     pub(crate) owners: Owners,
+    pub(crate) renewals: Renewals,
     pub(crate) events: Events,
     pub(crate) prometheus: PrometheusHandle,
     pub(crate) stopping: CancellationToken,

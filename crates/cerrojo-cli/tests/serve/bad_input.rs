@@ -15,6 +15,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_wrong_query_is_named),
         trial(an_unknown_path_is_404_and_a_wrong_method_405),
         trial(odd_names_and_labels_come_back_unchanged),
+        trial(a_client_that_closes_its_sending_side_counts_as_gone),
         trial(a_request_needs_one_valid_host),
         trial(what_is_no_http_ends_only_its_connection),
     ]
@@ -184,6 +185,16 @@ fn what_is_no_http_ends_only_its_connection() {
         assert!(client.connect().send(hello).is_closed_soon());
     }
     client.take("x");
+}
+
+fn a_client_that_closes_its_sending_side_counts_as_gone() {
+    let (_server, client) = serve(&[]);
+    let _holder = client.take("x");
+    let mut waiter = client.queue("acquire", &json!({"name": "x"}));
+    client.await_places("x", 1);
+    waiter.close_sending_side();
+    client.await_places("x", 0);
+    assert!(waiter.try_answer().is_err());
 }
 
 fn a_request_needs_one_valid_host() {

@@ -1,6 +1,6 @@
 //! A wait as a series of short requests, and other requests that one owner sends to two servers.
 
-use std::{path::Path, thread};
+use std::{mem, path::Path, thread, time::Duration};
 
 use cerrojo::OwnerId;
 use cerrojo_testbed::{Direction, Proxy, RedisServer};
@@ -23,6 +23,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_hold_waits_by_short_requests),
         trial(a_short_request_needs_an_owner),
         needing(&["redis-server"], retries_that_come_faster_than_the_store_answers_do_not_pile_up),
+        needing(&["redis-server"], a_short_request_stays_open_for_a_call_to_the_store),
+        needing(&["redis-server"], copies_of_a_renewal_reach_a_slow_store_one_at_a_time),
     ]
 }
 
@@ -236,19 +238,64 @@ fn a_cancellation_between_two_requests_ends_the_place(pair: Pair<'_>) {
 
 // Proves: bounded-cost
 fn retries_that_come_faster_than_the_store_answers_do_not_pile_up() {
-    let redis = RedisServer::start().unwrap();
-    let proxy = Proxy::start(redis.port()).unwrap();
-    let (_server, client) = serve_on(&format!("redis://{}", proxy.address()));
+    let (_redis, proxy, _server, client) = on_a_proxied_redis();
     proxy.hold(Direction::ToClient).unwrap();
     let mut fields = with(&asking("job", "exclusive"), "answer_within", 0);
     // With another TTL, no request can go on with the wait of the one before.
-    for seconds in 600..1_600 {
+    let mut open = client.begin("acquire", &fields);
+    for seconds in 601..1_600 {
         fields["ttl"] = seconds.into();
-        assert_ne!(client.post("acquire", &fields).status, 200);
+        let mut replaced = mem::replace(&mut open, client.begin("acquire", &fields));
+        assert_ne!(replaced.answer().status, 200);
     }
     proxy.heal().unwrap();
-    fields["answer_within"] = 3.into();
     until("it is granted", || client.post("acquire", &fields).status == 200);
+}
+
+fn a_short_request_stays_open_for_a_call_to_the_store() {
+    let (_redis, proxy, _server, client) = on_a_proxied_redis();
+    let at_once = || with(&asking("job", "exclusive"), "answer_within", 0);
+    // After a stall the longest time has passed.
+    until("the first answer is the grant", || {
+        let (ours, waiter) = (at_once(), at_once());
+        let is_granted = client.post("acquire", &ours).status == 200;
+        let is_queued = is_granted && not_yet(&client.post("acquire", &waiter))["queued"] == true;
+        [waiter, ours].iter().for_each(|owner| drop(client.release(owner)));
+        is_queued
+    });
+    proxy.hold(Direction::ToClient).unwrap();
+    assert_eq!(not_yet(&client.post("acquire", &at_once()))["queued"], false);
+}
+
+// Proves: bounded-cost
+fn copies_of_a_renewal_reach_a_slow_store_one_at_a_time() {
+    const COPIES: u64 = 30;
+    let (redis, proxy, _server, client) = on_a_proxied_redis();
+    let grant = client.take("job");
+    let fields = json!({"name": "job", "owner": grant["owner"], "ttl": "10m"});
+    let open = || client.metric("cerrojo_server_open_requests", &[]);
+    let renewals = || {
+        let counts = redis.info("cmdstat_pexpire").unwrap();
+        counts.split(['=', ',']).nth(1).unwrap().parse::<u64>().unwrap()
+    };
+    client.renew(&grant).ok();
+    let before = renewals();
+    proxy.delay(Direction::ToClient, Duration::from_millis(700)).unwrap();
+    let mut first = client.begin("renew", &fields);
+    until("it has reached the store", || renewals() > before);
+    let copies: Vec<_> = (0..COPIES).map(|_| client.begin("renew", &fields)).collect();
+    first.answer();
+    drop(copies);
+    until("only this request is open", || open() == 1);
+    let renewals = renewals() - before;
+    assert!(renewals < COPIES / 2, "{renewals}");
+}
+
+fn on_a_proxied_redis() -> (RedisServer, Proxy, LockServer, Client) {
+    let redis = RedisServer::start().unwrap();
+    let proxy = Proxy::start(redis.port()).unwrap();
+    let (server, client) = serve_on(&format!("redis://{}?call_limit_ms=10000", proxy.address()));
+    (redis, proxy, server, client)
 }
 
 /// As two UUIDs of version 7 have.

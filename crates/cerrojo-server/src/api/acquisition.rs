@@ -224,10 +224,16 @@ impl Acquisition {
         answer: &mut Answer<T>,
     ) -> Result<cerrojo::Result<Delegated>, Interruption> {
         series.presence.arrive();
+        let due = async {
+            let _ = clock::until(short.answer_by, series.presence.wanted()).await;
+            // A call that is under way may bring the grant, which only an open request hears.
+            let latest = self.caller.report.received + values::SILENCE_MAX;
+            let _ = clock::until(latest, series.presence.queued()).await;
+        };
         let away = async {
             tokio::select! {
                 () = answer.closed() => {}
-                _ = clock::until(short.answer_by, series.presence.wanted()) => {}
+                () = due => {}
             }
         };
         match self.watch(wait, turn, away).await {

@@ -1,6 +1,8 @@
 //! The requests that name a lease by its owner id: `renew`, `downgrade`, `activity`, `release` and `cancel`.
 
-use cerrojo::{Delegated, ErrorKind, FencingToken, HolderInfo, LockName, OwnerId, Share};
+use std::pin::pin;
+
+use cerrojo::{Delegated, ErrorKind, FencingToken, HolderInfo, LockName, OwnerId, Share, clock};
 
 use super::{caller::Caller, json::Json};
 use crate::{
@@ -31,8 +33,17 @@ pub(super) async fn renew(
 ) -> Result<Json<Grant>, Problem> {
     let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
     let ttl = values::ttl(fields.ttl.as_ref())?;
+    let place = caller.state.renewals.first(&name, owner).await;
     let work = async move |caller: Caller| {
-        let renewed = caller.state.store.locker().renew(&name, owner, ttl).await?;
+        let locker = caller.state.store.locker();
+        let mut renewal = pin!(locker.renew(&name, owner, ttl));
+        // A call that hangs must not keep the client's next attempt from the store.
+        let in_time = clock::within(ttl.get() / 4, &mut renewal).await;
+        drop(place);
+        let renewed = match in_time {
+            Ok(renewed) => renewed?,
+            Err(clock::Elapsed) => renewal.await?,
+        };
         let (token, store_id) = (renewed.token().map(FencingToken::get), renewed.store_id());
         let (share, ttl, valid_until) = (renewed.share(), renewed.ttl(), renewed.valid_until());
         caller.report.set_holder(owner.short(), token);

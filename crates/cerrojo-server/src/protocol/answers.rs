@@ -89,7 +89,7 @@ impl Term {
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct NotYet {
     pub(crate) name: String,
-    /// False: the store has not answered this server yet. If that lasts, ask another server.
+    /// False: the store has not answered this server yet. Ask another server too.
     pub(crate) queued: bool,
     /// Send it with the next request.
     pub(crate) resume: Option<String>,

@@ -17,7 +17,7 @@ pub(crate) struct AcquireRequest {
     pub(crate) wait: Option<Length>,
     /// A new random id of yours, which makes a retry find the same grant. The server then never releases the lease by itself.
     pub(crate) owner: Option<String>,
-    /// Answer within this time, and within 3 s at most: with 202 if the wait goes on. It needs `owner`. Default: no limit.
+    /// Answer with 202 after this time in the queue, and in any case within 3 s. It needs `owner`. Default: no limit.
     pub(crate) answer_within: Option<Length>,
     /// The `resume` of the last 202, if you have sent no other request for this owner since. It saves calls to the store.
     pub(crate) resume: Option<String>,

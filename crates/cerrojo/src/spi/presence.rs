@@ -65,6 +65,15 @@ impl Presence {
         self.0.borrow().step != Step::Asking
     }
 
+    /// Ready when the request [is queued](Self::is_queued).
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn queued(&self) {
+        self.wait_for(|state| state.step != Step::Asking).await;
+    }
+
     pub(super) fn is_there(&self) -> bool {
         self.0.borrow().is_there
     }
@@ -111,7 +120,9 @@ mod tests {
         let request = request(&presence, Wait::Forever);
         let mut queued = pin!(request.while_queued(async { 7 }));
         assert!(!presence.is_queued() && presence.wanted().now_or_never().is_none());
+        assert!(presence.queued().now_or_never().is_none());
         assert_eq!(queued.as_mut().now_or_never(), None);
+        assert!(presence.queued().now_or_never().is_some());
         assert!(presence.is_queued() && presence.wanted().now_or_never().is_some());
         presence.arrive();
         assert_eq!(queued.await, Some(7));

@@ -2,7 +2,7 @@
 
 use std::{
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
-    net::TcpStream,
+    net::{Shutdown, TcpStream},
     time::Instant,
 };
 
@@ -26,6 +26,10 @@ impl Connection {
     pub(crate) fn send(&mut self, bytes: impl AsRef<[u8]>) -> &mut Self {
         drop(self.0.get_mut().write_all(bytes.as_ref()));
         self
+    }
+
+    pub(crate) fn close_sending_side(&mut self) {
+        self.0.get_ref().shutdown(Shutdown::Write).unwrap();
     }
 
     #[track_caller]
