@@ -2,11 +2,11 @@
 
 use std::{io, sync::Arc};
 
-use cerrojo::{AnyLocker, ErrorKind, FencedLocker, LeaseState, Ttl};
-use cerrojo_testbed::{Direction, Nginx, PostgresServer, Proxy, RedisServer, Shared, need};
+use cerrojo::{ErrorKind, FencedLocker, LeaseState, Ttl};
+use cerrojo_testbed::{Direction, Nginx, PostgresServer, Proxy, Shared, need};
 use cerrojo_trials::{
-    LONG, Outcome, Theme, connected, eventually, kind, lock_server::LockServer, millis, soon,
-    trial, ttl, until,
+    LONG, Outcome, Theme, connected, eventually, kind, lock_server::LockServer, soon, trial, ttl,
+    until,
 };
 use futures_util::future::try_join_all;
 
@@ -41,12 +41,11 @@ pub(crate) fn theme() -> Theme {
     }
     trials.extend(cerrojo_trials::named! { |name, proof| trial(name, proof);
         self::twelve_waiters_are_no_failure_for_nginx_and_keep_their_order,
-        self::a_slow_store_behind_a_balancer_grants_a_free_lock,
         self::a_server_that_is_full_is_left_for_the_next_one,
         self::a_refusal_names_the_writer_that_waits,
         self::a_grant_that_comes_after_the_release_is_released_too,
     });
-    let is_ignored = ["nginx", "postgres", "redis-server"].iter().any(|it| need(it).is_ignored());
+    let is_ignored = ["nginx", "postgres"].iter().any(|it| need(it).is_ignored());
     Theme::waiting("balancer", trials.into_iter().map(|it| it.with_ignored_flag(is_ignored)))
 }
 
@@ -148,21 +147,6 @@ async fn twelve_waiters_are_no_failure_for_nginx_and_keep_their_order() -> Outco
     assert!(tokens.is_sorted(), "{tokens:?}");
     assert_eq!(nginx.errors(), "");
     Ok(())
-}
-
-/// Each call to the store takes longer than the first short request, and each request goes to another server.
-async fn a_slow_store_behind_a_balancer_grants_a_free_lock() -> Outcome {
-    let redis = RedisServer::start()?;
-    let to_store = Proxy::start(redis.port())?;
-    let store = format!("redis://{}", to_store.address());
-    let servers: Vec<_> = (0..4).map(|_| server(&["--store", &store])).collect::<Result<_, _>>()?;
-    let nginx = Nginx::before(&servers.iter().map(LockServer::address).collect::<Vec<_>>())?;
-    let url = format!("{}?call_limit_ms=12000", nginx.url());
-    let locks = connected(|| AnyLocker::connect(&url)).await?;
-    to_store.delay(Direction::ToClient, millis(800))?;
-    let guard = locks.try_acquire("job").await?;
-    to_store.heal()?;
-    Ok(guard.release().await?)
 }
 
 async fn a_server_that_is_full_is_left_for_the_next_one() -> Outcome {

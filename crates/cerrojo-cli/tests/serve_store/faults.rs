@@ -1,11 +1,15 @@
 //! The server is killed, frozen or restarted, and the way to it is cut or slow.
 
-use cerrojo::{Break, ErrorKind, FencedGuard, FencedLocker, Instant, LeaseState, Result, clock};
+use cerrojo::{
+    Break, ErrorKind, FencedGuard, FencedLocker, Instant, LeaseState, OwnerId, Result, Ttl,
+    backend::http::Http, clock, spi::Backend,
+};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
-    LONG, Outcome, Theme, eventually, kind, lock_server::LockServer, millis, named, soon, trial,
-    ttl, until,
+    LONG, Outcome, Theme, connected, eventually, kind, lock_server::LockServer, millis, named,
+    soon, trial, ttl, until,
 };
+use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 
 use crate::site::{beside, locker, port, proxy, server};
@@ -21,6 +25,9 @@ pub(crate) fn theme() -> Theme {
         self::a_late_acquire_that_is_given_up_frees_nothing,
         self::a_late_release_leaves_a_lease_that_was_renewed_since,
         self::a_release_whose_copy_is_answered_first_succeeds,
+        self::a_release_with_an_unanswered_request_in_an_earlier_try_is_in_doubt,
+        self::giving_back_does_not_wait_for_a_silent_server,
+        self::only_some_of_many_late_calls_get_copies,
         self::a_break_frees_only_a_lease_that_it_knows_to_be_broken,
         self::a_late_break_leaves_the_next_holder_alone,
         self::a_server_on_another_store_is_a_loss,
@@ -181,6 +188,55 @@ async fn a_release_whose_copy_is_answered_first_succeeds() -> Outcome {
     eventually("the copy is refused", || Ok(server.log().contains("lost"))).await?;
     proxy.heal()?;
     Ok(soon("the release", released).await???)
+}
+
+/// The first try hears of another version, and the second that the lock is gone.
+// Proves: unknown-outcome
+async fn a_release_with_an_unanswered_request_in_an_earlier_try_is_in_doubt() -> Outcome {
+    let server = server(&[])?;
+    let (silent, slow, direct) = (proxy(&server)?, proxy(&server)?, locker(server.url()).await?);
+    let url = format!("http://{},{}?call_limit_ms=12000", silent.address(), slow.address());
+    let guard = locker(&url).await?.acquire("job").ttl(ttl(600_000)).await?;
+    let (name, owner) = (guard.name().clone(), guard.owner());
+    direct.renew(&name, owner, ttl(600_000)).await?;
+    silent.hold(Direction::ToServer)?;
+    slow.hold(Direction::ToClient)?;
+    let released = tokio::spawn(guard.release());
+    eventually("the copy has arrived", || Ok(server.log().contains("changed"))).await?;
+    direct.release(&name, owner).await?;
+    slow.heal()?;
+    assert_eq!(kind(soon("the release", released).await??), Some(ErrorKind::Indeterminate));
+    Ok(())
+}
+
+async fn giving_back_does_not_wait_for_a_silent_server() -> Outcome {
+    let server = server(&[])?;
+    let silent = proxy(&server)?;
+    let url = format!("http://{},{}", silent.address(), server.address());
+    let http = connected(|| Http::connect(&url)).await?;
+    silent.hold(Direction::ToServer)?;
+    let given_back = http.give_back(&"job".parse()?, OwnerId::random()).await;
+    // After a wait for the first request, it would be `Indeterminate`.
+    assert_eq!(kind(given_back), Some(ErrorKind::Lost));
+    Ok(())
+}
+
+/// To its client, an overloaded server is one whose answers do not come.
+// Proves: bounded-cost
+async fn only_some_of_many_late_calls_get_copies() -> Outcome {
+    const CALLS: usize = 400;
+    let server = server(&[])?;
+    let (proxy, name) = (proxy(&server)?, "job".parse()?);
+    let url = format!("http://{}", proxy.address());
+    let http = connected(|| Http::connect(&url)).await?;
+    proxy.hold(Direction::ToClient)?;
+    let calls = (0..CALLS).map(|_| http.renew(&name, OwnerId::random(), Ttl::default()));
+    for answer in join_all(calls).await {
+        assert_eq!(kind(answer), Some(ErrorKind::Indeterminate));
+    }
+    let requests = server.log().matches(r#""request":"renew""#).count();
+    assert!((1..CALLS * 3).contains(&requests), "{requests}");
+    Ok(())
 }
 
 /// A request that has no answer may be late, and the holder may have renewed by then.

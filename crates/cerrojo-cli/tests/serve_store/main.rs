@@ -5,11 +5,19 @@ mod connecting;
 mod faults;
 mod older;
 mod site;
+mod slow_store;
 mod suite;
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    suite::set_ups()
-        .run_with(|| vec![balancer::theme(), faults::theme(), connecting::theme(), older::theme()])
+    suite::set_ups().run_with(|| {
+        vec![
+            balancer::theme(),
+            slow_store::theme(),
+            faults::theme(),
+            connecting::theme(),
+            older::theme(),
+        ]
+    })
 }

@@ -9,6 +9,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
     channel::{Call, Channel, Version},
@@ -26,6 +27,9 @@ use crate::{
 
 /// No request is late before this.
 const PATIENCE_MIN: Duration = Duration::from_millis(100);
+/// How many calls send copies at a time. A server that answers none of them is more likely overloaded than frozen, and copies of all
+/// calls would keep it so.
+const COPYING_MAX: usize = 32;
 /// How often a call is tried while servers say that they cannot serve. A balancer may choose the same one several times.
 const TRIES_MAX: usize = 10;
 /// The pause before each try, once every server has had one.
@@ -37,6 +41,7 @@ const NEVER: Instant = Instant::from_nanos(u64::MAX);
 pub(super) struct Link {
     pub(super) config: Config,
     pub(super) servers: Servers,
+    copying: Semaphore,
     is_older_until: Mutex<Instant>,
 }
 
@@ -45,6 +50,9 @@ pub(super) struct Link {
 pub(super) struct Plan {
     /// The time that the server may take after the answer is due. `None`: no limit.
     pub(super) limit: Option<Duration>,
+    /// For so much longer, the limit counts from the latest answer to any call. A busy server would do the work of a call that
+    /// is given up and repeated twice, and get busier.
+    pub(super) extension: Duration,
     pub(super) repeat: Repeat,
 }
 
@@ -64,8 +72,6 @@ pub(super) enum Repeat {
 pub(super) enum Attempt {
     First,
     Another,
-    /// After a server has said that it has no answer from its store yet.
-    Patient,
 }
 
 pub(super) struct Answered<T> {
@@ -91,8 +97,12 @@ impl fmt::Debug for Link {
 }
 
 impl Plan {
+    pub(super) fn new(limit: Option<Duration>, repeat: Repeat) -> Self {
+        Self { limit, extension: Duration::ZERO, repeat }
+    }
+
     pub(super) fn repeating(limit: Duration) -> Self {
-        Self { limit: Some(limit), repeat: Repeat::Same }
+        Self::new(Some(limit), Repeat::Same)
     }
 
     fn may_repeat(self) -> bool {
@@ -102,7 +112,8 @@ impl Plan {
 
 impl Link {
     fn new(config: Config, servers: Servers) -> Self {
-        Self { config, servers, is_older_until: Mutex::new(Instant::now()) }
+        let copying = Semaphore::new(COPYING_MAX);
+        Self { config, servers, copying, is_older_until: Mutex::new(Instant::now()) }
     }
 
     /// Finds a server that answers, and the version of HTTP that reaches it.
@@ -171,7 +182,7 @@ impl Link {
         path: &str,
         body: &Value,
     ) -> Result<T, Failed> {
-        let plan = Plan { limit: Some(self.config.call_limit), repeat: Repeat::Harmful };
+        let plan = Plan::new(Some(self.config.call_limit), Repeat::Harmful);
         Ok(self.ask(|_| Call::post(path, body), plan).await?.value)
     }
 
@@ -192,9 +203,13 @@ impl Link {
                     None => std::future::pending().await,
                 }
             });
-            match answer.await {
+            let answer = answer.await;
+            if let Ok((_, Ok(_) | Err(HttpError::PutOff))) = answer {
+                self.servers.note_heard();
+            }
+            match answer {
                 Ok((sent, Ok(value))) => return Ok(asking.answered(&sent, value, open.len())),
-                Ok((sent, Err(HttpError::PutOff))) => asking.put_off(&sent, open.len()),
+                Ok((_, Err(HttpError::PutOff))) => asking.put_off(open.len()),
                 Ok((sent, Err(error)))
                     if plan.repeat == Repeat::Refused && !error.blames_server() =>
                 {
@@ -204,7 +219,7 @@ impl Link {
                 Ok((sent, Err(error))) => asking.failed(&sent, error, open.len())?,
                 Err(clock::Elapsed) => {
                     if asking.is_time_for_another()? {
-                        let another = call(asking.attempt);
+                        let another = call(Attempt::Another);
                         open.push(exchange(asking.send(&another)?, another));
                     }
                 }
@@ -218,71 +233,77 @@ struct Asking<'a> {
     link: &'a Link,
     plan: Plan,
     start: Instant,
-    end: Instant,
+    /// Without an extension.
+    first_end: Instant,
     last: Sent,
-    /// The next one.
-    attempt: Attempt,
-    /// How many were sent because the one before was late.
-    copies: usize,
-    /// Until the next of them. At even gaps, a balancer that takes turns could send all to the same server.
-    gap: Duration,
+    /// From the first that was sent because the one before was late.
+    copying: Option<SemaphorePermit<'a>>,
+    /// The next copy follows so long after this. At even gaps, a balancer that takes turns could send all to the same server.
+    gap: (Instant, Duration),
     failures: usize,
     retry_at: Option<Instant>,
     /// Whether one has failed with an unknown outcome.
     may_have_acted: bool,
+    /// Whether a server has said that it has no answer from its store yet.
+    is_put_off: bool,
 }
 
 impl<'a> Asking<'a> {
     fn new(link: &'a Link, plan: Plan, first: &Call) -> Result<Self, Failed> {
         let last = Sent::now(link, first)?;
-        let (start, end) = (last.at, plan.limit.map_or(NEVER, |limit| last.due + limit));
-        let (copies, gap, failures, retry_at, may_have_acted) = Default::default();
-        let attempt = Attempt::Another;
+        let (start, first_end) = (last.at, plan.limit.map_or(NEVER, |limit| last.due + limit));
+        let gap = (last.due, (plan.limit.unwrap_or_default() / 4).max(PATIENCE_MIN));
+        let (copying, failures, retry_at, may_have_acted, is_put_off) = Default::default();
         Ok(Self {
             link,
             plan,
             start,
-            end,
+            first_end,
             last,
-            attempt,
-            copies,
+            copying,
             gap,
             failures,
             retry_at,
             may_have_acted,
+            is_put_off,
         })
     }
 
     fn send(&mut self, call: &Call) -> Result<Sent, Failed> {
-        let has_strays = self.may_have_acted || self.copies > 0;
+        let has_strays = self.may_have_acted || self.copying.is_some();
         self.last = Sent::now(self.link, call).map_err(|failed| failed.with_strays(has_strays))?;
         Ok(self.last.clone())
     }
 
+    fn end(&self) -> Instant {
+        let Some(limit) = self.plan.limit else { return NEVER };
+        let latest = self.first_end + self.plan.extension;
+        (self.link.servers.heard_at() + limit).clamp(self.first_end, latest)
+    }
+
     fn wake_at(&self) -> Instant {
-        self.retry_at.unwrap_or_else(|| self.copy_at()).min(self.end)
+        self.retry_at.unwrap_or_else(|| self.copy_at()).min(self.end())
     }
 
     /// The first copy goes out after a quarter of the time limit, and each further one after a sixteenth at most.
     fn copy_at(&self) -> Instant {
-        let Some(limit) = self.plan.limit.filter(|_| self.plan.may_repeat()) else { return NEVER };
-        let usual = self.link.servers.usual_delay();
-        match self.copies {
-            0 => self.last.due + (limit / 4).max(PATIENCE_MIN).max(usual),
-            _ => self.last.at + self.gap.max(usual),
+        if self.plan.limit.is_none() || !self.plan.may_repeat() {
+            return NEVER;
         }
+        let (since, gap) = self.gap;
+        since + gap.max(self.link.servers.usual_delay())
     }
 
     /// An error: the time limit has passed.
     fn is_time_for_another(&mut self) -> Result<bool, Failed> {
         let now = Instant::now();
-        if now >= self.end {
+        if now >= self.end() {
             self.link.servers.give_up(&self.last.channel);
             // The next call's copies do not wait for a slow answer of long ago.
-            self.link.servers.note_answer(Duration::ZERO);
-            let silent = match self.attempt {
-                Attempt::Patient => HttpError::PutOff,
-                _ => HttpError::Silent(self.end.since(self.start)),
+            self.link.servers.note_delay(Duration::ZERO);
+            let silent = match self.is_put_off {
+                true => HttpError::PutOff,
+                false => HttpError::Silent(self.end().since(self.start)),
             };
             return Err(Failed::at(&self.last.channel.server, silent));
         }
@@ -290,22 +311,25 @@ impl<'a> Asking<'a> {
             return Ok(true);
         }
         // Other answers may have shown meanwhile that the server is only slow.
-        let is_late = now >= self.copy_at();
-        if is_late {
-            self.link.servers.give_up(&self.last.channel);
-            self.copies += 1;
-            self.gap = rng::jitter((self.plan.limit.unwrap_or_default() / 16).max(PATIENCE_MIN));
+        if now < self.copy_at() {
+            return Ok(false);
         }
-        Ok(is_late)
+        let longest = (self.plan.limit.unwrap_or_default() / 16).max(PATIENCE_MIN);
+        self.gap = (now, rng::jitter(longest));
+        self.copying = self.copying.take().or_else(|| self.link.copying.try_acquire().ok());
+        if self.copying.is_some() {
+            self.link.servers.give_up(&self.last.channel);
+        }
+        Ok(self.copying.is_some())
     }
 
     /// `open`: how many other requests have no answer yet.
     fn answered<T>(&self, sent: &Sent, value: T, open: usize) -> Answered<T> {
         let servers = &self.link.servers;
-        servers.note_answer(Instant::now().since(sent.due));
-        if self.copies > 0 {
+        servers.note_delay(Instant::now().since(sent.due));
+        if self.copying.is_some() {
             servers.prefer(&sent.channel);
-            if sent.at > self.start && self.attempt != Attempt::Patient {
+            if sent.at > self.start && !self.is_put_off {
                 servers.note_silence();
             }
         }
@@ -319,7 +343,7 @@ impl<'a> Asking<'a> {
         mut open: FuturesUnordered<impl Future<Output = (Sent, Result<T, HttpError>)>>,
         refusal: Failed,
     ) -> Result<Answered<T>, Failed> {
-        while let Ok(Some((sent, answer))) = clock::until(self.end, open.next()).await {
+        while let Ok(Some((sent, answer))) = clock::until(self.end(), open.next()).await {
             match answer {
                 Ok(value) => return Ok(self.answered(&sent, value, open.len())),
                 Err(error) => self.may_have_acted |= error.kind() == ErrorKind::Indeterminate,
@@ -328,15 +352,12 @@ impl<'a> Asking<'a> {
         Err(refusal.with_strays(self.may_have_acted || !open.is_empty()))
     }
 
-    /// The call goes on as one that is late. The same server is asked first, in case that the store is only slow.
-    fn put_off(&mut self, sent: &Sent, open: usize) {
-        self.link.servers.note_answer(Instant::now().since(sent.due));
+    /// The store may be only slow, so one request stays open to hear its answer. The copies look for a better server.
+    fn put_off(&mut self, open: usize) {
         if open == 0 {
             self.retry_at = Some(Instant::now() + rng::jitter(PAUSE));
-            self.gap = self.plan.limit.unwrap_or_default() / 4;
         }
-        (self.attempt, self.may_have_acted) = (Attempt::Patient, true);
-        self.copies = self.copies.max(1);
+        (self.is_put_off, self.may_have_acted) = (true, true);
     }
 
     /// Plans the next try. An error ends the call.
@@ -344,7 +365,7 @@ impl<'a> Asking<'a> {
         let (servers, named) = (&self.link.servers, self.link.config.servers.len());
         let has_strays = self.may_have_acted || open > 0;
         if !error.blames_server() {
-            servers.note_answer(Instant::now().since(sent.due));
+            servers.note_delay(Instant::now().since(sent.due));
             return Err(Failed::at(&sent.channel.server, error).with_strays(has_strays));
         }
         servers.give_up(&sent.channel);
@@ -355,7 +376,7 @@ impl<'a> Asking<'a> {
             self.failures <= named || error.may_be_one_of_several() && self.failures < TRIES_MAX;
         let pause = if self.failures <= named { Duration::ZERO } else { rng::jitter(PAUSE) };
         let retry_at = Instant::now() + pause;
-        if has_tries && retry_at < self.end && (self.plan.may_repeat() || !is_unknown) {
+        if has_tries && retry_at < self.end() && (self.plan.may_repeat() || !is_unknown) {
             self.retry_at = Some(retry_at);
         } else if open == 0 {
             return Err(Failed::at(&sent.channel.server, error).with_strays(has_strays));

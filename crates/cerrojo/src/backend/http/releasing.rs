@@ -77,7 +77,7 @@ async fn ask(
 }
 
 async fn post(link: &Link, body: &Value, has_strays: &mut bool) -> Result<Released, Failed> {
-    let plan = Plan { limit: Some(link.config.call_limit), repeat: Repeat::Refused };
+    let plan = Plan::new(Some(link.config.call_limit), Repeat::Refused);
     let answer = link.ask(|_| Call::post("release", body), plan).await;
     *has_strays |= answer.as_ref().map_or_else(|failed| failed.has_strays, |it| it.has_strays);
     Ok(answer?.value)

@@ -25,14 +25,20 @@ struct State {
     channel: Option<Arc<Channel>>,
     /// By how much the slowest answer was late, and from when the next one replaces it.
     slowest: (Duration, Instant),
+    heard_at: Instant,
     is_wary_until: Instant,
 }
 
 impl Servers {
     pub(super) fn new(version: Version) -> Self {
         let now = Instant::now();
-        let state =
-            State { current: 0, channel: None, slowest: (Duration::ZERO, now), is_wary_until: now };
+        let state = State {
+            current: 0,
+            channel: None,
+            slowest: (Duration::ZERO, now),
+            heard_at: now,
+            is_wary_until: now,
+        };
         Self { version, state: Mutex::new(state) }
     }
 
@@ -70,8 +76,17 @@ impl Servers {
         (state.current, state.channel) = (channel.index, Some(Arc::clone(channel)));
     }
 
+    pub(super) fn note_heard(&self) {
+        self.state.lock().heard_at = Instant::now();
+    }
+
+    /// When a server last showed that it works on requests.
+    pub(super) fn heard_at(&self) -> Instant {
+        self.state.lock().heard_at
+    }
+
     /// Records an answer that came so long after it was due.
-    pub(super) fn note_answer(&self, late_by: Duration) {
+    pub(super) fn note_delay(&self, late_by: Duration) {
         let (mut state, now) = (self.state.lock(), Instant::now());
         if late_by >= state.slowest.0 || now >= state.slowest.1 {
             state.slowest = (late_by, now + SLOW_FOR);
@@ -103,11 +118,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_slow_answer_counts_until_a_later_one_is_quick() {
         let (servers, second) = (Servers::new(Version::Http1), Duration::from_secs(1));
-        servers.note_answer(second);
-        servers.note_answer(Duration::ZERO);
+        servers.note_delay(second);
+        servers.note_delay(Duration::ZERO);
         clock::sleep(SLOW_FOR * 2).await;
         assert_eq!(servers.usual_delay(), second * 2);
-        servers.note_answer(Duration::ZERO);
+        servers.note_delay(Duration::ZERO);
         assert_eq!(servers.usual_delay(), Duration::ZERO);
     }
 }

@@ -21,8 +21,10 @@ use crate::{
 
 /// The `answer_within` of a waiter. The stores want a sign of life as often.
 const USUAL: Duration = Duration::from_secs(3);
-/// The same while a server may be frozen, or cut off from the store.
+/// The same for a newcomer, and while a server may be frozen. The sooner an answer is due, the sooner a copy follows.
 const QUICK: Duration = Duration::from_millis(500);
+/// How much longer a waiter waits for a busy server. Its copies at a frozen one stay open meanwhile.
+const EXTENSION_MAX: Duration = Duration::from_secs(30);
 /// The pause before a request is sent again. A cancellation may have overtaken its request, or reached another server.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -99,10 +101,12 @@ impl Series<'_> {
         let (wait, limit) = (wait_left(self.request), self.link.config.call_limit);
         let is_short = self.link.is_current();
         let plan = match is_short {
-            true => Plan::repeating(limit),
-            false => {
-                Plan { limit: wait.map(|wait| wait.saturating_add(limit)), repeat: Repeat::Harmful }
+            true => {
+                // The request itself takes up to `USUAL` of the wait.
+                let left = wait.map_or(Duration::MAX, |wait| wait.saturating_sub(USUAL));
+                Plan { extension: left.min(EXTENSION_MAX), ..Plan::repeating(limit) }
             }
+            false => Plan::new(wait.map(|wait| wait.saturating_add(limit)), Repeat::Harmful),
         };
         let mut answer = pin!(self.link.ask(|attempt| self.call(is_short, attempt), plan));
         tokio::select! {
@@ -125,7 +129,6 @@ impl Series<'_> {
         let within = match attempt {
             Attempt::First if self.is_queued && !self.link.servers.is_wary() => USUAL,
             Attempt::First | Attempt::Another => QUICK,
-            Attempt::Patient => USUAL,
         };
         let mut body = json!({
             "name": request.name().as_str(),
