@@ -61,7 +61,9 @@ pub(super) async fn acquire(
         }
     };
     let grant = Grant::delegated(&args.name, &lease);
-    lease.detach().await?;
+    if lease.is_in_session() {
+        lease.detach().await?;
+    }
     Ok(Waited::Ready(grant))
 }
 
