@@ -1,59 +1,57 @@
-//! The renewals of one lease go to the store one at a time. A client sends many copies of a renewal that is late, and closes them
-//! after the first answer. So most never reach a slow store.
+//! The renewals of one lease go to the store one at a time. A client sends many copies of a renewal that is late, which must not all
+//! reach a slow store. The newest goes next: an older one may be a copy that its client has left open, and no longer needs.
 //!
-//! Each that does gets a call of its own: a renewal changes the lease's version, on which its client may rely.
+//! Each that goes gets a call of its own: a renewal changes the lease's version, on which its client may rely.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    sync::Arc,
+};
 
 use cerrojo::{LockName, OwnerId};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::oneshot;
 
 use crate::mutex::Mutex;
 
 type Key = (LockName, OwnerId);
 
-/// Has an entry while a renewal of that lease waits or runs.
+/// For each lease that has a permit, the renewals that wait for it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Renewals(Arc<Mutex<HashMap<Key, Queue>>>);
+pub(crate) struct Renewals(Arc<Mutex<HashMap<Key, Vec<oneshot::Sender<Permit>>>>>);
 
-#[derive(Debug, Default)]
-struct Queue {
-    length: usize,
-    head: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// A place in the queue of a lease.
+/// The right to renew a lease. It passes on when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Permit {
     renewals: Renewals,
     key: Key,
-    head: Option<OwnedMutexGuard<()>>,
 }
 
 impl Renewals {
-    /// Waits until all earlier places of this lease are dropped. May be dropped at any time.
-    pub(crate) async fn first(&self, name: &LockName, owner: OwnerId) -> Place {
-        let key = (name.clone(), owner);
-        let head = {
-            let mut all = self.0.lock();
-            let queue = all.entry(key.clone()).or_default();
-            queue.length += 1;
-            Arc::clone(&queue.head)
-        };
-        let mut place = Place { renewals: self.clone(), key, head: None };
-        place.head = Some(head.lock_owned().await);
-        place
+    /// May be dropped at any time.
+    pub(crate) async fn permit(&self, name: &LockName, owner: OwnerId) -> Option<Permit> {
+        let (sender, passed_on) = oneshot::channel();
+        match self.0.lock().entry((name.clone(), owner)) {
+            Entry::Occupied(mut waiting) => waiting.get_mut().push(sender),
+            Entry::Vacant(free) => {
+                let key = free.insert_entry(Vec::new()).key().clone();
+                return Some(Permit { renewals: self.clone(), key });
+            }
+        }
+        passed_on.await.ok()
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut all = self.renewals.0.lock();
-        let Some(queue) = all.get_mut(&self.key) else { return };
-        queue.length -= 1;
-        if queue.length == 0 {
+        let Some(waiting) = all.get_mut(&self.key) else { return };
+        waiting.retain(|sender| !sender.is_closed());
+        let Some(newest) = waiting.pop() else {
             all.remove(&self.key);
-        }
+            return;
+        };
+        drop(all);
+        drop(newest.send(Self { renewals: self.renewals.clone(), key: self.key.clone() }));
     }
 }
 
@@ -63,15 +61,19 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn only_renewals_of_one_lease_wait_for_each_other_and_leave_nothing() {
-        let (renewals, name, owner) =
-            (Renewals::default(), "x".parse().unwrap(), OwnerId::random());
-        let first = renewals.first(&name, owner).await;
-        assert!(renewals.first(&name, owner).now_or_never().is_none());
-        assert!(renewals.first(&name, OwnerId::random()).now_or_never().is_some());
-        drop(first);
-        assert!(renewals.first(&name, owner).now_or_never().is_some());
+    #[test]
+    fn the_newest_renewal_of_a_lease_goes_next_and_nothing_is_left() {
+        let (renewals, name) = (Renewals::default(), "x".parse().unwrap());
+        let owner = OwnerId::random();
+        let first = renewals.permit(&name, owner).now_or_never().unwrap();
+        let mut waiting = [(); 3].map(|()| Box::pin(renewals.permit(&name, owner)));
+        assert!(waiting.iter_mut().all(|it| it.now_or_never().is_none()));
+        assert!(renewals.permit(&name, OwnerId::random()).now_or_never().is_some());
+        let [mut old, new, closed] = waiting;
+        drop((closed, first));
+        assert!((&mut old).now_or_never().is_none());
+        assert!(new.now_or_never().flatten().is_some());
+        assert!(old.now_or_never().flatten().is_some());
         assert!(renewals.0.lock().is_empty());
     }
 }

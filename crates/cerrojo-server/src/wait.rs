@@ -18,6 +18,8 @@ use crate::{limits::LockRoom, store::Store};
 
 /// Two requests of one series compute the same deadline within this, unless the client has changed it.
 const SAME_DEADLINE: Duration = Duration::from_secs(1);
+/// The same during a call to the store. The copy of a late request has that request's `wait`, and must not start the call again.
+const SAME_DEADLINE_OF_COPY: Duration = Duration::from_secs(10);
 
 pub(crate) struct Wait {
     pub(crate) request: Request,
@@ -107,14 +109,16 @@ impl Wait {
     pub(crate) fn goes_on_for(&self, next: &Request, resume: Option<&str>) -> bool {
         use cerrojo::Wait::Until;
         let Some(series) = &self.series else { return false };
+        let is_queued = series.presence.is_queued();
         let has_same_end = match (*self.request.wait(), *next.wait()) {
             (Until(one), Until(other)) => {
                 let (one, other) = (one.instant(), other.instant());
-                one.max(other).since(one.min(other)) < SAME_DEADLINE
+                let most = if is_queued { SAME_DEADLINE } else { SAME_DEADLINE_OF_COPY };
+                one.max(other).since(one.min(other)) < most
             }
             (one, other) => one == other,
         };
-        let has_place = resume.is_some_and(|id| id == series.id()) || !series.presence.is_queued();
+        let has_place = resume.is_some_and(|id| id == series.id()) || !is_queued;
         has_same_end
             && has_place
             && !self.request.is_cancelled()

@@ -24,6 +24,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_short_request_needs_an_owner),
         needing(&["redis-server"], retries_that_come_faster_than_the_store_answers_do_not_pile_up),
         needing(&["redis-server"], a_short_request_stays_open_for_a_call_to_the_store),
+        needing(&["redis-server"], a_copy_with_the_same_wait_goes_on_with_the_call_to_the_store),
         needing(&["redis-server"], copies_of_a_renewal_reach_a_slow_store_one_at_a_time),
     ]
 }
@@ -265,6 +266,19 @@ fn a_short_request_stays_open_for_a_call_to_the_store() {
     });
     proxy.hold(Direction::ToClient).unwrap();
     assert_eq!(not_yet(&client.post("acquire", &at_once()))["queued"], false);
+}
+
+fn a_copy_with_the_same_wait_goes_on_with_the_call_to_the_store() {
+    let (_redis, proxy, _server, client) = on_a_proxied_redis();
+    client.take("job");
+    // A waiter needs two calls, which take longer than one request.
+    proxy.delay(Direction::ToClient, Duration::from_millis(1_600)).unwrap();
+    // After a stall the wait has ended at the server, and a new one begins.
+    until("the same wait goes on", || {
+        let ours = with(&asking("job", "exclusive"), "wait", "1m");
+        let [first, copy] = [(); 2].map(|()| not_yet(&client.post("acquire", &ours)));
+        first["queued"] == false && first["resume"] == copy["resume"]
+    });
 }
 
 // Proves: bounded-cost

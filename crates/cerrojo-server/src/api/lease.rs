@@ -33,13 +33,13 @@ pub(super) async fn renew(
 ) -> Result<Json<Grant>, Problem> {
     let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
     let ttl = values::ttl(fields.ttl.as_ref())?;
-    let place = caller.state.renewals.first(&name, owner).await;
+    let permit = caller.state.renewals.permit(&name, owner).await;
     let work = async move |caller: Caller| {
         let locker = caller.state.store.locker();
         let mut renewal = pin!(locker.renew(&name, owner, ttl));
         // A call that hangs must not keep the client's next attempt from the store.
         let in_time = clock::within(ttl.get() / 4, &mut renewal).await;
-        drop(place);
+        drop(permit);
         let renewed = match in_time {
             Ok(renewed) => renewed?,
             Err(clock::Elapsed) => renewal.await?,
