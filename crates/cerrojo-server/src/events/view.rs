@@ -40,6 +40,7 @@ pub(super) struct View {
     known: BTreeMap<Key, Known>,
     /// Changed here since the listing began, which may be older.
     touched: HashMap<LockName, Touched>,
+    listing_began: Instant,
     /// The first listing is no change.
     has_listed: bool,
 }
@@ -57,8 +58,9 @@ fn go_together(one: Share, other: Share) -> bool {
 }
 
 impl Known {
-    fn new(holder: HolderInfo) -> Self {
-        Self { ends_at: holder.ends_in.map(|ends_in| Instant::now() + ends_in), holder }
+    /// `asked_at` is no later than the store's answer. An end that is counted too late would make an expiry a release.
+    fn new(holder: HolderInfo, asked_at: Instant) -> Self {
+        Self { ends_at: holder.ends_in.map(|ends_in| asked_at + ends_in), holder }
     }
 
     fn is(&self, other: &HolderInfo) -> bool {
@@ -68,7 +70,8 @@ impl Known {
 
 impl View {
     pub(super) fn new(sender: broadcast::Sender<Arc<Event>>) -> Self {
-        Self { sender, known: BTreeMap::new(), touched: HashMap::new(), has_listed: false }
+        let (known, touched) = Default::default();
+        Self { sender, known, touched, listing_began: Instant::now(), has_listed: false }
     }
 
     /// A change that this server has made. Of a release or a downgrade, `holder` has only the name and the owner.
@@ -104,6 +107,7 @@ impl View {
 
     pub(super) fn begin_listing(&mut self) {
         self.touched.clear();
+        self.listing_began = Instant::now();
     }
 
     /// Ends come before grants, so that a listener never counts more permits than there are.
@@ -145,7 +149,7 @@ impl View {
         }
         match self.known.get_mut(&key).filter(|known| known.is(&holder)) {
             Some(known) => {
-                let seen = Known::new(holder.clone());
+                let seen = Known::new(holder.clone(), self.listing_began);
                 let seen = Known { ends_at: seen.ends_at.or(known.ends_at), ..seen };
                 let before = std::mem::replace(known, seen).holder;
                 if before.share.is_exclusive() && holder.share == Share::Shared {
@@ -156,7 +160,7 @@ impl View {
                 }
             }
             None if self.has_listed => self.start(holder, Source::Listing, expected),
-            None => drop(self.known.insert(key, Known::new(holder))),
+            None => drop(self.known.insert(key, Known::new(holder, self.listing_began))),
         }
     }
 
@@ -168,7 +172,8 @@ impl View {
             self.make_room(&holder, expected);
         }
         self.tell(Change::Granted, &holder, source);
-        self.known.insert(key, Known::new(holder));
+        let asked_at = if source == Source::Listing { self.listing_began } else { Instant::now() };
+        self.known.insert(key, Known::new(holder, asked_at));
     }
 
     /// Tells what has let `new` in, as far as that is certain. The next listing finds the rest: which permit was freed, and

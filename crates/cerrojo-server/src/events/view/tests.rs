@@ -1,5 +1,7 @@
 //! Orders of a listing and of this server's own changes that no trial can force.
 
+use std::time::Duration;
+
 use cerrojo::OwnerId;
 
 use super::*;
@@ -99,4 +101,15 @@ fn a_change_under_way_is_told_before_the_grant_that_it_lets_in() {
         scene.grant(new);
         assert_eq!(scene.told(), told);
     }
+}
+
+#[test]
+fn a_slow_listing_does_not_make_an_expiry_a_release() {
+    let (mut scene, minute) = (Scene::new(&[]), Duration::from_secs(60));
+    let mut listed = holder("1 exclusive");
+    listed.ends_in = Some(minute / 2);
+    scene.view.listing_began = Instant::now() - minute;
+    scene.view.end_listing(Listing { holders: vec![listed], last: None }, &mut scene.expected);
+    scene.list(&[]);
+    assert_eq!(scene.told(), "granted 1, lost 1");
 }
