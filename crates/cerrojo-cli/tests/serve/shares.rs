@@ -217,6 +217,7 @@ fn a_refusal_names_the_waiter_or_the_activity_and_a_break_removes_a_waiter() {
         client.post("activity", &fields)
     };
     tell(json!({"awaits": "y", "kept_until_ms": 1})).invalid(422, "not both");
+    tell(json!({"kept_until_ms": 1_u64 << 53})).invalid(422, "`kept_until_ms`");
     for (field, value) in [("awaits", json!("y")), ("kept_until_ms", json!(1_800_000_000_000_u64))]
     {
         tell(json!({field: value})).ok();

@@ -11,6 +11,9 @@ use super::{Kind, Problem};
 /// The most holders that one break names.
 pub(crate) const BROKEN_MAX: usize = 1_000;
 
+/// Other clients may read a larger number of JSON as another one.
+const EXACT_MAX: u64 = (1 << 53) - 1;
+
 /// No short request and no open answer is silent for longer. Proxies end what is idle for some seconds.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
@@ -101,7 +104,8 @@ pub(crate) fn activity(
         return Err(Problem::new(Kind::Invalid, "give `kept_until_ms` or `awaits`, not both"));
     }
     let time = |ms| {
-        whole(ms).ok_or_else(|| wrong("kept_until_ms", "it must be whole milliseconds since 1970"))
+        let exact = whole(ms).filter(|ms| *ms <= EXACT_MAX);
+        exact.ok_or_else(|| wrong("kept_until_ms", "it must be whole milliseconds since 1970"))
     };
     Ok(Activity::of(
         kept_until_ms.map(time).transpose()?,

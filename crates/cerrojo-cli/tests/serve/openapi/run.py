@@ -1,6 +1,7 @@
-"""Runs schemathesis, with hooks for the requests that would not end."""
+"""Runs schemathesis, with hooks for the requests that would not end, or whose answer depends on the machine's speed."""
 
 import json
+import re
 from typing import Any
 
 import requests
@@ -14,6 +15,7 @@ asked_for: set[str] = set()
 def before_call(context: schemathesis.HookContext, case: schemathesis.Case, kwargs: dict[str, Any]) -> None:
     if case.path in ("/v1/acquire", "/v1/hold") and isinstance(case.body, dict):
         bound_the_wait(case)
+        lengthen_a_tiny_ttl(case)
     if case.path == "/v1/hold":
         kwargs["hooks"] = {"response": keep_the_first_line}
 
@@ -25,6 +27,12 @@ def bound_the_wait(case: schemathesis.Case) -> None:
     if name in asked_for and (is_valid or case.body.get("wait") is None):
         case.body["wait"] = "1ms"
     asked_for.add(name)
+
+
+def lengthen_a_tiny_ttl(case: schemathesis.Case) -> None:
+    """On a busy machine such a lease ends before it is handed out, which is a 503. `renew` still gets these values."""
+    if re.fullmatch(r"0*[1-9][0-9]{1,2}ms", str(case.body.get("ttl"))):
+        case.body["ttl"] = "2s"
 
 
 def keep_the_first_line(response: requests.Response, **_: Any) -> None:
