@@ -61,7 +61,7 @@ const PARTS: &[Part] = &[
     part("variants-redis", Work::Tests(REDIS, VARIANTS)),
     part("variants-consensus", Work::Tests(CONSENSUS, VARIANTS)),
     part("variants-buckets", Work::Tests(BUCKETS, VARIANTS)),
-    part("variants-others", Work::Tests(OTHER_VARIANTS, VARIANTS)),
+    part("variants-others", Work::Other(other_variants)),
     part("faults-redis", Work::Tests(REDIS, WITHOUT_THE_SUITE)),
     part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
@@ -141,10 +141,25 @@ fn long_forms(built: &[Program], names: &[&str], args: &[&str]) -> Outcome {
     trials::run(&names.iter().map(long_form).collect::<Result<Vec<_>, String>>()?)
 }
 
+/// The command and the lab, into `target/fast`.
+fn build_optimised() -> Outcome {
+    let build = "build --locked --profile fast --target-dir target -p cerrojo-cli -p cerrojo-lab";
+    process::run(&mut process::cargo(build))
+}
+
+/// Behind nginx on etcd, a thousand idle waiters are all that a debug build of the server can do on 2 cores.
+fn other_variants() -> Outcome {
+    build_optimised()?;
+    let (mut built, server) = (programs::build()?, process::root().join("target/fast/cerrojo"));
+    for program in &mut built {
+        program.variables.push(("CERROJO_TEST_SERVER".into(), server.clone().into()));
+    }
+    long_forms(&built, OTHER_VARIANTS, VARIANTS)
+}
+
 /// The lab exits with 0 only for the verdict "holds". Debug builds would overload 2 cores, which excuses too much.
 fn torture(stores: &[&str], minutes: &str) -> Outcome {
-    let build = "build --locked --profile fast --target-dir target -p cerrojo-cli -p cerrojo-lab";
-    process::run(&mut process::cargo(build))?;
+    build_optimised()?;
     let on = |store: &&str| Program {
         name: format!("torture/{store}"),
         executable: Some(process::root().join("target/fast/cerrojo-lab")),
@@ -202,7 +217,8 @@ mod tests {
             Work::Tests(names, _) => names,
             _ => &[],
         });
-        let listed: BTreeSet<_> = listed.chain(FLEETS).map(ToString::to_string).collect();
+        let listed: BTreeSet<_> =
+            listed.chain(FLEETS).chain(OTHER_VARIANTS).map(ToString::to_string).collect();
         let sources = tree::texts(&process::root().join("crates"), &["rs"]).unwrap();
         let long = sources.iter().filter(|(_, text)| MARKS.iter().any(|mark| text.contains(mark)));
         let programs = long.filter_map(|(file, _)| match *file.split('/').collect::<Vec<_>>() {

@@ -1,6 +1,6 @@
 //! Servers for one trial.
 
-use std::{fs, io, path::Path};
+use std::{env, fs, io, path::Path};
 
 use cerrojo::{FencedLocker, Result};
 use cerrojo_testbed::{Certificates, Proxy};
@@ -15,8 +15,10 @@ pub(crate) const HASHES: [&str; 2] = [
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_cerrojo");
 
+/// `cargo xtask long variants-others` names an optimised build.
 pub(crate) fn server(arguments: &[&str]) -> io::Result<LockServer> {
-    LockServer::start(Path::new(PROGRAM), arguments)
+    let program = env::var_os("CERROJO_TEST_SERVER").unwrap_or_else(|| PROGRAM.into());
+    LockServer::start(Path::new(&program), arguments)
 }
 
 /// Another server on the same store.
