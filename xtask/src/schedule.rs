@@ -18,7 +18,6 @@ pub(crate) const STORES: &[&str] = &["postgres", "redis", "redlock", "bucket", "
 
 /// The long programs come next, so that none is left alone at the end.
 const LONG: &[&str] = &[
-    // It ends with its crowds, which miss their time limits beside the programs of `LAST`.
     "cerrojo-cli/serve_store",
     "cerrojo-cli/stores",
     "cerrojo-trials/local",
@@ -27,8 +26,8 @@ const LONG: &[&str] = &[
     "cerrojo-cli/serve",
 ];
 
-/// The crowds at fences, the compilers of the examples, the browser and the lab keep all cores busy. They run last, beside programs that
-/// hardly depend on time. These are the beginnings of names.
+/// The crowds at fences, the compilers of the examples, the browser and the lab keep all cores busy. Beside them, the crowds of a
+/// store miss their time limits. So these programs start when all others have ended. These are the beginnings of names.
 const LAST: &[&str] = &[
     "cerrojo-trials/fences",
     "cerrojo-cli/serve_page",
@@ -65,24 +64,42 @@ pub(crate) fn side_by_side<'a, T: Send>(
 ) -> Vec<T> {
     let mut programs: Vec<_> = programs.iter().collect();
     programs.sort_by_key(|program| rank(&program.name));
-    let queue = Mutex::new(programs.into_iter());
+    let phases = programs.chunk_by(|one, next| is_last(&one.name) == is_last(&next.name));
+    phases.flat_map(|phase| in_order(phase, jobs, &run)).collect()
+}
+
+fn in_order<'a, T: Send>(
+    programs: &[&'a Program],
+    jobs: usize,
+    run: &(impl Fn(&'a Program) -> T + Sync),
+) -> Vec<T> {
+    let queue = Mutex::new(programs.iter().copied());
     let next = || queue.lock().ok()?.next();
     thread::scope(|scope| {
-        let work = || std::iter::from_fn(next).map(&run).collect::<Vec<_>>();
+        let work = || std::iter::from_fn(next).map(run).collect::<Vec<_>>();
         let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
         let ended = workers.into_iter().map(|worker| worker.join());
         ended.flat_map(|results| results.unwrap_or_else(|panic| resume_unwind(panic))).collect()
     })
 }
 
+fn is_last(name: &str) -> bool {
+    place_among_last(name).is_some()
+}
+
+fn place_among_last(name: &str) -> Option<usize> {
+    LAST.iter().position(|start| name.starts_with(start))
+}
+
 fn rank(name: &str) -> (Option<usize>, usize, usize) {
-    let last = LAST.iter().position(|start| name.starts_with(start));
     let long = LONG.iter().position(|long| *long == name).unwrap_or(LONG.len());
-    (last, place_among_stores(name).unwrap_or(STORES.len()), long)
+    (place_among_last(name), place_among_stores(name).unwrap_or(STORES.len()), long)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::{sync::mpsc, time::Duration};
+
     use super::*;
 
     #[test]
@@ -104,5 +121,21 @@ mod tests {
         all.sort_unstable();
         names.sort_unstable();
         assert_eq!(all, names);
+    }
+
+    #[test]
+    fn a_busy_program_waits_for_the_others_although_a_job_is_free() {
+        let names = [LONG[0], LAST[0]];
+        let programs = names.map(|name| Program { name: name.to_owned(), ..Program::default() });
+        let (started, starts) = mpsc::channel();
+        let starts = Mutex::new(starts);
+        let overlaps = side_by_side(&programs, 2, |program| {
+            if program.name == LAST[0] {
+                started.send(()).unwrap();
+                return false;
+            }
+            starts.lock().unwrap().recv_timeout(Duration::from_millis(200)).is_ok()
+        });
+        assert_eq!(overlaps, [false, false]);
     }
 }
