@@ -1,7 +1,7 @@
 //! An owner's wait at this server. It is one request to the store, which a series of short HTTP requests may share.
 
 use std::{
-    fmt,
+    fmt, mem,
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
@@ -18,8 +18,6 @@ use crate::{limits::LockRoom, store::Store};
 
 /// Two requests of one series compute the same deadline within this, unless the client has changed it.
 const SAME_DEADLINE: Duration = Duration::from_secs(1);
-/// The same during a call to the store. The copy of a late request has that request's `wait`, and must not start the call again.
-const SAME_DEADLINE_OF_COPY: Duration = Duration::from_secs(10);
 
 pub(crate) struct Wait {
     pub(crate) request: Request,
@@ -61,11 +59,20 @@ pub(crate) struct Series {
     pub(crate) presence: Presence,
     /// Only a request that follows an answer of this wait can know it.
     id: OwnerId,
+    /// The field `wait` of the last request.
+    last_wait: Option<Duration>,
+}
+
+/// One request of a series.
+pub(crate) struct Short {
+    pub(crate) answer_by: Instant,
+    pub(crate) resume: Option<String>,
+    pub(crate) wait: Option<Duration>,
 }
 
 impl Series {
-    pub(crate) fn new() -> Self {
-        Self { presence: Presence::default(), id: OwnerId::random() }
+    pub(crate) fn new(first: &Short) -> Self {
+        Self { presence: Presence::default(), id: OwnerId::random(), last_wait: first.wait }
     }
 
     /// The field `resume`.
@@ -102,23 +109,24 @@ impl Wait {
         self.answer.own = Box::pin(std::future::ready(Err(refusal)));
     }
 
-    /// Whether the next request of a series can go on with this wait, and need not ask the store anew.
+    /// Lets the next request of a series go on with this wait, if it need not ask the store anew.
     ///
     /// A request in between may have gone to another server, which then has the place and hears the store's news. `resume`
     /// proves that none has. A call that is under way takes the place back by itself.
-    pub(crate) fn goes_on_for(&self, next: &Request, resume: Option<&str>) -> bool {
+    pub(crate) fn go_on_for(&mut self, next: &Request, short: &Short) -> bool {
         use cerrojo::Wait::Until;
-        let Some(series) = &self.series else { return false };
+        let Some(series) = &mut self.series else { return false };
         let is_queued = series.presence.is_queued();
+        // The copy of a late request has that request's `wait`, and must not start the call to the store again.
+        let is_copy = mem::replace(&mut series.last_wait, short.wait) == short.wait && !is_queued;
         let has_same_end = match (*self.request.wait(), *next.wait()) {
             (Until(one), Until(other)) => {
                 let (one, other) = (one.instant(), other.instant());
-                let most = if is_queued { SAME_DEADLINE } else { SAME_DEADLINE_OF_COPY };
-                one.max(other).since(one.min(other)) < most
+                is_copy || one.max(other).since(one.min(other)) < SAME_DEADLINE
             }
             (one, other) => one == other,
         };
-        let has_place = resume.is_some_and(|id| id == series.id()) || !is_queued;
+        let has_place = short.resume.as_ref().is_some_and(|id| *id == series.id()) || !is_queued;
         has_same_end
             && has_place
             && !self.request.is_cancelled()

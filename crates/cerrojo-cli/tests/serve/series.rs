@@ -25,7 +25,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         needing(&["redis-server"], retries_that_come_faster_than_the_store_answers_do_not_pile_up),
         needing(&["redis-server"], a_short_request_stays_open_for_a_call_to_the_store),
         needing(&["redis-server"], a_copy_with_the_same_wait_goes_on_with_the_call_to_the_store),
+        needing(&["redis-server"], a_retry_with_another_wait_has_its_own_deadline),
         needing(&["redis-server"], copies_of_a_renewal_reach_a_slow_store_one_at_a_time),
+        needing(&["redis-server"], a_renewal_does_not_wait_for_the_end_of_one_that_hangs),
     ]
 }
 
@@ -281,6 +283,19 @@ fn a_copy_with_the_same_wait_goes_on_with_the_call_to_the_store() {
     });
 }
 
+fn a_retry_with_another_wait_has_its_own_deadline() {
+    let (_redis, proxy, _server, client) = on_a_proxied_redis();
+    client.take("job");
+    proxy.delay(Direction::ToClient, Duration::from_millis(1_600)).unwrap();
+    // After a stall the first is in the queue already.
+    until("a new wait begins during the call", || {
+        let ours = asking("job", "exclusive");
+        let ask = |wait| not_yet(&client.post("acquire", &with(&ours, "wait", wait)));
+        let [first, retry] = ["60s", "62s"].map(ask);
+        first["queued"] == false && first["resume"] != retry["resume"]
+    });
+}
+
 // Proves: bounded-cost
 fn copies_of_a_renewal_reach_a_slow_store_one_at_a_time() {
     const COPIES: u64 = 30;
@@ -288,21 +303,42 @@ fn copies_of_a_renewal_reach_a_slow_store_one_at_a_time() {
     let grant = client.take("job");
     let fields = json!({"name": "job", "owner": grant["owner"], "ttl": "10m"});
     let open = || client.metric("cerrojo_server_open_requests", &[]);
-    let renewals = || {
-        let counts = redis.info("cmdstat_pexpire").unwrap();
-        counts.split(['=', ',']).nth(1).unwrap().parse::<u64>().unwrap()
-    };
     client.renew(&grant).ok();
-    let before = renewals();
     proxy.delay(Direction::ToClient, Duration::from_millis(700)).unwrap();
-    let mut first = client.begin("renew", &fields);
-    until("it has reached the store", || renewals() > before);
-    let copies: Vec<_> = (0..COPIES).map(|_| client.begin("renew", &fields)).collect();
-    first.answer();
-    drop(copies);
-    until("only this request is open", || open() == 1);
-    let renewals = renewals() - before;
-    assert!(renewals < COPIES / 2, "{renewals}");
+    // After a stall the copies have waited too long.
+    until("few copies reach the store", || {
+        let before = renewals_in(&redis);
+        let mut first = client.begin("renew", &fields);
+        until("it has reached the store", || renewals_in(&redis) > before);
+        let copies: Vec<_> = (0..COPIES).map(|_| client.begin("renew", &fields)).collect();
+        first.answer();
+        drop(copies);
+        until("only this request is open", || open() == 1);
+        renewals_in(&redis) - before < COPIES / 2
+    });
+}
+
+fn a_renewal_does_not_wait_for_the_end_of_one_that_hangs() {
+    let (redis, proxy, _server, client) = on_a_proxied_redis();
+    let grant = client.take("job");
+    let fields = json!({"name": "job", "owner": grant["owner"], "ttl": "10m"});
+    client.renew(&grant).ok();
+    // After a stall the first has failed.
+    until("both are answered", || {
+        proxy.hold(Direction::ToClient).unwrap();
+        let mut both = [(); 2].map(|()| {
+            let (before, open) = (renewals_in(&redis), client.begin("renew", &fields));
+            until("it has reached the store", || renewals_in(&redis) > before);
+            open
+        });
+        proxy.heal().unwrap();
+        both.each_mut().map(|open| open.answer().status) == [200; 2]
+    });
+}
+
+fn renewals_in(redis: &RedisServer) -> u64 {
+    let counts = redis.info("cmdstat_pexpire").unwrap();
+    counts.split(['=', ',']).nth(1).unwrap().parse().unwrap()
 }
 
 fn on_a_proxied_redis() -> (RedisServer, Proxy, LockServer, Client) {

@@ -7,8 +7,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cerrojo::{
-    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, Instant, LockName, OwnerOrigin,
-    Share, clock, spi::Request,
+    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerOrigin, Share,
+    clock, spi::Request,
 };
 use tokio::sync::{oneshot, watch};
 
@@ -28,7 +28,7 @@ use crate::{
         values,
     },
     store::retired,
-    wait::{Series, Wait, settle},
+    wait::{Series, Short, Wait, settle},
 };
 
 /// How long a wait stays here for the next request of its series. Then the store keeps the place for a little longer.
@@ -51,12 +51,6 @@ pub(super) struct Acquisition {
     /// `None` for a retry, whose lock is counted already.
     room: Option<LockRoom>,
     _waiting: Option<Counted>,
-}
-
-/// One request of a series.
-struct Short {
-    answer_by: Instant,
-    resume: Option<String>,
 }
 
 pub(super) struct Acquired {
@@ -193,11 +187,10 @@ impl Acquisition {
             settle(kept.lease).await;
         }
         let goes_on = |wait: &mut Box<Wait>| {
-            let short = self.short.as_ref();
-            short.is_some_and(|short| wait.goes_on_for(&self.request, short.resume.as_deref()))
+            self.short.as_ref().is_some_and(|short| wait.go_on_for(&self.request, short))
         };
         let mut wait = earlier.take_if(goes_on).unwrap_or_else(|| {
-            let series = self.short.is_some().then(Series::new);
+            let series = self.short.as_ref().map(Series::new);
             Wait::new(&state.store, (self.request.clone(), self.origin), series, earlier)
         });
         wait.room = room;
@@ -353,14 +346,14 @@ fn short_of(caller: &Caller, fields: &mut AcquireRequest) -> Result<Option<Short
         ),
         (Some(within), resume) => {
             let answer_by = caller.report.received + values::answer_within(within)?;
-            Ok(Some(Short { answer_by, resume }))
+            Ok(Some(Short { answer_by, resume, wait: values::wait(fields.wait.as_ref())? }))
         }
     }
 }
 
 fn request_of(caller: &Caller, fields: AcquireRequest) -> Result<(Request, OwnerOrigin), Problem> {
     let name = caller.lock(Right::Acquire, &fields.name)?;
-    let wait = match fields.wait.map(|wait| values::duration("wait", &wait)).transpose()? {
+    let wait = match values::wait(fields.wait.as_ref())? {
         None => cerrojo::Wait::Forever,
         Some(wait) if wait.is_zero() => cerrojo::Wait::No,
         Some(wait) => wait.into(),

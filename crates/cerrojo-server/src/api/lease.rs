@@ -33,11 +33,13 @@ pub(super) async fn renew(
 ) -> Result<Json<Grant>, Problem> {
     let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
     let ttl = values::ttl(fields.ttl.as_ref())?;
-    let permit = caller.state.renewals.permit(&name, owner).await;
+    // A call that hangs, or a stream of newer ones, must not keep a renewal from the store.
+    let patience = values::SILENCE_MAX.min(ttl.get() / 4);
+    let permit = clock::within(patience, caller.state.renewals.permit(&name, owner)).await;
     let work = async move |caller: Caller| {
         let locker = caller.state.store.locker();
         let mut renewal = pin!(locker.renew(&name, owner, ttl));
-        // A call that hangs must not keep the client's next attempt from the store.
+        // If this call hangs, the client's next attempt must not wait for it at all.
         let in_time = clock::within(ttl.get() / 4, &mut renewal).await;
         drop(permit);
         let renewed = match in_time {

@@ -105,12 +105,18 @@ pub(crate) fn activity(
     }
     let time = |ms| {
         let exact = whole(ms).filter(|ms| *ms <= EXACT_MAX);
-        exact.ok_or_else(|| wrong("kept_until_ms", "it must be whole milliseconds since 1970"))
+        let why = "it must be whole milliseconds since 1970, below 2^53";
+        exact.ok_or_else(|| wrong("kept_until_ms", why))
     };
     Ok(Activity::of(
         kept_until_ms.map(time).transpose()?,
         awaits.map(|text| name("awaits", text)).transpose()?,
     ))
+}
+
+/// `None`: no limit.
+pub(crate) fn wait(length: Option<&Length>) -> Result<Option<Duration>, Problem> {
+    length.map(|length| duration("wait", length)).transpose()
 }
 
 pub(crate) fn duration(field: &str, length: &Length) -> Result<Duration, Problem> {
