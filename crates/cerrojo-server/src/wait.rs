@@ -1,7 +1,7 @@
 //! An owner's wait at this server. It is one request to the store, which a series of short HTTP requests may share.
 
 use std::{
-    fmt, mem,
+    fmt,
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
@@ -59,20 +59,11 @@ pub(crate) struct Series {
     pub(crate) presence: Presence,
     /// Only a request that follows an answer of this wait can know it.
     id: OwnerId,
-    /// The field `wait` of the last request.
-    last_wait: Option<Duration>,
-}
-
-/// One request of a series.
-pub(crate) struct Short {
-    pub(crate) answer_by: Instant,
-    pub(crate) resume: Option<String>,
-    pub(crate) wait: Option<Duration>,
 }
 
 impl Series {
-    pub(crate) fn new(first: &Short) -> Self {
-        Self { presence: Presence::default(), id: OwnerId::random(), last_wait: first.wait }
+    pub(crate) fn new() -> Self {
+        Self { presence: Presence::default(), id: OwnerId::random() }
     }
 
     /// The field `resume`.
@@ -109,28 +100,35 @@ impl Wait {
         self.answer.own = Box::pin(std::future::ready(Err(refusal)));
     }
 
-    /// Lets the next request of a series go on with this wait, if it need not ask the store anew.
+    /// Whether the next request of a series can go on with this wait, and need not ask the store anew.
     ///
     /// A request in between may have gone to another server, which then has the place and hears the store's news. `resume`
     /// proves that none has. A call that is under way takes the place back by itself.
-    pub(crate) fn go_on_for(&mut self, next: &Request, short: &Short) -> bool {
+    ///
+    /// No other deadline starts that call again: the copy of a late request has that request's `wait`, and so a later one.
+    pub(crate) fn goes_on_for(&self, next: &Request, resume: Option<&str>) -> bool {
         use cerrojo::Wait::Until;
-        let Some(series) = &mut self.series else { return false };
+        let Some(series) = &self.series else { return false };
         let is_queued = series.presence.is_queued();
-        // The copy of a late request has that request's `wait`, and must not start the call to the store again.
-        let is_copy = mem::replace(&mut series.last_wait, short.wait) == short.wait && !is_queued;
         let has_same_end = match (*self.request.wait(), *next.wait()) {
             (Until(one), Until(other)) => {
                 let (one, other) = (one.instant(), other.instant());
-                is_copy || one.max(other).since(one.min(other)) < SAME_DEADLINE
+                !is_queued || one.max(other).since(one.min(other)) < SAME_DEADLINE
             }
             (one, other) => one == other,
         };
-        let has_place = short.resume.as_ref().is_some_and(|id| *id == series.id()) || !is_queued;
+        let has_place = resume.is_some_and(|id| id == series.id()) || !is_queued;
         has_same_end
             && has_place
             && !self.request.is_cancelled()
             && (self.request.ttl(), self.request.share()) == (next.ttl(), next.share())
+    }
+
+    /// Whether a request that has gone on with this wait has more time than it.
+    pub(crate) fn ends_before(&self, next: &Request) -> bool {
+        use cerrojo::Wait::Until;
+        let (Until(own), Until(other)) = (self.request.wait(), next.wait()) else { return false };
+        other.instant().since(own.instant()) >= SAME_DEADLINE
     }
 
     /// A grant is left in the store, where the next wait finds it. An error: an operator has removed the waiter.

@@ -24,10 +24,13 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(a_short_request_needs_an_owner),
         needing(&["redis-server"], retries_that_come_faster_than_the_store_answers_do_not_pile_up),
         needing(&["redis-server"], a_short_request_stays_open_for_a_call_to_the_store),
-        needing(&["redis-server"], a_copy_with_the_same_wait_goes_on_with_the_call_to_the_store),
-        needing(&["redis-server"], a_retry_with_another_wait_has_its_own_deadline),
+        needing(
+            &["redis-server"],
+            a_request_with_another_deadline_goes_on_with_the_call_to_the_store,
+        ),
+        needing(&["redis-server"], a_retry_is_not_refused_at_the_deadline_of_the_request_before),
         needing(&["redis-server"], copies_of_a_renewal_reach_a_slow_store_one_at_a_time),
-        needing(&["redis-server"], a_renewal_does_not_wait_for_the_end_of_one_that_hangs),
+        needing(&["redis-server"], a_renewal_behind_one_that_hangs_is_answered),
     ]
 }
 
@@ -270,30 +273,39 @@ fn a_short_request_stays_open_for_a_call_to_the_store() {
     assert_eq!(not_yet(&client.post("acquire", &at_once()))["queued"], false);
 }
 
-fn a_copy_with_the_same_wait_goes_on_with_the_call_to_the_store() {
+fn a_request_with_another_deadline_goes_on_with_the_call_to_the_store() {
     let (_redis, proxy, _server, client) = on_a_proxied_redis();
     client.take("job");
     // A waiter needs two calls, which take longer than one request.
     proxy.delay(Direction::ToClient, Duration::from_millis(1_600)).unwrap();
     // After a stall the wait has ended at the server, and a new one begins.
-    until("the same wait goes on", || {
-        let ours = with(&asking("job", "exclusive"), "wait", "1m");
-        let [first, copy] = [(); 2].map(|()| not_yet(&client.post("acquire", &ours)));
-        first["queued"] == false && first["resume"] == copy["resume"]
-    });
+    // A copy has the `wait` of its original, and so a later deadline. The next request has the true one again.
+    for waits in [["60s", "60s"], ["60s", "50s"]] {
+        until("the same wait goes on", || {
+            let ours = asking("job", "exclusive");
+            let ask = |wait| not_yet(&client.post("acquire", &with(&ours, "wait", wait)));
+            let [first, next] = waits.map(ask);
+            first["queued"] == false && first["resume"] == next["resume"]
+        });
+    }
 }
 
-fn a_retry_with_another_wait_has_its_own_deadline() {
-    let (_redis, proxy, _server, client) = on_a_proxied_redis();
-    client.take("job");
-    proxy.delay(Direction::ToClient, Duration::from_millis(1_600)).unwrap();
-    // After a stall the first is in the queue already.
-    until("a new wait begins during the call", || {
-        let ours = asking("job", "exclusive");
-        let ask = |wait| not_yet(&client.post("acquire", &with(&ours, "wait", wait)));
-        let [first, retry] = ["60s", "62s"].map(ask);
-        first["queued"] == false && first["resume"] != retry["resume"]
-    });
+fn a_retry_is_not_refused_at_the_deadline_of_the_request_before() {
+    let (redis, proxy, _server, client) = on_a_proxied_redis();
+    let holder = client.take("job");
+    let ours = asking("job", "exclusive");
+    proxy.hold(Direction::ToClient).unwrap();
+    let before = calls_in(&redis, "evalsha");
+    let mut first = client.begin("acquire", &with(&ours, "wait", "1ms"));
+    until("it has reached the store", || calls_in(&redis, "evalsha") > before);
+    let longer = with(&ours, "wait", "1m");
+    let mut retry = client.begin("acquire", &longer);
+    first.answer();
+    proxy.heal().unwrap();
+    let answer = retry.answer();
+    assert_ne!(answer.status, 409, "{answer:?}");
+    client.release(&holder).ok();
+    until("it is granted", || client.post("acquire", &longer).status == 200);
 }
 
 // Proves: bounded-cost
@@ -304,40 +316,40 @@ fn copies_of_a_renewal_reach_a_slow_store_one_at_a_time() {
     let fields = json!({"name": "job", "owner": grant["owner"], "ttl": "10m"});
     let open = || client.metric("cerrojo_server_open_requests", &[]);
     client.renew(&grant).ok();
+    let before = renewals_in(&redis);
     proxy.delay(Direction::ToClient, Duration::from_millis(700)).unwrap();
-    // After a stall the copies have waited too long.
-    until("few copies reach the store", || {
-        let before = renewals_in(&redis);
-        let mut first = client.begin("renew", &fields);
-        until("it has reached the store", || renewals_in(&redis) > before);
-        let copies: Vec<_> = (0..COPIES).map(|_| client.begin("renew", &fields)).collect();
-        first.answer();
-        drop(copies);
-        until("only this request is open", || open() == 1);
-        renewals_in(&redis) - before < COPIES / 2
-    });
+    let mut first = client.begin("renew", &fields);
+    until("it has reached the store", || renewals_in(&redis) > before);
+    let copies: Vec<_> = (0..COPIES).map(|_| client.begin("renew", &fields)).collect();
+    first.answer();
+    drop(copies);
+    until("only this request is open", || open() == 1);
+    let renewals = renewals_in(&redis) - before;
+    assert!(renewals < COPIES / 2, "{renewals}");
 }
 
-fn a_renewal_does_not_wait_for_the_end_of_one_that_hangs() {
+fn a_renewal_behind_one_that_hangs_is_answered() {
     let (redis, proxy, _server, client) = on_a_proxied_redis();
     let grant = client.take("job");
     let fields = json!({"name": "job", "owner": grant["owner"], "ttl": "10m"});
     client.renew(&grant).ok();
-    // After a stall the first has failed.
-    until("both are answered", || {
+    // After a stall the first has failed, and the second has had its call.
+    until("only the first reaches the store", || {
         proxy.hold(Direction::ToClient).unwrap();
-        let mut both = [(); 2].map(|()| {
-            let (before, open) = (renewals_in(&redis), client.begin("renew", &fields));
-            until("it has reached the store", || renewals_in(&redis) > before);
-            open
-        });
+        let (before, mut first) = (renewals_in(&redis), client.begin("renew", &fields));
+        until("it has reached the store", || renewals_in(&redis) > before);
+        let second = client.post("renew", &fields);
         proxy.heal().unwrap();
-        both.each_mut().map(|open| open.answer().status) == [200; 2]
+        (first.answer().status, second.status, renewals_in(&redis)) == (200, 503, before + 1)
     });
 }
 
 fn renewals_in(redis: &RedisServer) -> u64 {
-    let counts = redis.info("cmdstat_pexpire").unwrap();
+    calls_in(redis, "pexpire")
+}
+
+fn calls_in(redis: &RedisServer, command: &str) -> u64 {
+    let counts = redis.info(&format!("cmdstat_{command}")).unwrap();
     counts.split(['=', ',']).nth(1).unwrap().parse().unwrap()
 }
 

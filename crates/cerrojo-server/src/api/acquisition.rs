@@ -7,8 +7,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cerrojo::{
-    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, LockName, OwnerOrigin, Share,
-    clock, spi::Request,
+    AnyLocker, Delegated, Error, ErrorKind, HolderInfo, Identity, Instant, LockName, OwnerOrigin,
+    Share, clock, spi::Request,
 };
 use tokio::sync::{oneshot, watch};
 
@@ -28,7 +28,7 @@ use crate::{
         values,
     },
     store::retired,
-    wait::{Series, Short, Wait, settle},
+    wait::{Series, Wait, settle},
 };
 
 /// How long a wait stays here for the next request of its series. Then the store keeps the place for a little longer.
@@ -51,6 +51,12 @@ pub(super) struct Acquisition {
     /// `None` for a retry, whose lock is counted already.
     room: Option<LockRoom>,
     _waiting: Option<Counted>,
+}
+
+/// One request of a series.
+struct Short {
+    answer_by: Instant,
+    resume: Option<String>,
 }
 
 pub(super) struct Acquired {
@@ -135,6 +141,10 @@ impl Acquisition {
         let (turn, mut wait) = Box::pin(self.begin()).await?;
         let expectation = state.events.expect(&name, owner.short(), Change::Granted);
         let lease = match self.attend(&mut wait, &turn, answer).await {
+            Ok(Err(error)) if is_taken(&error) && wait.ends_before(&self.request) => {
+                let name = name.to_string();
+                return Err(NoGrant::NotYet(NotYet { name, queued: false, resume: None }));
+            }
             Ok(answer) => answer.map_err(|error| self.refusal(error))?,
             Err(Interruption::Replaced) => {
                 let no_grant = self.replaced(&wait);
@@ -187,10 +197,11 @@ impl Acquisition {
             settle(kept.lease).await;
         }
         let goes_on = |wait: &mut Box<Wait>| {
-            self.short.as_ref().is_some_and(|short| wait.go_on_for(&self.request, short))
+            let short = self.short.as_ref();
+            short.is_some_and(|short| wait.goes_on_for(&self.request, short.resume.as_deref()))
         };
         let mut wait = earlier.take_if(goes_on).unwrap_or_else(|| {
-            let series = self.short.as_ref().map(Series::new);
+            let series = self.short.is_some().then(Series::new);
             Wait::new(&state.store, (self.request.clone(), self.origin), series, earlier)
         });
         wait.room = room;
@@ -295,10 +306,7 @@ impl Acquisition {
     /// Only a client that may look learns who the holder is.
     fn refusal(&self, error: Error) -> Problem {
         let name = self.request.name();
-        if error.kind() == ErrorKind::Contended
-            && !error.is_waiter_removed()
-            && !self.caller.client.may(Right::Look, name.as_str())
-        {
+        if is_taken(&error) && !self.caller.client.may(Right::Look, name.as_str()) {
             return Problem::new(Kind::Contended, format!("`{name}` is taken"));
         }
         error.into()
@@ -332,6 +340,10 @@ impl Acquisition {
     }
 }
 
+fn is_taken(error: &Error) -> bool {
+    error.kind() == ErrorKind::Contended && !error.is_waiter_removed()
+}
+
 fn interruption_of(turn: &Turn) -> Interruption {
     if turn.is_replaced() { Interruption::Replaced } else { Interruption::Cancelled }
 }
@@ -346,14 +358,14 @@ fn short_of(caller: &Caller, fields: &mut AcquireRequest) -> Result<Option<Short
         ),
         (Some(within), resume) => {
             let answer_by = caller.report.received + values::answer_within(within)?;
-            Ok(Some(Short { answer_by, resume, wait: values::wait(fields.wait.as_ref())? }))
+            Ok(Some(Short { answer_by, resume }))
         }
     }
 }
 
 fn request_of(caller: &Caller, fields: AcquireRequest) -> Result<(Request, OwnerOrigin), Problem> {
     let name = caller.lock(Right::Acquire, &fields.name)?;
-    let wait = match values::wait(fields.wait.as_ref())? {
+    let wait = match fields.wait.map(|wait| values::duration("wait", &wait)).transpose()? {
         None => cerrojo::Wait::Forever,
         Some(wait) if wait.is_zero() => cerrojo::Wait::No,
         Some(wait) => wait.into(),

@@ -9,7 +9,7 @@ use crate::{
     access::Right,
     events::Change,
     protocol::{
-        Problem,
+        Kind, Problem,
         answers::{Cancelled, Described, Downgraded, Grant, Released, Terms},
         requests::{ActivityRequest, OwnerRequest, ReleaseRequest, RenewRequest},
         values,
@@ -33,13 +33,15 @@ pub(super) async fn renew(
 ) -> Result<Json<Grant>, Problem> {
     let (name, owner) = named(&caller, &fields.name, &fields.owner)?;
     let ttl = values::ttl(fields.ttl.as_ref())?;
-    // A call that hangs, or a stream of newer ones, must not keep a renewal from the store.
-    let patience = values::SILENCE_MAX.min(ttl.get() / 4);
-    let permit = clock::within(patience, caller.state.renewals.permit(&name, owner)).await;
+    let permit = clock::within(values::SILENCE_MAX, caller.state.renewals.permit(&name, owner));
+    let permit = permit.await.map_err(|clock::Elapsed| {
+        let detail = "other renewals of this lease still wait for the store: ask again";
+        Problem::new(Kind::Unavailable, detail)
+    })?;
     let work = async move |caller: Caller| {
         let locker = caller.state.store.locker();
         let mut renewal = pin!(locker.renew(&name, owner, ttl));
-        // If this call hangs, the client's next attempt must not wait for it at all.
+        // A call that hangs must not keep the client's next attempt from the store.
         let in_time = clock::within(ttl.get() / 4, &mut renewal).await;
         drop(permit);
         let renewed = match in_time {

@@ -114,11 +114,6 @@ pub(crate) fn activity(
     ))
 }
 
-/// `None`: no limit.
-pub(crate) fn wait(length: Option<&Length>) -> Result<Option<Duration>, Problem> {
-    length.map(|length| duration("wait", length)).transpose()
-}
-
 pub(crate) fn duration(field: &str, length: &Length) -> Result<Duration, Problem> {
     match length {
         Length::Seconds(seconds) => {
