@@ -188,6 +188,16 @@ fn the_store_must_not_show_an_earlier_end_than_it_has_promised() {
 }
 
 #[test]
+fn an_approximate_store_may_show_an_earlier_end_while_a_node_is_down() {
+    let seen = |script| story(script).seen("a", [500, 15_000]);
+    let (approximate, fenced) = (|| seen(held_for(90_000)), seen(held_for(90_000).token(1)));
+    assert_eq!(approximate().fault(SERVER, [400, 600]).broken(), []);
+    assert_eq!(approximate().fault(SERVER, [300, 400]).broken(), [ShortenedLease]);
+    assert_eq!(approximate().fault("a", [400, 600]).broken(), [ShortenedLease]);
+    assert_eq!(fenced.fault(SERVER, [400, 600]).broken(), [ShortenedLease]);
+}
+
+#[test]
 fn the_store_must_not_show_a_lease_that_has_ended() {
     let seen_at = |script, ms| story(script).seen("a", [ms, ms + 1000]);
     assert_eq!(seen_at(held(), 1000).broken(), []);

@@ -147,7 +147,10 @@ impl<'a> Losses<'a> {
         };
         let (end_ns, call) = longest_promise(calls.rsplit(releases).next()?, seen.at_ns)?;
         let is_excused = troubles.losses.meeting((call.ask.at_ns, seen.until_ns)).next().is_some();
-        (end_ns > seen.until_ns && !is_excused).then_some((end_ns, call))
+        // Redlock shows the end of a majority of the nodes that answer. The one that is down may have the longer lease.
+        let look = (seen.at_ns, seen.at_ns.saturating_add(nanos(troubles.bounds.call_limit_ms)));
+        let is_partial = call.success()?.token.is_none() && troubles.may_crash(look);
+        (end_ns > seen.until_ns && !is_excused && !is_partial).then_some((end_ns, call))
     }
 
     fn of_owner(&self, call: &Call) -> &[&'a Call] {
