@@ -7,8 +7,9 @@ use std::{
 };
 
 use cerrojo::{Error, ErrorKind, Instant, Share};
+use serde::de::DeserializeOwned;
 
-use crate::history::{Delay, Event, HistoryFile, Note, Seen, Setback, Told};
+use crate::history::{Delay, HistoryFile, Note, Seen, Setback, Told};
 
 /// etcd and buckets count a lease's time in whole seconds.
 pub(super) const ROUNDED_BY: Duration = Duration::from_secs(1);
@@ -86,8 +87,15 @@ impl Notes {
         Ok(fs::metadata(self.history.path())?.len())
     }
 
-    /// The events after `offset` whose lines have this text.
-    pub(super) fn events(&self, offset: u64, text: &str) -> io::Result<Vec<Event>> {
+    /// Whether this client was told of a failure after `offset`.
+    pub(super) fn has_failed(&self, offset: u64) -> io::Result<bool> {
+        let is_own = |it: &Setback| it.client == self.client && it.told == Told::Failed;
+        let notes = self.read(offset, "\"setback\"")?;
+        Ok(notes.iter().any(|note| matches!(note, Note::Setback(it) if is_own(it))))
+    }
+
+    /// The events or notes after `offset` whose lines have this text.
+    pub(super) fn read<T: DeserializeOwned>(&self, offset: u64, text: &str) -> io::Result<Vec<T>> {
         let (mut file, mut bytes) = (File::open(self.history.path())?, Vec::new());
         file.seek(SeekFrom::Start(offset))?;
         file.read_to_end(&mut bytes)?;

@@ -23,7 +23,7 @@ impl LetGo {
     /// Call this when the user's processes have ended. A release that was never sent counts as a failure, which needs a fault.
     pub(super) fn check(&self, notes: &Notes) -> io::Result<()> {
         let (since, offset) = self.asked;
-        let events = notes.events(offset, &format!("\"name\":\"{}\"", self.name))?;
+        let events = notes.read::<Event>(offset, &format!("\"name\":\"{}\"", self.name))?;
         if events.iter().any(|event| self.is_settled_by(event, &notes.client)) {
             return Ok(());
         }

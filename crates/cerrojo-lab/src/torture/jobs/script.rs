@@ -411,7 +411,7 @@ impl<'a> Script<'a> {
 
     /// What the script's processes have written since the history was so long.
     fn events(&self, offset: u64) -> io::Result<Vec<Event>> {
-        self.notes.events(offset, &format!("\"{}/", self.setup.client))
+        self.notes.read::<Event>(offset, &format!("\"{}/", self.setup.client))
     }
 }
 

@@ -59,7 +59,7 @@ struct Player<'a> {
     /// When that was asked for and how long the history was then, unless it was resumed.
     asked: Option<(Instant, u64)>,
     let_go: Vec<LetGo>,
-    /// The owners whose release it has not waited for. A renewal could overtake that, and would promise nothing.
+    /// The owners whose release it has not waited for, or whose guard retries it. A renewal could overtake that, and would promise nothing.
     releasing: Vec<String>,
     /// By owner: until when it relies on a lease without a guard.
     relies: HashMap<String, u64>,
@@ -235,13 +235,17 @@ impl Player<'_> {
             self.kept = None;
         }
         self.releasing.extend(ends.clone().filter(|_| act == Act::Drop || polls_max.is_some()));
-        ends.map_or(Ok(()), |owner| self.stop_relying(&owner))?;
+        ends.as_deref().map_or(Ok(()), |owner| self.stop_relying(owner))?;
         let keeps = matches!(act, Act::Keep(..) | Act::Resume(_));
-        let asked = (Instant::now(), self.notes.offset()?);
-        let asked = matches!(act, Act::Keep(..)).then_some(asked);
+        let offset = self.notes.offset()?;
+        let asked = matches!(act, Act::Keep(..)).then(|| (Instant::now(), offset));
         let order = Order { act, names: self.board.names.clone(), owner, polls_max };
         self.steps.fetch_add(1, Ordering::Relaxed);
-        let Some(Lease { owner, until_ns }) = self.tool.act(&order)? else { return Ok(()) };
+        let got = self.tool.act(&order)?;
+        if order.act == Act::LetGo && self.notes.has_failed(offset)? {
+            self.releasing.extend(ends);
+        }
+        let Some(Lease { owner, until_ns }) = got else { return Ok(()) };
         until_ns.map_or(Ok(()), |until_ns| self.rely(&owner, until_ns))?;
         if keeps {
             (self.kept, self.asked) = (Some(owner.clone()), asked);
