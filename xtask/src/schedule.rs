@@ -27,7 +27,7 @@ const LONG: &[&str] = &[
 ];
 
 /// The crowds at fences, the compilers of the examples, the browser and the lab keep all cores busy. Beside them, the crowds of a
-/// store miss their time limits. So these programs start when all others have ended. These are the beginnings of names.
+/// store miss their time limits. So they run last, beside programs that hardly depend on time. These are the beginnings of names.
 const LAST: &[&str] = &[
     "cerrojo-trials/fences",
     "cerrojo-cli/serve_page",
@@ -41,6 +41,15 @@ const LAST: &[&str] = &[
 
 pub(crate) fn is_store(program: &str) -> bool {
     place_among_stores(program).is_some()
+}
+
+/// Whether `cargo xtask test` starts it only when all others have ended.
+pub(crate) fn is_last(program: &str) -> bool {
+    place_among_last(program).is_some()
+}
+
+fn place_among_last(program: &str) -> Option<usize> {
+    LAST.iter().position(|start| program.starts_with(start))
 }
 
 fn place_among_stores(program: &str) -> Option<usize> {
@@ -64,31 +73,14 @@ pub(crate) fn side_by_side<'a, T: Send>(
 ) -> Vec<T> {
     let mut programs: Vec<_> = programs.iter().collect();
     programs.sort_by_key(|program| rank(&program.name));
-    let phases = programs.chunk_by(|one, next| is_last(&one.name) == is_last(&next.name));
-    phases.flat_map(|phase| in_order(phase, jobs, &run)).collect()
-}
-
-fn in_order<'a, T: Send>(
-    programs: &[&'a Program],
-    jobs: usize,
-    run: &(impl Fn(&'a Program) -> T + Sync),
-) -> Vec<T> {
-    let queue = Mutex::new(programs.iter().copied());
+    let queue = Mutex::new(programs.into_iter());
     let next = || queue.lock().ok()?.next();
     thread::scope(|scope| {
-        let work = || std::iter::from_fn(next).map(run).collect::<Vec<_>>();
+        let work = || std::iter::from_fn(next).map(&run).collect::<Vec<_>>();
         let workers: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
         let ended = workers.into_iter().map(|worker| worker.join());
         ended.flat_map(|results| results.unwrap_or_else(|panic| resume_unwind(panic))).collect()
     })
-}
-
-fn is_last(name: &str) -> bool {
-    place_among_last(name).is_some()
-}
-
-fn place_among_last(name: &str) -> Option<usize> {
-    LAST.iter().position(|start| name.starts_with(start))
 }
 
 fn rank(name: &str) -> (Option<usize>, usize, usize) {
@@ -98,8 +90,6 @@ fn rank(name: &str) -> (Option<usize>, usize, usize) {
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::mpsc, time::Duration};
-
     use super::*;
 
     #[test]
@@ -121,21 +111,5 @@ mod tests {
         all.sort_unstable();
         names.sort_unstable();
         assert_eq!(all, names);
-    }
-
-    #[test]
-    fn a_busy_program_waits_for_the_others_although_a_job_is_free() {
-        let names = [LONG[0], LAST[0]];
-        let programs = names.map(|name| Program { name: name.to_owned(), ..Program::default() });
-        let (started, starts) = mpsc::channel();
-        let starts = Mutex::new(starts);
-        let overlaps = side_by_side(&programs, 2, |program| {
-            if program.name == LAST[0] {
-                started.send(()).unwrap();
-                return false;
-            }
-            starts.lock().unwrap().recv_timeout(Duration::from_millis(200)).is_ok()
-        });
-        assert_eq!(overlaps, [false, false]);
     }
 }

@@ -23,7 +23,11 @@ pub(crate) fn run(args: &[String]) -> Outcome {
         side_by_side(programs::build_in_idle_time, || Runs::of(&stores, jobs))?;
     let stores_ended = start.elapsed().as_secs();
     others.retain(|program| !schedule::is_store(&program.name));
-    runs.add(Runs::of(&select(others, &[])?, jobs + schedule::JOBS_FOR_WAITING)?);
+    let (last, others): (Vec<_>, Vec<_>) =
+        select(others, &[])?.into_iter().partition(|program| schedule::is_last(&program.name));
+    for programs in [others, last] {
+        runs.add(Runs::of(&programs, jobs + schedule::JOBS_FOR_WAITING)?);
+    }
     let (outcome, total) = (runs.conclude(), start.elapsed().as_secs());
     let (in_stores, in_others) = (stores_ended - built, total - stores_ended);
     println!(

@@ -30,13 +30,10 @@ mod waiting;
 
 use std::process::ExitCode;
 
-use libtest_mimic::Arguments;
+use cerrojo_trials::Theme;
 
 fn main() -> ExitCode {
     cerrojo_testbed::sweep_at_exit().unwrap();
-    let mut arguments = Arguments::from_args();
-    // Most of a trial is waiting.
-    arguments.test_threads.get_or_insert(8);
     // The slow ones start first.
     let themes = [
         openapi::trials(),
@@ -52,7 +49,6 @@ fn main() -> ExitCode {
         tokens_file::trials(),
         tls::trials(),
         shutdown::trials(),
-        crowd::trials(),
         access::trials(),
         bad_input::trials(),
         http2::trials(),
@@ -63,5 +59,7 @@ fn main() -> ExitCode {
         retries::trials(),
         waiting::trials(),
     ];
-    libtest_mimic::run(&arguments, themes.into_iter().flatten().collect()).exit_code()
+    // In a debug build, 10,000 waiters need half a core. With less, the server's calls to its store time out.
+    let crowds = Theme::busy("crowd", crowd::trials(), 1);
+    cerrojo_trials::run([Theme::busy("server", themes.into_iter().flatten(), 8), crowds])
 }
