@@ -9,6 +9,7 @@ use std::{
 
 use cerrojo::{
     AnyLocker, Delegated, Error, Instant, OwnerId, OwnerOrigin, Result,
+    Wait::Until,
     spi::{Presence, Request},
 };
 use futures_util::future::BoxFuture;
@@ -107,28 +108,30 @@ impl Wait {
     ///
     /// No other deadline starts that call again: the copy of a late request has that request's `wait`, and so a later one.
     pub(crate) fn goes_on_for(&self, next: &Request, resume: Option<&str>) -> bool {
-        use cerrojo::Wait::Until;
         let Some(series) = &self.series else { return false };
         let is_queued = series.presence.is_queued();
-        let has_same_end = match (*self.request.wait(), *next.wait()) {
-            (Until(one), Until(other)) => {
-                let (one, other) = (one.instant(), other.instant());
-                !is_queued || one.max(other).since(one.min(other)) < SAME_DEADLINE
-            }
-            (one, other) => one == other,
-        };
+        let has_deadlines = matches!((self.request.wait(), next.wait()), (Until(_), Until(_)));
         let has_place = resume.is_some_and(|id| id == series.id()) || !is_queued;
-        has_same_end
+        (self.ends_with(next) || has_deadlines && !is_queued)
             && has_place
             && !self.request.is_cancelled()
             && (self.request.ttl(), self.request.share()) == (next.ttl(), next.share())
     }
 
-    /// Whether a request that has gone on with this wait has more time than it.
-    pub(crate) fn ends_before(&self, next: &Request) -> bool {
-        use cerrojo::Wait::Until;
+    pub(crate) fn ends_with(&self, next: &Request) -> bool {
+        match (*self.request.wait(), *next.wait()) {
+            (Until(one), Until(other)) => {
+                let (one, other) = (one.instant(), other.instant());
+                one.max(other).since(one.min(other)) < SAME_DEADLINE
+            }
+            (one, other) => one == other,
+        }
+    }
+
+    /// Whether this wait's time is over, and a request that has gone on with it has more.
+    pub(crate) fn has_ended_before(&self, next: &Request) -> bool {
         let (Until(own), Until(other)) = (self.request.wait(), next.wait()) else { return false };
-        other.instant().since(own.instant()) >= SAME_DEADLINE
+        own.has_passed() && other.instant().since(own.instant()) >= SAME_DEADLINE
     }
 
     /// A grant is left in the store, where the next wait finds it. An error: an operator has removed the waiter.

@@ -141,7 +141,7 @@ impl Acquisition {
         let (turn, mut wait) = Box::pin(self.begin()).await?;
         let expectation = state.events.expect(&name, owner.short(), Change::Granted);
         let lease = match self.attend(&mut wait, &turn, answer).await {
-            Ok(Err(error)) if is_taken(&error) && wait.ends_before(&self.request) => {
+            Ok(Err(error)) if is_taken(&error) && wait.has_ended_before(&self.request) => {
                 let name = name.to_string();
                 return Err(NoGrant::NotYet(NotYet { name, queued: false, resume: None }));
             }
@@ -228,8 +228,11 @@ impl Acquisition {
         answer: &mut Answer<T>,
     ) -> Result<cerrojo::Result<Delegated>, Interruption> {
         series.presence.arrive();
+        // A wait with another deadline serves only for the call that is under way. The next request starts its own, in the same place.
+        let answer_by =
+            if wait.ends_with(&self.request) { short.answer_by } else { Instant::now() };
         let due = async {
-            let _ = clock::until(short.answer_by, series.presence.wanted()).await;
+            let _ = clock::until(answer_by, series.presence.wanted()).await;
             // A call that is under way may bring the grant, which only an open request hears.
             let latest = self.caller.report.received + values::SILENCE_MAX;
             let _ = clock::until(latest, series.presence.queued()).await;
