@@ -17,6 +17,10 @@ const SERVER: &str = "server";
 struct Story(Script, Vec<Note>);
 
 fn story(script: Script) -> Story {
+    story_on(&[SERVER], script)
+}
+
+fn story_on(servers: &[&str], script: Script) -> Story {
     let bounds = Bounds {
         at_ns: 0,
         call_limit_ms: 2000,
@@ -26,7 +30,8 @@ fn story(script: Script) -> Story {
         silent_waiter_ms: 5000,
         validity_percent: 99,
     };
-    let start = Event::Start(Start { servers: vec![SERVER.into()], ..Start::default() });
+    let servers = servers.iter().map(ToString::to_string).collect();
+    let start = Event::Start(Start { servers, ..Start::default() });
     Story(script.with(start), vec![Note::Bounds(bounds)])
 }
 
@@ -189,7 +194,9 @@ fn the_store_must_not_show_an_earlier_end_than_it_has_promised() {
 
 #[test]
 fn an_approximate_store_may_show_an_earlier_end_while_a_node_is_down() {
-    let seen = |script| story(script).seen("a", [500, 15_000]);
+    let on_one = story(held_for(90_000)).seen("a", [500, 15_000]);
+    assert_eq!(on_one.fault(SERVER, [400, 600]).broken(), [ShortenedLease]);
+    let seen = |script| story_on(&[SERVER, "second"], script).seen("a", [500, 15_000]);
     let (approximate, fenced) = (|| seen(held_for(90_000)), seen(held_for(90_000).token(1)));
     assert_eq!(approximate().fault(SERVER, [400, 600]).broken(), []);
     assert_eq!(approximate().fault(SERVER, [300, 400]).broken(), [ShortenedLease]);

@@ -149,7 +149,9 @@ impl<'a> Losses<'a> {
         let is_excused = troubles.losses.meeting((call.ask.at_ns, seen.until_ns)).next().is_some();
         // Redlock shows the end of a majority of the nodes that answer. The one that is down may have the longer lease.
         let look = (seen.at_ns, seen.at_ns.saturating_add(nanos(troubles.bounds.call_limit_ms)));
-        let is_partial = call.success()?.token.is_none() && troubles.may_crash(look);
+        let is_partial = call.success()?.token.is_none()
+            && troubles.has_several_servers
+            && troubles.may_crash(look);
         (end_ns > seen.until_ns && !is_excused && !is_partial).then_some((end_ns, call))
     }
 

@@ -29,6 +29,7 @@ pub(super) struct Troubles<'a> {
     pub(super) bounds: &'a Bounds,
     /// Those that hit all clients.
     of_servers: Intervals<Effect>,
+    pub(super) has_several_servers: bool,
     by_client: BTreeMap<&'a str, Intervals<Effect>>,
     /// The faults by which the store loses leases.
     pub(super) losses: Intervals<()>,
@@ -57,7 +58,8 @@ impl<'a> Troubles<'a> {
         let by_client = by_client.into_iter().map(|(key, all)| (key, all.into_iter().collect()));
         let losses = history.faults.iter().filter(|fault| fault.loses_leases);
         let losses = losses.map(|fault| ((fault.at_ns, fault.until_ns), ())).collect();
-        Self { bounds, of_servers, by_client: by_client.collect(), losses }
+        let has_several_servers = servers.len() > 1;
+        Self { bounds, of_servers, has_several_servers, by_client: by_client.collect(), losses }
     }
 
     /// Whether a call of `client` in this time may have failed. The machine may need the other half of the call's limit.
