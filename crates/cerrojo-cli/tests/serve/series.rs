@@ -29,6 +29,8 @@ pub(crate) fn trials() -> Vec<Trial> {
             a_request_with_another_deadline_goes_on_with_the_call_to_the_store,
         ),
         needing(&["redis-server"], a_retry_is_not_refused_at_the_deadline_of_the_request_before),
+        needing(&["redis-server"], a_retry_with_a_later_deadline_keeps_the_place),
+        needing(&["redis-server"], a_retry_with_a_later_deadline_hears_that_its_lease_is_broken),
         needing(&["redis-server"], copies_of_a_renewal_reach_a_slow_store_one_at_a_time),
         needing(&["redis-server"], a_renewal_behind_one_that_hangs_is_answered),
     ]
@@ -40,12 +42,14 @@ struct Pair<'a> {
     /// That of the first one.
     log: &'a Path,
     clients: [&'a Client; 2],
+    /// On Redlock, a waiter that asks again just after a release overtakes the one that was notified.
+    keeps_order: bool,
 }
 
 /// All that depends on the store, side by side. Each leaves its lock free.
 pub(crate) fn serve_one_owner(first: &LockServer, clients: [&Client; 2]) {
-    let pair = Pair { log: &first.log_file(), clients };
     let is_redlock = first.store().unwrap().starts_with("redlock:");
+    let pair = Pair { log: &first.log_file(), clients, keeps_order: !is_redlock };
     let share = if is_redlock { "shared" } else { "1/4" };
     thread::scope(|scope| {
         scope.spawn(|| a_place_is_kept_from_server_to_server(pair, "exclusive"));
@@ -110,7 +114,7 @@ fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
     let (name, [first, second]) = (format!("kept-{}", share.len()), pair.clients);
     let (holder, ours) = (first.take(&name), asking(&name, share));
     let mut resume = queue(first, &ours)["resume"].clone();
-    let mut later = second.begin("acquire", &json!({"name": name, "ttl": "10m"}));
+    let later = second.begin("acquire", &json!({"name": name, "ttl": "10m"}));
     until("both wait", || {
         resume =
             not_yet(&first.post("acquire", &with(&ours, "resume", resume.take())))["resume"].take();
@@ -130,12 +134,20 @@ fn a_place_is_kept_from_server_to_server(pair: Pair<'_>, share: &str) {
         assert!(waiters.len() == 2 && waiters[0]["id"] == own_id, "{waiters:?}");
         waiters[0]["waited_for_ms"].as_u64().unwrap() > 8_000
     });
+    let later = pair.keeps_order.then_some(later);
+    if later.is_none() {
+        until("the later one has left", || {
+            waiters(second, &name).iter().all(|it| it["id"] == own_id)
+        });
+    }
     first.release(&holder).ok();
     let grant = outcome(pair, &ours).ok();
     assert_eq!(second.look(&name)["holders"].as_array().unwrap().len(), 1);
     assert_eq!(first.renew(&grant).ok()["token"], grant["token"]);
     second.release(&grant).ok();
-    first.release(&later.answer().ok()).ok();
+    if let Some(mut later) = later {
+        first.release(&later.answer().ok()).ok();
+    }
 }
 
 fn a_writer_that_stops_asking_keeps_no_reader_out(pair: Pair<'_>) {
@@ -290,22 +302,54 @@ fn a_request_with_another_deadline_goes_on_with_the_call_to_the_store() {
     }
 }
 
-fn a_retry_is_not_refused_at_the_deadline_of_the_request_before() {
-    let (redis, proxy, _server, client) = on_a_proxied_redis();
-    let holder = client.take("job");
-    let ours = asking("job", "exclusive");
+/// The answer to a request that comes while the store's answer to the one before is on its way. They differ in their `wait`.
+fn retried(
+    (redis, proxy, client): (&RedisServer, &Proxy, &Client),
+    fields: &Value,
+    [first, next]: [&str; 2],
+) -> Answer {
+    let fields = with(fields, "answer_within", "3s");
     proxy.hold(Direction::ToClient).unwrap();
-    let before = calls_in(&redis, "evalsha");
-    let mut first = client.begin("acquire", &with(&ours, "wait", "1ms"));
-    until("it has reached the store", || calls_in(&redis, "evalsha") > before);
-    let longer = with(&ours, "wait", "1m");
-    let mut retry = client.begin("acquire", &longer);
+    let before = calls_in(redis, "evalsha");
+    let mut first = client.begin("acquire", &with(&fields, "wait", first));
+    until("it has reached the store", || calls_in(redis, "evalsha") > before);
+    let mut retry = client.begin("acquire", &with(&fields, "wait", next));
     first.answer();
     proxy.heal().unwrap();
-    let answer = retry.answer();
+    retry.answer()
+}
+
+fn a_retry_is_not_refused_at_the_deadline_of_the_request_before() {
+    let (redis, proxy, _server, client) = on_a_proxied_redis();
+    let (holder, ours) = (client.take("job"), asking("job", "exclusive"));
+    let answer = retried((&redis, &proxy, &client), &ours, ["1ms", "1m"]);
     assert_ne!(answer.status, 409, "{answer:?}");
     client.release(&holder).ok();
-    until("it is granted", || client.post("acquire", &longer).status == 200);
+    until("it is granted", || client.post("acquire", &with(&ours, "wait", "1m")).status == 200);
+}
+
+fn a_retry_with_a_later_deadline_keeps_the_place() {
+    let (redis, proxy, _server, client) = on_a_proxied_redis();
+    client.take("job");
+    // The first waiter of a server subscribes, and asks again at once.
+    client.post("acquire", &json!({"name": "job", "wait": "300ms"}));
+    // After a stall the first deadline has passed before the store answers.
+    until("it is answered in the queue", || {
+        let answer = retried((&redis, &proxy, &client), &asking("job", "exclusive"), ["2s", "1m"]);
+        not_yet(&answer)["queued"] == true
+    });
+}
+
+fn a_retry_with_a_later_deadline_hears_that_its_lease_is_broken() {
+    let (redis, proxy, _server, client) = on_a_proxied_redis();
+    let (_second, elsewhere) = serve_on(&format!("redis://{}", redis.address()));
+    let ours = asking("job", "exclusive");
+    until("it is granted", || elsewhere.post("acquire", &ours).status == 200);
+    client.post("break", &json!({"name": "job"})).ok();
+    // After a stall the retry is answered before the store has.
+    until("it is refused", || {
+        retried((&redis, &proxy, &client), &ours, ["1m", "2m"]).status == 409
+    });
 }
 
 // Proves: bounded-cost
@@ -453,7 +497,7 @@ fn a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing() {
     let store = format!("file://{}", folder.path().display());
     assert!(cerrojo(&store, &["store", "init"]).output().unwrap().status.success());
     let ((server, first), (_other, second)) = (serve_on(&store), serve_on(&store));
-    let pair = Pair { log: &server.log_file(), clients: [&first, &second] };
+    let pair = Pair { log: &server.log_file(), clients: [&first, &second], keeps_order: true };
     thread::scope(|scope| {
         scope.spawn(|| a_late_release_leaves_a_renewed_lease_alone(pair));
         scope.spawn(|| a_hold_that_has_gone_on_elsewhere_releases_nothing(pair));
@@ -469,8 +513,10 @@ fn a_place_in_memory_outlasts_its_requests() {
 
 fn a_wait_ends_with_a_grant_or_at_its_deadline() {
     let (server, client) = serve(&[]);
-    let (pair, ours) =
-        (Pair { log: &server.log_file(), clients: [&client, &client] }, asking("x", "exclusive"));
+    let (pair, ours) = (
+        Pair { log: &server.log_file(), clients: [&client, &client], keeps_order: true },
+        asking("x", "exclusive"),
+    );
     assert_eq!(client.get("/v1/info").ok()["answer_within_ms_max"], 3_000);
     let holder = client.take("x");
     // More than the server allows counts as that.
