@@ -12,7 +12,7 @@ use super::super::{
     verdict::{Failure, Verdict, check},
 };
 use crate::{
-    Deadline, LeaseState, Locker, clock,
+    Deadline, LeaseState, Locker, Ttl, clock,
     spi::{Backend, Lease},
 };
 
@@ -35,11 +35,12 @@ fn few_more<H: Harness>(site: &Site<H>, before: Option<usize>) -> Verdict {
 /// Acquires a thousand names at once.
 async fn hold_all<B: Backend>(
     locker: &Locker<B>,
+    ttl: Ttl,
 ) -> Result<Vec<crate::Guard<<B::Lease as Lease>::Token>>, Failure> {
     let mut tasks = JoinSet::new();
     for number in 0..CROWD {
-        let locker = locker.clone();
-        tasks.spawn(async move { locker.acquire(format!("job/{number}")).wait(CROWD_LIMIT).await });
+        let (locker, name) = (locker.clone(), format!("job/{number}"));
+        tasks.spawn(async move { locker.acquire(name).ttl(ttl).wait(CROWD_LIMIT).await });
     }
     let mut guards = Vec::new();
     while let Some(guard) = tasks.join_next().await {
@@ -75,7 +76,7 @@ pub(super) async fn a_thousand_held_locks_use_few_descriptors<H: Harness>(
     let locker = site.locker().await?;
     let first = locker.acquire(job()?).await?;
     let before = descriptors();
-    let guards = hold_all(&locker).await?;
+    let guards = hold_all(&locker, Ttl::default()).await?;
     few_more(&site, before)?;
     check!(guards.len() == CROWD, "{} are held", guards.len());
     let held = guards.iter().filter(|guard| guard.state() == LeaseState::Held).count();
@@ -115,9 +116,11 @@ pub(super) async fn a_thousand_waiters_on_a_thousand_names_all_enter<H: Harness>
 ) -> Verdict {
     let (holder, (locker, faults)) = (site.locker().await?, site.faulty().await?);
     locker.acquire("other").await?.release().await?;
-    let (held, asked) = (hold_all(&holder).await?, faults.count(Call::Acquire));
+    // At the default TTL, the renewals would take the throughput that a slow store has left beside the waiters.
+    let ttl = site.long_ttl();
+    let (held, asked) = (hold_all(&holder, ttl).await?, faults.count(Call::Acquire));
     let before = descriptors();
-    let waiters = tokio::spawn(async move { hold_all(&locker).await });
+    let waiters = tokio::spawn(async move { hold_all(&locker, ttl).await });
     eventually("all wait", || faults.count(Call::Acquire) >= asked + CROWD).await?;
     clock::sleep(Duration::from_millis(300)).await;
     few_more(&site, before)?;
