@@ -333,10 +333,18 @@ fn a_retry_with_a_later_deadline_keeps_the_place() {
     client.take("job");
     // The first waiter of a server subscribes, and asks again at once.
     client.post("acquire", &json!({"name": "job", "wait": "300ms"}));
+    let ours = asking("job", "exclusive");
     // After a stall the first deadline has passed before the store answers.
     until("it is answered in the queue", || {
-        let answer = retried((&redis, &proxy, &client), &asking("job", "exclusive"), ["2s", "1m"]);
-        not_yet(&answer)["queued"] == true
+        not_yet(&retried((&redis, &proxy, &client), &ours, ["2s", "1m"]))["queued"] == true
+    });
+    let own_id = waiters(&client, "job")[0]["id"].clone();
+    let _later = client.begin("acquire", &json!({"name": "job"}));
+    until("the first deadline has passed", || {
+        queue(&client, &with(&ours, "wait", "1m"));
+        let waiters = waiters(&client, "job");
+        assert_eq!(waiters[0]["id"], own_id);
+        waiters.len() == 2 && waiters[0]["waited_for_ms"].as_u64().unwrap() > 3_000
     });
 }
 
