@@ -38,6 +38,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         sessions::a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease,
         sessions::a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl,
         sessions::a_session_withdraws_only_what_hangs_from_it,
+        sessions::an_entry_is_either_moved_or_removed,
     ];
     all.extend(named![|name, proof| trial(name, proof);
         store::a_restored_cluster_is_another_store,

@@ -2,12 +2,13 @@
 
 use cerrojo::{
     AnyLocker, Deadline, LeaseState, Locker, Options,
-    backend::etcd::Etcd,
+    backend::etcd::{Entry, Etcd},
     sessions::{Session, SessionEnd, SessionStore},
-    spi::{Backend, Request},
+    spi::{Backend, Inspect, Request},
 };
 use cerrojo_testbed::{Direction, Proxy};
 use cerrojo_trials::{LONG, Outcome, connected, consensus::forks, millis, ttl};
+use futures_util::future::try_join_all;
 
 use super::site::{NAME, Site};
 
@@ -59,6 +60,30 @@ pub(crate) async fn a_session_withdraws_only_what_hangs_from_it(site: Site) -> O
     assert_eq!(site.queue()?.len(), 1);
     assert!(second.withdraw(name, owner).await?);
     assert_eq!(site.queue()?.len(), 0);
+    Ok(())
+}
+
+/// So many at once share batches. In a batch, etcd checks all conditions before it makes any change.
+pub(crate) async fn an_entry_is_either_moved_or_removed(site: Site) -> Outcome {
+    let (store, _) = site.locks().await?;
+    let open = || store.store().open(ttl(60_000), SessionEnd::Closed);
+    let (first, second) = (open().await?, open().await?);
+    let enter = async |number| -> Outcome<_> {
+        let request = Request::new(format!("job/{number}").parse()?, ttl(60_000));
+        Ok(first.enter(&request).await?.ok_or("the lock is taken")?.0)
+    };
+    let entries = try_join_all((0..200).map(enter)).await?;
+    // Otherwise the moves would wait until the session has its key.
+    second.enter(&Request::new(NAME.parse()?, ttl(60_000))).await?;
+    let (first, second) = (&first, &second);
+    let race = |entry: Entry| async move {
+        let mut moved = entry.clone();
+        tokio::try_join!(biased; second.take(&mut moved), first.leave(&entry))
+    };
+    let outcomes = try_join_all(entries.into_iter().map(race)).await?;
+    assert_eq!(outcomes.iter().filter(|(moved, removed)| moved == removed).count(), 0);
+    let moved = outcomes.iter().filter(|(moved, _)| *moved).count();
+    assert_eq!(store.list(None, 1_000).await?.len(), moved + 1);
     Ok(())
 }
 

@@ -47,7 +47,7 @@ struct Queue {
 struct Backlog {
     items: VecDeque<Item>,
     senders: usize,
-    /// Whether the last batch had to leave out requests for its queues.
+    /// Whether the last batch had to leave out requests for its queues or keys.
     is_crowded: bool,
 }
 
@@ -107,15 +107,21 @@ impl Queue {
 
 impl Backlog {
     /// The oldest requests that are still wanted.
+    ///
+    /// No two of them write one key. etcd checks all conditions first, so a deletion would undo the move before it.
     fn next(&mut self) -> Vec<Item> {
         let (mut batch, mut later) = (Vec::new(), VecDeque::new());
-        let mut queues = HashSet::new();
+        let (mut queues, mut written) = (HashSet::new(), HashSet::new());
         while batch.len() < BATCH_MAX {
             let Some(item) = self.items.pop_front() else { break };
             match &item.queue_keys {
                 _ if item.reply.is_closed() => {}
+                _ if item.txn.written().any(|key| written.contains(key)) => later.push_back(item),
                 Some(queue_keys) if !queues.insert(queue_keys.clone()) => later.push_back(item),
-                _ => batch.push(item),
+                _ => {
+                    written.extend(item.txn.written().cloned());
+                    batch.push(item);
+                }
             }
         }
         self.is_crowded = !later.is_empty();
@@ -178,7 +184,7 @@ async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
         }
     }
     for Item { txn, reply, .. } in batch.into_iter().filter(|item| !item.reply.is_closed()) {
-        let may_be_done = unknown.clone().filter(|_| txn.writes());
+        let may_be_done = unknown.clone().filter(|_| txn.written().next().is_some());
         let answer = ask(link, txn).await;
         let answer = match (answer, may_be_done) {
             // Perhaps because it was done the first time.

@@ -171,9 +171,13 @@ impl TxnRequest {
         is_removal.then(|| Removal { key: key.clone(), changed: *changed })
     }
 
-    /// Whether it writes when its conditions hold.
-    pub(super) fn writes(&self) -> bool {
-        self.success.iter().any(|it| !matches!(it.request, Some(Request::RequestRange(_))))
+    /// The keys that it puts or deletes when its conditions hold.
+    pub(super) fn written(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.success.iter().filter_map(|it| match it.request.as_ref()? {
+            Request::RequestPut(put) => Some(&put.key),
+            Request::RequestDeleteRange(delete) => Some(&delete.key),
+            Request::RequestRange(_) | Request::RequestTxn(_) => None,
+        })
     }
 
     pub(super) fn when(compares: impl IntoIterator<Item = Compare>) -> Self {
