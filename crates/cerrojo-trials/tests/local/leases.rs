@@ -15,8 +15,10 @@ use cerrojo::{
 };
 use cerrojo_testbed::Process;
 use cerrojo_trials::runtime;
+use futures_util::{FutureExt, future::try_join_all};
 use libtest_mimic::{Failed, Trial};
 use tempfile::TempDir;
+use tokio::task::unconstrained;
 
 use crate::{
     child::{LONG, open_talker, renewals_reach, token_in},
@@ -41,6 +43,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         // Proves: detached-lease
         ("what_ended_with_its_process_is_not_renewed", renewal_after_the_end),
         ("a_release_by_the_owner_id_ends_a_lease_that_is_being_renewed", release_by_owner),
+        ("renewals_and_releases_overtake_a_crowd_of_requests", overtaking),
         // Proves: unknown-outcome
         ("what_was_given_up_behind_the_turn_is_never_done", given_up),
         // Proves: unknown-outcome
@@ -224,6 +227,34 @@ async fn grant(store: &Local, request: &Request) -> Result<LocalLease, Failed> {
         Acquired::Granted(lease) => Ok(lease),
         Acquired::Refused(refusal) => Err(format!("{refusal:?}").into()),
     }
+}
+
+/// All are sent while nobody gets the turn. The crowd's last request shows what has happened before it.
+fn overtaking() -> Outcome {
+    let site = Site::new()?;
+    runtime().block_on(async {
+        let store = Local::connect(site.store()).await?;
+        let request = |name: &str| name.parse().map(|name| Request::new(name, ttl(60_000)));
+        let (renewed, released) = (request("a")?, request("b")?);
+        grant(&store, &renewed).await?;
+        let mut lease = grant(&store, &released).await?;
+        let names = (0..1_000).map(|number| format!("job/{number}")).chain(["b".to_owned()]);
+        let crowd: Vec<_> = names.map(|name| request(&name)).collect::<Result<_, _>>()?;
+        // Unlike `join_all`, this sends each request in turn.
+        let mut crowd: Vec<_> = crowd.iter().map(|it| Box::pin(grant(&store, it))).collect();
+        let turn = take_turn(&site)?;
+        assert!(crowd.iter_mut().all(|it| unconstrained(it).now_or_never().is_none()));
+        let (renewal, release, unlocked) = tokio::join!(
+            biased;
+            store.renew(renewed.name(), renewed.owner(), renewed.ttl()),
+            lease.release(),
+            async { turn.unlock() },
+        );
+        let (renewal, (), ()) = (renewal?, release?, unlocked?);
+        let last = try_join_all(crowd).await?.pop().ok_or("no crowd")?;
+        assert!(renewal.version() < last.version(), "the renewal came last");
+        Ok(())
+    })
 }
 
 /// Each kind of request in turn; what the store says afterwards is as if it had never been sent.

@@ -93,16 +93,16 @@ impl Local {
         }
     }
 
-    /// Runs a step on an existing lease, and returns that lease.
+    /// Awaits a call about an existing lease, and returns that lease.
     async fn existing_lease(
         &self,
         name: &LockName,
         owner: OwnerId,
         ttl: Ttl,
-        step: impl FnOnce(&mut Tables) -> Result<Option<Granted>, LocalError> + Send + 'static,
+        call: impl Future<Output = Result<Option<Granted>>>,
     ) -> Result<LocalLease> {
         let sent = Sent::now();
-        let granted = self.inner.call(step).await?.ok_or_else(|| not_held(name))?;
+        let granted = call.await?.ok_or_else(|| not_held(name))?;
         Ok(self.lease(Terms::new(name, owner, ttl, sent.at), granted, sent))
     }
 
@@ -269,7 +269,7 @@ impl Backend for Local {
             is_bound.store(granted.is_some(), Ordering::Relaxed);
             Ok(granted)
         };
-        let bound = self.existing_lease(name, owner, ttl, step).await;
+        let bound = self.existing_lease(name, owner, ttl, self.inner.call(step)).await;
         undo.run_if(false);
         match bound {
             Err(error) if error.kind() != ErrorKind::Lost => {
@@ -283,7 +283,7 @@ impl Backend for Local {
     async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<LocalLease> {
         let asked = name.clone();
         let step = move |tables: &mut Tables| tables.prolong(&asked, owner, nanos(ttl));
-        self.existing_lease(name, owner, ttl, step).await
+        self.existing_lease(name, owner, ttl, self.inner.call_of_holder(step)).await
     }
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -317,7 +317,7 @@ impl Backend for Local {
         version: u64,
     ) -> Result<Option<u64>> {
         let asked = name.clone();
-        let released = self.inner.call(move |tables| {
+        let released = self.inner.call_of_holder(move |tables| {
             let released = tables.release(&asked, owner, Some(version))?;
             if released == Ended::Gone {
                 tables.leave(&asked, owner)?;

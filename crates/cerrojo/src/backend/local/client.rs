@@ -42,6 +42,14 @@ impl LocalClient {
         self.worker.call(step).await.map_err(|error| self.error(error))
     }
 
+    /// See [`Worker::call_of_holder`].
+    pub(super) async fn call_of_holder<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Tables) -> Result<T, LocalError> + Send + 'static,
+    ) -> Result<T> {
+        self.worker.call_of_holder(step).await.map_err(|error| self.error(error))
+    }
+
     /// As [`LocalClient::call`], for a lease that is held: see [`Worker::renew`].
     pub(super) async fn renew<T: Send + 'static>(
         &self,
@@ -68,7 +76,8 @@ impl LocalClient {
     ) -> Result<()> {
         loop {
             let asked = name.clone();
-            let released = self.call(move |tables| tables.release(&asked, owner, Some(seen)));
+            let released =
+                self.call_of_holder(move |tables| tables.release(&asked, owner, Some(seen)));
             match released.await? {
                 Ended::Done => return Ok(()),
                 Ended::Renewed(ends) => seen = ends,

@@ -102,14 +102,15 @@ impl Lease for LocalLease {
         self.check_process()?;
         let (name, owner) = (self.terms.name.clone(), self.terms.owner);
         // No lease ends at 0, so this only reads the real end.
-        let read = self.store.call(move |tables| tables.release(&name, owner, Some(0)));
+        let read = self.store.call_of_holder(move |tables| tables.release(&name, owner, Some(0)));
         Ok(read.await? == Ended::Renewed(self.granted.ends))
     }
 
     async fn abandon(&mut self) -> Result<()> {
         self.check_process()?;
         let (name, owner, seen) = (self.terms.name.clone(), self.terms.owner, self.granted.ends);
-        let released = self.store.call(move |tables| tables.release(&name, owner, Some(seen)));
+        let released =
+            self.store.call_of_holder(move |tables| tables.release(&name, owner, Some(seen)));
         lost_unless(released.await? == Ended::Done, &self.terms.name)
     }
 
@@ -119,6 +120,6 @@ impl Lease for LocalLease {
         let store = Arc::clone(&self.store);
         let proof = store.own_proof();
         let step = move |tables: &mut Tables| tables.detach(&name, owner, ttl_ns, proof.as_deref());
-        self.prolong(store.call(step)).await
+        self.prolong(store.call_of_holder(step)).await
     }
 }

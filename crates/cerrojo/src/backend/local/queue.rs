@@ -1,7 +1,7 @@
 //! The requests that wait for the thread of an open store.
 //!
 //! Renewals come in thousands. So batches of calls and of renewals alternate, and a call waits for one batch of
-//! renewals at most.
+//! renewals at most. Waiters come in thousands too, so a holder's call joins the renewals if it would have to queue.
 
 use std::{
     collections::VecDeque,
@@ -25,6 +25,8 @@ const RENEWALS_MAX: usize = 256;
 /// A job and its priority.
 pub(super) enum QueuedJob {
     Call(Job),
+    /// A call that keeps or ends a lease.
+    OfHolder(Job),
     Renewal(Job),
 }
 
@@ -92,7 +94,10 @@ impl Queue {
 
     fn take(&mut self, request: QueuedJob) {
         match request {
-            QueuedJob::Call(job) => self.calls.push_back(job),
+            QueuedJob::OfHolder(job) if self.calls.len() >= CALLS_MAX => {
+                self.renewals.push_back(job);
+            }
+            QueuedJob::Call(job) | QueuedJob::OfHolder(job) => self.calls.push_back(job),
             QueuedJob::Renewal(job) => self.renewals.push_back(job),
         }
     }

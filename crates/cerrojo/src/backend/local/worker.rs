@@ -161,6 +161,14 @@ impl Worker {
         self.ask(QueuedJob::Call, |tables| tables.step(step)).await
     }
 
+    /// The same for a request that keeps or ends a lease. It may overtake earlier ones.
+    pub(super) async fn call_of_holder<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Tables) -> Outcome<T> + Send + 'static,
+    ) -> Outcome<T> {
+        self.ask(QueuedJob::OfHolder, |tables| tables.step(step)).await
+    }
+
     /// The same for a renewal. It needs no savepoint: each of its changes is valid alone.
     pub(super) async fn renew<T: Send + 'static>(
         &self,
@@ -183,7 +191,7 @@ impl Worker {
         });
         let request = request(job(Arc::clone(&progress), step, reply));
         // A keeper that spun for each renewal would send them one by one.
-        let spins = alone && matches!(request, QueuedJob::Call(_));
+        let spins = alone && !matches!(request, QueuedJob::Renewal(_));
         self.channel.enqueue(request)?;
         if spins && let Some(answer) = self.channel.spin.find(|| answer.try_recv().ok()) {
             return answer;
