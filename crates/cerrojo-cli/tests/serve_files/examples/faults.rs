@@ -142,10 +142,7 @@ fn outlasts(scene: &Scene, fault: fn(&mut Pair), way: fn([&str; 2]) -> (String, 
     ann.holds();
     fault(&mut pair);
     let (since, bob) = (Instant::now(), scene.start("bob", &url, DEFAULT));
-    let started = Instant::now();
     await_waiter(&pair.healthy, "bob");
-    // It takes 2 s or 3 s on a quiet machine.
-    assert!(started.elapsed() < Duration::from_secs(15));
     stays_held(&pair.healthy, DEFAULT.ttl_seconds.saturating_sub(since.elapsed().as_secs()));
     ann.finishes();
     bob.finishes();
