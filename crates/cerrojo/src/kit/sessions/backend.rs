@@ -106,8 +106,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        let mut sessions = self.client.uncertain.lock().remove(&owner).unwrap_or_default().sessions;
-        sessions.retain(|slot| !slot.has_ended());
+        let sessions = self.client.take_uncertain(owner).sessions;
         if sessions.is_empty() {
             return self.release(name, owner).await;
         }
@@ -159,10 +158,9 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn withdraw(&self, name: &LockName, owner: OwnerId) {
-        let uncertain = self.client.uncertain.lock().remove(&owner).unwrap_or_default();
-        for live in uncertain.sessions.iter().filter(|live| !live.has_ended()) {
+        for live in self.client.take_uncertain(owner).sessions {
             // After a failure the session's clean-up task goes on trying.
-            drop(remove_all(live, name, owner).await);
+            drop(remove_all(&live, name, owner).await);
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::DropGuard;
 
@@ -17,6 +18,9 @@ use crate::{
 
 /// The pause between attempts to remove an entry.
 const PAUSES: Pauses = Pauses::millis(50, 1_000);
+
+/// How many removals are sent together.
+const REMOVALS_MAX: usize = 256;
 
 /// The start of the current TTL, and whether the session was given up for its silence.
 #[derive(Debug)]
@@ -140,18 +144,19 @@ impl<S: Session> CleanupTask<S> {
         }
     }
 
-    /// Stops at the first failure: the store cannot be reached.
+    /// One round trip: a request that cancels its owner's removals waits for it.
     async fn remove_due(&mut self) {
-        let now = Instant::now();
-        while let Some(at) = self.removals.iter().position(|removal| removal.due <= now) {
-            let mut removal = self.removals.swap_remove(at);
-            if is_done(&removal.target.remove_from(&*self.session).await) {
-                self.backoff = Backoff::default();
-                continue;
-            }
-            removal.due = Instant::now() + self.backoff.next(PAUSES);
-            self.removals.push(removal);
+        let (now, session) = (Instant::now(), &*self.session);
+        let due = self.removals.extract_if(.., |removal| removal.due <= now).take(REMOVALS_MAX);
+        let tries = due.map(|Removal { target, .. }| async move {
+            (!is_done(&target.remove_from(session).await)).then_some(target)
+        });
+        let failed: Vec<_> = join_all(tries).await.into_iter().flatten().collect();
+        if failed.is_empty() {
+            self.backoff = Backoff::default();
             return;
         }
+        let due = Instant::now() + self.backoff.next(PAUSES);
+        self.removals.extend(failed.into_iter().map(|target| Removal { target, due }));
     }
 }

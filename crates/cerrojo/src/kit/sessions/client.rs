@@ -115,9 +115,7 @@ impl<S: SessionStore> Client<S> {
 
     /// The session in which the owner may have an entry already. `None`: it has none.
     pub(super) async fn earlier_session(&self, request: &Request) -> Result<Option<SlotOf<S>>> {
-        let Uncertain { mut sessions, has_moved } =
-            self.uncertain.lock().remove(&request.owner()).unwrap_or_default();
-        sessions.retain(|live| !live.has_ended());
+        let Uncertain { sessions, has_moved } = self.take_uncertain(request.owner());
         if let [live] = &sessions[..]
             && !has_moved
         {
@@ -126,7 +124,23 @@ impl<S: SessionStore> Client<S> {
             guard.disarm();
             return Ok(Some(self.slot(live, request)));
         }
-        for live in &sessions {
+        self.clear(&sessions, request).await.map(|()| None)
+    }
+
+    /// Forgets where the owner may have an entry, and returns those sessions that still live. Their scheduled removals stay.
+    pub(super) fn take_uncertain(&self, owner: OwnerId) -> Uncertain<S::Session> {
+        let mut uncertain = self.uncertain.lock().remove(&owner).unwrap_or_default();
+        uncertain.sessions.retain(|live| !live.has_ended());
+        uncertain
+    }
+
+    /// Removes the owner's entries from these sessions. After an error they are uncertain.
+    pub(super) async fn clear(
+        &self,
+        sessions: &[Arc<LiveSession<S::Session>>],
+        request: &Request,
+    ) -> Result<()> {
+        for live in sessions {
             let cleared = remove_all(live, request.name(), request.owner()).await;
             if let Err(error) = cleared
                 && !live.has_ended()
@@ -136,7 +150,7 @@ impl<S: SessionStore> Client<S> {
                 return Err(error);
             }
         }
-        Ok(None)
+        Ok(())
     }
 
     pub(super) fn slot(&self, live: &Arc<LiveSession<S::Session>>, request: &Request) -> SlotOf<S> {

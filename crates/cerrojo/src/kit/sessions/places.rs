@@ -3,7 +3,7 @@
 //! Such an owner has one entry. Each request takes it into its own session, and the request that had it finds it gone. A grant
 //! always moves the entry, so a request that has seen it waiting cannot take a lock into a shorter session.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::{
     FoundEntry, Position, Session, SessionStore,
@@ -32,16 +32,23 @@ impl<S: SessionStore> Client<S> {
             Some(FoundEntry::Waiting(entry)) => entry,
             Some(FoundEntry::Removed) => {
                 self.store.remove(name, owner).await?;
+                self.take_uncertain(owner);
                 return Ok(Some(Entered::Done(Outcome::Removed)));
             }
-            // The caller finds its lease by the owner id.
-            Some(FoundEntry::Holding) => return Ok(Some(Entered::Done(Outcome::Refused))),
+            Some(FoundEntry::Holding) => {
+                self.take_uncertain(owner);
+                // The caller finds its lease by the owner id.
+                return Ok(Some(Entered::Done(Outcome::Refused)));
+            }
         };
         live.cancel_removals(owner).await;
         live.recent_heartbeat(Duration::ZERO).await?;
         if !live.session.take(&mut entry).await? {
             return Ok(Some(Entered::Done(Outcome::Gone)));
         }
+        let mut others = self.take_uncertain(owner).sessions;
+        others.retain(|other| !Arc::ptr_eq(&other.session, &live.session));
+        self.clear(&others, request).await?;
         if live.session.share(&entry) != request.share() {
             leave(live, request, entry).await?;
             return Ok(Some(Entered::Done(Outcome::Gone)));

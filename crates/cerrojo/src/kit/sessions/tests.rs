@@ -1,6 +1,7 @@
 //! Sessions by a scripted store, on paused time.
 
 mod moves;
+mod places;
 mod script;
 mod waiting;
 

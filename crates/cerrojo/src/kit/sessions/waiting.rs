@@ -179,6 +179,10 @@ impl<S: SessionStore> Client<S> {
         request: &Request,
         entry: &mut EntryOf<S>,
     ) -> Result<MovedWaiter<S>> {
+        if request.is_owner_shared() {
+            // An earlier request of this owner may have left a removal, which must not take the entry.
+            to.cancel_removals(request.owner()).await;
+        }
         let there = to.removal_guard(all_of(request), Instant::now());
         // Nobody relies on a waiter's entry, so the session only has to be alive.
         let taken = match to.recent_heartbeat(Duration::ZERO).await {

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
-    kit::sessions::{HeldEntry, Position, Session, SessionEnd, SessionStore},
+    kit::sessions::{FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore},
     spi::{Break, Inspect, Request},
 };
 
@@ -291,6 +291,16 @@ impl Session for ScriptedSession {
 
     fn ttl(&self) -> Ttl {
         self.ttl
+    }
+
+    async fn find(&self, name: &LockName, owner: OwnerId) -> Result<Option<FoundEntry<u64>>> {
+        self.ask().await?;
+        let state = self.script.state();
+        let mut queue = state.entries.iter().filter(|(_, entry)| entry.name == *name).enumerate();
+        Ok(queue.find(|(_, (_, entry))| entry.owner == owner).map(|found| match found {
+            (0, _) => FoundEntry::Holding,
+            (_, (number, _)) => FoundEntry::Waiting(*number),
+        }))
     }
 
     async fn beat(&self) -> Result<Instant> {
