@@ -157,10 +157,8 @@ impl Harness for HttpHarness {
         };
         let ttl_max =
             if matches!(self.set_up, SetUp::ZooKeeper) { Ttl::secs(30) } else { Ok(Ttl::MAX) };
-        // On 2 busy cores, a debug build of the server needs more than one call's limit for a thousand hand-offs. So do ZooKeeper,
-        // and etcd while its waiters move between two servers.
-        let is_slow = site::optimised_program().is_none()
-            || matches!(self.set_up, SetUp::ZooKeeper | SetUp::NginxEtcd);
+        // On 2 cores, a thousand hand-offs take about one call's limit on ZooKeeper, and on etcd through two servers.
+        let is_slow = matches!(self.set_up, SetUp::ZooKeeper | SetUp::NginxEtcd);
         let releases_max = if is_slow { 250 } else { usize::MAX };
         Capabilities::none()
             .with_releases_max(releases_max)
