@@ -1,8 +1,11 @@
 //! The task that removes a session's leftover entries, and closes the session.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use futures_util::future::join_all;
@@ -59,6 +62,8 @@ pub(super) enum Command<E> {
     Remove(Removal<E>),
     /// Cancels this owner's removals, and confirms it.
     Cancel(OwnerId, oneshot::Sender<()>),
+    /// None of this owner's removals is due before this instant.
+    Postpone(OwnerId, Instant),
 }
 
 /// The entries to remove.
@@ -141,13 +146,21 @@ impl<S: Session> CleanupTask<S> {
                 // The caller may have gone.
                 let _ = certain.send(());
             }
+            Command::Postpone(owner, until) => {
+                let owners = self.removals.iter_mut().filter(|it| it.target.owner() == owner);
+                owners.for_each(|removal| removal.due = removal.due.max(until));
+            }
         }
     }
 
-    /// One round trip: a request that cancels its owner's removals waits for it.
+    /// One round of removals. It is short, because a request that cancels its owner's removals waits for it. A withdrawal may read
+    /// a whole queue, so a round has only one.
     async fn remove_due(&mut self) {
-        let (now, session) = (Instant::now(), &*self.session);
-        let due = self.removals.extract_if(.., |removal| removal.due <= now).take(REMOVALS_MAX);
+        let (now, session, mut may_withdraw) = (Instant::now(), &*self.session, true);
+        let is_next = |Removal { target, due }: &mut Removal<_>| {
+            *due <= now && (matches!(target, Target::Entry(..)) || mem::take(&mut may_withdraw))
+        };
+        let due = self.removals.extract_if(.., is_next).take(REMOVALS_MAX);
         let tries = due.map(|Removal { target, .. }| async move {
             (!is_done(&target.remove_from(session).await)).then_some(target)
         });

@@ -55,6 +55,12 @@ pub(super) struct Uncertain<S: Session> {
     has_moved: bool,
 }
 
+impl<S: Session> Uncertain<S> {
+    fn names(&self, live: &LiveSession<S>) -> bool {
+        self.sessions.iter().any(|known| Arc::ptr_eq(&known.session, &live.session))
+    }
+}
+
 impl<S: Session> Default for Uncertain<S> {
     fn default() -> Self {
         Self { sessions: Vec::new(), has_moved: false }
@@ -119,7 +125,7 @@ impl<S: SessionStore> Client<S> {
         if let [live] = &sessions[..]
             && !has_moved
         {
-            let guard = live.removal_guard(all_of(request), Instant::now());
+            let guard = live.removal_guard(all_of(request));
             live.cancel_removals(request.owner()).await;
             guard.disarm();
             return Ok(Some(self.slot(live, request)));
@@ -162,7 +168,15 @@ impl<S: SessionStore> Client<S> {
     pub(super) fn mark_uncertain(&self, live: Arc<LiveSession<S::Session>>, request: &Request) {
         let end = Instant::now() + live.session.ttl().get();
         live.remove_at(all_of(request), end);
-        self.uncertain.lock().entry(request.owner()).or_default().sessions.push(live);
+        let mut uncertain = self.uncertain.lock();
+        let record = uncertain.entry(request.owner()).or_default();
+        if !record.names(&live) {
+            record.sessions.push(live);
+        }
+    }
+
+    pub(super) fn is_uncertain_in(&self, live: &LiveSession<S::Session>, owner: OwnerId) -> bool {
+        self.uncertain.lock().get(&owner).is_some_and(|record| record.names(live))
     }
 
     /// Records whether an uncertain entry may be in another session than `made_in`.
@@ -183,7 +197,7 @@ impl<S: SessionStore> Client<S> {
         work: Pin<Box<impl Future<Output = Result<T>>>>,
     ) -> Result<Option<T>> {
         // In case this future is dropped: the session may live on.
-        let guard = live.removal_guard(all_of(request), Instant::now());
+        let guard = live.removal_guard(all_of(request));
         let done = work.await;
         guard.disarm();
         live.unless_ended(done).inspect_err(|_| self.mark_uncertain(live.session(), request))
@@ -196,7 +210,7 @@ pub(super) async fn remove_all<S: Session>(
     name: &LockName,
     owner: OwnerId,
 ) -> Result<bool> {
-    let guard = live.removal_guard(Target::AllOf(owner, name.clone()), Instant::now());
+    let guard = live.removal_guard(Target::AllOf(owner, name.clone()));
     live.cancel_removals(owner).await;
     guard.remove().await
 }

@@ -116,15 +116,15 @@ impl<S: SessionStore> Client<S> {
         slot: SlotOf<S>,
         request: &Request,
     ) -> Result<(SlotOf<S>, Entered<S>)> {
-        if request.is_owner_shared() {
-            // An earlier request of this owner may have left a removal, which must not take the new entry.
-            Box::pin(slot.cancel_removals(request.owner())).await;
-        }
         let entered = self.in_session(&slot, request, Box::pin(self.enter(&slot, request))).await?;
         Ok((slot, entered.unwrap_or(Entered::Done(Outcome::Gone))))
     }
 
     async fn enter(self: &Arc<Self>, live: &SlotOf<S>, request: &Request) -> Result<Entered<S>> {
+        if request.is_owner_shared() {
+            // An earlier request of this owner may have left a removal, which must not take the new entry.
+            live.cancel_removals(request.owner()).await;
+        }
         // In one round trip.
         let (entered, heartbeat) =
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));

@@ -182,6 +182,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         }
         self.counted_from = sent.min(heartbeat? + spare);
         self.share = live.session.share(entry);
+        live.postpone_removals(self.owner);
         Ok(())
     }
 

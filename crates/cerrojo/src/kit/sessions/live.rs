@@ -82,7 +82,8 @@ pub(super) fn shared(error: Arc<Error>) -> Error {
 pub(super) struct RemovalGuard<'a, S: Session> {
     live: &'a LiveSession<S>,
     target: Option<Target<S::Entry>>,
-    due: Instant,
+    /// From the drop until the removal.
+    delay: Duration,
 }
 
 impl<S: Session> RemovalGuard<'_, S> {
@@ -104,7 +105,7 @@ impl<S: Session> RemovalGuard<'_, S> {
 impl<S: Session> Drop for RemovalGuard<'_, S> {
     fn drop(&mut self) {
         if let Some(target) = self.target.take() {
-            self.live.remove_at(target, self.due);
+            self.live.remove_at(target, Instant::now() + self.delay);
         }
     }
 }
@@ -223,16 +224,12 @@ impl<S: Session> LiveSession<S> {
 
     /// Removes now. If that fails or is cancelled, the clean-up task retries.
     pub(super) async fn remove(&self, target: Target<S::Entry>) -> Result<bool> {
-        self.removal_guard(target, Instant::now()).remove().await
+        self.removal_guard(target).remove().await
     }
 
-    /// A guard that schedules the removal for `due`.
-    pub(super) fn removal_guard(
-        &self,
-        target: Target<S::Entry>,
-        due: Instant,
-    ) -> RemovalGuard<'_, S> {
-        RemovalGuard { live: self, target: Some(target), due }
+    /// A guard whose removal is due at once.
+    pub(super) fn removal_guard(&self, target: Target<S::Entry>) -> RemovalGuard<'_, S> {
+        RemovalGuard { live: self, target: Some(target), delay: Duration::ZERO }
     }
 
     /// Schedules a removal.
@@ -240,11 +237,16 @@ impl<S: Session> LiveSession<S> {
         self.send(Command::Remove(Removal { target, due }));
     }
 
-    /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll.
+    /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll. So the caller needs a guard.
     pub(super) async fn cancel_removals(&self, owner: OwnerId) {
         let (certain, is_certain) = oneshot::channel();
         self.send(Command::Cancel(owner, certain));
         drop(is_certain.await);
+    }
+
+    /// The owner relies on its entry for another TTL, whatever a failed move has scheduled.
+    pub(super) fn postpone_removals(&self, owner: OwnerId) {
+        self.send(Command::Postpone(owner, Instant::now() + self.session.ttl().get()));
     }
 
     fn send(&self, command: Command<S::Entry>) {
@@ -252,11 +254,11 @@ impl<S: Session> LiveSession<S> {
         drop(self.commands.send(command));
     }
 
-    /// For a move into this session, which may live long: unless the guard is disarmed, the entry is removed after a
-    /// TTL. Cancels the removals from earlier attempts.
+    /// For a move into this session, which may live long: unless the guard is disarmed, the entry is removed a TTL
+    /// after its drop. Cancels the removals from earlier attempts.
     pub(super) async fn move_guard(&self, name: &LockName, owner: OwnerId) -> RemovalGuard<'_, S> {
-        let end = Instant::now() + self.session.ttl().get();
-        let guard = self.removal_guard(Target::AllOf(owner, name.clone()), end);
+        let mut guard = self.removal_guard(Target::AllOf(owner, name.clone()));
+        guard.delay = self.session.ttl().get();
         self.cancel_removals(owner).await;
         guard
     }

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use super::{
     FoundEntry, Position, Session, SessionStore,
     cleanup::Target,
-    client::{Client, SlotOf},
+    client::{Client, SlotOf, remove_all},
     entering::Entered,
     store::EntryOf,
     waiting::{Outcome, leave},
@@ -41,6 +41,12 @@ impl<S: SessionStore> Client<S> {
                 return Ok(Some(Entered::Done(Outcome::Refused)));
             }
         };
+        if self.is_uncertain_in(live, owner)
+            && live.session.look(&mut entry).await? == Position::Gone
+        {
+            // An attempt without an answer may have made a second entry here.
+            remove_all(live, name, owner).await?;
+        }
         live.cancel_removals(owner).await;
         live.recent_heartbeat(Duration::ZERO).await?;
         if !live.session.take(&mut entry).await? {

@@ -13,12 +13,7 @@ use super::{
     live::LiveSession,
     store::EntryOf,
 };
-use crate::{
-    Error, ErrorKind, Result, Ttl,
-    clock::{self, Instant},
-    runtime::rng,
-    spi::Request,
-};
+use crate::{Error, ErrorKind, Result, Ttl, clock, runtime::rng, spi::Request};
 
 /// How often a waiter checks its position, in case a notification was lost.
 const RECHECK: Duration = Duration::from_secs(20);
@@ -179,11 +174,11 @@ impl<S: SessionStore> Client<S> {
         request: &Request,
         entry: &mut EntryOf<S>,
     ) -> Result<MovedWaiter<S>> {
+        let there = to.removal_guard(all_of(request));
         if request.is_owner_shared() {
             // An earlier request of this owner may have left a removal, which must not take the entry.
             to.cancel_removals(request.owner()).await;
         }
-        let there = to.removal_guard(all_of(request), Instant::now());
         // Nobody relies on a waiter's entry, so the session only has to be alive.
         let taken = match to.recent_heartbeat(Duration::ZERO).await {
             Ok(_) => to.session.take(entry).await,
@@ -317,7 +312,7 @@ async fn keep_alive_during<S: Session, T>(
     request: &Request,
     mut moving: Pin<Box<impl Future<Output = T>>>,
 ) -> T {
-    let guard = live.removal_guard(all_of(request), Instant::now());
+    let guard = live.removal_guard(all_of(request));
     let moved = tokio::select! {
         biased;
         moved = &mut moving => moved,

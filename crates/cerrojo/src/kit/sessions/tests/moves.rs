@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
+
 use super::{Leased, Script, ask, detached, granted, name, pass, pass_with, secs, shared};
 use crate::{
     ErrorKind,
@@ -160,6 +162,34 @@ async fn a_failed_resume_leaves_the_lock_with_its_keeper() {
     keep(&mut kept, Duration::from_secs(60)).await;
     let next = ask(&others, &Request::new(name("a"), secs(6))).await.unwrap();
     assert!(next.is_none(), "entered beside the holder");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_resume_in_the_keepers_own_session_takes_nothing_from_it() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let mut kept = [granted(&locks, "a", secs(6)).await];
+    script.fail(true);
+    locks.resume(&name("a"), kept[0].owner(), secs(6)).await.unwrap_err();
+    script.fail(false);
+    keep(&mut kept, Duration::from_secs(60)).await;
+    assert!(script.has("a"));
+}
+
+/// The keeper renews during the call, and no more after it.
+#[tokio::test(start_paused = true)]
+async fn a_resume_that_fails_late_leaves_the_keeper_its_validity() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let mut busy = [granted(&locks, "b", secs(6)).await];
+    let (mut kept, lock) = (granted(&locks, "a", secs(6)).await, name("a"));
+    let mut resuming = Box::pin(locks.resume(&lock, kept.owner(), secs(6)));
+    assert!(resuming.as_mut().now_or_never().is_none());
+    pass(Duration::from_secs(4)).await;
+    kept.renew().await.unwrap();
+    drop(resuming);
+    keep(&mut busy, Duration::from_secs(4)).await;
+    assert!(script.has("a"));
 }
 
 #[tokio::test(start_paused = true)]

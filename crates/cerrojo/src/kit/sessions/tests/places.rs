@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 
 use super::{Leased, Script, Sessions, ask, granted, lost, name, pass, pass_with, secs, shared};
@@ -59,20 +60,77 @@ async fn the_removal_after_an_earlier_attempt_leaves_a_later_grant_alone() {
     }
 }
 
+/// With the short TTL, that entry is in the very session that takes the place.
 #[tokio::test(start_paused = true)]
 async fn an_owner_that_takes_its_place_back_removes_the_entry_of_a_lost_answer() {
+    for (ttl, waiters_ttl) in [(secs(30), secs(6)), (secs(5), secs(5))] {
+        let script = Script::default();
+        let (here, elsewhere) = (shared(&script), shared(&script));
+        let _held = granted(&elsewhere, "a", secs(300)).await;
+        let left = Request::new(name("a"), ttl);
+        waits(&elsewhere, &left);
+        pass(MOMENT).await;
+        left.cancel_handle().cancel_keeping_place();
+        let request = Request::new(name("a"), ttl).with_owner(left.owner());
+        script.lose_one_answer();
+        ask(&here, &request.clone().with_wait(Wait::Forever)).await.unwrap_err();
+        assert_eq!(script.session_ttls_of("a"), [secs(300), waiters_ttl, ttl]);
+        waits(&here, &request);
+        pass(MOMENT).await;
+        assert_eq!(script.session_ttls_of("a"), [secs(300), waiters_ttl]);
+    }
+}
+
+/// Another waiter keeps the session alive.
+#[tokio::test(start_paused = true)]
+async fn a_place_is_removed_wherever_the_owners_next_request_is_dropped() {
+    for (polls, may_have_place) in (1..12).flat_map(|polls| [(polls, false), (polls, true)]) {
+        let script = Script::default();
+        let locks = shared(&script);
+        let _held = granted(&locks, "a", secs(300)).await;
+        let [other, left] = [(); 2].map(|()| Request::new(name("a"), secs(5)));
+        let _waits = [&other, &left].map(|request| waits(&locks, request));
+        pass(MOMENT).await;
+        left.cancel_handle().cancel_keeping_place();
+        pass(MOMENT).await;
+        let mut next =
+            Request::new(name("a"), secs(5)).with_wait(Wait::Forever).with_owner(left.owner());
+        next.share_owner(may_have_place);
+        let mut asking = Box::pin(ask(&locks, &next));
+        for _ in 0..polls {
+            assert!(asking.as_mut().now_or_never().is_none());
+            pass(MOMENT).await;
+        }
+        drop(asking);
+        pass(PLACE_KEPT).await;
+        assert_eq!(script.entries("a"), 2, "after {polls} polls");
+    }
+}
+
+/// Each reads a whole queue.
+#[tokio::test(start_paused = true)]
+async fn the_entries_of_dropped_requests_are_withdrawn_one_by_one() {
     let script = Script::default();
-    let (here, elsewhere) = (shared(&script), shared(&script));
-    let _held = granted(&elsewhere, "a", secs(300)).await;
-    let left = Request::new(name("a"), secs(30));
-    waits(&elsewhere, &left);
+    let locks = shared(&script);
+    let _held = granted(&locks, "a", secs(300)).await;
+    let waiting = [(); 20].map(|()| waits(&locks, &Request::new(name("a"), secs(300))));
     pass(MOMENT).await;
-    left.cancel_handle().cancel_keeping_place();
-    let request = Request::new(name("a"), secs(30)).with_owner(left.owner());
-    script.lose_one_answer();
-    ask(&here, &request.clone().with_wait(Wait::Forever)).await.unwrap_err();
-    assert_eq!(script.session_ttls_of("a"), [secs(300), secs(6), secs(30)]);
-    waits(&here, &request);
-    pass(MOMENT).await;
-    assert_eq!(script.session_ttls_of("a"), [secs(300), secs(6)]);
+    waiting.iter().for_each(JoinHandle::abort);
+    pass(MOMENT * 5).await;
+    assert_eq!((script.entries("a"), script.most_withdrawals_at_once()), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retries_of_an_outage_leave_one_withdrawal() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let _held = granted(&locks, "a", secs(5)).await;
+    let request = Request::new(name("a"), secs(5));
+    script.fail(true);
+    for _ in 0..10 {
+        waits(&locks, &request).await.unwrap().unwrap_err();
+    }
+    script.fail(false);
+    locks.withdraw(request.name(), request.owner()).await;
+    assert_eq!(script.withdrawals(), 1);
 }

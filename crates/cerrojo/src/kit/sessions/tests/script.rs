@@ -37,7 +37,8 @@ struct State {
     last: u64,
     opened: usize,
     beats: usize,
-    withdrawals: usize,
+    /// When each was answered.
+    withdrawals: Vec<Instant>,
     fails: bool,
     hangs: bool,
     is_silent: bool,
@@ -143,7 +144,11 @@ impl Script {
     }
 
     pub(super) fn withdrawals(&self) -> usize {
-        self.state().withdrawals
+        self.state().withdrawals.len()
+    }
+
+    pub(super) fn most_withdrawals_at_once(&self) -> usize {
+        self.state().withdrawals.chunk_by(Instant::eq).map(<[_]>::len).max().unwrap_or_default()
     }
 
     pub(super) fn open_sessions(&self) -> usize {
@@ -378,7 +383,7 @@ impl Session for ScriptedSession {
     async fn withdraw(&self, name: &LockName, owner: OwnerId) -> Result<bool> {
         self.ask().await?;
         let mut state = self.script.state();
-        state.withdrawals += 1;
+        state.withdrawals.push(Instant::now());
         let before = state.entries.len();
         let is_own = |it: &Entry| (&it.name, it.owner, it.session) == (name, owner, self.id);
         state.entries.retain(|_, entry| !is_own(entry));
