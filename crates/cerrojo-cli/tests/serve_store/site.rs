@@ -1,6 +1,6 @@
 //! Servers for one trial.
 
-use std::{env, ffi::OsString, fs, io, path::Path};
+use std::{env, fs, io, path::Path};
 
 use cerrojo::{FencedLocker, Result};
 use cerrojo_testbed::{Certificates, Proxy};
@@ -15,13 +15,9 @@ pub(crate) const HASHES: [&str; 2] = [
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_cerrojo");
 
-/// `cargo xtask long variants-others` names one.
-pub(crate) fn optimised_program() -> Option<OsString> {
-    env::var_os("CERROJO_TEST_SERVER")
-}
-
+/// `cargo xtask long variants-others` names an optimised program.
 pub(crate) fn server(arguments: &[&str]) -> io::Result<LockServer> {
-    let program = optimised_program().unwrap_or_else(|| PROGRAM.into());
+    let program = env::var_os("CERROJO_TEST_SERVER").unwrap_or_else(|| PROGRAM.into());
     LockServer::start(Path::new(&program), arguments)
 }
 
