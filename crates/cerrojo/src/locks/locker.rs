@@ -232,6 +232,9 @@ impl<B: Backend> Locker<B> {
     ///
     /// The request has its own identity, and is a waiter of its own in the store's queue. Its lease is bound to no process.
     ///
+    /// One locker must have only one request for an owner id at a time: cancel the earlier one, and await its end. Otherwise the
+    /// clean-up after one may remove the other's grant.
+    ///
     /// # Errors
     ///
     /// As [`Locker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], with the store's last error, or with a

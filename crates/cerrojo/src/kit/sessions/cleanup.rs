@@ -60,8 +60,8 @@ pub(super) struct Removal<E> {
 #[derive(Debug)]
 pub(super) enum Command<E> {
     Remove(Removal<E>),
-    /// Cancels this owner's removals, and confirms it.
-    Cancel(OwnerId, oneshot::Sender<()>),
+    /// Cancels this owner's removals, and returns their targets.
+    Cancel(OwnerId, oneshot::Sender<Vec<Target<E>>>),
     /// None of this owner's removals is due before this instant.
     Postpone(OwnerId, Instant),
 }
@@ -141,10 +141,10 @@ impl<S: Session> CleanupTask<S> {
     fn apply(&mut self, command: Command<S::Entry>) {
         match command {
             Command::Remove(removal) => self.removals.push(removal),
-            Command::Cancel(owner, certain) => {
-                self.removals.retain(|removal| removal.target.owner() != owner);
+            Command::Cancel(owner, answer) => {
+                let cancelled = self.removals.extract_if(.., |it| it.target.owner() == owner);
                 // The caller may have gone.
-                let _ = certain.send(());
+                drop(answer.send(cancelled.map(|removal| removal.target).collect()));
             }
             Command::Postpone(owner, until) => {
                 let owners = self.removals.iter_mut().filter(|it| it.target.owner() == owner);

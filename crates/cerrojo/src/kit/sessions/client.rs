@@ -55,12 +55,6 @@ pub(super) struct Uncertain<S: Session> {
     has_moved: bool,
 }
 
-impl<S: Session> Uncertain<S> {
-    fn names(&self, live: &LiveSession<S>) -> bool {
-        self.sessions.iter().any(|known| Arc::ptr_eq(&known.session, &live.session))
-    }
-}
-
 impl<S: Session> Default for Uncertain<S> {
     fn default() -> Self {
         Self { sessions: Vec::new(), has_moved: false }
@@ -169,14 +163,10 @@ impl<S: SessionStore> Client<S> {
         let end = Instant::now() + live.session.ttl().get();
         live.remove_at(all_of(request), end);
         let mut uncertain = self.uncertain.lock();
-        let record = uncertain.entry(request.owner()).or_default();
-        if !record.names(&live) {
-            record.sessions.push(live);
+        let sessions = &mut uncertain.entry(request.owner()).or_default().sessions;
+        if !sessions.iter().any(|known| Arc::ptr_eq(known, &live)) {
+            sessions.push(live);
         }
-    }
-
-    pub(super) fn is_uncertain_in(&self, live: &LiveSession<S::Session>, owner: OwnerId) -> bool {
-        self.uncertain.lock().get(&owner).is_some_and(|record| record.names(live))
     }
 
     /// Records whether an uncertain entry may be in another session than `made_in`.

@@ -84,11 +84,13 @@ pub(super) struct RemovalGuard<'a, S: Session> {
     target: Option<Target<S::Entry>>,
     /// From the drop until the removal.
     delay: Duration,
+    /// It stands for cancelled removals, which may have been meant for a second entry or a broken one. It cannot be disarmed.
+    replaces_others: bool,
 }
 
 impl<S: Session> RemovalGuard<'_, S> {
     pub(super) fn disarm(mut self) {
-        self.target = None;
+        self.target.take_if(|_| !self.replaces_others);
     }
 
     /// Removes now. If that fails or is cancelled, the removal is scheduled.
@@ -229,7 +231,12 @@ impl<S: Session> LiveSession<S> {
 
     /// A guard whose removal is due at once.
     pub(super) fn removal_guard(&self, target: Target<S::Entry>) -> RemovalGuard<'_, S> {
-        RemovalGuard { live: self, target: Some(target), delay: Duration::ZERO }
+        RemovalGuard {
+            live: self,
+            target: Some(target),
+            delay: Duration::ZERO,
+            replaces_others: false,
+        }
     }
 
     /// Schedules a removal.
@@ -237,11 +244,12 @@ impl<S: Session> LiveSession<S> {
         self.send(Command::Remove(Removal { target, due }));
     }
 
-    /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll. So the caller needs a guard.
-    pub(super) async fn cancel_removals(&self, owner: OwnerId) {
-        let (certain, is_certain) = oneshot::channel();
-        self.send(Command::Cancel(owner, certain));
-        drop(is_certain.await);
+    /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll. So the caller needs a guard,
+    /// and takes care of the targets that are returned.
+    pub(super) async fn cancel_removals(&self, owner: OwnerId) -> Vec<Target<S::Entry>> {
+        let (answer, cancelled) = oneshot::channel();
+        self.send(Command::Cancel(owner, answer));
+        cancelled.await.unwrap_or_default()
     }
 
     /// The owner relies on its entry for another TTL, whatever a failed move has scheduled.
@@ -255,11 +263,11 @@ impl<S: Session> LiveSession<S> {
     }
 
     /// For a move into this session, which may live long: unless the guard is disarmed, the entry is removed a TTL
-    /// after its drop. Cancels the removals from earlier attempts.
+    /// after its drop. It replaces the owner's earlier removals.
     pub(super) async fn move_guard(&self, name: &LockName, owner: OwnerId) -> RemovalGuard<'_, S> {
         let mut guard = self.removal_guard(Target::AllOf(owner, name.clone()));
         guard.delay = self.session.ttl().get();
-        self.cancel_removals(owner).await;
+        guard.replaces_others = !self.cancel_removals(owner).await.is_empty();
         guard
     }
 

@@ -8,10 +8,10 @@ use std::{sync::Arc, time::Duration};
 use super::{
     FoundEntry, Position, Session, SessionStore,
     cleanup::Target,
-    client::{Client, SlotOf, remove_all},
+    client::{Client, SlotOf},
     entering::Entered,
     store::EntryOf,
-    waiting::{Outcome, leave},
+    waiting::{Outcome, leave, make_way},
 };
 use crate::{
     Result,
@@ -41,13 +41,7 @@ impl<S: SessionStore> Client<S> {
                 return Ok(Some(Entered::Done(Outcome::Refused)));
             }
         };
-        if self.is_uncertain_in(live, owner)
-            && live.session.look(&mut entry).await? == Position::Gone
-        {
-            // An attempt without an answer may have made a second entry here.
-            remove_all(live, name, owner).await?;
-        }
-        live.cancel_removals(owner).await;
+        make_way(live, request, &mut entry).await?;
         live.recent_heartbeat(Duration::ZERO).await?;
         if !live.session.take(&mut entry).await? {
             return Ok(Some(Entered::Done(Outcome::Gone)));

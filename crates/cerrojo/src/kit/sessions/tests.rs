@@ -363,13 +363,15 @@ async fn pass_with(kept: &mut [Leased], length: Duration) {
 async fn a_lock_that_was_taken_up_at_the_second_try_is_kept() {
     let script = Script::default();
     let locks = shared(&script);
-    let kept = granted(&locks, "kept", secs(30)).await;
+    let mut kept = [granted(&locks, "kept", secs(300)).await];
     let owner = detached(&locks, "a").await;
     script.fail(true);
-    locks.resume(&name("a"), owner, secs(30)).await.unwrap_err();
+    locks.resume(&name("a"), owner, secs(300)).await.unwrap_err();
     script.fail(false);
-    let lease = locks.resume(&name("a"), owner, secs(30)).await.unwrap();
-    pass_with(&mut [kept, lease], Duration::from_secs(60)).await;
+    pass_with(&mut kept, Duration::from_secs(200)).await;
+    let mut lease = [locks.resume(&name("a"), owner, secs(300)).await.unwrap()];
+    pass_with(&mut kept, Duration::from_secs(290)).await;
+    pass_with(&mut lease, Duration::from_secs(600)).await;
 }
 
 #[tokio::test(start_paused = true)]

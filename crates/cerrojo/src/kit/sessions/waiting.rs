@@ -175,15 +175,13 @@ impl<S: SessionStore> Client<S> {
         entry: &mut EntryOf<S>,
     ) -> Result<MovedWaiter<S>> {
         let there = to.removal_guard(all_of(request));
-        if request.is_owner_shared() {
-            // An earlier request of this owner may have left a removal, which must not take the entry.
-            to.cancel_removals(request.owner()).await;
-        }
-        // Nobody relies on a waiter's entry, so the session only has to be alive.
-        let taken = match to.recent_heartbeat(Duration::ZERO).await {
-            Ok(_) => to.session.take(entry).await,
-            Err(error) => Err(error),
+        let taking = async {
+            make_way(&to, request, entry).await?;
+            // Nobody relies on a waiter's entry, so the session only has to be alive.
+            to.recent_heartbeat(Duration::ZERO).await?;
+            to.session.take(entry).await
         };
+        let taken = taking.await;
         let has_moved = match taken {
             Ok(taken) => taken,
             // Perhaps only the answer got lost.
@@ -320,6 +318,24 @@ async fn keep_alive_during<S: Session, T>(
     };
     guard.disarm();
     moved
+}
+
+/// Before the owner's entry moves into this session: cancels the removals of its earlier requests, which would take it. An entry that
+/// one of them may have made here is removed now. The caller needs a guard.
+pub(super) async fn make_way<S: Session>(
+    live: &LiveSession<S>,
+    request: &Request,
+    entry: &mut S::Entry,
+) -> Result<()> {
+    if !request.is_owner_shared() {
+        return Ok(());
+    }
+    let cancelled = live.cancel_removals(request.owner()).await;
+    let may_have_another = cancelled.iter().any(|target| matches!(target, Target::AllOf(..)));
+    if may_have_another && live.session.look(entry).await? == Position::Gone {
+        live.session.withdraw(request.name(), request.owner()).await?;
+    }
+    Ok(())
 }
 
 async fn is_in<S: Session>(live: &LiveSession<S>, entry: &mut S::Entry) -> bool {

@@ -193,6 +193,39 @@ async fn a_resume_that_fails_late_leaves_the_keeper_its_validity() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_resume_that_is_dropped_leaves_a_slower_one_its_validity() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let mut busy = [granted(&locks, "b", secs(300)).await];
+    let (lock, owner) = (name("a"), detached(&locks, "a").await);
+    let [mut dropped, mut slower] =
+        [(); 2].map(|()| Box::pin(locks.resume(&lock, owner, secs(300))));
+    assert!(dropped.as_mut().now_or_never().is_none());
+    // Up to its last cancellation.
+    for _ in 0..3 {
+        assert!(slower.as_mut().now_or_never().is_none());
+        pass(Duration::from_millis(1)).await;
+    }
+    drop(dropped);
+    pass(Duration::from_secs(100)).await;
+    let _lease = slower.await.unwrap();
+    pass_with(&mut busy, Duration::from_secs(290)).await;
+    assert!(script.has("a"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_lock_ends_although_its_owner_has_tried_to_resume_it() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let mut busy = [granted(&locks, "b", secs(6)).await];
+    let owner = granted(&locks, "a", secs(6)).await.owner();
+    script.break_all();
+    assert_eq!(locks.resume(&name("a"), owner, secs(6)).await.unwrap_err().kind(), ErrorKind::Lost);
+    keep(&mut busy, Duration::from_secs(8)).await;
+    assert!(!script.has("a"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_lease_releases_nothing_that_was_renewed_since() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));

@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::{Leased, Script, Sessions, ask, granted, lost, name, pass, pass_with, secs, shared};
 use crate::{
-    Result,
+    Result, Ttl,
     spi::{Backend, Lease, PLACE_KEPT, Request, Wait},
 };
 
@@ -46,6 +46,7 @@ async fn the_removal_after_an_earlier_attempt_leaves_a_later_grant_alone() {
             assert!(waits(&here, &request).await.unwrap().unwrap().is_none());
         }
         elsewhere.release(request.name(), request.owner()).await.unwrap();
+        pass(Duration::from_secs(10)).await;
         let mut held = granted(&elsewhere, "a", secs(30)).await;
         let left = Request::new(name("a"), secs(30)).with_owner(request.owner());
         waits(&elsewhere, &left);
@@ -54,31 +55,66 @@ async fn the_removal_after_an_earlier_attempt_leaves_a_later_grant_alone() {
         let waiting = waits(&here, &request);
         pass(MOMENT).await;
         held.release().await.unwrap();
-        let mut kept = [waiting.await.unwrap().unwrap().unwrap()];
-        pass_with(&mut kept, Duration::from_secs(60)).await;
+        let _granted = waiting.await.unwrap().unwrap().unwrap();
+        pass(Duration::from_secs(25)).await;
         assert_eq!(script.session_ttls_of("a"), [secs(30)]);
     }
 }
 
-/// With the short TTL, that entry is in the very session that takes the place.
+/// The holder of `a`, and an owner's request with two entries: a place from `elsewhere`, and one whose answer `here` has lost.
+async fn with_two_entries(
+    script: &Script,
+    (here, elsewhere): (&Sessions<Script>, &Sessions<Script>),
+    ttl: Ttl,
+) -> (Leased, Request) {
+    let held = granted(elsewhere, "a", secs(300)).await;
+    let left = Request::new(name("a"), ttl);
+    waits(elsewhere, &left);
+    pass(MOMENT).await;
+    left.cancel_handle().cancel_keeping_place();
+    let request = Request::new(name("a"), ttl).with_owner(left.owner());
+    script.lose_one_answer();
+    ask(here, &request.clone().with_wait(Wait::Forever)).await.unwrap_err();
+    assert_eq!(script.session_ttls_of("a"), [secs(300), ttl.min(secs(6)), ttl]);
+    (held, request)
+}
+
+/// With the short TTL, that entry is in the very session that takes the place. With the long one, it is in that of the grant.
 #[tokio::test(start_paused = true)]
 async fn an_owner_that_takes_its_place_back_removes_the_entry_of_a_lost_answer() {
-    for (ttl, waiters_ttl) in [(secs(30), secs(6)), (secs(5), secs(5))] {
+    for (ttl, fails_to_withdraw) in
+        [secs(30), secs(5)].into_iter().flat_map(|ttl| [(ttl, false), (ttl, true)])
+    {
         let script = Script::default();
         let (here, elsewhere) = (shared(&script), shared(&script));
-        let _held = granted(&elsewhere, "a", secs(300)).await;
-        let left = Request::new(name("a"), ttl);
-        waits(&elsewhere, &left);
+        let (mut held, request) = with_two_entries(&script, (&here, &elsewhere), ttl).await;
+        if fails_to_withdraw {
+            script.fail(true);
+            here.withdraw(request.name(), request.owner()).await;
+            pass(PLACE_KEPT / 2).await;
+            script.fail(false);
+        }
+        let waiting = waits(&here, &request);
         pass(MOMENT).await;
-        left.cancel_handle().cancel_keeping_place();
-        let request = Request::new(name("a"), ttl).with_owner(left.owner());
-        script.lose_one_answer();
-        ask(&here, &request.clone().with_wait(Wait::Forever)).await.unwrap_err();
-        assert_eq!(script.session_ttls_of("a"), [secs(300), waiters_ttl, ttl]);
-        waits(&here, &request);
-        pass(MOMENT).await;
-        assert_eq!(script.session_ttls_of("a"), [secs(300), waiters_ttl]);
+        assert!(fails_to_withdraw || script.entries("a") == 2);
+        held.release().await.unwrap();
+        let _granted = waiting.await.unwrap().unwrap().unwrap();
+        assert_eq!(script.session_ttls_of("a"), [ttl]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_entry_of_a_lost_answer_outlasts_a_resumed_lock_by_one_ttl_at_most() {
+    let script = Script::default();
+    let (here, elsewhere) = (shared(&script), shared(&script));
+    let mut busy = [granted(&here, "b", secs(30)).await];
+    let (mut held, request) = with_two_entries(&script, (&here, &elsewhere), secs(30)).await;
+    held.release().await.unwrap();
+    let mut kept = [here.resume(request.name(), request.owner(), secs(30)).await.unwrap()];
+    pass_with(&mut kept, Duration::from_secs(60)).await;
+    kept[0].release().await.unwrap();
+    pass_with(&mut busy, Duration::from_secs(35)).await;
+    assert!(!script.has("a"));
 }
 
 /// Another waiter keeps the session alive.

@@ -46,6 +46,7 @@ struct State {
     refuses_moves: bool,
     fails_to_open: bool,
     closes_late: bool,
+    is_broken: bool,
     tries_without_entry: bool,
     /// Of each entry.
     weight: usize,
@@ -73,7 +74,9 @@ impl State {
     /// The one that is first, if the owner has it.
     fn held(&mut self, name: &LockName, owner: OwnerId) -> Option<(u64, &mut Entry)> {
         let first = self.entries.iter_mut().find(|(_, entry)| entry.name == *name);
-        first.filter(|(_, entry)| entry.owner == owner).map(|(number, entry)| (*number, entry))
+        first
+            .filter(|(_, entry)| entry.owner == owner && !self.is_broken)
+            .map(|(number, entry)| (*number, entry))
     }
 }
 
@@ -109,6 +112,11 @@ impl Script {
     /// Later requests overtake the one that closes a session.
     pub(super) fn close_late(&self) {
         self.state().closes_late = true;
+    }
+
+    /// No lock is found by its owner id any more.
+    pub(super) fn break_all(&self) {
+        self.state().is_broken = true;
     }
 
     pub(super) fn try_without_entry(&self) {
