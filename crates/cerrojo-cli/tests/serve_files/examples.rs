@@ -1,4 +1,4 @@
-//! Runs each program of examples/server through the same cases.
+//! Runs each program of examples/server through the same cases. In the short form, only the shell and Python get all of them.
 
 mod demo;
 mod faults;
@@ -13,6 +13,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use cerrojo_trials::rounds;
 use libtest_mimic::Trial;
 
 use crate::programs::{
@@ -33,38 +34,45 @@ type Built = (&'static Language, Arc<OnceLock<Example>>);
 pub(crate) fn trials() -> Vec<Trial> {
     let all: Vec<Built> = LANGUAGES.iter().map(|language| (language, Arc::default())).collect();
     let (shell, renewing) = all.split_at(1);
+    // Most of a case's time is the start of the language's runtime.
+    let some = rounds(all.split_at(2).0, &all);
+    if some.len() < all.len() {
+        eprintln!(
+            "left to `cargo xtask long server`: most faults of the examples that are compiled"
+        );
+    }
     let lint = |built: &Built| {
         test(built, built.0.linters, "passes_its_linters", Example::passes_its_linters)
     };
     // The longest come first.
     let trials = [
         case(shell, &[], faults::holds_for_many_ttls),
-        case(&all, REDIS, faults::outlasts_a_frozen_server_of_two),
-        case(&all, REDIS, faults::outlasts_a_killed_server_of_two),
-        case(&all, REDIS, faults::outlasts_a_cut_off_server_of_two),
+        case(some, REDIS, faults::outlasts_a_frozen_server_of_two),
+        case(some, REDIS, faults::outlasts_a_killed_server_of_two),
+        case(some, REDIS, faults::outlasts_a_cut_off_server_of_two),
         case(&all, BOTH, faults::outlasts_a_frozen_server_behind_nginx),
-        case(&all, BOTH, faults::outlasts_a_killed_server_behind_nginx),
-        case(&all, BOTH, faults::outlasts_a_cut_off_server_behind_nginx),
-        case(&all, BOTH, faults::outlasts_five_requests_in_a_row_to_a_frozen_server),
+        case(some, BOTH, faults::outlasts_a_killed_server_behind_nginx),
+        case(some, BOTH, faults::outlasts_a_cut_off_server_behind_nginx),
+        case(some, BOTH, faults::outlasts_five_requests_in_a_row_to_a_frozen_server),
         all.iter().map(lint).collect(),
-        case(&all, &[], faults::keeps_its_lock_while_its_server_restarts),
-        case(&all, &[], faults::waits_and_holds_with_a_round_trip_of_800_ms),
+        case(some, &[], faults::keeps_its_lock_while_its_server_restarts),
+        case(some, &[], faults::waits_and_holds_with_a_round_trip_of_800_ms),
         case(&all, NGINX, faults::keeps_its_place_for_longer_than_the_idle_limit_of_a_proxy),
         case(&all, &[Optional(faults::RELEASED)], faults::waits_and_holds_at_a_released_server),
-        case(&all, &[], faults::gives_its_work_time_to_stop_when_its_server_is_killed),
+        case(some, &[], faults::gives_its_work_time_to_stop_when_its_server_is_killed),
         case(&all, &[], faults::counts_a_late_answer_or_line_from_its_request),
         case(&all, REDIS, faults::stops_in_time_when_its_server_is_frozen),
         case(shell, &[], faults::stops_its_command_in_time_when_it_is_killed),
-        case(&all, &[], faults::stops_before_a_break_at_expiry_frees_the_lock),
-        case(&all, &[], faults::does_no_work_beside_the_next_holder_when_it_is_frozen),
-        case(&all, &[], faults::leaves_the_queue_while_it_is_frozen),
-        case(&all, &[], faults::does_not_work_on_a_grant_that_comes_after_its_end),
+        case(some, &[], faults::stops_before_a_break_at_expiry_frees_the_lock),
+        case(some, &[], faults::does_no_work_beside_the_next_holder_when_it_is_frozen),
+        case(some, &[], faults::leaves_the_queue_while_it_is_frozen),
+        case(some, &[], faults::does_not_work_on_a_grant_that_comes_after_its_end),
         case(
             shell,
             RELEASED_ON_REDIS,
             faults::does_not_take_a_broken_lock_again_on_a_store_without_tokens,
         ),
-        case(&all, &[], faults::sees_another_token_as_a_loss),
+        case(some, &[], faults::sees_another_token_as_a_loss),
         case(&all, &[], faults::wakes_its_work_and_reports_the_loss_after_a_break_now),
         case(&all, &[], faults::tells_a_taken_lock_from_a_lost_one),
         case(&all, &[], on_a_mock::retries_at_an_older_server_and_releases_the_owner_of_its_answer),
@@ -81,7 +89,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         each(&all, demo::runs_its_demo_over_tls_and_never_shows_the_bearer_token),
         case(shell, &[], faults::stops_its_command_before_it_releases_when_it_is_terminated),
         case(renewing, &[], faults::signals_and_fails_a_check_after_the_block_before_it_releases),
-        case(&all, &[], faults::finds_its_grant_again_when_the_answer_is_lost),
+        case(some, &[], faults::finds_its_grant_again_when_the_answer_is_lost),
         case(&all, &[], faults::copies_take_turns_and_say_who_they_are),
         case(renewing, &[], faults::is_imported_without_running_its_demo),
     ];

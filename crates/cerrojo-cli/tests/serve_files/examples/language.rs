@@ -35,7 +35,7 @@ pub(crate) struct Language {
     worker: &'static str,
 }
 
-/// The shell comes first: it alone holds by a connection.
+/// The shell comes first: it alone holds by a connection. Python is the second, and needs no build.
 pub(crate) const LANGUAGES: &[Language] = &[
     Language {
         name: "shell",

@@ -16,7 +16,7 @@ pub(crate) const TRIALS: Trials = &[
 ];
 
 /// A command that stays until it is told to end.
-pub(crate) const STAYS: &str = "touch ready; while [ ! -e end ]; do sleep 0.05; done";
+pub(crate) const STAYS: &str = "touch ready; while [ ! -e end ]; do sleep 0.2; done";
 
 /// Nobody enters by the end of such a TTL.
 fn a_killed_runner(store: &dyn Store) {
