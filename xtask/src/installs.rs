@@ -12,11 +12,6 @@ use crate::{
     steps::Steps,
 };
 
-/// The README's first command, in a clone of the working tree. Cargo's downloads are shared.
-pub(crate) fn first_command() -> Outcome {
-    readme::first_command()
-}
-
 /// Builds the files of a release, and installs from them. The dependencies are built once, with the profile `fast`.
 pub(crate) fn packages() -> Outcome {
     Steps::default()

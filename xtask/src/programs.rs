@@ -82,9 +82,14 @@ pub(crate) fn build_benchmarks() -> Result<Vec<Program>, String> {
 
 /// Builds all of them in the time that other processes leave. It installs nothing.
 pub(crate) fn build_in_idle_time() -> Result<Vec<Program>, String> {
-    let mut nice = process::without_cargo_variables("nice");
-    nice.args(["-n", "19"]).arg(process::cargo("").get_program()).current_dir(process::root());
-    build_all(nice)
+    let nice = || {
+        let mut nice = process::without_cargo_variables("nice");
+        nice.args(["-n", "19"]).arg(process::cargo("").get_program()).current_dir(process::root());
+        nice
+    };
+    // The library's unit tests take longest. Cargo would build them last, while the other cores are idle.
+    built_by(nice().args(TEST.split(' ')).arg("--lib"))?;
+    build_all(nice())
 }
 
 fn build_all(mut cargo: Command) -> Result<Vec<Program>, String> {

@@ -39,13 +39,25 @@ const LAST: &[&str] = &[
     "cerrojo/",
 ];
 
-pub(crate) fn is_store(program: &str) -> bool {
-    place_among_stores(program).is_some()
+/// A program, and a part of the names of its trials that run while nothing else does. A debug build of the server needs a
+/// core to answer a thousand releases within the limit of a call.
+const ALONE: (&str, &str) = ("cerrojo-cli/serve_store", "a_thousand_waiters");
+
+/// Groups the programs that follow the stores. A group starts when the one before it has ended.
+pub(crate) fn groups(mut programs: Vec<Program>) -> [Vec<Program>; 3] {
+    let (name, trials) = ALONE;
+    let mut alone = Vec::new();
+    if let Some(program) = programs.iter_mut().find(|program| program.name == name) {
+        alone.push(Program { args: vec![trials.to_owned()], ..program.clone() });
+        program.args.push(format!("--skip={trials}"));
+    }
+    let (last, others) =
+        programs.into_iter().partition(|program| place_among_last(&program.name).is_some());
+    [alone, others, last]
 }
 
-/// Whether `cargo xtask test` starts it only when all others have ended.
-pub(crate) fn is_last(program: &str) -> bool {
-    place_among_last(program).is_some()
+pub(crate) fn is_store(program: &str) -> bool {
+    place_among_stores(program).is_some()
 }
 
 fn place_among_last(program: &str) -> Option<usize> {
@@ -91,6 +103,18 @@ fn rank(name: &str) -> (Option<usize>, usize, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_trials_that_run_alone_are_skipped_by_the_other_run() {
+        let programs = [LAST[0], ALONE.0, LONG[1]]
+            .map(|name| Program { name: name.to_owned(), ..Program::default() });
+        let args = |group: Vec<Program>| Vec::from_iter(group.iter().map(|it| it.args.concat()));
+        let skipped = format!("--skip={}", ALONE.1);
+        assert_eq!(
+            groups(programs.into()).map(args),
+            [vec![ALONE.1], vec![&skipped, ""], vec![""]]
+        );
+    }
 
     #[test]
     fn each_program_runs_once_and_the_long_ones_first() {

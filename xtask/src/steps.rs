@@ -28,6 +28,23 @@ impl Steps {
         if self.failed().next().is_some() { self } else { self.step_anyway(what, work) }
     }
 
+    /// Starts a step, does `others` meanwhile, and then awaits it. Its time is that of the wait.
+    pub(crate) fn step_after(
+        &mut self,
+        what: impl Into<String>,
+        work: impl FnOnce() -> Outcome + Send,
+        others: impl FnOnce(&mut Self),
+    ) -> &mut Self {
+        if self.failed().next().is_none() {
+            thread::scope(|scope| {
+                let work = scope.spawn(work);
+                others(self);
+                self.step_anyway(what, || work.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            });
+        }
+        self
+    }
+
     /// Does one step whether or not another has failed, and says how long it took.
     pub(crate) fn step_anyway(
         &mut self,
@@ -113,6 +130,18 @@ mod tests {
     fn work_fails_with_what_is_done_beside_it() {
         assert_eq!(side_by_side(|| Ok(()), || Ok(1)), Ok(((), 1)));
         assert_eq!(side_by_side::<(), _>(|| Err("aside".into()), || Ok(1)), Err("aside".into()));
+    }
+
+    #[test]
+    fn a_step_that_runs_beside_others_fails_after_them() {
+        let (send, receive) = std::sync::mpsc::channel();
+        let mut steps = Steps::default();
+        let work = move || Err(receive.recv().unwrap());
+        steps.step_after("two", work, |steps| {
+            steps.step("one", || send.send("broken".to_owned()).map_err(|error| error.to_string()));
+        });
+        assert!(steps.table().starts_with("one"));
+        assert_eq!(steps.finish(), Err("two: broken".to_owned()));
     }
 
     #[test]

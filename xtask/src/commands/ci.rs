@@ -1,8 +1,10 @@
 //! `cargo xtask ci`
 
+use std::path::Path;
+
 use super::wire;
 use crate::{
-    installs::{self, readme},
+    installs::readme,
     licenses, needs,
     process::{Outcome, cargo, run as run_command},
     steps::{Steps, side_by_side},
@@ -18,12 +20,14 @@ pub(crate) fn run(_: &[String]) -> Outcome {
         .step("README names the test command", || readme::names("cargo xtask test"))
         .step("generated code", wire::is_unchanged_or_up_to_date)
         .step("licenses of dependencies", licenses::are_allowed)
-        .step("clippy, and what the tests need", || {
-            side_by_side(needs::install_all, || clippy(EVERYTHING)).map(drop)
+        .step_after("README: the first command", readme::first_command_in_idle_time, |steps| {
+            steps
+                .step("clippy, and what the tests need", || {
+                    side_by_side(needs::install_all, || clippy(EVERYTHING)).map(drop)
+                })
+                .step("documentation", documentation)
+                .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")));
         })
-        .step("documentation", documentation)
-        .step("README: cargo xtask test", || run_command(&mut cargo("xtask test")))
-        .step("README: the first command", installs::first_command)
         .finish()
 }
 
@@ -36,5 +40,9 @@ pub(super) fn clippy(what: &str) -> Outcome {
 fn documentation() -> Outcome {
     let targets = "--lib --bin xtask --example fenced_write";
     let mut doc = cargo(&format!("doc {EVERYTHING} --no-deps {targets}"));
+    // With the variables that `cargo clippy` sets, our own crates are reused too. With others, they would only be checked again.
+    let driver = Path::new(doc.get_program()).with_file_name("clippy-driver");
+    doc.env("RUSTC_WORKSPACE_WRAPPER", driver);
+    doc.env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
     run_command(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }

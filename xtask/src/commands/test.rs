@@ -23,9 +23,7 @@ pub(crate) fn run(args: &[String]) -> Outcome {
         side_by_side(programs::build_in_idle_time, || Runs::of(&stores, jobs))?;
     let stores_ended = start.elapsed().as_secs();
     others.retain(|program| !schedule::is_store(&program.name));
-    let (last, others): (Vec<_>, Vec<_>) =
-        select(others, &[])?.into_iter().partition(|program| schedule::is_last(&program.name));
-    for programs in [others, last] {
+    for programs in schedule::groups(select(others, &[])?) {
         runs.add(Runs::of(&programs, jobs + schedule::JOBS_FOR_WAITING)?);
     }
     let (outcome, total) = (runs.conclude(), start.elapsed().as_secs());

@@ -13,8 +13,10 @@ pub(crate) fn names(command: &str) -> Outcome {
     ensure(Page::readme()?.line(command)? == command, format!("the README adds to `{command}`"))
 }
 
-pub(super) fn first_command() -> Outcome {
-    let script = format!("cd cerrojo\n{}", Page::readme()?.line("cargo run")?);
+/// Runs it in a clone of the working tree, in the time that other processes leave. Cargo's downloads are shared.
+pub(crate) fn first_command_in_idle_time() -> Outcome {
+    let script =
+        format!("renice -n 19 -p $$ >&2\ncd cerrojo\n{}", Page::readme()?.line("cargo run")?);
     program::prints_its_line(&Site::empty()?.with_clone()?, &script)
 }
 
