@@ -232,8 +232,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// The request has its own identity, and is a waiter of its own in the store's queue. Its lease is bound to no process.
     ///
-    /// One locker must have only one request for an owner id at a time: cancel the earlier one, and await its end. Otherwise the
-    /// clean-up after one may remove the other's grant.
+    /// While it runs, this locker must not ask for, resume or keep another lease of the same owner id. End the earlier call first:
+    /// otherwise the clean-up after one may remove the other's lease.
     ///
     /// # Errors
     ///

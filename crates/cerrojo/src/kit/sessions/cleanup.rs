@@ -60,10 +60,10 @@ pub(super) struct Removal<E> {
 #[derive(Debug)]
 pub(super) enum Command<E> {
     Remove(Removal<E>),
-    /// Cancels this owner's removals, and returns their targets.
-    Cancel(OwnerId, oneshot::Sender<Vec<Target<E>>>),
-    /// None of this owner's removals is due before this instant.
-    Postpone(OwnerId, Instant),
+    /// Cancels this owner's removals, and returns them.
+    Cancel(OwnerId, oneshot::Sender<Vec<Removal<E>>>),
+    /// This owner's removals are now due at this instant.
+    Reschedule(OwnerId, Instant),
 }
 
 /// The entries to remove.
@@ -144,11 +144,11 @@ impl<S: Session> CleanupTask<S> {
             Command::Cancel(owner, answer) => {
                 let cancelled = self.removals.extract_if(.., |it| it.target.owner() == owner);
                 // The caller may have gone.
-                drop(answer.send(cancelled.map(|removal| removal.target).collect()));
+                drop(answer.send(cancelled.collect()));
             }
-            Command::Postpone(owner, until) => {
+            Command::Reschedule(owner, due) => {
                 let owners = self.removals.iter_mut().filter(|it| it.target.owner() == owner);
-                owners.for_each(|removal| removal.due = removal.due.max(until));
+                owners.for_each(|removal| removal.due = due);
             }
         }
     }

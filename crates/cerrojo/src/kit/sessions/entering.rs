@@ -121,14 +121,18 @@ impl<S: SessionStore> Client<S> {
     }
 
     async fn enter(self: &Arc<Self>, live: &SlotOf<S>, request: &Request) -> Result<Entered<S>> {
-        if request.is_owner_shared() {
-            // An earlier request of this owner may have left a removal, which must not take the new entry.
-            live.cancel_removals(request.owner()).await;
-        }
+        // An earlier request of this owner may have left a removal, which must not take the new entry.
+        let cancelled = match request.is_owner_shared() {
+            true => live.cancel_removals(request.owner()).await,
+            false => Vec::new(),
+        };
         // In one round trip.
         let (entered, heartbeat) =
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
-        let Some((entry, position)) = entered? else { return Ok(Entered::Done(Outcome::Refused)) };
+        let Some((entry, position)) = entered? else {
+            live.restore(cancelled, Duration::ZERO);
+            return Ok(Entered::Done(Outcome::Refused));
+        };
         heartbeat?;
         if Box::pin(Self::is_second_entry(live, request, (&entry, position))).await? {
             leave(live, request, entry).await?;

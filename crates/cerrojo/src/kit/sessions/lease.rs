@@ -194,7 +194,10 @@ impl<S: SessionStore> Lease for SessionLease<S> {
             None => return Err(not_held(&self.name)),
         };
         let was_there = has_left || self.client.store.remove(&self.name, self.owner).await?;
-        (self.attached, self.is_alone) = (None, false);
+        if let Some(attached) = self.attached.take() {
+            attached.live.hasten_removals(self.owner);
+        }
+        self.is_alone = false;
         lost_unless(was_there, &self.name)
     }
 

@@ -1,6 +1,7 @@
 //! One open session: its heartbeats and its scheduled removals.
 
 use std::{
+    mem,
     ops::Deref,
     sync::{
         Arc,
@@ -84,13 +85,19 @@ pub(super) struct RemovalGuard<'a, S: Session> {
     target: Option<Target<S::Entry>>,
     /// From the drop until the removal.
     delay: Duration,
-    /// It stands for cancelled removals, which may have been meant for a second entry or a broken one. It cannot be disarmed.
-    replaces_others: bool,
+    /// Earlier removals that its own replaces. They may be meant for a second entry or a broken one, so they return if it is disarmed.
+    cancelled: Vec<Removal<S::Entry>>,
 }
 
 impl<S: Session> RemovalGuard<'_, S> {
     pub(super) fn disarm(mut self) {
-        self.target.take_if(|_| !self.replaces_others);
+        self.target = None;
+    }
+
+    /// Nothing has moved, so the earlier removals return without a delay.
+    pub(super) fn undo(mut self) {
+        self.delay = Duration::ZERO;
+        self.disarm();
     }
 
     /// Removes now. If that fails or is cancelled, the removal is scheduled.
@@ -106,8 +113,9 @@ impl<S: Session> RemovalGuard<'_, S> {
 
 impl<S: Session> Drop for RemovalGuard<'_, S> {
     fn drop(&mut self) {
-        if let Some(target) = self.target.take() {
-            self.live.remove_at(target, Instant::now() + self.delay);
+        match self.target.take() {
+            Some(target) => self.live.remove_at(target, Instant::now() + self.delay),
+            None => self.live.restore(mem::take(&mut self.cancelled), self.delay),
         }
     }
 }
@@ -235,7 +243,7 @@ impl<S: Session> LiveSession<S> {
             live: self,
             target: Some(target),
             delay: Duration::ZERO,
-            replaces_others: false,
+            cancelled: Vec::new(),
         }
     }
 
@@ -245,16 +253,28 @@ impl<S: Session> LiveSession<S> {
     }
 
     /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll. So the caller needs a guard,
-    /// and takes care of the targets that are returned.
-    pub(super) async fn cancel_removals(&self, owner: OwnerId) -> Vec<Target<S::Entry>> {
+    /// and takes care of those that are returned.
+    pub(super) async fn cancel_removals(&self, owner: OwnerId) -> Vec<Removal<S::Entry>> {
         let (answer, cancelled) = oneshot::channel();
         self.send(Command::Cancel(owner, answer));
         cancelled.await.unwrap_or_default()
     }
 
+    /// Schedules cancelled removals again, none of them sooner than after `delay`.
+    pub(super) fn restore(&self, cancelled: Vec<Removal<S::Entry>>, delay: Duration) {
+        for Removal { target, due } in cancelled {
+            self.remove_at(target, due.max(Instant::now() + delay));
+        }
+    }
+
     /// The owner relies on its entry for another TTL, whatever a failed move has scheduled.
     pub(super) fn postpone_removals(&self, owner: OwnerId) {
-        self.send(Command::Postpone(owner, Instant::now() + self.session.ttl().get()));
+        self.send(Command::Reschedule(owner, Instant::now() + self.session.ttl().get()));
+    }
+
+    /// The owner relies on no entry any more.
+    pub(super) fn hasten_removals(&self, owner: OwnerId) {
+        self.send(Command::Reschedule(owner, Instant::now()));
     }
 
     fn send(&self, command: Command<S::Entry>) {
@@ -267,7 +287,7 @@ impl<S: Session> LiveSession<S> {
     pub(super) async fn move_guard(&self, name: &LockName, owner: OwnerId) -> RemovalGuard<'_, S> {
         let mut guard = self.removal_guard(Target::AllOf(owner, name.clone()));
         guard.delay = self.session.ttl().get();
-        guard.replaces_others = !self.cancel_removals(owner).await.is_empty();
+        guard.cancelled = self.cancel_removals(owner).await;
         guard
     }
 

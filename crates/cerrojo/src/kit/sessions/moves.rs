@@ -120,7 +120,7 @@ impl<S: SessionStore> Client<S> {
                 continue;
             };
             let Some(held) = held else {
-                guard.disarm();
+                guard.undo();
                 return Err(not_held(name));
             };
             let live = match which_ends_later(&held, &*own.session).await? {

@@ -331,7 +331,7 @@ pub(super) async fn make_way<S: Session>(
         return Ok(());
     }
     let cancelled = live.cancel_removals(request.owner()).await;
-    let may_have_another = cancelled.iter().any(|target| matches!(target, Target::AllOf(..)));
+    let may_have_another = cancelled.iter().any(|it| matches!(it.target, Target::AllOf(..)));
     if may_have_another && live.session.look(entry).await? == Position::Gone {
         live.session.withdraw(request.name(), request.owner()).await?;
     }

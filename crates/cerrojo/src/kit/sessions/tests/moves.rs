@@ -214,14 +214,17 @@ async fn a_resume_that_is_dropped_leaves_a_slower_one_its_validity() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_lock_ends_although_its_owner_has_tried_to_resume_it() {
+async fn a_broken_lock_ends_although_its_owner_keeps_trying_to_resume_it() {
     let script = Script::default();
     let locks = shared(&script);
     let mut busy = [granted(&locks, "b", secs(6)).await];
     let owner = granted(&locks, "a", secs(6)).await.owner();
     script.break_all();
-    assert_eq!(locks.resume(&name("a"), owner, secs(6)).await.unwrap_err().kind(), ErrorKind::Lost);
-    keep(&mut busy, Duration::from_secs(8)).await;
+    for _ in 0..4 {
+        let resumed = locks.resume(&name("a"), owner, secs(6)).await;
+        assert_eq!(resumed.unwrap_err().kind(), ErrorKind::Lost);
+        keep(&mut busy, Duration::from_secs(2)).await;
+    }
     assert!(!script.has("a"));
 }
 

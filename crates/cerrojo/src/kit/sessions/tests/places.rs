@@ -104,16 +104,16 @@ async fn an_owner_that_takes_its_place_back_removes_the_entry_of_a_lost_answer()
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_entry_of_a_lost_answer_outlasts_a_resumed_lock_by_one_ttl_at_most() {
+async fn the_entry_of_a_lost_answer_goes_with_the_release_of_a_resumed_lock() {
     let script = Script::default();
     let (here, elsewhere) = (shared(&script), shared(&script));
-    let mut busy = [granted(&here, "b", secs(30)).await];
+    let _busy = granted(&here, "b", secs(30)).await;
     let (mut held, request) = with_two_entries(&script, (&here, &elsewhere), secs(30)).await;
     held.release().await.unwrap();
     let mut kept = [here.resume(request.name(), request.owner(), secs(30)).await.unwrap()];
     pass_with(&mut kept, Duration::from_secs(60)).await;
     kept[0].release().await.unwrap();
-    pass_with(&mut busy, Duration::from_secs(35)).await;
+    pass(MOMENT).await;
     assert!(!script.has("a"));
 }
 
@@ -168,5 +168,24 @@ async fn the_retries_of_an_outage_leave_one_withdrawal() {
     }
     script.fail(false);
     locks.withdraw(request.name(), request.owner()).await;
+    assert_eq!(script.withdrawals(), 1);
+}
+
+/// The entry of the first try may still arrive.
+#[tokio::test(start_paused = true)]
+async fn a_refused_try_leaves_the_withdrawal_of_an_earlier_one() {
+    let script = Script::default();
+    script.try_without_entry();
+    let locks = shared(&script);
+    let _held = granted(&locks, "a", secs(30)).await;
+    let mut request = Request::new(name("a"), secs(30)).with_wait(Wait::No);
+    request.share_owner(true);
+    script.fail(true);
+    ask(&locks, &request).await.unwrap_err();
+    locks.withdraw(request.name(), request.owner()).await;
+    pass(Duration::from_secs(1)).await;
+    script.fail(false);
+    assert!(ask(&locks, &request).await.unwrap().is_none());
+    pass(Duration::from_secs(5)).await;
     assert_eq!(script.withdrawals(), 1);
 }
