@@ -31,6 +31,7 @@ const BOTH: &[Needed] = &[Program("redis-server"), Program("nginx")];
 /// The first test of a language builds its example, and the last one removes it.
 type Built = (&'static Language, Arc<OnceLock<Example>>);
 
+#[allow(clippy::print_stderr, reason = "says what is left out")]
 pub(crate) fn trials() -> Vec<Trial> {
     let all: Vec<Built> = LANGUAGES.iter().map(|language| (language, Arc::default())).collect();
     let (shell, renewing) = all.split_at(1);
