@@ -2,11 +2,12 @@
 
 use super::{
     super::super::{
+        capability::Capability,
         harness::Harness,
         site::{Site, job},
-        verdict::{Verdict, check},
+        verdict::{Failure, Verdict, check},
     },
-    Clients,
+    Clients, Waiting,
 };
 use crate::{
     Break, ErrorKind, OwnerId,
@@ -20,10 +21,18 @@ pub(crate) async fn shares_after_a_downgrade_admit_readers_and_no_writer<H: Harn
     let clients = Clients::of(site).await?;
     let before = clients.take(Exclusive).await?;
     let guard = clients.queue(Exclusive, 1).await?;
-    let (reader, writer) = (clients.queue(Shared, 2).await?, clients.queue(Exclusive, 3).await?);
+    // Where waiters are not served in order, that writer could enter first. So it comes later.
+    let early = match clients.site.can().has(Capability::Fifo) {
+        true => Some(reader_and_writer(&clients, 2).await?),
+        false => None,
+    };
     before.release().await?;
     // It was handed over just now.
     let mut guard = guard.enters().await?;
+    let (reader, writer) = match early {
+        Some(waiting) => waiting,
+        None => reader_and_writer(&clients, 1).await?,
+    };
     guard.downgrade().await?;
     guard.downgrade().await?;
     check!(guard.share() == Shared, "the guard has `{}`", guard.share());
@@ -31,6 +40,13 @@ pub(crate) async fn shares_after_a_downgrade_admit_readers_and_no_writer<H: Harn
     writer.still_waits("a writer entered beside the downgraded hold").await?;
     guard.release().await?;
     Ok(writer.enters().await?.release().await?)
+}
+
+async fn reader_and_writer<H: Harness>(
+    clients: &Clients<H>,
+    place: usize,
+) -> Result<(Waiting<H>, Waiting<H>), Failure> {
+    Ok((clients.queue(Shared, place).await?, clients.queue(Exclusive, place + 1).await?))
 }
 
 // Proves: downgrade
