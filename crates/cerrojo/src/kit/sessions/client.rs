@@ -113,15 +113,12 @@ impl<S: SessionStore> Client<S> {
         error.kind() == ErrorKind::Unavailable && self.store.has_few_sessions()
     }
 
-    /// The session in which the owner may have an entry already. `None`: it has none.
+    /// The session in which the owner may have an entry already, whose removal is still scheduled. `None`: it has none.
     pub(super) async fn earlier_session(&self, request: &Request) -> Result<Option<SlotOf<S>>> {
         let Uncertain { sessions, has_moved } = self.take_uncertain(request.owner());
         if let [live] = &sessions[..]
             && !has_moved
         {
-            let guard = live.removal_guard(all_of(request));
-            live.cancel_removals(request.owner()).await;
-            guard.disarm();
             return Ok(Some(self.slot(live, request)));
         }
         self.clear(&sessions, request).await.map(|()| None)

@@ -73,15 +73,16 @@ impl<S: SessionStore> Client<S> {
 
     async fn join(self: &Arc<Self>, request: &Request) -> Result<(SlotOf<S>, Entered<S>)> {
         if let Some(earlier) = Box::pin(self.earlier_session(request)).await? {
-            return self.enter_in(earlier, request).await;
+            return self.enter_in(earlier, request, true).await;
         }
+        let is_shared = request.is_owner_shared();
         let is_long = request.ttl().get() > WAITER_TTL;
         if !(is_long && request.is_waiting() && self.store.tries_without_entry()) {
-            return self.enter_in(self.own_session(request).await?, request).await;
+            return self.enter_in(self.own_session(request).await?, request, is_shared).await;
         }
         if !self.contention.is_likely(request.name()) {
             let once = request.clone().with_wait(Wait::No);
-            match self.enter_in(self.own_session(request).await?, &once).await? {
+            match self.enter_in(self.own_session(request).await?, &once, is_shared).await? {
                 (_, Entered::Done(Outcome::Refused)) => {}
                 joined => return Ok(joined),
             }
@@ -91,7 +92,7 @@ impl<S: SessionStore> Client<S> {
             Some(short) => short,
             None => self.own_session(request).await?,
         };
-        let joined = self.enter_in(slot, request).await?;
+        let joined = self.enter_in(slot, request, is_shared).await?;
         self.contention.set(request.name(), matches!(joined.1, Entered::Behind(_)));
         Ok(joined)
     }
@@ -111,26 +112,34 @@ impl<S: SessionStore> Client<S> {
         Some(self.slot(&short, request))
     }
 
+    /// `may_have_asked`: an earlier request of this owner may have left a removal, which must not take the new entry.
     async fn enter_in(
         self: &Arc<Self>,
         slot: SlotOf<S>,
         request: &Request,
+        may_have_asked: bool,
     ) -> Result<(SlotOf<S>, Entered<S>)> {
-        let entered = self.in_session(&slot, request, Box::pin(self.enter(&slot, request))).await?;
+        let entering = Box::pin(self.enter(&slot, request, may_have_asked));
+        let entered = self.in_session(&slot, request, entering).await?;
         Ok((slot, entered.unwrap_or(Entered::Done(Outcome::Gone))))
     }
 
-    async fn enter(self: &Arc<Self>, live: &SlotOf<S>, request: &Request) -> Result<Entered<S>> {
-        // An earlier request of this owner may have left a removal, which must not take the new entry.
-        let cancelled = match request.is_owner_shared() {
-            true => live.cancel_removals(request.owner()).await,
-            false => Vec::new(),
-        };
+    async fn enter(
+        self: &Arc<Self>,
+        live: &SlotOf<S>,
+        request: &Request,
+        may_have_asked: bool,
+    ) -> Result<Entered<S>> {
+        let has_cancelled =
+            may_have_asked && !live.cancel_removals(request.owner()).await.is_empty();
         // In one round trip.
         let (entered, heartbeat) =
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
         let Some((entry, position)) = entered? else {
-            live.restore(cancelled, Duration::ZERO);
+            if has_cancelled {
+                // The earlier request may still arrive.
+                live.session.withdraw(request.name(), request.owner()).await?;
+            }
             return Ok(Entered::Done(Outcome::Refused));
         };
         heartbeat?;

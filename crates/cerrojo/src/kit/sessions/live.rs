@@ -94,9 +94,10 @@ impl<S: Session> RemovalGuard<'_, S> {
         self.target = None;
     }
 
-    /// Nothing has moved, so the earlier removals return without a delay.
+    /// Nothing has moved, so a dropped lease ends on time. A withdrawal is still delayed: a keeper may have renewed meanwhile.
     pub(super) fn undo(mut self) {
-        self.delay = Duration::ZERO;
+        let entries = self.cancelled.extract_if(.., |it| matches!(it.target, Target::Entry(..)));
+        self.live.restore(entries.collect(), Duration::ZERO);
         self.disarm();
     }
 
@@ -261,7 +262,7 @@ impl<S: Session> LiveSession<S> {
     }
 
     /// Schedules cancelled removals again, none of them sooner than after `delay`.
-    pub(super) fn restore(&self, cancelled: Vec<Removal<S::Entry>>, delay: Duration) {
+    fn restore(&self, cancelled: Vec<Removal<S::Entry>>, delay: Duration) {
         for Removal { target, due } in cancelled {
             self.remove_at(target, due.max(Instant::now() + delay));
         }

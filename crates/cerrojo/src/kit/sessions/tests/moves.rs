@@ -228,6 +228,24 @@ async fn a_broken_lock_ends_although_its_owner_keeps_trying_to_resume_it() {
     assert!(!script.has("a"));
 }
 
+/// The keeper renews and the lock is broken while the resume reads it.
+#[tokio::test(start_paused = true)]
+async fn a_resume_that_finds_a_broken_lock_leaves_the_keeper_its_validity() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let mut busy = [granted(&locks, "b", secs(6)).await];
+    let (mut kept, lock) = (granted(&locks, "a", secs(6)).await, name("a"));
+    assert!(locks.resume(&lock, kept.owner(), secs(6)).now_or_never().is_none());
+    let mut resuming = Box::pin(locks.resume(&lock, kept.owner(), secs(6)));
+    assert!(resuming.as_mut().now_or_never().is_none());
+    pass(Duration::from_secs(4)).await;
+    kept.renew().await.unwrap();
+    script.break_all();
+    assert_eq!(resuming.await.unwrap_err().kind(), ErrorKind::Lost);
+    keep(&mut busy, Duration::from_secs(4)).await;
+    assert!(script.has("a"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lost_lease_releases_nothing_that_was_renewed_since() {
     let script = Script::default();

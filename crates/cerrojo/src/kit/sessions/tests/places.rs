@@ -173,19 +173,22 @@ async fn the_retries_of_an_outage_leave_one_withdrawal() {
 
 /// The entry of the first try may still arrive.
 #[tokio::test(start_paused = true)]
-async fn a_refused_try_leaves_the_withdrawal_of_an_earlier_one() {
-    let script = Script::default();
-    script.try_without_entry();
-    let locks = shared(&script);
-    let _held = granted(&locks, "a", secs(30)).await;
-    let mut request = Request::new(name("a"), secs(30)).with_wait(Wait::No);
-    request.share_owner(true);
-    script.fail(true);
-    ask(&locks, &request).await.unwrap_err();
-    locks.withdraw(request.name(), request.owner()).await;
-    pass(Duration::from_secs(1)).await;
-    script.fail(false);
-    assert!(ask(&locks, &request).await.unwrap().is_none());
-    pass(Duration::from_secs(5)).await;
-    assert_eq!(script.withdrawals(), 1);
+async fn a_refused_try_withdraws_an_earlier_one() {
+    for is_shared in [false, true] {
+        let script = Script::default();
+        script.try_without_entry();
+        let locks = shared(&script);
+        let _held = granted(&locks, "a", secs(30)).await;
+        let mut request = Request::new(name("a"), secs(30)).with_wait(Wait::No);
+        script.fail(true);
+        ask(&locks, &request).await.unwrap_err();
+        if is_shared {
+            request.share_owner(true);
+            locks.withdraw(request.name(), request.owner()).await;
+        }
+        pass(Duration::from_secs(1)).await;
+        script.fail(false);
+        assert!(ask(&locks, &request).await.unwrap().is_none());
+        assert_eq!(script.withdrawals(), 1);
+    }
 }
