@@ -253,7 +253,7 @@ impl Running {
         fs::read_to_string(self.output.path().join(stream)).unwrap()
     }
 
-    fn pid(&self) -> Pid {
+    pub(crate) fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }
 }

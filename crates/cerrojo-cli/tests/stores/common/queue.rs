@@ -1,8 +1,12 @@
 //! Waiters: those that are gone, and what an operator sees of the others. They need only a world, so Redlock and `local` run them too.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs::File,
+    path::Path,
+    time::{Duration, Instant},
+};
 
-use rustix::process::Signal;
+use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
 
 use super::Trials;
@@ -39,6 +43,21 @@ fn waiter(world: &World, (label, place): (&str, usize), options: &[&str]) -> Run
     running
 }
 
+/// Inside a transaction of `local`, it would block all others. So nobody gets that store's turn until it stands still.
+fn freeze(world: &World, waiter: &Running) {
+    let folder = world.store().strip_prefix("local:");
+    let turn = folder.map(|folder| File::open(Path::new(folder).join("turn")).unwrap());
+    if let Some(turn) = &turn {
+        turn.lock().unwrap();
+    }
+    waiter.signal(Signal::STOP);
+    waitid(WaitId::Pid(waiter.pid()), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT).unwrap();
+    // A child that another test is starting may have a copy of the descriptor.
+    if let Some(turn) = turn {
+        turn.unlock().unwrap();
+    }
+}
+
 pub(crate) fn dead_waiters_leave(world: &World) {
     let _readers =
         ["killed", "stopped"].map(|name| world.enter(name, &[name, "-s", "--ttl", "10m"]));
@@ -47,8 +66,8 @@ pub(crate) fn dead_waiters_leave(world: &World) {
     let _holder = world.enter("busy", &["busy", "--ttl", "10m"]);
     let (late, _next) =
         (waiter(world, ("late", 1), &["busy"]), waiter(world, ("next", 2), &["busy"]));
-    late.signal(Signal::STOP);
-    stopped.signal(Signal::STOP);
+    freeze(world, &late);
+    freeze(world, &stopped);
     let since = Instant::now();
     let readers =
         ["killed", "stopped"].map(|name| world.start_script(&[name, "-s", "-w", WAIT], "true"));
