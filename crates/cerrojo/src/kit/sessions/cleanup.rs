@@ -1,6 +1,7 @@
 //! The task that removes a session's leftover entries, and closes the session.
 
 use std::{
+    collections::HashMap,
     mem,
     sync::{
         Arc,
@@ -64,6 +65,10 @@ pub(super) enum Command<E> {
     Cancel(OwnerId, oneshot::Sender<Vec<Removal<E>>>),
     /// This owner's removals are now due at this instant.
     Reschedule(OwnerId, Instant),
+    /// None of this owner's removals is sent from the answer until the move has ended.
+    BeginMove(OwnerId, oneshot::Sender<()>),
+    /// Follows each `BeginMove`.
+    EndMove(OwnerId),
 }
 
 /// The entries to remove.
@@ -100,6 +105,8 @@ pub(super) struct CleanupTask<S: Session> {
     pub(super) heartbeat: Arc<LastHeartbeat>,
     pub(super) received: mpsc::UnboundedReceiver<Command<S::Entry>>,
     pub(super) removals: Vec<Removal<S::Entry>>,
+    /// How many moves into this session are under way, for each owner that has one.
+    pub(super) moves: HashMap<OwnerId, usize>,
     pub(super) backoff: Backoff,
 }
 
@@ -125,7 +132,9 @@ impl<S: Session> CleanupTask<S> {
             if Instant::now() >= silent && self.heartbeat.give_up(last) {
                 return;
             }
-            let due = self.removals.iter().map(|removal| removal.due).min().unwrap_or(silent);
+            let allowed =
+                self.removals.iter().filter(|it| !self.moves.contains_key(&it.target.owner()));
+            let due = allowed.map(|removal| removal.due).min().unwrap_or(silent);
             tokio::select! {
                 // Commands go before removals that are due.
                 biased;
@@ -150,6 +159,16 @@ impl<S: Session> CleanupTask<S> {
                 let owners = self.removals.iter_mut().filter(|it| it.target.owner() == owner);
                 owners.for_each(|removal| removal.due = due);
             }
+            Command::BeginMove(owner, answer) => {
+                *self.moves.entry(owner).or_default() += 1;
+                // The caller may have gone.
+                let _ = answer.send(());
+            }
+            Command::EndMove(owner) => {
+                if let Some(count @ 2..) = self.moves.remove(&owner) {
+                    self.moves.insert(owner, count - 1);
+                }
+            }
         }
     }
 
@@ -158,7 +177,9 @@ impl<S: Session> CleanupTask<S> {
     async fn remove_due(&mut self) {
         let (now, session, mut may_withdraw) = (Instant::now(), &*self.session, true);
         let is_next = |Removal { target, due }: &mut Removal<_>| {
-            *due <= now && (matches!(target, Target::Entry(..)) || mem::take(&mut may_withdraw))
+            *due <= now
+                && !self.moves.contains_key(&target.owner())
+                && (matches!(target, Target::Entry(..)) || mem::take(&mut may_withdraw))
         };
         let due = self.removals.extract_if(.., is_next).take(REMOVALS_MAX);
         let tries = due.map(|Removal { target, .. }| async move {

@@ -1,7 +1,7 @@
 //! One open session: its heartbeats and its scheduled removals.
 
 use std::{
-    mem,
+    collections::HashMap,
     ops::Deref,
     sync::{
         Arc,
@@ -83,22 +83,11 @@ pub(super) fn shared(error: Arc<Error>) -> Error {
 pub(super) struct RemovalGuard<'a, S: Session> {
     live: &'a LiveSession<S>,
     target: Option<Target<S::Entry>>,
-    /// From the drop until the removal.
-    delay: Duration,
-    /// Earlier removals that its own replaces. They may be meant for a second entry or a broken one, so they return if it is disarmed.
-    cancelled: Vec<Removal<S::Entry>>,
 }
 
 impl<S: Session> RemovalGuard<'_, S> {
     pub(super) fn disarm(mut self) {
         self.target = None;
-    }
-
-    /// Nothing has moved, so a dropped lease ends on time. A withdrawal is still delayed: a keeper may have renewed meanwhile.
-    pub(super) fn undo(mut self) {
-        let entries = self.cancelled.extract_if(.., |it| matches!(it.target, Target::Entry(..)));
-        self.live.restore(entries.collect(), Duration::ZERO);
-        self.disarm();
     }
 
     /// Removes now. If that fails or is cancelled, the removal is scheduled.
@@ -114,10 +103,44 @@ impl<S: Session> RemovalGuard<'_, S> {
 
 impl<S: Session> Drop for RemovalGuard<'_, S> {
     fn drop(&mut self) {
-        match self.target.take() {
-            Some(target) => self.live.remove_at(target, Instant::now() + self.delay),
-            None => self.live.restore(mem::take(&mut self.cancelled), self.delay),
+        if let Some(target) = self.target.take() {
+            self.live.remove_at(target, Instant::now());
         }
+    }
+}
+
+/// Suspends an owner's removals while its entry moves into a session, which may live long.
+///
+/// If it is dropped, the outcome is unknown. Then a withdrawal after one TTL replaces those removals.
+#[derive(Debug)]
+pub(super) struct MoveGuard<'a, S: Session> {
+    live: &'a LiveSession<S>,
+    owner: OwnerId,
+    /// `None` once the outcome is known.
+    name: Option<LockName>,
+}
+
+impl<S: Session> MoveGuard<'_, S> {
+    /// The owner may rely on its entry for a TTL. Its removals are kept: they may be meant for a second entry.
+    pub(super) fn disarm(mut self) {
+        self.name = None;
+        self.live.postpone_removals(self.owner);
+    }
+
+    /// Nothing has moved, so the removals keep their times.
+    pub(super) fn undo(mut self) {
+        self.name = None;
+    }
+}
+
+impl<S: Session> Drop for MoveGuard<'_, S> {
+    fn drop(&mut self) {
+        let (live, owner) = (self.live, self.owner);
+        if let Some(name) = self.name.take() {
+            live.send(Command::Cancel(owner, oneshot::channel().0));
+            live.remove_at(Target::AllOf(owner, name), Instant::now() + live.session.ttl().get());
+        }
+        live.send(Command::EndMove(owner));
     }
 }
 
@@ -137,6 +160,7 @@ impl<S: Session> LiveSession<S> {
             heartbeat: Arc::clone(&heartbeat),
             received,
             removals: Vec::new(),
+            moves: HashMap::new(),
             backoff: Backoff::default(),
         };
         // The guards also fire when the runtime ends.
@@ -240,12 +264,7 @@ impl<S: Session> LiveSession<S> {
 
     /// A guard whose removal is due at once.
     pub(super) fn removal_guard(&self, target: Target<S::Entry>) -> RemovalGuard<'_, S> {
-        RemovalGuard {
-            live: self,
-            target: Some(target),
-            delay: Duration::ZERO,
-            cancelled: Vec::new(),
-        }
+        RemovalGuard { live: self, target: Some(target) }
     }
 
     /// Schedules a removal.
@@ -259,13 +278,6 @@ impl<S: Session> LiveSession<S> {
         let (answer, cancelled) = oneshot::channel();
         self.send(Command::Cancel(owner, answer));
         cancelled.await.unwrap_or_default()
-    }
-
-    /// Schedules cancelled removals again, none of them sooner than after `delay`.
-    fn restore(&self, cancelled: Vec<Removal<S::Entry>>, delay: Duration) {
-        for Removal { target, due } in cancelled {
-            self.remove_at(target, due.max(Instant::now() + delay));
-        }
     }
 
     /// The owner relies on its entry for another TTL, whatever a failed move has scheduled.
@@ -283,12 +295,12 @@ impl<S: Session> LiveSession<S> {
         drop(self.commands.send(command));
     }
 
-    /// For a move into this session, which may live long: unless the guard is disarmed, the entry is removed a TTL
-    /// after its drop. It replaces the owner's earlier removals.
-    pub(super) async fn move_guard(&self, name: &LockName, owner: OwnerId) -> RemovalGuard<'_, S> {
-        let mut guard = self.removal_guard(Target::AllOf(owner, name.clone()));
-        guard.delay = self.session.ttl().get();
-        guard.cancelled = self.cancel_removals(owner).await;
+    /// Ready when no removal of this owner is under way.
+    pub(super) async fn move_guard(&self, name: &LockName, owner: OwnerId) -> MoveGuard<'_, S> {
+        let (answer, suspended) = oneshot::channel();
+        self.send(Command::BeginMove(owner, answer));
+        let guard = MoveGuard { live: self, owner, name: Some(name.clone()) };
+        drop(suspended.await);
         guard
     }
 

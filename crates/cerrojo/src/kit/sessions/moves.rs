@@ -148,7 +148,6 @@ impl<S: SessionStore> Client<S> {
         let guard = live.move_guard(name, owner).await;
         let taken = live.unless_ended(take(live, &mut entry).await)?.flatten();
         guard.disarm();
-        live.postpone_removals(owner);
         Ok(taken.map(|heartbeat| self.lease(live, (name, owner), entry, heartbeat)))
     }
 

@@ -201,7 +201,7 @@ async fn a_resume_that_is_dropped_leaves_a_slower_one_its_validity() {
     let [mut dropped, mut slower] =
         [(); 2].map(|()| Box::pin(locks.resume(&lock, owner, secs(300))));
     assert!(dropped.as_mut().now_or_never().is_none());
-    // Up to its last cancellation.
+    // Up to the start of its last move.
     for _ in 0..3 {
         assert!(slower.as_mut().now_or_never().is_none());
         pass(Duration::from_millis(1)).await;
@@ -215,17 +215,22 @@ async fn a_resume_that_is_dropped_leaves_a_slower_one_its_validity() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_lock_ends_although_its_owner_keeps_trying_to_resume_it() {
-    let script = Script::default();
-    let locks = shared(&script);
-    let mut busy = [granted(&locks, "b", secs(6)).await];
-    let owner = granted(&locks, "a", secs(6)).await.owner();
-    script.break_all();
-    for _ in 0..4 {
-        let resumed = locks.resume(&name("a"), owner, secs(6)).await;
-        assert_eq!(resumed.unwrap_err().kind(), ErrorKind::Lost);
-        keep(&mut busy, Duration::from_secs(2)).await;
+    for drops_a_resume_before in [false, true] {
+        let script = Script::default();
+        let locks = shared(&script);
+        let mut busy = [granted(&locks, "b", secs(6)).await];
+        let owner = granted(&locks, "a", secs(6)).await.owner();
+        if drops_a_resume_before {
+            assert!(locks.resume(&name("a"), owner, secs(6)).now_or_never().is_none());
+        }
+        script.break_all();
+        for _ in 0..4 {
+            let resumed = locks.resume(&name("a"), owner, secs(6)).await;
+            assert_eq!(resumed.unwrap_err().kind(), ErrorKind::Lost);
+            keep(&mut busy, Duration::from_secs(2)).await;
+        }
+        assert!(!script.has("a"));
     }
-    assert!(!script.has("a"));
 }
 
 /// The keeper renews and the lock is broken while the resume reads it.
