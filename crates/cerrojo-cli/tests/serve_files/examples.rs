@@ -39,7 +39,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let some = rounds(all.split_at(2).0, &all);
     if some.len() < all.len() {
         eprintln!(
-            "left to `cargo xtask long server`: most faults of the examples that are compiled"
+            "left to `cargo xtask long server`: about half of the faults of the compiled examples"
         );
     }
     let lint = |built: &Built| {
