@@ -232,8 +232,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// The request has its own identity, and is a waiter of its own in the store's queue. Its lease is bound to no process.
     ///
-    /// An owner id belongs to one lock. While this runs, no locker on the same backend may ask for, resume or keep another lease of
-    /// that id. End the earlier call first: otherwise the clean-up after one may remove the other's lease.
+    /// While it runs, no locker on the same backend may ask for, resume or keep another lease of the same owner id.
+    /// End the earlier call first: otherwise the clean-up after one may remove the other's lease.
     ///
     /// # Errors
     ///

@@ -18,6 +18,7 @@ use crate::{
     ErrorKind, LockName, OwnerId, Result,
     clock::{self, Instant},
     runtime::backoff::{Backoff, Pauses},
+    spi::Request,
 };
 
 /// The pause between attempts to remove an entry.
@@ -57,39 +58,56 @@ pub(super) struct Removal<E> {
     pub(super) due: Instant,
 }
 
+/// An owner's entries for one lock. A client that uses one id for two locks must not cancel the removals of the other.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Claim {
+    owner: OwnerId,
+    name: LockName,
+}
+
+impl Claim {
+    pub(super) fn new(name: &LockName, owner: OwnerId) -> Self {
+        Self { owner, name: name.clone() }
+    }
+
+    pub(super) fn of(request: &Request) -> Self {
+        Self::new(request.name(), request.owner())
+    }
+}
+
 /// A message to the clean-up task.
 #[derive(Debug)]
 pub(super) enum Command<E> {
     Remove(Removal<E>),
-    /// Cancels this owner's removals, and returns them.
-    Cancel(OwnerId, oneshot::Sender<Vec<Removal<E>>>),
-    /// This owner's removals are now due at this instant.
-    Reschedule(OwnerId, Instant),
-    /// None of this owner's removals is sent from the answer until the move has ended.
-    BeginMove(OwnerId, oneshot::Sender<()>),
+    /// Cancels this claim's removals, and returns them.
+    Cancel(Claim, oneshot::Sender<Vec<Removal<E>>>),
+    /// This claim's removals are now due at this instant.
+    Reschedule(Claim, Instant),
+    /// None of this claim's removals is sent from the answer until the move has ended.
+    BeginMove(Claim, oneshot::Sender<()>),
     /// Follows each `BeginMove`.
-    EndMove(OwnerId),
+    EndMove(Claim),
 }
 
 /// The entries to remove.
 #[derive(Debug)]
 pub(super) enum Target<E> {
     /// This entry of the owner's.
-    Entry(OwnerId, E),
+    Entry(Claim, E),
     /// All entries that the owner has, or may still get.
-    AllOf(OwnerId, LockName),
+    AllOf(Claim),
 }
 
 impl<E> Target<E> {
-    fn owner(&self) -> OwnerId {
-        let (Self::Entry(owner, _) | Self::AllOf(owner, _)) = self;
-        *owner
+    fn claim(&self) -> &Claim {
+        let (Self::Entry(claim, _) | Self::AllOf(claim)) = self;
+        claim
     }
 
     pub(super) async fn remove_from<S: Session<Entry = E>>(&self, session: &S) -> Result<bool> {
         match self {
             Self::Entry(_, entry) => session.leave(entry).await,
-            Self::AllOf(owner, name) => session.withdraw(name, *owner).await,
+            Self::AllOf(Claim { owner, name }) => session.withdraw(name, *owner).await,
         }
     }
 }
@@ -105,8 +123,8 @@ pub(super) struct CleanupTask<S: Session> {
     pub(super) heartbeat: Arc<LastHeartbeat>,
     pub(super) received: mpsc::UnboundedReceiver<Command<S::Entry>>,
     pub(super) removals: Vec<Removal<S::Entry>>,
-    /// How many moves into this session are under way, for each owner that has one.
-    pub(super) moves: HashMap<OwnerId, usize>,
+    /// How many moves into this session are under way, for each claim that has one.
+    pub(super) moves: HashMap<Claim, usize>,
     pub(super) backoff: Backoff,
 }
 
@@ -133,7 +151,7 @@ impl<S: Session> CleanupTask<S> {
                 return;
             }
             let allowed =
-                self.removals.iter().filter(|it| !self.moves.contains_key(&it.target.owner()));
+                self.removals.iter().filter(|it| !self.moves.contains_key(it.target.claim()));
             let due = allowed.map(|removal| removal.due).min().unwrap_or(silent);
             tokio::select! {
                 // Commands go before removals that are due.
@@ -150,23 +168,23 @@ impl<S: Session> CleanupTask<S> {
     fn apply(&mut self, command: Command<S::Entry>) {
         match command {
             Command::Remove(removal) => self.removals.push(removal),
-            Command::Cancel(owner, answer) => {
-                let cancelled = self.removals.extract_if(.., |it| it.target.owner() == owner);
+            Command::Cancel(claim, answer) => {
+                let cancelled = self.removals.extract_if(.., |it| *it.target.claim() == claim);
                 // The caller may have gone.
                 drop(answer.send(cancelled.collect()));
             }
-            Command::Reschedule(owner, due) => {
-                let owners = self.removals.iter_mut().filter(|it| it.target.owner() == owner);
-                owners.for_each(|removal| removal.due = due);
+            Command::Reschedule(claim, due) => {
+                let own = self.removals.iter_mut().filter(|it| *it.target.claim() == claim);
+                own.for_each(|removal| removal.due = due);
             }
-            Command::BeginMove(owner, answer) => {
-                *self.moves.entry(owner).or_default() += 1;
+            Command::BeginMove(claim, answer) => {
+                *self.moves.entry(claim).or_default() += 1;
                 // The caller may have gone.
                 let _ = answer.send(());
             }
-            Command::EndMove(owner) => {
-                if let Some(count @ 2..) = self.moves.remove(&owner) {
-                    self.moves.insert(owner, count - 1);
+            Command::EndMove(claim) => {
+                if let Some(count @ 2..) = self.moves.remove(&claim) {
+                    self.moves.insert(claim, count - 1);
                 }
             }
         }
@@ -178,7 +196,7 @@ impl<S: Session> CleanupTask<S> {
         let (now, session, mut may_withdraw) = (Instant::now(), &*self.session, true);
         let is_next = |Removal { target, due }: &mut Removal<_>| {
             *due <= now
-                && !self.moves.contains_key(&target.owner())
+                && !self.moves.contains_key(target.claim())
                 && (matches!(target, Target::Entry(..)) || mem::take(&mut may_withdraw))
         };
         let due = self.removals.extract_if(.., is_next).take(REMOVALS_MAX);

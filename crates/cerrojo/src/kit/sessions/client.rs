@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     Session, SessionStore,
-    cleanup::Target,
+    cleanup::{Claim, Target},
     contention::Contention,
     live::{LiveSession, Reservation},
     pool::{self, Pool, Sharing},
@@ -197,13 +197,13 @@ pub(super) async fn remove_all<S: Session>(
     name: &LockName,
     owner: OwnerId,
 ) -> Result<bool> {
-    let guard = live.removal_guard(Target::AllOf(owner, name.clone()));
-    live.cancel_removals(owner).await;
+    let guard = live.removal_guard(Target::AllOf(Claim::new(name, owner)));
+    live.cancel_removals(Claim::new(name, owner)).await;
     guard.remove().await
 }
 
 pub(super) fn all_of<E>(request: &Request) -> Target<E> {
-    Target::AllOf(request.owner(), request.name().clone())
+    Target::AllOf(Claim::of(request))
 }
 
 pub(super) fn ended_too_soon(name: &LockName) -> Error {

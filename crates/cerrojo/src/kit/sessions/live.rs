@@ -15,11 +15,11 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::{
     Session, WEIGHT_MAX,
-    cleanup::{CleanupTask, Command, LastHeartbeat, Removal, Target, is_done},
+    cleanup::{Claim, CleanupTask, Command, LastHeartbeat, Removal, Target, is_done},
     runtime::{self, SessionRuntime},
 };
 use crate::{
-    Error, ErrorKind, LockName, OwnerId, Result,
+    Error, ErrorKind, Result,
     clock::{self, Instant},
     runtime::{backoff::Backoff, rng},
 };
@@ -115,32 +115,27 @@ impl<S: Session> Drop for RemovalGuard<'_, S> {
 #[derive(Debug)]
 pub(super) struct MoveGuard<'a, S: Session> {
     live: &'a LiveSession<S>,
-    owner: OwnerId,
-    /// `None` once the outcome is known.
-    name: Option<LockName>,
+    claim: Claim,
+    is_armed: bool,
 }
 
 impl<S: Session> MoveGuard<'_, S> {
     /// The owner may rely on its entry for a TTL. Its removals are kept: they may be meant for a second entry.
     pub(super) fn disarm(mut self) {
-        self.name = None;
-        self.live.postpone_removals(self.owner);
-    }
-
-    /// Nothing has moved, so the removals keep their times.
-    pub(super) fn undo(mut self) {
-        self.name = None;
+        self.is_armed = false;
     }
 }
 
 impl<S: Session> Drop for MoveGuard<'_, S> {
     fn drop(&mut self) {
-        let (live, owner) = (self.live, self.owner);
-        if let Some(name) = self.name.take() {
-            live.send(Command::Cancel(owner, oneshot::channel().0));
-            live.remove_at(Target::AllOf(owner, name), Instant::now() + live.session.ttl().get());
+        let (live, claim) = (self.live, || self.claim.clone());
+        if self.is_armed {
+            live.send(Command::Cancel(claim(), oneshot::channel().0));
+            live.remove_at(Target::AllOf(claim()), Instant::now() + live.session.ttl().get());
+        } else {
+            live.postpone_removals(claim());
         }
-        live.send(Command::EndMove(owner));
+        live.send(Command::EndMove(claim()));
     }
 }
 
@@ -274,20 +269,20 @@ impl<S: Session> LiveSession<S> {
 
     /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll. So the caller needs a guard,
     /// and takes care of those that are returned.
-    pub(super) async fn cancel_removals(&self, owner: OwnerId) -> Vec<Removal<S::Entry>> {
+    pub(super) async fn cancel_removals(&self, claim: Claim) -> Vec<Removal<S::Entry>> {
         let (answer, cancelled) = oneshot::channel();
-        self.send(Command::Cancel(owner, answer));
+        self.send(Command::Cancel(claim, answer));
         cancelled.await.unwrap_or_default()
     }
 
     /// The owner relies on its entry for another TTL, whatever a failed move has scheduled.
-    pub(super) fn postpone_removals(&self, owner: OwnerId) {
-        self.send(Command::Reschedule(owner, Instant::now() + self.session.ttl().get()));
+    pub(super) fn postpone_removals(&self, claim: Claim) {
+        self.send(Command::Reschedule(claim, Instant::now() + self.session.ttl().get()));
     }
 
     /// The owner relies on no entry any more.
-    pub(super) fn hasten_removals(&self, owner: OwnerId) {
-        self.send(Command::Reschedule(owner, Instant::now()));
+    pub(super) fn hasten_removals(&self, claim: Claim) {
+        self.send(Command::Reschedule(claim, Instant::now()));
     }
 
     fn send(&self, command: Command<S::Entry>) {
@@ -296,10 +291,10 @@ impl<S: Session> LiveSession<S> {
     }
 
     /// Ready when no removal of this owner is under way.
-    pub(super) async fn move_guard(&self, name: &LockName, owner: OwnerId) -> MoveGuard<'_, S> {
+    pub(super) async fn move_guard(&self, claim: Claim) -> MoveGuard<'_, S> {
         let (answer, suspended) = oneshot::channel();
-        self.send(Command::BeginMove(owner, answer));
-        let guard = MoveGuard { live: self, owner, name: Some(name.clone()) };
+        self.send(Command::BeginMove(claim.clone(), answer));
+        let guard = MoveGuard { live: self, claim, is_armed: true };
         drop(suspended.await);
         guard
     }

@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     HeldEntry, Session, SessionEnd, SessionLease, SessionStore,
+    cleanup::Claim,
     client::{Client, TRIES_MAX},
     lease::Length,
     live::LiveSession,
@@ -113,22 +114,17 @@ impl<S: SessionStore> Client<S> {
         let mut ended = 0;
         for _ in 0..MOVES_MAX {
             let own = self.session(ttl).await?;
-            let guard = own.move_guard(name, owner).await;
             let held = own.session.held(name, owner).await;
             let Some(held) = own.unless_ended(held)? else {
                 ended += 1;
                 continue;
             };
-            let Some(held) = held else {
-                guard.undo();
-                return Err(not_held(name));
-            };
+            let Some(held) = held else { return Err(not_held(name)) };
             let live = match which_ends_later(&held, &*own.session).await? {
                 Later::Other => Arc::clone(&own),
                 Later::Current | Later::Unknown => self.session_of(held.ttl).await?,
             };
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
-            guard.disarm();
             if let Some(mut lease) = taken {
                 lease.keep_for(Length::of(&*own.session));
                 return Ok(lease);
@@ -145,7 +141,7 @@ impl<S: SessionStore> Client<S> {
         (name, owner): (&LockName, OwnerId),
         mut entry: EntryOf<S>,
     ) -> Result<Option<SessionLease<S>>> {
-        let guard = live.move_guard(name, owner).await;
+        let guard = live.move_guard(Claim::new(name, owner)).await;
         let taken = live.unless_ended(take(live, &mut entry).await)?.flatten();
         guard.disarm();
         Ok(taken.map(|heartbeat| self.lease(live, (name, owner), entry, heartbeat)))

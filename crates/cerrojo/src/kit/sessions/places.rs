@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     FoundEntry, Position, Session, SessionStore,
-    cleanup::Target,
+    cleanup::{Claim, Target},
     client::{Client, SlotOf},
     entering::Entered,
     store::EntryOf,
@@ -78,7 +78,7 @@ impl<S: SessionStore> Client<S> {
 
     /// Leaves the entry to the owner's next request. It is removed if none has taken it by then.
     pub(super) fn keep_place(live: &SlotOf<S>, request: &Request, entry: EntryOf<S>) {
-        live.remove_at(Target::Entry(request.owner(), entry), Instant::now() + PLACE_KEPT);
+        live.remove_at(Target::Entry(Claim::of(request), entry), Instant::now() + PLACE_KEPT);
     }
 }
 

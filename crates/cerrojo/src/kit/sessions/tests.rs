@@ -365,9 +365,8 @@ async fn a_lock_that_was_taken_up_at_the_second_try_is_kept() {
     let locks = shared(&script);
     let mut kept = [granted(&locks, "kept", secs(300)).await];
     let owner = detached(&locks, "a").await;
-    script.fail(true);
+    script.lose_one_answer();
     locks.resume(&name("a"), owner, secs(300)).await.unwrap_err();
-    script.fail(false);
     pass_with(&mut kept, Duration::from_secs(200)).await;
     let mut lease = [locks.resume(&name("a"), owner, secs(300)).await.unwrap()];
     pass_with(&mut kept, Duration::from_secs(290)).await;

@@ -1,12 +1,14 @@
 //! Locks that change their session, on paused time.
 
-use std::time::Duration;
+use std::{pin::Pin, time::Duration};
 
 use futures_util::FutureExt;
 
-use super::{Leased, Script, ask, detached, granted, name, pass, pass_with, secs, shared};
+use super::{
+    Leased, Script, Sessions, ask, detached, granted, name, pass, pass_with, secs, shared,
+};
 use crate::{
-    ErrorKind,
+    ErrorKind, OwnerId, Result, Ttl,
     clock::{self, Instant},
     spi::{Backend, Lease, Request},
 };
@@ -169,11 +171,24 @@ async fn a_failed_resume_in_the_keepers_own_session_takes_nothing_from_it() {
     let script = Script::default();
     let locks = shared(&script);
     let mut kept = [granted(&locks, "a", secs(6)).await];
-    script.fail(true);
+    script.lose_one_answer();
     locks.resume(&name("a"), kept[0].owner(), secs(6)).await.unwrap_err();
-    script.fail(false);
     keep(&mut kept, Duration::from_secs(60)).await;
     assert!(script.has("a"));
+}
+
+/// A resume of `a` that has read the lock, and has begun to move it.
+async fn moving(
+    locks: &Sessions<Script>,
+    owner: OwnerId,
+    ttl: Ttl,
+) -> Pin<Box<impl Future<Output = Result<Leased>>>> {
+    let mut resuming = Box::pin(async move { locks.resume(&name("a"), owner, ttl).await });
+    for _ in 0..2 {
+        assert!(resuming.as_mut().now_or_never().is_none());
+        pass(Duration::from_millis(1)).await;
+    }
+    resuming
 }
 
 /// The keeper renews during the call, and no more after it.
@@ -182,73 +197,70 @@ async fn a_resume_that_fails_late_leaves_the_keeper_its_validity() {
     let script = Script::default();
     let locks = shared(&script);
     let mut busy = [granted(&locks, "b", secs(6)).await];
-    let (mut kept, lock) = (granted(&locks, "a", secs(6)).await, name("a"));
-    let mut resuming = Box::pin(locks.resume(&lock, kept.owner(), secs(6)));
-    assert!(resuming.as_mut().now_or_never().is_none());
+    let mut kept = granted(&locks, "a", secs(6)).await;
+    let resuming = moving(&locks, kept.owner(), secs(6)).await;
     pass(Duration::from_secs(4)).await;
     kept.renew().await.unwrap();
     drop(resuming);
     keep(&mut busy, Duration::from_secs(4)).await;
     assert!(script.has("a"));
+    keep(&mut busy, Duration::from_secs(4)).await;
+    assert!(!script.has("a"));
 }
 
+/// The removal after the dropped one comes due while the other moves.
 #[tokio::test(start_paused = true)]
 async fn a_resume_that_is_dropped_leaves_a_slower_one_its_validity() {
     let script = Script::default();
     let locks = shared(&script);
-    let mut busy = [granted(&locks, "b", secs(300)).await];
-    let (lock, owner) = (name("a"), detached(&locks, "a").await);
-    let [mut dropped, mut slower] =
-        [(); 2].map(|()| Box::pin(locks.resume(&lock, owner, secs(300))));
-    assert!(dropped.as_mut().now_or_never().is_none());
-    // Up to the start of its last move.
-    for _ in 0..3 {
-        assert!(slower.as_mut().now_or_never().is_none());
-        pass(Duration::from_millis(1)).await;
-    }
+    let mut busy = [granted(&locks, "b", secs(6)).await];
+    let kept = granted(&locks, "a", secs(6)).await;
+    let dropped = moving(&locks, kept.owner(), secs(6)).await;
+    let slower = moving(&locks, kept.owner(), secs(6)).await;
     drop(dropped);
-    pass(Duration::from_secs(100)).await;
+    keep(&mut busy, Duration::from_secs(8)).await;
     let _lease = slower.await.unwrap();
-    pass_with(&mut busy, Duration::from_secs(290)).await;
+    keep(&mut busy, Duration::from_secs(4)).await;
     assert!(script.has("a"));
 }
 
+/// One resume is always under way.
 #[tokio::test(start_paused = true)]
 async fn a_broken_lock_ends_although_its_owner_keeps_trying_to_resume_it() {
-    for drops_a_resume_before in [false, true] {
+    for drops_a_move_before in [false, true] {
         let script = Script::default();
         let locks = shared(&script);
         let mut busy = [granted(&locks, "b", secs(6)).await];
-        let owner = granted(&locks, "a", secs(6)).await.owner();
-        if drops_a_resume_before {
-            assert!(locks.resume(&name("a"), owner, secs(6)).now_or_never().is_none());
+        let (lock, owner) = (name("a"), granted(&locks, "a", secs(6)).await.owner());
+        if drops_a_move_before {
+            drop(moving(&locks, owner, secs(6)).await);
         }
         script.break_all();
+        let mut last = Box::pin(locks.resume(&lock, owner, secs(6)));
         for _ in 0..4 {
-            let resumed = locks.resume(&name("a"), owner, secs(6)).await;
-            assert_eq!(resumed.unwrap_err().kind(), ErrorKind::Lost);
+            let mut next = Box::pin(locks.resume(&lock, owner, secs(6)));
+            assert!(next.as_mut().now_or_never().is_none());
+            assert_eq!(last.await.unwrap_err().kind(), ErrorKind::Lost);
+            last = next;
             keep(&mut busy, Duration::from_secs(2)).await;
         }
         assert!(!script.has("a"));
     }
 }
 
-/// The keeper renews and the lock is broken while the resume reads it.
 #[tokio::test(start_paused = true)]
-async fn a_resume_that_finds_a_broken_lock_leaves_the_keeper_its_validity() {
+async fn resumes_that_cannot_read_the_lock_do_not_lengthen_it() {
     let script = Script::default();
     let locks = shared(&script);
     let mut busy = [granted(&locks, "b", secs(6)).await];
-    let (mut kept, lock) = (granted(&locks, "a", secs(6)).await, name("a"));
-    assert!(locks.resume(&lock, kept.owner(), secs(6)).now_or_never().is_none());
-    let mut resuming = Box::pin(locks.resume(&lock, kept.owner(), secs(6)));
-    assert!(resuming.as_mut().now_or_never().is_none());
-    pass(Duration::from_secs(4)).await;
-    kept.renew().await.unwrap();
-    script.break_all();
-    assert_eq!(resuming.await.unwrap_err().kind(), ErrorKind::Lost);
-    keep(&mut busy, Duration::from_secs(4)).await;
-    assert!(script.has("a"));
+    let owner = granted(&locks, "a", secs(6)).await.owner();
+    for _ in 0..4 {
+        script.fail(true);
+        locks.resume(&name("a"), owner, secs(6)).await.unwrap_err();
+        script.fail(false);
+        keep(&mut busy, Duration::from_secs(2)).await;
+    }
+    assert!(!script.has("a"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -192,3 +192,19 @@ async fn a_refused_try_withdraws_an_earlier_one() {
         assert_eq!(script.withdrawals(), 1);
     }
 }
+
+/// The protocol forbids it, but other clients must not suffer.
+#[tokio::test(start_paused = true)]
+async fn a_place_is_removed_although_its_owner_id_waits_for_another_lock() {
+    let script = Script::default();
+    let locks = shared(&script);
+    let _held = (granted(&locks, "a", secs(300)).await, granted(&locks, "b", secs(300)).await);
+    let left = Request::new(name("a"), secs(5));
+    waits(&locks, &left);
+    pass(MOMENT).await;
+    left.cancel_handle().cancel_keeping_place();
+    pass(MOMENT).await;
+    let _waiting = waits(&locks, &Request::new(name("b"), secs(5)).with_owner(left.owner()));
+    pass(PLACE_KEPT).await;
+    assert_eq!((script.entries("a"), script.entries("b")), (1, 2));
+}
