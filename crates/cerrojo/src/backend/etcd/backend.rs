@@ -150,6 +150,10 @@ impl SessionStore for EtcdStore {
         self.inner.cleanup.wait().await;
     }
 
+    fn reads_without_moving(&self) -> bool {
+        true
+    }
+
     fn tries_without_entry(&self) -> bool {
         true
     }

@@ -265,6 +265,10 @@ impl SessionStore for ZooKeeperStore {
         true
     }
 
+    fn reads_without_moving(&self) -> bool {
+        true
+    }
+
     fn tries_without_entry(&self) -> bool {
         true
     }

@@ -6,6 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     SessionStore,
+    cleanup::OwnerKey,
     client::{Client, TRIES_MAX, ended_too_soon, remove_all},
     contention::Contention,
     lease::SessionLease,
@@ -106,7 +107,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        let sessions = self.client.take_uncertain(owner).sessions;
+        let sessions = self.client.take_uncertain(&OwnerKey::new(name, owner)).sessions;
         if sessions.is_empty() {
             return self.release(name, owner).await;
         }
@@ -158,7 +159,7 @@ impl<S: SessionStore> Backend for Sessions<S> {
     }
 
     async fn withdraw(&self, name: &LockName, owner: OwnerId) {
-        for live in self.client.take_uncertain(owner).sessions {
+        for live in self.client.take_uncertain(&OwnerKey::new(name, owner)).sessions {
             // After a failure the session's clean-up task goes on trying.
             drop(remove_all(&live, name, owner).await);
         }

@@ -58,14 +58,14 @@ pub(super) struct Removal<E> {
     pub(super) due: Instant,
 }
 
-/// An owner's entries for one lock. A client that uses one id for two locks must not cancel the removals of the other.
+/// An owner and its lock. A client that uses one id for two locks must not cancel the removals of the other.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Claim {
+pub(super) struct OwnerKey {
     owner: OwnerId,
     name: LockName,
 }
 
-impl Claim {
+impl OwnerKey {
     pub(super) fn new(name: &LockName, owner: OwnerId) -> Self {
         Self { owner, name: name.clone() }
     }
@@ -79,35 +79,35 @@ impl Claim {
 #[derive(Debug)]
 pub(super) enum Command<E> {
     Remove(Removal<E>),
-    /// Cancels this claim's removals, and returns them.
-    Cancel(Claim, oneshot::Sender<Vec<Removal<E>>>),
-    /// This claim's removals are now due at this instant.
-    Reschedule(Claim, Instant),
-    /// None of this claim's removals is sent from the answer until the move has ended.
-    BeginMove(Claim, oneshot::Sender<()>),
+    /// Cancels this owner's removals, and returns them.
+    Cancel(OwnerKey, oneshot::Sender<Vec<Removal<E>>>),
+    /// This owner's removals are now due at this instant.
+    Reschedule(OwnerKey, Instant),
+    /// None of this owner's removals is sent from the answer until the move has ended.
+    BeginMove(OwnerKey, oneshot::Sender<()>),
     /// Follows each `BeginMove`.
-    EndMove(Claim),
+    EndMove(OwnerKey),
 }
 
 /// The entries to remove.
 #[derive(Debug)]
 pub(super) enum Target<E> {
     /// This entry of the owner's.
-    Entry(Claim, E),
+    Entry(OwnerKey, E),
     /// All entries that the owner has, or may still get.
-    AllOf(Claim),
+    AllOf(OwnerKey),
 }
 
 impl<E> Target<E> {
-    fn claim(&self) -> &Claim {
-        let (Self::Entry(claim, _) | Self::AllOf(claim)) = self;
-        claim
+    fn key(&self) -> &OwnerKey {
+        let (Self::Entry(key, _) | Self::AllOf(key)) = self;
+        key
     }
 
     pub(super) async fn remove_from<S: Session<Entry = E>>(&self, session: &S) -> Result<bool> {
         match self {
             Self::Entry(_, entry) => session.leave(entry).await,
-            Self::AllOf(Claim { owner, name }) => session.withdraw(name, *owner).await,
+            Self::AllOf(OwnerKey { owner, name }) => session.withdraw(name, *owner).await,
         }
     }
 }
@@ -123,8 +123,8 @@ pub(super) struct CleanupTask<S: Session> {
     pub(super) heartbeat: Arc<LastHeartbeat>,
     pub(super) received: mpsc::UnboundedReceiver<Command<S::Entry>>,
     pub(super) removals: Vec<Removal<S::Entry>>,
-    /// How many moves into this session are under way, for each claim that has one.
-    pub(super) moves: HashMap<Claim, usize>,
+    /// How many moves into this session are under way, for each owner that has one.
+    pub(super) moves: HashMap<OwnerKey, usize>,
     pub(super) backoff: Backoff,
 }
 
@@ -151,7 +151,7 @@ impl<S: Session> CleanupTask<S> {
                 return;
             }
             let allowed =
-                self.removals.iter().filter(|it| !self.moves.contains_key(it.target.claim()));
+                self.removals.iter().filter(|it| !self.moves.contains_key(it.target.key()));
             let due = allowed.map(|removal| removal.due).min().unwrap_or(silent);
             tokio::select! {
                 // Commands go before removals that are due.
@@ -168,23 +168,23 @@ impl<S: Session> CleanupTask<S> {
     fn apply(&mut self, command: Command<S::Entry>) {
         match command {
             Command::Remove(removal) => self.removals.push(removal),
-            Command::Cancel(claim, answer) => {
-                let cancelled = self.removals.extract_if(.., |it| *it.target.claim() == claim);
+            Command::Cancel(key, answer) => {
+                let cancelled = self.removals.extract_if(.., |it| *it.target.key() == key);
                 // The caller may have gone.
                 drop(answer.send(cancelled.collect()));
             }
-            Command::Reschedule(claim, due) => {
-                let own = self.removals.iter_mut().filter(|it| *it.target.claim() == claim);
+            Command::Reschedule(key, due) => {
+                let own = self.removals.iter_mut().filter(|it| *it.target.key() == key);
                 own.for_each(|removal| removal.due = due);
             }
-            Command::BeginMove(claim, answer) => {
-                *self.moves.entry(claim).or_default() += 1;
+            Command::BeginMove(key, answer) => {
+                *self.moves.entry(key).or_default() += 1;
                 // The caller may have gone.
                 let _ = answer.send(());
             }
-            Command::EndMove(claim) => {
-                if let Some(count @ 2..) = self.moves.remove(&claim) {
-                    self.moves.insert(claim, count - 1);
+            Command::EndMove(key) => {
+                if let Some(count @ 2..) = self.moves.remove(&key) {
+                    self.moves.insert(key, count - 1);
                 }
             }
         }
@@ -196,7 +196,7 @@ impl<S: Session> CleanupTask<S> {
         let (now, session, mut may_withdraw) = (Instant::now(), &*self.session, true);
         let is_next = |Removal { target, due }: &mut Removal<_>| {
             *due <= now
-                && !self.moves.contains_key(target.claim())
+                && !self.moves.contains_key(target.key())
                 && (matches!(target, Target::Entry(..)) || mem::take(&mut may_withdraw))
         };
         let due = self.removals.extract_if(.., is_next).take(REMOVALS_MAX);

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     Session, SessionStore,
-    cleanup::{Claim, Target},
+    cleanup::{OwnerKey, Target},
     contention::Contention,
     live::{LiveSession, Reservation},
     pool::{self, Pool, Sharing},
@@ -44,7 +44,7 @@ pub(super) struct Client<S: SessionStore> {
     pub(super) contention: Contention,
 }
 
-type UncertainByOwner<S> = HashMap<OwnerId, Uncertain<<S as SessionStore>::Session>>;
+type UncertainByOwner<S> = HashMap<OwnerKey, Uncertain<<S as SessionStore>::Session>>;
 
 /// The sessions in which an owner may have an entry.
 #[derive(Debug)]
@@ -115,7 +115,7 @@ impl<S: SessionStore> Client<S> {
 
     /// The session in which the owner may have an entry already, whose removal is still scheduled. `None`: it has none.
     pub(super) async fn earlier_session(&self, request: &Request) -> Result<Option<SlotOf<S>>> {
-        let Uncertain { sessions, has_moved } = self.take_uncertain(request.owner());
+        let Uncertain { sessions, has_moved } = self.take_uncertain(&OwnerKey::of(request));
         if let [live] = &sessions[..]
             && !has_moved
         {
@@ -125,8 +125,8 @@ impl<S: SessionStore> Client<S> {
     }
 
     /// Forgets where the owner may have an entry, and returns those sessions that still live. Their scheduled removals stay.
-    pub(super) fn take_uncertain(&self, owner: OwnerId) -> Uncertain<S::Session> {
-        let mut uncertain = self.uncertain.lock().remove(&owner).unwrap_or_default();
+    pub(super) fn take_uncertain(&self, key: &OwnerKey) -> Uncertain<S::Session> {
+        let mut uncertain = self.uncertain.lock().remove(key).unwrap_or_default();
         uncertain.sessions.retain(|live| !live.has_ended());
         uncertain
     }
@@ -160,7 +160,7 @@ impl<S: SessionStore> Client<S> {
         let end = Instant::now() + live.session.ttl().get();
         live.remove_at(all_of(request), end);
         let mut uncertain = self.uncertain.lock();
-        let sessions = &mut uncertain.entry(request.owner()).or_default().sessions;
+        let sessions = &mut uncertain.entry(OwnerKey::of(request)).or_default().sessions;
         if !sessions.iter().any(|known| Arc::ptr_eq(known, &live)) {
             sessions.push(live);
         }
@@ -168,7 +168,7 @@ impl<S: SessionStore> Client<S> {
 
     /// Records whether an uncertain entry may be in another session than `made_in`.
     pub(super) fn mark_moved(&self, request: &Request, made_in: &Weak<LiveSession<S::Session>>) {
-        if let Some(record) = self.uncertain.lock().get_mut(&request.owner()) {
+        if let Some(record) = self.uncertain.lock().get_mut(&OwnerKey::of(request)) {
             let is_other = |live| !made_in.ptr_eq(&Arc::downgrade(live));
             record.has_moved |= record.sessions.iter().any(is_other);
         }
@@ -197,13 +197,13 @@ pub(super) async fn remove_all<S: Session>(
     name: &LockName,
     owner: OwnerId,
 ) -> Result<bool> {
-    let guard = live.removal_guard(Target::AllOf(Claim::new(name, owner)));
-    live.cancel_removals(Claim::new(name, owner)).await;
+    let guard = live.removal_guard(Target::AllOf(OwnerKey::new(name, owner)));
+    live.cancel_removals(OwnerKey::new(name, owner)).await;
     guard.remove().await
 }
 
 pub(super) fn all_of<E>(request: &Request) -> Target<E> {
-    Target::AllOf(Claim::of(request))
+    Target::AllOf(OwnerKey::of(request))
 }
 
 pub(super) fn ended_too_soon(name: &LockName) -> Error {

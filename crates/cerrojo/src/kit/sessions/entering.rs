@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     Position, Session, SessionStore,
-    cleanup::Claim,
+    cleanup::OwnerKey,
     client::{Client, SlotOf},
     store::EntryOf,
     waiting::{Outcome, WAITER_TTL, leave},
@@ -132,7 +132,7 @@ impl<S: SessionStore> Client<S> {
         may_have_asked: bool,
     ) -> Result<Entered<S>> {
         let has_cancelled =
-            may_have_asked && !live.cancel_removals(Claim::of(request)).await.is_empty();
+            may_have_asked && !live.cancel_removals(OwnerKey::of(request)).await.is_empty();
         // In one round trip.
         let (entered, heartbeat) =
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));

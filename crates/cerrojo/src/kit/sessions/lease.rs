@@ -4,9 +4,9 @@ use std::{fmt, num::NonZeroU64, sync::Arc, time::Duration};
 
 use super::{
     Position, Session, SessionStore,
-    cleanup::{Claim, Target},
+    cleanup::{OwnerKey, Target},
     client::Client,
-    live::{LiveSession, Reservation},
+    live::{LiveSession, MoveEnd, Reservation},
     store::EntryOf,
 };
 use crate::{
@@ -97,7 +97,7 @@ impl<S: SessionStore> SessionLease<S> {
     async fn move_to_own_ttl(&mut self) -> Result<()> {
         let own = self.client.session(self.length.ttl).await?;
         let Some(attached) = &mut self.attached else { return Ok(()) };
-        let guard = own.move_guard(Claim::new(&self.name, self.owner)).await;
+        let guard = own.move_guard(OwnerKey::new(&self.name, self.owner)).await;
         let taken = match own.heartbeat_within(Duration::ZERO).await {
             Ok(_) => own.session.take(&mut attached.entry).await,
             Err(error) => Err(error),
@@ -109,7 +109,7 @@ impl<S: SessionStore> SessionLease<S> {
             Err(error) if error.kind() == ErrorKind::Lost => own.end(),
             Err(error) => return Err(error),
         }
-        guard.disarm();
+        guard.end(MoveEnd::Done);
         Ok(())
     }
 
@@ -182,7 +182,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         }
         self.counted_from = sent.min(heartbeat? + spare);
         self.share = live.session.share(entry);
-        live.postpone_removals(Claim::new(&self.name, self.owner));
+        live.postpone_removals(OwnerKey::new(&self.name, self.owner));
         Ok(())
     }
 
@@ -195,7 +195,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         };
         let was_there = has_left || self.client.store.remove(&self.name, self.owner).await?;
         if let Some(attached) = self.attached.take() {
-            attached.live.hasten_removals(Claim::new(&self.name, self.owner));
+            attached.live.hasten_removals(OwnerKey::new(&self.name, self.owner));
         }
         self.is_alone = false;
         lost_unless(was_there, &self.name)
@@ -248,7 +248,7 @@ impl<S: SessionStore> Drop for SessionLease<S> {
     fn drop(&mut self) {
         if let Some(Attached { live, entry, promised }) = self.attached.take() {
             let end = promised.max(self.counted_from + self.length.ttl.get());
-            live.remove_at(Target::Entry(Claim::new(&self.name, self.owner), entry), end);
+            live.remove_at(Target::Entry(OwnerKey::new(&self.name, self.owner), entry), end);
         }
     }
 }

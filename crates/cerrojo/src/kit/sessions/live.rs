@@ -15,7 +15,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
 use super::{
     Session, WEIGHT_MAX,
-    cleanup::{Claim, CleanupTask, Command, LastHeartbeat, Removal, Target, is_done},
+    cleanup::{CleanupTask, Command, LastHeartbeat, OwnerKey, Removal, Target, is_done},
     runtime::{self, SessionRuntime},
 };
 use crate::{
@@ -109,33 +109,44 @@ impl<S: Session> Drop for RemovalGuard<'_, S> {
     }
 }
 
+/// How a move has ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum MoveEnd {
+    /// The owner may rely on its entry for a TTL. Its removals are postponed and kept: they may be meant for a second entry.
+    Done,
+    /// There was nothing to move, so the removals keep their times.
+    NotHeld,
+    /// A withdrawal after one TTL replaces the removals.
+    Unknown,
+}
+
 /// Suspends an owner's removals while its entry moves into a session, which may live long.
-///
-/// If it is dropped, the outcome is unknown. Then a withdrawal after one TTL replaces those removals.
 #[derive(Debug)]
 pub(super) struct MoveGuard<'a, S: Session> {
     live: &'a LiveSession<S>,
-    claim: Claim,
-    is_armed: bool,
+    key: OwnerKey,
+    end: MoveEnd,
 }
 
 impl<S: Session> MoveGuard<'_, S> {
-    /// The owner may rely on its entry for a TTL. Its removals are kept: they may be meant for a second entry.
-    pub(super) fn disarm(mut self) {
-        self.is_armed = false;
+    /// A guard that is only dropped ends as [`MoveEnd::Unknown`].
+    pub(super) fn end(mut self, end: MoveEnd) {
+        self.end = end;
     }
 }
 
 impl<S: Session> Drop for MoveGuard<'_, S> {
     fn drop(&mut self) {
-        let (live, claim) = (self.live, || self.claim.clone());
-        if self.is_armed {
-            live.send(Command::Cancel(claim(), oneshot::channel().0));
-            live.remove_at(Target::AllOf(claim()), Instant::now() + live.session.ttl().get());
-        } else {
-            live.postpone_removals(claim());
+        let (live, key) = (self.live, || self.key.clone());
+        match self.end {
+            MoveEnd::Done => live.postpone_removals(key()),
+            MoveEnd::NotHeld => {}
+            MoveEnd::Unknown => {
+                live.send(Command::Cancel(key(), oneshot::channel().0));
+                live.remove_at(Target::AllOf(key()), Instant::now() + live.session.ttl().get());
+            }
         }
-        live.send(Command::EndMove(claim()));
+        live.send(Command::EndMove(key()));
     }
 }
 
@@ -269,20 +280,20 @@ impl<S: Session> LiveSession<S> {
 
     /// Cancels the owner's scheduled removals, even if this future is dropped after its first poll. So the caller needs a guard,
     /// and takes care of those that are returned.
-    pub(super) async fn cancel_removals(&self, claim: Claim) -> Vec<Removal<S::Entry>> {
+    pub(super) async fn cancel_removals(&self, key: OwnerKey) -> Vec<Removal<S::Entry>> {
         let (answer, cancelled) = oneshot::channel();
-        self.send(Command::Cancel(claim, answer));
+        self.send(Command::Cancel(key, answer));
         cancelled.await.unwrap_or_default()
     }
 
     /// The owner relies on its entry for another TTL, whatever a failed move has scheduled.
-    pub(super) fn postpone_removals(&self, claim: Claim) {
-        self.send(Command::Reschedule(claim, Instant::now() + self.session.ttl().get()));
+    pub(super) fn postpone_removals(&self, key: OwnerKey) {
+        self.send(Command::Reschedule(key, Instant::now() + self.session.ttl().get()));
     }
 
     /// The owner relies on no entry any more.
-    pub(super) fn hasten_removals(&self, claim: Claim) {
-        self.send(Command::Reschedule(claim, Instant::now()));
+    pub(super) fn hasten_removals(&self, key: OwnerKey) {
+        self.send(Command::Reschedule(key, Instant::now()));
     }
 
     fn send(&self, command: Command<S::Entry>) {
@@ -291,10 +302,10 @@ impl<S: Session> LiveSession<S> {
     }
 
     /// Ready when no removal of this owner is under way.
-    pub(super) async fn move_guard(&self, claim: Claim) -> MoveGuard<'_, S> {
+    pub(super) async fn move_guard(&self, key: OwnerKey) -> MoveGuard<'_, S> {
         let (answer, suspended) = oneshot::channel();
-        self.send(Command::BeginMove(claim.clone(), answer));
-        let guard = MoveGuard { live: self, claim, is_armed: true };
+        self.send(Command::BeginMove(key.clone(), answer));
+        let guard = MoveGuard { live: self, key, end: MoveEnd::Unknown };
         drop(suspended.await);
         guard
     }

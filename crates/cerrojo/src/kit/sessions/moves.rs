@@ -7,10 +7,10 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     HeldEntry, Session, SessionEnd, SessionLease, SessionStore,
-    cleanup::Claim,
+    cleanup::OwnerKey,
     client::{Client, TRIES_MAX},
     lease::Length,
-    live::LiveSession,
+    live::{LiveSession, MoveEnd},
     pool,
     store::EntryOf,
 };
@@ -114,7 +114,7 @@ impl<S: SessionStore> Client<S> {
         let mut ended = 0;
         for _ in 0..MOVES_MAX {
             let own = self.session(ttl).await?;
-            let held = own.session.held(name, owner).await;
+            let held = self.held_in(&own, name, owner).await;
             let Some(held) = own.unless_ended(held)? else {
                 ended += 1;
                 continue;
@@ -134,6 +134,22 @@ impl<S: SessionStore> Client<S> {
         Err(not_moved(name, ended))
     }
 
+    /// Reads the owner's lock. In some stores that moves it into this session.
+    async fn held_in(
+        &self,
+        live: &LiveSession<S::Session>,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> Result<Option<HeldEntry<EntryOf<S>>>> {
+        if self.store.reads_without_moving() {
+            return live.session.held(name, owner).await;
+        }
+        let guard = live.move_guard(OwnerKey::new(name, owner)).await;
+        let held = live.session.held(name, owner).await?;
+        guard.end(if held.is_some() { MoveEnd::Done } else { MoveEnd::NotHeld });
+        Ok(held)
+    }
+
     /// `None`: the entry has changed, or the session has ended.
     async fn take_into(
         self: &Arc<Self>,
@@ -141,9 +157,9 @@ impl<S: SessionStore> Client<S> {
         (name, owner): (&LockName, OwnerId),
         mut entry: EntryOf<S>,
     ) -> Result<Option<SessionLease<S>>> {
-        let guard = live.move_guard(Claim::new(name, owner)).await;
+        let guard = live.move_guard(OwnerKey::new(name, owner)).await;
         let taken = live.unless_ended(take(live, &mut entry).await)?.flatten();
-        guard.disarm();
+        guard.end(MoveEnd::Done);
         Ok(taken.map(|heartbeat| self.lease(live, (name, owner), entry, heartbeat)))
     }
 

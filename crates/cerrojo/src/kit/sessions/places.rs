@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     FoundEntry, Position, Session, SessionStore,
-    cleanup::{Claim, Target},
+    cleanup::{OwnerKey, Target},
     client::{Client, SlotOf},
     entering::Entered,
     store::EntryOf,
@@ -32,11 +32,11 @@ impl<S: SessionStore> Client<S> {
             Some(FoundEntry::Waiting(entry)) => entry,
             Some(FoundEntry::Removed) => {
                 self.store.remove(name, owner).await?;
-                self.take_uncertain(owner);
+                self.take_uncertain(&OwnerKey::of(request));
                 return Ok(Some(Entered::Done(Outcome::Removed)));
             }
             Some(FoundEntry::Holding) => {
-                self.take_uncertain(owner);
+                self.take_uncertain(&OwnerKey::of(request));
                 // The caller finds its lease by the owner id.
                 return Ok(Some(Entered::Done(Outcome::Refused)));
             }
@@ -46,7 +46,7 @@ impl<S: SessionStore> Client<S> {
         if !live.session.take(&mut entry).await? {
             return Ok(Some(Entered::Done(Outcome::Gone)));
         }
-        let mut others = self.take_uncertain(owner).sessions;
+        let mut others = self.take_uncertain(&OwnerKey::of(request)).sessions;
         others.retain(|other| !Arc::ptr_eq(&other.session, &live.session));
         self.clear(&others, request).await?;
         if live.session.share(&entry) != request.share() {
@@ -78,7 +78,7 @@ impl<S: SessionStore> Client<S> {
 
     /// Leaves the entry to the owner's next request. It is removed if none has taken it by then.
     pub(super) fn keep_place(live: &SlotOf<S>, request: &Request, entry: EntryOf<S>) {
-        live.remove_at(Target::Entry(Claim::of(request), entry), Instant::now() + PLACE_KEPT);
+        live.remove_at(Target::Entry(OwnerKey::of(request), entry), Instant::now() + PLACE_KEPT);
     }
 }
 

@@ -65,6 +65,12 @@ pub trait SessionStore: Inspect + Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether [`Session::held`] leaves the lock where it is; false by default. A `resume` that gets no further than that read then
+    /// does not delay the end of the lock.
+    fn reads_without_moving(&self) -> bool {
+        false
+    }
+
     /// Whether entries may be readers and permits; false by default. Such a store also implements [`downgrade`](Self::downgrade),
     /// [`Session::share`], [`Session::other_total`], [`Inspect::holders`] and [`Inspect::break_holder`].
     fn has_shares(&self) -> bool {

@@ -7,7 +7,7 @@ use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
 
 use super::{
     Dismissal, Position, Session, SessionStore,
-    cleanup::{Claim, Target},
+    cleanup::{OwnerKey, Target},
     client::{Client, SlotOf, TRIES_MAX, all_of},
     lease::SessionLease,
     live::LiveSession,
@@ -330,7 +330,7 @@ pub(super) async fn make_way<S: Session>(
     if !request.is_owner_shared() {
         return Ok(());
     }
-    let cancelled = live.cancel_removals(Claim::of(request)).await;
+    let cancelled = live.cancel_removals(OwnerKey::of(request)).await;
     let may_have_another = cancelled.iter().any(|it| matches!(it.target, Target::AllOf(..)));
     if may_have_another && live.session.look(entry).await? == Position::Gone {
         live.session.withdraw(request.name(), request.owner()).await?;
@@ -355,7 +355,7 @@ pub(super) async fn leave<S: Session>(
     request: &Request,
     entry: S::Entry,
 ) -> Result<()> {
-    live.remove(Target::Entry(Claim::of(request), entry)).await.map(drop)
+    live.remove(Target::Entry(OwnerKey::of(request), entry)).await.map(drop)
 }
 
 fn dismissal_of<S: Session>(session: &S, entry: &S::Entry) -> Dismissal {

@@ -237,7 +237,8 @@ async fn a_broken_lock_ends_although_its_owner_keeps_trying_to_resume_it() {
         }
         script.break_all();
         let mut last = Box::pin(locks.resume(&lock, owner, secs(6)));
-        for _ in 0..4 {
+        for round in 0..4 {
+            assert!(round > 2 || script.has("a"), "it ended within its validity");
             let mut next = Box::pin(locks.resume(&lock, owner, secs(6)));
             assert!(next.as_mut().now_or_never().is_none());
             assert_eq!(last.await.unwrap_err().kind(), ErrorKind::Lost);
@@ -258,6 +259,46 @@ async fn resumes_that_cannot_read_the_lock_do_not_lengthen_it() {
         script.fail(true);
         locks.resume(&name("a"), owner, secs(6)).await.unwrap_err();
         script.fail(false);
+        keep(&mut busy, Duration::from_secs(2)).await;
+    }
+    assert!(!script.has("a"));
+}
+
+/// The resume is dropped at each step, or stands still there for longer than the TTL.
+#[tokio::test(start_paused = true)]
+async fn a_read_that_moves_the_lock_counts_as_a_move() {
+    for (polls, is_dropped) in (1..4).flat_map(|polls| [(polls, false), (polls, true)]) {
+        let script = Script::default();
+        script.only_adopt();
+        let locks = shared(&script);
+        let mut busy = [granted(&locks, "b", secs(6)).await];
+        let holder = if is_dropped { shared(&script) } else { locks.clone() };
+        let (lock, owner) = (name("a"), granted(&holder, "a", secs(6)).await.owner());
+        let mut resuming = Box::pin(locks.resume(&lock, owner, secs(6)));
+        for _ in 0..polls {
+            assert!(resuming.as_mut().now_or_never().is_none());
+            pass(Duration::from_millis(1)).await;
+        }
+        let resuming = (!is_dropped).then_some(resuming);
+        keep(&mut busy, Duration::from_secs(8)).await;
+        let is_resumed = match resuming {
+            Some(resuming) => resuming.await.is_ok(),
+            None => false,
+        };
+        assert_eq!(script.has("a"), is_resumed, "after {polls} polls");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_that_moves_nothing_does_not_lengthen_a_broken_lock() {
+    let script = Script::default();
+    script.only_adopt();
+    let locks = shared(&script);
+    let mut busy = [granted(&locks, "b", secs(6)).await];
+    let owner = granted(&locks, "a", secs(6)).await.owner();
+    script.break_all();
+    for _ in 0..4 {
+        locks.resume(&name("a"), owner, secs(6)).await.unwrap_err();
         keep(&mut busy, Duration::from_secs(2)).await;
     }
     assert!(!script.has("a"));

@@ -47,6 +47,7 @@ struct State {
     fails_to_open: bool,
     closes_late: bool,
     is_broken: bool,
+    only_adopts: bool,
     tries_without_entry: bool,
     /// Of each entry.
     weight: usize,
@@ -117,6 +118,11 @@ impl Script {
     /// No lock is found by its owner id any more.
     pub(super) fn break_all(&self) {
         self.state().is_broken = true;
+    }
+
+    /// As a store with the default `held` and `take`.
+    pub(super) fn only_adopt(&self) {
+        self.state().only_adopts = true;
     }
 
     pub(super) fn try_without_entry(&self) {
@@ -258,6 +264,10 @@ impl SessionStore for Script {
 
     fn id(&self) -> StoreId {
         StoreId::from_bytes([7; 16])
+    }
+
+    fn reads_without_moving(&self) -> bool {
+        !self.state().only_adopts
     }
 
     fn tries_without_entry(&self) -> bool {
@@ -408,6 +418,12 @@ impl Session for ScriptedSession {
     }
 
     async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<HeldEntry<u64>>> {
+        if self.script.state().only_adopts {
+            let entry = self.adopt(name, owner).await?;
+            // The answer's way back.
+            clock::sleep(TRIP).await;
+            return Ok(entry.map(|entry| HeldEntry { entry, ttl: self.ttl }));
+        }
         self.ask().await?;
         let mut state = self.script.state();
         let held = state.held(name, owner).map(|(number, entry)| (number, entry.session));
@@ -417,6 +433,9 @@ impl Session for ScriptedSession {
     }
 
     async fn take(&self, entry: &mut u64) -> Result<bool> {
+        if self.script.state().only_adopts {
+            return Ok(true);
+        }
         self.ask().await?;
         let mut state = self.script.state();
         if state.refuses_moves {
