@@ -114,17 +114,26 @@ impl<S: SessionStore> Client<S> {
         let mut ended = 0;
         for _ in 0..MOVES_MAX {
             let own = self.session(ttl).await?;
-            let held = self.held_in(&own, name, owner).await;
+            let guard = match self.store.reads_without_moving() {
+                true => None,
+                false => Some(own.move_guard(OwnerKey::new(name, owner)).await),
+            };
+            let end_move = |end| guard.map_or((), |guard| guard.end(end));
+            let held = own.session.held(name, owner).await;
             let Some(held) = own.unless_ended(held)? else {
                 ended += 1;
                 continue;
             };
-            let Some(held) = held else { return Err(not_held(name)) };
+            let Some(held) = held else {
+                end_move(MoveEnd::NotHeld);
+                return Err(not_held(name));
+            };
             let live = match which_ends_later(&held, &*own.session).await? {
                 Later::Other => Arc::clone(&own),
                 Later::Current | Later::Unknown => self.session_of(held.ttl).await?,
             };
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
+            end_move(MoveEnd::Done);
             if let Some(mut lease) = taken {
                 lease.keep_for(Length::of(&*own.session));
                 return Ok(lease);
@@ -132,22 +141,6 @@ impl<S: SessionStore> Client<S> {
             ended += u32::from(live.has_ended());
         }
         Err(not_moved(name, ended))
-    }
-
-    /// Reads the owner's lock. In some stores that moves it into this session.
-    async fn held_in(
-        &self,
-        live: &LiveSession<S::Session>,
-        name: &LockName,
-        owner: OwnerId,
-    ) -> Result<Option<HeldEntry<EntryOf<S>>>> {
-        if self.store.reads_without_moving() {
-            return live.session.held(name, owner).await;
-        }
-        let guard = live.move_guard(OwnerKey::new(name, owner)).await;
-        let held = live.session.held(name, owner).await?;
-        guard.end(if held.is_some() { MoveEnd::Done } else { MoveEnd::NotHeld });
-        Ok(held)
     }
 
     /// `None`: the entry has changed, or the session has ended.

@@ -289,6 +289,20 @@ async fn a_read_that_moves_the_lock_counts_as_a_move() {
     }
 }
 
+/// The read reports a longer TTL, and no session for that can be opened.
+#[tokio::test(start_paused = true)]
+async fn a_lock_that_a_read_has_moved_ends_when_the_resume_fails_later() {
+    let script = Script::default();
+    script.only_adopt();
+    let locks = shared(&script);
+    let mut busy = [granted(&locks, "b", secs(6)).await];
+    let owner = detached(&shared(&script), "a").await;
+    script.fail_to_open_once();
+    locks.resume(&name("a"), owner, secs(6)).await.unwrap_err();
+    keep(&mut busy, Duration::from_secs(8)).await;
+    assert!(!script.has("a"));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_read_that_moves_nothing_does_not_lengthen_a_broken_lock() {
     let script = Script::default();

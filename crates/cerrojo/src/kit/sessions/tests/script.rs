@@ -120,7 +120,7 @@ impl Script {
         self.state().is_broken = true;
     }
 
-    /// As a store with the default `held` and `take`.
+    /// `held` moves the lock, and `take` does nothing.
     pub(super) fn only_adopt(&self) {
         self.state().only_adopts = true;
     }
@@ -419,10 +419,11 @@ impl Session for ScriptedSession {
 
     async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<HeldEntry<u64>>> {
         if self.script.state().only_adopts {
+            let ttl = self.script.session_ttl_of(name.as_str()).unwrap_or(self.ttl).max(self.ttl);
             let entry = self.adopt(name, owner).await?;
             // The answer's way back.
             clock::sleep(TRIP).await;
-            return Ok(entry.map(|entry| HeldEntry { entry, ttl: self.ttl }));
+            return Ok(entry.map(|entry| HeldEntry { entry, ttl }));
         }
         self.ask().await?;
         let mut state = self.script.state();
