@@ -157,9 +157,8 @@ impl Harness for HttpHarness {
         };
         let ttl_max =
             if matches!(self.set_up, SetUp::ZooKeeper) { Ttl::secs(30) } else { Ok(Ttl::MAX) };
-        // On 2 cores, a thousand hand-offs take about one call's limit on ZooKeeper, and on etcd through two servers.
-        let is_slow = matches!(self.set_up, SetUp::ZooKeeper | SetUp::NginxEtcd);
-        let releases_max = if is_slow { 250 } else { usize::MAX };
+        // On 2 cores, a thousand hand-offs on etcd through two servers take longer than one call's limit.
+        let releases_max = if matches!(self.set_up, SetUp::NginxEtcd) { 250 } else { usize::MAX };
         Capabilities::none()
             .with_releases_max(releases_max)
             .with(Capability::Fenced)
