@@ -40,6 +40,9 @@ pub struct Bounds {
     pub silent_waiter_ms: u64,
     /// The part of its TTL for which a fresh grant is valid.
     pub validity_percent: u64,
+    /// Whether clients send copies of a late request, as those of `http://` do. One may be granted after its owner's release.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sends_copies: bool,
 }
 
 /// A fault that makes messages late, and loses or closes nothing: a distance, a stall, a stopped process.

@@ -12,6 +12,7 @@ pub(super) fn of(url: &str) -> Bounds {
         late_end_ms: 1000,
         silent_waiter_ms: 7000,
         validity_percent: 99,
+        sends_copies: false,
     };
     let is = |schemes: &[&str]| schemes.iter().any(|scheme| url.starts_with(scheme));
     if is(&["local:"]) {
@@ -42,12 +43,13 @@ pub(super) fn of(url: &str) -> Bounds {
             late_end_ms: 12_000,
             silent_waiter_ms: 8000,
             validity_percent: 66,
+            sends_copies: true,
             ..usual
         }
     }
 }
 
-/// For the lab's own lock servers. They add the call's limit of `http://` to the bounds of their store, and nothing else.
+/// For the lab's own lock servers. They add the call's limit and the copies of `http://` to the bounds of their store, and nothing else.
 pub(super) fn of_lock_servers() -> Bounds {
-    Bounds { call_limit_ms: 4000, ..of("postgres:") }
+    Bounds { call_limit_ms: 4000, sends_copies: true, ..of("postgres:") }
 }

@@ -29,6 +29,7 @@ fn story_on(servers: &[&str], script: Script) -> Story {
         late_end_ms: 100,
         silent_waiter_ms: 5000,
         validity_percent: 99,
+        sends_copies: false,
     };
     let servers = servers.iter().map(ToString::to_string).collect();
     let start = Event::Start(Start { servers, ..Start::default() });
@@ -69,6 +70,12 @@ impl Story {
     fn fault(self, on: &str, ms: [u64; 2]) -> Self {
         let ([at_ns, until_ns], on) = (ms.map(|ms| ms * MS), vec![on.into()]);
         Self(self.0.with(Event::Fault(Fault { at_ns, until_ns, on, ..Fault::default() })), self.1)
+    }
+
+    fn with_copies(mut self) -> Self {
+        let Some(Note::Bounds(bounds)) = self.1.first_mut() else { panic!("no bounds") };
+        bounds.sends_copies = true;
+        self
     }
 
     /// Changes the last setback.
@@ -343,6 +350,20 @@ fn a_late_acquire_of_an_owner_that_has_released_takes_nothing() {
     let released = unheard().grant("a", [2100, 2101]).ok("a", Op::Release, [3000, 3001]);
     assert_eq!(late(released), [NeedlessRefusal]);
     assert_eq!(late(unheard().ok("a", Op::Abandon, [2100, 2101])), [NeedlessRefusal]);
+}
+
+#[test]
+fn a_copy_that_a_stopped_server_has_held_up_may_be_granted_after_the_release() {
+    let released = || Script::default().grant("a", [100, 700]).ok("a", Op::Release, [710, 711]);
+    let stopped = |story: Story, ms| story.delay(SERVER, ms, None);
+    let late = |script, ms| stopped(try_at(script, ms).seen("a", [ms, ms + 900]), [100, 1500]);
+    assert_eq!(late(released(), 1600).broken(), [LeftTaken, NeedlessRefusal]);
+    assert_eq!(late(released(), 1600).with_copies().broken(), []);
+    assert_eq!(late(released(), 9000).with_copies().broken(), [LeftTaken, NeedlessRefusal]);
+    let since = released().grant("c", [2600, 2601]).ok("c", Op::Release, [2610, 2611]);
+    assert_eq!(late(since, 2700).with_copies().broken(), [LeftTaken, NeedlessRefusal]);
+    let after_the_call = stopped(try_at(released(), 2600), [800, 2500]);
+    assert_eq!(after_the_call.with_copies().broken(), [NeedlessRefusal]);
 }
 
 #[test]

@@ -62,7 +62,9 @@ impl<'a> Holds<'a> {
         let granted =
             all.iter().map(|(it, end_ns)| ((it.granted_ns, *end_ns), asked_by(it.acquire)));
         let end = |(owner, place): (&&'a str, &usize)| {
-            all.get(*place).map(|(hold, end_ns)| (*owner, (hold.acquire, *end_ns)))
+            let copy = owners.copies.get(owner).and_then(|place| all.get(*place));
+            let copy_ns = copy.map_or(0, |(_, end_ns)| *end_ns);
+            all.get(*place).map(|(hold, end_ns)| (*owner, (hold.acquire, copy_ns.max(*end_ns))))
         };
         let mut holds = Self {
             asked: asked.chain(restored.iter().map(|it| (*it, anything()))).collect(),

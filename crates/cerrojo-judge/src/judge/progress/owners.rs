@@ -42,6 +42,24 @@ pub(super) struct Hold<'a> {
     clients: Vec<&'a str>,
 }
 
+impl<'a> Hold<'a> {
+    fn new(acquire: &'a Call, granted_ns: Nanos) -> Self {
+        Self {
+            acquire,
+            granted_ns,
+            is_heard: false,
+            is_refusal: true,
+            downgraded_ns: None,
+            answered_ns: 0,
+            renewed_ns: 0,
+            arrived_ns: 0,
+            ttl_ns: None,
+            ended_ns: None,
+            clients: Vec::new(),
+        }
+    }
+}
+
 /// The holds of one lock.
 pub(super) struct Owners<'a, 'b> {
     lock: &'b Lock<'a>,
@@ -49,6 +67,8 @@ pub(super) struct Owners<'a, 'b> {
     pub(super) all: Vec<Hold<'a>>,
     /// The place in `all` of each owner's latest hold. A grant may have another owner than its request; both are here.
     pub(super) latest: BTreeMap<&'a str, usize>,
+    /// The place in `all` of what a late copy of each owner's latest acquire may have got.
+    pub(super) copies: BTreeMap<&'a str, usize>,
     /// The refused acquires. One that may have stayed in the queue has the place of its hold.
     pub(super) refused: Vec<(&'a Call, Option<usize>)>,
     /// The renewals that succeeded when their leases must have ended.
@@ -59,8 +79,9 @@ pub(super) struct Owners<'a, 'b> {
 
 impl<'a, 'b> Owners<'a, 'b> {
     pub(super) fn of(lock: &'b Lock<'a>, troubles: &'b Troubles<'b>) -> Self {
-        let (all, latest, refused, late_renewals, writers) = Default::default();
-        let mut owners = Self { lock, troubles, all, latest, refused, late_renewals, writers };
+        let (all, latest, copies, refused, late_renewals, writers) = Default::default();
+        let mut owners =
+            Self { lock, troubles, all, latest, copies, refused, late_renewals, writers };
         lock.calls.iter().for_each(|call| owners.add(call));
         let mut earliest_ns = Nanos::MAX;
         for (_, answered_ns) in owners.writers.iter_mut().rev() {
@@ -137,6 +158,23 @@ impl<'a, 'b> Owners<'a, 'b> {
             }
             _ => {}
         }
+        if call.ask.op == Op::Acquire && self.troubles.bounds.sends_copies {
+            self.add_copy(call, during);
+        }
+    }
+
+    /// A copy that a fault has held up may be granted when the fault is over. No call of the history ends that lease.
+    fn add_copy(&mut self, call: &'a Call, during: Interval) {
+        let Some(arrived_ns) = self.troubles.over(&call.ask.client, during) else { return };
+        let (place, hold) = (self.all.len(), Hold::new(call, during.1));
+        self.copies.insert(call.owner().unwrap_or_default(), place);
+        self.all.push(Hold {
+            is_refusal: false,
+            renewed_ns: arrived_ns,
+            ttl_ns: call.ask.ttl_ms.map(nanos),
+            clients: vec![&call.ask.client],
+            ..hold
+        });
     }
 
     /// Returns the place of its hold. A retry by the same owner goes on with the hold.
@@ -147,19 +185,7 @@ impl<'a, 'b> Owners<'a, 'b> {
         let is_granted = call.success().is_some();
         if place == self.all.len() {
             let is_prompt = is_granted && !self.troubles.may_fail(client, during);
-            self.all.push(Hold {
-                acquire: call,
-                granted_ns: if is_prompt { during.1 } else { during.0 },
-                is_heard: false,
-                is_refusal: true,
-                downgraded_ns: None,
-                answered_ns: 0,
-                renewed_ns: 0,
-                arrived_ns: 0,
-                ttl_ns: None,
-                ended_ns: None,
-                clients: Vec::new(),
-            });
+            self.all.push(Hold::new(call, if is_prompt { during.1 } else { during.0 }));
             // A retry may find a grant that is older than it.
             if is_granted && call.share().is_none_or(Share::is_exclusive) {
                 self.writers.push(during);
