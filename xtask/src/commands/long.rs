@@ -46,6 +46,8 @@ const OTHER_STORES: &[&str] =
 const FENCES: &[&str] =
     &["cerrojo-trials/fences", "cerrojo-trials/fenced_file", "cerrojo-cli/fence_proxy"];
 const SERVER: &[&str] = &["cerrojo-cli/serve", "cerrojo-cli/serve_files"];
+/// With its short TTL, `hold.sh` has one second for each request. The builds of the other examples can take that.
+const SHELL_HOLD: &str = "shell::holds_for_many_ttls";
 const TESTBED: &[&str] = &[
     "cerrojo-testbed/etcd",
     "cerrojo-testbed/postgres",
@@ -66,7 +68,8 @@ const PARTS: &[Part] = &[
     part("faults-consensus", Work::Tests(CONSENSUS, WITHOUT_THE_SUITE)),
     part("faults-others", Work::Tests(OTHER_STORES, WITHOUT_THE_SUITE)),
     part("fences", Work::Tests(FENCES, &[])),
-    part("server", Work::Tests(SERVER, &[])),
+    part("server", Work::Tests(SERVER, &["--skip", SHELL_HOLD])),
+    part("shell-hold", Work::Tests(&["cerrojo-cli/serve_files"], &[SHELL_HOLD])),
     part("fleets", Work::Other(|| long_forms(&programs::build_benchmarks()?, FLEETS, &[]))),
     part("testbed", Work::Tests(TESTBED, &[])),
     part("lab", Work::Tests(LAB, &["--include-ignored"])),
