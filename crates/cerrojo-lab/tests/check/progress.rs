@@ -366,6 +366,47 @@ fn a_copy_that_a_stopped_server_has_held_up_may_be_granted_after_the_release() {
     assert_eq!(after_the_call.with_copies().broken(), [NeedlessRefusal]);
 }
 
+/// The server is stopped from the start, and clients send copies.
+fn with_stopped_server(story: Story) -> Vec<ProgressRule> {
+    story.delay(SERVER, [0, 1500], None).with_copies().broken()
+}
+
+#[test]
+fn a_call_that_was_answered_at_once_has_no_copy() {
+    let released = |script: Script| try_at(script.ok("a", Op::Release, [710, 711]), 1600);
+    let quick = Script::default().grant("a", [100, 102]);
+    assert_eq!(with_stopped_server(released(quick.clone())), [NeedlessRefusal]);
+    let cut = released(quick).fault(SERVER, [0, 1500]);
+    assert_eq!(cut.with_copies().broken(), []);
+    let given_up = Script::default().call("a", Op::Acquire, [100, 102], Outcome::Unknown);
+    assert_eq!(with_stopped_server(released(given_up)), []);
+}
+
+#[test]
+fn a_copy_takes_nothing_more_while_its_owner_holds() {
+    let tries = |script, share: &str| {
+        let story = story(refused(script, "b", [800, 801]).sharing(share));
+        let story = story.told("b", Told::Refused, [800, 802]);
+        with_stopped_server(story.wanting(|setback| setback.share = share.parse().ok()))
+    };
+    let permit = || Script::default().takes("a", "1/2", [100, 700]);
+    assert_eq!(tries(permit(), "1/2"), [NeedlessRefusal]);
+    assert_eq!(tries(permit(), "2/2"), []);
+    let reader = Script::default().grant("a", [100, 700]).ok("a", Op::Downgrade, [710, 711]);
+    assert_eq!(tries(reader, "shared"), [NeedlessRefusal]);
+}
+
+#[test]
+fn refusals_with_copies_are_no_reason_for_each_other() {
+    let both = refused(refused(Script::default(), "b", [100, 700]), "c", [100, 700]);
+    let told = |story: Story, who| story.told(who, Told::Refused, [100, 700]);
+    let both = told(told(story(both), "b"), "c");
+    assert_eq!(with_stopped_server(both), [NeedlessRefusal, NeedlessRefusal]);
+    let left = held().ok("a", Op::Release, [600, 601]);
+    let later = try_at(refused(left, "c", [100, 700]), 1600);
+    assert_eq!(with_stopped_server(later), []);
+}
+
 #[test]
 fn an_error_needs_a_fault_or_a_delay_near_the_limit_of_a_call() {
     let failed = || story(held()).told("b", Told::Failed, [5000, 7000]);

@@ -52,7 +52,9 @@ pub(super) struct Refused<'a> {
 impl<'a> Holds<'a> {
     pub(super) fn of(lock: &Lock<'a>, troubles: &Troubles<'_>) -> Self {
         let owners = Owners::of(lock, troubles);
-        let all = Vec::from_iter(owners.all.iter().map(|hold| (hold, owners.end(hold))));
+        let copies = Vec::from_iter(owners.all.iter().filter_map(|hold| owners.copy_of(hold)));
+        let all = owners.all.iter().chain(&copies);
+        let all = Vec::from_iter(all.map(|hold| (hold, owners.end(hold))));
         let restored = owners.restored();
         let anything = || Asked { kind: Kind::Writer, ask: None, is_heard: true };
         let asked = all.iter().filter(|(it, _)| !it.is_refusal);
@@ -62,9 +64,9 @@ impl<'a> Holds<'a> {
         let granted =
             all.iter().map(|(it, end_ns)| ((it.granted_ns, *end_ns), asked_by(it.acquire)));
         let end = |(owner, place): (&&'a str, &usize)| {
-            let copy = owners.copies.get(owner).and_then(|place| all.get(*place));
-            let copy_ns = copy.map_or(0, |(_, end_ns)| *end_ns);
-            all.get(*place).map(|(hold, end_ns)| (*owner, (hold.acquire, copy_ns.max(*end_ns))))
+            let (hold, end_ns) = all.get(*place)?;
+            let copy_ns = owners.copy_of(hold).map_or(0, |copy| owners.end(&copy));
+            Some((*owner, (hold.acquire, copy_ns.max(*end_ns))))
         };
         let mut holds = Self {
             asked: asked.chain(restored.iter().map(|it| (*it, anything()))).collect(),
@@ -142,7 +144,7 @@ fn as_asked<'a>(
     let (ask, is_heard) = (&hold.acquire.ask, hold.is_heard);
     let part = |kind, during| (during, Asked { kind, ask: Some(ask), is_heard });
     let downgraded_ns = hold.downgraded_ns.filter(|at_ns| *at_ns < end_ns);
-    let first = part(kind_of(hold.acquire), (ask.at_ns, downgraded_ns.unwrap_or(end_ns)));
+    let first = part(kind_of(hold.acquire), (hold.asked_ns, downgraded_ns.unwrap_or(end_ns)));
     [first].into_iter().chain(downgraded_ns.map(|at_ns| part(Kind::Reader, (at_ns, end_ns))))
 }
 

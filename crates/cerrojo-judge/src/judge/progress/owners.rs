@@ -22,6 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Hold<'a> {
     pub(super) acquire: &'a Call,
+    pub(super) asked_ns: Nanos,
     pub(super) granted_ns: Nanos,
     /// False until a grant is heard of. The owner may be a waiter that nobody removes.
     pub(super) is_heard: bool,
@@ -35,6 +36,8 @@ pub(super) struct Hold<'a> {
     renewed_ns: Nanos,
     /// By when its last acquire has arrived, if it ever does.
     arrived_ns: Nanos,
+    /// By when the copies that its acquires may have left behind have arrived.
+    copied_ns: Option<Nanos>,
     /// The longest so far. `None`: the lease has none.
     ttl_ns: Option<Nanos>,
     /// By when a call has certainly ended it.
@@ -46,6 +49,7 @@ impl<'a> Hold<'a> {
     fn new(acquire: &'a Call, granted_ns: Nanos) -> Self {
         Self {
             acquire,
+            asked_ns: acquire.ask.at_ns,
             granted_ns,
             is_heard: false,
             is_refusal: true,
@@ -53,6 +57,7 @@ impl<'a> Hold<'a> {
             answered_ns: 0,
             renewed_ns: 0,
             arrived_ns: 0,
+            copied_ns: None,
             ttl_ns: None,
             ended_ns: None,
             clients: Vec::new(),
@@ -67,8 +72,6 @@ pub(super) struct Owners<'a, 'b> {
     pub(super) all: Vec<Hold<'a>>,
     /// The place in `all` of each owner's latest hold. A grant may have another owner than its request; both are here.
     pub(super) latest: BTreeMap<&'a str, usize>,
-    /// The place in `all` of what a late copy of each owner's latest acquire may have got.
-    pub(super) copies: BTreeMap<&'a str, usize>,
     /// The refused acquires. One that may have stayed in the queue has the place of its hold.
     pub(super) refused: Vec<(&'a Call, Option<usize>)>,
     /// The renewals that succeeded when their leases must have ended.
@@ -79,9 +82,8 @@ pub(super) struct Owners<'a, 'b> {
 
 impl<'a, 'b> Owners<'a, 'b> {
     pub(super) fn of(lock: &'b Lock<'a>, troubles: &'b Troubles<'b>) -> Self {
-        let (all, latest, copies, refused, late_renewals, writers) = Default::default();
-        let mut owners =
-            Self { lock, troubles, all, latest, copies, refused, late_renewals, writers };
+        let (all, latest, refused, late_renewals, writers) = Default::default();
+        let mut owners = Self { lock, troubles, all, latest, refused, late_renewals, writers };
         lock.calls.iter().for_each(|call| owners.add(call));
         let mut earliest_ns = Nanos::MAX;
         for (_, answered_ns) in owners.writers.iter_mut().rev() {
@@ -102,6 +104,22 @@ impl<'a, 'b> Owners<'a, 'b> {
         };
         let queued_ms = if hold.is_heard { 0 } else { self.troubles.bounds.silent_waiter_ms };
         self.expiry(hold.renewed_ns, ttl_ns.saturating_add(nanos(queued_ms)), &hold.clients)
+    }
+
+    /// What a late copy may have got after this hold: before, it only finds its owner's grant. No call ends that lease.
+    pub(super) fn copy_of(&self, hold: &Hold<'a>) -> Option<Hold<'a>> {
+        let (ask, renewed_ns) = (&hold.acquire.ask, hold.copied_ns?);
+        let left_ns = if hold.is_refusal { hold.answered_ns } else { self.end(hold) };
+        let asked_ns = left_ns.checked_add(1)?;
+        let copy = Hold {
+            asked_ns,
+            is_refusal: false,
+            renewed_ns,
+            ttl_ns: ask.ttl_ms.map(nanos),
+            clients: vec![&ask.client],
+            ..Hold::new(hold.acquire, asked_ns)
+        };
+        Some(copy).filter(|copy| asked_ns <= self.end(copy))
     }
 
     /// A restore may bring back any lease and any waiter.
@@ -130,7 +148,8 @@ impl<'a, 'b> Owners<'a, 'b> {
         match (call.ask.op, call.outcome()) {
             // Under a fault, the waiter may have failed to leave the queue.
             (Op::Acquire, Outcome::Refused)
-                if self.troubles.may_lose_a_request(&call.ask.client, during) =>
+                if self.troubles.may_lose_a_request(&call.ask.client, during)
+                    || self.troubles.last_copy(call, during).is_some() =>
             {
                 let place = self.acquire(call, (during.1, during.1));
                 self.refused.push((call, Some(place)));
@@ -158,23 +177,6 @@ impl<'a, 'b> Owners<'a, 'b> {
             }
             _ => {}
         }
-        if call.ask.op == Op::Acquire && self.troubles.bounds.sends_copies {
-            self.add_copy(call, during);
-        }
-    }
-
-    /// A copy that a fault has held up may be granted when the fault is over. No call of the history ends that lease.
-    fn add_copy(&mut self, call: &'a Call, during: Interval) {
-        let Some(arrived_ns) = self.troubles.over(&call.ask.client, during) else { return };
-        let (place, hold) = (self.all.len(), Hold::new(call, during.1));
-        self.copies.insert(call.owner().unwrap_or_default(), place);
-        self.all.push(Hold {
-            is_refusal: false,
-            renewed_ns: arrived_ns,
-            ttl_ns: call.ask.ttl_ms.map(nanos),
-            clients: vec![&call.ask.client],
-            ..hold
-        });
     }
 
     /// Returns the place of its hold. A retry by the same owner goes on with the hold.
@@ -198,6 +200,8 @@ impl<'a, 'b> Owners<'a, 'b> {
             let late_ns = self.troubles.over(client, (call.ask.at_ns, during.1));
             hold.arrived_ns = late_ns.filter(|_| !is_granted).unwrap_or(during.1);
             hold.answered_ns = during.1;
+            let copied_ns = self.troubles.last_copy(call, self.lock.deaths.window(call));
+            hold.copied_ns = hold.copied_ns.max(copied_ns);
             hold.is_refusal &= call.outcome() == Outcome::Refused;
         }
         self.renew(Some(place), call, during);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::intervals::{Interval, Intervals};
 use crate::{
-    history::{Bounds, Nanos, Transcript},
+    history::{Bounds, Call, Nanos, Outcome, Transcript},
     judge::{clients::wholes, grant::NANOS_PER_MS},
 };
 
@@ -98,13 +98,27 @@ impl<'a> Troubles<'a> {
     /// Whether a request that `client` sent within this call may have failed. A delay does that only if the call was long.
     pub(super) fn may_lose_a_request(&self, client: &str, during: Interval) -> bool {
         let is_long = during.1 - during.0 >= nanos(self.bounds.call_limit_ms) / 2;
-        self.meeting(client, during).any(|(_, effect)| effect == Effect::Breaks)
-            || is_long && self.over(client, during).is_some()
+        self.breaks(client, during) || is_long && self.over(client, during).is_some()
+    }
+
+    /// By when the last request of this call has arrived, if one may have outlived the call. The first copy is sent after a
+    /// quarter of the call's limit, or after a failure.
+    pub(super) fn last_copy(&self, call: &Call, during: Interval) -> Option<Nanos> {
+        let client = call.ask.client.as_str();
+        let may_have_one = self.bounds.sends_copies
+            && (during.1 - during.0 >= nanos(self.bounds.call_limit_ms) / 4
+                || call.outcome() == Outcome::Unknown
+                || self.breaks(client, during));
+        self.over(client, during).filter(|_| may_have_one)
     }
 
     /// Whether a server may have crashed in this time.
     pub(super) fn may_crash(&self, during: Interval) -> bool {
         self.of_servers.meeting(during).any(|(_, effect)| *effect == Effect::Breaks)
+    }
+
+    fn breaks(&self, client: &str, during: Interval) -> bool {
+        self.meeting(client, during).any(|(_, effect)| effect == Effect::Breaks)
     }
 
     fn meeting(&self, client: &str, during: Interval) -> impl Iterator<Item = (Interval, Effect)> {
