@@ -133,8 +133,8 @@ impl<S: SessionStore> Client<S> {
                 Later::Current | Later::Unknown => self.session_of(held.ttl).await?,
             };
             let taken = self.take_into(&live, (name, owner), held.entry).await?;
-            end_move(MoveEnd::Done);
             if let Some(mut lease) = taken {
+                end_move(MoveEnd::Done);
                 lease.keep_for(Length::of(&*own.session));
                 return Ok(lease);
             }
@@ -200,8 +200,9 @@ impl<S: SessionStore> Client<S> {
             match moved {
                 Moved::Here(entry) => {
                     let mut lease = lease(entry);
-                    // Without a version, it could not tell another process's renewal.
-                    lease.is_alone = wanted == ttl && lease.version.is_some();
+                    // It tells another process's renewal by reading the version.
+                    let can_tell = lease.version.is_some() && self.store.reads_without_moving();
+                    lease.is_alone = wanted == ttl && can_tell;
                     return Ok(lease);
                 }
                 Moved::Stays(entry) => {

@@ -302,7 +302,8 @@ pub trait Session: Debug + Send + Sync + 'static {
 
     /// Finds the owner's lock in any session. `None`: the lock is not held, or is broken.
     ///
-    /// The default implementation also moves the lock to this session.
+    /// The default implementation also moves the lock to this session, whatever its TTL. So a `resume` with a shorter TTL can end
+    /// the lock before a validity that another process was promised.
     fn held(
         &self,
         name: &LockName,

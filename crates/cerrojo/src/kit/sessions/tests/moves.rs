@@ -304,6 +304,24 @@ async fn a_lock_that_a_read_has_moved_ends_when_the_resume_fails_later() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lock_that_a_read_has_moved_ends_when_it_is_broken_during_the_resume() {
+    let script = Script::default();
+    script.only_adopt();
+    let locks = shared(&script);
+    let mut busy = [granted(&locks, "b", secs(6)).await];
+    let (lock, owner) = (name("a"), detached(&shared(&script), "a").await);
+    let mut resuming = Box::pin(locks.resume(&lock, owner, secs(6)));
+    while script.session_ttl_of("a") != Some(secs(6)) {
+        assert!(resuming.as_mut().now_or_never().is_none());
+        pass(Duration::from_millis(1)).await;
+    }
+    script.break_all();
+    resuming.await.unwrap_err();
+    keep(&mut busy, Duration::from_secs(8)).await;
+    assert!(!script.has("a"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_read_that_moves_nothing_does_not_lengthen_a_broken_lock() {
     let script = Script::default();
     script.only_adopt();

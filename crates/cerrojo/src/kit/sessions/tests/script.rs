@@ -120,7 +120,7 @@ impl Script {
         self.state().is_broken = true;
     }
 
-    /// `held` moves the lock, and `take` does nothing.
+    /// `held` moves the lock, and `take` moves nothing.
     pub(super) fn only_adopt(&self) {
         self.state().only_adopts = true;
     }
@@ -435,7 +435,7 @@ impl Session for ScriptedSession {
 
     async fn take(&self, entry: &mut u64) -> Result<bool> {
         if self.script.state().only_adopts {
-            return Ok(true);
+            return Ok(!self.script.state().is_broken);
         }
         self.ask().await?;
         let mut state = self.script.state();
