@@ -1,7 +1,7 @@
 //! Tables that are missing, taken away, or another's.
 
 use cerrojo::{ErrorKind, backend::postgres::Postgres};
-use cerrojo_trials::{LONG, Outcome, goes_on, is_lost, kind, ttl, until, works};
+use cerrojo_trials::{LONG, Outcome, check_error, goes_on, is_lost, kind, ttl, until, works};
 use libtest_mimic::Trial;
 
 use super::{
@@ -114,6 +114,13 @@ async fn newer(site: Site) -> Outcome {
     let init = site.server.superuser_sql(&sql).unwrap_err().to_string();
     assert!(init.contains("the store has schema 1000, which is newer"), "{init}");
     version(1)?;
+    // Each of the two connections may have an attempt under way that has read the newer version.
+    for _ in 0..2 {
+        match locks.acquire("a").wait(LONG).await {
+            Ok(guard) => guard.release().await?,
+            Err(error) => check_error(&error, &[ErrorKind::Invalid], &words)?,
+        }
+    }
     works(&locks, "a").await
 }
 
