@@ -397,6 +397,32 @@ fn a_copy_takes_nothing_more_while_its_owner_holds() {
 }
 
 #[test]
+fn a_copy_may_be_granted_after_a_release_whose_outcome_is_unknown() {
+    let reader = Script::default().grant("a", [100, 700]).ok("a", Op::Downgrade, [710, 711]);
+    let left = reader.call("a", Op::Release, [720, 721], Outcome::Unknown);
+    let story = story(refused(left, "b", [800, 801]).sharing("shared"));
+    let story = story.told("b", Told::Refused, [800, 802]);
+    assert_eq!(with_stopped_server(story.wanting(|it| it.share = "shared".parse().ok())), []);
+}
+
+#[test]
+fn a_copy_outlasts_later_holds_of_its_owner() {
+    let cleaned = Script::default().call("a", Op::Acquire, [100, 700], Outcome::Unknown);
+    let again = cleaned.ok("a", Op::Abandon, [710, 711]).grant("a", [720, 721]);
+    let seen = story(again.ok("a", Op::Release, [730, 731])).seen("a", [1600, 2500]);
+    assert_eq!(with_stopped_server(seen), []);
+}
+
+#[test]
+fn a_client_may_ask_while_it_dies() {
+    let mut script = Script::default().died("a", 100);
+    let Some(Event::Died(died)) = script.0.last_mut() else { panic!("no death") };
+    died.until_ns = Some(200 * MS);
+    let asked = script.grant("a", [150, 151]).unanswered();
+    assert_eq!(with_stopped_server(try_at(asked, 9900)), [NeedlessRefusal]);
+}
+
+#[test]
 fn refusals_with_copies_are_no_reason_for_each_other() {
     let both = refused(refused(Script::default(), "b", [100, 700]), "c", [100, 700]);
     let told = |story: Story, who| story.told(who, Told::Refused, [100, 700]);

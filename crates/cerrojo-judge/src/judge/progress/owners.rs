@@ -36,10 +36,12 @@ pub(super) struct Hold<'a> {
     renewed_ns: Nanos,
     /// By when its last acquire has arrived, if it ever does.
     arrived_ns: Nanos,
-    /// By when the copies that its acquires may have left behind have arrived.
+    /// By when the copies that its owner's acquires may have left behind have arrived.
     copied_ns: Option<Nanos>,
     /// The longest so far. `None`: the lease has none.
     ttl_ns: Option<Nanos>,
+    /// When its first release was asked for.
+    releasing_ns: Option<Nanos>,
     /// By when a call has certainly ended it.
     ended_ns: Option<Nanos>,
     clients: Vec<&'a str>,
@@ -59,6 +61,7 @@ impl<'a> Hold<'a> {
             arrived_ns: 0,
             copied_ns: None,
             ttl_ns: None,
+            releasing_ns: None,
             ended_ns: None,
             clients: Vec::new(),
         }
@@ -110,7 +113,7 @@ impl<'a, 'b> Owners<'a, 'b> {
     pub(super) fn copy_of(&self, hold: &Hold<'a>) -> Option<Hold<'a>> {
         let (ask, renewed_ns) = (&hold.acquire.ask, hold.copied_ns?);
         let left_ns = if hold.is_refusal { hold.answered_ns } else { self.end(hold) };
-        let asked_ns = left_ns.checked_add(1)?;
+        let asked_ns = hold.releasing_ns.unwrap_or(left_ns).min(left_ns).checked_add(1)?;
         let copy = Hold {
             asked_ns,
             is_refusal: false,
@@ -141,6 +144,11 @@ impl<'a, 'b> Owners<'a, 'b> {
         let during = self.lock.deaths.window(call);
         let owner = call.owner().unwrap_or_default();
         let place = self.latest.get(owner).copied();
+        if call.ask.op == Op::Release
+            && let Some(hold) = place.and_then(|place| self.all.get_mut(place))
+        {
+            hold.releasing_ns.get_or_insert(during.0);
+        }
         // An owner that has not heard of its grant yet asks again.
         let knows = |place: &usize| {
             self.all.get(*place).is_some_and(|it| it.is_heard && it.answered_ns < during.0)
@@ -187,7 +195,9 @@ impl<'a, 'b> Owners<'a, 'b> {
         let is_granted = call.success().is_some();
         if place == self.all.len() {
             let is_prompt = is_granted && !self.troubles.may_fail(client, during);
-            self.all.push(Hold::new(call, if is_prompt { during.1 } else { during.0 }));
+            let hold = Hold::new(call, if is_prompt { during.1 } else { during.0 });
+            let copied_ns = self.latest.get(asked).and_then(|it| self.all.get(*it)?.copied_ns);
+            self.all.push(Hold { copied_ns, ..hold });
             // A retry may find a grant that is older than it.
             if is_granted && call.share().is_none_or(Share::is_exclusive) {
                 self.writers.push(during);
