@@ -114,13 +114,12 @@ async fn newer(site: Site) -> Outcome {
     let init = site.server.superuser_sql(&sql).unwrap_err().to_string();
     assert!(init.contains("the store has schema 1000, which is newer"), "{init}");
     version(1)?;
-    // Each of the two connections may have an attempt under way that has read the newer version.
-    for _ in 0..2 {
-        match locks.acquire("a").wait(LONG).await {
-            Ok(guard) => guard.release().await?,
-            Err(error) => check_error(&error, &[ErrorKind::Invalid], &words)?,
-        }
-    }
+    // Calls share a connection attempt, which may have read the newer version.
+    until("a grant", async || match locks.acquire("a").wait(LONG).await {
+        Ok(guard) => Ok(guard.release().await.map(|()| true)?),
+        Err(error) => check_error(&error, &[ErrorKind::Invalid], &words).map(|()| false),
+    })
+    .await?;
     works(&locks, "a").await
 }
 
