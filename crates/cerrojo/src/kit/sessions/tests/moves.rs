@@ -336,6 +336,20 @@ async fn a_read_that_moves_nothing_does_not_lengthen_a_broken_lock() {
     assert!(!script.has("a"));
 }
 
+/// Any other read would move the lock into a session that heartbeats keep alive.
+#[tokio::test(start_paused = true)]
+async fn a_renewed_lease_is_left_alone_only_if_a_read_can_tell_its_version() {
+    for (has_versions, only_adopts) in [(true, false), (true, true), (false, false)] {
+        let script = Script::default();
+        has_versions.then(|| script.give_versions());
+        only_adopts.then(|| script.only_adopt());
+        let locks = shared(&script);
+        let owner = granted(&locks, "a", secs(6)).await.owner();
+        let renewed = locks.renew(&name("a"), owner, secs(6)).await.unwrap();
+        assert_eq!(renewed.ends_by_itself(), has_versions && !only_adopts);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_lost_lease_releases_nothing_that_was_renewed_since() {
     let script = Script::default();

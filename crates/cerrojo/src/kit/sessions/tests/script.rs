@@ -48,6 +48,7 @@ struct State {
     closes_late: bool,
     is_broken: bool,
     only_adopts: bool,
+    has_versions: bool,
     tries_without_entry: bool,
     /// Of each entry.
     weight: usize,
@@ -118,6 +119,11 @@ impl Script {
     /// No lock is found by its owner id any more.
     pub(super) fn break_all(&self) {
         self.state().is_broken = true;
+    }
+
+    /// An entry's session serves as its version.
+    pub(super) fn give_versions(&self) {
+        self.state().has_versions = true;
     }
 
     /// `held` moves the lock, and `take` moves nothing.
@@ -386,6 +392,11 @@ impl Session for ScriptedSession {
 
     fn number(&self, entry: &u64) -> NonZeroU64 {
         NonZeroU64::new(*entry).unwrap()
+    }
+
+    fn version(&self, entry: &u64) -> Option<u64> {
+        let state = self.script.state();
+        state.entries.get(entry).map(|entry| entry.session).filter(|_| state.has_versions)
     }
 
     async fn leave(&self, entry: &u64) -> Result<bool> {
