@@ -1,5 +1,6 @@
 //! Faults of some of the nodes of a Redlock, and what must not come of it. Each trial has nodes of its own.
 
+mod breaks;
 pub(crate) mod child;
 mod connecting;
 mod grace;
@@ -23,6 +24,7 @@ pub(crate) fn theme() -> Theme {
 
 fn trials() -> impl Iterator<Item = Trial> {
     let themes = [
+        breaks::trials(),
         connecting::trials(),
         grace::trials(),
         leftovers::trials(),

@@ -10,7 +10,7 @@ use redis::Cmd;
 
 use super::{client::RedlockClient, script};
 use crate::{
-    Break, ErrorKind, HolderInfo, LockName, Result, Share,
+    Break, Error, ErrorKind, HolderInfo, LockName, Result, Share,
     backend::redis::{
         breaking::Breaking,
         format::{self, LockState},
@@ -51,10 +51,35 @@ impl RedlockClient {
                 breaking.of(&node.link, limit, &is_meant).await
             }
         });
-        let broken =
-            self.by_owner(self.receive(asked, ErrorKind::Indeterminate, |_, _| false).await?);
+        let answers = self.receive(asked, ErrorKind::Indeterminate, |_, _| false).await?;
+        let failed = self.nodes.len() - answers.len();
+        let broken = self.by_owner(answers);
+        self.check_broken(name, &shared.1, &broken, failed)?;
         let earliest = self.with_majority(name, broken).into_iter().next();
         Ok(earliest.map(|holder| HolderInfo { broken: true, ..holder }))
+    }
+
+    /// Fails if the nodes that failed decide whether a holder was broken on a majority. Renewals may fill in the others.
+    fn check_broken(
+        &self,
+        name: &LockName,
+        meant: &Leases,
+        broken: &Leases,
+        failed: usize,
+    ) -> Result<()> {
+        let quorum = self.count().quorum();
+        let is_open = |(owner, found): (&Vec<u8>, &Vec<_>)| {
+            let done = broken.get(owner).map_or(0, Vec::len);
+            found.len() >= quorum && done < quorum && done + failed >= quorum
+        };
+        if !meant.iter().any(is_open) {
+            return Ok(());
+        }
+        let message = format!(
+            "redlock: `{name}` may still be held: the break failed on {failed} of the {} nodes. Break it again",
+            self.nodes.len()
+        );
+        Err(Error::new(ErrorKind::Indeterminate, message))
     }
 
     fn to_be_broken(&self, mut leases: Leases, holder: Option<&str>) -> Leases {

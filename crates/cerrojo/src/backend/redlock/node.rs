@@ -117,10 +117,14 @@ impl VoteRequest {
     }
 }
 
-/// Takes the lock if it is free.
-async fn take(exchange: &mut Exchange<'_>, ask: &VoteRequest) -> Result<bool, RedisError> {
+/// Takes the lock if it is free. `keys` are as `lua/take.lua` says.
+async fn take(
+    exchange: &mut Exchange<'_>,
+    keys: &[&str],
+    ask: &VoteRequest,
+) -> Result<bool, RedisError> {
     let call = || {
-        let mut call = script::TAKE.call(&ask.keys.lock());
+        let mut call = script::TAKE.call(keys);
         call.arg(&ask.owner).arg(&ask.details).arg(ask.ttl_ms);
         call
     };
@@ -213,7 +217,7 @@ impl Node {
         if let Some(since) = exchange.ask_in_batch(&script::BATCH, || ask.batch_call()).await? {
             return Ok(since > 0);
         }
-        match take(exchange, ask).await {
+        match take(exchange, &ask.keys.lock(), ask).await {
             // A queued waiter may get the lock even with full memory. The whole script decides.
             Err(error) if error.is_full() => Ok(false),
             taken => taken,
@@ -236,7 +240,7 @@ impl Node {
         }
     }
 
-    /// Restores a running lease on this node, even in quarantine. True: it was written.
+    /// Restores a running lease on this node, even in quarantine, unless it was broken here. True: it was written.
     pub(super) async fn restore(
         &self,
         limit: Duration,
@@ -244,7 +248,7 @@ impl Node {
     ) -> Result<bool, RedisError> {
         let mut exchange = self.link.exchange(limit).await?;
         if ask.share.is_exclusive() {
-            return take(&mut exchange, ask).await;
+            return take(&mut exchange, &ask.keys.first_two(), ask).await;
         }
         let answer = exchange.run_in_time(&script::ACQUIRE, || ask.call("back")).await?;
         Ok(answer::is_grant(&answer))

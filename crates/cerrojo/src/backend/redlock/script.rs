@@ -19,7 +19,7 @@ pub(super) fn call(script: &Script, keys: &Keys, owner: &[u8]) -> Cmd {
 
 /// A script with all that a node knows of leases and waiters, between its own beginning and end.
 macro_rules! script {
-    ($name:ident, [$($before:literal),*], $file:literal) => {
+    ($name:ident, [$($before:literal),*], $($file:literal),+) => {
         pub(super) static $name: LazyLock<Script> = LazyLock::new(|| {
             Script::joined(&[
                 include_str!("../redis/lua/value.lua"),
@@ -28,22 +28,30 @@ macro_rules! script {
                 include_str!("../redis/lua/line.lua"),
                 include_str!("../redis/lua/shares.lua"),
                 include_str!("lua/calling.lua"),
-                include_str!($file),
+                $(include_str!($file),)+
             ])
         });
     };
 }
 
 // Beside these the scripts of a single server serve: HOLDER, WAITERS and DETAILS.
-script!(ACQUIRE, ["../redis/lua/deadline.lua", "../redis/lua/rights.lua"], "lua/acquire.lua");
+script!(
+    ACQUIRE,
+    ["../redis/lua/deadline.lua", "../redis/lua/rights.lua", "lua/broken.lua"],
+    "lua/acquire.lua"
+);
 script!(RELEASE, ["lua/release_quickly.lua"], "lua/release.lua");
 script!(RENEW_SHARE, [], "lua/renew_share.lua");
 script!(DOWNGRADE, [], "lua/downgrade.lua");
 script!(REMOVE_WAITER, [], "../redis/lua/remove_waiter.lua");
-script!(BREAK, [], "../redis/lua/break.lua");
+script!(BREAK, ["lua/broken.lua"], "lua/break.lua", "../redis/lua/break.lua");
 
 pub(super) static TAKE: LazyLock<Script> = LazyLock::new(|| {
-    Script::joined(&[include_str!("../redis/lua/deadline.lua"), include_str!("lua/take.lua")])
+    Script::joined(&[
+        include_str!("../redis/lua/deadline.lua"),
+        include_str!("lua/broken.lua"),
+        include_str!("lua/take.lua"),
+    ])
 });
 
 pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {

@@ -47,7 +47,7 @@ if own and not is_broken(own.value, owner) then
 end
 if is_reader then
   local has_room = not held or group and not own and fits(group, 1, 0)
-  if has_room and not is_behind_writer() then return read(is_queued) end
+  if has_room and not is_behind_writer() and (ARGV[9] ~= 'back' or may_put_back(owner)) then return read(is_queued) end
 elseif not held then
   local value = owner
   if details ~= '' then value = owner .. ' ' .. whole(at) .. ' ' .. details end
