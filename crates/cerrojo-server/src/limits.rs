@@ -181,6 +181,13 @@ impl Limiter {
         self.connections.get() > max - self.reserved_connections().div_ceil(2)
     }
 
+    /// A proxy gives a free connection to any client, so a request's own connection does not tell this.
+    pub(crate) fn do_requests_use_reserve(&self) -> bool {
+        let unreserved = self.limits.connections_max.get() - self.reserved_connections();
+        // With HTTP/2, many requests share a connection.
+        self.requests.get().min(self.connections.get()) > unreserved
+    }
+
     fn reserved_connections(&self) -> u32 {
         (self.limits.connections_max.get() / 4).min(RESERVED_CONNECTIONS_MAX)
     }

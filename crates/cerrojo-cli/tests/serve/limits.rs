@@ -29,6 +29,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(open_requests_are_limited_and_renewals_have_a_reserve),
         trial(waiters_leave_connections_for_holders_and_operators),
         trial(holds_of_known_owners_leave_connections_too),
+        trial(waits_that_change_their_connections_leave_some_too),
         trial(a_connection_too_many_is_503),
         trial(few_open_files_mean_few_connections),
         needing(&["curl"], with_tls_a_connection_too_many_is_closed),
@@ -309,6 +310,34 @@ fn holds_of_known_owners_leave_connections_too() {
         client.metric("cerrojo_server_refused_total", &[("limit", "connections")]) >= 6
     });
     has_room(&client, &grants[75]);
+}
+
+/// A proxy with a pool sends a wait's next request on a new connection, and gives the old one to a newcomer.
+// Proves: bounded-cost
+fn waits_that_change_their_connections_leave_some_too() {
+    let (_server, client) = capped(&["--connections-max", "80"]);
+    // The reserve begins after 60 connections, and its last half after 70.
+    let mut pool: Vec<_> = (0..60).map(|_| admitted(&client)).collect();
+    let (grant, fields) = (
+        client.take("x"),
+        |at: usize| json!({"name": "x", "ttl": "10m", "owner": format!("{:08x}{:024x}", at + 1, 1)}),
+    );
+    let wait = |at| client.request("POST /v1/acquire", fields(at).to_string());
+    for (at, connection) in pool.iter_mut().enumerate() {
+        connection.send(wait(at));
+    }
+    client.await_waiting(60);
+    let _moved = client.begin("acquire", &fields(0));
+    pool[0].answer().problem(503, "unavailable");
+    assert_limited(&pool[0].send(wait(60)).answer());
+
+    let _more: Vec<_> = (1..13).map(|at| client.begin("acquire", &fields(at))).collect();
+    until("three more are refused", || {
+        client.metric("cerrojo_server_refused_total", &[("limit", "connections")]) >= 4
+    });
+    has_room(&client, &grant);
+    // Or the proxy would send its next request on a connection that is being closed.
+    assert_eq!(client.get("/healthz").header("connection"), Some("close"));
 }
 
 fn a_connection_too_many_is_503() {

@@ -102,9 +102,10 @@ impl Acquisition {
         let (request, origin) = request_of(&caller, fields)?;
         let (state, name, owner) = (&caller.state, request.name(), request.owner());
         let replaces = state.owners.is_open(name, owner);
-        let is_known = replaces || state.grants.has(name, owner);
+        let is_granted = state.grants.has(name, owner);
+        let is_known = replaces || is_granted;
         match is_known {
-            true => caller.check_room_to_go_on()?,
+            true => caller.check_room_to_go_on(request.is_waiting() && !is_granted)?,
             false => caller.check_room(request.is_waiting())?,
         }
         let waiting = match request.is_waiting() {

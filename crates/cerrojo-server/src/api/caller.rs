@@ -42,19 +42,24 @@ impl Caller {
 
     /// Refuses a request for something new that would use a reserve.
     pub(super) fn check_room(&self, is_waiting: bool) -> Result<(), Problem> {
-        if !self.may_last && (is_waiting || self.report.is_hold()) {
-            return Err(self.state.limiter.too_few_connections().into());
+        let limiter = &self.state.limiter;
+        if self.lasts(is_waiting) && (!self.may_last || limiter.do_requests_use_reserve()) {
+            return Err(limiter.too_few_connections().into());
         }
-        Ok(self.state.limiter.check_requests()?)
+        Ok(limiter.check_requests()?)
     }
 
-    /// Refuses a hold that would use the last half of the reserved connections. Its owner can still renew.
-    pub(super) fn check_room_to_go_on(&self) -> Result<(), Problem> {
+    /// Refuses a wait or hold that would use the last half of the reserved connections. A holder can still renew.
+    pub(super) fn check_room_to_go_on(&self, is_waiting: bool) -> Result<(), Problem> {
         let limiter = &self.state.limiter;
-        match !self.may_last && self.report.is_hold() && limiter.is_half_of_reserve_used() {
+        match self.lasts(is_waiting) && !self.may_last && limiter.is_half_of_reserve_used() {
             true => Err(limiter.too_few_connections().into()),
             false => Ok(()),
         }
+    }
+
+    fn lasts(&self, is_waiting: bool) -> bool {
+        is_waiting || self.report.is_hold()
     }
 
     /// Runs the work to its end, even if the client goes: a change in the store may need several steps.

@@ -5,7 +5,12 @@ use std::{convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Durat
 use axum::body::Body;
 use cerrojo::{Instant, clock};
 use futures_util::{FutureExt, future::OptionFuture};
-use hyper::{Request, body::Incoming, service::service_fn};
+use hyper::{
+    Request, Version,
+    body::Incoming,
+    header::{CONNECTION, HeaderValue},
+    service::service_fn,
+};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto::Builder,
@@ -100,7 +105,14 @@ impl Connection {
         let is_used = self.is_of_reserve.then(|| Box::new(Notify::new()));
         let service = service_fn(|request: Request<Incoming>| {
             is_used.iter().for_each(|is_used| is_used.notify_one());
-            door.answer(&peer, request.map(Body::new)).map(Ok::<_, Infallible>)
+            // A quick answer is written before the shutdown below, and a proxy would use the connection again.
+            let says_close = is_used.is_some() && request.version() < Version::HTTP_2;
+            door.answer(&peer, request.map(Body::new)).map(move |mut response| {
+                if says_close {
+                    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                }
+                Ok::<_, Infallible>(response)
+            })
         });
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
