@@ -29,10 +29,10 @@ impl<'a> Deaths<'a> {
         self.0.get(client).map_or(Nanos::MAX, |deaths| deaths.first_start(since))
     }
 
-    /// A call without an answer ends with its client.
+    /// A call without an answer ends with its client, whose death may have begun before the call.
     pub(super) fn window(&self, Call { ask, answer, .. }: &Call) -> (Nanos, Nanos) {
         let answered_ns = answer.as_ref().map(|answer| answer.at_ns);
-        (ask.at_ns, answered_ns.unwrap_or_else(|| self.of(&ask.client, ask.at_ns)))
+        (ask.at_ns, answered_ns.unwrap_or_else(|| self.of(&ask.client, ask.at_ns).max(ask.at_ns)))
     }
 }
 

@@ -396,13 +396,22 @@ fn a_copy_takes_nothing_more_while_its_owner_holds() {
     assert_eq!(tries(reader, "shared"), [NeedlessRefusal]);
 }
 
+/// The copy is a writer's, and so keeps a reader out.
 #[test]
-fn a_copy_may_be_granted_after_a_release_whose_outcome_is_unknown() {
-    let reader = Script::default().grant("a", [100, 700]).ok("a", Op::Downgrade, [710, 711]);
-    let left = reader.call("a", Op::Release, [720, 721], Outcome::Unknown);
-    let story = story(refused(left, "b", [800, 801]).sharing("shared"));
-    let story = story.told("b", Told::Refused, [800, 802]);
-    assert_eq!(with_stopped_server(story.wanting(|it| it.share = "shared".parse().ok())), []);
+fn a_copy_may_be_granted_as_soon_as_the_lease_may_have_ended() {
+    let reader = || Script::default().grant("a", [100, 700]).ok("a", Op::Downgrade, [710, 711]);
+    let tries = |script, ms| {
+        let story = story(refused(script, "b", [ms, ms + 1]).sharing("shared"));
+        let story = story.told("b", Told::Refused, [ms, ms + 2]);
+        with_stopped_server(story.wanting(|it| it.share = "shared".parse().ok()))
+    };
+    for (who, end) in [("a", Op::Release), ("x/a", Op::Break)] {
+        assert_eq!(tries(reader().call(who, end, [720, 721], Outcome::Unknown), 800), []);
+        let later = reader().call(who, end, [900, 901], Outcome::Unknown);
+        assert_eq!(tries(later, 800), [NeedlessRefusal]);
+    }
+    assert_eq!(tries(reader(), 1200), []);
+    assert_eq!(tries(reader().ok("a", Op::Renew, [900, 901]), 1200), [NeedlessRefusal]);
 }
 
 #[test]

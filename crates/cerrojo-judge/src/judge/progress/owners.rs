@@ -42,6 +42,8 @@ pub(super) struct Hold<'a> {
     ttl_ns: Option<Nanos>,
     /// When its first release was asked for.
     releasing_ns: Option<Nanos>,
+    /// The earliest time at which it can expire, if a grant was heard of.
+    expiring_ns: Option<Nanos>,
     /// By when a call has certainly ended it.
     ended_ns: Option<Nanos>,
     clients: Vec<&'a str>,
@@ -62,6 +64,7 @@ impl<'a> Hold<'a> {
             copied_ns: None,
             ttl_ns: None,
             releasing_ns: None,
+            expiring_ns: None,
             ended_ns: None,
             clients: Vec::new(),
         }
@@ -113,7 +116,8 @@ impl<'a, 'b> Owners<'a, 'b> {
     pub(super) fn copy_of(&self, hold: &Hold<'a>) -> Option<Hold<'a>> {
         let (ask, renewed_ns) = (&hold.acquire.ask, hold.copied_ns?);
         let left_ns = if hold.is_refusal { hold.answered_ns } else { self.end(hold) };
-        let asked_ns = hold.releasing_ns.unwrap_or(left_ns).min(left_ns).checked_add(1)?;
+        let ends = [hold.releasing_ns, hold.expiring_ns, self.first_break(hold.asked_ns)];
+        let asked_ns = ends.into_iter().flatten().fold(left_ns, Nanos::min).checked_add(1)?;
         let copy = Hold {
             asked_ns,
             is_refusal: false,
@@ -123,6 +127,14 @@ impl<'a, 'b> Owners<'a, 'b> {
             ..Hold::new(hold.acquire, asked_ns)
         };
         Some(copy).filter(|copy| asked_ns <= self.end(copy))
+    }
+
+    /// The earliest time from this one on at which a break can have freed the lock.
+    fn first_break(&self, since_ns: Nanos) -> Option<Nanos> {
+        let breaks =
+            self.lock.calls.iter().filter(|it| matches!(it.ask.op, Op::Break | Op::BreakHolder));
+        let mut windows = breaks.map(|call| self.lock.deaths.window(call));
+        windows.find(|during| during.1 >= since_ns).map(|during| during.0.max(since_ns))
     }
 
     /// A restore may bring back any lease and any waiter.
@@ -225,6 +237,9 @@ impl<'a, 'b> Owners<'a, 'b> {
             |ms| (nanos(ms) / self.troubles.bounds.validity_percent.max(1)).saturating_mul(100);
         let granted = call.success().and_then(|it| it.ttl_ms).map(whole);
         hold.ttl_ns = hold.ttl_ns.max(call.ask.ttl_ms.map(nanos)).max(granted);
+        let promised_ns = call.success().and(call.ask.ttl_ms).map(nanos);
+        hold.expiring_ns =
+            hold.expiring_ns.max(promised_ns.map(|it| call.ask.at_ns.saturating_add(it)));
         hold.is_heard |= call.success().is_some();
         hold.is_refusal &= !hold.is_heard;
         hold.renewed_ns = hold.renewed_ns.max(answered_ns);

@@ -106,7 +106,7 @@ impl<'a> Troubles<'a> {
     pub(super) fn last_copy(&self, call: &Call, during: Interval) -> Option<Nanos> {
         let client = call.ask.client.as_str();
         let may_have_one = self.bounds.sends_copies
-            && (during.1.saturating_sub(during.0) >= nanos(self.bounds.call_limit_ms) / 4
+            && (during.1 - during.0 >= nanos(self.bounds.call_limit_ms) / 4
                 || call.outcome() == Outcome::Unknown
                 || self.breaks(client, during));
         self.over(client, during).filter(|_| may_have_one)
