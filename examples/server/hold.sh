@@ -2,11 +2,13 @@
 # Usage: hold.sh NAME COMMAND...
 # Runs the command while `curl -N` holds a lock of `cerrojo serve`. Needs Linux. See docs/server/examples.md.
 # shellcheck disable=SC2317,SC2329 # It does not see that `spawn` and `trap` call functions.
-set -u
-shopt -s extglob
 (($# >= 2)) || { echo "usage: $0 NAME COMMAND..." >&2; exit 2; }
-# The variables and functions below may replace those that the caller has exported. The command gets these back.
-caller=$(declare -px; declare -pfx)
+# The variables, functions and options below may replace those that the caller has exported. The command gets these back.
+caller="$(declare -px; declare -pfx)
+set +mu; shopt -u extglob; shopt -s ${BASHOPTS//:/ }; set -o ${SHELLOPTS//:/ -o }"
+export -n caller
+set +aeC +o pipefail +o posix -u
+shopt -s extglob
 watcher='' work=''
 
 # Sets $now, in milliseconds since the boot. $SECONDS would follow the wall clock.
@@ -14,6 +16,7 @@ tick() { local up; read -r up _ </proc/uptime; now=$((10#${up/./} * 10)); }
 # Sets $left to the seconds until a time, for `read -t`.
 seconds_until() { tick; left=$(($1 > now ? $1 - now : 1)); printf -v left %d.%03d $((left / 1000)) $((left % 1000)); }
 field() { [[ $line =~ \"$1\":\"?([0-9a-z]+) ]] && echo "${BASH_REMATCH[1]}"; }
+validity() { local ms; ms=$(field valid_for_ms); echo $((ms < valid_ms_max ? ms : valid_ms_max)); }
 quote() { local text=${1//\\/\\\\}; echo "\"${text//\"/\\\"}\""; }
 fail() { echo "$([[ $watcher ]] && echo 'lost the lock' || echo failed): $1" >&2; exit "${2:-1}"; }
 # Sends the main loop a line that belongs to no request.
@@ -46,7 +49,9 @@ fields+=${CERROJO_LABEL:+,\"label\":$(quote "$CERROJO_LABEL")}
 within=',"answer_within":"1s"'
 # The command gets a quarter of the TTL to stop, and at most this.
 grace_ms_max=5000
-connections=() newest=0 server=0 token='' grace=0 lead=0 stop_at=0 is_first_try='' text=''
+# No line of a hold is valid for longer. A renewal that counted for more would make the next lines look stale.
+valid_ms_max=20000
+connections=() newest=0 server=0 token='' grace=0 lead=0 stop_at=0 renewed=0 text=''
 
 # post PATH MORE_FIELDS [CURL_OPTION...]. Secrets stay out of curl's arguments, which every user can read.
 post() {
@@ -55,13 +60,19 @@ post() {
     --header @<(echo "${bearer:+Authorization: Bearer $bearer}") <<<"{\"name\":$name,\"owner\":\"$owner\"$2}"
 }
 
+# A further hold would take a lost lock anew, so a renewal goes first. It also gets in when the server has no room for a hold.
+renew() {
+  local answer
+  answer=$(post renew "$ttl" --max-time $((valid_ms_max / 1000)) --write-out '\nended %{http_code}')
+  echo "${answer%ended 200}"
+  [[ $answer == *'ended 200' ]]
+}
+
 # Puts before each line of the answer which request it belongs to.
 # If this script is killed, the next line finds no reader, which ends curl.
 request() {
   {
-    # Without tokens, a further hold would take a broken lock again unnoticed. A renewal is refused.
-    [[ $is_first_try && $token == null ]] && post renew "$ttl" --write-out '\n'
-    post "$@" --write-out '\nended %{http_code}\n'
+    if [[ $1 != hold || -z $watcher ]] || renew; then post "$@" --write-out '\nended %{http_code}\n'; fi
   } | while read -r line; do echo "$newest $server $now $line" || break; done >&4
 }
 
@@ -70,7 +81,7 @@ connect() {
   tick
   newest=$((newest + 1))
   spawn request "$@"
-  connections[newest]=$! server=$((server + 1)) is_first_try=''
+  connections[newest]=$! server=$((server + 1))
   disown
 }
 
@@ -115,6 +126,7 @@ watch() {
 # The command must have ended before the release. If no server answers within about 5 s, the TTL frees the lock.
 finish() {
   if [[ $watcher ]]; then
+    kill -CONT -- "-$watcher"
     echo 0 >&5
     while kill -0 "$watcher"; do wait "$watcher"; done
     # The watcher may have been killed.
@@ -122,7 +134,7 @@ finish() {
   fi
   close_before $((newest + 1))
   local first=$((newest + 1))
-  server=$preferred is_first_try=''
+  server=$preferred
   for _ in {1..7}; do
     connect release ''
     due=$((now + 500 + RANDOM % 500))
@@ -167,7 +179,7 @@ while tick && ((now < deadline)); do
     late) break ;;
     'ended '*)
       unset 'connections[id]'
-      if ((id == newest && due > now)); then
+      if ((id == newest && id != renewed && due > now)); then
         echo "retrying hold: ${line#ended }" >&2
         due=$((now + 100 + RANDOM % 400))
       fi
@@ -178,25 +190,31 @@ while tick && ((now < deadline)); do
       [[ $(field queued) == true ]] && server=$from preferred=$from
       ((id == newest)) && due=$now
       ;;
-    *'"event":"granted"'*'}')
+    # A grant, or a renewal.
+    *'"ttl_ms":'*'}')
       [[ -z $watcher || $(field token) == "$token" ]] || fail 'its token changed'
-      close_before "$id"
-      owner=$(field owner) token=$(field token) grace=$(($(field ttl_ms) / 4))
-      grace=$((grace < grace_ms_max ? grace : grace_ms_max))
-      lead=$((($(field valid_for_ms) - grace * 5 / 4) / 2))
+      if [[ $(field event) == granted ]]; then
+        close_before "$id"
+        owner=$(field owner) token=$(field token) grace=$(($(field ttl_ms) / 4)) renewed=0
+        grace=$((grace < grace_ms_max ? grace : grace_ms_max))
+        lead=$((($(validity) - grace * 5 / 4) / 2))
+      else
+        renewed=$id
+      fi
       ;&
     *'"event":"held"'*'}' | *'"event":"reconnect"'*'}')
       # A line counts from its request, however late it is read. A quarter more than the grace leaves time for KILL.
-      valid=$(field valid_for_ms)
+      valid=$(validity)
       end=$((sent + $(field waited_ms || echo 0) + valid - grace * 5 / 4))
       ((end > stop_at)) || continue
-      stop_at=$end preferred=$from is_first_try=yes
+      stop_at=$end preferred=$from
       # Send a fresh request when half of the time is used, or before the allowance for drift is large.
       due=$((stop_at - lead < sent + valid * 5 ? stop_at - lead : sent + valid * 5)) server=$from
       # If the next line is overdue before that, ask the next server.
       ((due < now + 4000)) || due=$((now + 4000)) server=$((from + 1))
       if [[ $watcher ]]; then
         kill -0 "$watcher" 2>/dev/null || fail 'the watcher of its command has ended'
+        kill -CONT -- "-$watcher"
         deadline=$stop_at
         echo "$stop_at" >&5
       elif ((lead > 0 && now < stop_at - lead)); then

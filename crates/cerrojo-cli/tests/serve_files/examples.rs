@@ -38,9 +38,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     // Most of a case's time is the start of the language's runtime.
     let some = rounds(all.split_at(2).0, &all);
     if some.len() < all.len() {
-        eprintln!(
-            "left to `cargo xtask long server`: about half of the faults of the compiled examples"
-        );
+        eprintln!("left to `cargo xtask long server`: most cases of the compiled examples");
     }
     let lint = |built: &Built| {
         test(built, built.0.linters, "passes_its_linters", Example::passes_its_linters)
@@ -58,11 +56,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         all.iter().map(lint).collect(),
         case(some, &[], faults::keeps_its_lock_while_its_server_restarts),
         case(some, &[], faults::waits_and_holds_with_a_round_trip_of_800_ms),
-        case(&all, NGINX, faults::keeps_its_place_for_longer_than_the_idle_limit_of_a_proxy),
-        case(&all, &[Optional(faults::RELEASED)], faults::waits_and_holds_at_a_released_server),
+        case(some, NGINX, faults::keeps_its_place_for_longer_than_the_idle_limit_of_a_proxy),
+        case(some, &[Optional(faults::RELEASED)], faults::waits_and_holds_at_a_released_server),
         case(some, &[], faults::gives_its_work_time_to_stop_when_its_server_is_killed),
         case(&all, &[], faults::counts_a_late_answer_or_line_from_its_request),
-        case(&all, REDIS, faults::stops_in_time_when_its_server_is_frozen),
+        case(some, REDIS, faults::stops_in_time_when_its_server_is_frozen),
         case(shell, &[], faults::stops_its_command_in_time_when_it_is_killed),
         case(some, &[], faults::stops_before_a_break_at_expiry_frees_the_lock),
         case(some, &[], faults::does_no_work_beside_the_next_holder_when_it_is_frozen),
@@ -73,19 +71,23 @@ pub(crate) fn trials() -> Vec<Trial> {
             RELEASED_ON_REDIS,
             faults::does_not_take_a_broken_lock_again_on_a_store_without_tokens,
         ),
+        case(shell, REDIS, faults::does_not_take_a_lost_lock_again_after_an_outage),
+        case(some, &[], faults::keeps_its_lock_at_a_server_whose_connections_are_taken),
         case(some, &[], faults::sees_another_token_as_a_loss),
         case(&all, &[], faults::wakes_its_work_and_reports_the_loss_after_a_break_now),
-        case(&all, &[], faults::tells_a_taken_lock_from_a_lost_one),
-        case(&all, &[], on_a_mock::retries_at_an_older_server_and_releases_the_owner_of_its_answer),
-        case(&all, &[], on_a_mock::keeps_its_lock_after_the_error_pages_of_a_proxy),
-        each(&all, on_a_mock::releases_after_a_refusal_and_takes_a_4xx_as_the_answer),
-        each(&all, demo::refuses_an_odd_list_of_servers_in_one_line),
-        each(&all, demo::takes_an_empty_setting_as_its_default),
+        case(some, &[], faults::tells_a_taken_lock_from_a_lost_one),
+        case(some, &[], on_a_mock::retries_at_an_older_server_and_releases_the_owner_of_its_answer),
+        case(some, &[], on_a_mock::keeps_its_lock_after_the_error_pages_of_a_proxy),
+        each(some, on_a_mock::releases_after_a_refusal_and_takes_a_4xx_as_the_answer),
+        each(some, demo::refuses_an_odd_list_of_servers_in_one_line),
+        each(some, demo::takes_an_empty_setting_as_its_default),
         each(shell, shell::ends_its_command_when_its_watcher_is_killed),
+        each(shell, shell::ends_its_command_when_its_watcher_is_stopped),
         each(shell, shell::ends_a_command_that_makes_its_own_process_group),
         each(shell, shell::releases_when_the_group_of_its_command_is_killed),
         each(shell, shell::runs_only_programs_and_not_its_functions_or_builtins),
         each(shell, shell::gives_its_command_the_environment_of_its_caller),
+        each(shell, shell::leaves_exported_shell_options_to_its_command),
         each(shell, shell::refuses_a_wait_that_is_no_whole_number),
         each(&all, demo::runs_its_demo_over_tls_and_never_shows_the_bearer_token),
         case(shell, &[], faults::stops_its_command_before_it_releases_when_it_is_terminated),

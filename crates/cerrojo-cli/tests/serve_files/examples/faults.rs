@@ -2,12 +2,14 @@
 
 use std::{
     fs,
+    net::TcpStream,
+    sync::mpsc,
     time::{Duration, Instant},
 };
 
 use cerrojo_testbed::{
     Direction::{ToClient, ToServer},
-    Nginx, RedisServer, Relay,
+    HttpServer, Nginx, RedisServer, Response,
 };
 use cerrojo_trials::{LONG, block_until, lock_server::LockServer, millis, rounds};
 use serde_json::{Value, json};
@@ -18,7 +20,7 @@ use super::{
         Pair, await_waiter, lock, port, post, proxy, server, stays_held, take, two_servers, waiter,
     },
 };
-use crate::programs::repository;
+use crate::programs::{cerrojo, repository};
 
 /// `cargo xtask long rollout` builds it.
 pub(crate) const RELEASED: &str = "target/released/cerrojo-ddb1128";
@@ -311,23 +313,52 @@ pub(crate) fn signals_and_fails_a_check_after_the_block_before_it_releases(scene
 /// Its address comes to lead to another store, where its owner has a later grant.
 pub(crate) fn sees_another_token_as_a_loss(scene: &Scene) {
     let (server, other) = (server(), server());
-    let ((proxy, url), relay) = (proxy(&server), Relay::start(port(&server)).unwrap());
-    // The shell example gets that grant by itself.
-    if !scene.example.runs_a_command() {
-        proxy.lead_to(relay.port()).unwrap();
-    }
+    // Its first request shows its owner id.
+    let (owners, owner) = mpsc::channel();
+    let busy = HttpServer::start(move |request| {
+        drop(owners.send(serde_json::from_slice::<Value>(&request.body).unwrap()["owner"].take()));
+        Some(Response::new(503, &[], json!({"kind": "unavailable"}).to_string()))
+    });
+    let (busy, (proxy, url)) = (busy.unwrap(), proxy(&server));
+    let lead_to = |port| proxy.lead_to(port).and_then(|()| proxy.cut()).unwrap();
+    lead_to(busy.port());
     let ann = scene.start("ann", &url, Terms { ttl_seconds: 12, ..DEFAULT });
+    let owner = owner.recv_timeout(LONG).unwrap();
+    lead_to(port(&server));
     ann.holds();
     take(&other)();
-    if let Some(request) = relay.take_requests().first() {
-        let request: Value = serde_json::from_slice(&request.body).unwrap();
-        post(&other, "acquire", json!({"owner": request["owner"], "ttl": 600}));
-    }
-    proxy.lead_to(port(&other)).unwrap();
-    proxy.cut().unwrap();
+    post(&other, "acquire", json!({"owner": owner, "ttl": 600}));
+    lead_to(port(&other));
     ann.says("stopped");
     ann.fails();
     assert!(scene.errors().contains("its token changed"));
+}
+
+/// There is room for renewals, and for no hold.
+pub(crate) fn keeps_its_lock_at_a_server_whose_connections_are_taken(scene: &Scene) {
+    let limits = ["--connections-max", "160", "--request-time", "5m"];
+    let server = LockServer::start(cerrojo(), &limits).unwrap();
+    let (proxy, url) = proxy(&server);
+    let ann = scene.start("ann", &url, SHORT);
+    ann.holds();
+    let _silent: Vec<_> = (0..141).map(|_| TcpStream::connect(server.address()).unwrap()).collect();
+    proxy.cut().unwrap();
+    stays_held(&server, SHORT.ttl_seconds + 2);
+    ann.finishes();
+}
+
+/// The lock is free when the server can be reached again.
+pub(crate) fn does_not_take_a_lost_lock_again_after_an_outage(scene: &Scene) {
+    let pair = Pair::start();
+    let (proxy, url) = proxy(&pair.healthy);
+    let ann = scene.start("ann", &url, ENDLESS);
+    ann.holds();
+    proxy.refuse().and_then(|()| proxy.cut()).unwrap();
+    block_until("a request fails", || scene.errors().matches("retrying").count() > 1);
+    scene.break_now(&pair.healthy);
+    proxy.accept().unwrap();
+    ann.says("stopped");
+    ann.fails();
 }
 
 pub(crate) fn waits_and_holds_at_a_released_server(scene: &Scene) {

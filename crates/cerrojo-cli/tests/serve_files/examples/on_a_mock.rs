@@ -43,7 +43,6 @@ pub(crate) fn retries_at_an_older_server_and_releases_the_owner_of_its_answer(sc
     assert!(seen.contains(&release), "{seen:?}");
 }
 
-/// The shell example sends a further hold where the others renew.
 pub(crate) fn keeps_its_lock_after_the_error_pages_of_a_proxy(scene: &Scene) {
     let (_mock, url, seen) = mock(|count, _| match count {
         // Its first renewal is due after 5 s.

@@ -32,6 +32,15 @@ kill -KILL "$watcher"; echo holding; read -r line"#;
     assert_eq!(end(script).0, Some(1));
 }
 
+pub(crate) fn ends_its_command_when_its_watcher_is_stopped(example: &Example) {
+    let server = server();
+    let work = r#"read -r _ _ _ watcher _ </proc/$PPID/stat
+kill -STOP "$watcher" "$PPID"; echo holding; read -r line"#;
+    let script = holding(&mut hold(example, &server, &["sh", "-c", work]));
+    post(&server, "break", json!({"now": true}));
+    assert_eq!(end(script).0, Some(1));
+}
+
 pub(crate) fn releases_when_the_group_of_its_command_is_killed(example: &Example) {
     let server = server();
     let (code, said) = run(&mut hold(example, &server, &["sh", "-c", "kill -KILL 0"]));
@@ -58,6 +67,17 @@ pub(crate) fn gives_its_command_the_environment_of_its_caller(example: &Example)
     let (code, said) = run(command.env("BASH_FUNC_run%%", "() { echo mine; }"));
     assert_eq!(said, format!("{value}\n").repeat(names.split(' ').count()) + "mine");
     assert_eq!(code, Some(0));
+}
+
+pub(crate) fn leaves_exported_shell_options_to_its_command(example: &Example) {
+    let server = server();
+    let work = ["bash", "-c", "echo $SHELLOPTS $BASHOPTS; printenv caller now; exit 3"];
+    for options in ["hashall", "allexport:noclobber:pipefail", "errexit:nounset:posix"] {
+        let options = [("SHELLOPTS", options), ("BASHOPTS", "nullglob")];
+        let alone = run(Command::new(work[0]).args(&work[1..]).envs(options));
+        assert_eq!(run(hold(example, &server, &work).envs(options)), alone);
+        assert_eq!(lock(&server)["held"], false);
+    }
 }
 
 pub(crate) fn refuses_a_wait_that_is_no_whole_number(example: &Example) {
