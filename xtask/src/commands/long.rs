@@ -99,6 +99,17 @@ pub(super) fn takes_over(program: &str) -> bool {
     [TESTBED, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
 }
 
+/// The words in the names of the trials that `cargo xtask test` leaves to a part, each after its program.
+const LEFT_TO_PARTS: &[(&str, &str)] =
+    &[("cerrojo-trials/zookeeper", "[faults]"), ("cerrojo-lab/torture", "::postgres")];
+
+pub(super) fn skip_what_parts_run(program: &mut Program) {
+    for (name, trials) in LEFT_TO_PARTS.iter().filter(|(name, _)| *name == program.name) {
+        println!("left to `cargo xtask long`: `{trials}` of {name}");
+        program.args.push(format!("--skip={trials}"));
+    }
+}
+
 /// Runs the named parts, or all. One that fails does not stop the others.
 pub(crate) fn run(args: &[String]) -> Outcome {
     let parts = select(args)?;
@@ -233,6 +244,21 @@ mod tests {
         let programs: BTreeSet<_> = programs.collect();
         assert!(programs.contains("cerrojo-trials/redlock"), "{programs:?}");
         assert_eq!(&programs - &listed, BTreeSet::new());
+    }
+
+    #[test]
+    fn a_part_runs_the_trials_that_are_left_to_it() {
+        for (program, trials) in LEFT_TO_PARTS {
+            let runs = |part: &Part| match part.work {
+                Work::Tests(names, args) => {
+                    let skips_others =
+                        |arg: &&str| arg.starts_with("--skip=") && !arg.contains(trials);
+                    names.contains(program) && args.iter().all(skips_others)
+                }
+                _ => false,
+            };
+            assert!(PARTS.iter().any(runs), "`{trials}` of {program}");
+        }
     }
 
     #[test]

@@ -17,12 +17,14 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     let (start, jobs) = (now(), schedule::jobs()?);
     let mut stores = programs::build_only(schedule::STORES)?;
     stores.retain(|program| schedule::is_store(&program.name));
+    stores.iter_mut().for_each(long::skip_what_parts_run);
     let built = start.elapsed().as_secs();
     // The stores' tests wait for a fifth of the time. The other programs are built in it.
     let (mut others, mut runs) =
         side_by_side(programs::build_in_idle_time, || Runs::of(&stores, jobs))?;
     let stores_ended = start.elapsed().as_secs();
     others.retain(|program| !schedule::is_store(&program.name));
+    others.iter_mut().for_each(long::skip_what_parts_run);
     for programs in schedule::groups(select(others, &[])?) {
         runs.add(Runs::of(&programs, jobs + schedule::JOBS_FOR_WAITING)?);
     }
