@@ -16,7 +16,6 @@ tick() { local up; read -r up _ </proc/uptime; now=$((10#${up/./} * 10)); }
 # Sets $left to the seconds until a time, for `read -t`.
 seconds_until() { tick; left=$(($1 > now ? $1 - now : 1)); printf -v left %d.%03d $((left / 1000)) $((left % 1000)); }
 field() { [[ $line =~ \"$1\":\"?([0-9a-z]+) ]] && echo "${BASH_REMATCH[1]}"; }
-validity() { local ms; ms=$(field valid_for_ms); echo $((ms < valid_ms_max ? ms : valid_ms_max)); }
 quote() { local text=${1//\\/\\\\}; echo "\"${text//\"/\\\"}\""; }
 fail() { echo "$([[ $watcher ]] && echo 'lost the lock' || echo failed): $1" >&2; exit "${2:-1}"; }
 # Sends the main loop a line that belongs to no request.
@@ -49,9 +48,7 @@ fields+=${CERROJO_LABEL:+,\"label\":$(quote "$CERROJO_LABEL")}
 within=',"answer_within":"1s"'
 # The command gets a quarter of the TTL to stop, and at most this.
 grace_ms_max=5000
-# No line of a hold is valid for longer. A renewal that counted for more would make the next lines look stale.
-valid_ms_max=20000
-connections=() newest=0 server=0 token='' grace=0 lead=0 stop_at=0 renewed=0 text=''
+connections=() newest=0 server=0 token='' grace=0 lead=0 stop_at=0 latest=0 renewed=0 text=''
 
 # post PATH MORE_FIELDS [CURL_OPTION...]. Secrets stay out of curl's arguments, which every user can read.
 post() {
@@ -63,7 +60,7 @@ post() {
 # A further hold would take a lost lock anew, so a renewal goes first. It also gets in when the server has no room for a hold.
 renew() {
   local answer
-  answer=$(post renew "$ttl" --max-time $((valid_ms_max / 1000)) --write-out '\nended %{http_code}')
+  answer=$(post renew "$ttl" --write-out '\nended %{http_code}')
   echo "${answer%ended 200}"
   [[ $answer == *'ended 200' ]]
 }
@@ -180,7 +177,7 @@ while tick && ((now < deadline)); do
     'ended '*)
       unset 'connections[id]'
       if ((id == newest && id != renewed && due > now)); then
-        echo "retrying hold: ${line#ended }" >&2
+        echo "retrying hold: the request has ended (HTTP status ${line#ended })" >&2
         due=$((now + 100 + RANDOM % 400))
       fi
       ;;
@@ -193,21 +190,23 @@ while tick && ((now < deadline)); do
     # A grant, or a renewal.
     *'"ttl_ms":'*'}')
       [[ -z $watcher || $(field token) == "$token" ]] || fail 'its token changed'
+      # An earlier hold knows nothing of this answer. Its server may wake from a freeze, and report a loss.
+      close_before "$id"
       if [[ $(field event) == granted ]]; then
-        close_before "$id"
         owner=$(field owner) token=$(field token) grace=$(($(field ttl_ms) / 4)) renewed=0
         grace=$((grace < grace_ms_max ? grace : grace_ms_max))
-        lead=$((($(validity) - grace * 5 / 4) / 2))
+        lead=$((($(field valid_for_ms) - grace * 5 / 4) / 2))
       else
         renewed=$id
       fi
       ;&
     *'"event":"held"'*'}' | *'"event":"reconnect"'*'}')
       # A line counts from its request, however late it is read. A quarter more than the grace leaves time for KILL.
-      valid=$(validity)
-      end=$((sent + $(field waited_ms || echo 0) + valid - grace * 5 / 4))
-      ((end > stop_at)) || continue
-      stop_at=$end preferred=$from
+      valid=$(field valid_for_ms) made=$((sent + $(field waited_ms || echo 0)))
+      end=$((made + valid - grace * 5 / 4))
+      # A hold promises 20 s at most. After a longer promise, its lines only show that the server is well.
+      ((end > stop_at || made > latest)) || continue
+      stop_at=$((end > stop_at ? end : stop_at)) latest=$((made > latest ? made : latest)) preferred=$from
       # Send a fresh request when half of the time is used, or before the allowance for drift is large.
       due=$((stop_at - lead < sent + valid * 5 ? stop_at - lead : sent + valid * 5)) server=$from
       # If the next line is overdue before that, ask the next server.

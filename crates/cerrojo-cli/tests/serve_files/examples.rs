@@ -55,6 +55,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         case(some, BOTH, faults::outlasts_five_requests_in_a_row_to_a_frozen_server),
         all.iter().map(lint).collect(),
         case(some, &[], faults::keeps_its_lock_while_its_server_restarts),
+        case(shell, &[], faults::outlasts_a_long_restart_with_a_long_ttl),
         case(some, &[], faults::waits_and_holds_with_a_round_trip_of_800_ms),
         case(some, NGINX, faults::keeps_its_place_for_longer_than_the_idle_limit_of_a_proxy),
         case(some, &[Optional(faults::RELEASED)], faults::waits_and_holds_at_a_released_server),

@@ -112,6 +112,17 @@ pub(crate) fn keeps_its_lock_while_its_server_restarts(scene: &Scene) {
     ann.finishes();
 }
 
+/// A server that stops promises the whole TTL, which is more than any other line of a hold does.
+pub(crate) fn outlasts_a_long_restart_with_a_long_ttl(scene: &Scene) {
+    let (mut server, other) = two_servers();
+    let ann = scene.start("ann", server.url(), ENDLESS);
+    ann.holds();
+    assert!(server.terminate().unwrap().success());
+    stays_held(&other, 20);
+    server.restart().unwrap();
+    ann.finishes();
+}
+
 pub(crate) fn outlasts_a_frozen_server_of_two(scene: &Scene) {
     outlasts(scene, freeze, one_url);
 }
@@ -185,7 +196,9 @@ pub(crate) fn outlasts_five_requests_in_a_row_to_a_frozen_server(scene: &Scene) 
     ann.holds();
     pair.faulty.stop().unwrap();
     stays_held(&pair.healthy, DEFAULT.ttl_seconds);
+    // It finds that the lease of its hold has run out, as far as it knows.
     pair.faulty.cont().unwrap();
+    stays_held(&pair.healthy, 2);
     ann.finishes();
 }
 
