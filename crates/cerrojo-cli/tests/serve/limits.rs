@@ -323,10 +323,17 @@ fn waits_that_change_their_connections_leave_some_too() {
         |at: usize| json!({"name": "x", "ttl": "10m", "owner": format!("{:08x}{:024x}", at + 1, 1)}),
     );
     let wait = |at| client.request("POST /v1/acquire", fields(at).to_string());
+    let last = pool.split_off(50);
     for (at, connection) in pool.iter_mut().enumerate() {
         connection.send(wait(at));
     }
-    client.await_waiting(60);
+    // A look counts as an open request too, so the last ones are streams, which answer at once.
+    client.await_waiting(50);
+    let listen = |mut connection: Connection| {
+        connection.send(client.request("GET /v1/events", ""));
+        connection.stream("text/event-stream")
+    };
+    let _streams: Vec<_> = last.into_iter().map(listen).collect();
     let _moved = client.begin("acquire", &fields(0));
     pool[0].answer().problem(503, "unavailable");
     assert_limited(&pool[0].send(wait(60)).answer());
