@@ -53,7 +53,7 @@ async fn depends_on_a_failure() -> Outcome {
     let locks = fleet.locks().await?;
     let (name, _) = standing(&fleet, &locks, Share::Exclusive).await?;
     fleet.nodes[0].server.command(&["DEL", &key("a")])?;
-    fleet.nodes[1].server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"])?;
+    fleet.nodes[1].server.command(&["ACL", "SETUSER", "default", "-set", "-del"])?;
     assert_eq!(kind(locks.break_lock(&name, Break::Now).await), Some(ErrorKind::Indeterminate));
     Ok(())
 }
