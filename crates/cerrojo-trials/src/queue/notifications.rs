@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use cerrojo::Instant;
+use cerrojo::{Instant, Locker};
 use cerrojo_testbed::{Direction, Proxy};
 
 use super::site::{PROVISIONAL, QueueSite, SLACK, TICK, queued};
-use crate::{trial::Outcome, waiter::NAME};
+use crate::{
+    time::until,
+    trial::Outcome,
+    waiter::{NAME, Waiter, all_enter},
+};
 
 // Proves: progress
 pub async fn lost_news_are_noticed_by_the_next_in_line_and_by_the_tick<S: QueueSite>(
@@ -14,8 +18,17 @@ pub async fn lost_news_are_noticed_by_the_next_in_line_and_by_the_tick<S: QueueS
 ) -> Outcome {
     let proxy = Proxy::start(site.port())?;
     let lockers = [site.locks_that_listen_at(proxy.port()).await?, site.locks().await?];
+    until("a lost hand-over", async || lose_a_hand_over(&site, &proxy, &lockers).await).await
+}
+
+/// False if the release was so late that the first waiter's tick fell into its hand-over: then the lock is rightly its own.
+async fn lose_a_hand_over<S: QueueSite>(
+    site: &S,
+    proxy: &Proxy,
+    lockers: &[Locker<S::Backend>],
+) -> Outcome<bool> {
     let guard = site.locks().await?.acquire(NAME).await?;
-    let mut waiters = queued(&site, &lockers, 30_000).await?;
+    let mut waiters = queued(site, lockers, 30_000).await?;
     site.until_at_rest().await?;
     let arrived = proxy.counts()?.to_client.arrived;
     proxy.swallow(Direction::ToClient)?;
@@ -23,12 +36,17 @@ pub async fn lost_news_are_noticed_by_the_next_in_line_and_by_the_tick<S: QueueS
     guard.release().await?;
     proxy.await_counts(SLACK, move |counts| counts.to_client.arrived > arrived)?;
     proxy.flow(Direction::ToClient)?;
+    until("a waiter enters", async || Ok(!waiters.iter().all(Waiter::is_waiting))).await?;
+    if waiters[1].is_waiting() {
+        return all_enter(waiters).await.map(|()| false);
+    }
     let (guard, delay) = waiters.remove(1).entered_after(start).await?;
     assert!(delay < PROVISIONAL + SLACK, "{delay:?}");
     guard.release().await?;
     let (guard, delay) = waiters.remove(0).entered_after(start).await?;
     assert!(delay < TICK + SLACK, "{delay:?}");
-    Ok(guard.release().await?)
+    guard.release().await?;
+    Ok(true)
 }
 
 // Proves: progress
