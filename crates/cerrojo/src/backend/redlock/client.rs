@@ -189,9 +189,8 @@ impl RedlockClient {
     pub(super) fn answer(&self, what: &str, name: &LockName, poll: &YesOrNo) -> Result<bool> {
         poll.answer().ok_or_else(|| {
             let why = poll.failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-            let message = format!(
-                "redlock: no majority of the nodes answered the request to {what} `{name}`: {why}"
-            );
+            let message =
+                format!("redlock: the request to {what} `{name}` failed on too many nodes: {why}");
             Error::new(ErrorKind::Indeterminate, message)
         })
     }

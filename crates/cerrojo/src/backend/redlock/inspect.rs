@@ -95,7 +95,7 @@ impl RedlockClient {
         .await;
         finish_in_background(asked);
         if seen.len() < self.count().quorum() {
-            return Err(unanswered(kind, &failures));
+            return Err(too_many_failed(kind, &failures));
         }
         Ok(seen)
     }
@@ -119,9 +119,9 @@ fn in_a_majority(queues: Vec<Vec<WaiterInfo>>, quorum: usize) -> Vec<WaiterInfo>
     agreed.into_iter().map(|(.., waiter)| waiter).collect()
 }
 
-fn unanswered(kind: ErrorKind, failures: &[RedisError]) -> Error {
+fn too_many_failed(kind: ErrorKind, failures: &[RedisError]) -> Error {
     let why = failures.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-    Error::new(kind, format!("redlock: no majority of the nodes answered: {why}"))
+    Error::new(kind, format!("redlock: the request failed on too many nodes: {why}"))
 }
 
 impl Inspect for Redlock {
@@ -145,7 +145,7 @@ impl Inspect for Redlock {
         })
         .await;
         if inner.nodes.len() - failures.len() < inner.count().quorum() {
-            return Err(unanswered(ErrorKind::Unavailable, &failures));
+            return Err(too_many_failed(ErrorKind::Unavailable, &failures));
         }
         scan::holders(self, names, after, limit).await
     }
