@@ -48,7 +48,7 @@ fields+=${CERROJO_LABEL:+,\"label\":$(quote "$CERROJO_LABEL")}
 within=',"answer_within":"1s"'
 # The command gets a quarter of the TTL to stop, and at most this.
 grace_ms_max=5000
-connections=() newest=0 server=0 token='' grace=0 lead=0 stop_at=0 latest=0 renewed=0 text=''
+connections=() newest=0 server=0 token='' grace=0 lead=0 stop_at=0 renewed=0 text=''
 
 # post PATH MORE_FIELDS [CURL_OPTION...]. Secrets stay out of curl's arguments, which every user can read.
 post() {
@@ -60,7 +60,7 @@ post() {
 # A further hold would take a lost lock anew, so a renewal goes first. It also gets in when the server has no room for a hold.
 renew() {
   local answer
-  answer=$(post renew "$ttl" --write-out '\nended %{http_code}')
+  answer=$(post renew "$ttl" --max-time 10 --write-out '\nended %{http_code}')
   echo "${answer%ended 200}"
   [[ $answer == *'ended 200' ]]
 }
@@ -202,11 +202,12 @@ while tick && ((now < deadline)); do
       ;&
     *'"event":"held"'*'}' | *'"event":"reconnect"'*'}')
       # A line counts from its request, however late it is read. A quarter more than the grace leaves time for KILL.
-      valid=$(field valid_for_ms) made=$((sent + $(field waited_ms || echo 0)))
-      end=$((made + valid - grace * 5 / 4))
-      # A hold promises 20 s at most. After a longer promise, its lines only show that the server is well.
-      ((end > stop_at || made > latest)) || continue
-      stop_at=$((end > stop_at ? end : stop_at)) latest=$((made > latest ? made : latest)) preferred=$from
+      valid=$(field valid_for_ms)
+      end=$((sent + $(field waited_ms || echo 0) + valid - grace * 5 / 4))
+      # A line may add no time: a hold promises 20 s at most, and a renewal can promise more.
+      # A server without its store sends such lines too, so they keep us at their server only while much time is left.
+      ((end > stop_at || now < stop_at - lead)) || continue
+      stop_at=$((end > stop_at ? end : stop_at)) preferred=$from
       # Send a fresh request when half of the time is used, or before the allowance for drift is large.
       due=$((stop_at - lead < sent + valid * 5 ? stop_at - lead : sent + valid * 5)) server=$from
       # If the next line is overdue before that, ask the next server.

@@ -1,9 +1,13 @@
-//! The examples on a mock, for answers that today's server does not give.
+//! The examples on a mock, for answers that today's server does not give, or not at a chosen moment.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    io::{self, BufRead, BufReader, Write},
+    net::{TcpListener, TcpStream},
+    sync::{Arc, Mutex},
+};
 
 use cerrojo_testbed::{HttpServer, Response};
-use cerrojo_trials::block_until;
+use cerrojo_trials::{LONG, block_until};
 use serde_json::{Value, json};
 
 use super::{
@@ -14,6 +18,8 @@ use super::{
 const OWNER: &str = "0123456789abcdef0123456789abcdef";
 /// A float would round it.
 const TOKEN: u64 = (1 << 53) + 1;
+/// The head of an answer that ends with its connection.
+const OK: &str = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
 
 /// A server of 0.1.0 refuses `answer_within`, and on Redlock it answers another owner than was named.
 pub(crate) fn retries_at_an_older_server_and_releases_the_owner_of_its_answer(scene: &Scene) {
@@ -72,6 +78,61 @@ pub(crate) fn releases_after_a_refusal_and_takes_a_4xx_as_the_answer(example: &E
     let releases = seen.lock().unwrap().iter().filter(|target| *target == "/v1/release").count();
     // On a busy machine, copies go out before the answer is read. Retries would make seven or more.
     assert!((1..7).contains(&releases), "{releases}");
+}
+
+/// A server whose store is gone still sends lines, all with the same end.
+pub(crate) fn leaves_a_server_whose_lines_promise_no_more(scene: &Scene) {
+    let (listener, url) = listen();
+    let ann = scene.start("ann", &format!("{url}/a,{url}/b"), DEFAULT);
+    let (_, mut hold) = next_request(&listener);
+    writeln!(hold, "{OK}{}", grant(10_000)).unwrap();
+    let (target, _unanswered) = next_renewal(&listener);
+    assert_eq!(target, "/a/v1/renew");
+    let line = json!({"event": "held", "waited_ms": 3_000, "valid_for_ms": 7_000});
+    writeln!(hold, "{line}").unwrap();
+    let (target, mut renewal) = next_renewal(&listener);
+    assert_eq!(target, "/b/v1/renew");
+    writeln!(renewal, "{OK}{}", grant(600_000)).unwrap();
+    drop((renewal, listener));
+    ann.finishes();
+}
+
+/// With a long TTL, hundreds of copies would stay open.
+pub(crate) fn gives_up_a_renewal_that_is_not_answered(scene: &Scene) {
+    let (listener, url) = listen();
+    let ann = scene.start("ann", &url, ENDLESS);
+    writeln!(next_request(&listener).1, "{OK}{}", grant(600_000)).unwrap();
+    io::copy(&mut next_renewal(&listener).1, &mut io::sink()).unwrap();
+    drop(listener);
+    ann.finishes();
+}
+
+/// A mock that the test drives line by line, and its URL.
+fn listen() -> (TcpListener, String) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    (listener, url)
+}
+
+/// Its target, and the connection for the answer.
+fn next_request(listener: &TcpListener) -> (String, TcpStream) {
+    let mut accepted = None;
+    block_until("a request", || {
+        accepted = listener.accept().ok();
+        accepted.is_some()
+    });
+    let (stream, _) = accepted.unwrap();
+    stream.set_read_timeout(Some(LONG)).unwrap();
+    let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+    let head: Vec<_> = lines.take_while(|line| !line.starts_with('{')).collect();
+    (head[0].split(' ').nth(1).unwrap().to_owned(), stream)
+}
+
+/// On a busy machine, copies of the first hold come before it.
+fn next_renewal(listener: &TcpListener) -> (String, TcpStream) {
+    let mut requests = std::iter::repeat_with(|| next_request(listener));
+    requests.find(|(target, _)| !target.ends_with("/hold")).unwrap()
 }
 
 /// It answers by the number and the target of the request, and lists the targets.
