@@ -7,6 +7,7 @@ use cerrojo::{
 };
 use cerrojo_trials::{Outcome, queue::QueueSite, ttl};
 use futures_util::future::join_all;
+use tokio::{runtime::Builder, task::spawn_blocking};
 
 use super::site::Site;
 
@@ -41,7 +42,14 @@ fn scripts(site: &Site) -> Outcome<usize> {
     Ok(calls.ok_or("no count")?.0.parse()?)
 }
 
+/// It runs on one thread. A second one would send the first calls while the others are still being made.
 pub(crate) async fn calls_of_the_same_moment_travel_together(site: Site) -> Outcome {
+    let on_one_thread =
+        || Builder::new_current_thread().enable_all().build()?.block_on(need_few_scripts(site));
+    spawn_blocking(on_one_thread).await?
+}
+
+async fn need_few_scripts(site: Site) -> Outcome {
     for options in ["", "format=redlock.net"] {
         let (store, names) = (warm(&site, options).await?, names());
         let before = scripts(&site)?;
@@ -57,7 +65,7 @@ pub(crate) async fn calls_of_the_same_moment_travel_together(site: Site) -> Outc
         }
         assert_eq!(site.number(&["DBSIZE"])?, 0);
         let asked = scripts(&site)? - before;
-        assert!(asked < NAMES / 2, "{asked} scripts {options}");
+        assert!(asked < NAMES / 4, "{asked} scripts {options}");
     }
     Ok(())
 }
