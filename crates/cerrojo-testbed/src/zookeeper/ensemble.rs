@@ -106,6 +106,19 @@ impl ZooKeeperEnsemble {
         await_that("another leader", LIMIT, || Ok(self.look().filter(|it| *it != former)))
     }
 
+    /// The leader, once it shows every write that a member has shown. A follower may answer a write before the leader applies it.
+    ///
+    /// # Errors
+    ///
+    /// As [`leader`](Self::leader).
+    pub fn up_to_date_leader(&self) -> io::Result<&ZooKeeperServer> {
+        let latest = self.nodes.iter().filter_map(|node| node.zxid().ok()).max();
+        await_that("a leader that is up to date", LIMIT, || {
+            let leader = self.look().and_then(|at| self.nodes.get(at));
+            Ok(leader.filter(|leader| leader.zxid().ok() >= latest))
+        })
+    }
+
     /// Waits until one member leads and both others follow.
     ///
     /// # Errors

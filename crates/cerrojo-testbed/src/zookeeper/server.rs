@@ -245,8 +245,12 @@ impl ZooKeeperServer {
 
     /// The epoch of its leader, or of the one before if nothing was written since.
     pub(super) fn epoch(&self) -> io::Result<u64> {
-        let zxid = self.served("Zxid: 0x")?;
-        Ok(u64::from_str_radix(&zxid, 16).map_err(io::Error::other)? >> 32)
+        Ok(self.zxid()? >> 32)
+    }
+
+    /// The id of the last transaction that it has applied.
+    pub(super) fn zxid(&self) -> io::Result<u64> {
+        u64::from_str_radix(&self.served("Zxid: 0x")?, 16).map_err(io::Error::other)
     }
 
     fn is_up(&self) -> io::Result<bool> {

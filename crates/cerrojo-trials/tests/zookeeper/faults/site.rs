@@ -146,6 +146,6 @@ async fn client(servers: &Servers<TestedZooKeeper>) -> Outcome<Client> {
 fn leader(servers: &Servers<TestedZooKeeper>) -> io::Result<&Server> {
     Ok(match servers {
         Servers::One(server) => server,
-        Servers::Three(ensemble) => &ensemble.nodes()[ensemble.leader()?],
+        Servers::Three(ensemble) => ensemble.up_to_date_leader()?,
     })
 }
