@@ -140,7 +140,7 @@ impl StoreError for HttpError {
             }
             Self::Foreign(_) => "; check the port, the path, and http:// or https://",
             Self::Refused(problem) if problem.kind == "unauthenticated" => {
-                "; the URL takes it as ://:BEARER@host or as ?token_file=FILE"
+                "; the URL takes a bearer token as ://:BEARER@host or as ?token_file=FILE"
             }
             Self::Refused(problem) if problem.lacks_shares() => {
                 "; it does not know readers and permits: upgrade `cerrojo serve`"
