@@ -156,7 +156,9 @@ trap 'tell "exit 143"' TERM
 
 while tick && ((now < deadline)); do
   if ((now >= due)); then
-    connect hold "$fields$within,\"wait\":\"$((wait_end > now ? wait_end - now : 0))ms\""
+    # curl ends a short request after 10 to 16 s of silence, or copies to a frozen server would pile up.
+    connect hold "$fields$within,\"wait\":\"$((wait_end > now ? wait_end - now : 0))ms\"" \
+      --speed-time $((${#within} ? 10 : 0))
     # Without an answer, a copy follows.
     # At a fixed rate, a balancer that takes turns could send every copy to the same server.
     due=$((now + 500 + RANDOM % 500))

@@ -77,7 +77,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         case(some, &[], faults::sees_another_token_as_a_loss),
         case(&all, &[], faults::wakes_its_work_and_reports_the_loss_after_a_break_now),
         case(some, &[], faults::tells_a_taken_lock_from_a_lost_one),
-        case(shell, &[], on_a_mock::gives_up_a_renewal_that_is_not_answered),
+        case(shell, &[], on_a_mock::gives_up_requests_that_are_not_answered),
         case(shell, &[], on_a_mock::leaves_a_server_whose_lines_promise_no_more),
         case(some, &[], on_a_mock::retries_at_an_older_server_and_releases_the_owner_of_its_answer),
         case(some, &[], on_a_mock::keeps_its_lock_after_the_error_pages_of_a_proxy),

@@ -97,10 +97,13 @@ pub(crate) fn leaves_a_server_whose_lines_promise_no_more(scene: &Scene) {
     ann.finishes();
 }
 
-/// With a long TTL, hundreds of copies would stay open.
-pub(crate) fn gives_up_a_renewal_that_is_not_answered(scene: &Scene) {
+/// With a long wait or TTL, hundreds of copies would stay open.
+pub(crate) fn gives_up_requests_that_are_not_answered(scene: &Scene) {
     let (listener, url) = listen();
     let ann = scene.start("ann", &url, ENDLESS);
+    io::copy(&mut next_request(&listener).1, &mut io::sink()).unwrap();
+    // The copies so far are about to end too.
+    while listener.accept().is_ok() {}
     writeln!(next_request(&listener).1, "{OK}{}", grant(600_000)).unwrap();
     io::copy(&mut next_renewal(&listener).1, &mut io::sink()).unwrap();
     drop(listener);
