@@ -6,7 +6,9 @@ use cerrojo_testbed::{Certificates, Process};
 use cerrojo_trials::{LONG, lock_server::LockServer};
 use libtest_mimic::Trial;
 
-use crate::rig::{ALL, Answer, Files, command, curl, entry, needing, refusal, serve, trial, until};
+use crate::rig::{
+    ALL, Answer, Files, block, command, curl, entry, needing, refusal, serve, trial, until,
+};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -16,6 +18,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         needing(&["curl"], the_key_may_be_in_the_certificates_file),
         needing(&["curl"], a_client_is_known_by_its_certificate_or_its_bearer_token),
         needing(&["curl", "openssl"], a_certificate_may_name_its_client_by_a_uri),
+        needing(&["curl", "openssl"], the_client_certificate_of_the_manual_is_accepted),
         trial(wrong_files_stop_the_start_and_are_named),
     ]
 }
@@ -104,19 +107,28 @@ fn a_client_is_known_by_its_certificate_or_its_bearer_token() {
 }
 
 fn a_certificate_may_name_its_client_by_a_uri() {
-    let (ours, files, uri) =
-        (Certificates::new().unwrap(), Files::new(), "spiffe://shop.example/billing");
+    let uri = "spiffe://shop.example/billing";
     let new = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256";
     let script = format!(
         "{new} -subj /CN=ca -out ca.pem -keyout ca.key
          {new} -subj /O=shop -out client.pem -keyout client.key -CA ca.pem -CAkey ca.key \
            -addext subjectAltName=URI:{uri} -addext basicConstraints=CA:FALSE"
     );
-    let made = command("sh").args(["-ec", &script]).current_dir(files.folder()).output().unwrap();
+    assert_makes_a_client(&script, uri);
+}
+
+fn the_client_certificate_of_the_manual_is_accepted() {
+    assert_makes_a_client(&block("docs/server/access.md", "-CAkey"), "billing");
+}
+
+/// The script writes an authority, and a certificate with this name.
+fn assert_makes_a_client(script: &str, certified_name: &str) {
+    let (ours, files) = (Certificates::new().unwrap(), Files::new());
+    let made = command("sh").args(["-ec", script]).current_dir(files.folder()).output().unwrap();
     assert!(made.status.success(), "{made:?}");
     let [ca, cert, key] =
         ["ca.pem", "client.pem", "client.key"].map(|file| files.folder().join(file));
-    let site = Site::start(&ours, Some((&ca, &certified("billing", uri))));
+    let site = Site::start(&ours, Some((&ca, &certified("billing", certified_name))));
     assert_eq!(site.info_as(&ours, &cert, &key).unwrap().ok()["client"], "billing");
 }
 
