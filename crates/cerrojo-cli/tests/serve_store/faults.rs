@@ -26,6 +26,7 @@ pub(crate) fn theme() -> Theme {
         self::a_late_release_leaves_a_lease_that_was_renewed_since,
         self::a_release_whose_copy_is_answered_first_succeeds,
         self::a_release_with_an_unanswered_request_in_an_earlier_try_is_in_doubt,
+        self::a_release_by_owner_id_whose_read_is_unanswered_is_not_in_doubt,
         self::giving_back_does_not_wait_for_a_silent_server,
         self::only_some_of_many_late_calls_get_copies,
         self::a_break_frees_only_a_lease_that_it_knows_to_be_broken,
@@ -190,23 +191,40 @@ async fn a_release_whose_copy_is_answered_first_succeeds() -> Outcome {
     Ok(soon("the release", released).await???)
 }
 
-/// The first try hears of another version, and the second that the lock is gone.
+/// On etcd, that request may itself have changed the version, and then freed the lock.
 // Proves: unknown-outcome
 async fn a_release_with_an_unanswered_request_in_an_earlier_try_is_in_doubt() -> Outcome {
+    let error = overtaken_release(|_, guard| guard.release()).await?;
+    assert_eq!(error, Some(ErrorKind::Indeterminate));
+    Ok(())
+}
+
+async fn a_release_by_owner_id_whose_read_is_unanswered_is_not_in_doubt() -> Outcome {
+    let error = overtaken_release(|locks, guard| async move {
+        locks.release(guard.name(), guard.owner()).await
+    });
+    assert_eq!(error.await?, Some(ErrorKind::Lost));
+    Ok(())
+}
+
+/// The first request gets no answer. Its copy hears of another version, and the second try that the lock is gone.
+async fn overtaken_release<F: Future<Output = Result<()>> + Send + 'static>(
+    release: impl FnOnce(FencedLocker, FencedGuard) -> F,
+) -> Outcome<Option<ErrorKind>> {
     let server = server(&[])?;
     let (silent, slow, direct) = (proxy(&server)?, proxy(&server)?, locker(server.url()).await?);
     let url = format!("http://{},{}?call_limit_ms=12000", silent.address(), slow.address());
-    let guard = locker(&url).await?.acquire("job").ttl(ttl(600_000)).await?;
+    let locks = locker(&url).await?;
+    let guard = locks.acquire("job").ttl(ttl(600_000)).await?;
     let (name, owner) = (guard.name().clone(), guard.owner());
     direct.renew(&name, owner, ttl(600_000)).await?;
     silent.hold(Direction::ToServer)?;
     slow.hold(Direction::ToClient)?;
-    let released = tokio::spawn(guard.release());
+    let released = tokio::spawn(release(locks, guard));
     eventually("the copy has arrived", || Ok(server.log().contains("changed"))).await?;
     direct.release(&name, owner).await?;
     slow.heal()?;
-    assert_eq!(kind(soon("the release", released).await??), Some(ErrorKind::Indeterminate));
-    Ok(())
+    Ok(kind(soon("the release", released).await??))
 }
 
 async fn giving_back_does_not_wait_for_a_silent_server() -> Outcome {

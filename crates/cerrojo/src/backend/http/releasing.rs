@@ -27,7 +27,11 @@ pub(super) async fn release(
     for _ in 0..TRIES_MAX {
         match ask(link, lease, *version, &mut has_strays).await? {
             None => return Ok(()),
-            present => *version = present,
+            present => {
+                // The store has versions, and none is 0. So the copies of such a request free nothing either.
+                has_strays &= *version != Some(0);
+                *version = present;
+            }
         }
     }
     let message = format!("`{}` was not released: other clients keep renewing it", lease.0);
