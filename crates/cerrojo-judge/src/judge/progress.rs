@@ -1,5 +1,6 @@
 //! The verdict on progress: each loss, refusal, error and long wait has a reason in the history.
 
+mod guards;
 mod holds;
 mod intervals;
 mod losses;

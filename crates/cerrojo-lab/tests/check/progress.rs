@@ -310,6 +310,29 @@ fn a_refusal_needs_a_holder_that_excludes_or_a_waiter_behind_one() {
 }
 
 #[test]
+fn a_client_may_wait_behind_its_own_guard_until_it_hears_of_a_break() {
+    let broken = |script: Script| script.sure("a", [1, 990]).ok("x/a", Op::Break, [10, 11]);
+    let waits = |script, who, ms| story(script).told(who, Told::Refused, [ms, ms + 100]).broken();
+    assert_eq!(waits(broken(held()), "a", 200), []);
+    assert_eq!(waits(broken(held()), "b", 200), [NeedlessRefusal]);
+    assert_eq!(waits(broken(held()), "a", 1000), [NeedlessRefusal]);
+    assert_eq!(waits(broken(held().sharing("shared")), "a", 200), [NeedlessRefusal]);
+    // The store knows of the break.
+    for outcome in [Outcome::Refused, Outcome::Unknown] {
+        let asked = broken(held()).call("a/next", Op::Acquire, [201, 299], outcome);
+        assert_eq!(waits(asked, "a", 200), [NeedlessRefusal]);
+    }
+
+    let done = || broken(held()).done("a", 100);
+    let releasing = done().call("a", Op::Release, [100, 400], Outcome::Refused);
+    assert_eq!(waits(releasing, "a", 200), [NeedlessRefusal]);
+    let until = |ms| story(done()).told("a", Told::Refused, [50, ms]);
+    assert_eq!(until(150).broken(), []);
+    assert_eq!(until(4000).broken(), [NeedlessRefusal]);
+    assert_eq!(until(4000).fault("a", [90, 3900]).broken(), []);
+}
+
+#[test]
 fn a_share_is_refused_only_where_it_does_not_fit() {
     let tries = |script, share: &str| {
         let story = story(refused(script, "b", [500, 501]).sharing(share));
@@ -329,6 +352,8 @@ fn the_first_name_of_a_set_is_no_reason_to_refuse_the_second() {
     let both = |story: Story| story.wanting(|setback| setback.names.push("other".into())).broken();
     assert_eq!(both(story(held()).told("a", Told::Refused, [0, 10])), [NeedlessRefusal]);
     assert_eq!(both(story(held()).told("b", Told::Refused, [0, 10])), []);
+    let given_back = held().sure("a", [1, 990]).ok("a", Op::Release, [8, 9]);
+    assert_eq!(both(story(given_back).told("a", Told::Refused, [0, 10])), [NeedlessRefusal]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     Lapse, Progress, ProgressRule,
+    guards::Guards,
     holds::{Holds, Refused},
     intervals::Interval,
     losses::{Losses, survived_ns},
@@ -14,7 +15,7 @@ use super::{
 };
 use crate::{
     history::{Call, History, Nanos, Op, Seen, Setback, Sure, Told, Transcript},
-    judge::{locks::Locks, shares::Kind},
+    judge::{belief::Beliefs, locks::Locks, shares::Kind},
 };
 
 pub(in crate::judge) fn judge(transcript: &Transcript) -> Progress {
@@ -22,8 +23,11 @@ pub(in crate::judge) fn judge(transcript: &Transcript) -> Progress {
     let (history, troubles) = (&transcript.history, &Troubles::of(transcript, bounds));
     let locks = Locks::of(history);
     let locks = Vec::from_iter(locks.each());
-    let evidence =
-        locks.iter().map(|lock| (lock.name, (Holds::of(lock, troubles), Losses::of(lock))));
+    let beliefs = Beliefs::of(history);
+    let evidence = locks.iter().map(|lock| {
+        let guards = Guards::of(lock, beliefs.spans(lock));
+        (lock.name, Evidence { holds: Holds::of(lock, troubles), losses: Losses::of(lock), guards })
+    });
     let rules =
         Rules { troubles, locks: evidence.collect(), first_beliefs: first_beliefs(history) };
     let acquires = || history.calls.iter().filter(|call| call.ask.op == Op::Acquire);
@@ -31,7 +35,7 @@ pub(in crate::judge) fn judge(transcript: &Transcript) -> Progress {
     let of_acquires = acquires().flat_map(|call| [rules.wait(call), rules.validity(call)]);
     let seen = transcript.seen.iter();
     let seen = seen.flat_map(|(line, it)| [rules.shortened(*line, it), rules.left(*line, it)]);
-    let late = rules.locks.values().flat_map(|(holds, _)| &holds.late_renewals).map(|call| {
+    let late = rules.locks.values().flat_map(|it| &it.holds.late_renewals).map(|call| {
         let text = "renewed a lease whose TTL had ended, and no fault had made it longer";
         lapse(ProgressRule::LateRenewal, call, (call.ask.at_ns, call.ask.at_ns), text)
     });
@@ -51,9 +55,16 @@ fn first_beliefs(history: &History) -> FirstBeliefs<'_> {
     history.sure.iter().rev().map(|it| ((it.client.as_str(), it.owner.as_str()), it)).collect()
 }
 
+/// What the history says of one lock.
+struct Evidence<'a> {
+    holds: Holds<'a>,
+    losses: Losses<'a>,
+    guards: Guards<'a>,
+}
+
 struct Rules<'a> {
     troubles: &'a Troubles<'a>,
-    locks: BTreeMap<&'a str, (Holds<'a>, Losses<'a>)>,
+    locks: BTreeMap<&'a str, Evidence<'a>>,
     first_beliefs: FirstBeliefs<'a>,
 }
 
@@ -66,14 +77,15 @@ impl Rules<'_> {
         let takes_several = names.len() > 1 && !self.troubles.may_fail(client, during);
         let (is_explained, rule, text) = match setback.told {
             Told::Refused => (
-                locks.any(|(holds, _)| {
+                locks.any(|Evidence { holds, guards, .. }| {
                     holds.may_refuse(Refused { client, kind, during, takes_several })
+                        || guards.may_refuse(client, during, self.troubles)
                 }),
                 ProgressRule::NeedlessRefusal,
                 "was refused, but nobody can have held the lock or waited for it",
             ),
             Told::Lost => (
-                locks.any(|(_, losses)| losses.explains(setback, self.troubles)),
+                locks.any(|it| it.losses.explains(setback, self.troubles)),
                 ProgressRule::NeedlessLoss,
                 "lost its lease, but nobody had ended it and no fault was long enough",
             ),
@@ -96,7 +108,7 @@ impl Rules<'_> {
     }
 
     fn shortened(&self, line: usize, seen: &Seen) -> Option<Lapse> {
-        let (_, losses) = self.locks.get(seen.name.as_str())?;
+        let Evidence { losses, .. } = self.locks.get(seen.name.as_str())?;
         let (end_ns, call) = losses.broken_promise(seen, self.troubles)?;
         let text = format!(
             "was promised {} more than the store then kept for it",
@@ -108,7 +120,7 @@ impl Rules<'_> {
     }
 
     fn left(&self, line: usize, seen: &Seen) -> Option<Lapse> {
-        let (holds, _) = self.locks.get(seen.name.as_str())?;
+        let Evidence { holds, .. } = self.locks.get(seen.name.as_str())?;
         let (acquire, end_ns) = holds.ended_before(&seen.owner, seen.at_ns)?;
         let text = format!(
             "had a lease that must have ended, but {} later the store showed it",
@@ -121,7 +133,7 @@ impl Rules<'_> {
 
     fn wait(&self, acquire: &Call) -> Option<Lapse> {
         let (ask, bounds) = (&acquire.ask, self.troubles.bounds);
-        let (holds, _) = self.locks.get(ask.name.as_str())?;
+        let Evidence { holds, .. } = self.locks.get(ask.name.as_str())?;
         let is_too_long = |free: &Interval| {
             let cost_ns = self.troubles.cost(&ask.client, *free, nanos(bounds.call_limit_ms));
             free.1 - free.0 > nanos(bounds.hand_off_ms).saturating_add(cost_ns)
