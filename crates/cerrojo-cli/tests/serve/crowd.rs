@@ -23,9 +23,9 @@ fn capped() -> (LockServer, Client) {
     (server, client)
 }
 
-fn resident_bytes(server: &LockServer) -> u64 {
+fn resident_bytes(server: &LockServer, field: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
     line.trim_end_matches("kB").trim().parse::<u64>().unwrap() * 1024
 }
 
@@ -34,7 +34,7 @@ fn waiting_requests_cost_under_20_kb_each() {
     let most = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most }).unwrap();
     for locks in [1, 100] {
-        measure(rounds(1_000, 10_000), locks);
+        measure(rounds(3_000, 10_000), locks);
     }
 }
 
@@ -43,26 +43,28 @@ fn measure(count: u64, locks: u64) {
     let name = |number: u64| format!("job/{}", number % locks);
     let grants: Vec<_> = (0..locks).map(|number| client.take(&name(number))).collect();
     let ask = |number| client.begin("acquire", &json!({"name": name(number), "ttl": "10m"}));
-    // The first waiters also bring the code into memory.
+    // The first waiters also bear the costs that come only once.
     let first = ask(0);
     client.await_places(&name(0), 1);
     let mut waiters: Vec<Connection> = vec![first];
     waiters.extend((1..100).map(ask));
     client.await_waiting(100);
-    let before = resident_bytes(&server);
+    // Data alone: pages of code come and go with timers and with the kernel's needs.
+    let before = resident_bytes(&server, "RssAnon:");
     // In steps that fit the kernel's queue of new connections.
     for start in (100..count).step_by(100) {
         waiters.extend((start..start + 100).map(ask));
         client.await_waiting(start + 100);
     }
-    let after = resident_bytes(&server);
-    let (each, megabytes) = (after.saturating_sub(before) / (count - 100), after / 1_000_000);
+    let after = resident_bytes(&server, "RssAnon:");
+    let whole = resident_bytes(&server, "VmRSS:");
+    let (each, megabytes) = (after.saturating_sub(before) / (count - 100), whole / 1_000_000);
     println!(
         "{count} waiting requests for {locks} locks: {megabytes} MB resident, {each} bytes each"
     );
     assert!(each < 20_000);
     // The whole process too, but not in a debug build, whose code alone is about 30 MB.
-    assert!(cfg!(debug_assertions) || after < 200_000_000);
+    assert!(cfg!(debug_assertions) || whole < 200_000_000);
 
     client.renew(&grants[0]).ok();
     client.release(&grants[0]).ok();
