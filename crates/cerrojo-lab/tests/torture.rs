@@ -130,9 +130,11 @@ fn a_store_that_forgets() {
     let page = folder.path().join("page.html");
     let mut command = torture(&format!("redis://:hush-hush@{}", server.address()), "0");
     command.arg("--html").arg(&page).args(["--seed", "1"]).env("TMPDIR", folder.path());
-    let (mut lab, mut lines) = (Process::spawn(&mut command).unwrap(), Vec::new());
-    // Only once it runs: it tries the store first.
-    lines.push(lab.line(PATIENCE).unwrap());
+    let (mut lab, mut lines) = (Process::spawn(&mut command).unwrap(), Vec::<String>::new());
+    // Only once both parts run: each tries the store first.
+    while lines.iter().filter(|line| line.starts_with("Torture of ")).count() < 2 {
+        lines.push(lab.line(PATIENCE).unwrap());
+    }
     loop {
         server.command(&["FLUSHALL"]).unwrap();
         match lab.line(Duration::from_millis(100)) {
