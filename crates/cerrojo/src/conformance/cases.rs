@@ -102,6 +102,7 @@ fn keeping<H: Harness>() -> Vec<Case<H>> {
         case!(breaking::break_now_frees_at_once_and_the_holder_reads_lost),
         case!(breaking::break_at_expiry_frees_when_the_old_validity_ends),
         case!(breaking::break_at_expiry_is_ended_by_the_holders_release),
+        case!(breaking::a_wait_behind_its_own_broken_grant_leaves_nothing_new),
         case!(breaking::breaking_what_is_free_breaks_nothing),
         case!(outage::a_severed_store_is_lost_on_time, Sever),
         case!(outage::a_short_outage_is_ridden_out, Sever),

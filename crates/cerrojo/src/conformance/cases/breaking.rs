@@ -3,10 +3,13 @@
 use super::super::{
     harness::Harness,
     patience::soon,
-    site::{Site, enter, job},
+    site::{Site, enter, granted, job},
     verdict::{Failure, Verdict, check},
 };
-use crate::{Break, ErrorKind, LeaseState};
+use crate::{
+    Break, ErrorKind, LeaseState, Share,
+    spi::{Acquired, Backend, Inspect, Lease, Request},
+};
 
 // Proves: breaking
 pub(super) async fn break_now_frees_at_once_and_the_holder_reads_lost<H: Harness>(
@@ -64,6 +67,41 @@ pub(super) async fn break_at_expiry_is_ended_by_the_holders_release<H: Harness>(
     guard.release().await?;
     let (next, _) = enter(&other, &job()?, site.long_ttl()).await?;
     next.release().await?;
+    Ok(())
+}
+
+/// An owner asks again if its grant was broken before it could use it.
+// Proves: progress
+pub(super) async fn a_wait_behind_its_own_broken_grant_leaves_nothing_new<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
+    let (backend, operator) = (site.backend().await?, site.locker().await?);
+    let shares = [Share::Exclusive, Share::Shared].into_iter();
+    let shares = Vec::from_iter(shares.filter(|share| backend.offers(*share).is_ok()));
+    for share in shares {
+        for is_owner_shared in [false, true] {
+            let name = format!("job/{share}/{is_owner_shared}").parse()?;
+            let request = Request::new(name, site.long_ttl()).with_share(share);
+            let (name, unused) = (request.name(), granted(&backend, &request).await?);
+            check!(
+                operator.break_lock(name, Break::AtExpiry).await?.is_some(),
+                "nothing was broken"
+            );
+            let mut again =
+                request.clone().with_owner(unused.owner()).with_wait(site.short_ttl().get());
+            if is_owner_shared {
+                again.share_owner(true);
+            }
+            if let Acquired::Granted(mut lease) = backend.acquire(&again).await? {
+                lease.release().await?;
+            }
+            let holder = backend.holder(name).await?;
+            check!(holder.as_ref().is_none_or(|it| it.broken), "it has left {holder:?}");
+            operator.break_lock(name, Break::Now).await?;
+            let holder = backend.holder(name).await?;
+            check!(holder.is_none(), "it has left a place, which became {holder:?}");
+        }
+    }
     Ok(())
 }
 

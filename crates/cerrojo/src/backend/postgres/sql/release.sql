@@ -57,6 +57,7 @@ DECLARE
     answer "cerrojo"."lock_answer";
     is_alone boolean := cardinality(names) = 1 AND patience_ms = 0 AND current_setting('transaction_isolation') = 'read committed';
     is_lasting boolean := false;
+    is_busy boolean;
     ignored text;
     ask record;
 BEGIN
@@ -111,7 +112,16 @@ BEGIN
         LEFT JOIN "cerrojo"."lock" l ON l.name = r.name
         WHERE requests IS NULL OR r.request <> ALL (requests) ORDER BY r.name
     LOOP
-        IF ask.is_own THEN
+        -- The owner may wait behind its own broken lease. That place goes, even if the lease stands.
+        is_busy := false;
+        IF (ask.held).owner = ask.owner AND (ask.held).broken AND (ask.held).waiting THEN
+            PERFORM FROM "cerrojo"."lock" l WHERE l.name = ask.name AND l.token = (ask.held).token FOR NO KEY UPDATE SKIP LOCKED;
+            is_busy := NOT FOUND;
+            DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = ask.name AND w.owner = ask.owner AND NOT is_busy;
+        END IF;
+        IF is_busy THEN
+            answer := ROW('busy', NULL, NULL);
+        ELSIF ask.is_own THEN
             PERFORM "cerrojo"."lock_hand_over"(ask.name);
             answer := ROW(CASE WHEN ask.is_live THEN 'released' ELSE 'gone' END, NULL, NULL);
         ELSIF ask.is_renewed THEN

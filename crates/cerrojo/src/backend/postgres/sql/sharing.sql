@@ -39,8 +39,10 @@ DECLARE
     own "cerrojo"."lock_share";
 BEGIN
     SELECT s.* INTO own FROM "cerrojo"."lock_share" s WHERE s.name = held.name AND s.owner = by_owner AND s.of_group = held.owner;
-    IF NOT FOUND THEN
+    IF NOT FOUND OR own.broken OR held.broken THEN
         DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = held.name AND w.owner = by_owner;
+    END IF;
+    IF own.token IS NULL THEN
         RETURN ROW('gone', NULL, coalesce(("cerrojo"."lock_earliest"(held, 0)).held, 'null'))::"cerrojo"."lock_answer";
     ELSIF NOT "cerrojo"."lock_ends_as"(own.granted_at, own.expires_at, ends) THEN
         RETURN ROW('renewed', NULL, "cerrojo"."lock_shown"(own, 0, true))::"cerrojo"."lock_answer";

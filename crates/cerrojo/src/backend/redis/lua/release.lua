@@ -10,7 +10,12 @@ if not own then
   if not give_up(held, group, at) and is_moving(held, group) then return redis.error_reply(MOVING) end
   return 0
 end
-if not ends_as(ARGV[4], own.ends) then return own.ends or ends() end
+-- The owner may wait behind its own broken lease. That place goes, even if the lease stands.
+if not ends_as(ARGV[4], own.ends) then
+  give_up(held, group, at)
+  return own.ends or ends()
+end
+leave(owner)
 if group then
   drop(group, own)
   group = settle(group, at)
