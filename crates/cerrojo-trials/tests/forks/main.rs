@@ -8,7 +8,8 @@ use std::{
 };
 
 use cerrojo::{OwnerId, StoreId};
-use cerrojo_testbed::Fork;
+use cerrojo_testbed::{Fork, Process};
+use cerrojo_trials::LONG;
 
 mod of_blocking_lockers;
 mod of_local_stores;
@@ -32,8 +33,9 @@ fn forked_processes_never_have_the_same_id() {
 fn run_forked(test: &str) -> String {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", test, "--nocapture"]);
-    let output = Fork::new().unwrap().apply(command.env(FORKED, "1")).output().unwrap();
-    String::from_utf8(output.stdout).unwrap()
+    let fork = Fork::new().unwrap();
+    let parent = Process::spawn(fork.apply(command.env(FORKED, "1"))).unwrap();
+    parent.rest(LONG).expect("the process or one of its children hangs").join("\n")
 }
 
 /// In one piece: two processes write here.

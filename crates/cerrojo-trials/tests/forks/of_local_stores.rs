@@ -13,6 +13,7 @@ use cerrojo::{
     spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_testbed::Fork;
+use cerrojo_trials::block_until;
 
 use super::{FORKED, run_forked, say};
 
@@ -136,4 +137,47 @@ fn close_and_fork() -> ! {
     ends.into_iter().for_each(End::wait);
     drop(place);
     exit(0)
+}
+
+/// A thread that ends holds locks of the standard library. A child that is forked at that moment hangs on them.
+#[test]
+fn a_closed_store_has_no_thread_left() {
+    let place = tempfile::tempdir().unwrap();
+    let (folder, damaged) = (place.path().join("store"), place.path().join("damaged"));
+    fs::create_dir(&damaged).unwrap();
+    fs::write(damaged.join("locks.db"), [b'x'; 4096]).unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    for round in 0..FORKS {
+        let store = runtime.block_on(Local::connect(&folder)).unwrap();
+        let lockers = [Locker::new(store.clone()), Locker::new(store)];
+        block_until("threads for the database and for wake-ups", || {
+            runtime.block_on(wait_in_vain(&lockers));
+            threads_of_stores().len() == 2
+        });
+        drop(lockers);
+        assert_eq!(threads_of_stores(), [""; 0], "after close {round}");
+        runtime.block_on(Local::connect(&damaged)).unwrap_err();
+        assert_eq!(threads_of_stores(), [""; 0], "after failed open {round}");
+    }
+}
+
+/// The first waiter that reaches the queue in time starts the thread for wake-ups.
+async fn wait_in_vain([holder, waiter]: &[Locker<Local>; 2]) {
+    let guard = holder.acquire("held").await.unwrap();
+    waiter.acquire("held").wait(Duration::from_millis(5)).await.unwrap_err();
+    guard.release().await.unwrap();
+}
+
+/// The names of those that still run code of this process.
+fn threads_of_stores() -> Vec<String> {
+    /// The kernel's flag of a thread that is in its last system call.
+    const PF_EXITING: u32 = 4;
+    let name_if_running = |stat: String| {
+        let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+        let flags: u32 = fields.split(' ').nth(6)?.parse().ok()?;
+        (name.starts_with("cerrojo-") && flags & PF_EXITING == 0).then(|| name.to_owned())
+    };
+    let tasks = fs::read_dir("/proc/self/task").unwrap();
+    let stats = tasks.filter_map(|task| fs::read_to_string(task.ok()?.path().join("stat")).ok());
+    stats.filter_map(name_if_running).collect()
 }

@@ -31,6 +31,7 @@ mod queue;
 mod sockets;
 mod spin;
 mod tables;
+mod thread;
 mod worker;
 
 pub use backend::Local;

@@ -21,6 +21,7 @@ use super::{
     process::{Liveness, Process, Proof},
     sockets::{OWNERS_MAX, PeerId, Sockets},
     tables::{Peer, Tables, WaiterState, write_proof},
+    thread::Thread,
     worker::Worker,
 };
 use crate::{OwnerId, kit::mutex::Mutex, spi::BoundTo};
@@ -43,8 +44,8 @@ pub(super) struct Waiters {
 struct State {
     waiting: HashMap<OwnerId, Arc<Notify>>,
     watched: HashMap<Process, OwnedFd>,
-    /// Whether the thread runs.
-    listening: bool,
+    /// Started by the first waiter.
+    listener: Option<Thread>,
     ended: bool,
 }
 
@@ -76,9 +77,8 @@ impl Waiters {
     ) -> Result<Waiter, LocalError> {
         let woken = Arc::new(Notify::new());
         let mut state = self.state.lock();
-        if !state.listening {
-            self.start_listening(worker)?;
-            state.listening = true;
+        if state.listener.is_none() {
+            state.listener = Some(self.start_listening(worker)?);
         }
         state.waiting.insert(owner, Arc::clone(&woken));
         let first = state.waiting.len() == 1;
@@ -93,14 +93,11 @@ impl Waiters {
         self.state.lock().waiting.contains_key(&owner)
     }
 
-    fn start_listening(self: &Arc<Self>, worker: &Worker) -> Result<(), LocalError> {
+    fn start_listening(self: &Arc<Self>, worker: &Worker) -> Result<Thread, LocalError> {
         let socket = self.sockets.bind(self.peer)?;
         let listener =
             Listener { waiters: Arc::downgrade(self), socket, worker: worker.downgrade() };
-        let thread = std::thread::Builder::new().name("cerrojo-wake".into());
-        thread
-            .spawn(move || listener.run())
-            .map(drop)
+        Thread::spawn("cerrojo-wake", move || listener.run())
             .map_err(LocalError::io("start a thread for", &self.sockets.folder))
     }
 
@@ -155,15 +152,16 @@ impl Waiters {
         }
     }
 
-    /// Ends the thread; the store is being closed.
+    /// Ends the thread, and waits for that; the store is being closed.
     pub(super) fn end(&self) {
         let mut state = self.state.lock();
         state.ended = true;
-        let listening = state.listening;
+        let listener = state.listener.take();
         drop(state);
-        if listening {
+        if let Some(mut listener) = listener {
             self.wake_listener();
             self.sockets.remove(self.peer);
+            listener.join_on_drop();
         }
     }
 }

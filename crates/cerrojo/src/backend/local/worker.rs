@@ -1,12 +1,8 @@
 //! Requests on their way to the one thread of an open store that touches the database.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU8, AtomicUsize, Ordering},
-        mpsc::{Receiver, SyncSender, sync_channel},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicU8, AtomicUsize, Ordering},
 };
 
 use tokio::sync::oneshot;
@@ -20,17 +16,15 @@ use super::{
     sockets::Sockets,
     spin::Spin,
     tables::Tables,
+    thread::Thread,
 };
 use crate::{
     StoreId,
     clock::{self, Instant},
-    kit::{mutex::Mutex, on_drop::OnDrop},
+    kit::on_drop::OnDrop,
     runtime::process::Process,
     spi::CALL_LIMIT,
 };
-
-/// For how long closing waits for the thread.
-const CLOSING_MAX: Duration = Duration::from_secs(1);
 
 /// Sends requests to the thread, which ends when the last of these is dropped.
 #[derive(Debug)]
@@ -53,25 +47,6 @@ struct Channel {
     spin: Spin,
     /// The process that has the thread.
     parent: Process,
-}
-
-/// The thread. When this is dropped, it has ended.
-#[derive(Debug)]
-struct Thread {
-    parent: Process,
-    /// Closed by its end.
-    runs: Mutex<Receiver<()>>,
-}
-
-/// A process that is forked while one of its threads is in SQLite has SQLite's mutexes locked for good.
-impl Drop for Thread {
-    fn drop(&mut self) {
-        if !self.parent.is_forked() {
-            let runs = self.runs.lock();
-            // Closed, or not yet.
-            let _ = runs.recv_timeout(CLOSING_MAX);
-        }
-    }
 }
 
 /// Whether a request has been started; decided once, by thread and caller.
@@ -126,28 +101,25 @@ impl Worker {
     ) -> Outcome<(Self, StoreId)> {
         let (queue_sender, queue) = queue::queue();
         let (opened, answer) = oneshot::channel();
-        let (running, runs) = sync_channel(0);
         let path = folder.path().to_owned();
-        let thread = std::thread::Builder::new().name("cerrojo-local".into());
-        let spawned = thread.spawn(move || {
-            let _running: SyncSender<()> = running;
-            match Database::open(folder, machine, sockets) {
-                Ok(database) => {
-                    drop(opened.send(Ok(database.store_id())));
-                    database.serve(queue);
-                }
-                Err(error) => drop(opened.send(Err(error))),
+        let serve = move || match Database::open(folder, machine, sockets) {
+            Ok(database) => {
+                drop(opened.send(Ok(database.store_id())));
+                database.serve(queue);
             }
-        });
-        spawned.map_err(LocalError::io("start a thread for", &path))?;
+            Err(error) => drop(opened.send(Err(error))),
+        };
+        let mut thread = Thread::spawn("cerrojo-local", serve)
+            .map_err(LocalError::io("start a thread for", &path))?;
         let answer = clock::within(CALL_LIMIT, answer).await;
-        let store_id = answer
-            .map_err(|_| LocalError::NoAnswer { limit: CALL_LIMIT, started: false })?
-            .map_err(|_| LocalError::WorkerEnded)??;
+        let answer =
+            answer.map_err(|_| LocalError::NoAnswer { limit: CALL_LIMIT, started: false })?;
+        // Not earlier: a caller that gives up must not wait for a thread that is still opening the database.
+        thread.join_on_drop();
+        let store_id = answer.map_err(|_| LocalError::WorkerEnded)??;
         let parent = Process::this();
         let channel =
             Channel { queue_sender, callers: AtomicUsize::new(0), spin: Spin::default(), parent };
-        let thread = Thread { parent, runs: Mutex::new(runs) };
         Ok((Self { channel: Arc::new(channel), _thread: thread }, store_id))
     }
 
