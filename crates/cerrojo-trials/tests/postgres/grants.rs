@@ -51,6 +51,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         giving_up::a_grant_of_a_new_row_that_is_not_committed_yet_is_taken_back,
         giving_up::a_grant_of_a_free_row_that_is_not_committed_yet_is_taken_back,
         giving_up::a_place_in_line_that_is_not_committed_yet_is_taken_back,
+        giving_up::an_uncommitted_place_behind_its_own_broken_lease_is_taken_back,
         giving_up::a_release_of_what_never_was_leaves_nothing,
         giving_up::a_wait_that_ends_in_vain_names_who_has_the_lock_by_then,
         giving_up::a_break_takes_the_lease_that_it_names_and_no_other,

@@ -7,7 +7,7 @@ use cerrojo::ErrorKind;
 use cerrojo_trials::{Outcome, until};
 
 use super::{
-    session::{Ask, Session, acquire, release, renew},
+    session::{Ask, Session, acquire, leave, release, renew},
     site::Site,
 };
 
@@ -35,22 +35,41 @@ pub(crate) async fn a_place_in_line_that_is_not_committed_yet_is_taken_back(site
     is_taken_back(&site, (Ask { waits: true, ..ASK }, "held"), "gone").await
 }
 
+pub(crate) async fn an_uncommitted_place_behind_its_own_broken_lease_is_taken_back(
+    site: Site,
+) -> Outcome {
+    let (session, again) = (site.session().await?, Ask { waits: true, ..ASK });
+    assert_eq!(session.ask(&acquire(&[ASK])).await?, "granted");
+    session.ask("SELECT FROM \"cerrojo\".\"lock_break\"('a', false)").await?;
+    assert_eq!(before_the_commit(&site, (again, "held"), &leave(&[again])).await?, "renewed");
+    assert_eq!(session.owner(ASK.name).await?, Some(ASK.owner));
+    assert_eq!(session.waiting(ASK.name).await?, 0);
+    Ok(())
+}
+
 async fn is_taken_back(site: &Site, (asked, answer): (Ask, &str), taken_back: &str) -> Outcome {
+    assert_eq!(before_the_commit(site, (asked, answer), &release(&[asked])).await?, taken_back);
+    let observer = site.session().await?;
+    assert_ne!(observer.owner(ASK.name).await?, Some(ASK.owner));
+    assert_eq!(observer.waiting(ASK.name).await?, 0);
+    Ok(())
+}
+
+/// The final answer to `giving_up`, which is first sent while the transaction of the acquire is still open.
+async fn before_the_commit(
+    site: &Site,
+    (asked, answer): (Ask, &str),
+    giving_up: &str,
+) -> Outcome<String> {
     let (slow, client, observer) =
         (site.client().await?, site.client().await?, site.session().await?);
     slow.ask("BEGIN").await?;
     assert_eq!(slow.ask(&acquire(&[asked])).await?, answer);
-    let call = client.call(&release(&[asked]));
+    let call = client.call(giving_up);
     call.settle(&observer).await?;
     slow.ask("COMMIT").await?;
-    let mut said = call.answer().await?;
-    if said == "busy" {
-        said = client.until_not_busy(&release(&[asked])).await?;
-    }
-    assert_eq!(said, taken_back);
-    assert_ne!(observer.owner(ASK.name).await?, Some(ASK.owner));
-    assert_eq!(observer.waiting(ASK.name).await?, 0);
-    Ok(())
+    let said = call.answer().await?;
+    if said == "busy" { client.until_not_busy(giving_up).await } else { Ok(said) }
 }
 
 pub(crate) async fn a_release_of_what_never_was_leaves_nothing(site: Site) -> Outcome {

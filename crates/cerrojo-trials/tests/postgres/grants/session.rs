@@ -166,6 +166,17 @@ pub(crate) fn release(asks: &[Ask]) -> String {
     outcomes("release", &columns)
 }
 
+/// As for an owner that several processes share: it names an end that no lease has, so only its place in the queue goes.
+pub(crate) fn leave(asks: &[Ask]) -> String {
+    let columns = [
+        array(asks, "text", |ask| format!("'{}'", ask.name)),
+        array(asks, "uuid", |ask| uuid(ask.owner)),
+        array(asks, "bigint", |_| "0".to_owned()),
+        PATIENCE_MS.to_owned(),
+    ];
+    outcomes("give_back", &columns)
+}
+
 pub(crate) fn break_now(name: &str) -> String {
     format!("SELECT outcome FROM \"cerrojo\".\"lock_break\"('{name}', true)")
 }

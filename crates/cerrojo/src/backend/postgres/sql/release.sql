@@ -113,8 +113,9 @@ BEGIN
         WHERE requests IS NULL OR r.request <> ALL (requests) ORDER BY r.name
     LOOP
         -- The owner may wait behind its own broken lease. That place goes, even if the lease stands.
+        -- The column `waiting` cannot tell: the place may be in a transaction that is not over.
         is_busy := false;
-        IF (ask.held).owner = ask.owner AND (ask.held).broken AND (ask.held).waiting THEN
+        IF (ask.held).owner = ask.owner AND (ask.held).broken THEN
             PERFORM FROM "cerrojo"."lock" l WHERE l.name = ask.name AND l.token = (ask.held).token FOR NO KEY UPDATE SKIP LOCKED;
             is_busy := NOT FOUND;
             DELETE FROM "cerrojo"."lock_waiter" w WHERE w.name = ask.name AND w.owner = ask.owner AND NOT is_busy;
