@@ -8,20 +8,26 @@ use std::{
 };
 
 use cerrojo::{
-    Locker, Result, Ttl,
-    backend::local::{Local, LocalLease},
+    Deadline, Locker, Result, Ttl,
+    backend::local::{Local, LocalLease, TICK},
+    clock,
     spi::{Acquired, Backend, Lease, Request},
 };
 use cerrojo_testbed::Fork;
-use cerrojo_trials::block_until;
+use cerrojo_trials::{LONG, block_until};
+use tokio::runtime::{Builder, Runtime};
 
 use super::{FORKED, run_forked, say};
 
 /// How often a store is closed and the process forked at once.
 const FORKS: usize = 60;
 
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
 fn block_on<F: Future>(work: F) -> F::Output {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work)
+    runtime().block_on(work)
 }
 
 /// In the old process, what tells the end of the new one; none in that.
@@ -146,17 +152,25 @@ fn a_closed_store_has_no_thread_left() {
     let (folder, damaged) = (place.path().join("store"), place.path().join("damaged"));
     fs::create_dir(&damaged).unwrap();
     fs::write(damaged.join("locks.db"), [b'x'; 4096]).unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     for round in 0..FORKS {
+        let runtime = runtime();
         let store = runtime.block_on(Local::connect(&folder)).unwrap();
         let lockers = [Locker::new(store.clone()), Locker::new(store)];
         block_until("threads for the database and for wake-ups", || {
             runtime.block_on(wait_in_vain(&lockers));
             threads_of_stores().len() == 2
         });
-        drop(lockers);
+        for locker in &lockers {
+            runtime.block_on(locker.close(Deadline::after(LONG))).unwrap();
+        }
+        // Once, the socket for wake-ups is deleted under a thread that has stopped ticking.
+        if round == 0 {
+            runtime.block_on(clock::sleep(2 * TICK));
+            fs::remove_dir_all(&folder).unwrap();
+        }
+        drop((runtime, lockers));
         assert_eq!(threads_of_stores(), [""; 0], "after close {round}");
-        runtime.block_on(Local::connect(&damaged)).unwrap_err();
+        block_on(Local::connect(&damaged)).unwrap_err();
         assert_eq!(threads_of_stores(), [""; 0], "after failed open {round}");
     }
 }

@@ -7,6 +7,7 @@
 use std::{
     collections::HashMap,
     io,
+    net::Shutdown,
     os::{fd::OwnedFd, unix::net::UnixDatagram},
     sync::{Arc, Weak},
     time::Duration,
@@ -44,8 +45,8 @@ pub(super) struct Waiters {
 struct State {
     waiting: HashMap<OwnerId, Arc<Notify>>,
     watched: HashMap<Process, OwnedFd>,
-    /// Started by the first waiter.
-    listener: Option<Thread>,
+    /// The thread and its socket. The first waiter starts it.
+    listener: Option<(Thread, Arc<UnixDatagram>)>,
     ended: bool,
 }
 
@@ -93,12 +94,19 @@ impl Waiters {
         self.state.lock().waiting.contains_key(&owner)
     }
 
-    fn start_listening(self: &Arc<Self>, worker: &Worker) -> Result<Thread, LocalError> {
-        let socket = self.sockets.bind(self.peer)?;
-        let listener =
-            Listener { waiters: Arc::downgrade(self), socket, worker: worker.downgrade() };
-        Thread::spawn("cerrojo-wake", move || listener.run())
-            .map_err(LocalError::io("start a thread for", &self.sockets.folder))
+    fn start_listening(
+        self: &Arc<Self>,
+        worker: &Worker,
+    ) -> Result<(Thread, Arc<UnixDatagram>), LocalError> {
+        let socket = Arc::new(self.sockets.bind(self.peer)?);
+        let listener = Listener {
+            waiters: Arc::downgrade(self),
+            socket: Arc::clone(&socket),
+            worker: worker.downgrade(),
+        };
+        let thread = Thread::spawn("cerrojo-wake", move || listener.run())
+            .map_err(LocalError::io("start a thread for", &self.sockets.folder))?;
+        Ok((thread, socket))
     }
 
     /// Watches for the end of a holder's processes.
@@ -158,10 +166,13 @@ impl Waiters {
         state.ended = true;
         let listener = state.listener.take();
         drop(state);
-        if let Some(mut listener) = listener {
-            self.wake_listener();
+        if let Some((mut thread, socket)) = listener {
+            // Unlike a message, this also wakes the thread if the socket's file has been deleted.
+            if let Err(error) = socket.shutdown(Shutdown::Read) {
+                tell!(debug, %error, "cannot end the listener");
+            }
             self.sockets.remove(self.peer);
-            listener.join_on_drop();
+            thread.join_on_drop();
         }
     }
 }
@@ -185,7 +196,7 @@ impl Drop for Waiter {
 /// The thread that listens on the socket.
 struct Listener {
     waiters: Weak<Waiters>,
-    socket: UnixDatagram,
+    socket: Arc<UnixDatagram>,
     worker: super::worker::WeakWorker,
 }
 
