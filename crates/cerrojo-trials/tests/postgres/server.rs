@@ -72,8 +72,20 @@ pub(crate) fn fresh_name() -> String {
 
 /// Makes a table of locks that this role may use, as an administrator would: by psql.
 pub(crate) fn make_tables(server: &PostgresServer, table: &str, role: &str) -> Outcome {
+    Ok(make_tables_in(server, "app", table, role)?)
+}
+
+/// `init` waits only 5 s for the others in its database. On a busy machine the set-ups of all tests need longer, so they queue before it.
+pub(crate) fn make_tables_in(
+    server: &PostgresServer,
+    database: &str,
+    table: &str,
+    role: &str,
+) -> io::Result<()> {
     let builder = Postgres::builder("postgres://ignored").table(table).grant_to(role);
-    Ok(server.superuser_sql(&builder.init_sql()?).map(drop)?)
+    let init = builder.init_sql().map_err(io::Error::other)?;
+    let queue = "SELECT pg_advisory_lock(hashtextextended('set-ups', 0))";
+    server.superuser_sql(&format!("\\connect {database}\n{queue};\n{init}")).map(drop)
 }
 
 /// Makes a table with one balance beside the locks, 0 at first.

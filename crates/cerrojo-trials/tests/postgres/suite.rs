@@ -10,6 +10,8 @@ use cerrojo::{
 use cerrojo_testbed::{Certificates, PgBouncer, PostgresServer, Proxy, Shared};
 use cerrojo_trials::suite::{Namespace, Suite, broken};
 
+use crate::server::make_tables_in;
+
 /// The role that uses the locks: it has no rights but those that `init` gives it.
 const ROLE: &str = "client";
 
@@ -100,9 +102,7 @@ impl Servers {
 
 /// The tables are made by the owner of the database, as an administrator would: by psql.
 fn make(servers: &Servers, table: &str) -> Result<()> {
-    let builder = Postgres::builder("postgres://ignored").table(table).grant_to(ROLE);
-    let made = servers.server().superuser_sql(&builder.init_sql()?);
-    made.map(drop).map_err(broken)
+    make_tables_in(servers.server(), "app", table, ROLE).map_err(broken)
 }
 
 impl Harness for PostgresHarness {

@@ -15,7 +15,9 @@ use cerrojo_testbed::PostgresServer;
 use cerrojo_trials::{Outcome, queue::QueueSite, ttl, until, waiter::NAME};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-use crate::server::{Locks, OnServer, ROLE, client, connect, fresh_name, until_statistics_are_new};
+use crate::server::{
+    Locks, OnServer, ROLE, client, connect, fresh_name, make_tables_in, until_statistics_are_new,
+};
 
 /// For a thousand requests at once on a busy machine.
 pub(crate) const PATIENT: &str = "&call_limit_ms=20000";
@@ -52,8 +54,7 @@ impl Site {
 
     async fn make(server: Arc<PostgresServer>, database: String) -> Outcome<Self> {
         let table = fresh_name();
-        let owner = format!("{}?sslmode=disable", server.url("postgres", &database));
-        Postgres::builder(&owner).table(&table).grant_to(ROLE).init().await?;
+        make_tables_in(&server, &database, &table, ROLE)?;
         let mut site =
             Self { server, database, table, observer: None, looks: AtomicI64::default() };
         site.open_observer().await?;
