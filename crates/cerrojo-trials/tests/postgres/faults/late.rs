@@ -30,9 +30,14 @@ pub(crate) fn trials(shared: &Shared) -> Vec<Trial> {
     ]
 }
 
-/// Whose connections are there.
-async fn warm(site: &Site) -> cerrojo::Result<Locks> {
-    let locks = site.locks().await?;
+/// For a call whose reply is held back. If it ran into its limit on a slow server, it would be cancelled, and no new connection
+/// could get through to repeat it.
+async fn patient(site: &Site) -> cerrojo::Result<Locks> {
+    warm(connect(&site.url("call_limit_ms=20000")).await?).await
+}
+
+/// Makes its connections.
+async fn warm(locks: Locks) -> cerrojo::Result<Locks> {
     locks.acquire("other").wait(LONG).await?.release().await?;
     Ok(locks)
 }
@@ -44,7 +49,7 @@ fn lose_replies(site: &Site) -> std::io::Result<()> {
 }
 
 async fn lost_grant(site: Site) -> Outcome {
-    let locks = warm(&site).await?;
+    let locks = patient(&site).await?;
     site.proxy.hold(Direction::ToClient)?;
     let waiting = waiter(locks, "a", 60_000);
     until("the grant", async || site.is_held("a").await).await?;
@@ -56,7 +61,7 @@ async fn lost_grant(site: Site) -> Outcome {
 }
 
 async fn lost_renewal(site: Site) -> Outcome {
-    let locks = warm(&site).await?;
+    let locks = patient(&site).await?;
     let guard = locks.acquire("a").ttl(ttl(9_000)).await?;
     let before = site.end_us("a").await?;
     site.proxy.hold(Direction::ToClient)?;
@@ -69,7 +74,7 @@ async fn lost_renewal(site: Site) -> Outcome {
 }
 
 async fn lost_release(site: Site) -> Outcome {
-    let locks = warm(&site).await?;
+    let locks = patient(&site).await?;
     let guard = locks.acquire("a").ttl(ttl(60_000)).await?;
     site.proxy.hold(Direction::ToClient)?;
     let releasing = tokio::spawn(guard.release());
@@ -83,7 +88,7 @@ async fn lost_release(site: Site) -> Outcome {
 
 /// It is the waiter's for no longer than 2 s unless it asks; nobody tells it to.
 async fn lost_word(site: Site) -> Outcome {
-    let (locks, others) = (warm(&site).await?, site.direct().await?);
+    let (locks, others) = (patient(&site).await?, site.direct().await?);
     let holder = others.acquire("a").ttl(ttl(60_000)).await?;
     let waiting = waiter(locks, "a", 60_000);
     site.until_waiting("a", 1).await?;
@@ -102,7 +107,7 @@ async fn is_whole(guard: &cerrojo::FencedGuard) -> Outcome {
 }
 
 async fn late_request(site: Site) -> Outcome {
-    let (locks, others) = (warm(&site).await?, site.direct().await?);
+    let (locks, others) = (warm(site.locks().await?).await?, site.direct().await?);
     let before = site.proxy.counts()?;
     site.proxy.hold(Direction::ToServer)?;
     let answer = kind(locks.try_acquire("a").ttl(ttl(60_000)).await);
@@ -125,7 +130,7 @@ async fn never_granted(site: &Site, locks: &Locks, others: &Locks) -> Outcome {
 
 async fn unread_request() -> Outcome {
     let site = Site::alone().await?;
-    let (locks, others) = (warm(&site).await?, site.direct().await?);
+    let (locks, others) = (warm(site.locks().await?).await?, site.direct().await?);
     site.server.freeze()?;
     let answer = kind(locks.try_acquire("a").ttl(ttl(60_000)).await);
     assert_eq!(answer, Some(ErrorKind::Indeterminate));

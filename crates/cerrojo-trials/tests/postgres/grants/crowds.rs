@@ -51,9 +51,11 @@ pub(crate) async fn sixty_four_sessions_on_one_name_whose_connections_are_ended(
         all.spawn(contend(Arc::clone(&site), ends.clone()));
     }
     end_connections(&site, &observer, Duration::from_secs(rounds(6, 60))).await?;
+    // A busy machine needs longer for so many.
+    let writes = "SELECT count(*) FROM \"cerrojo\".\"lock_journal\"";
+    until("64 writes", async || Ok(observer.number(writes).await? >= 64)).await?;
     ends.cancel();
     soon("all contenders", join(&mut all)).await??;
-    assert!(observer.number("SELECT count(*) FROM \"cerrojo\".\"lock_journal\"").await? >= 64);
     is_over(&site, &observer).await
 }
 
