@@ -70,7 +70,9 @@ async fn all_end<S: OneServer>(
     breaks()?;
     let (name, owner) = (held.name().clone(), held.owner());
     fails_in_time("acquire", millis(0), locks.try_acquire("new")).await?;
-    let waits = |what, wait| fails_in_time(what, wait, locks.acquire("new").wait(wait));
+    // `wait` fixes the deadline, so it must not be called before the clock of the check starts.
+    let acquire = async |wait| locks.acquire("new").wait(wait).await;
+    let waits = |what, wait| fails_in_time(what, wait, acquire(wait));
     tokio::try_join!(biased; waits("acquire", millis(1_000)), waits("behind it", millis(300)))?;
     fails_in_time("renew", millis(0), locks.resume(&name, owner, ttl(60_000))).await?;
     fails_in_time("holder", millis(0), locks.holder(&name)).await?;

@@ -15,7 +15,7 @@ use libtest_mimic::{Failed, Trial};
 
 use super::{
     child,
-    site::{Locks, Site},
+    site::{Locks, Site, connect},
 };
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -95,7 +95,8 @@ async fn expiries() -> Outcome {
 
 async fn forgotten_scripts() -> Outcome {
     let site = Site::start()?;
-    let locks = site.locks().await?;
+    // The flushes keep the server busy, and no call may fail for being slow.
+    let locks = connect(&site.url("call_limit_ms=20000")).await?;
     let held = locks.acquire("held").ttl(ttl(3_000)).await?;
     let mut flusher = site.server.client()?;
     let stop = Arc::new(AtomicBool::new(false));
