@@ -14,6 +14,7 @@ mod races;
 mod shares;
 mod suite;
 mod toy;
+mod wake_ups;
 
 use std::process::ExitCode;
 
@@ -35,6 +36,7 @@ fn main() -> ExitCode {
             Theme::waiting("leases", leases::trials()),
             Theme::waiting("lives", lives::trials()),
             Theme::waiting("shares", shares::trials()),
+            Theme::waiting("wake_ups", wake_ups::trials()),
             Theme::waiting("kills", kills::trials()),
             Theme::waiting("power_loss", power_loss::trials()),
             Theme::busy("races", races::trials(), 2),

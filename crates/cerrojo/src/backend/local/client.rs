@@ -27,7 +27,7 @@ pub(super) struct LocalClient {
 
 impl Drop for LocalClient {
     fn drop(&mut self) {
-        // After a fork the socket belongs to the parent.
+        // After a fork the thread is the parent's, and may have held the waiters' mutex.
         if !self.is_inherited() {
             self.waiters.end();
         }

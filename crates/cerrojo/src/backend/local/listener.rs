@@ -1,15 +1,16 @@
 //! Wakes the waiters of this process, with one socket and one thread for all of them.
 //!
 //! A release sends the next waiter's owner id to the socket of its process. The thread also watches the holders'
-//! processes by pidfd. Every [`TICK`] it records a heartbeat and reads the tables, so a lost wake-up costs no more than
-//! that.
+//! processes by pidfd, and records heartbeats. After a [`TICK`] of silence it reads the tables, which makes up for a lost
+//! wake-up. It does not while messages come: between two holders, that would wake a whole queue.
+//!
+//! Another process deletes the socket's file if it takes this one for gone, and may be wrong about an idle one. So the
+//! thread makes the socket anew, and its own process wakes it through a pair of sockets that has no file.
 
 use std::{
     collections::HashMap,
-    io,
-    net::Shutdown,
     os::{fd::OwnedFd, unix::net::UnixDatagram},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::Duration,
 };
 
@@ -25,7 +26,7 @@ use super::{
     thread::Thread,
     worker::Worker,
 };
-use crate::{OwnerId, kit::mutex::Mutex, spi::BoundTo};
+use crate::{Instant, OwnerId, kit::mutex::Mutex, spi::BoundTo};
 
 /// How often a process with waiters records a heartbeat and checks for missed wake-ups.
 pub const TICK: Duration = Duration::from_millis(500);
@@ -45,9 +46,23 @@ pub(super) struct Waiters {
 struct State {
     waiting: HashMap<OwnerId, Arc<Notify>>,
     watched: HashMap<Process, OwnedFd>,
-    /// The thread and its socket. The first waiter starts it.
-    listener: Option<(Thread, Arc<UnixDatagram>)>,
+    /// The first waiter starts it.
+    listener: Option<ListenerHandle>,
     ended: bool,
+}
+
+#[derive(Debug)]
+struct ListenerHandle {
+    thread: Thread,
+    bell: UnixDatagram,
+}
+
+impl ListenerHandle {
+    /// Makes the thread look at the state.
+    fn ring(&self) {
+        // With a full buffer the thread wakes anyway.
+        drop(self.bell.send(&[0]));
+    }
 }
 
 /// One waiter. It is registered until it is dropped.
@@ -94,19 +109,18 @@ impl Waiters {
         self.state.lock().waiting.contains_key(&owner)
     }
 
-    fn start_listening(
-        self: &Arc<Self>,
-        worker: &Worker,
-    ) -> Result<(Thread, Arc<UnixDatagram>), LocalError> {
-        let socket = Arc::new(self.sockets.bind(self.peer)?);
+    fn start_listening(self: &Arc<Self>, worker: &Worker) -> Result<ListenerHandle, LocalError> {
+        let folder = &self.sockets.folder;
+        let (bell, rung) = bell().map_err(LocalError::io("create a socket for", folder))?;
         let listener = Listener {
-            waiters: Arc::downgrade(self),
-            socket: Arc::clone(&socket),
+            waiters: Arc::clone(self),
+            socket: self.sockets.bind(self.peer)?,
+            rung,
             worker: worker.downgrade(),
         };
         let thread = Thread::spawn("cerrojo-wake", move || listener.run())
-            .map_err(LocalError::io("start a thread for", &self.sockets.folder))?;
-        Ok((thread, socket))
+            .map_err(LocalError::io("start a thread for", folder))?;
+        Ok(ListenerHandle { thread, bell })
     }
 
     /// Watches for the end of a holder's processes.
@@ -147,16 +161,9 @@ impl Waiters {
         self.state.lock().waiting.values().for_each(|woken| woken.notify_one());
     }
 
-    /// Wakes the listener with an empty message.
     fn wake_listener(&self) {
-        let sent = UnixDatagram::unbound().and_then(|socket| {
-            socket.set_nonblocking(true)?;
-            socket.send_to(&[], self.sockets.path(self.peer))
-        });
-        if let Err(error) = sent
-            && error.kind() != io::ErrorKind::WouldBlock
-        {
-            tell!(debug, %error, "cannot wake the listener; it will notice at its next poll");
+        if let Some(listener) = &self.state.lock().listener {
+            listener.ring();
         }
     }
 
@@ -166,15 +173,19 @@ impl Waiters {
         state.ended = true;
         let listener = state.listener.take();
         drop(state);
-        if let Some((mut thread, socket)) = listener {
-            // Unlike a message, this also wakes the thread if the socket's file has been deleted.
-            if let Err(error) = socket.shutdown(Shutdown::Read) {
-                tell!(debug, %error, "cannot end the listener");
-            }
-            self.sockets.remove(self.peer);
-            thread.join_on_drop();
+        if let Some(mut listener) = listener {
+            listener.ring();
+            listener.thread.join_on_drop();
         }
     }
+}
+
+/// Two connected sockets that do not block.
+fn bell() -> std::io::Result<(UnixDatagram, UnixDatagram)> {
+    let (bell, rung) = UnixDatagram::pair()?;
+    bell.set_nonblocking(true)?;
+    rung.set_nonblocking(true)?;
+    Ok((bell, rung))
 }
 
 impl Waiter {
@@ -195,63 +206,83 @@ impl Drop for Waiter {
 
 /// The thread that listens on the socket.
 struct Listener {
-    waiters: Weak<Waiters>,
-    socket: Arc<UnixDatagram>,
+    waiters: Arc<Waiters>,
+    socket: UnixDatagram,
+    /// The other end of the bell.
+    rung: UnixDatagram,
     worker: super::worker::WeakWorker,
 }
 
 impl Listener {
-    fn run(self) {
-        let mut message = [0; 16 * OWNERS_MAX];
-        if let Err(error) = self.socket.set_nonblocking(true) {
-            tell!(warn, %error, "cannot listen for wake-ups; polling instead");
-        }
-        while let Some(waiters) = self.waiters.upgrade() {
-            if waiters.state.lock().ended {
-                return;
+    fn run(mut self) {
+        let mut heartbeat_due = Instant::now() + TICK;
+        loop {
+            let was_silent = self.wait();
+            self.read();
+            if self.waiters.state.lock().ended {
+                return self.waiters.sockets.remove(self.waiters.peer);
             }
-            let ticked = self.wait(&waiters);
-            self.read(&waiters, &mut message);
-            if ticked {
-                self.tick(&waiters);
+            if !was_silent && Instant::now() < heartbeat_due {
+                continue;
             }
+            heartbeat_due = Instant::now() + TICK;
+            self.keep_socket();
+            if was_silent { self.tick() } else { self.heartbeat() }
         }
     }
 
-    /// Blocks until a message comes, a watched process ends, or a tick has passed. True: a tick.
-    fn wait(&self, waiters: &Waiters) -> bool {
-        let (idle, watched) = copies_of_watched(waiters);
-        let mut fds = vec![PollFd::new(&self.socket, PollFlags::IN)];
-        fds.extend(watched.iter().map(|(_, pidfd)| PollFd::new(pidfd, PollFlags::IN)));
+    /// Blocks until a message comes, the bell rings, a watched process ends, or a tick has passed. True: a tick.
+    fn wait(&self) -> bool {
+        let (idle, watched) = copies_of_watched(&self.waiters);
+        let mut fds: Vec<_> =
+            watched.iter().map(|(_, pidfd)| PollFd::new(pidfd, PollFlags::IN)).collect();
+        fds.extend([&self.socket, &self.rung].map(|socket| PollFd::new(socket, PollFlags::IN)));
         let tick = Timespec::try_from(TICK).unwrap_or_default();
         // An error of poll is a signal at most; the loop comes again.
         let ready = poll(&mut fds, (!idle).then_some(&tick)).unwrap_or(0);
         let ended: Vec<Process> = watched
             .iter()
-            .zip(fds.iter().skip(1))
+            .zip(&fds)
             .filter(|(_, fd)| !fd.revents().is_empty())
             .map(|((process, _), _)| *process)
             .collect();
-        drop(fds);
-        if ended.is_empty() {
-            return ready == 0;
+        if !ended.is_empty() {
+            self.waiters.state.lock().watched.retain(|process, _| !ended.contains(process));
+            self.waiters.wake_all();
         }
-        waiters.state.lock().watched.retain(|process, _| !ended.contains(process));
-        waiters.wake_all();
-        false
+        ready == 0
     }
 
-    fn read(&self, waiters: &Waiters, message: &mut [u8]) {
-        while let Ok(length) = self.socket.recv(message) {
+    fn read(&self) {
+        let mut message = [0; 16 * OWNERS_MAX];
+        while let Ok(length) = self.socket.recv(&mut message) {
             for owner in message.get(..length).unwrap_or_default().as_chunks::<16>().0 {
-                waiters.wake(&OwnerId::from_bytes(*owner));
+                self.waiters.wake(&OwnerId::from_bytes(*owner));
             }
         }
+        while self.rung.recv(&mut message).is_ok() {}
+    }
+
+    /// Makes the socket anew if its file is gone.
+    fn keep_socket(&mut self) {
+        let Waiters { sockets, peer, .. } = &*self.waiters;
+        if sockets.has(*peer) {
+            return;
+        }
+        match sockets.bind(*peer) {
+            Ok(socket) => self.socket = socket,
+            Err(error) => tell!(debug, %error, "no wake-ups arrive; the ticks replace them"),
+        }
+    }
+
+    fn heartbeat(&self) {
+        let this_peer = self.waiters.this_peer();
+        self.worker.send(move |tables: &mut Tables| tables.keep_alive(&this_peer).map(|()| || {}));
     }
 
     /// Records a heartbeat, and reads the tables for missed wake-ups.
-    fn tick(&self, waiters: &Arc<Waiters>) {
-        let (this_peer, waiters) = (waiters.this_peer(), Arc::downgrade(waiters));
+    fn tick(&self) {
+        let (this_peer, waiters) = (self.waiters.this_peer(), Arc::downgrade(&self.waiters));
         self.worker.send(move |tables: &mut Tables| {
             let looked = tables.tick(&this_peer)?;
             let machine = tables.machine().clone();

@@ -52,18 +52,24 @@ impl Sockets {
         }
     }
 
-    pub(super) fn path(&self, peer: PeerId) -> PathBuf {
+    fn path(&self, peer: PeerId) -> PathBuf {
         let descriptor = self.opened.as_raw_fd();
         Path::new("/proc/self/fd").join(descriptor.to_string()).join(peer.file_name())
     }
 
+    /// The socket does not block.
     pub(super) fn bind(&self, peer: PeerId) -> Result<UnixDatagram, LocalError> {
         let path = self.path(peer);
         let bound = UnixDatagram::bind(&path).and_then(|socket| {
             fs::set_permissions(&path, Permissions::from_mode(0o600))?;
+            socket.set_nonblocking(true)?;
             Ok(socket)
         });
         bound.map_err(LocalError::io("create a socket in", &self.folder))
+    }
+
+    pub(super) fn has(&self, peer: PeerId) -> bool {
+        self.path(peer).exists()
     }
 
     pub(super) fn remove(&self, peer: PeerId) {

@@ -80,11 +80,16 @@ impl Tables {
         Ok(())
     }
 
+    /// Records a heartbeat, which brings back no place that was lost by a long silence.
+    pub(crate) fn keep_alive(&self, this_peer: &Peer) -> Outcome<()> {
+        self.check_standing(this_peer, None)?;
+        self.heartbeat(this_peer)
+    }
+
     /// Records a heartbeat, and returns the state of the process's waiters.
     pub(crate) fn tick(&mut self, this_peer: &Peer) -> Outcome<Vec<WaiterState>> {
         let now = self.now;
-        self.check_standing(this_peer, None)?;
-        self.heartbeat(this_peer)?;
+        self.keep_alive(this_peer)?;
         self.wake_own_fronts(this_peer)?;
         self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), signed(now)], |row| {
             let expires_at: Option<i64> = row.get(1)?;
