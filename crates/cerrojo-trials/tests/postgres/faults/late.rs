@@ -62,7 +62,8 @@ async fn lost_grant(site: Site) -> Outcome {
 
 async fn lost_renewal(site: Site) -> Outcome {
     let locks = patient(&site).await?;
-    let guard = locks.acquire("a").ttl(ttl(9_000)).await?;
+    // The limit of a renewal is a sixth of the TTL at most.
+    let guard = locks.acquire("a").ttl(ttl(24_000)).await?;
     let before = site.end_us("a").await?;
     site.proxy.hold(Direction::ToClient)?;
     until("a renewal", async || Ok(site.end_us("a").await? != before)).await?;

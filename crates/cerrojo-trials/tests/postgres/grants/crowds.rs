@@ -53,7 +53,12 @@ pub(crate) async fn sixty_four_sessions_on_one_name_whose_connections_are_ended(
     end_connections(&site, &observer, Duration::from_secs(rounds(6, 60))).await?;
     // A busy machine needs longer for so many.
     let writes = "SELECT count(*) FROM \"cerrojo\".\"lock_journal\"";
-    until("64 writes", async || Ok(observer.number(writes).await? >= 64)).await?;
+    until("64 writes while connections are ended", async || {
+        let are_made = observer.number(writes).await? >= 64;
+        end_connections(&site, &observer, Duration::from_millis(500)).await?;
+        Ok(are_made)
+    })
+    .await?;
     ends.cancel();
     soon("all contenders", join(&mut all)).await??;
     is_over(&site, &observer).await

@@ -95,9 +95,9 @@ async fn expiries() -> Outcome {
 
 async fn forgotten_scripts() -> Outcome {
     let site = Site::start()?;
-    // The flushes keep the server busy, and no call may fail for being slow.
+    // The flushes keep the server busy. So a release gets the core's 5 s, and the lease outlasts such a stall.
     let locks = connect(&site.url("call_limit_ms=20000")).await?;
-    let held = locks.acquire("held").ttl(ttl(3_000)).await?;
+    let held = locks.acquire("held").ttl(ttl(9_000)).await?;
     let mut flusher = site.server.client()?;
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
@@ -111,7 +111,7 @@ async fn forgotten_scripts() -> Outcome {
     });
     let tasks = (0..8).map(|task| tokio::spawn(cycle(locks.clone(), format!("n{}", task % 4))));
     for task in tasks.collect::<Vec<_>>() {
-        task.await??;
+        task.await?.map_err(|error| format!("{error:?}"))?;
     }
     goes_on(&held).await?;
     assert_eq!(held.state(), LeaseState::Held);
