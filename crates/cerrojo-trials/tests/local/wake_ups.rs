@@ -1,7 +1,7 @@
 //! A waiter of the local store gets its turn, whatever becomes of the socket for its wake-ups.
 
 use std::{
-    fs,
+    fs::{self, File},
     os::unix::net::UnixDatagram,
     path::{Path, PathBuf},
 };
@@ -16,10 +16,13 @@ use libtest_mimic::Trial;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
+use crate::child::open_talker;
+
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("a_process_whose_socket_was_deleted_while_it_was_idle_is_woken_again", deleted),
         trial("a_waiter_stays_in_the_queue_while_its_process_gets_other_messages", never_quiet),
+        trial("a_stopped_waiter_is_passed_while_the_next_process_gets_other_messages", stopped),
     ]
 }
 
@@ -50,8 +53,8 @@ impl Site {
         tokio::spawn(async move { waiter.acquire("job").wait(LONG * 2).await })
     }
 
-    async fn has_waiter(&self) -> Outcome<bool> {
-        Ok(self.holder.waiters(self.guard.name()).await?.len() == 1)
+    async fn waiting(&self) -> Outcome<usize> {
+        Ok(self.holder.waiters("job").await?.len())
     }
 
     async fn hand_over(self, waiting: JoinHandle<Result<FencedGuard>>) -> Outcome {
@@ -77,23 +80,53 @@ async fn deleted() -> Outcome {
     fs::remove_file(site.sockets()?.remove(0))?;
     let waiting = site.wait();
     until("a waiter with a socket", async || {
-        Ok(site.has_waiter().await? && site.sockets()?.len() == 1)
+        Ok(site.waiting().await? == 1 && site.sockets()?.len() == 1)
     })
     .await?;
     site.hand_over(waiting).await
 }
 
-/// The messages stand for wake-ups of waiters that have left. They go on for longer than a heartbeat is valid.
+/// Sends the wake-up of a waiter that has left.
+fn disturb(socket: &Path) -> std::io::Result<usize> {
+    UnixDatagram::unbound()?.send_to(&[0; 16], socket)
+}
+
+/// The messages go on for longer than a heartbeat is valid.
 async fn never_quiet() -> Outcome {
     let site = Site::start().await?;
     let waiting = site.wait();
-    until("a waiter", async || site.has_waiter().await).await?;
-    let (sender, socket) = (UnixDatagram::unbound()?, site.sockets()?.remove(0));
+    until("a waiter", async || Ok(site.waiting().await? == 1)).await?;
+    let socket = site.sockets()?.remove(0);
     let late = Instant::now() + TICK * 6;
     until("the waiter, still listed", async || {
-        sender.send_to(&[0; 16], &socket)?;
-        Ok(Instant::now() > late && site.has_waiter().await?)
+        disturb(&socket)?;
+        Ok(Instant::now() > late && site.waiting().await? == 1)
     })
     .await?;
     site.hand_over(waiting).await
+}
+
+/// The release wakes only the first waiter, so the second has to look for itself.
+async fn stopped() -> Outcome {
+    let site = Site::start().await?;
+    let mut first = open_talker(&store_in(site.place.path()));
+    first.say("acquire job 60000 600000")?;
+    until("one waiter", async || Ok(site.waiting().await? == 1)).await?;
+    let of_first = site.sockets()?;
+    let waiting = site.wait();
+    until("two waiters", async || Ok(site.waiting().await? == 2)).await?;
+    let socket = site.sockets()?.into_iter().find(|socket| !of_first.contains(socket));
+    let socket = socket.ok_or("the second waiter has no socket")?;
+    // It must not be stopped inside a transaction, where it would block all others.
+    let turn = File::open(store_in(site.place.path()).join("turn"))?;
+    turn.lock()?;
+    first.freeze()?;
+    turn.unlock()?;
+    site.guard.release().await?;
+    until("the second waiter's turn", async || {
+        disturb(&socket)?;
+        Ok(waiting.is_finished())
+    })
+    .await?;
+    Ok(waiting.await??.release().await?)
 }

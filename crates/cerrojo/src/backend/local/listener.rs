@@ -1,8 +1,8 @@
 //! Wakes the waiters of this process, with one socket and one thread for all of them.
 //!
 //! A release sends the next waiter's owner id to the socket of its process. The thread also watches the holders'
-//! processes by pidfd, and records heartbeats. After a [`TICK`] of silence it reads the tables, which makes up for a lost
-//! wake-up. It does not while messages come: between two holders, that would wake a whole queue.
+//! processes by pidfd. Every [`TICK`] it records a heartbeat and reads the tables, so a lost wake-up costs no more than
+//! that.
 //!
 //! Another process deletes the socket's file if it takes this one for gone, and may be wrong about an idle one. So the
 //! thread makes the socket anew, and its own process wakes it through a pair of sockets that has no file.
@@ -22,7 +22,7 @@ use super::{
     machine::Machine,
     process::{Liveness, Process, Proof},
     sockets::{OWNERS_MAX, PeerId, Sockets},
-    tables::{Peer, Tables, WaiterState, write_proof},
+    tables::{Peer, Tables, Waiting, write_proof},
     thread::Thread,
     worker::Worker,
 };
@@ -215,31 +215,44 @@ struct Listener {
 
 impl Listener {
     fn run(mut self) {
-        let mut heartbeat_due = Instant::now() + TICK;
+        // None while nobody waits.
+        let mut next_tick = None;
         loop {
-            let was_silent = self.wait();
+            self.wait(next_tick);
             self.read();
-            if self.waiters.state.lock().ended {
+            let state = self.waiters.state.lock();
+            let (ended, idle) = (state.ended, state.waiting.is_empty());
+            drop(state);
+            if ended {
                 return self.waiters.sockets.remove(self.waiters.peer);
             }
-            if !was_silent && Instant::now() < heartbeat_due {
-                continue;
-            }
-            heartbeat_due = Instant::now() + TICK;
-            self.keep_socket();
-            if was_silent { self.tick() } else { self.heartbeat() }
+            let now = Instant::now();
+            next_tick = match next_tick {
+                _ if idle => None,
+                Some(tick) if now < tick => Some(tick),
+                due => {
+                    self.keep_socket();
+                    if due.is_some() {
+                        self.tick();
+                    }
+                    Some(now + TICK)
+                }
+            };
         }
     }
 
-    /// Blocks until a message comes, the bell rings, a watched process ends, or a tick has passed. True: a tick.
-    fn wait(&self) -> bool {
-        let (idle, watched) = copies_of_watched(&self.waiters);
+    /// Blocks until a message comes, the bell rings, a watched process ends, or the tick is due.
+    fn wait(&self, next_tick: Option<Instant>) {
+        let watched = copies_of_watched(&self.waiters);
         let mut fds: Vec<_> =
             watched.iter().map(|(_, pidfd)| PollFd::new(pidfd, PollFlags::IN)).collect();
         fds.extend([&self.socket, &self.rung].map(|socket| PollFd::new(socket, PollFlags::IN)));
-        let tick = Timespec::try_from(TICK).unwrap_or_default();
+        let limit = next_tick
+            .map(|tick| Timespec::try_from(tick.since(Instant::now())).unwrap_or_default());
         // An error of poll is a signal at most; the loop comes again.
-        let ready = poll(&mut fds, (!idle).then_some(&tick)).unwrap_or(0);
+        if poll(&mut fds, limit.as_ref()).is_err() {
+            return;
+        }
         let ended: Vec<Process> = watched
             .iter()
             .zip(&fds)
@@ -250,7 +263,6 @@ impl Listener {
             self.waiters.state.lock().watched.retain(|process, _| !ended.contains(process));
             self.waiters.wake_all();
         }
-        ready == 0
     }
 
     fn read(&self) {
@@ -275,20 +287,15 @@ impl Listener {
         }
     }
 
-    fn heartbeat(&self) {
-        let this_peer = self.waiters.this_peer();
-        self.worker.send(move |tables: &mut Tables| tables.keep_alive(&this_peer).map(|()| || {}));
-    }
-
     /// Records a heartbeat, and reads the tables for missed wake-ups.
     fn tick(&self) {
         let (this_peer, waiters) = (self.waiters.this_peer(), Arc::downgrade(&self.waiters));
         self.worker.send(move |tables: &mut Tables| {
-            let looked = tables.tick(&this_peer)?;
+            let waiting = tables.tick(&this_peer)?;
             let machine = tables.machine().clone();
             Ok(move || {
                 if let Some(waiters) = waiters.upgrade() {
-                    waiters.apply_tick(&looked, &machine);
+                    waiters.apply_tick(&waiting, &machine);
                 }
             })
         });
@@ -296,24 +303,22 @@ impl Listener {
 }
 
 impl Waiters {
-    /// Wakes the waiters whose lock is free, and those that the tables have lost, which then queue again.
-    fn apply_tick(&self, looked: &[WaiterState], machine: &Machine) {
-        let known: HashMap<OwnerId, &WaiterState> =
-            looked.iter().map(|waiting| (waiting.owner, waiting)).collect();
+    /// Wakes the waiters that the tables have lost, which then queue again, and watches the holders.
+    fn apply_tick(&self, waiting: &Waiting, machine: &Machine) {
         for (owner, woken) in &self.state.lock().waiting {
-            if known.get(owner).is_none_or(|waiting| waiting.may_enter) {
+            if !waiting.owners.contains(owner) {
                 woken.notify_one();
             }
         }
-        for proof in looked.iter().filter_map(|waiting| waiting.proof.as_ref()) {
+        for proof in &waiting.proofs {
             self.watch(proof, machine);
         }
     }
 }
 
-/// Whether nobody waits, and the watched processes' descriptors, copied so that no lock is held while blocking.
-fn copies_of_watched(waiters: &Waiters) -> (bool, Vec<(Process, OwnedFd)>) {
+/// The watched processes' descriptors, copied so that no lock is held while blocking.
+fn copies_of_watched(waiters: &Waiters) -> Vec<(Process, OwnedFd)> {
     let state = waiters.state.lock();
     let copy = |(process, pidfd): (&Process, &OwnedFd)| Some((*process, pidfd.try_clone().ok()?));
-    (state.waiting.is_empty(), state.watched.iter().filter_map(copy).collect())
+    state.watched.iter().filter_map(copy).collect()
 }

@@ -26,4 +26,4 @@ pub(super) use batch::Tables;
 pub(super) use grants::Conflict;
 pub(super) use record::{nanos, write_identity, write_proof};
 pub(super) use steps::{AcquireStep, Ended, Granted};
-pub(super) use waiters::{Peer, WaiterState};
+pub(super) use waiters::{Peer, Waiting};

@@ -1,6 +1,6 @@
 //! The queues of waiters, one for each name.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use rusqlite::params;
 
@@ -43,14 +43,12 @@ pub(super) struct QueueRow {
     pub(super) proof: Option<String>,
 }
 
-/// A waiter of this process, as the tables have it.
-#[derive(Clone, Debug)]
-pub(crate) struct WaiterState {
-    pub(crate) owner: OwnerId,
-    /// Whether its lock appears to be free.
-    pub(crate) may_enter: bool,
-    /// The processes whose end frees the lock early.
-    pub(crate) proof: Option<Proof>,
+/// The waiters of this process, as the tables have them.
+#[derive(Debug, Default)]
+pub(crate) struct Waiting {
+    pub(crate) owners: HashSet<OwnerId>,
+    /// The processes whose end frees one of their locks early.
+    pub(crate) proofs: Vec<Proof>,
 }
 
 impl Tables {
@@ -80,25 +78,30 @@ impl Tables {
         Ok(())
     }
 
-    /// Records a heartbeat, which brings back no place that was lost by a long silence.
-    pub(crate) fn keep_alive(&self, this_peer: &Peer) -> Outcome<()> {
+    /// Records a heartbeat, wakes who is next for each free lock that the process waits for, and returns its waiters.
+    pub(crate) fn tick(&mut self, this_peer: &Peer) -> Outcome<Waiting> {
+        let now = signed(self.now);
         self.check_standing(this_peer, None)?;
-        self.heartbeat(this_peer)
-    }
-
-    /// Records a heartbeat, and returns the state of the process's waiters.
-    pub(crate) fn tick(&mut self, this_peer: &Peer) -> Outcome<Vec<WaiterState>> {
-        let now = self.now;
-        self.keep_alive(this_peer)?;
+        self.heartbeat(this_peer)?;
         self.wake_own_fronts(this_peer)?;
-        self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), signed(now)], |row| {
-            let expires_at: Option<i64> = row.get(1)?;
-            Ok(WaiterState {
-                owner: OwnerId::from_bytes(row.get(0)?),
-                may_enter: expires_at.is_none_or(|expires_at| expires_at <= signed(now)),
-                proof: read_proof(read_text(row, 2)?)?,
-            })
-        })
+        // Thousands of waiters may have one lock, or one holder.
+        let (mut waiting, mut free, mut proofs) =
+            (Waiting::default(), HashSet::new(), HashSet::new());
+        self.rows(sql!("waiting"), params![this_peer.peer.as_bytes(), now], |row| {
+            waiting.owners.insert(OwnerId::from_bytes(row.get(0)?));
+            if row.get::<_, Option<i64>>(2)?.is_none_or(|expires_at| expires_at <= now) {
+                free.insert(row.get::<_, String>(1)?);
+            } else if let Some(proof) = read_text(row, 3)?
+                && proofs.insert(proof.to_owned())
+            {
+                waiting.proofs.extend(read_proof(Some(proof))?);
+            }
+            Ok(())
+        })?;
+        for name in free {
+            self.wake_next(&read_name(&name)?)?;
+        }
+        Ok(waiting)
     }
 
     pub(super) fn wake(&mut self, name: &LockName, waiter: &QueueRow) {
