@@ -21,6 +21,7 @@ use crate::child::open_talker;
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("a_process_whose_socket_was_deleted_while_it_was_idle_is_woken_again", deleted),
+        trial("a_waiter_whose_wake_ups_are_all_lost_gets_its_turn", all_lost),
         trial("a_waiter_stays_in_the_queue_while_its_process_gets_other_messages", never_quiet),
         trial("a_stopped_waiter_is_passed_while_the_next_process_gets_other_messages", stopped),
     ]
@@ -59,6 +60,7 @@ impl Site {
 
     async fn hand_over(self, waiting: JoinHandle<Result<FencedGuard>>) -> Outcome {
         self.guard.release().await?;
+        until("the waiter's turn", async || Ok(waiting.is_finished())).await?;
         Ok(waiting.await??.release().await?)
     }
 }
@@ -83,6 +85,17 @@ async fn deleted() -> Outcome {
         Ok(site.waiting().await? == 1 && site.sockets()?.len() == 1)
     })
     .await?;
+    site.hand_over(waiting).await
+}
+
+/// That happens when unread messages to stopped processes fill the sender's buffer. Here another socket takes them.
+async fn all_lost() -> Outcome {
+    let site = Site::start().await?;
+    let waiting = site.wait();
+    until("a waiter", async || Ok(site.waiting().await? == 1)).await?;
+    let other = site.place.path().join("other");
+    let _unread = UnixDatagram::bind(&other)?;
+    fs::rename(other, site.sockets()?.remove(0))?;
     site.hand_over(waiting).await
 }
 

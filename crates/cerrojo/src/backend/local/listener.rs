@@ -303,8 +303,9 @@ impl Listener {
 }
 
 impl Waiters {
-    /// Wakes the waiters that the tables have lost, which then queue again, and watches the holders.
+    /// Wakes the waiters that are next, and those that the tables have lost, which then queue again. Watches the holders.
     fn apply_tick(&self, waiting: &Waiting, machine: &Machine) {
+        waiting.next.iter().for_each(|owner| self.wake(owner));
         for (owner, woken) in &self.state.lock().waiting {
             if !waiting.owners.contains(owner) {
                 woken.notify_one();

@@ -47,6 +47,8 @@ pub(super) struct QueueRow {
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
     pub(crate) owners: HashSet<OwnerId>,
+    /// Those to wake. They get no message, which could be lost like the one that it makes up for.
+    pub(crate) next: Vec<OwnerId>,
     /// The processes whose end frees one of their locks early.
     pub(crate) proofs: Vec<Proof>,
 }
@@ -80,7 +82,7 @@ impl Tables {
 
     /// Records a heartbeat, wakes who is next for each free lock that the process waits for, and returns its waiters.
     pub(crate) fn tick(&mut self, this_peer: &Peer) -> Outcome<Waiting> {
-        let now = signed(self.now);
+        let (now, earlier_wakes) = (signed(self.now), self.effects.wakes.len());
         self.check_standing(this_peer, None)?;
         self.heartbeat(this_peer)?;
         self.wake_own_fronts(this_peer)?;
@@ -101,6 +103,9 @@ impl Tables {
         for name in free {
             self.wake_next(&read_name(&name)?)?;
         }
+        let own =
+            self.effects.wakes.extract_if(earlier_wakes.., |wake| wake.peer == this_peer.peer);
+        waiting.next = own.map(|wake| wake.owner).collect();
         Ok(waiting)
     }
 

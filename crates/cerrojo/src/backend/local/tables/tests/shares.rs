@@ -113,8 +113,8 @@ fn the_first_reader_wakes_those_whom_the_first_release_did_not() {
     assert!(!store.enters(&line[4]), "it has passed a writer");
     // The writer leaves as the first release does, which wakes nobody while the name is held.
     store.run("DELETE FROM waiter WHERE share IS NULL");
-    store.step(|tables| tables.tick(line[4].queued.as_ref().unwrap()));
-    assert!(store.woken().contains(&line[4].owner));
+    let waiting = store.step(|tables| tables.tick(line[4].queued.as_ref().unwrap()));
+    assert!(waiting.next.contains(&line[4].owner));
 }
 
 #[test]
