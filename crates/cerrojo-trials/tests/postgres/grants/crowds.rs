@@ -21,6 +21,8 @@ const SESSIONS: usize = 64;
 const NAMES: usize = 11;
 const TASKS: usize = 12;
 const STORES: usize = 4;
+/// The pause after each round in which connections are ended.
+const ROUND: Duration = Duration::from_millis(100);
 
 /// One row for each token that was used. The numbers of rows are given out in the order of commits, as those who write them exclude each other.
 const JOURNAL: &str =
@@ -51,14 +53,12 @@ pub(crate) async fn sixty_four_sessions_on_one_name_whose_connections_are_ended(
         all.spawn(contend(Arc::clone(&site), ends.clone()));
     }
     end_connections(&site, &observer, Duration::from_secs(rounds(6, 60))).await?;
-    // A busy machine needs longer for so many.
+    // A busy machine cannot connect as fast as that. So each further round of ends waits for a write.
     let writes = "SELECT count(*) FROM \"cerrojo\".\"lock_journal\"";
-    until("64 writes while connections are ended", async || {
-        let are_made = observer.number(writes).await? >= 64;
-        end_connections(&site, &observer, Duration::from_millis(500)).await?;
-        Ok(are_made)
-    })
-    .await?;
+    while let made @ ..64 = observer.number(writes).await? {
+        end_connections(&site, &observer, ROUND).await?;
+        until("another write", async || Ok(observer.number(writes).await? > made)).await?;
+    }
     ends.cancel();
     soon("all contenders", join(&mut all)).await??;
     is_over(&site, &observer).await
@@ -83,7 +83,7 @@ async fn end_connections(site: &Site, observer: &Session, length: Duration) -> O
     while cerrojo::Instant::now() < until {
         assert_eq!(observer.number(WAITED_FOR_BUT_FREE).await?, 0);
         observer.ask(&end).await?;
-        clock::sleep(Duration::from_millis(100)).await;
+        clock::sleep(ROUND).await;
     }
     Ok(())
 }
