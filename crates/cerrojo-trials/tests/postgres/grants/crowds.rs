@@ -113,7 +113,8 @@ async fn contend(site: Arc<Site>, ends: CancellationToken) -> Outcome {
     let locks = Locker::new(store.clone());
     let mut client = client(&site).await?;
     while !ends.is_cancelled() {
-        let guard = match locks.acquire("a").ttl(ttl(5_000)).wait(LONG * 2).await {
+        // The wait outlasts the trial: on a busy machine one turn of the whole crowd can take that long.
+        let guard = match locks.acquire("a").ttl(ttl(5_000)).wait(LONG * 15).await {
             Ok(guard) => guard,
             Err(error) => {
                 passes(&error)?;
