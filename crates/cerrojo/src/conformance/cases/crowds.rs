@@ -12,7 +12,7 @@ use super::super::{
     verdict::{Failure, Verdict, check},
 };
 use crate::{
-    Deadline, Error, ErrorKind, LeaseState, Locker, Ttl, clock,
+    Deadline, LeaseState, Locker, Ttl, clock,
     spi::{Backend, Lease},
 };
 
@@ -49,27 +49,18 @@ async fn hold_all<B: Backend>(
     Ok(guards)
 }
 
-/// Returns the errors.
-async fn release_all<H: Harness>(
-    site: &Site<H>,
-    guards: Vec<GuardOf<H>>,
-) -> Result<Vec<Error>, Failure> {
-    let (mut tasks, mut errors) = (JoinSet::<crate::Result<()>>::new(), Vec::new());
+async fn release_all<H: Harness>(site: &Site<H>, guards: Vec<GuardOf<H>>) -> Verdict {
+    let mut tasks = JoinSet::<crate::Result<()>>::new();
     for guard in guards {
         if tasks.len() >= site.can().releases_max {
-            errors.extend(tasks.join_next().await.transpose()?.and_then(Result::err));
+            tasks.join_next().await.transpose()?.transpose()?;
         }
         tasks.spawn(guard.release());
     }
     while let Some(released) = tasks.join_next().await {
-        errors.extend(released?.err());
+        released??;
     }
-    Ok(errors)
-}
-
-/// Fails with the first of them.
-fn none_of(errors: Vec<Error>) -> Verdict {
-    errors.into_iter().next().map_or(Ok(()), |error| Err(error.into()))
+    Ok(())
 }
 
 async fn nothing_is_left<H: Harness>(site: &Site<H>) -> Verdict {
@@ -90,7 +81,7 @@ pub(super) async fn a_thousand_held_locks_use_few_descriptors<H: Harness>(
     check!(guards.len() == CROWD, "{} are held", guards.len());
     let held = guards.iter().filter(|guard| guard.state() == LeaseState::Held).count();
     check!(held == CROWD, "{held} read held");
-    none_of(release_all(&site, guards).await?)?;
+    release_all(&site, guards).await?;
     first.release().await?;
     few_more(&site, before)?;
     locker.close(Deadline::after(CROWD_LIMIT)).await?;
@@ -134,12 +125,9 @@ pub(super) async fn a_thousand_waiters_on_a_thousand_names_all_enter<H: Harness>
     clock::sleep(Duration::from_millis(300)).await;
     few_more(&site, before)?;
     check!(!waiters.is_finished(), "entered while all was held");
-    // Behind the waiters' requests, a release may outlast its time limit. It is repeated, or its waiter would not enter.
-    let mut errors = release_all(&site, held).await?;
-    errors.retain(|error| error.kind() != ErrorKind::Indeterminate);
-    none_of(errors)?;
+    release_all(&site, held).await?;
     let entered = waiters.await??;
     check!(entered.len() == CROWD, "{} entered", entered.len());
-    none_of(release_all(&site, entered).await?)?;
+    release_all(&site, entered).await?;
     nothing_is_left(&site).await
 }
