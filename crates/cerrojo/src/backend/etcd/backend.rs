@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{
+    batch::Lane,
     client::EtcdClient,
     config::Config,
     entry::is_broken,
@@ -20,6 +21,9 @@ use crate::{
         sessions::{Removal, SessionEnd, SessionRuntime, SessionStore, Sessions},
     },
 };
+
+/// How many entries of a queue are read in a batch, to find an owner's.
+const OLDEST_MAX: u8 = 8;
 
 /// Fenced locks in an etcd cluster. Clones share everything.
 pub type Etcd = Sessions<EtcdStore>;
@@ -50,6 +54,22 @@ impl EtcdStore {
         Ok(EtcdSession::new(Arc::clone(&self.inner), granted.id, ttl, kind))
     }
 
+    /// The owner's entry. A holder's is mostly among the oldest, which a batch can read.
+    async fn entry_of(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+    ) -> Result<Option<KeyValue>, EtcdError> {
+        let oldest =
+            |limit| RangeRequest { limit, ..RangeRequest::oldest(&self.inner.space.queue(name)) };
+        let is_owners = |entry: &KeyValue| owner_of(&entry.key) == Some(owner);
+        let mut entries = self.inner.batches.read(Lane::Keeping, oldest(OLDEST_MAX.into())).await?;
+        if entries.len() == usize::from(OLDEST_MAX) && !entries.iter().any(is_owners) {
+            entries = self.inner.link.ask(oldest(0)).await?.kvs;
+        }
+        Ok(entries.into_iter().find(is_owners))
+    }
+
     /// Retries if the entry is renewed or resumed meanwhile.
     async fn remove_entry(
         &self,
@@ -57,11 +77,8 @@ impl EtcdStore {
         owner: OwnerId,
         version: Option<u64>,
     ) -> Result<Removal, EtcdError> {
-        let read = RangeRequest::all(&self.inner.space.queue(name));
         loop {
-            let entries = self.inner.link.ask(read.clone()).await?.kvs;
-            let is_owners = |entry: &KeyValue| owner_of(&entry.key) == Some(owner);
-            let Some(entry) = entries.into_iter().find(is_owners) else {
+            let Some(entry) = self.entry_of(name, owner).await? else {
                 return Ok(Removal::Absent);
             };
             let present = entry.mod_revision.cast_unsigned();
@@ -82,7 +99,7 @@ impl EtcdStore {
         let Some(note) = Note::read(&entry.value).filter(|note| !note.broken) else {
             return self.delete(entry).await;
         };
-        let marked = match self.inner.batches.ask(marking(entry, note)).await {
+        let marked = match self.inner.batches.ask(Lane::Keeping, marking(entry, note)).await {
             Ok(answer) if !answer.succeeded => return Ok(false),
             Ok(answer) => KeyValue { mod_revision: answer.revision(), ..entry.clone() },
             Err(error) if error.is_database_full() => return self.delete(entry).await,
@@ -115,7 +132,7 @@ impl EtcdStore {
     /// Deletes this key, if it has not changed since it was read.
     async fn delete(&self, entry: &KeyValue) -> Result<bool, EtcdError> {
         let delete = TxnRequest::remove(&entry.key, entry.mod_revision);
-        let is_done = self.inner.batches.ask(delete).await?.succeeded;
+        let is_done = self.inner.batches.ask(Lane::Keeping, delete).await?.succeeded;
         if is_done {
             self.inner.revoke_if_detached(entry.lease);
         }

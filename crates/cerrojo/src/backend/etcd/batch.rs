@@ -12,7 +12,7 @@ use super::{
     error::EtcdError,
     link::Link,
     plain,
-    wire::{Keys, RequestOp, TxnRequest, TxnResponse},
+    wire::{KeyValue, Keys, RangeRequest, RequestOp, TxnRequest, TxnResponse},
 };
 use crate::{
     clock,
@@ -28,6 +28,15 @@ const SENDERS_MAX: usize = 2;
 const SENDERS_MAX_OF_CROWDS: usize = 8;
 /// How many transactions are in one. A server takes 128 requests at once, unless set otherwise.
 const BATCH_MAX: usize = 64;
+
+/// Which transactions a batch takes first.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lane {
+    /// Those that keep or end a lock.
+    Keeping,
+    /// Those of newcomers and waiters, and all others that can wait.
+    Asking,
+}
 
 /// Transactions on their way to the cluster.
 #[derive(Clone)]
@@ -45,7 +54,8 @@ struct Queue {
 
 #[derive(Default)]
 struct Backlog {
-    items: VecDeque<Item>,
+    keeping: VecDeque<Item>,
+    asking: VecDeque<Item>,
     senders: usize,
     /// Whether the last batch had to leave out requests for its queues or keys.
     is_crowded: bool,
@@ -64,26 +74,37 @@ impl Batches {
         Self { link, queue: Arc::default(), limit }
     }
 
-    pub(super) async fn ask(&self, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
-        self.send(txn, None).await
+    pub(super) async fn ask(&self, lane: Lane, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
+        self.send(lane, txn, None).await
+    }
+
+    /// Only for a read of few keys: the answers of a batch share one limit.
+    pub(super) async fn read(
+        &self,
+        lane: Lane,
+        read: RangeRequest,
+    ) -> Result<Vec<KeyValue>, EtcdError> {
+        self.ask(lane, TxnRequest::read(read)).await?.found().next_all()
     }
 
     /// Sends a transaction that joins this queue.
     pub(super) async fn enter(
         &self,
+        lane: Lane,
         txn: TxnRequest,
         queue_keys: &Keys,
     ) -> Result<TxnResponse, EtcdError> {
-        self.send(txn, Some(queue_keys.clone())).await
+        self.send(lane, txn, Some(queue_keys.clone())).await
     }
 
     async fn send(
         &self,
+        lane: Lane,
         txn: TxnRequest,
         queue_keys: Option<Keys>,
     ) -> Result<TxnResponse, EtcdError> {
         let (reply, answer) = oneshot::channel();
-        if self.queue.add(Item { txn, queue_keys, reply }) {
+        if self.queue.add(lane, Item { txn, queue_keys, reply }) {
             let (link, sender) = (Arc::clone(&self.link), Sender(Some(Arc::clone(&self.queue))));
             self.link.runtime.spawn(sender.work(link));
         }
@@ -95,9 +116,12 @@ impl Batches {
 
 impl Queue {
     /// Whether it needs another sender.
-    fn add(&self, item: Item) -> bool {
+    fn add(&self, lane: Lane, item: Item) -> bool {
         let mut waiting = self.waiting.lock();
-        waiting.items.push_back(item);
+        match lane {
+            Lane::Keeping => waiting.keeping.push_back(item),
+            Lane::Asking => waiting.asking.push_back(item),
+        }
         let most = if waiting.is_crowded { SENDERS_MAX_OF_CROWDS } else { SENDERS_MAX };
         let is_wanted = waiting.senders < most;
         waiting.senders += usize::from(is_wanted);
@@ -106,27 +130,32 @@ impl Queue {
 }
 
 impl Backlog {
-    /// The oldest requests that are still wanted.
+    /// The oldest requests that are still wanted, lane by lane.
     ///
     /// No two of them write one key. etcd checks all conditions first, so a deletion would undo the move before it.
     fn next(&mut self) -> Vec<Item> {
-        let (mut batch, mut later) = (Vec::new(), VecDeque::new());
-        let (mut queues, mut written) = (HashSet::new(), HashSet::new());
-        while batch.len() < BATCH_MAX {
-            let Some(item) = self.items.pop_front() else { break };
-            match &item.queue_keys {
-                _ if item.reply.is_closed() => {}
-                _ if item.txn.written().any(|key| written.contains(key)) => later.push_back(item),
-                Some(queue_keys) if !queues.insert(queue_keys.clone()) => later.push_back(item),
-                _ => {
-                    written.extend(item.txn.written().cloned());
-                    batch.push(item);
+        let (mut batch, mut queues, mut written) = (Vec::new(), HashSet::new(), HashSet::new());
+        self.is_crowded = false;
+        for items in [&mut self.keeping, &mut self.asking] {
+            let mut later = VecDeque::new();
+            while batch.len() < BATCH_MAX {
+                let Some(item) = items.pop_front() else { break };
+                match &item.queue_keys {
+                    _ if item.reply.is_closed() => {}
+                    _ if item.txn.written().any(|key| written.contains(key)) => {
+                        later.push_back(item)
+                    }
+                    Some(queue_keys) if !queues.insert(queue_keys.clone()) => later.push_back(item),
+                    _ => {
+                        written.extend(item.txn.written().cloned());
+                        batch.push(item);
+                    }
                 }
             }
+            self.is_crowded |= !later.is_empty();
+            later.append(items);
+            *items = later;
         }
-        self.is_crowded = !later.is_empty();
-        later.append(&mut self.items);
-        self.items = later;
         batch
     }
 }
@@ -211,5 +240,32 @@ fn deliver(unread: &Unread, batch: Vec<Item>, answer: Result<TxnResponse, EtcdEr
             Err(error) => Err(EtcdError::Shared(Arc::clone(error))),
         };
         drop(reply.send((answer, receipt.clone())));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_passes_a_crowd_that_came_before_it() {
+        let (queue, mut answers) = (Queue::default(), Vec::new());
+        let mut add = |lane, key: String| {
+            let (reply, answer) = oneshot::channel();
+            let txn = TxnRequest::remove(key.as_bytes(), 1);
+            queue.add(lane, Item { txn, queue_keys: None, reply });
+            answers.push(answer);
+        };
+        let waiters = Vec::from_iter((0..BATCH_MAX * 2).map(|number| format!("waiter {number}")));
+        for waiter in &waiters {
+            add(Lane::Asking, waiter.clone());
+        }
+        add(Lane::Keeping, "holder".to_owned());
+        let batches = [(); 4].map(|()| queue.waiting.lock().next());
+        assert_eq!(batches.each_ref().map(Vec::len), [BATCH_MAX, BATCH_MAX, 1, 0]);
+        let keys = batches.iter().flatten().flat_map(|item| item.txn.written());
+        let keys = Vec::from_iter(keys.map(|key| String::from_utf8_lossy(key)));
+        assert_eq!(keys[0], "holder");
+        assert_eq!(keys[1..], waiters);
     }
 }

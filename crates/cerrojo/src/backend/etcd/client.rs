@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use tokio_util::task::TaskTracker;
 
 use super::{
-    batch::Batches,
+    batch::{Batches, Lane},
     config::Config,
     entry::Notes,
     error::EtcdError,
@@ -52,10 +52,11 @@ impl EtcdClient {
 
     /// Revokes the lease if it belonged to a detached lock. Such a lease has no other lock and no other user.
     pub(super) fn revoke_if_detached(&self, lease: i64) {
-        let (link, key) = (Arc::clone(&self.link), self.space.session(lease));
+        let (link, batches) = (Arc::clone(&self.link), self.batches.clone());
+        let read = RangeRequest::one(&self.space.session(lease));
         self.link.runtime.spawn(self.cleanup.track_future(async move {
-            let session = link.ask(RangeRequest::one(&key)).await;
-            if session.is_ok_and(|it| it.one().is_some_and(|it| it.value == DETACHED)) {
+            let session = batches.read(Lane::Asking, read).await;
+            if session.is_ok_and(|it| it.first().is_some_and(|it| it.value == DETACHED)) {
                 // If this fails, the TTL ends the lease.
                 drop(link.ask(LeaseRevokeRequest { id: lease }).await);
             }

@@ -5,11 +5,12 @@
 use std::sync::Arc;
 
 use super::{
+    batch::Lane,
     client::EtcdClient,
     error::EtcdError,
     session::PAUSE,
     watches::{Subject, Urgency},
-    wire::{KeyValue, RangeRequest, TxnRequest},
+    wire::{KeyValue, RangeRequest},
 };
 use crate::{LockName, clock, kit::note::Note, runtime::rng};
 
@@ -29,8 +30,8 @@ impl EtcdClient {
     pub(super) async fn until_dismissed(self: Arc<Self>, key: Box<[u8]>) {
         loop {
             let watch = Box::pin(self.watches.of(&Subject::change_of(&key), Urgency::None)).await;
-            let entry = Box::pin(self.batches.ask(TxnRequest::read(RangeRequest::one(&key)))).await;
-            match (watch, entry.and_then(|answer| answer.found().next_one())) {
+            let entry = Box::pin(self.batches.read(Lane::Asking, RangeRequest::one(&key))).await;
+            match (watch, entry.map(|mut found| found.pop())) {
                 (_, Ok(Some(entry))) if Note::is_dismissal(&entry.value) => return,
                 (Ok(mut watch), Ok(_)) => drop(watch.event().await),
                 _ => clock::sleep(rng::jitter(PAUSE)).await,

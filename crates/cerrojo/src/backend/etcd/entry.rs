@@ -3,6 +3,7 @@
 use std::{fmt, num::NonZeroU64, sync::Arc};
 
 use super::{
+    batch::Lane,
     error::EtcdError,
     keys::{asked_share, queue_of},
     wire::{KeyValue, Keys, RangeRequest},
@@ -70,6 +71,10 @@ impl Entry {
     /// The keys of its queue.
     pub(super) fn queue(&self) -> Keys {
         queue_of(&self.key)
+    }
+
+    pub(super) fn lane(&self) -> Lane {
+        if self.outlook.holds() { Lane::Keeping } else { Lane::Asking }
     }
 
     pub(super) fn created(&self) -> i64 {

@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc};
 
 use super::{
     backend::Etcd,
+    batch::Lane,
     client::EtcdClient,
     entry::share_of,
     error::EtcdError,
@@ -215,7 +216,7 @@ async fn rewrite_key(store: &EtcdClient, claim: &Claim) -> Result<(Vec<u8>, i64)
     let is_claimed = |held: &KeyValue| {
         held.create_revision == created(claim) && owner_of(&held.key) == Some(claim.owner)
     };
-    let first = store.first(&claim.name).await?;
+    let first = store.first(Lane::Keeping, &claim.name).await?;
     let held = store.holder_from(&claim.name, first.clone(), &is_claimed).await?;
     let held = unless_reader(claim, held.ok_or_else(|| refused(claim, first))?)?;
     let holder = RangeRequest::oldest(&store.space.queue(&claim.name));

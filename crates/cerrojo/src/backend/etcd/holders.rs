@@ -1,6 +1,7 @@
 //! Finding the holders of a lock, and changing the note of one.
 
 use super::{
+    batch::Lane,
     client::EtcdClient,
     entry::{is_broken, share_of},
     error::EtcdError,
@@ -14,8 +15,12 @@ use crate::{
 
 impl EtcdClient {
     /// The earliest holder.
-    pub(super) async fn first(&self, name: &LockName) -> Result<Option<KeyValue>, EtcdError> {
-        Ok(self.link.ask(RangeRequest::oldest(&self.space.queue(name))).await?.one())
+    pub(super) async fn first(
+        &self,
+        lane: Lane,
+        name: &LockName,
+    ) -> Result<Option<KeyValue>, EtcdError> {
+        Ok(self.batches.read(lane, RangeRequest::oldest(&self.space.queue(name))).await?.pop())
     }
 
     /// The holders and up to `waiters` waiters, each the earliest first.
@@ -33,8 +38,12 @@ impl EtcdClient {
     }
 
     /// All holders, the earliest first. Behind an exclusive one the queue is not read.
-    pub(super) async fn holders(&self, name: &LockName) -> Result<Vec<KeyValue>, EtcdError> {
-        match self.first(name).await? {
+    pub(super) async fn holders(
+        &self,
+        lane: Lane,
+        name: &LockName,
+    ) -> Result<Vec<KeyValue>, EtcdError> {
+        match self.first(lane, name).await? {
             Some(first) if !share_of(&first).is_exclusive() => {
                 Ok(self.holders_and_waiters(name, 0).await?.0)
             }
@@ -42,7 +51,16 @@ impl EtcdClient {
         }
     }
 
-    /// The holder that `is_meant` picks, given the earliest one.
+    /// The holder that `is_meant` picks.
+    pub(super) async fn holder(
+        &self,
+        name: &LockName,
+        is_meant: &(dyn Fn(&KeyValue) -> bool + Sync),
+    ) -> Result<Option<KeyValue>, EtcdError> {
+        self.holder_from(name, self.first(Lane::Keeping, name).await?, is_meant).await
+    }
+
+    /// The same, given the earliest one.
     pub(super) async fn holder_from(
         &self,
         name: &LockName,
@@ -66,7 +84,7 @@ impl EtcdClient {
         activity: Option<&Activity>,
     ) -> Result<bool, EtcdError> {
         let is_own = |it: &KeyValue| owner_of(&it.key) == Some(owner);
-        while let Some(held) = self.holder_from(name, self.first(name).await?, &is_own).await? {
+        while let Some(held) = self.holder(name, &is_own).await? {
             if self
                 .rewrite(
                     &held,
@@ -94,7 +112,7 @@ impl EtcdClient {
         owner: OwnerId,
     ) -> Result<Option<Share>, EtcdError> {
         let is_own = |it: &KeyValue| owner_of(&it.key) == Some(owner) && !is_broken(&it.value);
-        while let Some(held) = self.holder_from(name, self.first(name).await?, &is_own).await? {
+        while let Some(held) = self.holder(name, &is_own).await? {
             let share = share_of(&held);
             if !share.is_exclusive() {
                 return Ok(Some(share));

@@ -7,6 +7,7 @@ use prost::Message;
 
 use super::{
     backend::{EtcdStore, marking},
+    batch::Lane,
     connection::ANSWER_MAX,
     entry::share_of,
     error::EtcdError,
@@ -32,13 +33,13 @@ impl EtcdStore {
     }
 
     async fn find_holder(&self, name: &LockName) -> Result<Option<HolderInfo>, EtcdError> {
-        let Some(first) = self.inner.first(name).await? else { return Ok(None) };
+        let Some(first) = self.inner.first(Lane::Asking, name).await? else { return Ok(None) };
         let ends_in = self.ends_in(first.lease).await;
         Ok(Some(HolderInfo { ends_in, ..holder_info(name, &first) }))
     }
 
     async fn find_holders(&self, name: &LockName) -> Result<Vec<HolderInfo>, EtcdError> {
-        let holders = self.inner.holders(name).await?;
+        let holders = self.inner.holders(Lane::Asking, name).await?;
         let mut leases: Vec<_> = holders.iter().map(|holder| holder.lease).collect();
         leases.sort_unstable();
         leases.dedup();
@@ -115,7 +116,7 @@ impl EtcdStore {
         when: Break,
     ) -> Result<Option<HolderInfo>, EtcdError> {
         let mut earliest = None;
-        for some in self.inner.holders(name).await?.chunks(CALLS_MAX) {
+        for some in self.inner.holders(Lane::Keeping, name).await?.chunks(CALLS_MAX) {
             let breaks = some.iter().map(|meant| self.break_grant(name, meant.clone(), when));
             for broken in join_all(breaks).await {
                 earliest = earliest.or(broken?);
@@ -130,8 +131,7 @@ impl EtcdStore {
         holder: &str,
         when: Break,
     ) -> Result<Option<HolderInfo>, EtcdError> {
-        let (first, is_meant) = (self.inner.first(name).await?, |it: &_| short_owner(it) == holder);
-        match self.inner.holder_from(name, first, &is_meant).await? {
+        match self.inner.holder(name, &|it| short_owner(it) == holder).await? {
             Some(meant) => self.break_grant(name, meant, when).await,
             None => Ok(None),
         }

@@ -9,7 +9,7 @@ use super::{
     error::EtcdError,
     session::{EtcdSession, PAUSE},
     watches::{Broken, Subject, Urgency, Watch},
-    wire::{KeyValue, RangeRequest, TxnRequest},
+    wire::{KeyValue, RangeRequest},
 };
 use crate::{
     Share, clock,
@@ -29,7 +29,7 @@ impl EtcdSession {
             },
         };
         let found = match entry.outlook.holds() || entry.share.is_exclusive() {
-            true => self.ask(TxnRequest::read(look)).await?.found().next_all()?,
+            true => self.store.batches.read(entry.lane(), look).await?,
             // A batch of whole queues could exceed the limit of an answer.
             false => self.store.link.ask(look).await?.kvs,
         };

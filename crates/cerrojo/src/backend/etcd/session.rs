@@ -3,6 +3,7 @@
 use std::{num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
 
 use super::{
+    batch::Lane,
     client::EtcdClient,
     entry::{Entry, is_broken, moved_once_more, moves, share_of},
     error::EtcdError,
@@ -80,23 +81,22 @@ impl EtcdSession {
         }
     }
 
-    pub(super) async fn ask(&self, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
-        self.store.batches.ask(txn).await
-    }
-
     /// Runs `txn` if the session's key has the known version. Rewrites the key if a lost request may still arrive.
     async fn ask_versioned(
         &self,
+        lane: Lane,
         mut txn: TxnRequest,
         queue: &Keys,
     ) -> Result<Versioned, EtcdError> {
         let (version, rewrite) = self.versions.latest().await;
+        // A rewrite would void the requests that it passes. None waits for a key that is not there yet.
+        let lane = if rewrite.is_some() && version != 0 { Lane::Asking } else { lane };
         let pending = self.versions.pending(version);
         txn.compare.push(Compare::changed(&self.key, version));
         let write = || RequestOp::put(&self.key, self.kind.to_vec(), self.lease);
         txn.success.extend(rewrite.as_ref().map(|_| write()));
         txn.failure.push(RequestOp::get(&self.key));
-        let answer = self.store.batches.enter(txn, queue).await;
+        let answer = self.store.batches.enter(lane, txn, queue).await;
         pending.run_if(answer.as_ref().is_err_and(EtcdError::may_come_late));
         let answer = answer?;
         if answer.succeeded {
@@ -131,7 +131,7 @@ impl EtcdSession {
             ])
             .otherwise([RequestOp::get(&key)]);
         loop {
-            match self.ask_versioned(enter.clone(), &queue).await? {
+            match self.ask_versioned(Lane::Asking, enter.clone(), &queue).await? {
                 Versioned::Done(answer) => {
                     let mut entry =
                         Entry::made((&key, self.lease), answer.revision(), (share, note))?;
@@ -164,25 +164,18 @@ impl EtcdSession {
     }
 
     async fn holds(&self, name: &LockName, key: &[u8]) -> Result<bool, EtcdError> {
-        Ok(self.holder(name, &|holder| *holder.key == *key).await?.is_some())
-    }
-
-    /// The holder that `is_meant` picks.
-    async fn holder(
-        &self,
-        name: &LockName,
-        is_meant: &(dyn Fn(&KeyValue) -> bool + Sync),
-    ) -> Result<Option<KeyValue>, EtcdError> {
-        let read = TxnRequest::read(RangeRequest::oldest(&self.store.space.queue(name)));
-        let first = self.ask(read).await?.found().next_one()?;
-        self.store.holder_from(name, first, is_meant).await
+        Ok(self.store.holder(name, &|holder| *holder.key == *key).await?.is_some())
     }
 
     /// Removes the entry unless it has moved since it was read. A rewrite or a break does not prevent that.
     async fn remove(&self, entry: &Entry) -> Result<bool, EtcdError> {
         let mut changed = entry.changed;
         loop {
-            let answer = self.ask(TxnRequest::remove(&entry.key, changed)).await?;
+            let answer = self
+                .store
+                .batches
+                .ask(entry.lane(), TxnRequest::remove(&entry.key, changed))
+                .await?;
             if answer.succeeded {
                 return Ok(true);
             }
@@ -198,7 +191,7 @@ impl EtcdSession {
     async fn remove_all(&self, name: &LockName, owner: OwnerId) -> Result<bool, EtcdError> {
         let queue = self.store.space.queue(name);
         let mut was_there = false;
-        for found in self.settled(&queue).await? {
+        for found in self.settled(Lane::Asking, &queue).await? {
             if found.lease == self.lease && owner_of(&found.key) == Some(owner) {
                 let entry = Entry::new(found)?;
                 was_there |= self.remove(&entry).await?;
@@ -208,14 +201,14 @@ impl EtcdSession {
     }
 
     /// Reads a queue at a point after which no lost request can change it.
-    async fn settled(&self, queue: &Keys) -> Result<Vec<KeyValue>, EtcdError> {
+    async fn settled(&self, lane: Lane, queue: &Keys) -> Result<Vec<KeyValue>, EtcdError> {
         let read = TxnRequest::read(RangeRequest::all(queue));
         loop {
             // Avoid a write: the database may be full.
             if !self.versions.has_lost_request() {
-                return self.ask(read).await?.found().next_all();
+                return self.store.batches.ask(lane, read).await?.found().next_all();
             }
-            if let Versioned::Done(answer) = self.ask_versioned(read.clone(), queue).await? {
+            if let Versioned::Done(answer) = self.ask_versioned(lane, read.clone(), queue).await? {
                 return answer.found().next_all();
             }
         }
@@ -238,7 +231,7 @@ impl EtcdSession {
     /// The owner's entry, if it holds and is not broken.
     async fn find_held(&self, name: &LockName, owner: OwnerId) -> Result<Option<Entry>, EtcdError> {
         let is_own = |it: &KeyValue| owner_of(&it.key) == Some(owner) && !is_broken(&it.value);
-        let held = self.holder(name, &is_own).await?.map(Entry::new).transpose()?;
+        let held = self.store.holder(name, &is_own).await?.map(Entry::new).transpose()?;
         Ok(held.map(|held| Entry {
             may_be_detached: held.lease != self.lease,
             outlook: Outlook::holding(),
@@ -275,7 +268,7 @@ impl EtcdSession {
             let moving = OnDrop::new(|| {
                 self.store.link.runtime.spawn(self.again().settle_lost_move(queue.clone()));
             });
-            let outcome = self.ask_versioned(take.clone(), &queue).await;
+            let outcome = self.ask_versioned(entry.lane(), take.clone(), &queue).await;
             moving.run_if(outcome.as_ref().is_err_and(EtcdError::may_come_late));
             match outcome? {
                 Versioned::Done(answer) => {
@@ -313,7 +306,7 @@ impl EtcdSession {
         let note = moved_once_more(&entry.note);
         let rewrite = TxnRequest::when([Compare::changed(&entry.key, entry.changed)])
             .then([RequestOp::change(&entry.key, note.clone())]);
-        let answer = self.ask(rewrite).await?;
+        let answer = self.store.batches.ask(entry.lane(), rewrite).await?;
         if answer.succeeded {
             entry.saw(answer.revision(), &note);
         }
@@ -326,7 +319,7 @@ impl EtcdSession {
         let end = Instant::now() + self.ttl.get();
         while Instant::now() < end {
             let stays = async {
-                self.settled(&queue).await?;
+                self.settled(Lane::Keeping, &queue).await?;
                 self.send_heartbeat().await
             };
             // Nothing comes into a lease that has ended.
