@@ -103,14 +103,15 @@ pub(super) async fn obtain<B: Backend>(
 ) -> Result<B::Lease> {
     for _ in 0..LATE_GRANTS_MAX {
         let mut cleanup = Cleanup::of_request(shared, request, Step::GiveBack);
-        let Attempts { answer, may_be_granted } = acquire(shared, request).await;
+        let Attempts { answer, has_failed, may_be_granted } = acquire(shared, request).await;
         let answer = match answer {
             Ok(Acquired::Granted(lease)) => Ok(lease),
-            Ok(Acquired::Refused(refusal)) if !may_be_granted => {
+            Ok(Acquired::Refused(refusal)) if !has_failed => {
                 cleanup.disarm();
                 return Err(Box::pin(refused(shared, request, refusal)).await);
             }
-            // The holder may be this owner, if its grant was broken before it heard of it.
+            // An earlier attempt may have left a place in the queue. Or the holder is this owner, if its grant was broken before it
+            // heard of it.
             Ok(Acquired::Refused(refusal)) => {
                 Err(Box::pin(refused(shared, request, refusal)).await)
             }
@@ -153,6 +154,8 @@ pub(super) async fn obtain<B: Backend>(
 pub(super) struct Attempts<L> {
     /// The last one.
     pub(super) answer: Result<Acquired<L>>,
+    /// Whether one of them ended with an error.
+    pub(super) has_failed: bool,
     /// Whether one of them had an unknown outcome.
     pub(super) may_be_granted: bool,
 }
@@ -171,7 +174,9 @@ pub(super) async fn acquire<B: Backend>(
             }
             answer => answer,
         };
-        let Err(error) = answer else { return Attempts { answer, may_be_granted } };
+        let Err(error) = answer else {
+            return Attempts { answer, has_failed: outage.is_some(), may_be_granted };
+        };
         let outage = outage.get_or_insert_with(|| Outage::new(Instant::now()));
         if request.take_was_queued() {
             // The back-off stays, for a store that queues a request and then fails at once, each time.
@@ -188,7 +193,7 @@ pub(super) async fn acquire<B: Backend>(
             Box::pin(outage.pause(request)).await;
         }
         if is_last || request.is_cancelled() {
-            return Attempts { answer: Err(error), may_be_granted };
+            return Attempts { answer: Err(error), has_failed: true, may_be_granted };
         }
         tell!(debug, lock = request.name().as_str(), %error, "acquire failed, asking again");
     }

@@ -80,7 +80,7 @@ async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &mut Request) -> 
         refusal = match acquire(shared, request).await {
             Attempts { answer: Ok(Acquired::Granted(lease)), .. } => return Ok(lease),
             Attempts { answer: Ok(Acquired::Refused(refusal)), .. } => refusal,
-            Attempts { answer: Err(error), may_be_granted } => {
+            Attempts { answer: Err(error), may_be_granted, .. } => {
                 return Err(Box::pin(withdraw(shared, request, error, may_be_granted)).await);
             }
         };

@@ -1,7 +1,8 @@
 //! Before a guard is handed out: refusals, errors, outages and grants that come late.
 
 use super::script::{
-    Answer, Call, Fails, Hangs, Script, TIMER, VALIDITY, Works, WorksAfter, WorksSince, secs,
+    Answer, Call, Fails, Hangs, Script, TIMER, VALIDITY, Works, WorksAfter, WorksSince, millis,
+    secs,
 };
 use crate::{
     Deadline, ErrorKind, LeaseState,
@@ -46,6 +47,19 @@ async fn a_refusal_after_an_unknown_acquire_is_given_back() {
     let (_keeper, answer) = script.serve(within(secs(10)), None);
     assert_eq!(answer.await.unwrap().unwrap_err().kind(), ErrorKind::Contended);
     assert_eq!(script.count(Call::GiveBack), 1);
+}
+
+/// The last attempt waits no longer, so it does not know of the place that the first one has left.
+#[tokio::test(start_paused = true)]
+async fn a_refusal_after_an_outage_leaves_the_queue() {
+    let script = Script::new();
+    script.plan(
+        Call::Acquire,
+        [Answer::FailsInQueue(secs(10) - millis(1)), Fails(ErrorKind::Contended)],
+    );
+    let (_keeper, answer) = script.serve(within(secs(10)), None);
+    assert_eq!(answer.await.unwrap().unwrap_err().kind(), ErrorKind::Contended);
+    assert_eq!(script.owners_of(Call::GiveBack), script.owners_of(Call::Acquire)[..1]);
 }
 
 #[tokio::test(start_paused = true)]
