@@ -378,6 +378,29 @@ fn a_late_acquire_of_an_owner_that_has_released_takes_nothing() {
 }
 
 #[test]
+fn only_the_acquire_of_a_program_that_ends_may_be_granted_after_its_clean_up() {
+    let dropped = || Script::default().call("a", Op::Acquire, [0, 400], Outcome::Unknown);
+    let cleaned = |script: Script, outcome| script.call("a", Op::Abandon, [403, 404], outcome);
+    let late = |script, ms| try_at(script, ms).fault("a", [0, 1500]).broken();
+    assert_eq!(late(cleaned(dropped(), Outcome::Refused), 2000), []);
+    assert_eq!(late(cleaned(dropped(), Outcome::Refused), 60_000), [NeedlessRefusal]);
+    assert_eq!(late(cleaned(dropped(), Outcome::Ok), 2000), [NeedlessRefusal]);
+    let after_the_fault = try_at(cleaned(dropped(), Outcome::Refused), 2000).fault("a", [0, 300]);
+    assert_eq!(after_the_fault.broken(), [NeedlessRefusal]);
+    let alive = cleaned(dropped(), Outcome::Refused).call(
+        "a",
+        Op::BreakAtExpiry,
+        [500, 501],
+        Outcome::Refused,
+    );
+    assert_eq!(late(alive, 2000), [NeedlessRefusal]);
+    let mut failed = dropped();
+    let Some(Event::Answer(answer)) = failed.0.last_mut() else { panic!("no answer") };
+    answer.why = Some("the connection broke".into());
+    assert_eq!(late(cleaned(failed, Outcome::Refused), 2000), [NeedlessRefusal]);
+}
+
+#[test]
 fn a_copy_that_a_stopped_server_has_held_up_may_be_granted_after_the_release() {
     let released = || Script::default().grant("a", [100, 700]).ok("a", Op::Release, [710, 711]);
     let stopped = |story: Story, ms| story.delay(SERVER, ms, None);

@@ -36,6 +36,8 @@ pub(super) struct Hold<'a> {
     renewed_ns: Nanos,
     /// By when its last acquire has arrived, if it ever does.
     arrived_ns: Nanos,
+    /// Whether that acquire was dropped during a fault. It has then not waited for its time limit.
+    is_dropped: bool,
     /// By when the copies that its owner's acquires may have left behind have arrived.
     copied_ns: Option<Nanos>,
     /// The longest so far. `None`: the lease has none.
@@ -61,6 +63,7 @@ impl<'a> Hold<'a> {
             answered_ns: 0,
             renewed_ns: 0,
             arrived_ns: 0,
+            is_dropped: false,
             copied_ns: None,
             ttl_ns: None,
             releasing_ns: None,
@@ -190,6 +193,7 @@ impl<'a, 'b> Owners<'a, 'b> {
             }
             (Op::Release, Outcome::Ok) => self.end_at(place, during),
             (Op::Release, Outcome::Refused) => self.end_at(place.filter(knows), during),
+            (Op::Abandon, Outcome::Refused) if self.may_overtake(place, call) => {}
             (Op::Abandon, Outcome::Ok | Outcome::Refused) => self.end_unheard(place, during),
             (Op::Break | Op::BreakHolder, Outcome::Ok) => {
                 let place = by_start(&self.latest, owner).map(|(_, place)| *place);
@@ -222,6 +226,10 @@ impl<'a, 'b> Owners<'a, 'b> {
             let late_ns = self.troubles.over(client, (call.ask.at_ns, during.1));
             hold.arrived_ns = late_ns.filter(|_| !is_granted).unwrap_or(during.1);
             hold.answered_ns = during.1;
+            let has_no_error = call.answer.as_ref().is_some_and(|answer| answer.why.is_none());
+            hold.is_dropped = call.outcome() == Outcome::Unknown
+                && has_no_error
+                && self.troubles.over(client, (during.1, during.1)).is_some();
             let copied_ns = self.troubles.last_copy(call, self.lock.deaths.window(call));
             hold.copied_ns = hold.copied_ns.max(copied_ns);
             hold.is_refusal &= call.outcome() == Outcome::Refused;
@@ -257,6 +265,17 @@ impl<'a, 'b> Owners<'a, 'b> {
             && call.success().is_some()
             && is_restored.is_none()
             && self.end_by_itself(hold) < call.ask.at_ns
+    }
+
+    /// Whether this is the clean-up of a program that ends while its acquire is on the way, which may be granted later.
+    fn may_overtake(&self, place: Option<usize>, Call { ask, .. }: &Call) -> bool {
+        let goes_on = |later: &&Call| {
+            let is_leaving =
+                matches!(later.ask.op, Op::Abandon | Op::Release | Op::Resume | Op::Detach);
+            later.ask.client == ask.client && later.ask.at_ns > ask.at_ns && !is_leaving
+        };
+        let hold = place.and_then(|place| self.all.get(place));
+        hold.is_some_and(|hold| hold.is_dropped) && !self.lock.calls.iter().any(goes_on)
     }
 
     /// The clean-up of a lease that was granted may leave it to other processes, so it shows no end.
