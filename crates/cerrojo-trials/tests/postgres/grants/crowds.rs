@@ -55,9 +55,13 @@ pub(crate) async fn sixty_four_sessions_on_one_name_whose_connections_are_ended(
     end_connections(&site, &observer, Duration::from_secs(rounds(6, 60))).await?;
     // A busy machine cannot connect as fast as that. So each further round of ends waits for a write.
     let writes = "SELECT count(*) FROM \"cerrojo\".\"lock_journal\"";
-    while let made @ ..64 = observer.number(writes).await? {
+    for round in 1.. {
         end_connections(&site, &observer, ROUND).await?;
+        let made = observer.number(writes).await?;
         until("another write", async || Ok(observer.number(writes).await? > made)).await?;
+        if round >= 10 && made >= 64 {
+            break;
+        }
     }
     ends.cancel();
     soon("all contenders", join(&mut all)).await??;
