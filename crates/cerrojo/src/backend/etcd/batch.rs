@@ -143,7 +143,7 @@ impl Backlog {
                 match &item.queue_keys {
                     _ if item.reply.is_closed() => {}
                     _ if item.txn.written().any(|key| written.contains(key)) => {
-                        later.push_back(item)
+                        later.push_back(item);
                     }
                     Some(queue_keys) if !queues.insert(queue_keys.clone()) => later.push_back(item),
                     _ => {
