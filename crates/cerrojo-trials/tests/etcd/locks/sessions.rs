@@ -47,6 +47,20 @@ pub(crate) async fn a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no
     Ok(())
 }
 
+/// A release reads the oldest entries first, and only then the whole queue.
+pub(crate) async fn each_of_many_readers_is_released_by_its_owner_id(site: Site) -> Outcome {
+    let ((_, readers), (_, other)) = (site.locks().await?, site.locks().await?);
+    let mut guards = Vec::new();
+    for _ in 0..12 {
+        guards.push(readers.acquire(NAME).shared().await?);
+    }
+    while let Some(youngest) = guards.pop() {
+        other.release(youngest.name(), youngest.owner()).await?;
+        assert_eq!(site.queue()?.len(), guards.len());
+    }
+    Ok(())
+}
+
 /// A place that was taken over by another session still has the name that the first one gave it.
 pub(crate) async fn a_session_withdraws_only_what_hangs_from_it(site: Site) -> Outcome {
     let (store, _) = site.locks().await?;
