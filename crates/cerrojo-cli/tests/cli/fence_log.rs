@@ -18,6 +18,12 @@ fn append(world: &World, token: u64, store: &str, text: &str) -> Finished {
     Running::start(command).finish()
 }
 
+fn write(world: &World, token: u64, file: &str, input: &str) -> Finished {
+    let mut command = granted(world, token, STORE, &["fence", "write", file]);
+    command.stdin(File::open(world.path(input)).unwrap());
+    Running::start(command).finish()
+}
+
 /// `LOG` has five records, of the tokens 1 to 5.
 fn with_log() -> World {
     let world = World::new();
@@ -54,17 +60,47 @@ fn a_log_that_was_edited_trimmed_or_joined_is_65_and_stays_as_it_is() {
 #[test]
 fn a_write_removes_no_record_of_a_log_and_its_copy_may_grow() {
     let world = with_log();
-    let write = |file: &str, input: &str| {
-        let mut command = granted(&world, 6, STORE, &["fence", "write", file]);
-        command.stdin(File::open(world.path(input)).unwrap());
-        Running::start(command).finish().code()
-    };
+    let write = |file, input| write(&world, 6, file, input).code();
     assert_eq!([write("LOG", "input"), write("COPY", "LOG")], [65, 0]);
     append(&world, 6, STORE, "new").assert_code(0);
     assert_eq!([write("COPY", "LOG"), write("COPY", "input")], [0, 65]);
     fs::write(world.path("LOG"), "# edited\n".to_owned() + &world.read("LOG")).unwrap();
     assert_eq!(write("LOG", "input"), 65);
     assert_eq!(world.run(&["fence", "records", "COPY"]).stdout.lines().count(), 6);
+}
+
+// Proves: fence
+#[test]
+fn a_write_that_is_refused_raises_no_fence_of_a_log() {
+    let world = with_log();
+    write(&world, 5, "COPY", "LOG").assert_code(0);
+    fs::copy(world.path("LOG"), world.path("RESTORED")).unwrap();
+    for file in ["LOG", "COPY", "RESTORED"] {
+        write(&world, 900, file, "input").assert_code(65);
+        assert_eq!(world.objects(&["fence", "show", file])[0]["token"], "5", "{file}");
+    }
+}
+
+#[test]
+fn a_file_can_take_the_place_of_a_log_that_was_renamed() {
+    let world = with_log();
+    fs::rename(world.path("LOG"), world.path("OLD")).unwrap();
+    assert_eq!([4, 6, 7].map(|token| write(&world, token, "LOG", "input").code()), [73, 0, 0]);
+    assert_eq!(world.objects(&["fence", "show", "LOG"])[0]["token"], "7");
+}
+
+// Proves: fence
+#[test]
+fn no_command_admits_a_token_below_the_last_record_of_a_restored_log() {
+    let (old, world) = (with_log(), World::new());
+    fs::copy(old.path("LOG"), world.path("LOG")).unwrap();
+    fs::write(world.path("longer"), world.read("LOG") + "more").unwrap();
+    let admit = |token| world.run(&["fence", "admit", "LOG.fence", token, "--store-id", STORE]);
+    admit("3").assert_code(73);
+    world.run(&["fence", "admit", "LOG.fence", "9"]).assert_code(76);
+    write(&world, 3, "LOG", "longer").assert_code(65);
+    admit("7").assert_code(0);
+    assert_eq!([6, 7].map(|token| append(&world, token, STORE, "new").code()), [73, 0]);
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! An answer is whole only if the service says so.
 
-use std::process::Command;
+use std::{
+    io::{ErrorKind, Write},
+    process::Command,
+};
 
 use cerrojo_testbed::{Certificates, Process};
 use cerrojo_trials::{LONG, Outcome};
@@ -46,15 +49,28 @@ pub(crate) fn the_service_is_not_told_that_it_may_end_an_answer_by_closing() -> 
     Ok(())
 }
 
-pub(crate) fn a_service_without_lengths_that_waits_for_a_next_request_is_told_that_none_comes()
--> Outcome {
-    let site = Site::new("", &[])?;
-    let upload = head("PUT /a", 33) + "Content-Length: 16000000\r\n\r\n" + &"x".repeat(16_000_000);
-    let client = send(&site.address, &upload)?;
-    let request = site.arrival_of_head()?;
-    let connection = request.connection.try_clone()?;
+/// Node.js and many relays take the end of a request's stream for a client that has left. They close, and the work goes on.
+// Proves: turns
+pub(crate) fn only_the_service_ends_an_answer_without_a_length() -> Outcome {
+    let site = Site::new("", &["--wait", "1s"])?;
+    let client = site.put("/a", 33)?;
+    let mut request = site.arrival()?;
+    request.connection.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+    assert_eq!(status(site.put("/a", 34)?)?, "503");
+    request.connection.set_nonblocking(true)?;
+    let peeked = request.connection.peek(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(peeked, Err(ErrorKind::WouldBlock), "the proxy has closed its side");
+    request.answer("done")?;
+    assert!(std::io::read_to_string(client)?.ends_with("done"));
+    site.passes("/a", 34)
+}
+
+pub(crate) fn a_service_that_ends_no_answer_by_itself_can_be_asked_to_close() -> Outcome {
+    let site = Site::new("", &["--connection-close"])?;
+    let client = site.put("/a", 33)?;
+    let request = site.arrival()?;
+    assert!(request.head.to_ascii_lowercase().contains("connection: close"), "{}", request.head);
     request.answer("HTTP/1.1 200 OK\r\n\r\ndone")?;
-    assert_eq!(std::io::read_to_string(connection)?.len(), 16_000_000, "the body was cut");
     assert_eq!(status(client)?, "200");
     Ok(())
 }

@@ -77,6 +77,12 @@ pub(crate) fn a_state_folder_refuses_other_segments() -> Outcome {
         command
     };
     let code = |options| Outcome::Ok(Process::spawn(&mut proxy(options))?.wait(LONG)?.code());
+    // A start that fails fixes no value.
+    let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let mut failing = crate::site::fence(home.path());
+    failing.args(["proxy", "--state", "fences", "--to", &format!("http://{}", nobody.address())]);
+    failing.args(["--listen", &taken.local_addr()?.to_string()]);
+    assert_eq!(Process::spawn(&mut failing)?.wait(LONG)?.code(), Some(64));
     drop(start(&mut proxy(&["--segments", "2"]))?);
     for other in [&[][..], &["--segments", "1"]] {
         assert_eq!(code(other)?, Some(64));

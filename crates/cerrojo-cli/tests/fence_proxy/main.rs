@@ -21,7 +21,8 @@ fn main() -> ExitCode {
     let own = named! {
         |name, proof| Trial::test(name, proof);
         answers::the_service_is_not_told_that_it_may_end_an_answer_by_closing,
-        answers::a_service_without_lengths_that_waits_for_a_next_request_is_told_that_none_comes,
+        answers::only_the_service_ends_an_answer_without_a_length,
+        answers::a_service_that_ends_no_answer_by_itself_can_be_asked_to_close,
         answers::an_answer_without_a_length_can_be_refused,
         forwarding::a_state_folder_refuses_other_segments,
         turns::a_resource_is_reopened_by_its_listed_name_or_by_a_path,

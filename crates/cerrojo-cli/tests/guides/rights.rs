@@ -62,11 +62,21 @@ fn redis_rule(page: &str, marker: &str) -> String {
 }
 
 fn redis() {
+    let rule = redis_rule("docs/backends/redis.md", "");
+    let of_redlock_net = redis_rule("docs/backends/redis.md", "add its keys: `~*`, or");
+    let of_others = redis_rule("docs/backends/redis.md", "add its keys:");
     let server = RedisServer::builder()
-        .user("locker", &redis_rule("docs/backends/redis.md", ""))
+        .user("locker", &rule)
+        .user("least", &rule.replace(" +scan +info +wait", ""))
+        .user("redlock.net", &of_redlock_net)
+        .user("redsync", &of_others)
         .start()
         .unwrap();
-    works(&Site::new(), [&*format!("redis://locker:PASSWORD@{}", server.address()); 2]);
+    let url = |user| format!("redis://{user}:PASSWORD@{}", server.address());
+    works(&Site::new(), [&url("least"), &url("locker")]);
+    for format in ["redlock.net", "redsync"] {
+        works(&Site::new(), [&*format!("{}?format={format}", url(format)); 2]);
+    }
 }
 
 fn redis_cluster() {
@@ -126,12 +136,13 @@ fn zookeeper() {
     let (site, server) = (Site::new(), ZooKeeperServer::builder().fast().start().unwrap());
     let rights = table::<2>("docs/backends/zookeeper.md", "On");
     let of_row = |row: usize| rights[row][1].split(['(', ')']).nth(1).unwrap();
-    let (path, others, own) = (of_row(0), of_row(1), of_row(2));
+    let [path, others, own, parent] = [0, 1, 2, 3].map(of_row);
     let program = format!(
         "from kazoo.client import KazooClient\nfrom kazoo.security import make_acl\n\
          zookeeper = KazooClient('{}')\nzookeeper.start(60)\n\
-         rights = {{right: True for right in ['read', 'create', 'delete', 'write'] if right[0] in '{path}'}}\n\
-         zookeeper.create('/cerrojo', acl=[make_acl('world', 'anyone', **rights)])",
+         for node, letters in [('/cerrojo', '{path}'), ('/cerrojo/job', '{path}'), ('/apps', '{parent}')]: \
+         rights = {{right: right[0] in letters for right in ['read', 'create', 'delete', 'write']}}; \
+         zookeeper.create(node, acl=[make_acl('world', 'anyone', **rights)])",
         server.address()
     );
     site.write("make.py", &program);
@@ -139,13 +150,13 @@ fn zookeeper() {
         &format!("PYTHONPATH={} python3 make.py", repository("target/peers/python").display()),
         0,
     );
-    // A lock's node and its entries get one ACL.
-    assert!(path.contains(others));
     let urls = ["one", "two"].map(|user| {
         format!(
-            "zookeeper://{user}:secret@{}?acl=world:anyone:{path},auth::{own}",
+            "zookeeper://{user}:secret@{}?acl=world:anyone:{others},auth::{own}",
             server.address()
         )
     });
     works(&site, [&urls[0], &urls[1]]);
+    let below_parent = format!("zookeeper://one:secret@{}/apps/locks", server.address());
+    site.run(&format!("CERROJO_STORE={below_parent} cerrojo run job -- true"), 0);
 }

@@ -7,12 +7,15 @@ use std::sync::{
 
 use cerrojo::{
     LockName,
-    fence::postgres::{FenceTable, TableError, Trigger},
+    fence::{
+        http::TableTurns,
+        postgres::{FenceTable, TableError, Trigger},
+    },
 };
 use cerrojo_testbed::{PostgresServer, Shared};
 use cerrojo_trials::{Outcome, Theme, trial_on, until};
 use libtest_mimic::Trial;
-use tokio_postgres::Client;
+use tokio_postgres::{Client, NoTls};
 
 use crate::servers::{STORE, grant, postgres, postgres_client};
 
@@ -42,6 +45,10 @@ pub(crate) fn theme() -> Theme {
         // Proves: fence
         on(&server, "a_fence_that_is_no_longer_whole_refuses", no_longer_whole),
         on(&server, "a_table_that_becomes_a_partition_stays_fenced", attached),
+        // Proves: fence
+        on(&server, "a_partition_that_moves_to_another_table_stays_fenced", moved),
+        on(&server, "a_column_that_is_replaced_through_a_later_parent_refuses", replaced_above),
+        on(&server, "what_an_administrator_adds_belongs_to_the_owner_of_the_fences", administered),
         on(&server, "a_trigger_with_savepoints_between_two_rows_is_no_conflict", audited),
         // Proves: fence
         on(&server, "a_migration_under_another_lock_closes_no_row_for_good", migration),
@@ -371,6 +378,49 @@ async fn attached(db: Database) -> Outcome {
     let attach = "CREATE TABLE whole (LIKE t) PARTITION BY LIST (id); ALTER TABLE whole ATTACH PARTITION t DEFAULT";
     assert_eq!([db.run(attach).await, db.under(33, "DELETE FROM whole").await], [OK, STALE]);
     assert_eq!(db.protect(Trigger::on("whole").resource("public.t")).await, OK);
+    Ok(())
+}
+
+async fn moved(db: Database) -> Outcome {
+    for trigger in [Trigger::on("whole"), Trigger::on("whole").by("id")] {
+        let tables = "CREATE TABLE whole (LIKE t) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF whole DEFAULT;
+            CREATE TABLE archive (LIKE t) PARTITION BY LIST (id)";
+        assert_eq!([db.run(tables).await, db.protect(trigger).await], [OK, OK]);
+        assert_eq!(db.under(34, "INSERT INTO whole VALUES (7, 0)").await, OK);
+        let archive = "ALTER TABLE whole DETACH PARTITION part; DROP TABLE whole; ALTER TABLE archive ATTACH PARTITION part DEFAULT";
+        assert_eq!(db.run(archive).await, OK);
+        let write = "UPDATE archive SET n = 1";
+        assert_eq!([db.run(write).await, db.under(33, write).await], [MISSING, STALE]);
+        assert_eq!([db.under(34, write).await, db.run("DROP TABLE archive").await], [OK, OK]);
+    }
+    Ok(())
+}
+
+async fn replaced_above(db: Database) -> Outcome {
+    assert_eq!([db.protect(Trigger::on("t").by("id")).await, db.under(34, ADD).await], [OK, OK]);
+    let change = "CREATE TABLE whole (LIKE t) PARTITION BY LIST (n); ALTER TABLE whole ATTACH PARTITION t DEFAULT;
+        ALTER TABLE whole RENAME id TO old; ALTER TABLE whole ADD id int DEFAULT 5";
+    assert_eq!([db.run(change).await, db.under(33, "DELETE FROM whole").await], [OK, NOT_WHOLE]);
+    Ok(())
+}
+
+/// The table is one of the first release, so the administrator adds a table and functions.
+async fn administered(db: Database) -> Outcome {
+    db.server.create_role("migrator", "IN ROLE app")?;
+    for role in ["postgres", "migrator"] {
+        let released = include_str!("../postgres/fence/released.sql");
+        assert_eq!(db.run(&released.replace("\"public\"", "\"shop\"")).await, OK);
+        let table = FenceTable::named("shop", "fences")?;
+        let sql = table.trigger_sql(&Trigger::on("t"), &[])?;
+        assert_eq!(code_of(&db.connect(role).await?, &sql).await, OK);
+        TableTurns::new(table, db.server.url(role, &db.name).parse()?, NoTls).init(&[]).await?;
+        let calls = format!(
+            "SELECT shop.fences_admit('{STORE}', 'a', 5), shop.fences_enter('{STORE}', 'b', 5, true, 'turn')"
+        );
+        assert_eq!([db.run(&calls).await, db.under(34, ADD).await], [OK, OK], "{role}");
+        assert_eq!([db.run(&sql).await, db.under(33, ADD).await], [OK, STALE], "{role}");
+        assert_eq!(db.run("DROP SCHEMA shop CASCADE").await, OK);
+    }
     Ok(())
 }
 

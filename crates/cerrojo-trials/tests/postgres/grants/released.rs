@@ -9,6 +9,7 @@ use super::{
     session::{Ask, Session, acquire, break_now, release, renew},
     site::Site,
 };
+use crate::server::IN_TURN;
 
 /// What `store init --print --grant client` of the first release says.
 const RELEASED: &str = include_str!("released.sql");
@@ -124,4 +125,22 @@ pub(crate) async fn an_init_of_the_first_release_over_a_newer_one_interrupts_nob
     Postgres::builder(&site.url_of("postgres")).init().await?;
     assert!(all_works(&site).await? > before);
     exclude_each_other(&site, &old).await
+}
+
+pub(crate) async fn an_administrator_brings_the_store_of_another_role_up_to_date(
+    site: Site,
+) -> Outcome {
+    let (owner, site) = (site.new_role()?, Site { table: format!("old_{}", site.table), ..site });
+    let released = RELEASED.replace("\"lock", &format!("\"{}", site.table));
+    site.server.superuser_sql(&format!(
+        "BEGIN; {IN_TURN}; GRANT USAGE, CREATE ON SCHEMA cerrojo TO {owner}; SET LOCAL ROLE {owner}; {released}"
+    ))?;
+    for role in ["postgres", &owner] {
+        site.server.superuser_sql(&format!(
+            "BEGIN; {IN_TURN}; SET LOCAL ROLE {role}; {}",
+            Postgres::builder(&site.url()).init_sql()?
+        ))?;
+        all_works(&site).await?;
+    }
+    Ok(())
 }
