@@ -3,11 +3,11 @@
 //! Each request gets a new connection. If the service closed an idle one just as a request left, nobody could tell whether the
 //! request had arrived, and its resource would stay closed. The proxy closes it after the answer, but does not say so: a service
 //! that reads `Connection: close` may leave out its chunks, and then a break would look like the answer's end.
+//! Nor does it close its own side early: many services then close theirs, and work on.
 
 use std::{
     error::Error as StdError,
     io,
-    net::Shutdown,
     sync::{Arc, Once},
     task::{Context, Poll},
     time::Duration,
@@ -67,13 +67,8 @@ impl Forward {
     async fn send(self, mut request: Request<Body>) -> Result<Response<Incoming>, BoxError> {
         self.readdress(&mut request).map_err(NotSent)?;
         let connected = clock::within(CONNECT_LIMIT, self.connect()).await;
-        let (stream, socket) =
+        let stream =
             connected.map_err(BoxError::from).and_then(|made| Ok(made?)).map_err(NotSent)?;
-        let mut is_flushed = stream.is_flushed();
-        let end_sending = async move {
-            drop(is_flushed.wait_for(|is_flushed| *is_flushed).await);
-            drop(socket.shutdown(Shutdown::Write));
-        };
         let (mut sender, connection) = lenient().handshake(TokioIo::new(stream)).await?;
         // It ends with the answer's body, or when that is dropped. The answer has its errors.
         tokio::spawn(connection);
@@ -82,7 +77,7 @@ impl Forward {
             Err(unsent) if unsent.message().is_some() => Err(NotSent(unsent.into_error().into()))?,
             Err(error) => Err(error.into_error())?,
         };
-        self.check_end(&response, end_sending)?;
+        self.check_end(&response)?;
         *response.version_mut() = Version::HTTP_11;
         drop_hop_by_hop(response.headers_mut());
         self.relocate(response.headers_mut());
@@ -90,11 +85,7 @@ impl Forward {
     }
 
     /// Only a length, a last chunk or TLS says that an answer is whole.
-    fn check_end(
-        &self,
-        response: &Response<Incoming>,
-        end_sending: impl Future<Output = ()> + Send + 'static,
-    ) -> Result<(), BoxError> {
+    fn check_end(&self, response: &Response<Incoming>) -> Result<(), BoxError> {
         let codings = response.headers().get_all(TRANSFER_ENCODING).iter().next_back();
         let last = codings.and_then(|list| list.to_str().ok()?.rsplit(',').next());
         let is_chunked = last.is_some_and(|last| last.trim().eq_ignore_ascii_case("chunked"));
@@ -104,23 +95,13 @@ impl Forward {
         if self.target.requires_length {
             return Err("the answer has neither a length nor chunks".into());
         }
-        let says_close = |value: &HeaderValue| {
-            value.to_str().is_ok_and(|list| list.to_ascii_lowercase().contains("close"))
-        };
-        if response.version() == Version::HTTP_11
-            && !response.headers().get(CONNECTION).is_some_and(says_close)
-        {
-            // This service waits for a next request after its work, and closes only when it sees that none comes.
-            tokio::spawn(end_sending);
-        }
-        if !self.target.is_tls {
-            self.warning.call_once(|| {
-                tracing::warn!(
-                    "the service answers without a length or chunks, so a broken connection looks \
-                     like the end of its work. --require-length refuses such answers"
-                );
-            });
-        }
+        self.warning.call_once(|| {
+            tracing::warn!(
+                "the service answers without a length or chunks. Without TLS, a broken connection \
+                 then looks like the end of its work. --require-length refuses such answers. If they \
+                 never end, add --connection-close"
+            );
+        });
         Ok(())
     }
 
@@ -140,18 +121,19 @@ impl Forward {
         if let Some(host) = headers.insert(HOST, self.target.authority.as_str().parse()?) {
             headers.entry(FORWARDED_HOST).or_insert(host);
         }
+        if self.target.asks_to_close {
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         Ok(())
     }
 
-    /// Also returns a second handle of the socket.
-    async fn connect(&self) -> io::Result<(Tolerant, std::net::TcpStream)> {
+    async fn connect(&self) -> io::Result<Tolerant> {
         let stream = TcpStream::connect((self.target.host(), self.target.port())).await?;
         configure(&stream)?;
-        let socket = stream.into_std()?;
-        let stream = Tolerant::new(TcpStream::from_std(socket.try_clone()?)?);
-        let Some(tls) = &self.tls else { return Ok((stream, socket)) };
+        let stream = Tolerant(Box::new(stream));
+        let Some(tls) = &self.tls else { return Ok(stream) };
         let name = ServerName::try_from(self.target.host().to_owned()).map_err(io::Error::other)?;
-        Ok((Tolerant::new(tls.connect(name, stream).await?), socket))
+        Ok(Tolerant(Box::new(tls.connect(name, stream).await?)))
     }
 }
 

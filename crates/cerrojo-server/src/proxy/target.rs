@@ -11,6 +11,7 @@ pub struct Target {
     pub(super) authority: Authority,
     prefix: String,
     pub(super) requires_length: bool,
+    pub(super) asks_to_close: bool,
 }
 
 impl Target {
@@ -20,6 +21,14 @@ impl Target {
     #[must_use]
     pub fn requiring_length(self) -> Self {
         Self { requires_length: true, ..self }
+    }
+
+    /// Sends `Connection: close`, for a service that gives its answers no length and no chunks, and keeps the connection open.
+    ///
+    /// Other services may then leave out their chunks, so that a break looks like the end of an answer.
+    #[must_use]
+    pub fn asking_to_close(self) -> Self {
+        Self { asks_to_close: true, ..self }
     }
 
     /// The host, without the brackets of an IPv6 address.
@@ -75,6 +84,7 @@ impl FromStr for Target {
         let prefix = uri.path().trim_end_matches('/').to_owned();
         Ok(Self {
             requires_length: false,
+            asks_to_close: false,
             is_tls: scheme == "https",
             authority: authority.clone(),
             prefix,

@@ -6,31 +6,14 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    sync::watch,
-};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::net::socket::Stream;
 
 /// A service may answer and close before it has read the body. HTTP still sees an answer that is missing, or shorter than its length.
 ///
 /// Errors of reading pass: TLS that ends without its notice must not end an answer that has no length.
-pub(super) struct Tolerant {
-    stream: Box<dyn Stream>,
-    is_flushed: watch::Sender<bool>,
-}
-
-impl Tolerant {
-    pub(super) fn new(stream: impl Stream + 'static) -> Self {
-        Self { stream: Box::new(stream), is_flushed: watch::Sender::new(true) }
-    }
-
-    /// Says whether all that was written has reached the kernel.
-    pub(super) fn is_flushed(&self) -> watch::Receiver<bool> {
-        self.is_flushed.subscribe()
-    }
-}
+pub(super) struct Tolerant(pub(super) Box<dyn Stream>);
 
 impl AsyncRead for Tolerant {
     fn poll_read(
@@ -38,7 +21,7 @@ impl AsyncRead for Tolerant {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        Pin::new(&mut self.0).poll_read(context, buffer)
     }
 }
 
@@ -48,21 +31,18 @@ impl AsyncWrite for Tolerant {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.is_flushed.send_replace(false);
         let is_closed = |kind| matches!(kind, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset);
-        Pin::new(&mut self.stream).poll_write(context, bytes).map(|written| match written {
+        Pin::new(&mut self.0).poll_write(context, bytes).map(|written| match written {
             Err(error) if is_closed(error.kind()) => Ok(bytes.len()),
             written => written,
         })
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context).map_ok(|()| {
-            self.is_flushed.send_replace(true);
-        })
+        Pin::new(&mut self.0).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        Pin::new(&mut self.0).poll_shutdown(context)
     }
 }

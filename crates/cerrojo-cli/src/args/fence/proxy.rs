@@ -20,6 +20,7 @@ use crate::{
 /// `cerrojo fence reopen`. That also holds when the proxy is killed. After TERM or INT, it waits for open answers.
 #[derive(Debug, clap::Args)]
 #[command(after_help = examples::help(examples::PROXY))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct ProxyArgs {
     /// The service, as http://HOST:PORT or https://HOST:PORT
     #[arg(long, value_name = "URL")]
@@ -49,6 +50,10 @@ pub(crate) struct ProxyArgs {
     /// Take an answer that has neither a length nor chunks for a broken one
     #[arg(long)]
     pub(crate) require_length: bool,
+
+    /// Send `Connection: close`, for a service whose answers otherwise never end
+    #[arg(long)]
+    pub(crate) connection_close: bool,
 
     /// Let a request wait at most this long for an earlier one, then answer 503
     #[arg(short, long, value_name = "DURATION", default_value = "10s", value_parser = duration)]

@@ -20,12 +20,13 @@ use crate::{
 pub(super) async fn run(args: ProxyArgs, output: Output) -> Result<Exit, Failure> {
     let to = target(&args.to)?;
     let to = if args.require_length { to.requiring_length() } else { to };
+    let to = if args.connection_close { to.asking_to_close() } else { to };
     let folder = args.state.clone().map_or_else(|| default_folder(&to, output), Ok)?;
     let mut signals = Signals::catch()?;
     let turns = FolderTurns::open(&folder).await?;
-    segments::keep(&folder, args.segments)?;
     let (taken, state) = (turns.taken().await?.len(), folder.display());
     let proxy = Proxy::start(ProxySettings { listen: args.listen, fence: args.fence(turns), to })?;
+    segments::keep(&folder, args.segments)?;
     if taken > 0 {
         let message = format!(
             "resources that are closed by a request without an answer: {taken}. \
