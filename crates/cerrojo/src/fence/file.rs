@@ -30,7 +30,8 @@ use std::{path::PathBuf, time::Duration};
 use super::{
     FileError, PresentedToken,
     line::{OBJECT_MAGIC, RECORD_MAGIC, is_line, without_mark},
-    log, replace,
+    log::end::EndFile,
+    replace,
     state::{Access, State, StateFile},
     under::{Under, takes_a_grant},
 };
@@ -155,28 +156,54 @@ impl FencedFile {
         self.fence.state().await
     }
 
-    /// A path that cannot be fenced is refused before its fence is raised.
-    async fn access<T: Send + 'static>(
+    /// Gives `work` the contents, while nobody else is at the fence. A path that cannot be fenced is refused before that.
+    async fn locked<T: Send + 'static>(
         &self,
-        access: Access,
-        work: impl FnOnce(Option<Vec<u8>>) -> Result<T, FileError> + Send + 'static,
+        work: impl FnOnce(&Self, Option<Vec<u8>>) -> Result<T, FileError> + Send + 'static,
     ) -> Result<T, FileError> {
-        let path = self.path.clone();
+        let file = self.clone();
         self.fence
-            .locked(move |fence| {
-                replace::with_its_folder(&path)?;
-                let old = replace::contents(&path)?;
+            .locked(move |_| {
+                replace::with_its_folder(&file.path)?;
+                let old = replace::contents(&file.path)?;
                 if old.as_deref().is_some_and(is_line) {
-                    return Err(FileError::IsAState { path });
+                    return Err(FileError::IsAState { path: file.path });
                 }
                 if old.as_deref().is_some_and(|old| without_mark(old).starts_with(OBJECT_MAGIC)) {
                     let what = "a fenced object, whose name is its file:// URL";
-                    return Err(FileError::NotAFile { path, what });
+                    return Err(FileError::NotAFile { path: file.path, what });
                 }
-                fence.pass(&access, State::default())?;
-                work(old)
+                work(&file, old)
             })
             .await
+    }
+
+    /// Passes the fence, and returns the new contents. A log is refused before its fence is raised.
+    fn admit_change(
+        &self,
+        access: &Access,
+        old: &[u8],
+        change: impl FnOnce() -> Vec<u8>,
+    ) -> Result<Vec<u8>, FileError> {
+        let is_a_log = || FileError::IsALog { path: self.path.clone() };
+        let has_records = without_mark(old).starts_with(RECORD_MAGIC.as_bytes());
+        let (end_file, unseen) = (EndFile::of(self.fence.path()), State::default());
+        let is_restored_log = has_records && !self.fence.path().exists();
+        if is_restored_log || (!old.is_empty() && end_file.exists()) {
+            return Err(is_a_log());
+        }
+        if has_records {
+            // A fenced file may hold the copy of a log, as long as it only grows.
+            self.fence.check(access, unseen)?;
+            let new = Some(change()).filter(|new| new.starts_with(old)).ok_or_else(is_a_log)?;
+            return self.fence.pass(access, unseen).map(|_| new);
+        }
+        self.fence.pass(access, unseen)?;
+        if end_file.exists() {
+            // The log was renamed or emptied, and this file takes its place.
+            end_file.remove()?;
+        }
+        Ok(change())
     }
 }
 
@@ -185,7 +212,10 @@ takes_a_grant!(FencedFile);
 impl Under<'_, FencedFile> {
     /// See [`FencedFile::read`].
     pub async fn read(self) -> Result<Option<Vec<u8>>, FileError> {
-        self.fence.access(self.access(), Ok).await
+        let access = self.access();
+        self.fence
+            .locked(move |file, old| file.fence.pass(&access, State::default()).map(|_| old))
+            .await
     }
 
     /// See [`FencedFile::update`].
@@ -194,18 +224,12 @@ impl Under<'_, FencedFile> {
         change: impl FnOnce(Option<&[u8]>) -> B + Send + 'static,
     ) -> Result<(), FileError> {
         self.grant.token.for_write()?;
-        let FencedFile { path, fence } = self.fence.clone();
-        let replace = move |old: Option<Vec<u8>>| {
-            let new = change(old.as_deref()).into();
-            let old = old.unwrap_or_default();
-            // A copy of a log may be kept here, as long as it only grows.
-            let is_copy = without_mark(&old).starts_with(RECORD_MAGIC.as_bytes());
-            if (is_copy && !new.starts_with(&old)) || (!old.is_empty() && log::is_of_a_log(&fence))
-            {
-                return Err(FileError::IsALog { path });
-            }
-            replace::replace(&path, &new)
+        let access = self.access();
+        let update = move |file: &FencedFile, old: Option<Vec<u8>>| {
+            let old = old.as_deref();
+            let new = file.admit_change(&access, old.unwrap_or_default(), || change(old).into())?;
+            replace::replace(&file.path, &new)
         };
-        self.fence.access(self.access(), replace).await
+        self.fence.locked(update).await
     }
 }

@@ -14,7 +14,7 @@
 //! append moves this torn end to a file `LOG.torn-…`. Anything else that is no whole record is [damage](Damage): nothing is cut
 //! off, and nothing is appended.
 
-mod end;
+pub(super) mod end;
 mod record;
 mod scan;
 #[cfg(test)]
@@ -396,11 +396,6 @@ impl FencedLog {
 }
 
 takes_a_grant!(FencedLog);
-
-/// Whether the file that this fence belongs to has had an append.
-pub(super) fn is_of_a_log(fence: &StateFile) -> bool {
-    EndFile::of(fence.path()).exists()
-}
 
 impl Under<'_, FencedLog> {
     /// See [`FencedLog::read`].

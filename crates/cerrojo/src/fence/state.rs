@@ -309,15 +309,20 @@ impl StateFile {
 
     /// Admits the access, given that `seen` has been admitted already. The caller holds the file lock.
     pub(super) fn pass(&self, access: &Access, seen: State) -> Result<State, FileError> {
-        replace::with_its_folder(&self.path)?;
-        let (old, name_file) = (self.read()?, NameFile::of(&self.path));
-        let bound = name_file.load()?;
-        let name = bound_after(bound.as_ref(), access.lock.as_ref(), access.token)?;
-        let new = old.state().at_least(seen).admit(access, &self.path)?;
-        if let (None, Some(name)) = (bound, name) {
-            name_file.save(&name, &self.path)?;
+        let Admission { old, new, binds } = self.check(access, seen)?;
+        if let Some(name) = binds {
+            NameFile::of(&self.path).save(&name, &self.path)?;
         }
         self.save(old, new)
+    }
+
+    /// Refuses what [`pass`](Self::pass) would refuse, and changes nothing.
+    pub(super) fn check(&self, access: &Access, seen: State) -> Result<Admission, FileError> {
+        replace::with_its_folder(&self.path)?;
+        let (old, bound) = (self.read()?, NameFile::of(&self.path).load()?);
+        let name = bound_after(bound.as_ref(), access.lock.as_ref(), access.token)?;
+        let new = old.state().at_least(seen).admit(access, &self.path)?;
+        Ok(Admission { old, new, binds: name.filter(|_| bound.is_none()) })
     }
 
     /// The caller holds the file lock.
@@ -384,6 +389,13 @@ impl StateFile {
         }
         Ok(new)
     }
+}
+
+/// What an admitted access changes in the fence.
+pub(super) struct Admission {
+    old: Stored,
+    new: State,
+    binds: Option<LockName>,
 }
 
 /// The two files with a fence's tokens.

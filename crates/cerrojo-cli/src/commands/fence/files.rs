@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use cerrojo::fence::{
-    FileError,
+    FileError, PresentedToken,
     file::FencedFile,
     state::{State, StateFile},
 };
@@ -23,23 +23,40 @@ pub(super) async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure
             "nothing was done: {file} is a fenced file; use its state file, {fence}"
         )));
     }
-    let fence = StateFile::at(args.state).wait(args.busy.for_file());
+    if args.hold.lock.is_some() && args.store_id.is_none() {
+        return Err(Failure::usage(
+            "nothing was done: --lock needs --store-id or CERROJO_STORE_ID",
+        ));
+    }
+    let fence = StateFile::at(&args.state).wait(args.busy.for_file());
     let token = args.hold.present(args.token)?;
+    let site = Site::at(&args.state, &args.busy).await;
+    let log = site.log.filter(|_| site.fence.path() == fence.path());
     let access = args.store_id.map(|store| args.hold.named(fence.under((token, store))));
-    let state = match access {
-        Some(access) if token.is_reader() => access.admit_read().await?,
-        Some(access) => access.admit().await?,
-        None if args.hold.lock.is_some() => {
-            return Err(Failure::usage(
-                "nothing was done: --lock needs --store-id or CERROJO_STORE_ID",
-            ));
-        }
-        None if token.is_reader() => fence.admit_read(token, None).await?,
-        None => fence.admit(token, None).await?,
+    let state = match (log, access) {
+        (Some(log), _) => log.located(admit_at_log(&log, token, &args).await).await?,
+        (None, Some(access)) if token.is_reader() => access.admit_read().await?,
+        (None, Some(access)) => access.admit().await?,
+        (None, None) if token.is_reader() => fence.admit_read(token, None).await?,
+        (None, None) => fence.admit(token, None).await?,
     };
     let purpose = if token.is_reader() { " for reading" } else { "" };
     let shown = Shown { lock: fence.lock_name().await?, ..state.into() };
     output.answer(|| format!("token {token} is admitted{purpose}"), || shown.json().into())
+}
+
+/// A read passes the log's whole fence, whose tokens always have a store.
+async fn admit_at_log(
+    log: &Log,
+    token: PresentedToken,
+    args: &AdmitArgs,
+) -> Result<State, FileError> {
+    let Some(store) = args.store_id else {
+        let (path, expected) = (args.state.clone(), log.fenced.state().await?.store());
+        return Err(FileError::OtherStore { path, expected, presented: None });
+    };
+    args.hold.named(log.fenced.under((token, store))).read().await?;
+    log.fenced.state().await
 }
 
 pub(super) async fn write(args: &ReplaceArgs, output: Output) -> Result<(), Failure> {

@@ -30,15 +30,20 @@ pub(super) struct KnownEnd {
 }
 
 /// Whoever changes it holds the lock of the log's fence.
-pub(super) struct EndFile(PathBuf);
+pub(in crate::fence) struct EndFile(PathBuf);
 
 impl EndFile {
-    pub(super) fn of(state: &Path) -> Self {
+    pub(in crate::fence) fn of(state: &Path) -> Self {
         Self(replace::beside(state, ".cerrojo-end"))
     }
 
-    pub(super) fn exists(&self) -> bool {
+    pub(in crate::fence) fn exists(&self) -> bool {
         self.0.exists()
+    }
+
+    /// The caller syncs the folder.
+    pub(in crate::fence) fn remove(&self) -> Result<(), FileError> {
+        replace::remove(&self.0)
     }
 
     /// Somebody who may read the log but not this file reads the whole log.

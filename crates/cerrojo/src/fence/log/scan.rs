@@ -18,7 +18,7 @@ macro_rules! reason {
     ($what:literal) => {
         concat!(
             $what,
-            ". Restore the log. Or rename it, and keep its .fence file: the next append then starts a new log"
+            ". Restore the log. Or stop all holders, rename it, and keep its .fence file: the next append then starts a new log"
         )
     };
 }
