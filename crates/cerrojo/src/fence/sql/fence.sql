@@ -244,5 +244,27 @@ BEGIN
 END
 $$;
 
-REVOKE ALL ON FUNCTION "cerrojo"."fence_admit", "cerrojo"."fence_admit_read", "cerrojo"."fence_admit_named", "cerrojo"."fence_admit_read_named",
-    "cerrojo"."fence_adopt", "cerrojo"."fence_lower", "cerrojo"."fence_check_readers", "cerrojo"."fence_check_lock" FROM PUBLIC;
+-- Gives a further table and these functions to the owner of the fence table, and closes the functions to the public.
+--
+-- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use a new one that belongs to the administrator.
+CREATE OR REPLACE PROCEDURE "cerrojo"."fence_reserve"(further_table regclass, VARIADIC functions regproc[])
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    fence_owner regrole := (SELECT c.relowner FROM pg_class c WHERE c.oid = '"cerrojo"."fence"'::regclass);
+    one regproc;
+BEGIN
+    -- ALTER TABLE would wait for all transactions even if it changed nothing.
+    IF (SELECT c.relowner <> fence_owner FROM pg_class c WHERE c.oid = further_table) THEN
+        EXECUTE format('ALTER TABLE %s OWNER TO %s', further_table, fence_owner);
+    END IF;
+    FOREACH one IN ARRAY functions LOOP
+        EXECUTE format('REVOKE ALL ON ROUTINE %1$s FROM PUBLIC; ALTER ROUTINE %1$s OWNER TO %2$s', one, fence_owner);
+    END LOOP;
+END
+$$;
+
+CALL "cerrojo"."fence_reserve"('"cerrojo"."fence_read_mark"',
+    '"cerrojo"."fence_admit"', '"cerrojo"."fence_admit_read"', '"cerrojo"."fence_admit_named"', '"cerrojo"."fence_admit_read_named"',
+    '"cerrojo"."fence_adopt"', '"cerrojo"."fence_lower"', '"cerrojo"."fence_check_readers"', '"cerrojo"."fence_check_lock"',
+    '"cerrojo"."fence_reserve"');

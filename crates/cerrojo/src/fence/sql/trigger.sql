@@ -331,6 +331,8 @@ BEGIN
 END
 $$;
 
-REVOKE ALL ON FUNCTION "cerrojo"."fence_presented", "cerrojo"."fence_pass", "cerrojo"."fence_trigger", "cerrojo"."fence_check",
-    "cerrojo"."fence_arguments", "cerrojo"."fence_family", "cerrojo"."fence_unprotect", "cerrojo"."fence_protect", "cerrojo"."fence_presented_lock",
-    "cerrojo"."fence_fits", "cerrojo"."fence_column", "cerrojo"."fence_check_column", "cerrojo"."fence_check_whole", "cerrojo"."fence_check_ours" FROM PUBLIC;
+CALL "cerrojo"."fence_reserve"(NULL,
+    '"cerrojo"."fence_presented"', '"cerrojo"."fence_pass"', '"cerrojo"."fence_trigger"', '"cerrojo"."fence_check"',
+    '"cerrojo"."fence_arguments"', '"cerrojo"."fence_family"', '"cerrojo"."fence_unprotect"', '"cerrojo"."fence_protect"',
+    '"cerrojo"."fence_presented_lock"', '"cerrojo"."fence_fits"', '"cerrojo"."fence_column"', '"cerrojo"."fence_check_column"',
+    '"cerrojo"."fence_check_whole"', '"cerrojo"."fence_check_ours"');

@@ -55,4 +55,5 @@ BEGIN
 END
 $$;
 
-REVOKE ALL ON FUNCTION "cerrojo"."fence_enter", "cerrojo"."fence_enter_named", "cerrojo"."fence_leave" FROM PUBLIC;
+CALL "cerrojo"."fence_reserve"('"cerrojo"."fence_turn"',
+    '"cerrojo"."fence_enter"', '"cerrojo"."fence_enter_named"', '"cerrojo"."fence_leave"');

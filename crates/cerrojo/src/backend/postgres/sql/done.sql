@@ -46,6 +46,27 @@ BEGIN
 END
 $$;
 
+-- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use what is new and belongs to the administrator.
+-- So the store's owner gets the later tables, and the functions of these files: those that were changed in the same transaction as lock_wal.
+DO $$
+DECLARE
+    store_owner regrole := (SELECT c.relowner FROM pg_catalog.pg_class c WHERE c.oid = '"cerrojo"."lock"'::regclass);
+    added text;
+BEGIN
+    FOR added IN
+        SELECT 'TABLE ' || c.oid::regclass FROM pg_catalog.pg_class c
+        WHERE c.oid IN ('"cerrojo"."lock_share"'::regclass, '"cerrojo"."lock_life"'::regclass, '"cerrojo"."lock_turn"'::regclass)
+            AND c.relowner <> store_owner
+        UNION ALL
+        SELECT 'FUNCTION ' || p.oid::regprocedure FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_proc ours ON ours.oid = '"cerrojo"."lock_wal"'::regproc
+        WHERE p.xmin = ours.xmin AND p.pronamespace = ours.pronamespace AND starts_with(p.proname, btrim('"lock_"', '"'))
+            AND p.proowner <> store_owner
+    LOOP
+        EXECUTE format('ALTER %s OWNER TO %s', added, store_owner);
+    END LOOP;
+END
+$$;
+
 -- The sequence holds the other cluster's timelines. The clock would take years to reach it, and until then a restore could repeat tokens.
 DO $$
 BEGIN
