@@ -153,10 +153,14 @@ BEGIN
     IF NOT "cerrojo"."fence_fits"(of_table, column_name) THEN
         RAISE EXCEPTION 'the fence of % is no longer whole: its column "%" is gone, or is not of an integer type, text, varchar or uuid', of_table, column_name
             USING ERRCODE = 'CR010', HINT = 'Change the column back. To start with new fences, stop all holders and call fence_unprotect.';
-    ELSIF NOT with_triggers THEN
+    END IF;
+    -- A write through a parent skips the statement trigger of a partition.
+    IF with_triggers OR pg_partition_root(of_table) IS NOT NULL THEN
+        PERFORM "cerrojo"."fence_check_column"(of_table, column_name);
+    END IF;
+    IF NOT with_triggers THEN
         RETURN;
     END IF;
-    PERFORM "cerrojo"."fence_check_column"(of_table, column_name);
     -- A partition gets its parent's row trigger. A table that inherits does not.
     IF (SELECT c.relkind = 'r' AND c.relhassubclass FROM pg_class c WHERE c.oid = of_table) THEN
         members := ARRAY(SELECT "cerrojo"."fence_family"(of_table));
@@ -316,16 +320,17 @@ BEGIN
         EXECUTE format('CREATE TRIGGER cerrojo_fence BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s FOR EACH STATEMENT %s',
             member.oid::regclass, action);
         EXECUTE format('COMMENT ON TRIGGER cerrojo_fence ON %s IS %L', member.oid::regclass, "cerrojo"."fence_column"(member.oid, column_name));
-        -- A partition gets its parent's row trigger, also a later one.
-        CONTINUE WHEN member.relispartition AND member.oid <> of_table;
         -- A statement on a parent fires only the row triggers of its children. AFTER sees the row as other triggers have left it.
-        IF by_column IS NOT NULL OR member.relkind = 'p' OR EXISTS (SELECT FROM pg_inherits i WHERE i.inhrelid = member.oid) THEN
+        -- A partition gets its parent's row trigger, also a later one.
+        IF (member.oid = of_table OR NOT member.relispartition)
+            AND (by_column IS NOT NULL OR member.relkind = 'p' OR EXISTS (SELECT FROM pg_inherits i WHERE i.inhrelid = member.oid)) THEN
             EXECUTE format('CREATE TRIGGER cerrojo_fence_row AFTER INSERT OR UPDATE OR DELETE ON %s FOR EACH ROW %s',
                 member.oid::regclass, action);
-        ELSE
-            -- It does nothing until the table becomes a partition.
+        ELSIF member.relkind <> 'p' THEN
+            -- It does nothing until the table becomes a partition of another one. The parent is a number here, since its name would keep it from
+            -- being dropped. A restore changes that number, and then each row is checked twice.
             EXECUTE format('CREATE TRIGGER cerrojo_fence_attached AFTER INSERT OR UPDATE OR DELETE ON %1$s FOR EACH ROW'
-                ' WHEN (pg_partition_root(%1$L::regclass) IS NOT NULL) %2$s', member.oid::regclass, action);
+                ' WHEN (pg_partition_root(%1$L::regclass)::oid <> %2$L::oid) %3$s', member.oid::regclass, of_table::oid, action);
         END IF;
     END LOOP;
 END
