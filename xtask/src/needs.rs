@@ -44,6 +44,7 @@ const NEEDS: &[Need] = &[
     Need { packages: &["systemd"], program: "systemd-analyze", trials: "the systemd units" },
     Need { packages: &["curl"], program: "curl", trials: "the server, and the guides" },
     Need { packages: &["nginx-light"], program: "nginx", trials: "the server behind a proxy" },
+    Need { packages: &["strace"], program: "strace", trials: "a disk whose sync fails" },
     Need { packages: &["jq"], program: "jq", trials: "a script of the manual" },
     Need { packages: &["iproute2"], program: "ip", trials: "the server in a network of its own" },
     Need { packages: &["openssl"], program: "openssl", trials: "certificates and bearer tokens" },

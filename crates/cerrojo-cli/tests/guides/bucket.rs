@@ -10,11 +10,15 @@ use crate::{
 };
 
 pub(crate) fn page() -> Page {
-    Page::new("docs/backends/bucket.md", &Cloud::ALL.map(Cloud::program))
-        .trial(["store init"], a_job_runs_once_in_each_kind_of_bucket)
-        .trial([], ls_lists_what_is_held)
-        .trial([], a_dead_holder_does_not_block_a_job_that_never_waits)
-        .trial([], a_role_of_a_profile_is_assumed_by_the_aws_program)
+    Page::new(
+        "docs/backends/bucket.md",
+        &[&Cloud::ALL.map(Cloud::program)[..], &["strace"]].concat(),
+    )
+    .trial(["store init"], a_job_runs_once_in_each_kind_of_bucket)
+    .trial([], ls_lists_what_is_held)
+    .trial([], a_write_in_a_folder_counts_only_after_its_sync)
+    .trial([], a_dead_holder_does_not_block_a_job_that_never_waits)
+    .trial([], a_role_of_a_profile_is_assumed_by_the_aws_program)
 }
 
 /// `cargo xtask long guides-buckets` adds the further servers for S3.
@@ -71,6 +75,24 @@ fn ls_lists_what_is_held([]: [&str; 0]) {
         site.run(&format!("{start}cerrojo store init; {take}"), 0);
         let listed = site.run(&format!("{start}cerrojo ls"), 0);
         assert!(listed.contains("held-name") && !listed.contains("free-name"), "{cloud}: {listed}");
+    }
+}
+
+/// The new version can be read before that sync, which here fails at once or after two seconds.
+// Proves: unknown-outcome
+fn a_write_in_a_folder_counts_only_after_its_sync([]: [&str; 0]) {
+    let write = format!(
+        "cerrojo fence write --head file://$PWD/folder/data --token 1 --store-id {:a<32} </dev/null",
+        ""
+    );
+    for delay in ["", ":delay_enter=2000000"] {
+        let site = Site::new();
+        site.run(&write, 0);
+        let failing = format!("strace -fo trace -P $PWD/folder -e inject=fsync:error=EIO{delay}");
+        let said = site.run(&format!("{failing} {write} --json"), 69);
+        assert!(said.contains("indeterminate"), "{said}");
+        let kept = fs::read_dir(site.path("folder/data.data")).unwrap().count();
+        assert_eq!(kept, 2, "a power loss may bring the old head back");
     }
 }
 

@@ -18,7 +18,8 @@ pub enum Fault {
     None,
     /// It is answered with this status, and not passed on.
     Refused(u16),
-    /// It is answered with this status and this body, and not passed on. A body that begins with `<html>` gets a web page's headers.
+    /// It is answered with this status and this body, and not passed on. A body that begins with `<html>` gets a web page's headers,
+    /// and one that begins with `file:` those of a text file.
     Answered(u16, &'static str),
     /// It is passed on, but answered with this status.
     Disowned(u16),
@@ -114,8 +115,10 @@ fn pass_on(mut request: Request, to: u16, state: &Mutex<State>) -> Option<Respon
     match fault {
         Fault::Refused(status) => return Some(Response::error(status, "Planted")),
         Fault::Answered(status, body) => {
-            let page = [("content-type", "text/html".to_owned()), ("etag", "\"page\"".to_owned())];
-            let headers = if body.starts_with("<html>") { &page[..] } else { &[] };
+            let kind = if body.starts_with("<html>") { "text/html" } else { "text/plain" };
+            let of_file = [("content-type", kind.to_owned()), ("etag", "\"page\"".to_owned())];
+            let is_file = body.starts_with("<html>") || body.starts_with("file:");
+            let headers = if is_file { &of_file[..] } else { &[] };
             return Some(Response::new(status, headers, body));
         }
         Fault::Withheld => return None,

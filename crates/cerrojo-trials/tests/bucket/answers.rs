@@ -19,6 +19,7 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
         Cloud::ALL,
         an_object_is_missing_only_if_the_service_says_so,
         a_list_is_empty_only_if_the_service_says_so,
+        a_success_of_a_gateway_is_no_object,
     );
     let s3 = on!(
         servers,
@@ -67,6 +68,25 @@ async fn an_object_is_missing_only_if_the_service_says_so(site: Site) -> Outcome
         site.relay.plan("DELETE", &[fault]);
         relayed.under(grant(1)).write("kept").await?;
         assert!(site.methods().ends_with("DELETE DELETE"), "{fault:?}: the old data was left");
+    }
+    Ok(lease.release().await?)
+}
+
+// Proves: short-outage, fence
+async fn a_success_of_a_gateway_is_no_object(site: Site) -> Outcome {
+    let [relayed, direct] = site.object()?;
+    direct.behind_head().under(grant(1)).write("41").await?;
+    let mut lease = granted(&site.relayed().await?, &request()).await?;
+    // Our server for Google does not name its requests, so there a file looks like an object.
+    let file = (site.server.cloud() != Cloud::Google).then_some((200, "file: back soon"));
+    for (status, body) in [(200, ""), (204, ""), (200, "back soon")].into_iter().chain(file) {
+        let fault = Fault::Answered(status, body);
+        site.relay.plan("GET", &[Fault::None, fault]);
+        assert_eq!(relayed.peek().await?.unwrap(), b"41", "{fault:?}");
+        let mut faults = [Fault::Answered(status, ""), fault].into_iter();
+        site.relay.follow(move |_| faults.next().unwrap_or(Fault::None));
+        lease.renew().await?;
+        assert!(site.methods().ends_with("PUT GET GET PUT"), "{fault:?}: the renewal was not made");
     }
     Ok(lease.release().await?)
 }

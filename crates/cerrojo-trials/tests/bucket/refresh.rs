@@ -65,7 +65,7 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
         servers,
         just[Cloud::S3],
         expired_credentials_are_not_sent,
-        credentials_that_the_bucket_calls_expired_are_replaced,
+        credentials_that_the_bucket_no_longer_takes_are_replaced,
         a_busy_provider_is_asked_again,
         a_program_gets_no_variable_of_the_process_but_its_path,
     );
@@ -308,15 +308,23 @@ async fn expired_credentials_are_not_sent(site: Site) -> Outcome {
     Ok(look(&client).await?)
 }
 
-/// As when this machine's clock is slow.
-async fn credentials_that_the_bucket_calls_expired_are_replaced(site: Site) -> Outcome {
-    let (site, provider) = (site.unchecked()?, Provider::start(Mood::Issues(3_600))?);
-    let client = provider.connect(&site.relayed_url(""), Container).await?;
-    site.relay.follow(|request| match request.header("authorization") {
-        Some(signature) if signature.contains("ISSUED1") => coded!(400, "ExpiredToken"),
-        _ => Fault::None,
-    });
-    Ok(look(&client).await?)
+/// As when this machine's clock is slow, or a key was rotated.
+async fn credentials_that_the_bucket_no_longer_takes_are_replaced(site: Site) -> Outcome {
+    let site = site.unchecked()?;
+    for refusal in [coded!(400, "ExpiredToken"), coded!(403, "InvalidAccessKeyId")] {
+        let provider = Provider::start(Mood::Issues(3_600))?;
+        site.relay.follow(|_| Fault::None);
+        let client = provider.connect(&site.relayed_url(""), Container).await?;
+        site.relay.follow(move |request| match request.header("authorization") {
+            Some(signature) if signature.contains("ISSUED1") => refusal,
+            _ => Fault::None,
+        });
+        look(&client).await?;
+    }
+    // A key that has never worked is a wrong setting.
+    let wrong =
+        Provider::start(Mood::Issues(3_600))?.connect(&site.relayed_url(""), Container).await;
+    check_error(&wrong.unwrap_err(), &[Invalid], &["check the credentials"])
 }
 
 async fn a_busy_provider_is_asked_again(site: Site) -> Outcome {

@@ -100,7 +100,9 @@ async fn the_policy_of_a_fenced_object_allows_each_access(site: Site) -> Outcome
     object.under(grant(3)).delete().await?;
     assert_eq!(object.adopt(cerrojo::StoreId::from_bytes([8; 16])).await?.highest, 0);
     assert_eq!((count_keys(&site, "count")?, count_keys(&site, "count.")?), (1, 0));
-    let other = object.with_key(&format!("{}/counter", site.prefix))?.peek().await;
-    assert!(other.unwrap_err().to_string().contains("403"));
+    for key in ["counter", "count.csv"] {
+        let other = object.with_key(&format!("{}/{key}", site.prefix))?.peek().await;
+        assert!(other.unwrap_err().to_string().contains("403"), "{key}");
+    }
     Ok(())
 }

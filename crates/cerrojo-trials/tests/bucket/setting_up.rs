@@ -39,7 +39,9 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
     let slow = on!(
         servers,
         just[Cloud::Google],
-        a_probe_races_eight_writes_unless_the_losers_wait_in_line
+        a_probe_races_eight_writes_unless_the_losers_wait_in_line,
+        a_probe_goes_on_after_a_race_that_met_a_rate_limit,
+        a_probe_that_runs_out_of_time_is_removed,
     );
     let folders = on!(servers, [Cloud::S3], a_key_beside_a_longer_one_is_no_damaged_fence);
     let in_folders = [
@@ -135,6 +137,30 @@ async fn a_probe_races_eight_writes_unless_the_losers_wait_in_line(site: Site) -
     let url = site.server.cloud().url(in_line.port(), &format!("{}/value", site.prefix));
     FencedObject::at_with(&url, Cloud::variables())?.under(grant(1)).write("1").await?;
     assert_eq!(writes.load(Ordering::Relaxed), 4 + 3);
+    Ok(())
+}
+
+/// As on Google, which takes no write for a second after the last one.
+async fn a_probe_goes_on_after_a_race_that_met_a_rate_limit(site: Site) -> Outcome {
+    let (mut writes, mut first_racer) = (0, None);
+    site.relay.follow(move |request| {
+        writes += usize::from(request.method == "PUT");
+        if writes <= 4 {
+            return Fault::None;
+        }
+        let now = cerrojo::Instant::now();
+        let is_early = now.since(*first_racer.get_or_insert(now)) < millis(700);
+        if is_early { Fault::Refused(429) } else { Fault::Unconditional }
+    });
+    let refused = patient(&site.relayed_url("/new")).init().await.unwrap_err();
+    check_error(&refused, &[Invalid], &["several writes"])
+}
+
+async fn a_probe_that_runs_out_of_time_is_removed(site: Site) -> Outcome {
+    let [relayed, _] = site.object()?;
+    site.relay.plan("PUT", &[Fault::ReplyLate(millis(20_000))]);
+    relayed.wait(millis(5_000)).under(grant(1)).write("1").await.unwrap_err();
+    assert_eq!(site.methods(), "GET PUT DELETE");
     Ok(())
 }
 

@@ -6,10 +6,10 @@ use cerrojo_trials::{LONG, Outcome, check_error, soon, ttl};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    init::IN_TURN,
     session::{Ask, Session, acquire, break_now, release, renew},
     site::Site,
 };
-use crate::server::IN_TURN;
 
 /// What `store init --print --grant client` of the first release says.
 const RELEASED: &str = include_str!("released.sql");
