@@ -1,8 +1,11 @@
 //! The table of HTTP answers: what each means, and what the user can do about it.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use hyper::{
-    HeaderMap, StatusCode,
-    header::{CONTENT_LENGTH, CONTENT_TYPE},
+    HeaderMap, Method, StatusCode,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, ETAG},
+    http::response::Parts,
 };
 
 use super::error::{Cause, RequestError};
@@ -24,17 +27,38 @@ const PASSING: &[&str] = &[
 /// With one of these headers, S3, Google and Azure name each request.
 const REQUEST_IDS: [&str; 3] = ["x-amz-request-id", "x-guploader-uploadid", "x-ms-request-id"];
 
-/// Refuses a success that is a web page and not from an object store. A gateway may show one while it has no server.
-pub(super) fn check_success(headers: &HeaderMap) -> Result<(), RequestError> {
-    let has =
-        |name, start: &[u8]| headers.get(name).is_some_and(|it| it.as_bytes().starts_with(start));
-    let is_page = has(CONTENT_TYPE, b"text/html") && !has(CONTENT_LENGTH, b"0");
-    if is_page && !REQUEST_IDS.into_iter().any(|name| headers.contains_key(name)) {
+/// Tells an object store's successes from those that a gateway makes up while it has no server.
+#[derive(Default)]
+pub(super) struct Successes {
+    /// An object has come with a request id. Not every store sends one.
+    has_named_a_read: AtomicBool,
+}
+
+impl Successes {
+    /// For a request on one object.
+    pub(super) fn check(&self, method: &Method, answer: &Parts) -> Result<(), RequestError> {
+        let (headers, is_read) = (&answer.headers, method == Method::GET);
+        if REQUEST_IDS.into_iter().any(|name| headers.contains_key(name)) {
+            self.has_named_a_read.fetch_or(is_read, Ordering::Relaxed);
+            return Ok(());
+        }
+        let has = |name, start: &[u8]| {
+            headers.get(name).is_some_and(|it| it.as_bytes().starts_with(start))
+        };
+        let is_empty = answer.status == StatusCode::NO_CONTENT || has(CONTENT_LENGTH, b"0");
+        let what = if has(CONTENT_TYPE, b"text/html") && !is_empty {
+            "with a web page"
+        } else if method != Method::DELETE && !headers.contains_key(ETAG) {
+            "without an ETag"
+        } else if is_read && self.has_named_a_read.load(Ordering::Relaxed) {
+            "without its request id"
+        } else {
+            return Ok(());
+        };
         let text =
-            "the server answered with a web page, not as an object store: check the endpoint";
-        return Err(RequestError::new(Cause::Overloaded, text));
+            format!("the server answered {what}, not as an object store: check the endpoint");
+        Err(RequestError::new(Cause::Overloaded, text))
     }
-    Ok(())
 }
 
 /// An answer that is no success.
@@ -69,7 +93,9 @@ impl Refusal {
 
     /// New credentials may help.
     pub(super) fn is_of_credentials(&self) -> bool {
-        self.is_of_expiry() || self.status == 401
+        let of_keys =
+            ["InvalidAccessKeyId", "InvalidToken", "InvalidTokenId", "SignatureDoesNotMatch"];
+        self.is_of_expiry() || self.status == 401 || of_keys.contains(&&*self.code)
     }
 
     /// It is a page of some web server, with no code.

@@ -14,7 +14,7 @@ use std::{
 
 use http_body_util::{BodyExt, Limited};
 use hyper::{
-    HeaderMap, Response, StatusCode, Uri,
+    HeaderMap, Response, Uri,
     body::{Bytes, Incoming},
     header::DATE,
 };
@@ -37,7 +37,7 @@ use tokio::runtime::{self, Handle};
 
 use super::{
     error::{Answer, Cause, RequestError, chain},
-    refusal::{Refusal, check_success},
+    refusal::{Refusal, Successes},
     variables::Variables,
 };
 use crate::kit::{
@@ -74,6 +74,7 @@ struct Connections {
     tls: Tls,
     proxies: Matcher,
     routes: Mutex<HashMap<String, Route>>,
+    successes: Successes,
     /// The bucket's server has answered as an object store.
     has_answered: AtomicBool,
     /// The credentials come from a cache that can get new ones.
@@ -104,12 +105,13 @@ impl Transport {
             .build();
         let server = server_of(&bucket_url.parse().map_err(|_| "the bucket has no valid URL")?);
         let tls = Tls { ca, client: None };
-        let (routes, has_answered, has_refreshes, has_refusal) = Default::default();
+        let (routes, successes, has_answered, has_refreshes, has_refusal) = Default::default();
         Ok(Self(Arc::new(Connections {
             server,
             tls,
             proxies,
             routes,
+            successes,
             has_answered,
             has_refreshes,
             has_refusal,
@@ -119,6 +121,7 @@ impl Transport {
     /// Asks the bucket. An answer is a success, or says that an object is missing or a condition not met.
     pub(super) async fn send(&self, request: HttpRequest) -> Answer<HttpResponse> {
         let (server, is_list) = (server_of(request.uri()), is_list(request.uri()));
+        let method = request.method().clone();
         let answer = self.client(request.uri(), &server)?.request(request).await;
         let (mut head, body) = answer.map_err(|error| unanswered(&error, &server))?.into_parts();
         let body = if !head.status.is_success() {
@@ -127,9 +130,7 @@ impl Transport {
         } else if is_list {
             whole_list(body).await?.into()
         } else {
-            if head.status != StatusCode::NO_CONTENT {
-                check_success(&head.headers)?;
-            }
+            self.0.successes.check(&method, &head)?;
             let cut = |error| HttpError::new(HttpErrorKind::Interrupted, error);
             HttpResponseBody::new(body.map_err(cut))
         };
@@ -143,15 +144,18 @@ impl Transport {
     fn judge(&self, refusal: &Refusal) -> Answer<()> {
         let Some(mut error) = refusal.of_bucket() else { return Ok(()) };
         self.0.has_refusal.fetch_or(refusal.is_of_credentials(), Ordering::Relaxed);
-        if refusal.is_of_expiry() && self.0.has_refreshes.load(Ordering::Relaxed) {
+        let has_answered = self.0.has_answered.load(Ordering::Relaxed);
+        // Keys that have worked may have been rotated.
+        let is_outdated = refusal.is_of_expiry() || refusal.is_of_credentials() && has_answered;
+        if is_outdated && self.0.has_refreshes.load(Ordering::Relaxed) {
             error.cause = Cause::RateLimited;
-        } else if refusal.is_foreign() && !self.0.has_answered.load(Ordering::Relaxed) {
+        } else if refusal.is_foreign() && !has_answered {
             error.cause = Cause::Foreign;
         }
         Err(error)
     }
 
-    /// From now on, a request whose credentials have expired is worth another try.
+    /// From now on, a request whose credentials are outdated is worth another try.
     pub(super) fn expect_refreshes(&self) {
         self.0.has_refreshes.store(true, Ordering::Relaxed);
     }
