@@ -213,7 +213,7 @@ impl Access<'_> {
     /// Waits for another version, which shows what has become of a write on this one. SeaweedFS refuses a write only after
     /// seconds, when the head may no longer name the changes of that time.
     async fn next_version(&self, current: &Current) -> Head {
-        if current.inline.len() > WATCHED_BYTES_MAX {
+        if current.inline.len() > WATCHED_BYTES_MAX || !self.site.objects.shows_only_durable() {
             return std::future::pending().await;
         }
         loop {

@@ -15,6 +15,8 @@ pub(crate) enum Cause {
     NoAnswer,
     /// The 404 page of a server that has never answered as an object store. It may pass; if it lasts, the endpoint is wrong.
     Foreign,
+    /// A file was written, but not synced. A read shows it although a power loss may undo it, so no further try can settle this.
+    NotDurable,
     /// The request was not sent.
     Unreachable,
     /// Wrong settings, missing rights, or an unsuitable store.
@@ -48,7 +50,10 @@ impl RequestError {
 
     /// Whether a write that failed so may have been made, or may still be made.
     pub(crate) fn is_unclear(&self) -> bool {
-        matches!(self.cause, Cause::Overloaded | Cause::NoAnswer | Cause::Foreign)
+        matches!(
+            self.cause,
+            Cause::Overloaded | Cause::NoAnswer | Cause::Foreign | Cause::NotDurable
+        )
     }
 
     /// For a call that has certainly changed nothing.

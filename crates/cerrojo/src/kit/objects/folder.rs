@@ -44,7 +44,7 @@ pub(super) fn put(key: &str, bytes: &[u8], condition: &Condition) -> Answer<Vers
         }
     }
     drop(draft);
-    to_sync.sync_all().map_err(|error| RequestError::new(Cause::NoAnswer, error.to_string()))?;
+    to_sync.sync_all().map_err(|error| not_durable(&error))?;
     Ok(version_of(bytes))
 }
 
@@ -71,7 +71,11 @@ fn create(draft: &Draft, path: &Path) -> Answer<()> {
     drop(claim);
     // A child process may have inherited the descriptor, so its end would not be enough.
     let finished = file.unlock().and_then(|()| file.sync_all());
-    finished.map_err(|error| RequestError::new(Cause::NoAnswer, error.to_string()))
+    finished.map_err(|error| not_durable(&error))
+}
+
+fn not_durable(error: &io::Error) -> RequestError {
+    RequestError::new(Cause::NotDurable, format!("the change was not synced: {error}"))
 }
 
 fn claim_of(path: &Path) -> PathBuf {

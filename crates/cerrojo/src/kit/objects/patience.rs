@@ -45,7 +45,9 @@ impl Patience {
             Cause::Overloaded | Cause::NoAnswer | Cause::Foreign => {
                 self.failures.next(AFTER_FAILURE)
             }
-            Cause::Unreachable | Cause::Invalid | Cause::Corrupt => return Err(error),
+            Cause::NotDurable | Cause::Unreachable | Cause::Invalid | Cause::Corrupt => {
+                return Err(error);
+            }
         };
         if pause + self.limit / 10 >= self.end.remaining() {
             return Err(error);

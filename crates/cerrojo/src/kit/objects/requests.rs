@@ -67,6 +67,11 @@ impl Objects {
         Ok(cloud.client.put_opts(&path_of(key)?, bytes.into(), mode.into()).await?.into())
     }
 
+    /// Whether a version that can be read is durable. A file can be read before its folder is synced.
+    pub(crate) fn shows_only_durable(&self) -> bool {
+        self.cloud.is_some()
+    }
+
     /// Whether [`Objects::delete`] can name a version. The server may still ignore it.
     pub(crate) fn deletes_by_version(&self) -> bool {
         self.cloud.as_ref().is_none_or(|cloud| cloud.deleter.is_some())
