@@ -75,7 +75,7 @@ impl Place {
     /// Tries the server's conditions, and then creates the store unless it is there.
     pub(super) async fn init(&self) -> Answer<StoreId> {
         self.patience().repeat(|| self.marker()).await?;
-        probe::check_writes(&self.objects, &self.keys.probes()).await?;
+        probe::check_writes(&self.objects, &self.keys.probes(), Patience::of(probe::LIMIT)).await?;
         self.check_clock().await?;
         let probes = self.keys.probes();
         if self.patience().repeat(|| probe::recreates(&self.objects, &probes)).await? {

@@ -311,7 +311,7 @@ impl Access<'_> {
     async fn probe_before_creating(&self, current: &Current) -> Answer<()> {
         if current.version.is_none() && !self.site.is_probed.load(Ordering::Relaxed) {
             let prefix = format!("{}.probe-", self.key);
-            self.patience.bound(probe::check_writes(&self.site.objects, &prefix)).await?;
+            probe::check_writes(&self.site.objects, &prefix, self.patience.clone()).await?;
             self.site.is_probed.store(true, Ordering::Relaxed);
         }
         Ok(())

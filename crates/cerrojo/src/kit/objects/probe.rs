@@ -13,7 +13,7 @@ use super::{
 use crate::clock::Instant;
 
 /// Google takes a second for each write of a trial.
-const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 /// A failed request spoils a trial, so another one begins.
 const TRIALS_MAX: u32 = 5;
 /// How many writes race on one version, in one race after the other.
@@ -29,8 +29,12 @@ struct Probe<'a> {
 }
 
 /// Refuses a store that writes although a condition is not met. The trial's object is `PREFIX` with a random end, and is removed.
-pub(crate) async fn check_writes(objects: &Objects, prefix: &str) -> Answer<()> {
-    let (mut patience, mut trials) = (Patience::of(LIMIT), 1);
+pub(crate) async fn check_writes(
+    objects: &Objects,
+    prefix: &str,
+    mut patience: Patience,
+) -> Answer<()> {
+    let mut trials = 1;
     loop {
         let probe = Probe::new(objects, prefix);
         let outcome = probe.try_writes(&mut patience).await;
@@ -96,27 +100,37 @@ impl<'a> Probe<'a> {
     }
 
     /// Each answer is awaited: the slowest write may be a second winner.
-    async fn try_races(&self, mut version: Version, patience: &Patience) -> Answer<()> {
+    async fn try_races(&self, mut version: Version, patience: &mut Patience) -> Answer<()> {
         for racers in RACES {
             let write = || patience.bound(self.write(Condition::Unchanged(version.clone())));
             let answers =
                 join_all((0..racers).map(|_| async { (write().await, Instant::now()) })).await;
-            let mut winners =
-                answers.iter().filter_map(|(answer, at)| Some((answer.as_ref().ok()?, *at)));
-            let mut errors =
-                answers.iter().filter_map(|(answer, at)| Some((answer.as_ref().err()?, *at)));
-            match (winners.next(), winners.next()) {
-                (_, Some(_)) => {
-                    return Err(unsuitable("lets several writes to one version succeed"));
+            let (mut winners, mut losers) = (Vec::new(), Vec::new());
+            for (answer, at) in answers {
+                match answer {
+                    Ok(new) => winners.push((new, at)),
+                    Err(error) => losers.push((error, at)),
                 }
-                (Some((_, won)), _) if errors.any(|(_, at)| at.since(won) >= IN_LINE) => break,
-                (Some((new, _)), _) => version = new.clone(),
-                // If the winner's answer is lost, nobody can win the next race.
-                _ => {
-                    if let Some((lost, _)) = errors.find(|(error, _)| error.is_unclear()) {
-                        return Err(lost.clone());
+            }
+            let has_waited = |won| {
+                losers
+                    .iter()
+                    .any(|(error, at)| error.cause == Cause::Conflict && at.since(won) >= IN_LINE)
+            };
+            let first = |is_it: fn(&RequestError) -> bool| {
+                losers.iter().map(|(error, _)| error.clone()).find(is_it)
+            };
+            match winners.as_slice() {
+                [(_, won)] if has_waited(*won) => break,
+                [(new, _)] => version = new.clone(),
+                [] => {
+                    // If the winner's answer is lost, nobody can win the next race.
+                    first(RequestError::is_unclear).map_or(Ok(()), Err)?;
+                    if let Some(limited) = first(|error| error.cause == Cause::RateLimited) {
+                        patience.after(limited).await?;
                     }
                 }
+                _ => return Err(unsuitable("lets several writes to one version succeed")),
             }
         }
         Ok(())
