@@ -138,8 +138,14 @@ fn print(tortured: &Tortured) {
     terminal::line(format_args!("\n{style}{ruling}{style:#}{needs}."));
 }
 
-fn print_part(title: &str, summary: &str, Judged { run, failure, kept, .. }: &Judged) {
-    terminal::line(format_args!("\n{BOLD}{title}:{BOLD:#} {summary}"));
+fn print_part(
+    title: &str,
+    summary: &str,
+    Judged { run, failure, kept, stalled_percent, .. }: &Judged,
+) {
+    terminal::line(format_args!(
+        "\n{BOLD}{title}:{BOLD:#} {summary} The machine or a server stalled for {stalled_percent} % of the time."
+    ));
     let verdicts = run.verdicts();
     terminal::verdicts(&run.history, &verdicts);
     for verdict in &verdicts {
@@ -173,13 +179,10 @@ fn busy_summary(
     )
 }
 
-fn jobs_summary(Jobs { done, by_library, by_command, judged }: &Jobs) -> String {
+fn jobs_summary(Jobs { done, by_library, by_command, .. }: &Jobs) -> String {
     let by_command = by_command.map_or(
         "The command was left out: install `cerrojo` of this version beside the lab, or on the PATH.".to_owned(),
         |steps| format!("Steps through the command: {steps}."),
     );
-    format!(
-        "{done} jobs. Steps through the library: {by_library}. {by_command} The machine or a server stalled for {} % of the time.",
-        judged.stalled_percent
-    )
+    format!("{done} jobs. Steps through the library: {by_library}. {by_command}")
 }
