@@ -82,7 +82,7 @@ pub(crate) fn a_state_folder_refuses_other_segments() -> Outcome {
     let mut failing = crate::site::fence(home.path());
     failing.args(["proxy", "--state", "fences", "--to", &format!("http://{}", nobody.address())]);
     failing.args(["--listen", &taken.local_addr()?.to_string()]);
-    assert_eq!(Process::spawn(&mut failing)?.wait(LONG)?.code(), Some(64));
+    assert_eq!(Process::spawn(&mut failing)?.wait(LONG)?.code(), Some(69));
     drop(start(&mut proxy(&["--segments", "2"]))?);
     for other in [&[][..], &["--segments", "1"]] {
         assert_eq!(code(other)?, Some(64));
