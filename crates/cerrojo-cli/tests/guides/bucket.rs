@@ -93,6 +93,7 @@ fn a_write_in_a_folder_counts_only_after_its_sync([]: [&str; 0]) {
         assert!(said.contains("indeterminate"), "{said}");
         let kept = fs::read_dir(site.path("folder/data.data")).unwrap().count();
         assert_eq!(kept, 2, "a power loss may bring the old head back");
+        site.run(&format!("{failing} {}", write.replace("write --head", "read")), 69);
     }
 }
 

@@ -83,11 +83,14 @@ async fn a_success_of_a_gateway_is_no_object(site: Site) -> Outcome {
         let fault = Fault::Answered(status, body);
         site.relay.plan("GET", &[Fault::None, fault]);
         assert_eq!(relayed.peek().await?.unwrap(), b"41", "{fault:?}");
-        let mut faults = [Fault::Answered(status, ""), fault].into_iter();
+        let mut faults = [fault; 2].into_iter();
         site.relay.follow(move |_| faults.next().unwrap_or(Fault::None));
         lease.renew().await?;
         assert!(site.methods().ends_with("PUT GET GET PUT"), "{fault:?}: the renewal was not made");
     }
+    site.relay.plan("PUT", &[Fault::Answered(200, "file: back soon")]);
+    relayed.under(grant(2)).write("42").await?;
+    assert_eq!(relayed.peek().await?.unwrap(), b"42");
     Ok(lease.release().await?)
 }
 

@@ -66,6 +66,7 @@ pub(crate) fn trials(servers: &Servers) -> Vec<Trial> {
         just[Cloud::S3],
         expired_credentials_are_not_sent,
         credentials_that_the_bucket_no_longer_takes_are_replaced,
+        a_refusal_of_the_new_credentials_too_is_final,
         a_busy_provider_is_asked_again,
         a_program_gets_no_variable_of_the_process_but_its_path,
     );
@@ -325,6 +326,13 @@ async fn credentials_that_the_bucket_no_longer_takes_are_replaced(site: Site) ->
     let wrong =
         Provider::start(Mood::Issues(3_600))?.connect(&site.relayed_url(""), Container).await;
     check_error(&wrong.unwrap_err(), &[Invalid], &["check the credentials"])
+}
+
+async fn a_refusal_of_the_new_credentials_too_is_final(site: Site) -> Outcome {
+    let (site, provider) = (site.unchecked()?, Provider::start(Mood::Issues(3_600))?);
+    let client = provider.connect(&site.relayed_url(""), Container).await?;
+    site.relay.follow(|_| coded!(403, "SignatureDoesNotMatch"));
+    check_error(&look(&client).await.unwrap_err(), &[Invalid], &["403 SignatureDoesNotMatch"])
 }
 
 async fn a_busy_provider_is_asked_again(site: Site) -> Outcome {

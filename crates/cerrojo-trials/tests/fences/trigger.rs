@@ -401,6 +401,7 @@ async fn replaced_above(db: Database) -> Outcome {
     let change = "CREATE TABLE whole (LIKE t) PARTITION BY LIST (n); ALTER TABLE whole ATTACH PARTITION t DEFAULT;
         ALTER TABLE whole RENAME id TO old; ALTER TABLE whole ADD id int DEFAULT 5";
     assert_eq!([db.run(change).await, db.under(33, "DELETE FROM whole").await], [OK, NOT_WHOLE]);
+    assert_eq!(db.protect(Trigger::on("whole").by("id").resource("public.t")).await, NOT_WHOLE);
     Ok(())
 }
 
@@ -421,6 +422,11 @@ async fn administered(db: Database) -> Outcome {
         assert_eq!([db.run(&sql).await, db.under(33, ADD).await], [OK, STALE], "{role}");
         assert_eq!(db.run("DROP SCHEMA shop CASCADE").await, OK);
     }
+    // A role that has got only the table could not run the functions.
+    let sql = FenceTable::default().trigger_sql(&Trigger::on("t"), &[])?;
+    let given_away = format!("{sql} ALTER TABLE cerrojo.fence OWNER TO app; {sql}");
+    assert_eq!(code_of(&db.connect("postgres").await?, &given_away).await, OK);
+    assert_eq!(db.under(34, ADD).await, OK);
     Ok(())
 }
 

@@ -136,11 +136,21 @@ pub(crate) async fn an_administrator_brings_the_store_of_another_role_up_to_date
         "BEGIN; {IN_TURN}; GRANT USAGE, CREATE ON SCHEMA cerrojo TO {owner}; SET LOCAL ROLE {owner}; {released}"
     ))?;
     for role in ["postgres", &owner] {
+        // With this setting, psql gives each statement a savepoint.
         site.server.superuser_sql(&format!(
-            "BEGIN; {IN_TURN}; SET LOCAL ROLE {role}; {}",
+            "\\set ON_ERROR_ROLLBACK on\nBEGIN; {IN_TURN}; SET LOCAL ROLE {role}; {}",
             Postgres::builder(&site.url()).init_sql()?
         ))?;
         all_works(&site).await?;
     }
     Ok(())
+}
+
+pub(crate) async fn an_init_gives_nothing_to_a_role_that_has_got_only_a_table(
+    site: Site,
+) -> Outcome {
+    let (table, role) = (&site.table, site.new_role()?);
+    site.server.superuser_sql(&format!("ALTER TABLE cerrojo.{table} OWNER TO {role}"))?;
+    site.grant_to(&role)?;
+    all_works(&site).await.map(drop)
 }
