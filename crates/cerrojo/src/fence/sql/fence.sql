@@ -244,18 +244,17 @@ BEGIN
 END
 $$;
 
--- Gives a further table and these functions to the owner of the fence table, and closes the functions to the public.
+-- Gives a further table and these functions to the owner of "fence_admit", which every release has, and closes the functions to the public.
 --
 -- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use a new one that belongs to the administrator.
 CREATE OR REPLACE PROCEDURE "cerrojo"."fence_reserve"(further_table regclass, VARIADIC functions regproc[])
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    fence_owner regrole := (SELECT c.relowner FROM pg_class c WHERE c.oid = '"cerrojo"."fence"'::regclass);
+    fence_owner regrole := (SELECT p.proowner FROM pg_proc p WHERE p.oid = '"cerrojo"."fence_admit"'::regproc);
     one regproc;
 BEGIN
-    -- ALTER TABLE would wait for all transactions even if it changed nothing.
-    IF (SELECT c.relowner <> fence_owner FROM pg_class c WHERE c.oid = further_table) THEN
+    IF (SELECT NOT pg_has_role(fence_owner, c.relowner, 'USAGE') FROM pg_class c WHERE c.oid = further_table) THEN
         EXECUTE format('ALTER TABLE %s OWNER TO %s', further_table, fence_owner);
     END IF;
     FOREACH one IN ARRAY functions LOOP

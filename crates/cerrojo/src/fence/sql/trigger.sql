@@ -314,7 +314,7 @@ BEGIN
         RAISE EXCEPTION '% is fenced already, as the resource "%"%', other.id, other.arguments[1], coalesce(' by ' || nullif(other.arguments[2], ''), '')
             USING ERRCODE = '42710', HINT = 'Give the same options. To start with new fences, stop all holders and call fence_unprotect first.';
     END IF;
-    PERFORM "cerrojo"."fence_check_column"(of_table, column_name);
+    PERFORM "cerrojo"."fence_check_column"(f.id, column_name) FROM "cerrojo"."fence_family"(of_table) f(id);
     PERFORM "cerrojo"."fence_unprotect"(of_table);
     FOR member IN SELECT c.* FROM "cerrojo"."fence_family"(of_table) f(id) JOIN pg_class c ON c.oid = f.id LOOP
         EXECUTE format('CREATE TRIGGER cerrojo_fence BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s FOR EACH STATEMENT %s',

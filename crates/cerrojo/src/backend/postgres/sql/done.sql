@@ -1,34 +1,45 @@
 -- Says that the schema is there, and closes it to all but its owner. grant.sql opens it to a role. A store that was brought here from
 -- another cluster becomes another store: its tokens begin anew.
 
-REVOKE ALL ON FUNCTION
-    "cerrojo"."lock_wal", "cerrojo"."lock_timeline", "cerrojo"."lock_life", "cerrojo"."lock_leap", "cerrojo"."lock_live", "cerrojo"."lock_begin",
-    "cerrojo"."lock_end", "cerrojo"."lock_next_token", "cerrojo"."lock_micros", "cerrojo"."lock_later", "cerrojo"."lock_longer",
-    "cerrojo"."lock_group_identity", "cerrojo"."lock_is_group", "cerrojo"."lock_wish", "cerrojo"."lock_held", "cerrojo"."lock_tell",
-    "cerrojo"."lock_warn", "cerrojo"."lock_first", "cerrojo"."lock_hand_over", "cerrojo"."lock_join", "cerrojo"."lock_total",
-    "cerrojo"."lock_taken", "cerrojo"."lock_load", "cerrojo"."lock_fits", "cerrojo"."lock_drop", "cerrojo"."lock_new_group",
-    "cerrojo"."lock_grant", "cerrojo"."lock_cover", "cerrojo"."lock_next_end", "cerrojo"."lock_admit", "cerrojo"."lock_tidy",
-    "cerrojo"."lock_settle", "cerrojo"."lock_shown", "cerrojo"."lock_earliest", "cerrojo"."lock_own", "cerrojo"."lock_ask",
-    "cerrojo"."lock_ends_as", "cerrojo"."lock_leave", "cerrojo"."lock_granted", "cerrojo"."lock_prolong", "cerrojo"."lock_quit",
-    "cerrojo"."lock_downgrade", "cerrojo"."lock_dissent", "cerrojo"."lock_enter", "cerrojo"."lock_open", "cerrojo"."lock_seal",
-    "cerrojo"."lock_pin", "cerrojo"."lock_since", "cerrojo"."lock_is_there", "cerrojo"."lock_provisional"
-    FROM PUBLIC;
-
 DO $$
 DECLARE
+    internal constant text := '
+        "cerrojo"."lock_wal", "cerrojo"."lock_timeline", "cerrojo"."lock_life", "cerrojo"."lock_leap", "cerrojo"."lock_live", "cerrojo"."lock_begin",
+        "cerrojo"."lock_end", "cerrojo"."lock_next_token", "cerrojo"."lock_micros", "cerrojo"."lock_later", "cerrojo"."lock_longer",
+        "cerrojo"."lock_group_identity", "cerrojo"."lock_is_group", "cerrojo"."lock_wish", "cerrojo"."lock_held", "cerrojo"."lock_tell",
+        "cerrojo"."lock_warn", "cerrojo"."lock_first", "cerrojo"."lock_hand_over", "cerrojo"."lock_join", "cerrojo"."lock_total",
+        "cerrojo"."lock_taken", "cerrojo"."lock_load", "cerrojo"."lock_fits", "cerrojo"."lock_drop", "cerrojo"."lock_new_group",
+        "cerrojo"."lock_grant", "cerrojo"."lock_cover", "cerrojo"."lock_next_end", "cerrojo"."lock_admit", "cerrojo"."lock_tidy",
+        "cerrojo"."lock_settle", "cerrojo"."lock_shown", "cerrojo"."lock_earliest", "cerrojo"."lock_own", "cerrojo"."lock_ask",
+        "cerrojo"."lock_ends_as", "cerrojo"."lock_leave", "cerrojo"."lock_granted", "cerrojo"."lock_prolong", "cerrojo"."lock_quit",
+        "cerrojo"."lock_downgrade", "cerrojo"."lock_dissent", "cerrojo"."lock_enter", "cerrojo"."lock_open", "cerrojo"."lock_seal",
+        "cerrojo"."lock_pin", "cerrojo"."lock_since", "cerrojo"."lock_is_there", "cerrojo"."lock_provisional"';
+    for_clients constant text := '
+        "cerrojo"."lock_about", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_give_back", "cerrojo"."lock_release",
+        "cerrojo"."lock_sharing", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_revoke", "cerrojo"."lock_guard",
+        "cerrojo"."lock_guard_share", "cerrojo"."lock_leases", "cerrojo"."lock_listing", "cerrojo"."lock_holders", "cerrojo"."lock_holder",
+        "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune",
+        "cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe"';
+    store_owner regrole := (SELECT p.proowner FROM pg_catalog.pg_proc p WHERE p.oid = '"cerrojo"."lock_release"'::regproc);
+    added text;
     later record;
 BEGIN
+    -- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use what is new and belongs to the administrator.
+    FOR added IN
+        SELECT 'TABLE ' || c.oid::regclass FROM pg_catalog.pg_class c
+        WHERE c.oid IN ('"cerrojo"."lock_share"'::regclass, '"cerrojo"."lock_life"'::regclass, '"cerrojo"."lock_turn"'::regclass)
+            AND NOT pg_has_role(store_owner, c.relowner, 'USAGE')
+        UNION ALL
+        SELECT 'FUNCTION ' || unnest(string_to_array(internal || ',' || for_clients, ','))
+    LOOP
+        EXECUTE format('ALTER %s OWNER TO %s', added, store_owner);
+    END LOOP;
+    EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', internal);
     -- A new function is open to all. A store that was opened to all stays so.
     IF NOT EXISTS (
         SELECT FROM "cerrojo"."lock_store", pg_catalog.pg_proc p, pg_catalog.aclexplode(p.proacl) a
         WHERE p.oid = '"cerrojo"."lock_release"'::regproc AND a.grantee = 0) THEN
-        REVOKE ALL ON FUNCTION
-            "cerrojo"."lock_about", "cerrojo"."lock_acquire", "cerrojo"."lock_renew", "cerrojo"."lock_give_back", "cerrojo"."lock_release",
-            "cerrojo"."lock_sharing", "cerrojo"."lock_take_away", "cerrojo"."lock_break", "cerrojo"."lock_revoke", "cerrojo"."lock_guard",
-            "cerrojo"."lock_guard_share", "cerrojo"."lock_leases", "cerrojo"."lock_listing", "cerrojo"."lock_holders", "cerrojo"."lock_holder",
-            "cerrojo"."lock_blockers", "cerrojo"."lock_waiters", "cerrojo"."lock_prune",
-            "cerrojo"."lock_queue", "cerrojo"."lock_dismiss", "cerrojo"."lock_describe"
-            FROM PUBLIC;
+        EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', for_clients);
     END IF;
     -- A role that may use a function of the first release may use the later ones that do its work.
     FOR later IN
@@ -42,27 +53,6 @@ BEGIN
         WHERE p.oid = f.earlier::regproc AND a.grantee <> p.proowner
     LOOP
         EXECUTE format('GRANT EXECUTE ON FUNCTION %s TO %s', later.functions, later.role);
-    END LOOP;
-END
-$$;
-
--- An administrator may apply an upgrade. A replaced function then keeps its owner, and could not use what is new and belongs to the administrator.
--- So the store's owner gets the later tables, and the functions of these files: those that were changed in the same transaction as lock_wal.
-DO $$
-DECLARE
-    store_owner regrole := (SELECT c.relowner FROM pg_catalog.pg_class c WHERE c.oid = '"cerrojo"."lock"'::regclass);
-    added text;
-BEGIN
-    FOR added IN
-        SELECT 'TABLE ' || c.oid::regclass FROM pg_catalog.pg_class c
-        WHERE c.oid IN ('"cerrojo"."lock_share"'::regclass, '"cerrojo"."lock_life"'::regclass, '"cerrojo"."lock_turn"'::regclass)
-            AND c.relowner <> store_owner
-        UNION ALL
-        SELECT 'FUNCTION ' || p.oid::regprocedure FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_proc ours ON ours.oid = '"cerrojo"."lock_wal"'::regproc
-        WHERE p.xmin = ours.xmin AND p.pronamespace = ours.pronamespace AND starts_with(p.proname, btrim('"lock_"', '"'))
-            AND p.proowner <> store_owner
-    LOOP
-        EXECUTE format('ALTER %s OWNER TO %s', added, store_owner);
     END LOOP;
 END
 $$;
