@@ -17,6 +17,7 @@ pub(crate) mod probe;
 mod profile;
 mod refusal;
 pub(crate) mod requests;
+mod rotation;
 mod transport;
 pub(crate) mod values;
 pub(crate) mod variables;

@@ -76,7 +76,6 @@ struct Refresh<C> {
 
 impl<S: Source> Cache<S> {
     pub(super) fn of(source: S, transport: &Transport) -> Arc<Self> {
-        transport.expect_refreshes();
         let state = Mutex::new(State { kept: None, refresh: None });
         Arc::new(Self(Arc::new(Shared { source, transport: transport.clone(), state })))
     }
@@ -84,7 +83,7 @@ impl<S: Source> Cache<S> {
     async fn credential(&self) -> Answer<Arc<S::Credential>> {
         let mut outcome = {
             let (mut state, now) = (self.0.state.lock(), Instant::now());
-            let is_refused = self.0.transport.take_refusal();
+            let is_refused = self.0.transport.rotation().lock().take_refusal();
             match state.kept.as_mut().filter(|kept| now < kept.valid_until) {
                 Some(kept) => {
                     if is_refused {
@@ -133,6 +132,7 @@ impl<S: Source> Shared<S> {
     fn keep(&self, issued: Answer<Issued<S::Credential>>) -> Answer<Arc<S::Credential>> {
         let (mut state, now) = (self.state.lock(), Instant::now());
         state.refresh = None;
+        self.transport.rotation().lock().count_refresh();
         match issued {
             Ok(issued) => Ok(Arc::clone(&state.kept.insert(Kept::of(issued, now)).credential)),
             Err(error) => {

@@ -30,16 +30,16 @@ const REQUEST_IDS: [&str; 3] = ["x-amz-request-id", "x-guploader-uploadid", "x-m
 /// Tells an object store's successes from those that a gateway makes up while it has no server.
 #[derive(Default)]
 pub(super) struct Successes {
-    /// An object has come with a request id. Not every store sends one.
-    has_named_a_read: AtomicBool,
+    /// A read or write was answered with a request id. Not every store sends one.
+    has_seen_an_id: AtomicBool,
 }
 
 impl Successes {
     /// For a request on one object.
     pub(super) fn check(&self, method: &Method, answer: &Parts) -> Result<(), RequestError> {
-        let (headers, is_read) = (&answer.headers, method == Method::GET);
+        let (headers, is_of_data) = (&answer.headers, method != Method::DELETE);
         if REQUEST_IDS.into_iter().any(|name| headers.contains_key(name)) {
-            self.has_named_a_read.fetch_or(is_read, Ordering::Relaxed);
+            self.has_seen_an_id.fetch_or(is_of_data, Ordering::Relaxed);
             return Ok(());
         }
         let has = |name, start: &[u8]| {
@@ -48,9 +48,11 @@ impl Successes {
         let is_empty = answer.status == StatusCode::NO_CONTENT || has(CONTENT_LENGTH, b"0");
         let what = if has(CONTENT_TYPE, b"text/html") && !is_empty {
             "with a web page"
-        } else if method != Method::DELETE && !headers.contains_key(ETAG) {
+        } else if is_of_data && !headers.contains_key(ETAG) {
             "without an ETag"
-        } else if is_read && self.has_named_a_read.load(Ordering::Relaxed) {
+        } else if method == Method::PUT && headers.contains_key(CONTENT_LENGTH) && !is_empty {
+            "a write with a body"
+        } else if is_of_data && self.has_seen_an_id.load(Ordering::Relaxed) {
             "without its request id"
         } else {
             return Ok(());

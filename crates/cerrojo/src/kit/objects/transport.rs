@@ -38,6 +38,7 @@ use tokio::runtime::{self, Handle};
 use super::{
     error::{Answer, Cause, RequestError, chain},
     refusal::{Refusal, Successes},
+    rotation::Rotation,
     variables::Variables,
 };
 use crate::kit::{
@@ -77,10 +78,7 @@ struct Connections {
     successes: Successes,
     /// The bucket's server has answered as an object store.
     has_answered: AtomicBool,
-    /// The credentials come from a cache that can get new ones.
-    has_refreshes: AtomicBool,
-    /// The bucket has refused the credentials, and the cache does not know it yet.
-    has_refusal: AtomicBool,
+    rotation: Mutex<Rotation>,
 }
 
 type Pool = Client<Dial, HttpRequestBody>;
@@ -105,7 +103,7 @@ impl Transport {
             .build();
         let server = server_of(&bucket_url.parse().map_err(|_| "the bucket has no valid URL")?);
         let tls = Tls { ca, client: None };
-        let (routes, successes, has_answered, has_refreshes, has_refusal) = Default::default();
+        let (routes, successes, has_answered, rotation) = Default::default();
         Ok(Self(Arc::new(Connections {
             server,
             tls,
@@ -113,19 +111,19 @@ impl Transport {
             routes,
             successes,
             has_answered,
-            has_refreshes,
-            has_refusal,
+            rotation,
         })))
     }
 
     /// Asks the bucket. An answer is a success, or says that an object is missing or a condition not met.
     pub(super) async fn send(&self, request: HttpRequest) -> Answer<HttpResponse> {
         let (server, is_list) = (server_of(request.uri()), is_list(request.uri()));
-        let method = request.method().clone();
+        let (method, refreshes) = (request.method().clone(), self.rotation().lock().refreshes());
         let answer = self.client(request.uri(), &server)?.request(request).await;
         let (mut head, body) = answer.map_err(|error| unanswered(&error, &server))?.into_parts();
         let body = if !head.status.is_success() {
-            self.judge(&Refusal::read(head.status, &head.headers, &error_in(body).await))?;
+            let refusal = Refusal::read(head.status, &head.headers, &error_in(body).await);
+            self.judge(&refusal, refreshes)?;
             Bytes::new().into()
         } else if is_list {
             whole_list(body).await?.into()
@@ -141,13 +139,10 @@ impl Transport {
         Ok(Response::from_parts(head, body))
     }
 
-    fn judge(&self, refusal: &Refusal) -> Answer<()> {
+    fn judge(&self, refusal: &Refusal, refreshes: u64) -> Answer<()> {
         let Some(mut error) = refusal.of_bucket() else { return Ok(()) };
-        self.0.has_refusal.fetch_or(refusal.is_of_credentials(), Ordering::Relaxed);
         let has_answered = self.0.has_answered.load(Ordering::Relaxed);
-        // Keys that have worked may have been rotated.
-        let is_outdated = refusal.is_of_expiry() || refusal.is_of_credentials() && has_answered;
-        if is_outdated && self.0.has_refreshes.load(Ordering::Relaxed) {
+        if self.rotation().lock().note(refusal, refreshes, has_answered) {
             error.cause = Cause::RateLimited;
         } else if refusal.is_foreign() && !has_answered {
             error.cause = Cause::Foreign;
@@ -155,14 +150,8 @@ impl Transport {
         Err(error)
     }
 
-    /// From now on, a request whose credentials are outdated is worth another try.
-    pub(super) fn expect_refreshes(&self) {
-        self.0.has_refreshes.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether the bucket has refused the credentials since the last call.
-    pub(super) fn take_refusal(&self) -> bool {
-        self.0.has_refusal.swap(false, Ordering::Relaxed)
+    pub(super) fn rotation(&self) -> &Mutex<Rotation> {
+        &self.0.rotation
     }
 
     /// Asks a service for credentials, on a connection of its own. Returns the body of a success.
