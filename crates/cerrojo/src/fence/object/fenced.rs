@@ -180,7 +180,10 @@ impl<'a> Under<'a, FencedObject> {
     /// another lock. Else as [`FencedObject::state`].
     pub async fn read(self) -> Result<Option<Vec<u8>>, ObjectError> {
         let url = self.fence.site.objects.url_of(&self.fence.key);
-        self.fence.access().read(&|now| now.head.admitting(self.grant, self.lock, &url)).await
+        let mut access = self.fence.access();
+        let data = access.read(&|now| now.head.admitting(self.grant, self.lock, &url)).await?;
+        let synced = access.patience.bound(access.site.objects.sync(access.key)).await;
+        Ok(synced.map(|()| data).map_err(|error| error.at(&url))?)
     }
 
     /// Replaces the data with the result of `change`, if the token is admitted.

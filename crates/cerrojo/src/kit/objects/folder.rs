@@ -74,6 +74,10 @@ fn create(draft: &Draft, path: &Path) -> Answer<()> {
     finished.map_err(|error| not_durable(&error))
 }
 
+pub(super) fn sync(key: &str) -> Answer<()> {
+    File::open(folder_of(&path_of(key)))?.sync_all().map_err(|error| not_durable(&error))
+}
+
 fn not_durable(error: &io::Error) -> RequestError {
     RequestError::new(Cause::NotDurable, format!("the change was not synced: {error}"))
 }

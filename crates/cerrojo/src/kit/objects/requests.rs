@@ -72,6 +72,11 @@ impl Objects {
         self.cloud.is_some()
     }
 
+    /// Makes the version that was read durable. Its writer may have failed or died before the sync.
+    pub(crate) async fn sync(&self, key: &str) -> Answer<()> {
+        if self.shows_only_durable() { Ok(()) } else { on_a_thread(key, folder::sync).await }
+    }
+
     /// Whether [`Objects::delete`] can name a version. The server may still ignore it.
     pub(crate) fn deletes_by_version(&self) -> bool {
         self.cloud.as_ref().is_none_or(|cloud| cloud.deleter.is_some())
