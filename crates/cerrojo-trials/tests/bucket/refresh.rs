@@ -320,7 +320,14 @@ async fn credentials_that_the_bucket_no_longer_takes_are_replaced(site: Site) ->
             Some(signature) if signature.contains("ISSUED1") => refusal,
             _ => Fault::None,
         });
-        look(&client).await?;
+        // A refresh that fails brings no new credentials, so the call goes on.
+        provider.turn(Mood::Fails(503, "Busy"));
+        let recover = async {
+            eventually("it asks again", || Ok(provider.asked() > 2)).await.unwrap();
+            provider.turn(Mood::Issues(3_600));
+            Ok(())
+        };
+        tokio::try_join!(look(&client), recover)?;
     }
     // A key that has never worked is a wrong setting.
     let wrong =

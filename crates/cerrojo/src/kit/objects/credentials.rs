@@ -132,9 +132,11 @@ impl<S: Source> Shared<S> {
     fn keep(&self, issued: Answer<Issued<S::Credential>>) -> Answer<Arc<S::Credential>> {
         let (mut state, now) = (self.state.lock(), Instant::now());
         state.refresh = None;
-        self.transport.rotation().lock().count_refresh();
         match issued {
-            Ok(issued) => Ok(Arc::clone(&state.kept.insert(Kept::of(issued, now)).credential)),
+            Ok(issued) => {
+                self.transport.rotation().lock().count_refresh();
+                Ok(Arc::clone(&state.kept.insert(Kept::of(issued, now)).credential))
+            }
             Err(error) => {
                 if let Some(kept) = state.kept.as_mut().filter(|kept| now < kept.valid_until) {
                     kept.due_at = now + pause_within(kept.valid_until.since(now));

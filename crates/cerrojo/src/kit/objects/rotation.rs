@@ -10,7 +10,7 @@ const REMEMBERED: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Rotation {
-    /// How many refreshes have ended. It stays 0 for credentials that never change.
+    /// How many refreshes have succeeded. It stays 0 for credentials that never change.
     refreshes: u64,
     /// The bucket has refused the credentials, and the cache does not know it yet.
     is_refresh_wanted: bool,
