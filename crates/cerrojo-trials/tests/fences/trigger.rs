@@ -427,7 +427,11 @@ async fn administered(db: Database) -> Outcome {
     let given_away = format!("{sql} ALTER TABLE cerrojo.fence OWNER TO app; {sql}");
     assert_eq!(code_of(&db.connect("postgres").await?, &given_away).await, OK);
     assert_eq!(db.under(34, ADD).await, OK);
-    Ok(())
+    // Another superuser keeps nothing, so that its role can be dropped.
+    db.server.create_role("visitor", "SUPERUSER")?;
+    let as_visitor = db.server.url("visitor", &db.name).parse()?;
+    TableTurns::new(FenceTable::default(), as_visitor, NoTls).init(&[]).await?;
+    Ok(db.server.superuser_sql("DROP ROLE visitor").map(drop)?)
 }
 
 async fn audited(db: Database) -> Outcome {
