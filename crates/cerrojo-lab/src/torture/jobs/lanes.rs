@@ -12,6 +12,7 @@ use std::{
 };
 
 use cerrojo::{Deadline, Instant};
+use cerrojo_testbed::Cloud;
 use cerrojo_testbed::Fork;
 
 use super::{
@@ -28,7 +29,7 @@ use crate::{
         result::{Failure, Judged},
         schedule::{self, FaultKind, ServerFault},
         server_faults,
-        site::{Part, Site},
+        site::{Part, Site, Store},
         stalls,
     },
 };
@@ -38,6 +39,8 @@ pub(crate) const JOBS_MIN: usize = 100;
 
 /// How many jobs run at a time. They mostly wait.
 const LANES: u64 = 12;
+/// There, two writes that meet in one job count as a stall of all jobs. With more lanes, that covers half of the run.
+const LANES_ON_SEAWEEDFS: u64 = 6;
 
 /// The lanes of the busy locks have the numbers before this one.
 const FIRST_LANE: u64 = 16;
@@ -87,7 +90,9 @@ pub(in crate::torture) fn run(plan: &Plan, is_over: &AtomicBool) -> io::Result<J
         failure: OnceLock::new(),
     };
     let mut auditor = auditor::start(&world)?;
-    stalls::watched(stage.history(), site.servers(), || lanes.run());
+    let is_seaweedfs = matches!(plan.store, Store::Bucket(_, Cloud::SeaweedFs));
+    let count = if is_seaweedfs { LANES_ON_SEAWEEDFS } else { LANES };
+    stalls::watched(stage.history(), site.servers(), || lanes.run(count));
     // This fails if it has crashed.
     lanes.note(auditor.kill(), Failure::Client);
     stage.step("all jobs have ended; judging")?;
@@ -110,9 +115,9 @@ struct Lanes<'a> {
 }
 
 impl Lanes<'_> {
-    fn run(&self) {
+    fn run(&self, count: u64) {
         thread::scope(|scope| {
-            for lane in 1..=LANES {
+            for lane in 1..=count {
                 scope.spawn(move || self.note(self.of_jobs(lane), Failure::Client));
             }
             self.note(self.of_servers(), Failure::Lab);
