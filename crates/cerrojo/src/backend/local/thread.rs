@@ -5,6 +5,7 @@
 
 use std::{
     io,
+    panic::AssertUnwindSafe,
     sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     thread::{Builder, JoinHandle},
     time::Duration,
@@ -21,7 +22,8 @@ pub(super) struct Thread {
     parent: Process,
     /// Closed by the end of the work.
     works: Mutex<Receiver<()>>,
-    handle: Option<JoinHandle<()>>,
+    /// Only the drop uses it, so the store stays unwind safe.
+    handle: AssertUnwindSafe<Option<JoinHandle<()>>>,
     joins_on_drop: bool,
 }
 
@@ -33,7 +35,7 @@ impl Thread {
             work();
         })?;
         let (parent, works) = (Process::this(), Mutex::new(works));
-        Ok(Self { parent, works, handle: Some(handle), joins_on_drop: false })
+        Ok(Self { parent, works, handle: AssertUnwindSafe(Some(handle)), joins_on_drop: false })
     }
 
     /// From now on, a drop waits for the end of the thread. Its work must have been told to end before that.
@@ -56,5 +58,18 @@ impl Drop for Thread {
             // The panic hook has reported a panic already.
             drop(handle.join());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::panic::{RefUnwindSafe, UnwindSafe};
+
+    use crate::backend::local::{Local, LocalLease};
+
+    #[test]
+    fn the_store_and_its_leases_are_unwind_safe() {
+        fn takes<T: UnwindSafe + RefUnwindSafe>() {}
+        takes::<(Local, LocalLease)>();
     }
 }
