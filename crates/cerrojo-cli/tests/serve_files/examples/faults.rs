@@ -422,7 +422,7 @@ pub(crate) fn stops_its_command_before_it_releases_when_it_is_terminated(scene: 
 
 /// The allowance for drift would use up the validity of one request after 100 TTLs.
 pub(crate) fn holds_for_many_ttls(scene: &Scene) {
-    let (server, (ttl_seconds, ttls)) = (server(), rounds((5, 6), (3, 200)));
+    let (server, (ttl_seconds, ttls)) = (server(), rounds((SHORT.ttl_seconds, 4), (3, 200)));
     let ann = scene.start("ann", server.url(), Terms { ttl_seconds, ..DEFAULT });
     ann.holds();
     stays_held(&server, ttl_seconds * ttls);
