@@ -77,8 +77,9 @@ async fn a_success_of_a_gateway_is_no_object(site: Site) -> Outcome {
     let [relayed, direct] = site.object()?;
     direct.behind_head().under(grant(1)).write("41").await?;
     let mut lease = granted(&site.relayed().await?, &request()).await?;
-    // Our server for Google does not name its requests, so there a file looks like an object.
-    let file = (site.server.cloud() != Cloud::Google).then_some((200, "file: back soon"));
+    // These two send no request id of an object store, so there a file looks like an object.
+    let has_ids = !matches!(site.server.cloud(), Cloud::Google | Cloud::Moto);
+    let file = has_ids.then_some((200, "file: back soon"));
     for (status, body) in [(200, ""), (204, ""), (200, "back soon")].into_iter().chain(file) {
         let fault = Fault::Answered(status, body);
         site.relay.plan("GET", &[Fault::None, fault]);
