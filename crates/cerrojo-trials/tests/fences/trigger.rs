@@ -49,6 +49,7 @@ pub(crate) fn theme() -> Theme {
         on(&server, "a_partition_that_moves_to_another_table_stays_fenced", moved),
         on(&server, "a_column_that_is_replaced_through_a_later_parent_refuses", replaced_above),
         on(&server, "what_an_administrator_adds_belongs_to_the_owner_of_the_fences", administered),
+        on(&server, "a_third_role_keeps_a_table_unless_the_owner_lacks_a_right", of_third_role),
         on(&server, "a_trigger_with_savepoints_between_two_rows_is_no_conflict", audited),
         // Proves: fence
         on(&server, "a_migration_under_another_lock_closes_no_row_for_good", migration),
@@ -432,6 +433,24 @@ async fn administered(db: Database) -> Outcome {
     let as_visitor = db.server.url("visitor", &db.name).parse()?;
     TableTurns::new(FenceTable::default(), as_visitor, NoTls).init(&[]).await?;
     Ok(db.server.superuser_sql("DROP ROLE visitor").map(drop)?)
+}
+
+async fn of_third_role(db: Database) -> Outcome {
+    db.server.create_role("third", "")?;
+    let sql = FenceTable::default().trigger_sql(&Trigger::on("t"), &[])?;
+    assert_eq!(db.run(&sql).await, OK);
+    let (administrator, marks) = (db.connect("postgres").await?, "cerrojo.fence_read_mark");
+    for right in ["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"] {
+        let upgrade = format!(
+            "ALTER TABLE {marks} OWNER TO third; GRANT ALL ON {marks} TO app; REVOKE {right} ON {marks} FROM app; {sql}"
+        );
+        assert_eq!(code_of(&administrator, &upgrade).await, OK);
+        let look =
+            format!("SELECT relowner::regrole FROM pg_class WHERE oid = '{marks}'::regclass");
+        let wanted = if right == "TRUNCATE" { "third" } else { "app" };
+        assert_eq!(db.text(&look).await, wanted, "without {right}");
+    }
+    Ok(())
 }
 
 async fn audited(db: Database) -> Outcome {

@@ -91,6 +91,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         released::a_store_of_the_first_release_is_brought_up_to_date_while_a_dump_is_made,
         released::an_administrator_brings_the_store_of_another_role_up_to_date,
         released::an_init_gives_nothing_to_a_role_that_has_got_only_a_table,
+        released::an_init_takes_a_table_of_a_third_role_only_if_the_owner_lacks_a_right,
         released::an_init_of_the_first_release_over_a_newer_one_interrupts_nobody,
         shares::older_tables_refuse_shares_until_init_has_run,
         shares::a_store_that_is_open_to_all_stays_so_over_an_upgrade,

@@ -154,3 +154,27 @@ pub(crate) async fn an_init_gives_nothing_to_a_role_that_has_got_only_a_table(
     site.grant_to(&role)?;
     all_works(&site).await.map(drop)
 }
+
+pub(crate) async fn an_init_takes_a_table_of_a_third_role_only_if_the_owner_lacks_a_right(
+    site: Site,
+) -> Outcome {
+    let (owner, table) = (site.new_role()?, format!("own_{}", site.table));
+    let site = Site { table, ..site };
+    let (third, shares) = (site.new_role()?, format!("cerrojo.{}_share", site.table));
+    let sql = Postgres::builder(&site.url()).init_sql()?;
+    let init_after =
+        |step: String| site.server.superuser_sql(&format!("BEGIN; {IN_TURN}; {step}; {sql}"));
+    init_after(format!(
+        "GRANT USAGE, CREATE ON SCHEMA cerrojo TO {owner}; SET LOCAL ROLE {owner}"
+    ))?;
+    for right in ["SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE"] {
+        init_after(format!(
+            "ALTER TABLE {shares} OWNER TO {third}; GRANT ALL ON {shares} TO {owner}; REVOKE {right} ON {shares} FROM {owner}"
+        ))?;
+        let look =
+            format!("SELECT relowner::regrole FROM pg_class WHERE oid = '{shares}'::regclass");
+        let wanted = if right == "TRUNCATE" { &third } else { &owner };
+        assert_eq!(site.session().await?.ask(&look).await?, *wanted, "without {right}");
+    }
+    Ok(())
+}

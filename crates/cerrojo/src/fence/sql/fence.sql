@@ -254,7 +254,8 @@ DECLARE
     fence_owner regrole := (SELECT p.proowner FROM pg_proc p WHERE p.oid = '"cerrojo"."fence_admit"'::regproc);
     one regproc;
 BEGIN
-    IF (SELECT c.relowner <> fence_owner AND (pg_get_userbyid(c.relowner) = current_user OR NOT has_table_privilege(fence_owner, c.oid, 'INSERT'))
+    IF (SELECT c.relowner <> fence_owner AND (pg_get_userbyid(c.relowner) = current_user OR EXISTS (
+            SELECT FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) needed WHERE NOT has_table_privilege(fence_owner, c.oid, needed)))
         FROM pg_class c WHERE c.oid = further_table) THEN
         EXECUTE format('ALTER TABLE %s OWNER TO %s', further_table, fence_owner);
     END IF;

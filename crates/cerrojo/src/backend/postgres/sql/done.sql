@@ -28,7 +28,8 @@ BEGIN
     FOR added IN
         SELECT 'TABLE ' || c.oid::regclass FROM pg_catalog.pg_class c
         WHERE c.oid IN ('"cerrojo"."lock_share"'::regclass, '"cerrojo"."lock_life"'::regclass, '"cerrojo"."lock_turn"'::regclass)
-            AND c.relowner <> store_owner AND (pg_get_userbyid(c.relowner) = current_user OR NOT has_table_privilege(store_owner, c.oid, 'INSERT'))
+            AND c.relowner <> store_owner AND (pg_get_userbyid(c.relowner) = current_user OR EXISTS (
+                SELECT FROM unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) needed WHERE NOT has_table_privilege(store_owner, c.oid, needed)))
         UNION ALL
         SELECT 'FUNCTION ' || unnest(string_to_array(internal || ',' || for_clients, ','))
     LOOP
