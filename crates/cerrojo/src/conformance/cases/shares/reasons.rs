@@ -152,7 +152,8 @@ pub(crate) async fn a_guard_learns_of_a_downgrade_by_its_owner_id<H: Harness>(
         by.downgrade(&name, guard.owner()).await?;
         check!(!is_same_locker || guard.share() == Shared, "the locker has not told its own guard");
         let reader = soon("a reader of the same locker", reader).await???;
-        check!(guard.share() == Shared, "the guard has `{}`", guard.share());
+        let (share, state) = (guard.share(), guard.state());
+        check!(share == Shared, "the guard has `{share}`, and is {state:?}");
         reader.release().await?;
         guard.release().await?;
     }
