@@ -31,6 +31,8 @@ fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
     match role {
         detaching::ROLE => detaching::play(url),
         forks::ROLE => forks::play(url),
+        forks::CALLING_ROLE => forks::play_calling(url),
+        forks::LOOKING_ROLE => forks::play_looking(url),
         given_up::ROLE => given_up::play(url, more),
         _ => panic!("no role {role} {more:?}"),
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use hyper::Uri;
+use hyper::{Uri, rt::Executor};
 use hyper_util::{
     client::legacy::connect::{Connected, Connection, HttpConnector, proxy::Tunnel},
     rt::TokioIo,
@@ -17,6 +17,18 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
+
+use crate::runtime::process::spawn_confined;
+
+/// Runs the connections of hyper's client on Tokio, but not in a forked child.
+#[derive(Clone, Copy)]
+pub(crate) struct ConfinedExecutor;
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for ConfinedExecutor {
+    fn execute(&self, task: F) {
+        spawn_confined(task);
+    }
+}
 
 #[derive(Clone)]
 pub(crate) struct Dial {

@@ -52,7 +52,7 @@ impl Tool for Library<'_> {
             (Some(program), _) => program,
         };
         if order.act == Act::Fork {
-            // The copy runs the driver's tasks too, and can read an answer that its parent waits for.
+            // The copy runs the same runtime, and can take the event of an answer that its parent waits for.
             let open =
                 self.world.stage.fault("a copy shares its connections", &[&self.setup.client]);
             open.lasting(COPY_LIFE * 2).end()?;

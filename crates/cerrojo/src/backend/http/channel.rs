@@ -8,10 +8,7 @@ use hyper::{
     body::Bytes,
     header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
 };
-use hyper_util::{
-    client::legacy::Client,
-    rt::{TokioExecutor, TokioTimer},
-};
+use hyper_util::{client::legacy::Client, rt::TokioTimer};
 use rustls::crypto::ring;
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
@@ -20,7 +17,12 @@ use super::{
     config::{Bearer, Config},
     error::HttpError,
 };
-use crate::kit::{certificates, connector::connector, dial::Dial, url::Tls};
+use crate::kit::{
+    certificates,
+    connector::connector,
+    dial::{ConfinedExecutor, Dial},
+    url::Tls,
+};
 
 /// A page of 1,000 locks fits, with the longest texts and with 10,000 holders of the last one.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -76,7 +78,7 @@ impl Channel {
         version: Version,
     ) -> Result<Self, HttpError> {
         let tls = config.tls.as_ref().map(|tls| tls_connector(tls, version)).transpose()?;
-        let client = Client::builder(TokioExecutor::new())
+        let client = Client::builder(ConfinedExecutor)
             .timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)

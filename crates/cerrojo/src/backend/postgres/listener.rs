@@ -22,7 +22,7 @@ use crate::{
     OwnerId,
     clock::{self, Instant},
     kit::{mutex::Mutex, on_drop::OnDrop, waiters::Waiters},
-    runtime::rng,
+    runtime::{process::spawn_confined, rng},
 };
 
 /// How often the connection is checked.
@@ -86,7 +86,7 @@ impl Listener {
                 shared.set_channel(String::new());
                 shared.is_running.store(false, Ordering::Release);
             });
-            tokio::spawn(listen(Arc::clone(&self.shared), running));
+            spawn_confined(listen(Arc::clone(&self.shared), running));
         }
         self.shared.channel.lock().clone()
     }

@@ -38,7 +38,7 @@ use crate::{
     StoreId,
     clock::{self, Instant},
     kit::{on_drop::OnDrop, reconnect::RECONNECT},
-    runtime::backoff::Backoff,
+    runtime::{backoff::Backoff, process::spawn_confined},
 };
 
 /// While one has a batch under way, the other collects the next.
@@ -226,7 +226,7 @@ impl Workers {
             if !is_running.swap(true, Ordering::AcqRel) {
                 let is_running = Arc::clone(is_running);
                 let running = OnDrop::new(move || is_running.store(false, Ordering::Release));
-                tokio::spawn(Worker::new(&self.shared, number).work(running));
+                spawn_confined(Worker::new(&self.shared, number).work(running));
             }
         }
     }

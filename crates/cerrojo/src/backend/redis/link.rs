@@ -26,6 +26,7 @@ use crate::{
         on_drop::OnDrop,
         reconnect::{FailedAttempt, RECONNECT},
     },
+    runtime::process::spawn_confined,
 };
 
 /// A server that has not answered so many calls in a row is given another connection: the old one may be half open.
@@ -353,7 +354,7 @@ impl Link {
             ended.write().is_dialing = false;
             ended.dialed.send_modify(|dialed| *dialed += 1);
         });
-        tokio::spawn(async move {
+        spawn_confined(async move {
             let _dialing = dialing;
             let made =
                 clock::within(link.limit, link.handshake.connect(&link.dial, &link.deadlines))

@@ -23,6 +23,7 @@ use super::{
 use crate::{
     clock,
     kit::{certificates, cryptography, url::Tls},
+    runtime::process::spawn_confined,
 };
 
 /// How long to wait for the error message of a server that closes connections.
@@ -89,7 +90,7 @@ impl Connector {
         let stream = self.stream(to).await.map_err(|error| RedisError::Dial(error.into()))?;
         match MultiplexedConnection::new_with_config(settings, stream, config).await {
             Ok((connection, driver)) => {
-                let driver = Arc::new(AbortOnDropHandle::new(tokio::spawn(driver)));
+                let driver = Arc::new(AbortOnDropHandle::new(spawn_confined(driver)));
                 Ok(Server { connection, _driver: driver })
             }
             Err(error) if was_closed_by_peer(&error) => {

@@ -22,6 +22,7 @@ use crate::{
         },
     },
     kit::mutex::Mutex,
+    runtime::process::spawn_confined,
 };
 
 const TURNS: &str = include_str!("../sql/turns.sql");
@@ -52,7 +53,7 @@ struct Pool {
 /// Closed when dropped, also in the middle of a call.
 struct Connection {
     client: Client,
-    _driver: AbortOnDropHandle<DriverResult<()>>,
+    _driver: AbortOnDropHandle<()>,
 }
 
 impl TableTurns {
@@ -66,7 +67,8 @@ impl TableTurns {
             let (config, tls) = (config.clone(), tls.clone());
             async move {
                 let (client, driver) = config.connect(tls).await?;
-                Ok(Connection { client, _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
+                let driver = spawn_confined(driver.map(drop));
+                Ok(Connection { client, _driver: AbortOnDropHandle::new(driver) })
             }
             .boxed()
         };

@@ -23,7 +23,7 @@ use hyper_util::{
         legacy::{Client, connect::proxy::Tunnel},
         proxy::matcher::Matcher,
     },
-    rt::{TokioExecutor, TokioTimer},
+    rt::TokioTimer,
 };
 use object_store::{
     ClientOptions,
@@ -44,7 +44,7 @@ use super::{
 use crate::kit::{
     certificates::{self, Unreadable},
     connector::connector,
-    dial::Dial,
+    dial::{ConfinedExecutor, Dial},
     mutex::Mutex,
     url::{Parsed, Tls},
 };
@@ -158,7 +158,7 @@ impl Transport {
     pub(super) async fn fetch(&self, request: HttpRequest) -> Answer<Bytes> {
         let server = server_of(request.uri());
         let fetch = async {
-            let client = Client::builder(TokioExecutor::new());
+            let client = Client::builder(ConfinedExecutor);
             let answer = client.build(self.dial(request.uri(), &server)?).request(request).await;
             let (head, body) = answer.map_err(|error| unanswered(&error, &server))?.into_parts();
             if !head.status.is_success() {
@@ -187,7 +187,7 @@ impl Transport {
         if let Some((_, pool)) = route.pools.iter().find(|(known, _)| *known == runtime) {
             return Ok(pool.clone());
         }
-        let pool = Client::builder(TokioExecutor::new())
+        let pool = Client::builder(ConfinedExecutor)
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)

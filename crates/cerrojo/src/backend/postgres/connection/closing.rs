@@ -12,6 +12,7 @@ use super::Connection;
 use crate::{
     backend::postgres::error::PgError,
     clock::{self, Instant},
+    runtime::process::spawn_confined,
 };
 
 /// The least age of a request that is cancelled. Cancelling a wait for a standby commits locally, and notifies the next
@@ -36,7 +37,7 @@ impl Closing {
         if let Some(earlier) = self.0.take() {
             drop(earlier.await);
         }
-        self.0 = Some(tokio::spawn(async move {
+        self.0 = Some(spawn_confined(async move {
             close(connection, asked).await;
             drop(in_flight);
         }));
