@@ -6,7 +6,7 @@ use std::{any::Any, io};
 use cerrojo::{
     AnyLocker, ErrorKind, Ttl,
     backend::http::Http,
-    spi::{Acquired, Backend, Request},
+    spi::{Acquired, Backend, Inspect, Request},
 };
 use cerrojo_testbed::{Direction, EtcdServer, Nginx, Proxy, RedisServer, ZooKeeperServer, need};
 use cerrojo_trials::{
@@ -59,6 +59,7 @@ pub(crate) fn theme() -> Theme {
     let others = cerrojo_trials::named! { |name, proof| trial(name, proof).with_ignored_flag(lacks(REDIS));
         self::a_request_that_the_store_has_left_unanswered_is_repeated_at_once,
         self::a_waiter_outlasts_the_call_limit_while_its_server_answers,
+        self::a_grant_that_outlasts_a_request_is_heard_after_a_slow_answer,
     };
     Theme::waiting("slow_store", grants.into_iter().chain(others))
 }
@@ -120,6 +121,21 @@ async fn a_waiter_outlasts_the_call_limit_while_its_server_answers() -> Outcome 
     let http = connected(|| Http::connect_approximate(&url)).await?;
     site.to_store.delay(Direction::ToClient, millis(1_800))?;
     let request = Request::new("job".parse()?, Ttl::default()).with_wait(LONG);
+    assert!(matches!(http.acquire(&request).await?, Acquired::Granted(_)));
+    Ok(())
+}
+
+/// To make or find the grant, each server needs longer than a request stays open. So a copy must come back to it in time.
+async fn a_grant_that_outlasts_a_request_is_heard_after_a_slow_answer() -> Outcome {
+    let site = Site::start(REDIS, 4)?;
+    let (url, name) = (format!("{}?call_limit_ms=30000", site.nginx.url()), "job".parse()?);
+    let http = connected(|| Http::connect_approximate(&url)).await?;
+    // The first look loads its script, and the second is the slow answer.
+    for round_trip_ms in [0, 1_800] {
+        site.to_store.delay(Direction::ToClient, millis(round_trip_ms))?;
+        assert!(http.holder(&name).await?.is_none());
+    }
+    let request = Request::new(name, Ttl::default()).with_wait(LONG);
     assert!(matches!(http.acquire(&request).await?, Acquired::Granted(_)));
     Ok(())
 }

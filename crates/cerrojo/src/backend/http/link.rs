@@ -27,6 +27,9 @@ use crate::{
 
 /// No request is late before this.
 const PATIENCE_MIN: Duration = Duration::from_millis(100);
+/// The longest gap between copies once a server has no answer from its store. Only an open request hears that answer, so a copy
+/// must soon come back to the same server.
+const PUT_OFF_GAP_MAX: Duration = Duration::from_millis(250);
 /// How many calls send copies at a time. A server that answers none of them is more likely overloaded than frozen, and copies of all
 /// calls would keep it so.
 const COPYING_MAX: usize = 32;
@@ -291,7 +294,10 @@ impl<'a> Asking<'a> {
             return NEVER;
         }
         let (since, gap) = self.gap;
-        since + gap.max(self.link.servers.usual_delay())
+        match self.is_put_off {
+            true => since + gap.min(PUT_OFF_GAP_MAX),
+            false => since + gap.max(self.link.servers.usual_delay()),
+        }
     }
 
     /// An error: the time limit has passed.
@@ -315,6 +321,7 @@ impl<'a> Asking<'a> {
             return Ok(false);
         }
         let longest = (self.plan.limit.unwrap_or_default() / 16).max(PATIENCE_MIN);
+        let longest = if self.is_put_off { longest.min(PUT_OFF_GAP_MAX) } else { longest };
         self.gap = (now, rng::jitter(longest));
         self.copying = self.copying.take().or_else(|| self.link.copying.try_acquire().ok());
         if self.copying.is_some() {
