@@ -204,7 +204,19 @@ pub(super) async fn a_grant_whose_news_come_late_gets_a_full_validity<H: Harness
     Ok(())
 }
 
-/// Gives a request that was just sent the time to reach the store: as long as several others take, on the same way.
+/// Returns when the store has this many waiters, the last of which has just asked.
+async fn until_they_wait<H: Harness, B: Backend>(
+    site: &Site<H>,
+    locker: &Locker<B>,
+    count: usize,
+) -> Result<(), Failure> {
+    match site.can().has(Capability::ListsWaiters) {
+        true => listed(locker, |waiters| waiters.len() == count).await.map(drop),
+        false => until_it_has_arrived(locker).await,
+    }
+}
+
+/// For a place that cannot be seen: gives a request as much time as several others take, on the same way.
 async fn until_it_has_arrived<B: Backend>(locker: &Locker<B>) -> Result<(), Failure> {
     clock::sleep(Duration::from_millis(250)).await;
     for _ in 0..5 {
@@ -235,7 +247,10 @@ async fn order_of_entry<H: Harness>(
             Ok::<_, Failure>(())
         });
         eventually("the waiter asks", || faults.count(Call::Acquire) == 1).await?;
-        until_it_has_arrived(&locker).await?;
+        match one_process {
+            true => until_it_has_arrived(&locker).await?,
+            false => until_they_wait(site, &holder, number + 1).await?,
+        }
     }
     guard.release().await?;
     while let Some(task) = soon("a waiter", tasks.join_next()).await? {
@@ -271,7 +286,7 @@ pub(super) async fn a_newcomer_does_not_overtake_who_waits<H: Harness>(site: Sit
         let locker = waiting.clone();
         let waiter = tokio::spawn(async move { enter(&locker, &job()?, ttl).await });
         eventually("the waiter asks", || faults.count(Call::Acquire) == round).await?;
-        until_it_has_arrived(&waiting).await?;
+        until_they_wait(&site, &holder, 1).await?;
         guard.release().await?;
         let answer = newcomer.try_acquire(job()?).ttl(ttl).await;
         check!(kind_of(&answer) == Some(ErrorKind::Contended), "overtook: {answer:?}");
