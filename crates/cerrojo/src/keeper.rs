@@ -9,6 +9,7 @@
 //! Read `acquisition`, `hold`, `renewal` and `release`, in this order.
 
 mod acquisition;
+pub(crate) mod awaited;
 mod calls;
 mod cleanup;
 pub(crate) mod delegation;
@@ -30,7 +31,7 @@ pub mod watched;
 pub(crate) use self::{
     acquisition::{Acquisition, Start},
     calls::{did_nothing, limited, lost_error},
-    hold::{Granted, Hold},
+    hold::Hold,
     shared::{Settings, Shared},
 };
 

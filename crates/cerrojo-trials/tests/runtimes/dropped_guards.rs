@@ -1,4 +1,4 @@
-//! A dropped guard is released in the background, while its task goes on.
+//! A dropped guard or acquisition ends in the background, while its task goes on.
 
 use std::time::Duration;
 
@@ -10,9 +10,14 @@ use libtest_mimic::Trial;
 use crate::site::{connect, on};
 
 pub(crate) fn trials() -> Vec<Trial> {
+    let stores = &["local", "postgres", "redis"];
     // Proves: clean-up
     let name = "a_request_that_does_not_wait_is_not_refused_by_a_guard_that_was_dropped";
-    on(name, &["local", "postgres", "redis"], asks_again)
+    let mut trials = on(name, stores, asks_again);
+    // Proves: clean-up
+    let name = "a_short_wait_is_not_refused_by_an_acquisition_that_was_dropped";
+    trials.extend(on(name, stores, gives_up_and_asks_again));
+    trials
 }
 
 fn asks_again(url: &str) -> Outcome {
@@ -26,6 +31,22 @@ fn asks_again(url: &str) -> Outcome {
                 _ => drop(guard),
             }
             let wait = if round % 5 == 0 { Duration::ZERO.into() } else { Wait::No };
+            locks.acquire("job").wait(wait).await?.release().await?;
+        }
+        Ok(())
+    })
+}
+
+fn gives_up_and_asks_again(url: &str) -> Outcome {
+    runtime().block_on(async {
+        let locks = connect(url).await?;
+        for round in 0..60 {
+            drop(locks.acquire("job").into_future().now_or_never());
+            let wait = match round % 3 {
+                0 => Wait::No,
+                1 => Duration::ZERO.into(),
+                _ => Duration::from_micros(round * 10).into(),
+            };
             locks.acquire("job").wait(wait).await?.release().await?;
         }
         Ok(())

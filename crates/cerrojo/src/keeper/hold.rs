@@ -17,6 +17,7 @@ use super::{
     cleanup::Cleanup,
     inline_task::InlineTask,
     own_holds::OwnHold,
+    own_releases::Of,
     queue::Turn,
     record::{EndRequest, Kept, LeaseRecord, Message, Others, Slot},
     release,
@@ -259,7 +260,7 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
     }
 
     fn end(self: Arc<Self>) -> Ending {
-        let listed = self.shared.own_releases.begin(self.name());
+        let listed = self.shared.own_releases.begin(self.name(), Of::Lease);
         // Another runtime may have no timers, or may end before the release does.
         let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
         let timer = here.is_none().then(|| Arc::clone(&self.shared.timer));
@@ -281,7 +282,7 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
     }
 
     fn on_guard_drop(self: Arc<Self>) {
-        let listed = self.shared.own_releases.begin(self.name());
+        let listed = self.shared.own_releases.begin(self.name(), Of::Lease);
         self.send_to_keeper(EndRequest::new(listed, None));
     }
 

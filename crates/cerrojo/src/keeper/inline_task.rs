@@ -50,6 +50,15 @@ impl<T: Send + 'static> InlineTask<T> {
         Self { new, started: None, due: None, runtime, schedule }
     }
 
+    /// As dropping it, but `kept` lives until the work has ended and its output is dropped.
+    pub(super) fn abandon(self, kept: impl Send + 'static) {
+        drop(self.runtime.clone().spawn(async move {
+            drop(self.await);
+            drop(kept);
+        }));
+        let_others_take_it();
+    }
+
     fn take_new(&mut self) -> Option<Work<T>> {
         self.new.get_mut().unwrap_or_else(PoisonError::into_inner).take()
     }

@@ -20,9 +20,9 @@ use crate::{
     Activity, Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LockName, Options, OwnerId,
     OwnerOrigin, Renewed, Result, Share, Ttl, WaiterInfo,
     clock::{self, Deadline},
-    keeper::{Acquisition, Granted, Shared, Start, delegation, limited, queue::Turn},
+    keeper::{Acquisition, Shared, Start, awaited::Awaited, delegation, limited, queue::Turn},
     runtime::flag::Flag,
-    spi::{Backend, Break, CancelHandle, Request, TokenOf},
+    spi::{Backend, Break, Request, TokenOf},
 };
 
 /// Acquires locks from one store. Cheap to clone; clones share everything.
@@ -463,33 +463,31 @@ impl<B: Backend> Locker<B> {
     }
 
     /// Asks the store in the caller's task. Dropping the future cancels the request, and another task cleans up.
-    fn ask(
-        &self,
-        name: &LockName,
+    fn ask<'a>(
+        &'a self,
+        name: &'a LockName,
         start: Start,
         request: Request,
         turn: Option<Turn>,
     ) -> Result<impl Future<Output = Result<Guard<TokenOf<B>>>>> {
         let runtime = tokio::runtime::Handle::try_current().map_err(no_runtime)?;
-        let cancel = CancelOnDrop(Some(request.cancel_handle()));
+        let cancel = request.cancel_handle();
         let shared = Arc::clone(&self.inner.shared);
-        let acquisition = Acquisition { start, shared, request, turn }.begin(runtime);
-        Ok(self.answer(name, acquisition, cancel))
+        let work = Acquisition { start, shared, request, turn }.begin(runtime);
+        Ok(self.answer(name, Awaited::new(work, cancel, name, &self.inner.shared.own_releases)))
     }
 
     /// Apart from [`Locker::ask`], so that the future does not store the request.
     async fn answer(
         &self,
         name: &LockName,
-        acquisition: impl Future<Output = Option<Result<Granted<B>>>> + Unpin,
-        mut cancel: CancelOnDrop,
+        acquisition: Awaited<'_, B>,
     ) -> Result<Guard<TokenOf<B>>> {
         // Not `select!`, which may yield first: the acquisition begins on the runtime for which it was made.
         let Either::Left((answer, _)) = select(acquisition, pin!(self.inner.closed.wait())).await
         else {
             return Err(closed());
         };
-        cancel.0 = None;
         let Some(granted) = answer else {
             let message = format!("the runtime ended while `{name}` was being acquired");
             return Err(Error::new(ErrorKind::Indeterminate, message));
@@ -514,17 +512,6 @@ struct PendingAcquisition<'a>(&'a AtomicUsize);
 impl Drop for PendingAcquisition<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// Cancels the request when the caller goes away before the answer.
-struct CancelOnDrop(Option<CancelHandle>);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        if let Some(request) = self.0.take() {
-            request.cancel();
-        }
     }
 }
 

@@ -1,10 +1,12 @@
-//! A waiter behind other tasks of its locker, whose future is kept but not polled any more.
+//! A deadline that passes behind other tasks of the same locker.
 
 use futures_util::FutureExt;
 use tokio::runtime::Builder;
 
-use super::script::{millis, name, secs};
-use crate::{ErrorKind, Locker, backend::memory::Memory, clock};
+use super::script::{
+    Call, Fails, Hangs, Script, Scripted, TIMER, Works, WorksAfter, millis, name, secs,
+};
+use crate::{ErrorKind, Locker, backend::memory::Memory, clock, spi::CALL_LIMIT};
 
 // Proves: progress
 #[tokio::test(start_paused = true)]
@@ -36,4 +38,32 @@ fn a_waiter_on_an_idle_runtime_gets_no_turn_after_its_deadline() {
         guard.release().await.unwrap();
         locks.acquire(name()).wait(secs(5)).await.unwrap().release().await.unwrap();
     });
+}
+
+// Proves: progress
+#[tokio::test(start_paused = true)]
+async fn a_free_lock_is_granted_although_a_dropped_acquisition_outlasts_the_deadline() {
+    for wait in [millis(0), millis(10)] {
+        let script = Script::new();
+        script.plan(Call::Acquire, [Fails(ErrorKind::Indeterminate), Works]);
+        script.plan(Call::GiveBack, [WorksAfter(millis(100))]);
+        let locks = Locker::new(Scripted(script.clone()));
+        assert!(locks.acquire(name()).into_future().now_or_never().is_none());
+        locks.acquire(name()).wait(wait).await.unwrap().release().await.unwrap();
+        let given_back = script.times_of(Call::GiveBack)[0] + millis(100);
+        assert!(script.times_of(Call::Acquire)[1] >= given_back);
+    }
+}
+
+// Proves: time-limits
+#[tokio::test(start_paused = true)]
+async fn a_late_grant_and_its_hung_release_delay_a_wait_by_one_time_limit() {
+    for wait in [millis(0), millis(10)] {
+        let script = Script::handing_over();
+        script.plan(Call::Renew, [WorksAfter(secs(2)), Works]).plan(Call::Release, [Hangs]);
+        let (locks, start) = (Locker::new(Scripted(script.clone())), clock::Instant::now());
+        assert!(locks.acquire(name()).into_future().now_or_never().is_none());
+        drop(locks.acquire(name()).wait(wait).await.unwrap());
+        assert!(script.times_of(Call::Acquire)[1] <= start + wait + CALL_LIMIT + TIMER);
+    }
 }

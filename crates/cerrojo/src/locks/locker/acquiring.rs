@@ -130,7 +130,7 @@ impl<B: Backend> Locker<B> {
     ) -> Result<Guard<TokenOf<B>>> {
         let _pending = self.count_pending()?;
         if wait.is_over() {
-            self.inner.shared.own_releases.wait_for(name).await;
+            self.inner.shared.own_releases.wait_for(name, None).await;
         }
         loop {
             let turn = self.turn((name, share), wait, ended).await?;
@@ -195,17 +195,35 @@ impl<B: Backend> Locker<B> {
         ended: Option<&Flag>,
     ) -> Result<Option<Turn>> {
         let shared = &self.inner.shared;
-        let turn = shared.queue.turn_within((name, share), wait, &shared.schedule);
+        let turn = async {
+            match shared.queue.turn_within((name, share), wait, &shared.schedule).await {
+                None => Box::pin(self.last_chance((name, share), wait)).await,
+                turn => Ok(turn),
+            }
+        };
         tokio::select! {
             biased;
             () = self.inner.closed.wait() => Err(closed()),
             Some(()) = OptionFuture::from(ended.map(Flag::wait)) => Err(no_longer_wanted(name)),
-            turn = turn => match turn {
-                Some(turn) => Ok(Some(turn)),
-                // That hold's release is in doubt, so only the store can tell whether the lock is taken.
-                None if shared.queue.holder(name).is_some_and(|hold| hold.valid_until().is_none()) => Ok(None),
-                None => Err(Box::pin(self.refused_in_queue(name, share)).await),
-            },
+            turn = turn => turn,
+        }
+    }
+
+    /// The deadline has passed without a turn. Those who have it may be giving the lock up.
+    async fn last_chance(
+        &self,
+        (name, share): (&LockName, Share),
+        wait: Wait,
+    ) -> Result<Option<Turn>> {
+        let shared = &self.inner.shared;
+        if let Wait::Until(deadline) = wait {
+            shared.own_releases.wait_for(name, Some(deadline.instant())).await;
+        }
+        // If a hold's release is in doubt, only the store can tell whether the lock is taken.
+        let is_in_doubt = shared.queue.holder(name).is_some_and(|it| it.valid_until().is_none());
+        match shared.queue.free_turn(name, share) {
+            None if !is_in_doubt => Err(self.refused_in_queue(name, share).await),
+            turn => Ok(turn),
         }
     }
 
