@@ -212,6 +212,20 @@ fn an_approximate_store_may_show_an_earlier_end_while_a_node_is_down() {
 }
 
 #[test]
+fn an_approximate_store_may_show_an_earlier_end_after_a_release_in_doubt() {
+    let shortens = |held: Script, servers, at_ms, outcome| {
+        let script = held.call("a", Op::Release, [at_ms, 1400], outcome);
+        story_on(servers, script).seen("a", [500, 2000]).broken().contains(&ShortenedLease)
+    };
+    let (held, several) = (|| held_for(90_000), &[SERVER, "second"][..]);
+    assert!(!shortens(held(), several, 400, Outcome::Unknown));
+    assert!(shortens(held(), several, 600, Outcome::Unknown));
+    assert!(shortens(held(), several, 400, Outcome::Refused));
+    assert!(shortens(held(), &[SERVER], 400, Outcome::Unknown));
+    assert!(shortens(held().token(1), several, 400, Outcome::Unknown));
+}
+
+#[test]
 fn the_store_must_not_show_a_lease_that_has_ended() {
     let seen_at = |script, ms| story(script).seen("a", [ms, ms + 1000]);
     assert_eq!(seen_at(held(), 1000).broken(), []);

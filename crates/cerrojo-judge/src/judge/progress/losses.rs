@@ -142,16 +142,19 @@ impl<'a> Losses<'a> {
     ) -> Option<(Nanos, &'a Call)> {
         let (_, calls) = by_start(&self.by_owner, &seen.owner)?;
         // An owner that has released may acquire again.
-        let releases = |it: &&Call| {
-            it.ask.op == Op::Release && it.ask.at_ns <= seen.at_ns && it.success().is_some()
+        let is_release = |it: &Call, outcome| {
+            it.ask.op == Op::Release && it.ask.at_ns <= seen.at_ns && it.outcome() == outcome
         };
-        let (end_ns, call) = longest_promise(calls.rsplit(releases).next()?, seen.at_ns)?;
+        let calls = calls.rsplit(|it| is_release(it, Outcome::Ok)).next()?;
+        let (end_ns, call) = longest_promise(calls, seen.at_ns)?;
         let is_excused = troubles.losses.meeting((call.ask.at_ns, seen.until_ns)).next().is_some();
-        // Redlock shows the end of a majority of the nodes that answer. The one that is down may have the longer lease.
+        // Redlock shows the end of a majority of the nodes that answer. The one that is down may have the longer lease, or a
+        // release may have reached only that one.
         let look = (seen.at_ns, seen.at_ns.saturating_add(nanos(troubles.bounds.call_limit_ms)));
         let is_partial = call.success()?.token.is_none()
             && troubles.has_several_servers
-            && troubles.may_crash(look);
+            && (troubles.may_crash(look)
+                || calls.iter().any(|it| is_release(it, Outcome::Unknown)));
         (end_ns > seen.until_ns && !is_excused && !is_partial).then_some((end_ns, call))
     }
 
