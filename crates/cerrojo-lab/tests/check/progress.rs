@@ -226,6 +226,19 @@ fn an_approximate_store_may_show_an_earlier_end_after_a_release_in_doubt() {
 }
 
 #[test]
+fn a_release_in_doubt_does_not_excuse_a_later_promise() {
+    for op in [Op::Renew, Op::Acquire] {
+        let broken = |until_ms| {
+            let released = held_for(90_000).call("a", Op::Release, [400, 1400], Outcome::Unknown);
+            let script = released.ok("a", op, [1500, 1510]).asked(|ask| ask.ttl_ms = Some(60_000));
+            story_on(&[SERVER, "second"], script).seen("a", [2000, until_ms]).broken()
+        };
+        assert_eq!(broken(4000), [ShortenedLease], "{op:?}");
+        assert_eq!(broken(61_500), [], "{op:?}");
+    }
+}
+
+#[test]
 fn the_store_must_not_show_a_lease_that_has_ended() {
     let seen_at = |script, ms| story(script).seen("a", [ms, ms + 1000]);
     assert_eq!(seen_at(held(), 1000).broken(), []);

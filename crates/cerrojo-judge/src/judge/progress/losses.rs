@@ -141,20 +141,24 @@ impl<'a> Losses<'a> {
         troubles: &Troubles<'_>,
     ) -> Option<(Nanos, &'a Call)> {
         let (_, calls) = by_start(&self.by_owner, &seen.owner)?;
-        // An owner that has released may acquire again.
         let is_release = |it: &Call, outcome| {
             it.ask.op == Op::Release && it.ask.at_ns <= seen.at_ns && it.outcome() == outcome
         };
-        let calls = calls.rsplit(|it| is_release(it, Outcome::Ok)).next()?;
+        // An owner that has released may acquire again.
+        let mut calls = calls.rsplit(|it| is_release(it, Outcome::Ok)).next()?;
+        // Redlock shows the end of a majority of the nodes that answer, and only some nodes may have the longer lease.
+        let is_by_majority = troubles.has_several_servers
+            && calls.iter().filter_map(|it| it.success()).all(|answer| answer.token.is_none());
+        // A release in doubt may have reached one of them. What is promised after its end still counts.
+        let in_doubt = calls.iter().filter(|it| is_by_majority && is_release(it, Outcome::Unknown));
+        if let Some(ended_ns) = in_doubt.map(|it| self.lock.deaths.window(it).1).max() {
+            calls = calls.get(calls.partition_point(|it| it.ask.at_ns <= ended_ns)..)?;
+        }
         let (end_ns, call) = longest_promise(calls, seen.at_ns)?;
         let is_excused = troubles.losses.meeting((call.ask.at_ns, seen.until_ns)).next().is_some();
-        // Redlock shows the end of a majority of the nodes that answer. The one that is down may have the longer lease, or a
-        // release may have reached only that one.
+        // Or one of them is down.
         let look = (seen.at_ns, seen.at_ns.saturating_add(nanos(troubles.bounds.call_limit_ms)));
-        let is_partial = call.success()?.token.is_none()
-            && troubles.has_several_servers
-            && (troubles.may_crash(look)
-                || calls.iter().any(|it| is_release(it, Outcome::Unknown)));
+        let is_partial = is_by_majority && troubles.may_crash(look);
         (end_ns > seen.until_ns && !is_excused && !is_partial).then_some((end_ns, call))
     }
 

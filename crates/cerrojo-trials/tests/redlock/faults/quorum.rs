@@ -1,14 +1,15 @@
 //! What a majority is, and what is said when there is none.
 
-use cerrojo::{ErrorKind, backend::redlock::Status};
+use cerrojo::{ErrorKind, Locker, backend::redlock::Status};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
-    LONG, Outcome, check_error, faults::outage::tries_after_a_rest, goes_on, kind, millis, trial,
-    ttl, works,
+    LONG, Outcome, check_error, eventually,
+    faults::{FaultSite, outage::tries_after_a_rest},
+    goes_on, kind, millis, trial, ttl, works,
 };
 use libtest_mimic::Trial;
 
-use super::site::{Fleet, Node, connect, refused, summary};
+use super::site::{Fleet, Node, connect, key, refused, summary};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
@@ -31,6 +32,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("a_ttl_longer_than_the_longest_is_invalid", long_ttl),
         // Proves: loss-on-time
         trial("validity_with_slow_nodes_is_counted_from_before_the_request", slow_validity),
+        trial("a_release_on_a_minority_can_bring_the_end_forward", released_in_part),
     ]
 }
 
@@ -178,5 +180,25 @@ async fn slow_validity() -> Outcome {
         assert!(left <= millis(ttl_ms - 300), "{left:?} of {ttl_ms} ms");
         guard.release().await?;
     }
+    Ok(())
+}
+
+/// The judge allows this after a release in doubt.
+async fn released_in_part() -> Outcome {
+    let (fleet, long_ms, short_ms) = (Fleet::start(3)?, 3_600_000, 600_000);
+    let locks = Locker::new(fleet.by_proxy(millis(2_000)).await?);
+    let guard = locks.acquire("a").ttl(ttl(long_ms)).await?;
+    fleet.held_everywhere("a", &guard).await?;
+    let (name, owner) = (guard.name(), guard.owner());
+    fleet.nodes[2].server.command(&["DEL", &key("a")])?;
+    locks.renew(name, owner, ttl(short_ms)).await?;
+    fleet.held_everywhere("a", &guard).await?;
+    assert_eq!(fleet.left().await?.iter().filter(|left| **left > millis(short_ms)).count(), 2);
+
+    fleet.nodes[1..].iter().try_for_each(Node::go_down)?;
+    assert_eq!(kind(locks.release(name, owner).await), Some(ErrorKind::Indeterminate));
+    eventually("one node releases", || Ok(fleet.keys("a") == 2)).await?;
+    let holder = Locker::new(fleet.past_proxy().await?).holder(name).await?.ok_or("free")?;
+    assert!(holder.ends_in.is_some_and(|left| left <= millis(short_ms)), "{holder:?}");
     Ok(())
 }
