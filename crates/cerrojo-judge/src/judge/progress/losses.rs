@@ -146,7 +146,7 @@ impl<'a> Losses<'a> {
         };
         // An owner that has released may acquire again.
         let mut calls = calls.rsplit(|it| is_release(it, Outcome::Ok)).next()?;
-        // Redlock shows the end of a majority of the nodes that answer, and only some nodes may have the longer lease.
+        // Redlock shows the end of a majority of the nodes, and only some of them may have the longer lease.
         let is_by_majority = troubles.has_several_servers
             && calls.iter().filter_map(|it| it.success()).all(|answer| answer.token.is_none());
         // A release in doubt may have reached one of them. What is promised after its end still counts.
@@ -156,7 +156,7 @@ impl<'a> Losses<'a> {
         }
         let (end_ns, call) = longest_promise(calls, seen.at_ns)?;
         let is_excused = troubles.losses.meeting((call.ask.at_ns, seen.until_ns)).next().is_some();
-        // Or one of them is down.
+        // Or one of them has lost it in a crash.
         let look = (seen.at_ns, seen.at_ns.saturating_add(nanos(troubles.bounds.call_limit_ms)));
         let is_partial = is_by_majority && troubles.may_crash(look);
         (end_ns > seen.until_ns && !is_excused && !is_partial).then_some((end_ns, call))

@@ -1,6 +1,6 @@
 //! What a majority is, and what is said when there is none.
 
-use cerrojo::{ErrorKind, Locker, backend::redlock::Status};
+use cerrojo::{ErrorKind, Locker, backend::redlock::Status, clock::Instant};
 use cerrojo_testbed::Direction;
 use cerrojo_trials::{
     LONG, Outcome, check_error, eventually,
@@ -33,6 +33,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         // Proves: loss-on-time
         trial("validity_with_slow_nodes_is_counted_from_before_the_request", slow_validity),
         trial("a_release_on_a_minority_can_bring_the_end_forward", released_in_part),
+        trial("a_node_that_missed_a_renewal_does_not_decide_the_end_that_is_shown", missed_renewal),
     ]
 }
 
@@ -198,7 +199,30 @@ async fn released_in_part() -> Outcome {
     fleet.nodes[1..].iter().try_for_each(Node::go_down)?;
     assert_eq!(kind(locks.release(name, owner).await), Some(ErrorKind::Indeterminate));
     eventually("one node releases", || Ok(fleet.keys("a") == 2)).await?;
-    let holder = Locker::new(fleet.past_proxy().await?).holder(name).await?.ok_or("free")?;
-    assert!(holder.ends_in.is_some_and(|left| left <= millis(short_ms)), "{holder:?}");
+    // Only a read that hears the first node in time knows of the release.
+    let (reader, end) = (Locker::new(fleet.past_proxy().await?), Instant::now() + LONG);
+    while reader.holder(name).await?.and_then(|it| it.ends_in).ok_or("free")? > millis(short_ms) {
+        assert!(Instant::now() < end, "the long end is still shown");
+    }
+    Ok(())
+}
+
+/// The two nodes that answer agree on the owner, but not on the end.
+async fn missed_renewal() -> Outcome {
+    let (fleet, long_ms, short_ms) = (Fleet::start(3)?, 3_600_000, 600_000);
+    let locks = Locker::new(fleet.by_proxy(millis(4_000)).await?);
+    let guard = locks.acquire("a").ttl(ttl(short_ms)).await?;
+    fleet.held_everywhere("a", &guard).await?;
+    fleet.nodes[2].go_down()?;
+    locks.renew(guard.name(), guard.owner(), ttl(long_ms)).await?;
+
+    let (far, near) = (&fleet.nodes[0].proxy, |at: usize| fleet.nodes[at].server.address());
+    let hosts = [far.address(), near(1), near(2)].join(",");
+    // A read that waited for the silent node would fail, by the locker's own limit of 5 s.
+    let options = "restart_grace_ms=0&call_limit_ms=60000";
+    let reader = connect(&format!("redlock://{hosts}?{options}")).await?;
+    far.delay(Direction::ToClient, millis(60_000))?;
+    let holder = reader.holder(guard.name()).await?.ok_or("free")?;
+    assert!(holder.ends_in > Some(millis(short_ms)), "{holder:?}");
     Ok(())
 }

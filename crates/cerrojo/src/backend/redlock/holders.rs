@@ -24,7 +24,9 @@ type Leases = BTreeMap<Vec<u8>, Vec<(usize, LockState)>>;
 impl RedlockClient {
     /// The earliest first.
     pub(super) async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
-        Ok(self.with_majority(name, self.read_leases(name).await?))
+        let answers = self.read_leases(name).await?;
+        let unheard = self.nodes.len() - answers.len();
+        Ok(self.with_majority(name, self.by_owner(answers), unheard))
     }
 
     /// Breaks the lease of `holder`, or all leases, and returns the earliest. Reads first, so that a slow node does not break
@@ -35,7 +37,7 @@ impl RedlockClient {
         holder: Option<&str>,
         when: Break,
     ) -> Result<Option<HolderInfo>> {
-        let meant = self.to_be_broken(self.read_leases(name).await?, holder);
+        let meant = self.to_be_broken(self.by_owner(self.read_leases(name).await?), holder);
         if meant.is_empty() {
             return Ok(None);
         }
@@ -55,7 +57,7 @@ impl RedlockClient {
         let failed = self.nodes.len() - answers.len();
         let broken = self.by_owner(answers);
         self.check_broken(name, &shared.1, &broken, failed)?;
-        let earliest = self.with_majority(name, broken).into_iter().next();
+        let earliest = self.with_majority(name, broken, failed).into_iter().next();
         Ok(earliest.map(|holder| HolderInfo { broken: true, ..holder }))
     }
 
@@ -99,7 +101,8 @@ impl RedlockClient {
         call
     }
 
-    async fn read_leases(&self, name: &LockName) -> Result<Leases> {
+    /// The leases of each node that has answered in time.
+    async fn read_leases(&self, name: &LockName) -> Result<Vec<Vec<LockState>>> {
         let (limit, call) = (self.call_limit, Arc::new(self.call_to_read(name)));
         let asked = self.ask_all(|node| {
             let call = Arc::clone(&call);
@@ -112,7 +115,7 @@ impl RedlockClient {
             });
             one == other
         };
-        Ok(self.by_owner(self.receive(asked, ErrorKind::Unavailable, alike).await?))
+        self.receive(asked, ErrorKind::Unavailable, alike).await
     }
 
     fn by_owner(&self, nodes: Vec<Vec<LockState>>) -> Leases {
@@ -123,8 +126,8 @@ impl RedlockClient {
         leases
     }
 
-    fn with_majority(&self, name: &LockName, leases: Leases) -> Vec<HolderInfo> {
-        let holders = leases.into_values().filter_map(|found| self.holder_of(name, found));
+    fn with_majority(&self, name: &LockName, leases: Leases, unheard: usize) -> Vec<HolderInfo> {
+        let holders = leases.into_values().filter_map(|found| self.holder_of(name, found, unheard));
         let mut holders: Vec<_> = holders.collect();
         holders.sort_by_key(|(position, _)| *position);
         holders.into_iter().map(|(_, holder)| holder).collect()
@@ -135,12 +138,16 @@ impl RedlockClient {
         &self,
         name: &LockName,
         mut found: Vec<(usize, LockState)>,
+        unheard: usize,
     ) -> Option<(usize, HolderInfo)> {
         let (last_of_majority, owner_len) = (self.count().quorum() - 1, self.format.owner_len());
         found.sort_by_key(|(position, _)| *position);
         let position = found.get(last_of_majority)?.0;
         found.sort_by_key(|(_, seen)| Reverse(seen.pttl));
-        let mut holder = format::holder(self.format, name, &found.get(last_of_majority)?.1)?;
+        // The nodes that were not heard may have a renewal that some of these have missed.
+        let pttl = found.get(last_of_majority.saturating_sub(unheard))?.1.pttl;
+        let lease = LockState { pttl, ..found.get(last_of_majority)?.1.clone() };
+        let mut holder = format::holder(self.format, name, &lease)?;
         // A node may have missed a downgrade.
         if found.iter().any(|(_, seen)| seen.share(owner_len) == Share::Shared) {
             holder.share = Share::Shared;
