@@ -1,5 +1,6 @@
 //! What becomes of locks when a program ends, forks or has several runtimes, and when a guard ends in the background.
 
+mod deadlines;
 mod detaching;
 mod dropped_guards;
 mod forks;
@@ -18,6 +19,7 @@ fn main() -> ExitCode {
         run([
             Theme::waiting("detaching", detaching::trials()),
             Theme::waiting("dropped_guards", dropped_guards::trials()),
+            Theme::waiting("deadlines", deadlines::trials()),
             Theme::waiting("forks", forks::trials()),
             Theme::waiting("given_up", given_up::trials()),
             Theme::waiting("idle", idle::trials()),

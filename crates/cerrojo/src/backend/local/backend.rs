@@ -125,26 +125,29 @@ impl Local {
     ) -> Result<Acquired<LocalLease>> {
         let entry = QueueEntry::enter(&self.inner, request)?;
         ask.queued = Some(self.inner.waiters.this_peer());
-        loop {
+        let held = loop {
             // Boxed: thousands may wait, and few of them ask at a time.
             match Box::pin(self.attempt(&ask, request.ttl())).await? {
-                Attempt::Held(held) if ask.queued.is_some() => {
+                Attempt::Held(held) if ask.queued.is_none() => break held,
+                Attempt::Held(held) => {
                     if !entry.wait_for_wake_up(request, &held).await {
                         ask.queued = None;
                     }
                     if request.keeps_place() {
                         return Ok(keep_place(entry.place));
                     }
-                    // Nobody might hear of a grant. The thread takes the place out before it makes this look.
+                    // Nobody might hear of a grant.
                     if request.is_cancelled() {
-                        drop(entry);
-                        drop(Box::pin(self.holder(request.name())).await);
-                        return Ok(Attempt::Held(held).into());
+                        break held;
                     }
                 }
                 last => return Ok(last.into()),
             }
-        }
+        };
+        // The place must keep nobody out after the refusal. The thread takes it out before it makes this look.
+        drop(entry);
+        drop(Box::pin(self.holder(request.name())).await);
+        Ok(Attempt::Held(held).into())
     }
 }
 
