@@ -29,13 +29,15 @@ impl Awaited<'_> {
                 };
                 let rank = |standing: &Standing| standing.place.unwrap_or(usize::MAX);
                 best = best.into_iter().chain([next]).min_by_key(rank);
-            } else if names.last() == Some(name)
-                || !holders.iter().any(|holder| holder.identity == *self.store.identity())
-            {
+            } else if names.last() == Some(name) || !self.is_among(&holders) {
                 return Ok(self.standing_at(name, holders).await);
             }
         }
         Ok(best.unwrap_or_else(|| Standing::of(self.names.first())))
+    }
+
+    fn is_among(&self, holders: &[HolderInfo]) -> bool {
+        holders.iter().any(|holder| holder.identity == *self.store.identity())
     }
 
     async fn standing_at(&self, name: &LockName, holders: Vec<HolderInfo>) -> Standing {
@@ -45,10 +47,26 @@ impl Awaited<'_> {
         let before = own.and_then(|own| queue.get(..own)).unwrap_or(queue);
         Standing {
             waiter: blocking_waiter(&holders, before, self.share).cloned(),
+            seems_granted: self.is_among(&holders),
             holder: holders.into_iter().next(),
             place: own.map(|own| own + 1),
             waiting: waiters.map(|waiters| waiters.len()),
             ..Standing::of(name)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_grant_to_this_process_is_no_reason_to_wait() -> Result<()> {
+        let store = AnyLocker::connect("memory:").await?;
+        let names = Names::of(["a".parse()?].into_iter()).unwrap();
+        let _granted = store.acquire("a").await?;
+        let awaited = Awaited { store: &store, names: &names, share: Share::Exclusive };
+        assert!(!awaited.standing().await?.has_reason());
+        Ok(())
     }
 }
