@@ -1,7 +1,7 @@
 //! Breaks that do not reach all nodes at once.
 
-use cerrojo::{Break, ErrorKind, LockName, OwnerId, Share};
-use cerrojo_trials::{LONG, Outcome, eventually, kind, trial, ttl};
+use cerrojo::{Break, ErrorKind, LockName, Locker, OwnerId, Share};
+use cerrojo_trials::{LONG, Outcome, eventually, faults::FaultSite, kind, trial, ttl};
 use libtest_mimic::Trial;
 
 use super::site::{Fleet, Locks, connect, key};
@@ -18,6 +18,15 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         // Proves: unknown-outcome
         trial("a_break_is_unknown_if_it_depends_on_a_node_that_fails", depends_on_a_failure),
+        trial("a_break_is_unknown_if_the_majority_depends_on_a_node_that_is_down", hidden_holder),
+        trial(
+            "a_break_of_one_holder_is_unknown_if_its_majority_depends_on_a_node_that_is_down",
+            hidden_by_id,
+        ),
+        trial(
+            "a_break_does_not_skip_a_reader_whose_majority_depends_on_a_node_that_is_down",
+            hidden_reader,
+        ),
     ]
 }
 
@@ -55,5 +64,46 @@ async fn depends_on_a_failure() -> Outcome {
     fleet.nodes[0].server.command(&["DEL", &key("a")])?;
     fleet.nodes[1].server.command(&["ACL", "SETUSER", "default", "-set", "-del"])?;
     assert_eq!(kind(locks.break_lock(&name, Break::Now).await), Some(ErrorKind::Indeterminate));
+    Ok(())
+}
+
+/// A lease on two of the three nodes, of which one is down.
+async fn hidden(fleet: &Fleet, locks: &Locks, share: Share) -> Outcome<(LockName, OwnerId)> {
+    let lease = standing(fleet, locks, share).await?;
+    fleet.nodes[0].server.command(&["DEL", &key("a")])?;
+    fleet.nodes[1].go_down()?;
+    Ok(lease)
+}
+
+async fn hidden_holder() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = fleet.locks().await?;
+    let (name, _) = hidden(&fleet, &locks, Share::Exclusive).await?;
+    for when in [Break::AtExpiry, Break::Now] {
+        assert_eq!(kind(locks.break_lock(&name, when).await), Some(ErrorKind::Indeterminate));
+    }
+    assert_eq!(locks.break_lock(&name, Break::Now).await?, None);
+    Ok(())
+}
+
+async fn hidden_by_id() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = fleet.locks().await?;
+    let (name, owner) = hidden(&fleet, &locks, Share::Exclusive).await?;
+    let broken = locks.break_holder(&name, &owner.short(), Break::Now).await;
+    assert_eq!(kind(broken), Some(ErrorKind::Indeterminate));
+    assert_eq!(fleet.keys("a"), 1);
+    Ok(())
+}
+
+async fn hidden_reader() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = fleet.locks().await?;
+    let (name, owner) = hidden(&fleet, &locks, Share::Shared).await?;
+    let other = locks.acquire("a").share(Share::Shared).ttl(ttl(60_000)).wait(LONG).await?;
+    other.detach().await?;
+    assert_eq!(kind(locks.break_lock(&name, Break::Now).await), Some(ErrorKind::Indeterminate));
+    let healed = Locker::new(fleet.past_proxy().await?);
+    assert_eq!(kind(healed.renew(&name, owner, ttl(60_000)).await), Some(ErrorKind::Lost));
     Ok(())
 }

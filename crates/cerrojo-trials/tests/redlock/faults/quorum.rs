@@ -34,6 +34,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("validity_with_slow_nodes_is_counted_from_before_the_request", slow_validity),
         trial("a_release_on_a_minority_can_bring_the_end_forward", released_in_part),
         trial("a_node_that_missed_a_renewal_does_not_decide_the_end_that_is_shown", missed_renewal),
+        trial("the_holder_is_described_by_a_node_that_knows_it", described),
     ]
 }
 
@@ -224,5 +225,20 @@ async fn missed_renewal() -> Outcome {
     far.delay(Direction::ToClient, millis(60_000))?;
     let holder = reader.holder(guard.name()).await?.ok_or("free")?;
     assert!(holder.ends_in > Some(millis(short_ms)), "{holder:?}");
+    Ok(())
+}
+
+/// A renewal by owner id fills in the first node, without the holder's identity.
+async fn described() -> Outcome {
+    let fleet = Fleet::start(3)?;
+    let locks = Locker::new(fleet.by_proxy(millis(4_000)).await?);
+    let guard = locks.acquire("a").ttl(ttl(3_600_000)).await?;
+    fleet.held_everywhere("a", &guard).await?;
+    fleet.nodes[0].server.command(&["DEL", &key("a")])?;
+    locks.renew(guard.name(), guard.owner(), ttl(600_000)).await?;
+    fleet.held_everywhere("a", &guard).await?;
+    fleet.nodes[2].go_down()?;
+    let holder = locks.holder(guard.name()).await?.ok_or("free")?;
+    assert_eq!(holder.identity.pid, Some(std::process::id()), "{holder:?}");
     Ok(())
 }

@@ -10,7 +10,7 @@ use redis::Cmd;
 
 use super::{client::RedlockClient, script};
 use crate::{
-    Break, Error, ErrorKind, HolderInfo, LockName, Result, Share,
+    Break, Error, ErrorKind, HolderInfo, Identity, LockName, Result, Share,
     backend::redis::{
         breaking::Breaking,
         format::{self, LockState},
@@ -24,9 +24,8 @@ type Leases = BTreeMap<Vec<u8>, Vec<(usize, LockState)>>;
 impl RedlockClient {
     /// The earliest first.
     pub(super) async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
-        let answers = self.read_leases(name).await?;
-        let unheard = self.nodes.len() - answers.len();
-        Ok(self.with_majority(name, self.by_owner(answers), unheard))
+        let (leases, unheard) = self.read_leases(name).await?;
+        Ok(self.with_majority(name, leases, unheard))
     }
 
     /// Breaks the lease of `holder`, or all leases, and returns the earliest. Reads first, so that a slow node does not break
@@ -37,7 +36,8 @@ impl RedlockClient {
         holder: Option<&str>,
         when: Break,
     ) -> Result<Option<HolderInfo>> {
-        let meant = self.to_be_broken(self.by_owner(self.read_leases(name).await?), holder);
+        let (leases, unheard) = self.read_leases(name).await?;
+        let meant = self.to_be_broken(leases, unheard, holder);
         if meant.is_empty() {
             return Ok(None);
         }
@@ -56,7 +56,7 @@ impl RedlockClient {
         let answers = self.receive(asked, ErrorKind::Indeterminate, |_, _| false).await?;
         let failed = self.nodes.len() - answers.len();
         let broken = self.by_owner(answers);
-        self.check_broken(name, &shared.1, &broken, failed)?;
+        self.check_broken(name, &shared.1, unheard, &broken, failed)?;
         let earliest = self.with_majority(name, broken, failed).into_iter().next();
         Ok(earliest.map(|holder| HolderInfo { broken: true, ..holder }))
     }
@@ -66,13 +66,14 @@ impl RedlockClient {
         &self,
         name: &LockName,
         meant: &Leases,
+        unheard: usize,
         broken: &Leases,
         failed: usize,
     ) -> Result<()> {
         let quorum = self.count().quorum();
         let is_open = |(owner, found): (&Vec<u8>, &Vec<_>)| {
             let done = broken.get(owner).map_or(0, Vec::len);
-            found.len() >= quorum && done < quorum && done + failed >= quorum
+            found.len() + unheard >= quorum && done < quorum && done + failed >= quorum
         };
         if !meant.iter().any(is_open) {
             return Ok(());
@@ -84,12 +85,14 @@ impl RedlockClient {
         Err(Error::new(ErrorKind::Indeterminate, message))
     }
 
-    fn to_be_broken(&self, mut leases: Leases, holder: Option<&str>) -> Leases {
-        let is_held = |found: &Vec<_>| found.len() >= self.count().quorum();
+    /// An owner counts as a holder if the nodes that were not heard could give it a majority.
+    fn to_be_broken(&self, mut leases: Leases, unheard: usize, holder: Option<&str>) -> Leases {
+        let quorum = self.count().quorum();
         // While nobody has a majority, the other owners can still block the lock.
-        if holder.is_some() || leases.values().any(is_held) {
+        if holder.is_some() || leases.values().any(|found| found.len() >= quorum) {
             leases.retain(|owner, found| {
-                is_held(found) && holder.is_none_or(|holder| format::shown(owner) == holder)
+                found.len() + unheard >= quorum
+                    && holder.is_none_or(|holder| format::shown(owner) == holder)
             });
         }
         leases
@@ -101,8 +104,8 @@ impl RedlockClient {
         call
     }
 
-    /// The leases of each node that has answered in time.
-    async fn read_leases(&self, name: &LockName) -> Result<Vec<Vec<LockState>>> {
+    /// The leases of the nodes that have answered in time, and how many nodes have not.
+    async fn read_leases(&self, name: &LockName) -> Result<(Leases, usize)> {
         let (limit, call) = (self.call_limit, Arc::new(self.call_to_read(name)));
         let asked = self.ask_all(|node| {
             let call = Arc::clone(&call);
@@ -115,7 +118,9 @@ impl RedlockClient {
             });
             one == other
         };
-        self.receive(asked, ErrorKind::Unavailable, alike).await
+        let answers = self.receive(asked, ErrorKind::Unavailable, alike).await?;
+        let unheard = self.nodes.len() - answers.len();
+        Ok((self.by_owner(answers), unheard))
     }
 
     fn by_owner(&self, nodes: Vec<Vec<LockState>>) -> Leases {
@@ -148,6 +153,14 @@ impl RedlockClient {
         let pttl = found.get(last_of_majority.saturating_sub(unheard))?.1.pttl;
         let lease = LockState { pttl, ..found.get(last_of_majority)?.1.clone() };
         let mut holder = format::holder(self.format, name, &lease)?;
+        // A node that got the lease from a renewal by owner id knows neither who holds it nor since when.
+        let is_known = |holder: &HolderInfo| holder.identity != Identity::default();
+        let mut all = found.iter().filter_map(|(_, seen)| format::holder(self.format, name, seen));
+        if !is_known(&holder)
+            && let Some(known) = all.find(is_known)
+        {
+            holder = HolderInfo { ends_in: holder.ends_in, broken: holder.broken, ..known };
+        }
         // A node may have missed a downgrade.
         if found.iter().any(|(_, seen)| seen.share(owner_len) == Share::Shared) {
             holder.share = Share::Shared;
