@@ -9,8 +9,6 @@ pub(crate) struct Standing {
     pub(crate) alternatives: usize,
     /// The earliest holder.
     pub(crate) holder: Option<HolderInfo>,
-    /// Whether a holder has this process's identity. The answer with the grant is then probably on its way.
-    pub(crate) seems_granted: bool,
     /// The earlier waiter that keeps the request out, if the holders would let it in.
     pub(crate) waiter: Option<WaiterInfo>,
     /// From 1. Unknown if the store has no queue, or keeps no identity.
@@ -20,20 +18,8 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    pub(crate) fn of(name: &LockName) -> Self {
-        Self {
-            name: name.clone(),
-            alternatives: 0,
-            holder: None,
-            seems_granted: false,
-            waiter: None,
-            place: None,
-            waiting: None,
-        }
-    }
-
     pub(crate) fn has_reason(&self) -> bool {
-        !self.seems_granted && (self.holder.is_some() || self.waiter.is_some())
+        self.holder.is_some() || self.waiter.is_some()
     }
 
     /// Whether it tells the same, apart from the times and from those who wait behind.

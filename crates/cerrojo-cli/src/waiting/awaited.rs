@@ -16,43 +16,47 @@ pub(super) struct Awaited<'a> {
 
 impl Awaited<'_> {
     /// Of a set, the first name that is not held yet counts. Of a choice, the one with the best place.
-    pub(super) async fn standing(&self) -> Result<Standing> {
+    ///
+    /// `None`: the store has granted the request, and its answer is on the way.
+    pub(super) async fn standing(&self) -> Result<Option<Standing>> {
         let names = self.names.distinct();
         let mut best: Option<Standing> = None;
         let looked_at = if self.names.is_choice() { CHOICES_MAX } else { names.len() };
         for name in names.iter().take(looked_at) {
             let holders = self.store.holders(*name).await?;
             if self.names.is_choice() {
-                let next = Standing {
-                    alternatives: names.len() - 1,
-                    ..self.standing_at(name, holders).await
-                };
+                let Some(next) = self.standing_at(name, holders).await else { return Ok(None) };
+                let next = Standing { alternatives: names.len() - 1, ..next };
                 let rank = |standing: &Standing| standing.place.unwrap_or(usize::MAX);
                 best = best.into_iter().chain([next]).min_by_key(rank);
             } else if names.last() == Some(name) || !self.is_among(&holders) {
                 return Ok(self.standing_at(name, holders).await);
             }
         }
-        Ok(best.unwrap_or_else(|| Standing::of(self.names.first())))
+        Ok(best)
     }
 
     fn is_among(&self, holders: &[HolderInfo]) -> bool {
         holders.iter().any(|holder| holder.identity == *self.store.identity())
     }
 
-    async fn standing_at(&self, name: &LockName, holders: Vec<HolderInfo>) -> Standing {
+    async fn standing_at(&self, name: &LockName, holders: Vec<HolderInfo>) -> Option<Standing> {
         let waiters = store::waiters(self.store, name).await.ok().flatten();
         let queue = waiters.as_deref().unwrap_or_default();
         let own = queue.iter().position(|waiter| waiter.identity == *self.store.identity());
+        // All `acquire`s of one shell have one identity. Only the queue tells a grant from a wait behind another of them.
+        if self.is_among(&holders) && waiters.is_some() && own.is_none() {
+            return None;
+        }
         let before = own.and_then(|own| queue.get(..own)).unwrap_or(queue);
-        Standing {
+        Some(Standing {
+            name: name.clone(),
+            alternatives: 0,
             waiter: blocking_waiter(&holders, before, self.share).cloned(),
-            seems_granted: self.is_among(&holders),
             holder: holders.into_iter().next(),
             place: own.map(|own| own + 1),
             waiting: waiters.map(|waiters| waiters.len()),
-            ..Standing::of(name)
-        }
+        })
     }
 }
 
@@ -66,7 +70,7 @@ mod tests {
         let names = Names::of(["a".parse()?].into_iter()).unwrap();
         let _granted = store.acquire("a").await?;
         let awaited = Awaited { store: &store, names: &names, share: Share::Exclusive };
-        assert!(!awaited.standing().await?.has_reason());
+        assert!(awaited.standing().await?.is_none());
         Ok(())
     }
 }

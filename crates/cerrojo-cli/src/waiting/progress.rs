@@ -50,6 +50,7 @@ impl Poller<'_> {
     async fn next(&mut self) -> Option<Result<Standing, Error>> {
         let standing = self.awaited.standing().await;
         self.failures = if standing.is_ok() { 0 } else { self.failures + 1 };
+        let standing = standing.transpose()?;
         let is_news = match &standing {
             Ok(standing) => standing.has_reason() || self.waited() > HANDOVER,
             Err(_) => self.failures >= FAILURES,

@@ -46,6 +46,16 @@ fn errors_are_said_quietly_too() {
 }
 
 #[test]
+fn a_wait_behind_an_acquire_of_the_same_shell_is_reported() {
+    let world = World::new();
+    world.run(&["acquire", "x", "--ttl", "1h"]).assert_code(0);
+    let waiter = world.start(&["acquire", "x"]);
+    let holder = format!("pid {}", std::process::id());
+    eventually("it names the holder", || waiter.said().contains(&holder));
+    assert!(waiter.said().contains("waiting for `x`, held by"), "{}", waiter.said());
+}
+
+#[test]
 fn who_acquires_for_a_process_says_for_whom_it_waits() {
     let world = World::new();
     let holder = world.hold("x");
