@@ -21,11 +21,17 @@ use crate::{
 /// The leases of each owner: one for each node that has it, with its position there.
 type Leases = BTreeMap<Vec<u8>, Vec<(usize, LockState)>>;
 
+/// What the nodes have answered to a read or a break.
+struct Answers {
+    leases: Leases,
+    /// How many nodes failed, or did not answer in time.
+    unheard: usize,
+}
+
 impl RedlockClient {
     /// The earliest first.
     pub(super) async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
-        let (leases, unheard) = self.read_leases(name).await?;
-        Ok(self.with_majority(name, leases, unheard))
+        Ok(self.with_majority(name, self.read_leases(name).await?))
     }
 
     /// Breaks the lease of `holder`, or all leases, and returns the earliest. Reads first, so that a slow node does not break
@@ -36,9 +42,8 @@ impl RedlockClient {
         holder: Option<&str>,
         when: Break,
     ) -> Result<Option<HolderInfo>> {
-        let (leases, unheard) = self.read_leases(name).await?;
-        let meant = self.to_be_broken(leases, unheard, holder);
-        if meant.is_empty() {
+        let meant = self.to_be_broken(self.read_leases(name).await?, holder);
+        if meant.leases.is_empty() {
             return Ok(None);
         }
         let take = (&*script::BREAK, self.call(&script::BREAK, name, b""));
@@ -49,44 +54,37 @@ impl RedlockClient {
             let shared = Arc::clone(&shared);
             async move {
                 let (breaking, meant) = &*shared;
-                let is_meant = |seen: &LockState| meant.contains_key(seen.owner(owner_len));
+                let is_meant = |seen: &LockState| meant.leases.contains_key(seen.owner(owner_len));
                 breaking.of(&node.link, limit, &is_meant).await
             }
         });
         let answers = self.receive(asked, ErrorKind::Indeterminate, |_, _| false).await?;
-        let failed = self.nodes.len() - answers.len();
         let broken = self.by_owner(answers);
-        self.check_broken(name, &shared.1, unheard, &broken, failed)?;
-        let earliest = self.with_majority(name, broken, failed).into_iter().next();
+        self.check_broken(name, &shared.1, &broken)?;
+        let earliest = self.with_majority(name, broken).into_iter().next();
         Ok(earliest.map(|holder| HolderInfo { broken: true, ..holder }))
     }
 
     /// Fails if the nodes that failed decide whether a holder was broken on a majority. Renewals may fill in the others.
-    fn check_broken(
-        &self,
-        name: &LockName,
-        meant: &Leases,
-        unheard: usize,
-        broken: &Leases,
-        failed: usize,
-    ) -> Result<()> {
-        let quorum = self.count().quorum();
+    fn check_broken(&self, name: &LockName, meant: &Answers, broken: &Answers) -> Result<()> {
+        let (quorum, failed) = (self.count().quorum(), broken.unheard);
         let is_open = |(owner, found): (&Vec<u8>, &Vec<_>)| {
-            let done = broken.get(owner).map_or(0, Vec::len);
-            found.len() + unheard >= quorum && done < quorum && done + failed >= quorum
+            let done = broken.leases.get(owner).map_or(0, Vec::len);
+            found.len() + meant.unheard >= quorum && done < quorum && done + failed >= quorum
         };
-        if !meant.iter().any(is_open) {
+        if !meant.leases.iter().any(is_open) {
             return Ok(());
         }
         let message = format!(
-            "redlock: `{name}` may still be held: the break failed on {failed} of the {} nodes. Break it again",
+            "redlock: `{name}` may still be held: the break failed on {failed} of the {} nodes. Break it again when they are back",
             self.nodes.len()
         );
         Err(Error::new(ErrorKind::Indeterminate, message))
     }
 
     /// An owner counts as a holder if the nodes that were not heard could give it a majority.
-    fn to_be_broken(&self, mut leases: Leases, unheard: usize, holder: Option<&str>) -> Leases {
+    fn to_be_broken(&self, read: Answers, holder: Option<&str>) -> Answers {
+        let Answers { mut leases, unheard } = read;
         let quorum = self.count().quorum();
         // While nobody has a majority, the other owners can still block the lock.
         if holder.is_some() || leases.values().any(|found| found.len() >= quorum) {
@@ -95,7 +93,7 @@ impl RedlockClient {
                     && holder.is_none_or(|holder| format::shown(owner) == holder)
             });
         }
-        leases
+        Answers { leases, unheard }
     }
 
     fn call_to_read(&self, name: &LockName) -> Cmd {
@@ -104,8 +102,7 @@ impl RedlockClient {
         call
     }
 
-    /// The leases of the nodes that have answered in time, and how many nodes have not.
-    async fn read_leases(&self, name: &LockName) -> Result<(Leases, usize)> {
+    async fn read_leases(&self, name: &LockName) -> Result<Answers> {
         let (limit, call) = (self.call_limit, Arc::new(self.call_to_read(name)));
         let asked = self.ask_all(|node| {
             let call = Arc::clone(&call);
@@ -118,20 +115,20 @@ impl RedlockClient {
             });
             one == other
         };
-        let answers = self.receive(asked, ErrorKind::Unavailable, alike).await?;
-        let unheard = self.nodes.len() - answers.len();
-        Ok((self.by_owner(answers), unheard))
+        Ok(self.by_owner(self.receive(asked, ErrorKind::Unavailable, alike).await?))
     }
 
-    fn by_owner(&self, nodes: Vec<Vec<LockState>>) -> Leases {
+    fn by_owner(&self, nodes: Vec<Vec<LockState>>) -> Answers {
+        let unheard = self.nodes.len() - nodes.len();
         let (mut leases, owner_len) = (Leases::new(), self.format.owner_len());
         for (position, seen) in nodes.into_iter().flat_map(|node| node.into_iter().enumerate()) {
             leases.entry(seen.owner(owner_len).to_vec()).or_default().push((position, seen));
         }
-        leases
+        Answers { leases, unheard }
     }
 
-    fn with_majority(&self, name: &LockName, leases: Leases, unheard: usize) -> Vec<HolderInfo> {
+    fn with_majority(&self, name: &LockName, answers: Answers) -> Vec<HolderInfo> {
+        let Answers { leases, unheard } = answers;
         let holders = leases.into_values().filter_map(|found| self.holder_of(name, found, unheard));
         let mut holders: Vec<_> = holders.collect();
         holders.sort_by_key(|(position, _)| *position);
