@@ -18,6 +18,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         needing(&["etcd"], etcd_serves_a_round),
         needing(&["redis-server"], redis_serves_a_round),
         needing(&["redis-server"], redlock_serves_a_round),
+        needing(&["redis-server"], redlock_breaks_an_unlisted_holder_only_by_its_id),
     ]
 }
 
@@ -49,10 +50,30 @@ fn redis_serves_a_round() {
     round(&format!("redis://{}?{PATIENT}", redis.address()));
 }
 
-fn redlock_serves_a_round() {
+fn redlock() -> ([RedisServer; 3], String) {
     let nodes = [(); 3].map(|()| RedisServer::start().unwrap());
     let hosts = nodes.each_ref().map(RedisServer::address).join(",");
-    round(&format!("redlock://{hosts}?restart_grace_ms=0&ttl_max_ms=600000&{PATIENT}"));
+    (nodes, format!("redlock://{hosts}?restart_grace_ms=0&ttl_max_ms=600000&{PATIENT}"))
+}
+
+fn redlock_serves_a_round() {
+    let (_nodes, store) = redlock();
+    round(&store);
+}
+
+/// The lease is on two of the three nodes, of which one is down.
+fn redlock_breaks_an_unlisted_holder_only_by_its_id() {
+    let ([refusing, down, up], store) = redlock();
+    let (_server, client) = serve_on(&store);
+    let key = "cerrojo:{x}";
+    refusing.command(&["SET", key, "another client"]).unwrap();
+    let grant = client.take("x");
+    down.kill().unwrap();
+    assert_eq!(client.post("break", &json!({"name": "x", "now": true})).ok()["holders"], json!([]));
+    assert_eq!(up.command(&["EXISTS", key]).unwrap(), "1");
+    let by_id = json!({"name": "x", "now": true, "holder": grant["owner"]});
+    client.post("break", &by_id).problem(504, "indeterminate");
+    assert_eq!(up.command(&["EXISTS", key]).unwrap(), "0");
 }
 
 fn round(store: &str) {
