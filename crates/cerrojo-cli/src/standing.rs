@@ -7,6 +7,9 @@ pub(crate) struct Standing {
     pub(crate) name: LockName,
     /// How many other names would do too.
     pub(crate) alternatives: usize,
+    /// A holder has the request's identity, and no waiter has. So the answer may be on its way. But the request may also wait
+    /// outside the queue, behind another `acquire` of its shell: those have one identity.
+    pub(crate) may_be_granted: bool,
     /// The earliest holder.
     pub(crate) holder: Option<HolderInfo>,
     /// The earlier waiter that keeps the request out, if the holders would let it in.

@@ -16,8 +16,6 @@ pub(super) struct Awaited<'a> {
 
 impl Awaited<'_> {
     /// Of a set, the first name that is not held yet counts. Of a choice, the one with the best place.
-    ///
-    /// `None`: the store has granted the request, and its answer is on the way.
     pub(super) async fn standing(&self) -> Result<Option<Standing>> {
         let names = self.names.distinct();
         let mut best: Option<Standing> = None;
@@ -25,12 +23,11 @@ impl Awaited<'_> {
         for name in names.iter().take(looked_at) {
             let holders = self.store.holders(*name).await?;
             if self.names.is_choice() {
-                let Some(next) = self.standing_at(name, holders).await else { return Ok(None) };
+                let next = self.standing_at(name, holders).await;
                 let next = Standing { alternatives: names.len() - 1, ..next };
-                let rank = |standing: &Standing| standing.place.unwrap_or(usize::MAX);
                 best = best.into_iter().chain([next]).min_by_key(rank);
             } else if names.last() == Some(name) || !self.is_among(&holders) {
-                return Ok(self.standing_at(name, holders).await);
+                return Ok(Some(self.standing_at(name, holders).await));
             }
         }
         Ok(best)
@@ -40,37 +37,24 @@ impl Awaited<'_> {
         holders.iter().any(|holder| holder.identity == *self.store.identity())
     }
 
-    async fn standing_at(&self, name: &LockName, holders: Vec<HolderInfo>) -> Option<Standing> {
+    async fn standing_at(&self, name: &LockName, holders: Vec<HolderInfo>) -> Standing {
         let waiters = store::waiters(self.store, name).await.ok().flatten();
         let queue = waiters.as_deref().unwrap_or_default();
         let own = queue.iter().position(|waiter| waiter.identity == *self.store.identity());
-        // All `acquire`s of one shell have one identity. Only the queue tells a grant from a wait behind another of them.
-        if self.is_among(&holders) && waiters.is_some() && own.is_none() {
-            return None;
-        }
         let before = own.and_then(|own| queue.get(..own)).unwrap_or(queue);
-        Some(Standing {
+        Standing {
             name: name.clone(),
             alternatives: 0,
+            may_be_granted: self.is_among(&holders) && waiters.is_some() && own.is_none(),
             waiter: blocking_waiter(&holders, before, self.share).cloned(),
             holder: holders.into_iter().next(),
             place: own.map(|own| own + 1),
             waiting: waiters.map(|waiters| waiters.len()),
-        })
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_grant_to_this_process_is_no_reason_to_wait() -> Result<()> {
-        let store = AnyLocker::connect("memory:").await?;
-        let names = Names::of(["a".parse()?].into_iter()).unwrap();
-        let _granted = store.acquire("a").await?;
-        let awaited = Awaited { store: &store, names: &names, share: Share::Exclusive };
-        assert!(awaited.standing().await?.is_none());
-        Ok(())
-    }
+/// The lower, the nearer to a grant.
+fn rank(standing: &Standing) -> usize {
+    if standing.may_be_granted { 0 } else { standing.place.unwrap_or(usize::MAX) }
 }

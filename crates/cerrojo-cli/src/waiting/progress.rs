@@ -22,13 +22,15 @@ const REFRESH: Duration = Duration::from_secs(1);
 const LOG_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a lock with waiters may be free during a normal hand-over.
 const HANDOVER: Duration = Duration::from_secs(3);
+/// How long the answer to a grant may take: the longest of the stores' default call limits.
+const SLOW_ANSWER: Duration = Duration::from_secs(5);
 /// This many consecutive looks must fail before an outage is reported: a server may just be restarting.
 const FAILURES: u32 = 3;
 /// Back to the margin, and erase to the end of the line.
 const ERASE: &str = "\r\x1b[K";
 
 pub(super) async fn display(awaited: Awaited<'_>, output: Output) -> Infallible {
-    let poller = Poller { awaited, since: Instant::now(), failures: 0 };
+    let poller = Poller::new(awaited);
     clock::sleep(REPORT_DELAY).await;
     // A status line needs the controlling terminal, to check for the foreground. A keeper has none.
     let is_ours = termios::tcgetpgrp(io::stderr()).is_ok();
@@ -43,19 +45,34 @@ struct Poller<'a> {
     since: Instant,
     /// Consecutive failures.
     failures: u32,
+    /// Since when every answered look has shown that the request may be granted.
+    granted_since: Option<Instant>,
 }
 
-impl Poller<'_> {
+impl<'a> Poller<'a> {
+    fn new(awaited: Awaited<'a>) -> Self {
+        Self { awaited, since: Instant::now(), failures: 0, granted_since: None }
+    }
+
     /// `None`: nothing to report yet. The lock may be granted, or the store back, in a moment.
     async fn next(&mut self) -> Option<Result<Standing, Error>> {
         let standing = self.awaited.standing().await;
         self.failures = if standing.is_ok() { 0 } else { self.failures + 1 };
         let standing = standing.transpose()?;
         let is_news = match &standing {
-            Ok(standing) => standing.has_reason() || self.waited() > HANDOVER,
+            Ok(standing) => self.is_real_wait(standing),
             Err(_) => self.failures >= FAILURES,
         };
         is_news.then_some(standing)
+    }
+
+    fn is_real_wait(&mut self, standing: &Standing) -> bool {
+        let now = Instant::now();
+        self.granted_since = standing.may_be_granted.then(|| self.granted_since.unwrap_or(now));
+        match self.granted_since {
+            Some(since) => now.since(since) > SLOW_ANSWER,
+            None => standing.has_reason() || self.waited() > HANDOVER,
+        }
     }
 
     fn waited(&self) -> Duration {
@@ -154,7 +171,41 @@ impl Drop for StatusLine {
 
 #[cfg(test)]
 mod tests {
+    use cerrojo::{AnyLocker, Result, Share};
+
     use super::*;
+    use crate::{names::Names, store};
+
+    async fn first_look(store: &AnyLocker, name: &str) -> Result<Option<Standing>> {
+        let names = Names::of([name.parse()?].into_iter()).unwrap();
+        let awaited = Awaited { store, names: &names, share: Share::Exclusive };
+        Poller::new(awaited).next().await.transpose()
+    }
+
+    #[tokio::test]
+    async fn a_grant_to_this_process_is_no_reason_to_wait() -> Result<()> {
+        let store = AnyLocker::connect("memory:").await?;
+        let _granted = store.acquire("granted").await?;
+        assert!(first_look(&store, "granted").await?.is_none());
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_place_behind_the_same_identity_is_reported_at_once() -> Result<()> {
+        let store = AnyLocker::connect("memory:").await?;
+        store.acquire("queued").await?.detach().await?;
+        let look = async {
+            while store::waiters(&store, &"queued".parse()?).await?.unwrap().is_empty() {
+                tokio::task::yield_now().await;
+            }
+            first_look(&store, "queued").await
+        };
+        tokio::select! {
+            answer = store.acquire("queued").into_future() => panic!("{answer:?}"),
+            standing = look => assert_eq!(standing?.and_then(|standing| standing.place), Some(1)),
+        }
+        Ok(())
+    }
 
     #[test]
     fn wide_characters_take_two_columns() {

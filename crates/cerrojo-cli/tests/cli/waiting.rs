@@ -55,6 +55,17 @@ fn a_wait_behind_an_acquire_of_the_same_shell_is_reported() {
     assert!(waiter.said().contains("waiting for `x`, held by"), "{}", waiter.said());
 }
 
+/// A request for another number of permits waits outside the queue.
+#[test]
+fn a_wait_outside_the_queue_behind_the_same_shell_is_reported() {
+    let world = World::new();
+    world.run(&["acquire", "x", "--permits", "1/2", "--ttl", "1h"]).assert_code(0);
+    let waiter = world.start(&["acquire", "x", "--permits", "1/3", "--wait", "1h"]);
+    let holder = format!("pid {}", std::process::id());
+    eventually("it names the holder", || waiter.said().contains(&holder));
+    assert!(waiter.said().contains("waiting for `x`"), "{}", waiter.said());
+}
+
 #[test]
 fn who_acquires_for_a_process_says_for_whom_it_waits() {
     let world = World::new();
