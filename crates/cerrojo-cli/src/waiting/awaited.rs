@@ -15,7 +15,7 @@ pub(super) struct Awaited<'a> {
 }
 
 impl Awaited<'_> {
-    /// Of a set, the first name that is not held yet counts. Of a choice, the one with the best place.
+    /// Of a set, the first name that is not held yet counts. Of a choice, the one with the best place. `None` without names.
     pub(super) async fn standing(&self) -> Result<Option<Standing>> {
         let names = self.names.distinct();
         let mut best: Option<Standing> = None;

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, io, time::Duration};
 
-use cerrojo::{Error, Instant, clock};
+use cerrojo::{Error, Instant, clock, spi::CALL_LIMIT};
 use rustix::termios;
 
 use super::awaited::Awaited;
@@ -22,8 +22,6 @@ const REFRESH: Duration = Duration::from_secs(1);
 const LOG_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a lock with waiters may be free during a normal hand-over.
 const HANDOVER: Duration = Duration::from_secs(3);
-/// How long the answer to a grant may take: the longest of the stores' default call limits.
-const SLOW_ANSWER: Duration = Duration::from_secs(5);
 /// This many consecutive looks must fail before an outage is reported: a server may just be restarting.
 const FAILURES: u32 = 3;
 /// Back to the margin, and erase to the end of the line.
@@ -70,7 +68,8 @@ impl<'a> Poller<'a> {
         let now = Instant::now();
         self.granted_since = standing.may_be_granted.then(|| self.granted_since.unwrap_or(now));
         match self.granted_since {
-            Some(since) => now.since(since) > SLOW_ANSWER,
+            // By then, the answer to a grant would have come.
+            Some(since) => now.since(since) > CALL_LIMIT,
             None => standing.has_reason() || self.waited() > HANDOVER,
         }
     }
