@@ -23,11 +23,11 @@ mod process;
 mod programs;
 mod released;
 mod report;
+mod runs;
 mod schedule;
 mod servers;
 mod steps;
 mod tree;
-mod trials;
 
 use std::process::ExitCode;
 

@@ -17,20 +17,20 @@ pub(crate) struct Marker<'a> {
 
 /// All markers, in the order of files and lines.
 pub(crate) fn find(sources: &Texts) -> Vec<Marker<'_>> {
-    let trial_code = sources.iter().filter(|(file, _)| has_trials(file));
-    let called: BTreeSet<_> = trial_code.flat_map(|(_, text)| calls(text)).collect();
+    let test_code = sources.iter().filter(|(file, _)| has_tests(file));
+    let called: BTreeSet<_> = test_code.flat_map(|(_, text)| calls(text)).collect();
     let mut markers = Vec::new();
     for (file, text) in sources {
         let mut lines = text.lines().map(str::trim).zip(1..);
         while let Some((text, line)) = lines.next() {
             let Some(promises) = text.strip_prefix(MARKER) else { continue };
             let promises = promises.split(',').map(str::trim).collect();
-            // A trial has no attribute. Its name is a sentence, and only its harness calls it.
-            let is_trial = |name| has_trials(file) && is_sentence(name) && !called.contains(name);
+            // A test has no attribute. Its name is a sentence, and only its harness calls it.
+            let is_test = |name| has_tests(file) && is_sentence(name) && !called.contains(name);
             let test = match item(lines.clone().map(|(text, _)| text)) {
                 Some(Item::Test(name)) => Some(name),
-                Some(Item::Function(name)) if is_trial(name) => Some(name),
-                Some(Item::Text(name)) if has_trials(file) && is_sentence(name) => Some(name),
+                Some(Item::Function(name)) if is_test(name) => Some(name),
+                Some(Item::Text(name)) if has_tests(file) && is_sentence(name) => Some(name),
                 _ => None,
             };
             markers.push(Marker { file, line, promises, test });
@@ -44,7 +44,7 @@ enum Item<'a> {
     /// A function with a test attribute, or a doctest that must not compile.
     Test(&'a str),
     Function(&'a str),
-    /// A string literal, as in `trial("name", function)`.
+    /// A string literal, as in `test("name", function)`.
     Text(&'a str),
 }
 
@@ -69,8 +69,8 @@ fn item<'a>(mut lines: impl Iterator<Item = &'a str>) -> Option<Item<'a>> {
     line.split('"').nth(1).map(Item::Text)
 }
 
-fn has_trials(file: &str) -> bool {
-    ["/tests/", "/cerrojo-trials/", "/conformance/cases/", "/cerrojo-fence-suite/src/cases/"]
+fn has_tests(file: &str) -> bool {
+    ["/tests/", "/cerrojo-tests/", "/conformance/cases/", "/cerrojo-fence-suite/src/cases/"]
         .iter()
         .any(|part| file.contains(part))
 }
@@ -96,7 +96,7 @@ fn calls(text: &str) -> impl Iterator<Item = &str> {
 mod tests {
     use super::*;
 
-    const TRIALS: &str = "crates/a/tests/b.rs";
+    const TESTS: &str = "crates/a/tests/b.rs";
     const LIBRARY: &str = "crates/a/src/b.rs";
 
     fn test_below_marker(file: &str, code: &str) -> Option<String> {
@@ -110,10 +110,10 @@ mod tests {
             (LIBRARY, "#[test]\n#[cfg(unix)]\nfn works() {}", "works"),
             (LIBRARY, "#[tokio::test(start_paused = true)]\nasync fn works() {}", "works"),
             (LIBRARY, "/// ```compile_fail,E0423", "compile_fail,E0423"),
-            (TRIALS, "pub(super) async fn all_is_well<H>(site: H) {}", "all_is_well"),
-            (TRIALS, "trial(\"all_is_well\", well),", "all_is_well"),
-            (TRIALS, "trial(\n\"all_is_well\",\nwell,\n),", "all_is_well"),
-            (TRIALS, "let name = format!(\"{}_is_well\", peer);", "{}_is_well"),
+            (TESTS, "pub(super) async fn all_is_well<H>(site: H) {}", "all_is_well"),
+            (TESTS, "test(\"all_is_well\", well),", "all_is_well"),
+            (TESTS, "test(\n\"all_is_well\",\nwell,\n),", "all_is_well"),
+            (TESTS, "let name = format!(\"{}_is_well\", peer);", "{}_is_well"),
         ] {
             assert_eq!(test_below_marker(file, code).as_deref(), Some(name), "{code}");
         }
@@ -124,12 +124,12 @@ mod tests {
         for (file, code) in [
             (LIBRARY, "fn all_is_well() {}"),
             (LIBRARY, "let key = \"all_is_well\";"),
-            (TRIALS, "fn start() {}"),
-            (TRIALS, "fn start_a_server() {}\nfn main() { start_a_server(); }"),
-            (TRIALS, "// trial(\"all_is_well\", well),"),
-            (TRIALS, "say(\"all is well\");"),
-            (TRIALS, "\n#[test]\nfn works() {}"),
-            (TRIALS, ""),
+            (TESTS, "fn start() {}"),
+            (TESTS, "fn start_a_server() {}\nfn main() { start_a_server(); }"),
+            (TESTS, "// test(\"all_is_well\", well),"),
+            (TESTS, "say(\"all is well\");"),
+            (TESTS, "\n#[test]\nfn works() {}"),
+            (TESTS, ""),
         ] {
             assert_eq!(test_below_marker(file, code), None, "{code}");
         }

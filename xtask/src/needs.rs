@@ -21,55 +21,55 @@ use crate::{
 struct Need {
     packages: &'static [&'static str],
     program: &'static str,
-    trials: &'static str,
+    tests: &'static str,
 }
 
 const NEEDS: &[Need] = &[
     Need {
         packages: &["gcc", "libc6-dev"],
         program: "cc",
-        trials: "the embedded store, and the shims for power loss and wrong clocks",
+        tests: "the embedded store, and the shims for power loss and wrong clocks",
     },
     Need {
         packages: &["tmux"],
         program: "tmux",
-        trials: "people at a terminal under `cerrojo run`",
+        tests: "people at a terminal under `cerrojo run`",
     },
-    Need { packages: &["redis-server"], program: "redis-server", trials: "the Redis store" },
-    Need { packages: &["postgresql"], program: "postgres", trials: "the PostgreSQL store" },
-    Need { packages: &["pgbouncer"], program: "pgbouncer", trials: "PostgreSQL through a pool" },
-    Need { packages: &["etcd-server"], program: "etcd", trials: "the etcd store" },
-    Need { packages: &["etcd-client"], program: "etcdctl", trials: "etcdctl beside ours" },
-    Need { packages: &["zookeeper"], program: "zkServer.sh", trials: "the ZooKeeper store" },
-    Need { packages: &["systemd"], program: "systemd-analyze", trials: "the systemd units" },
-    Need { packages: &["curl"], program: "curl", trials: "the server, and the guides" },
-    Need { packages: &["nginx-light"], program: "nginx", trials: "the server behind a proxy" },
-    Need { packages: &["strace"], program: "strace", trials: "a disk whose sync fails" },
-    Need { packages: &["jq"], program: "jq", trials: "a script of the manual" },
-    Need { packages: &["iproute2"], program: "ip", trials: "the server in a network of its own" },
-    Need { packages: &["openssl"], program: "openssl", trials: "certificates and bearer tokens" },
-    Need { packages: &["git"], program: "git", trials: "the README in a clone" },
-    Need { packages: &["dpkg-dev"], program: "dpkg-shlibdeps", trials: "the Debian package" },
-    Need { packages: &["man-db"], program: "mandb", trials: "the installed man pages" },
-    Need { packages: &["less"], program: "less", trials: "a pager under `cerrojo run`" },
-    Need { packages: &["vim-tiny"], program: "vi", trials: "an editor under `cerrojo run`" },
+    Need { packages: &["redis-server"], program: "redis-server", tests: "the Redis store" },
+    Need { packages: &["postgresql"], program: "postgres", tests: "the PostgreSQL store" },
+    Need { packages: &["pgbouncer"], program: "pgbouncer", tests: "PostgreSQL through a pool" },
+    Need { packages: &["etcd-server"], program: "etcd", tests: "the etcd store" },
+    Need { packages: &["etcd-client"], program: "etcdctl", tests: "etcdctl beside ours" },
+    Need { packages: &["zookeeper"], program: "zkServer.sh", tests: "the ZooKeeper store" },
+    Need { packages: &["systemd"], program: "systemd-analyze", tests: "the systemd units" },
+    Need { packages: &["curl"], program: "curl", tests: "the server, and the guides" },
+    Need { packages: &["nginx-light"], program: "nginx", tests: "the server behind a proxy" },
+    Need { packages: &["strace"], program: "strace", tests: "a disk whose sync fails" },
+    Need { packages: &["jq"], program: "jq", tests: "a script of the manual" },
+    Need { packages: &["iproute2"], program: "ip", tests: "the server in a network of its own" },
+    Need { packages: &["openssl"], program: "openssl", tests: "certificates and bearer tokens" },
+    Need { packages: &["git"], program: "git", tests: "the README in a clone" },
+    Need { packages: &["dpkg-dev"], program: "dpkg-shlibdeps", tests: "the Debian package" },
+    Need { packages: &["man-db"], program: "mandb", tests: "the installed man pages" },
+    Need { packages: &["less"], program: "less", tests: "a pager under `cerrojo run`" },
+    Need { packages: &["vim-tiny"], program: "vi", tests: "an editor under `cerrojo run`" },
     Need {
         packages: &["python3", "python3-pip"],
         program: "pip3",
-        trials: "redis-py, python-redis-lock and kazoo beside ours",
+        tests: "redis-py, python-redis-lock and kazoo beside ours",
     },
-    Need { packages: &["nodejs"], program: "node", trials: "node-redlock beside ours" },
-    Need { packages: &["npm"], program: "npm", trials: "node-redlock beside ours" },
+    Need { packages: &["nodejs"], program: "node", tests: "node-redlock beside ours" },
+    Need { packages: &["npm"], program: "npm", tests: "node-redlock beside ours" },
     Need {
         packages: &["libcurator-recipes-java"],
         program: "curator-recipes.jar",
-        trials: "Curator beside ours",
+        tests: "Curator beside ours",
     },
-    Need { packages: &["default-jdk-headless"], program: "javac", trials: "Curator beside ours" },
+    Need { packages: &["default-jdk-headless"], program: "javac", tests: "Curator beside ours" },
     Need {
         packages: &["chromium", "fonts-dejavu-core"],
         program: "chromium",
-        trials: "the lab's pages and pictures",
+        tests: "the lab's pages and pictures",
     },
 ];
 
@@ -126,7 +126,7 @@ fn off_path() -> impl Iterator<Item = PathBuf> {
 }
 
 fn list(missing: &[&Need]) -> String {
-    let lines = missing.iter().map(|need| format!("missing: {} ({})", need.program, need.trials));
+    let lines = missing.iter().map(|need| format!("missing: {} ({})", need.program, need.tests));
     lines.collect::<Vec<_>>().join("\n")
 }
 
@@ -162,8 +162,8 @@ mod tests {
     use super::*;
 
     const MADE_UP: Need =
-        Need { packages: &["made-up", "made-up-dev"], program: "no-such-program", trials: "none" };
-    const SHELL: Need = Need { packages: &["dash"], program: "sh", trials: "all" };
+        Need { packages: &["made-up", "made-up-dev"], program: "no-such-program", tests: "none" };
+    const SHELL: Need = Need { packages: &["dash"], program: "sh", tests: "all" };
 
     #[test]
     fn only_what_is_missing_is_installed() {

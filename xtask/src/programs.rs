@@ -16,7 +16,7 @@ const TEST: &str = "test --locked --all-features --profile all-tests";
 /// One run of a test program.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Program {
-    /// Package and target: `cerrojo-trials/redis`, `cerrojo/lib`.
+    /// Package and target: `cerrojo-tests/redis`, `cerrojo/lib`.
     pub(crate) name: String,
     /// `None` for the doctests, which only cargo can run.
     pub(crate) executable: Option<PathBuf>,

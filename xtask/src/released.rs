@@ -9,7 +9,7 @@ use crate::{
     files,
     process::{self, Outcome},
     programs::{self, Program},
-    trials,
+    tests,
 };
 
 /// The test program in which another `cerrojo` and today's share locks.
@@ -32,12 +32,12 @@ const RELEASES: &[Release] = &[
 pub(crate) fn take_turns_with_todays() -> Outcome {
     let built = programs::build()?;
     let runs = RELEASES.iter().map(|release| rollout(&built, release.commit, &release.program()?));
-    trials::run(&runs.collect::<Result<Vec<_>, _>>()?)
+    runs::run(&runs.collect::<Result<Vec<_>, _>>()?)
 }
 
 /// This program and that of the tests take turns on one lock, on every store.
 pub(crate) fn takes_turns_in_tests(program: &Path) -> Outcome {
-    trials::run(&[rollout(&programs::build()?, "installed", program)?])
+    runs::run(&[rollout(&programs::build()?, "installed", program)?])
 }
 
 fn rollout(built: &[Program], label: &str, other: &Path) -> Result<Program, String> {

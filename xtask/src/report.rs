@@ -1,4 +1,4 @@
-//! Reads from the output of a test program which trials failed.
+//! Reads from the output of a test program which tests failed.
 
 use std::{
     collections::HashMap,
@@ -8,7 +8,7 @@ use std::{
 /// How many lines of a failure the summary repeats. Often only the end of a long log is kept.
 const EXCERPT_LINES: usize = 5;
 
-/// One trial that failed.
+/// One test that failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) name: String,
@@ -16,7 +16,7 @@ pub(crate) struct Failure {
     pub(crate) excerpt: Vec<String>,
 }
 
-/// The results so far. A program prints one result for each of its themes.
+/// The results so far. A program prints one result for each of its groups.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     pub(crate) failures: Vec<Failure>,
@@ -25,7 +25,7 @@ pub(crate) struct Report {
     /// The number of failures according to the results.
     failed: usize,
     section: Section,
-    /// The names and the excerpts of this theme's failures.
+    /// The names and the excerpts of this group's failures.
     names: Vec<String>,
     excerpts: HashMap<String, Vec<String>>,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Report {
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Section {
     #[default]
-    BetweenThemes,
+    BetweenGroups,
     Running,
     OutputOf(String),
     Names,
@@ -52,9 +52,9 @@ pub(crate) fn read(output: impl io::Read, mut copy: impl FnMut(&str)) -> io::Res
 }
 
 impl Report {
-    /// Whether the last theme came to its end, and each failure has a name.
+    /// Whether the last group came to its end, and each failure has a name.
     pub(crate) fn is_complete(&self) -> bool {
-        self.section == Section::BetweenThemes && self.failed == self.failures.len()
+        self.section == Section::BetweenGroups && self.failed == self.failures.len()
     }
 
     fn add(&mut self, line: &str) {
@@ -78,7 +78,7 @@ impl Report {
     }
 
     fn conclude(&mut self, result: &str) {
-        self.section = Section::BetweenThemes;
+        self.section = Section::BetweenGroups;
         self.passed += count(result, " passed").unwrap_or(0);
         self.ignored += count(result, " ignored").unwrap_or(0);
         self.failed += count(result, " failed").unwrap_or(0);
@@ -122,7 +122,7 @@ test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; 
 ";
 
     #[test]
-    fn the_failures_of_all_themes_are_read_and_each_line_is_passed_on() {
+    fn the_failures_of_all_groups_are_read_and_each_line_is_passed_on() {
         let (output, mut copy) =
             (OUTPUT.to_owned() + &OUTPUT.replace("two", "three"), String::new());
         let report = read(output.as_bytes(), |line| copy += &format!("{line}\n")).unwrap();

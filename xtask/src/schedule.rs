@@ -13,15 +13,15 @@ const JOBS: &str = "CERROJO_TEST_JOBS";
 /// The other programs wait more, so this many more of them run at once.
 pub(crate) const JOBS_FOR_WAITING: usize = 1;
 
-/// The programs of cerrojo-trials that start servers, in their order. Neighbours run together, so heavy and light ones alternate.
+/// The programs of cerrojo-tests that start servers, in their order. Neighbours run together, so heavy and light ones alternate.
 pub(crate) const STORES: &[&str] = &["postgres", "redis", "redlock", "bucket", "zookeeper", "etcd"];
 
 /// The long programs come next, so that none is left alone at the end.
 const LONG: &[&str] = &[
     "cerrojo-cli/serve_store",
     "cerrojo-cli/stores",
-    "cerrojo-trials/local",
-    "cerrojo-trials/released_backend",
+    "cerrojo-tests/local",
+    "cerrojo-tests/released_backend",
     "cerrojo-cli/cli",
     "cerrojo-cli/serve",
 ];
@@ -29,7 +29,7 @@ const LONG: &[&str] = &[
 /// The crowds at fences, the compilers of the examples, the browser and the lab keep all cores busy. Beside them, the crowds of a
 /// store miss their time limits. So they run last, beside programs that hardly depend on time. These are the beginnings of names.
 const LAST: &[&str] = &[
-    "cerrojo-trials/fences",
+    "cerrojo-tests/fences",
     "cerrojo-cli/serve_page",
     "cerrojo-cli/serve_files",
     "cerrojo-cli/fence_proxy",
@@ -39,17 +39,17 @@ const LAST: &[&str] = &[
     "cerrojo/",
 ];
 
-/// A program, and a part of the names of its trials that run while nothing else does. A debug build of the server needs a
+/// A program, and a part of the names of its tests that run while nothing else does. A debug build of the server needs a
 /// core to answer a thousand releases within the limit of a call.
 const ALONE: (&str, &str) = ("cerrojo-cli/serve_store", "a_thousand_waiters");
 
 /// Groups the programs that follow the stores. A group starts when the one before it has ended.
 pub(crate) fn groups(mut programs: Vec<Program>) -> [Vec<Program>; 3] {
-    let (name, trials) = ALONE;
+    let (name, tests) = ALONE;
     let mut alone = Vec::new();
     if let Some(program) = programs.iter_mut().find(|program| program.name == name) {
-        alone.push(Program { args: vec![trials.to_owned()], ..program.clone() });
-        program.args.push(format!("--skip={trials}"));
+        alone.push(Program { args: vec![tests.to_owned()], ..program.clone() });
+        program.args.push(format!("--skip={tests}"));
     }
     let (last, others) =
         programs.into_iter().partition(|program| place_among_last(&program.name).is_some());
@@ -65,7 +65,7 @@ fn place_among_last(program: &str) -> Option<usize> {
 }
 
 fn place_among_stores(program: &str) -> Option<usize> {
-    let target = program.strip_prefix("cerrojo-trials/")?;
+    let target = program.strip_prefix("cerrojo-tests/")?;
     STORES.iter().position(|store| *store == target)
 }
 
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_trials_that_run_alone_are_skipped_by_the_other_run() {
+    fn the_tests_that_run_alone_are_skipped_by_the_other_run() {
         let programs = [LAST[0], ALONE.0, LONG[1]]
             .map(|name| Program { name: name.to_owned(), ..Program::default() });
         let args = |group: Vec<Program>| Vec::from_iter(group.iter().map(|it| it.args.concat()));
@@ -124,8 +124,8 @@ mod tests {
             "cerrojo-testbed/postgres",
             LONG[1],
             LONG[0],
-            "cerrojo-trials/etcd",
-            "cerrojo-trials/postgres",
+            "cerrojo-tests/etcd",
+            "cerrojo-tests/postgres",
         ];
         let programs = names.map(|name| Program { name: name.to_owned(), ..Program::default() });
         let run = |jobs| side_by_side(&programs, jobs, |program| program.name.as_str());

@@ -19,7 +19,7 @@ struct Server {
     name: &'static str,
     origin: Origin,
     versions: &'static [&'static str],
-    /// The programs of cerrojo-trials that run on each version.
+    /// The programs of cerrojo-tests that run on each version.
     tests: &'static [&'static str],
 }
 
@@ -63,7 +63,7 @@ const SERVERS: &[Server] = &[
     },
 ];
 
-/// Words in the names of the trials that Redis 6.2 cannot pass. Its nodes have no names, it cannot check a user's rights,
+/// Words in the names of the tests that Redis 6.2 cannot pass. Its nodes have no names, it cannot check a user's rights,
 /// its scripts ignore `min-replicas-to-write`, and its log of writes has no folder.
 const REDIS_6_LACKS: &[&str] = &[
     "nodes_have_names",
@@ -82,7 +82,7 @@ pub(crate) fn tests_on(name: &str, built: &[Program]) -> Result<Vec<Program>, St
         let variables = server.variables(&server.fetch(version)?);
         let lacks = if name == "redis" && version.starts_with("6.") { REDIS_6_LACKS } else { &[] };
         for test in server.tests {
-            let mut program = programs::find(built, &format!("cerrojo-trials/{test}"))?;
+            let mut program = programs::find(built, &format!("cerrojo-tests/{test}"))?;
             program.name += &format!("@{name}-{version}");
             program.variables.extend(variables.clone());
             program.args.extend(lacks.iter().map(|word| format!("--skip={word}")));

@@ -58,42 +58,42 @@ fn main() -> ExitCode {
     let arguments = Arguments::from_args();
     let others = ALONE.iter().chain(&IN_ZOOKEEPER);
     others.filter_map(|peer| peer.missing()).for_each(|why| eprintln!("{why}"));
-    let mut trials = vec![trial("without_a_lock_updates_are_lost".into(), &[], without_a_lock)];
+    let mut tests = vec![test("without_a_lock_updates_are_lost".into(), &[], without_a_lock)];
     for peer in ALONE {
         let name = format!("four_processes_of_{}_lose_no_update", snake(peer));
-        trials.push(trial(name, &[peer], move || alone(peer)));
+        tests.push(test(name, &[peer], move || alone(peer)));
     }
     for peer in MIXED {
         // Proves: other-clients
         let name = format!("ours_and_{}_lose_no_update", snake(peer));
-        trials.push(trial(name, &[peer], move || mixed(peer, 1)));
+        tests.push(test(name, &[peer], move || mixed(peer, 1)));
     }
     for peer in OF_A_MAJORITY {
         // Proves: other-clients
         let name = format!("ours_and_{}_on_three_nodes_lose_no_update", snake(peer));
-        trials.push(trial(name, &[peer], move || mixed(peer, 3)));
+        tests.push(test(name, &[peer], move || mixed(peer, 3)));
     }
     for peer in IN_POSTGRES {
         let name = format!("four_processes_of_{}_in_postgres_lose_no_update", snake(peer));
-        trials.push(needing("postgres", trial(name, &[peer], move || in_postgres(peer))));
+        tests.push(needing("postgres", test(name, &[peer], move || in_postgres(peer))));
     }
     for peer in IN_ZOOKEEPER {
         let name = format!("four_processes_of_{}_in_zookeeper_lose_no_update", snake(peer));
-        trials.push(needing("zkServer.sh", trial(name, &[peer], move || in_zookeeper(peer))));
+        tests.push(needing("zkServer.sh", test(name, &[peer], move || in_zookeeper(peer))));
         // Proves: other-clients
         let name = format!("ours_and_{}_in_zookeeper_lose_no_update", snake(peer));
-        trials.push(needing("zkServer.sh", trial(name, &[peer], move || mixed_in_zookeeper(peer))));
+        tests.push(needing("zkServer.sh", test(name, &[peer], move || mixed_in_zookeeper(peer))));
     }
     // One fleet alone keeps both cores of a small machine busy.
     let arguments = Arguments { test_threads: Some(1), ..arguments };
-    libtest_mimic::run(&arguments, trials).exit_code()
+    libtest_mimic::run(&arguments, tests).exit_code()
 }
 
 fn snake(peer: Peer) -> String {
     peer.name().replace(['-', ' '], "_")
 }
 
-fn trial(
+fn test(
     name: String,
     peers: &[Peer],
     proof: impl FnOnce() -> Result<(), Failed> + Send + 'static,
@@ -101,8 +101,8 @@ fn trial(
     Trial::test(name, proof).with_ignored_flag(is_ignored(peers))
 }
 
-fn needing(server: &str, trial: Trial) -> Trial {
-    if need(server) == Need::Ignore { trial.with_ignored_flag(true) } else { trial }
+fn needing(server: &str, test: Trial) -> Trial {
+    if need(server) == Need::Ignore { test.with_ignored_flag(true) } else { test }
 }
 
 /// Ignored when something is missing, unless everything is required.

@@ -14,7 +14,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
     /// The way to it, as a client's process has it.
     type Client: Client;
 
-    /// The first half of its trials' names. No two harnesses of a program have the same.
+    /// The first half of its tests' names. No two harnesses of a program have the same.
     fn name(&self) -> String;
 
     /// The cases that need more are left out.
@@ -24,7 +24,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// When it cannot be made: the trial fails.
+    /// When it cannot be made: the test fails.
     fn fresh(&self) -> Result<Self::Storage, Failure>;
 
     /// Connects to the storage with this [address](Storage::address). After an unknown outcome, it is called again.
@@ -48,7 +48,7 @@ pub enum Capability {
 
 /// One value behind a fence. Its methods may block, and all of it is removed when it is dropped.
 ///
-/// An error of any method fails the trial.
+/// An error of any method fails the test.
 pub trait Storage {
     /// The text by which [`Harness::open`] finds it.
     fn address(&self) -> String;

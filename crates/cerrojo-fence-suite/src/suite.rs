@@ -1,4 +1,4 @@
-//! The cases of one harness, as trials.
+//! The cases of one harness, as tests.
 
 use libtest_mimic::Trial;
 
@@ -27,14 +27,14 @@ impl<H: Harness> Suite<H> {
         Self { rounds: rounds.max(1), ..self }
     }
 
-    /// One trial for each case that the harness supports, named `harness::case`.
+    /// One test for each case that the harness supports, named `harness::case`.
     pub fn trials(&self) -> Vec<Trial> {
-        let trial = |case: &'static Case| {
+        let test = |case: &'static Case| {
             let suite = self.clone();
             let name = format!("{}::{}", self.harness.name(), case.name);
             Trial::test(name, move || Ok(suite.run(case.name)?))
         };
-        cases::ALL.iter().filter(|case| self.supports(case)).map(trial).collect()
+        cases::ALL.iter().filter(|case| self.supports(case)).map(test).collect()
     }
 
     /// A table of the cases that [`Suite::trials`] leaves out, and of the capability that each needs.

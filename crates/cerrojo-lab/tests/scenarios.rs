@@ -25,11 +25,11 @@ const ETCD: &[&str] = &["etcd", "etcdctl"];
 const ZOOKEEPER: &[&str] = &["zkServer.sh", "cc"];
 
 fn main() -> std::process::ExitCode {
-    let mut trials: Vec<_> = scenarios().into_iter().chain(command_line()).collect();
+    let mut tests: Vec<_> = scenarios().into_iter().chain(command_line()).collect();
     if env::var_os("CERROJO_TEST_LONG").is_some() {
-        trials.extend(all_cases());
+        tests.extend(all_cases());
     }
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
 fn scenarios() -> Vec<Trial> {
@@ -82,7 +82,7 @@ fn scenarios() -> Vec<Trial> {
     ]
 }
 
-/// One trial for each kind of lock, so that its cases share their servers.
+/// One test for each kind of lock, so that its cases share their servers.
 fn all_cases() -> impl Iterator<Item = Trial> {
     let locks = [
         ("zookeeper", ZOOKEEPER),

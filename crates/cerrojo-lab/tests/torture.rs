@@ -24,13 +24,13 @@ fn main() -> ExitCode {
     let name = "a_seeded_round_breaks_no_promise";
     let round = |kind: Kind| move || drop(finds_nothing(&kind.to_string(), "0", &["--seed", "36"]));
     let short = [Kind::Postgres, Kind::Redis]
-        .map(|kind| trial(&format!("{name}::{kind}"), kind, round(kind)));
-    let mut trials = Vec::from(short);
-    trials.push(trial("a_wrong_store_is_a_clear_error", Kind::Local, a_wrong_store));
+        .map(|kind| test(&format!("{name}::{kind}"), kind, round(kind)));
+    let mut tests = Vec::from(short);
+    tests.push(test("a_wrong_store_is_a_clear_error", Kind::Local, a_wrong_store));
     if env::var_os("CERROJO_TEST_LONG").is_some() {
-        trials.extend(long_form());
+        tests.extend(long_form());
     }
-    libtest_mimic::run(&arguments, trials).exit_code()
+    libtest_mimic::run(&arguments, tests).exit_code()
 }
 
 /// Each of these runs draws a new seed, and prints it.
@@ -42,26 +42,26 @@ fn long_form() -> Vec<Trial> {
     let stores = kinds.map(|kind| (kind.to_string(), kind)).into_iter();
     let on = |(store, kind): (String, Kind)| {
         let name = format!("random_faults_break_no_promise_of_shares::{store}");
-        trial(&name, kind, move || shares_hold(&store))
+        test(&name, kind, move || shares_hold(&store))
     };
     // The bucket needs no program.
-    let mut trials = Vec::from_iter(stores.chain([("bucket".to_owned(), Kind::Local)]).map(on));
+    let mut tests = Vec::from_iter(stores.chain([("bucket".to_owned(), Kind::Local)]).map(on));
     let on_minio = on(("minio".to_owned(), Kind::Local));
     let is_ignored = on_minio.has_ignored_flag() || need(Cloud::S3.program()).is_ignored();
-    trials.push(on_minio.with_ignored_flag(is_ignored));
+    tests.push(on_minio.with_ignored_flag(is_ignored));
     let name = "random_faults_break_no_promise_of_shares::nginx";
-    let behind_nginx = trial(name, Kind::Postgres, || shares_hold("nginx"));
+    let behind_nginx = test(name, Kind::Postgres, || shares_hold("nginx"));
     let is_ignored = behind_nginx.has_ignored_flag() || need("nginx").is_ignored();
-    trials.extend([
+    tests.extend([
         behind_nginx.with_ignored_flag(is_ignored),
-        trial("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
-        trial("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
-        trial("without_the_command_the_run_says_so", Kind::Local, without_the_command),
+        test("a_users_store_that_forgets_is_found_out", Kind::Redis, a_store_that_forgets),
+        test("a_signal_ends_the_run_and_leaves_nothing", Kind::Redis, a_signal_leaves_nothing),
+        test("without_the_command_the_run_says_so", Kind::Local, without_the_command),
     ]);
-    trials
+    tests
 }
 
-fn trial(name: &str, kind: Kind, test: impl FnOnce() + Send + 'static) -> Trial {
+fn test(name: &str, kind: Kind, test: impl FnOnce() + Send + 'static) -> Trial {
     let programs = kind.programs().iter().map(|(program, _)| *program).chain(["cc"]);
     let is_ignored = programs.map(need).any(|need| need.is_ignored());
     let run = || {
@@ -91,7 +91,7 @@ fn has_some(text: &str, what: &str) -> bool {
     text.contains(what) && !text.contains(&format!("{what}0."))
 }
 
-/// Returns the output. `cargo xtask test` builds the program `cerrojo`; after a change to that, so does `cargo trial runner --no-run`.
+/// Returns the output. `cargo xtask test` builds the program `cerrojo`; after a change to that, so does `cargo test-one runner --no-run`.
 fn finds_nothing(store: &str, minutes: &str, options: &[&str]) -> String {
     let output = torture(store, minutes).args(options).output().unwrap();
     let text = text(&output);

@@ -15,14 +15,14 @@ use crate::Cloud;
 pub enum Need {
     /// It is there.
     There,
-    /// It is missing: the trials are shown as ignored.
+    /// It is missing: the tests are shown as ignored.
     Ignore,
-    /// It is missing and `CERROJO_TEST_REQUIRE` is set: the trials run, and fail.
+    /// It is missing and `CERROJO_TEST_REQUIRE` is set: the tests run, and fail.
     Fail,
 }
 
 impl Need {
-    /// Whether the trials are to be marked as ignored.
+    /// Whether the tests are to be marked as ignored.
     #[must_use]
     pub fn is_ignored(self) -> bool {
         self == Self::Ignore

@@ -19,14 +19,14 @@ fn main() -> ExitCode {
         eprintln!("ignored: {why}");
     }
     let ignored = missing.is_some() && std::env::var_os("CERROJO_TEST_REQUIRE").is_none();
-    let trial = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
-    let trials = vec![
-        trial("a_full_disk_takes_no_more_until_it_has_room", full),
-        trial("room_is_freed_even_while_the_ballast_is_open", freed),
-        trial("a_read_only_disk_refuses_writes_until_it_is_writable", read_only),
-        trial("nothing_stays_mounted", gone),
+    let test = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
+    let tests = vec![
+        test("a_full_disk_takes_no_more_until_it_has_room", full),
+        test("room_is_freed_even_while_the_ballast_is_open", freed),
+        test("a_read_only_disk_refuses_writes_until_it_is_writable", read_only),
+        test("nothing_stays_mounted", gone),
     ];
-    libtest_mimic::run(&arguments, trials).exit_code()
+    libtest_mimic::run(&arguments, tests).exit_code()
 }
 
 fn full() -> Result<(), Failed> {

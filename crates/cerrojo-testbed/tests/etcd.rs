@@ -19,29 +19,29 @@ const SHORT: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     let ignored = need("etcd").is_ignored() || need("etcdctl").is_ignored();
-    let trial = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
-    let trials = vec![
-        trial("a_command_is_answered_and_an_error_is_etcdctls_own", commands),
-        trial("a_command_that_goes_on_is_a_process", goes_on),
-        trial("a_kill_loses_nothing_and_a_restart_keeps_the_port", restarts),
-        trial("a_frozen_server_is_silent_until_it_is_thawed", frozen),
-        trial("a_failing_start_shows_the_log", failing_start),
-        trial("a_dropped_server_leaves_no_process_and_no_folder", dropped),
-        trial("the_shortest_lease_follows_the_election_timeout", shortest_lease),
-        trial("tls_refuses_those_who_speak_plainly_or_trust_others", tls),
-        trial("mutual_tls_refuses_clients_without_a_certificate_of_the_authority", mutual_tls),
-        trial("a_certificate_is_as_good_as_its_users_password", named_by_certificate),
-        trial("users_are_demanded_of_everyone_and_held_to_their_prefix", users),
-        trial("a_cluster_answers_at_each_node_and_demands_users_at_each", cluster),
-        trial("another_node_leads_when_the_leader_is_killed", killed_leader),
-        trial("another_node_leads_when_the_leader_is_frozen_until_it_follows", frozen_leader),
-        trial("a_node_alone_does_not_answer_until_another_is_back", alone),
-        trial("a_cluster_that_is_restarted_keeps_its_data", cluster_restart),
-        trial("an_isolated_leader_is_replaced_and_follows_when_it_is_back", isolated_leader),
-        trial("a_cluster_is_restored_to_a_snapshot_on_its_ports", restored),
-        trial("a_dropped_cluster_leaves_no_process_and_no_folder", dropped_cluster),
+    let test = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
+    let tests = vec![
+        test("a_command_is_answered_and_an_error_is_etcdctls_own", commands),
+        test("a_command_that_goes_on_is_a_process", goes_on),
+        test("a_kill_loses_nothing_and_a_restart_keeps_the_port", restarts),
+        test("a_frozen_server_is_silent_until_it_is_thawed", frozen),
+        test("a_failing_start_shows_the_log", failing_start),
+        test("a_dropped_server_leaves_no_process_and_no_folder", dropped),
+        test("the_shortest_lease_follows_the_election_timeout", shortest_lease),
+        test("tls_refuses_those_who_speak_plainly_or_trust_others", tls),
+        test("mutual_tls_refuses_clients_without_a_certificate_of_the_authority", mutual_tls),
+        test("a_certificate_is_as_good_as_its_users_password", named_by_certificate),
+        test("users_are_demanded_of_everyone_and_held_to_their_prefix", users),
+        test("a_cluster_answers_at_each_node_and_demands_users_at_each", cluster),
+        test("another_node_leads_when_the_leader_is_killed", killed_leader),
+        test("another_node_leads_when_the_leader_is_frozen_until_it_follows", frozen_leader),
+        test("a_node_alone_does_not_answer_until_another_is_back", alone),
+        test("a_cluster_that_is_restarted_keeps_its_data", cluster_restart),
+        test("an_isolated_leader_is_replaced_and_follows_when_it_is_back", isolated_leader),
+        test("a_cluster_is_restored_to_a_snapshot_on_its_ports", restored),
+        test("a_dropped_cluster_leaves_no_process_and_no_folder", dropped_cluster),
     ];
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
 fn fast() -> EtcdBuilder {

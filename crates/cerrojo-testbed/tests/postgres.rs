@@ -23,38 +23,38 @@ const SHORT: Duration = Duration::from_millis(300);
 
 fn main() -> ExitCode {
     let (server, bouncer) = (need("postgres").is_ignored(), need("pgbouncer").is_ignored());
-    let trial = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(server);
+    let test = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(server);
     let pooled =
         |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(server || bouncer);
     let disk = Disk::unavailable().is_some() && std::env::var_os("CERROJO_TEST_REQUIRE").is_none();
-    let trials = vec![
-        trial("statements_are_answered_and_an_error_is_the_servers_own", statements),
-        trial("many_servers_can_be_started_at_once", at_once),
-        trial("roles_come_in_by_password_over_tcp_and_the_socket", roles),
-        trial("a_rule_of_ones_own_goes_before_the_passwords", rules),
-        trial("a_frozen_server_and_its_backends_are_silent_until_they_are_thawed", frozen),
-        trial("a_kill_and_a_restart_keep_what_was_committed_and_the_port", killed),
-        trial("a_server_that_is_stopped_either_way_keeps_what_was_committed", stopped),
-        trial("a_server_that_ended_by_itself_is_not_running_and_can_be_restarted", ended),
-        trial("backends_are_terminated_by_a_condition", terminated),
-        trial("a_standby_follows_until_it_is_promoted_to_a_later_timeline", standby),
-        trial("a_backup_is_restored_to_a_point_in_time_on_a_later_timeline", restored),
-        trial("each_restore_in_place_starts_a_later_timeline", restored_in_place),
-        trial("tls_is_demanded_and_trusts_by_the_authority", tls),
-        trial("mutual_tls_demands_a_certificate_in_the_name_of_the_role", mutual_tls),
-        trial("the_servers_time_jumps_both_ways_while_it_runs", clock),
-        trial("a_failing_start_shows_the_log", failing_start),
-        trial("a_dropped_server_leaves_no_process_and_no_folder", dropped),
-        trial("a_full_disk_refuses_writes_until_it_has_room", full_disk)
+    let tests = vec![
+        test("statements_are_answered_and_an_error_is_the_servers_own", statements),
+        test("many_servers_can_be_started_at_once", at_once),
+        test("roles_come_in_by_password_over_tcp_and_the_socket", roles),
+        test("a_rule_of_ones_own_goes_before_the_passwords", rules),
+        test("a_frozen_server_and_its_backends_are_silent_until_they_are_thawed", frozen),
+        test("a_kill_and_a_restart_keep_what_was_committed_and_the_port", killed),
+        test("a_server_that_is_stopped_either_way_keeps_what_was_committed", stopped),
+        test("a_server_that_ended_by_itself_is_not_running_and_can_be_restarted", ended),
+        test("backends_are_terminated_by_a_condition", terminated),
+        test("a_standby_follows_until_it_is_promoted_to_a_later_timeline", standby),
+        test("a_backup_is_restored_to_a_point_in_time_on_a_later_timeline", restored),
+        test("each_restore_in_place_starts_a_later_timeline", restored_in_place),
+        test("tls_is_demanded_and_trusts_by_the_authority", tls),
+        test("mutual_tls_demands_a_certificate_in_the_name_of_the_role", mutual_tls),
+        test("the_servers_time_jumps_both_ways_while_it_runs", clock),
+        test("a_failing_start_shows_the_log", failing_start),
+        test("a_dropped_server_leaves_no_process_and_no_folder", dropped),
+        test("a_full_disk_refuses_writes_until_it_has_room", full_disk)
             .with_ignored_flag(server || disk),
-        trial("a_process_that_used_servers_leaves_no_folder", swept),
+        test("a_process_that_used_servers_leaves_no_folder", swept),
         pooled("transactions_of_many_clients_share_few_connections", pool),
         pooled("a_session_has_a_connection_of_its_own", sessions),
         pooled("pgbouncer_speaks_tls_to_a_server_that_demands_it", bouncer_tls),
         pooled("pgbouncer_is_frozen_killed_stopped_and_restarted", bouncer_faults),
         pooled("a_dropped_pgbouncer_leaves_no_process_and_no_folder", bouncer_dropped),
     ];
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
 /// `psql` as a client of a test: by URL, and without our own environment.
@@ -378,7 +378,7 @@ fn dropped() -> Result<(), Failed> {
     Ok(())
 }
 
-/// This program once more, for one trial, with temporary folders in a place of its own.
+/// This program once more, for one test, with temporary folders in a place of its own.
 fn swept() -> Result<(), Failed> {
     let place = tempfile::tempdir()?;
     fs::set_permissions(place.path(), Permissions::from_mode(0o755))?;

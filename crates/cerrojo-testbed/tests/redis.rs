@@ -21,30 +21,30 @@ type Proof = fn() -> Result<(), Failed>;
 
 fn main() -> ExitCode {
     let ignored = need("redis-server").is_ignored();
-    let trial = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
-    let trials = vec![
-        trial("a_command_is_answered_and_an_error_is_the_servers_own", commands),
-        trial("a_restart_keeps_port_and_data_and_an_empty_one_only_the_port", restarts),
-        trial("a_kill_loses_what_no_option_keeps", killed),
-        trial("an_append_only_file_outlives_a_kill", append_only),
-        trial("a_copy_is_restored_with_and_without_an_append_only_file", restored),
-        trial("a_frozen_server_is_silent_until_it_is_thawed", frozen),
-        trial("a_replica_follows_until_it_is_promoted", replication),
-        trial("a_failing_start_shows_the_log", failing_start),
-        trial("a_dropped_server_leaves_no_process_and_no_folder", dropped),
-        trial("passwords_and_acl_users_are_demanded_of_everyone_but_the_testbed", access),
-        trial("tls_trusts_by_the_authority_and_names_localhost_and_127_0_0_1", tls),
-        trial("mutual_tls_refuses_clients_without_a_certificate_of_the_authority", mutual_tls),
-        trial("the_servers_time_jumps_both_ways_while_it_runs", clock),
-        trial("a_power_loss_keeps_what_was_acknowledged_with_appendfsync_always", synced),
-        trial("a_power_loss_loses_what_appendfsync_no_has_acknowledged", unsynced),
-        trial("a_power_loss_keeps_with_appendfsync_everysec_what_is_seconds_old", every_second),
-        trial("a_server_that_ended_by_itself_is_not_running_and_can_be_restarted", ended),
-        trial("a_replica_stays_one_over_a_restart", replica_restart),
-        trial("sentinels_promote_the_replica_of_a_frozen_master", sentinels),
-        trial("a_cluster_serves_each_slot_at_one_node_and_outlives_a_node", cluster),
+    let test = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
+    let tests = vec![
+        test("a_command_is_answered_and_an_error_is_the_servers_own", commands),
+        test("a_restart_keeps_port_and_data_and_an_empty_one_only_the_port", restarts),
+        test("a_kill_loses_what_no_option_keeps", killed),
+        test("an_append_only_file_outlives_a_kill", append_only),
+        test("a_copy_is_restored_with_and_without_an_append_only_file", restored),
+        test("a_frozen_server_is_silent_until_it_is_thawed", frozen),
+        test("a_replica_follows_until_it_is_promoted", replication),
+        test("a_failing_start_shows_the_log", failing_start),
+        test("a_dropped_server_leaves_no_process_and_no_folder", dropped),
+        test("passwords_and_acl_users_are_demanded_of_everyone_but_the_testbed", access),
+        test("tls_trusts_by_the_authority_and_names_localhost_and_127_0_0_1", tls),
+        test("mutual_tls_refuses_clients_without_a_certificate_of_the_authority", mutual_tls),
+        test("the_servers_time_jumps_both_ways_while_it_runs", clock),
+        test("a_power_loss_keeps_what_was_acknowledged_with_appendfsync_always", synced),
+        test("a_power_loss_loses_what_appendfsync_no_has_acknowledged", unsynced),
+        test("a_power_loss_keeps_with_appendfsync_everysec_what_is_seconds_old", every_second),
+        test("a_server_that_ended_by_itself_is_not_running_and_can_be_restarted", ended),
+        test("a_replica_stays_one_over_a_restart", replica_restart),
+        test("sentinels_promote_the_replica_of_a_frozen_master", sentinels),
+        test("a_cluster_serves_each_slot_at_one_node_and_outlives_a_node", cluster),
     ];
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
 fn commands() -> Result<(), Failed> {

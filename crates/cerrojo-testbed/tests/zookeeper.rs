@@ -27,29 +27,29 @@ const NO_NODE: i32 = -101;
 
 fn main() -> ExitCode {
     let ignored = need("zkServer.sh").is_ignored();
-    let trial = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
-    let trials = vec![
-        trial("a_server_answers_commands_and_clients", commands),
-        trial("limits_of_session_timeouts_are_options", timeouts),
-        trial("a_restart_keeps_port_and_data_and_an_empty_one_only_the_port", restarts),
-        trial("a_kill_keeps_what_was_acknowledged", killed),
-        trial("a_frozen_server_is_silent_until_it_is_thawed", frozen),
-        trial("a_session_that_is_closed_from_outside_takes_its_nodes_along", closed_session),
-        trial("a_digest_opens_what_is_closed_to_others", digest),
-        trial("tls_trusts_by_the_authority_and_names_localhost_and_127_0_0_1", tls),
-        trial("mutual_tls_refuses_clients_without_a_certificate_of_the_authority", mutual_tls),
-        trial("a_failing_start_shows_the_log", failing_start),
-        trial("a_dropped_server_leaves_no_process_and_no_folder", dropped),
-        trial("a_killed_leader_is_replaced_and_follows_when_it_is_back", leader_killed),
-        trial("a_frozen_leader_is_replaced_and_follows_when_it_is_thawed", leader_frozen),
-        trial("without_a_majority_nothing_is_served_until_there_is_one_again", no_majority),
-        trial("an_ensemble_outlives_a_rolling_restart_and_an_emptied_member", rolling),
-        trial("an_isolated_leader_is_replaced_and_follows_when_it_is_back", leader_isolated),
-        trial("an_ensemble_is_restored_to_a_copy_with_a_later_epoch", restored),
-        trial("the_servers_time_jumps_while_it_runs", clock),
-        trial("an_ensemble_with_tls_serves_its_clients_by_it", ensemble_tls),
+    let test = |name: &str, proof: Proof| Trial::test(name, proof).with_ignored_flag(ignored);
+    let tests = vec![
+        test("a_server_answers_commands_and_clients", commands),
+        test("limits_of_session_timeouts_are_options", timeouts),
+        test("a_restart_keeps_port_and_data_and_an_empty_one_only_the_port", restarts),
+        test("a_kill_keeps_what_was_acknowledged", killed),
+        test("a_frozen_server_is_silent_until_it_is_thawed", frozen),
+        test("a_session_that_is_closed_from_outside_takes_its_nodes_along", closed_session),
+        test("a_digest_opens_what_is_closed_to_others", digest),
+        test("tls_trusts_by_the_authority_and_names_localhost_and_127_0_0_1", tls),
+        test("mutual_tls_refuses_clients_without_a_certificate_of_the_authority", mutual_tls),
+        test("a_failing_start_shows_the_log", failing_start),
+        test("a_dropped_server_leaves_no_process_and_no_folder", dropped),
+        test("a_killed_leader_is_replaced_and_follows_when_it_is_back", leader_killed),
+        test("a_frozen_leader_is_replaced_and_follows_when_it_is_thawed", leader_frozen),
+        test("without_a_majority_nothing_is_served_until_there_is_one_again", no_majority),
+        test("an_ensemble_outlives_a_rolling_restart_and_an_emptied_member", rolling),
+        test("an_isolated_leader_is_replaced_and_follows_when_it_is_back", leader_isolated),
+        test("an_ensemble_is_restored_to_a_copy_with_a_later_epoch", restored),
+        test("the_servers_time_jumps_while_it_runs", clock),
+        test("an_ensemble_with_tls_serves_its_clients_by_it", ensemble_tls),
     ];
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
 /// Enough of ZooKeeper's protocol to write a node and to read it: each message after its length, all numbers with

@@ -1,4 +1,4 @@
-//! The public suite that every backend passes: one trial for each backend and case.
+//! The public suite that every backend passes: one test for each backend and case.
 //!
 //! A backend brings a [`Harness`]: how to make an empty store, how to reach it again as another process would, and what
 //! it [can do](Capability). A case is left out only if the backend lacks a named capability, and [`left_out`] says
@@ -25,19 +25,19 @@ mod capability;
 mod case;
 mod cases;
 mod child;
+mod erased;
 mod faulty;
 mod harness;
 mod patience;
 mod puppet;
 mod runner;
 mod site;
-mod twin;
 mod verdict;
 
 pub use capability::{Capabilities, Capability};
 #[cfg(test)]
 pub(crate) use cases::came_too_late;
+pub use erased::ErasedTwin;
 pub use faulty::{Call, Fault, Faults, Faulty, FaultyLease, Grant};
 pub use harness::{Harness, Instance, Severed};
 pub use runner::{child_main, left_out, trials};
-pub use twin::ErasedTwin;

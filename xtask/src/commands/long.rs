@@ -5,9 +5,10 @@ use crate::{
     beside, files, installs, needs,
     process::{self, Outcome},
     programs::{self, Program},
-    released, servers,
+    released,
+    runs::{self, Runs},
+    servers,
     steps::Steps,
-    trials::{self, Runs},
 };
 
 /// The variable by which a test takes its long form.
@@ -36,18 +37,18 @@ const fn part(name: &'static str, work: Work) -> Part {
 const VARIANTS: &[&str] = &["[variants]"];
 const WITHOUT_THE_SUITE: &[&str] = &["--skip=[suite]", "--skip=[variants]"];
 
-const REDIS: &[&str] = &["cerrojo-trials/redis", "cerrojo-trials/redlock"];
-const CONSENSUS: &[&str] = &["cerrojo-trials/etcd", "cerrojo-trials/zookeeper"];
+const REDIS: &[&str] = &["cerrojo-tests/redis", "cerrojo-tests/redlock"];
+const CONSENSUS: &[&str] = &["cerrojo-tests/etcd", "cerrojo-tests/zookeeper"];
 /// The servers for S3 and Azure answer a crowd in time only while they have a core, so no other program runs beside them.
-const BUCKETS: &[&str] = &["cerrojo-trials/bucket"];
+const BUCKETS: &[&str] = &["cerrojo-tests/bucket"];
 const ON_MINIO: &str = "[variants] s3::";
 const ON_SEAWEEDFS: &str = "[variants] s3+seaweedfs::";
 const ON_OTHER_BUCKETS: &[&str] = &["[variants]", "--skip", ON_MINIO, "--skip", ON_SEAWEEDFS];
-const OTHER_VARIANTS: &[&str] = &["cerrojo-trials/postgres", "cerrojo-cli/serve_store"];
+const OTHER_VARIANTS: &[&str] = &["cerrojo-tests/postgres", "cerrojo-cli/serve_store"];
 const OTHER_STORES: &[&str] =
-    &["cerrojo-trials/bucket", "cerrojo-trials/postgres", "cerrojo-trials/local"];
+    &["cerrojo-tests/bucket", "cerrojo-tests/postgres", "cerrojo-tests/local"];
 const FENCES: &[&str] =
-    &["cerrojo-trials/fences", "cerrojo-trials/fenced_file", "cerrojo-cli/fence_proxy"];
+    &["cerrojo-tests/fences", "cerrojo-tests/fenced_file", "cerrojo-cli/fence_proxy"];
 const SERVER: &[&str] = &["cerrojo-cli/serve", "cerrojo-cli/serve_files"];
 /// With its short TTL, `hold.sh` has one second for each request. The builds of the other examples can take that.
 const SHELL_HOLD: &str = "shell::holds_for_many_ttls";
@@ -107,14 +108,14 @@ pub(super) fn takes_over(program: &str) -> bool {
     [TESTBED, &[REPORTS, released::ROLLOUT]].concat().contains(&program)
 }
 
-/// The words in the names of the trials that `cargo xtask test` leaves to a part, each after its program.
+/// The words in the names of the tests that `cargo xtask test` leaves to a part, each after its program.
 const LEFT_TO_PARTS: &[(&str, &str)] =
-    &[("cerrojo-trials/zookeeper", "[faults]"), ("cerrojo-lab/torture", "::postgres")];
+    &[("cerrojo-tests/zookeeper", "[faults]"), ("cerrojo-lab/torture", "::postgres")];
 
 pub(super) fn skip_what_parts_run(program: &mut Program) {
-    for (name, trials) in LEFT_TO_PARTS.iter().filter(|(name, _)| *name == program.name) {
-        println!("left to `cargo xtask long`: `{trials}` of {name}");
-        program.args.push(format!("--skip={trials}"));
+    for (name, tests) in LEFT_TO_PARTS.iter().filter(|(name, _)| *name == program.name) {
+        println!("left to `cargo xtask long`: `{tests}` of {name}");
+        program.args.push(format!("--skip={tests}"));
     }
 }
 
@@ -146,7 +147,7 @@ impl Work {
     fn run(&self) -> Outcome {
         match self {
             Self::Tests(names, args) => long_forms(&programs::build()?, names, args),
-            Self::Versions(server) => trials::run(&servers::tests_on(server, &programs::build()?)?),
+            Self::Versions(server) => runs::run(&servers::tests_on(server, &programs::build()?)?),
             Self::Torture(stores, minutes) => torture(stores, minutes),
             Self::Other(work) => work(),
         }
@@ -160,7 +161,7 @@ fn long_forms(built: &[Program], names: &[&str], args: &[&str]) -> Outcome {
         program.variables.push((LONG.into(), "1".into()));
         Ok(program)
     };
-    trials::run(&names.iter().map(long_form).collect::<Result<Vec<_>, String>>()?)
+    runs::run(&names.iter().map(long_form).collect::<Result<Vec<_>, String>>()?)
 }
 
 /// The command and the lab, into `target/fast`.
@@ -250,22 +251,22 @@ mod tests {
             _ => None,
         });
         let programs: BTreeSet<_> = programs.collect();
-        assert!(programs.contains("cerrojo-trials/redlock"), "{programs:?}");
+        assert!(programs.contains("cerrojo-tests/redlock"), "{programs:?}");
         assert_eq!(&programs - &listed, BTreeSet::new());
     }
 
     #[test]
-    fn a_part_runs_the_trials_that_are_left_to_it() {
-        for (program, trials) in LEFT_TO_PARTS {
+    fn a_part_runs_the_tests_that_are_left_to_it() {
+        for (program, tests) in LEFT_TO_PARTS {
             let runs = |part: &Part| match part.work {
                 Work::Tests(names, args) => {
                     let skips_others =
-                        |arg: &&str| arg.starts_with("--skip=") && !arg.contains(trials);
+                        |arg: &&str| arg.starts_with("--skip=") && !arg.contains(tests);
                     names.contains(program) && args.iter().all(skips_others)
                 }
                 _ => false,
             };
-            assert!(PARTS.iter().any(runs), "`{trials}` of {program}");
+            assert!(PARTS.iter().any(runs), "`{tests}` of {program}");
         }
     }
 

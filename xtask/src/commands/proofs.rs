@@ -16,11 +16,11 @@ const INTRODUCTION: &str = "\
 The tests of each promise in [guarantees.md](guarantees.md). Their names and comments state the finer promises.
 
 Conformance cases run on every store that has the capabilities they need. The suite prints the cases that it skips.
-The trials in `src/consensus/` run on etcd and ZooKeeper, and those in `src/queue/` on PostgreSQL and Redis.
+The tests in `src/consensus/` run on etcd and ZooKeeper, and those in `src/queue/` on PostgreSQL and Redis.
 In a name, `{}` stands for another lock library.
 
 This page is generated. To add a proof, put `// Proves: PROMISE, ...` directly above the test, and run
-`cargo xtask proofs`. `PROMISE` is a heading of this page. If a string names the trial, put the comment above that line.
+`cargo xtask proofs`. `PROMISE` is a heading of this page. If a string names the test, put the comment above that line.
 ";
 
 /// A `###` section of the guarantees. Its link to the index gives its name.

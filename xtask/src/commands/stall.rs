@@ -24,7 +24,7 @@ pub(crate) fn run(args: &[String]) -> Outcome {
             signal("-CONT", &all);
         }
     });
-    // One at a time and without retries: only the stalls are to make a trial fail.
+    // One at a time and without retries: only the stalls are to make a test fail.
     let fails = |program: &&Program| process::run(program.command().args(&program.args)).is_err();
     let failed: Vec<_> =
         programs.iter().filter(fails).map(|program| program.name.as_str()).collect();

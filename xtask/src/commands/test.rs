@@ -4,9 +4,9 @@ use super::long;
 use crate::{
     process::Outcome,
     programs::{self, Program},
+    runs::Runs,
     schedule,
     steps::{now, side_by_side},
-    trials::Runs,
 };
 
 /// Installs what the tests need and runs them, with the doctests and the examples.

@@ -147,7 +147,7 @@ fn redis_rights<'a>(text: &'a str, start: &str, end: &str) -> Option<Vec<&'a str
 #[test]
 fn the_manual_lists_the_redis_rights_that_the_suite_runs_with() {
     let suite =
-        fs::read_to_string(root().join("crates/cerrojo-trials/tests/redis/suite.rs")).unwrap();
+        fs::read_to_string(root().join("crates/cerrojo-tests/tests/redis/suite.rs")).unwrap();
     let tested = redis_rights(&suite, "const RIGHTS", ";").unwrap();
     let pages = markdown();
     let of_redis = pages.iter().filter(|(file, _)| file.ends_with("/redis.md"));

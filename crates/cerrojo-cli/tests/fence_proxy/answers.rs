@@ -6,7 +6,7 @@ use std::{
 };
 
 use cerrojo_testbed::{Certificates, Process};
-use cerrojo_trials::{LONG, Outcome};
+use cerrojo_tests::{LONG, Outcome};
 
 use crate::site::{Site, head, proxy_command, send, start, status};
 

@@ -3,7 +3,7 @@
 use std::{io, process::Command};
 
 use cerrojo_testbed::{Certificates, Port, Process};
-use cerrojo_trials::{LONG, Outcome, block_until};
+use cerrojo_tests::{LONG, Outcome, block_until};
 
 use crate::site::{DONE, Site, fence, head, proxy_command, send, start, status};
 

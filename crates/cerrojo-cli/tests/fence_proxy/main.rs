@@ -11,7 +11,7 @@ mod turns;
 use std::process::ExitCode;
 
 use cerrojo_fence_suite::Suite;
-use cerrojo_trials::{Theme, named, rounds};
+use cerrojo_tests::{Group, named, rounds};
 use libtest_mimic::Trial;
 
 fn main() -> ExitCode {
@@ -37,11 +37,11 @@ fn main() -> ExitCode {
         turns::term_waits_for_open_answers,
         turns::a_client_that_stalls_in_its_body_has_no_turn,
     };
-    let suite = Suite::of(suite::BehindProxy).repeating_faults(rounds(1, 20)).trials();
+    let suite = Suite::of(suite::BehindProxy).repeating_faults(rounds(1, 20)).tests();
     let tls = named! {
         |name, proof| Trial::test(name, proof);
         answers::tls_that_is_cut_ends_only_an_answer_with_a_length,
     };
-    let tls = Theme::waiting("tls", tls).needs("python3");
-    cerrojo_trials::run([Theme::waiting("proxy", own), tls, Theme::busy("suite", suite, 3)])
+    let tls = Group::waiting("tls", tls).needs("python3");
+    cerrojo_tests::run([Group::waiting("proxy", own), tls, Group::busy("suite", suite, 3)])
 }

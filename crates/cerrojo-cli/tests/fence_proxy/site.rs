@@ -1,4 +1,4 @@
-//! A proxy, and a service that the trial plays by hand.
+//! A proxy, and a service that the test plays by hand.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
@@ -8,7 +8,7 @@ use std::{
 };
 
 use cerrojo_testbed::Process;
-use cerrojo_trials::{LONG, Outcome, block_until};
+use cerrojo_tests::{LONG, Outcome, block_until};
 use tempfile::TempDir;
 
 pub(crate) const STORE: &str = "0a1b2c3d4e5f60718293a4b5c6d7e8f9";

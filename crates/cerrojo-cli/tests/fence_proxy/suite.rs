@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use cerrojo_fence_suite::{Capability, Failure, Harness, Storage};
 use cerrojo_testbed::{Port, Process};
-use cerrojo_trials::{
+use cerrojo_tests::{
     child,
     fenced_value::{self, ValueClient, cut_states_short, lose_states},
     runtime,

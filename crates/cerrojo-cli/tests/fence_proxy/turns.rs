@@ -7,7 +7,7 @@ use cerrojo::fence::{
     http::{FolderTurns, Turns},
 };
 use cerrojo_testbed::Port;
-use cerrojo_trials::{LONG, Outcome, block_until, millis, runtime};
+use cerrojo_tests::{LONG, Outcome, block_until, millis, runtime};
 
 use crate::site::{DONE, STORE, Site, fence, head, proxy_command, send, start, status};
 

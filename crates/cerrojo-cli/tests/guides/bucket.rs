@@ -14,11 +14,11 @@ pub(crate) fn page() -> Page {
         "docs/backends/bucket.md",
         &[&Cloud::ALL.map(Cloud::program)[..], &["strace"]].concat(),
     )
-    .trial(["store init"], a_job_runs_once_in_each_kind_of_bucket)
-    .trial([], ls_lists_what_is_held)
-    .trial([], a_write_in_a_folder_counts_only_after_its_sync)
-    .trial([], a_dead_holder_does_not_block_a_job_that_never_waits)
-    .trial([], a_role_of_a_profile_is_assumed_by_the_aws_program)
+    .test(["store init"], a_job_runs_once_in_each_kind_of_bucket)
+    .test([], ls_lists_what_is_held)
+    .test([], a_write_in_a_folder_counts_only_after_its_sync)
+    .test([], a_dead_holder_does_not_block_a_job_that_never_waits)
+    .test([], a_role_of_a_profile_is_assumed_by_the_aws_program)
 }
 
 /// `cargo xtask long guides-buckets` adds the further servers for S3.

@@ -10,10 +10,10 @@ use crate::{
 
 pub(crate) fn page() -> Page {
     Page::new("docs/guides/cron.md", &["postgres", "systemd-analyze"])
-        .trial(["store init", "* /usr/bin/cerrojo"], the_crontab_runs_the_job_once)
-        .trial(["store init", "[Service]", "[Timer]"], the_timer_runs_the_job_once)
-        .trial(["store init", "kind: CronJob"], the_cron_job_runs_the_job_once)
-        .trial(["[Service]", "[Timer]"], the_packaged_units_equal_those_of_the_page)
+        .test(["store init", "* /usr/bin/cerrojo"], the_crontab_runs_the_job_once)
+        .test(["store init", "[Service]", "[Timer]"], the_timer_runs_the_job_once)
+        .test(["store init", "kind: CronJob"], the_cron_job_runs_the_job_once)
+        .test(["[Service]", "[Timer]"], the_packaged_units_equal_those_of_the_page)
 }
 
 fn the_crontab_runs_the_job_once([init, crontab]: [&str; 2]) {

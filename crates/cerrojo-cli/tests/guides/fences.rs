@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt};
 
 use cerrojo_testbed::{Cloud, EtcdServer, Port, PostgresServer, RedisServer, ZooKeeperServer};
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 
 use crate::{
     page::{Page, read, repository},
@@ -29,17 +29,17 @@ pub(crate) fn page() -> Page {
         ["curl", "etcd", "etcdctl", "jq", "pip3", "postgres", "redis-server", "zkServer.sh"];
     Page::new("docs/fences.md", &[&programs[..], &Cloud::ALL.map(Cloud::program)].concat())
         .with_rust_in_doctests()
-        .trial(["fence write count", "run --shared"], a_file_is_counted_up_and_read)
-        .trial(["fence append"], a_log_gets_a_record)
-        .trial(["fence read", "--head"], crate::bucket::an_object_is_counted_up_and_deleted)
-        .trial(["--lock \"$CERROJO_LOCK\"", "fence lower"], a_file_is_bound_and_lowered)
-        .trial(["fence.lua", "user shop"], python_fences_a_key)
-        .trial(["psycopg"], python_passes_a_fence_table)
-        .trial(["fence sql", "PGOPTIONS"], an_unchanged_program_passes_a_trigger)
-        .trial(["fence proxy", "Fencing-Token"], curl_passes_the_proxy)
-        .trial(["lock_guard"], psql_makes_a_guarded_transaction)
-        .trial(["etcdctl txn"], etcdctl_makes_a_guarded_write)
-        .trial(["KazooClient"], kazoo_makes_a_guarded_write)
+        .test(["fence write count", "run --shared"], a_file_is_counted_up_and_read)
+        .test(["fence append"], a_log_gets_a_record)
+        .test(["fence read", "--head"], crate::bucket::an_object_is_counted_up_and_deleted)
+        .test(["--lock \"$CERROJO_LOCK\"", "fence lower"], a_file_is_bound_and_lowered)
+        .test(["fence.lua", "user shop"], python_fences_a_key)
+        .test(["psycopg"], python_passes_a_fence_table)
+        .test(["fence sql", "PGOPTIONS"], an_unchanged_program_passes_a_trigger)
+        .test(["fence proxy", "Fencing-Token"], curl_passes_the_proxy)
+        .test(["lock_guard"], psql_makes_a_guarded_transaction)
+        .test(["etcdctl txn"], etcdctl_makes_a_guarded_write)
+        .test(["KazooClient"], kazoo_makes_a_guarded_write)
 }
 
 /// Runs the script with an old token in place of each that `cerrojo run` gives.

@@ -12,8 +12,8 @@ const PAGE: &str = "docs/guides/from-etcdctl.md";
 pub(crate) fn page() -> Page {
     let marks = ["etcdctl", "cerrojo run"];
     Page::new(PAGE, &["etcd", "etcdctl"])
-        .trial(marks, both_take_turns_with_each_name_of_the_table)
-        .trial(marks, only_cerrojo_stops_the_job_after_a_loss)
+        .test(marks, both_take_turns_with_each_name_of_the_table)
+        .test(marks, only_cerrojo_stops_the_job_after_a_loss)
 }
 
 fn both_take_turns_with_each_name_of_the_table([old, new]: [&str; 2]) {

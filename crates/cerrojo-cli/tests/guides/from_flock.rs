@@ -9,9 +9,9 @@ const PAGE: &str = "docs/guides/from-flock.md";
 
 pub(crate) fn page() -> Page {
     Page::new(PAGE, &["flock"])
-        .trial([], both_exit_with_the_codes_of_the_table)
-        .trial(["--pid"], a_script_holds_its_lock_until_it_ends)
-        .trial([".lock /usr", ".lock cerrojo", "-n -- "], each_step_excludes_the_next)
+        .test([], both_exit_with_the_codes_of_the_table)
+        .test(["--pid"], a_script_holds_its_lock_until_it_ends)
+        .test([".lock /usr", ".lock cerrojo", "-n -- "], each_step_excludes_the_next)
 }
 
 fn both_exit_with_the_codes_of_the_table([]: [&str; 0]) {

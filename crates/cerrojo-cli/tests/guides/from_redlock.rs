@@ -28,9 +28,9 @@ pub(crate) fn page() -> Page {
     let library = page::repository(PACKAGES).join("redlock/package.json");
     let marks = ["import", "cerrojo run", "[dependencies]", "fn main"];
     Page::new(PAGE, &["redis-server", "node", library.to_str().unwrap()])
-        .trial(["import", "cerrojo run"], node_redlock_and_the_shell_exclude_each_other)
-        .trial(marks, the_rust_program_waits_for_node_redlock)
-        .trial(["cerrojo run"], each_format_and_the_commands_of_its_library_exclude_each_other)
+        .test(["import", "cerrojo run"], node_redlock_and_the_shell_exclude_each_other)
+        .test(marks, the_rust_program_waits_for_node_redlock)
+        .test(["cerrojo run"], each_format_and_the_commands_of_its_library_exclude_each_other)
 }
 
 fn node_redlock_and_the_shell_exclude_each_other([old, new]: [&str; 2]) {

@@ -22,8 +22,8 @@ const VALUE: &str = "ADDED:2026-01-01T00:00:00.000Z@jvm:00112233-4455-6677-8899-
 
 pub(crate) fn page() -> Page {
     Page::new("docs/guides/from-shedlock.md", &["postgres", "psql", "redis-server"])
-        .trial(["UPDATE", "0 * * * *"], the_statement_stops_the_old_task_and_cron_takes_over)
-        .trial(["redis://"], both_share_a_lock_on_redis)
+        .test(["UPDATE", "0 * * * *"], the_statement_stops_the_old_task_and_cron_takes_over)
+        .test(["redis://"], both_share_a_lock_on_redis)
 }
 
 fn the_statement_stops_the_old_task_and_cron_takes_over([stop, crontab]: [&str; 2]) {

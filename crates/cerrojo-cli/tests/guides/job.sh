@@ -3,7 +3,7 @@
 env > job.env
 echo begin >> log
 until [ -e go ]; do
-    [ -e log ] || exit 1 # The trial is over, and its folder is gone.
+    [ -e log ] || exit 1 # The test is over, and its folder is gone.
     sleep 0.05
 done
 echo end >> log

@@ -1,6 +1,6 @@
 //! The code blocks of docs/guides, docs/runner.md, docs/fences.md and docs/backends/bucket.md run on real servers, and do what their pages say.
 //!
-//! cron, systemd and Kubernetes do not run here. The trials start the commands that they would start.
+//! cron, systemd and Kubernetes do not run here. The tests start the commands that they would start.
 #![allow(clippy::disallowed_methods, reason = "a test that watches other processes polls")]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 #![cfg(target_os = "linux")]
@@ -45,9 +45,6 @@ fn main() -> ExitCode {
         from_shedlock::page(),
         runner::page(),
     ];
-    libtest_mimic::run(
-        &arguments,
-        page::trials(pages).into_iter().chain(rights::trials()).collect(),
-    )
-    .exit_code()
+    libtest_mimic::run(&arguments, page::tests(pages).into_iter().chain(rights::tests()).collect())
+        .exit_code()
 }

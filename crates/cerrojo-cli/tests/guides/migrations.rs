@@ -8,9 +8,9 @@ use crate::{
 
 pub(crate) fn page() -> Page {
     Page::new("docs/guides/migrations.md", &["postgres", "systemd-analyze"])
-        .trial(["kind: Secret", "kind: Job"], jobs_migrate_one_at_a_time)
-        .trial(["kind: Secret", "kind: Deployment"], init_containers_migrate_one_at_a_time)
-        .trial(["CERROJO_STORE=", "[Service]"], units_migrate_one_at_a_time)
+        .test(["kind: Secret", "kind: Job"], jobs_migrate_one_at_a_time)
+        .test(["kind: Secret", "kind: Deployment"], init_containers_migrate_one_at_a_time)
+        .test(["CERROJO_STORE=", "[Service]"], units_migrate_one_at_a_time)
 }
 
 fn jobs_migrate_one_at_a_time([secret, job]: [&str; 2]) {

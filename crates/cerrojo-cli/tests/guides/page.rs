@@ -1,4 +1,4 @@
-//! Hands the blocks and tables of a page to its trials, and finds blocks without a trial.
+//! Hands the blocks and tables of a page to its tests, and finds blocks without a test.
 
 use std::{
     any::type_name_of_val,
@@ -14,7 +14,7 @@ pub(crate) struct Page {
     is_ignored: bool,
     skips_rust: bool,
     marks: Vec<&'static str>,
-    trials: Vec<Trial>,
+    tests: Vec<Trial>,
 }
 
 impl Page {
@@ -25,30 +25,30 @@ impl Page {
             is_ignored,
             skips_rust: false,
             marks: Vec::new(),
-            trials: Vec::new(),
+            tests: Vec::new(),
         }
     }
 
-    /// The page's Rust is compiled as doctests, and needs no trial.
+    /// The page's Rust is compiled as doctests, and needs no test.
     pub(crate) fn with_rust_in_doctests(self) -> Self {
         Self { skips_rust: true, ..self }
     }
 
-    /// Adds a trial that gets one block for each mark. A mark is a text that only this block contains.
-    pub(crate) fn trial<const N: usize>(
+    /// Adds a test that gets one block for each mark. A mark is a text that only this block contains.
+    pub(crate) fn test<const N: usize>(
         mut self,
         marks: [&'static str; N],
         proof: impl FnOnce([&str; N]) + Send + 'static,
     ) -> Self {
         let path = self.path.clone();
         let name = type_name_of_val(&proof).trim_start_matches("guides::");
-        let trial = Trial::test(name, move || {
+        let test = Trial::test(name, move || {
             let text = fs::read_to_string(path)?;
             proof(marks.map(|mark| block(&text, mark)));
             Ok(())
         });
         self.marks.extend(marks);
-        self.trials.push(trial.with_ignored_flag(self.is_ignored));
+        self.tests.push(test.with_ignored_flag(self.is_ignored));
         self
     }
 }
@@ -74,20 +74,20 @@ pub(crate) fn table<const N: usize>(path: &str, heading: &str) -> Vec<[String; N
     rows
 }
 
-pub(crate) fn trials(pages: Vec<Page>) -> Vec<Trial> {
+pub(crate) fn tests(pages: Vec<Page>) -> Vec<Trial> {
     let marked: Vec<_> =
         pages.iter().map(|page| (page.path.clone(), page.marks.clone(), page.skips_rust)).collect();
-    let complete = Trial::test("every_block_has_a_trial", move || {
+    let complete = Trial::test("every_block_has_a_test", move || {
         for guide in fs::read_dir(repository("docs/guides"))? {
             let guide = guide?.path();
-            assert!(marked.iter().any(|(path, ..)| *path == guide), "{guide:?} has no trials");
+            assert!(marked.iter().any(|(path, ..)| *path == guide), "{guide:?} has no tests");
         }
         marked
             .iter()
             .for_each(|(path, marks, skips_rust)| assert_all_marked(path, marks, *skips_rust));
         Ok(())
     });
-    pages.into_iter().flat_map(|page| page.trials).chain([complete]).collect()
+    pages.into_iter().flat_map(|page| page.tests).chain([complete]).collect()
 }
 
 fn assert_all_marked(path: &Path, marks: &[&str], skips_rust: bool) {
@@ -97,7 +97,7 @@ fn assert_all_marked(path: &Path, marks: &[&str], skips_rust: bool) {
         let is_skipped = skips_rust && text.contains(&format!("```rust\n{block}"));
         assert!(
             is_skipped || run.contains(&block),
-            "no trial runs this block of {path:?}:\n{block}"
+            "no test runs this block of {path:?}:\n{block}"
         );
     }
 }

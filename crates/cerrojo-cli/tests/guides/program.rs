@@ -2,7 +2,7 @@
 
 use std::{env, process::ExitCode};
 
-use cerrojo_trials::guides::PROGRAMS;
+use cerrojo_tests::guides::PROGRAMS;
 
 use crate::page;
 
@@ -18,7 +18,7 @@ pub(crate) fn requested() -> Option<fn() -> ExitCode> {
 pub(crate) fn command(manifest: &str, source: &str) -> String {
     assert_dependencies(manifest, source);
     let Some(index) = PROGRAMS.iter().position(|(text, _)| *text == source) else {
-        panic!("copy the page's program to its file in crates/cerrojo-trials/guides");
+        panic!("copy the page's program to its file in crates/cerrojo-tests/guides");
     };
     format!("exec '{}' {FLAG}{index}", env::current_exe().unwrap().display())
 }

@@ -13,7 +13,7 @@ use crate::{
 /// Its name, the programs that it needs, and its test.
 type Store = (&'static str, &'static [&'static str], fn());
 
-pub(crate) fn trials() -> [Trial; 6] {
+pub(crate) fn tests() -> [Trial; 6] {
     let all: [Store; 6] = [
         ("redis", &["redis-server"], redis),
         ("redis_cluster", &["redis-server"], redis_cluster),
@@ -23,11 +23,11 @@ pub(crate) fn trials() -> [Trial; 6] {
         ("zookeeper", &["pip3", "zkServer.sh"], zookeeper),
     ];
     all.map(|(store, programs, proof)| {
-        let trial = Trial::test(format!("rights::{store}"), move || {
+        let test = Trial::test(format!("rights::{store}"), move || {
             proof();
             Ok(())
         });
-        trial.with_ignored_flag(programs.iter().any(|program| need(program).is_ignored()))
+        test.with_ignored_flag(programs.iter().any(|program| need(program).is_ignored()))
     })
 }
 

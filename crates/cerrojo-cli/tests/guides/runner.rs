@@ -4,10 +4,10 @@ use crate::{page::Page, site::Site};
 
 pub(crate) fn page() -> Page {
     Page::new("docs/runner.md", &[])
-        .trial(["case $code"], the_script_explains_only_failures)
-        .trial(["-E 200"], a_held_lock_gets_its_own_code)
-        .trial(["--fenced"], the_job_gets_a_token)
-        .trial(["cerrojo lead"], a_leader_holds_its_name)
+        .test(["case $code"], the_script_explains_only_failures)
+        .test(["-E 200"], a_held_lock_gets_its_own_code)
+        .test(["--fenced"], the_job_gets_a_token)
+        .test(["cerrojo lead"], a_leader_holds_its_name)
 }
 
 fn the_script_explains_only_failures([script]: [&str; 1]) {

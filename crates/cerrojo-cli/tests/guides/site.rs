@@ -10,7 +10,7 @@ use std::{
 
 use cerrojo::AnyLocker;
 use cerrojo_testbed::{PostgresServer, Process};
-use cerrojo_trials::{LONG, connected, runtime, until};
+use cerrojo_tests::{LONG, connected, runtime, until};
 use tempfile::TempDir;
 
 /// The database of all pages.

@@ -1,7 +1,7 @@
 //! The web service loses no edit.
 
 use cerrojo_testbed::{PostgresServer, Process};
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 
 use crate::{
     page::Page,
@@ -14,9 +14,9 @@ const ADDRESS: &str = "127.0.0.1:8080";
 pub(crate) fn page() -> Page {
     let marks = ["[dependencies]", "fn main", "store init", "cargo run", "curl"];
     Page::new("docs/guides/web-service.md", &["postgres", "psql", "curl"])
-        .trial(marks, concurrent_edits_through_two_instances_are_all_saved)
-        .trial(marks, a_request_that_lost_its_lock_writes_nothing)
-        .trial(marks, term_finishes_the_open_request_and_releases_its_lock)
+        .test(marks, concurrent_edits_through_two_instances_are_all_saved)
+        .test(marks, a_request_that_lost_its_lock_writes_nothing)
+        .test(marks, term_finishes_the_open_request_and_releases_its_lock)
 }
 
 fn concurrent_edits_through_two_instances_are_all_saved(blocks: [&str; 5]) {

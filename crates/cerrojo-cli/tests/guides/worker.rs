@@ -1,7 +1,7 @@
 //! A worker is told of its loss, and another one takes over.
 
 use cerrojo_testbed::{PostgresServer, Process};
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 
 use crate::{
     launch,
@@ -13,10 +13,10 @@ use crate::{
 pub(crate) fn page() -> Page {
     let marks = ["[dependencies]", "fn main", "store init", "cargo run", "cerrojo break"];
     Page::new("docs/guides/worker.md", &["curl", "postgres", "psql", "systemd-analyze"])
-        .trial(marks, a_worker_is_told_of_its_loss_and_the_next_continues)
-        .trial(marks, an_overtaken_worker_commits_no_more_batches)
-        .trial(["store init", "[Service]", "cerrojo break"], a_standby_unit_takes_over)
-        .trial(["store init", "kind: Deployment"], the_leader_and_the_standby_pass_their_probes)
+        .test(marks, a_worker_is_told_of_its_loss_and_the_next_continues)
+        .test(marks, an_overtaken_worker_commits_no_more_batches)
+        .test(["store init", "[Service]", "cerrojo break"], a_standby_unit_takes_over)
+        .test(["store init", "kind: Deployment"], the_leader_and_the_standby_pass_their_probes)
 }
 
 fn a_worker_is_told_of_its_loss_and_the_next_continues([blocks @ .., take_away]: [&str; 5]) {

@@ -1,8 +1,8 @@
 //! A fleet that is being replaced: the program of an earlier release and today's take turns on one lock. No update is lost, and tokens rise.
 //! Then today's program takes shares of names that the earlier one uses too. If the earlier one has them, the same happens in a bucket, and
-//! through the server of each of the two. Otherwise those trials are ignored.
+//! through the server of each of the two. Otherwise those tests are ignored.
 //!
-//! `CERROJO_TEST_RELEASED` says where the earlier program is; `cargo xtask long` builds it. Without it the trials are ignored.
+//! `CERROJO_TEST_RELEASED` says where the earlier program is; `cargo xtask long` builds it. Without it the tests are ignored.
 #![allow(
     clippy::disallowed_methods,
     reason = "a test that watches other processes polls, and its own clock decides nothing"
@@ -29,7 +29,7 @@ use std::{
 };
 
 use cerrojo_testbed::{Port, Request, need};
-use cerrojo_trials::stores::{Running, STORES};
+use cerrojo_tests::stores::{Running, STORES};
 use libtest_mimic::{Arguments, Trial};
 use world::World;
 
@@ -55,14 +55,14 @@ fn main() -> ExitCode {
         eprintln!("ignored: {RELEASED} names no earlier program; `cargo xtask long` builds one");
     }
     let old = released.clone().unwrap_or_default();
-    let trial = |name: &str, is_there: bool, start: Start| {
+    let test = |name: &str, is_there: bool, start: Start| {
         let (title, name) = (format!("{name}::old_and_new_take_turns"), name.to_owned());
         let old = old.clone();
         let run = move || {
             let (url, _servers) = start(&old).unwrap();
             let world = if url.is_empty() { World::new() } else { World::on(url) };
             take_turns(&world, &old.program);
-            // The same trial, so that no server is started twice.
+            // The same test, so that no server is started twice.
             shares::beside(&world, &old, &name);
             Ok(())
         };
@@ -70,14 +70,14 @@ fn main() -> ExitCode {
         Trial::test(title, run).with_ignored_flag(is_ignored)
     };
     let served = STORES.map(|(name, program, start)| {
-        trial(name, !need(program).is_ignored(), Box::new(move |_| start()))
+        test(name, !need(program).is_ignored(), Box::new(move |_| start()))
     });
     let new = env!("CARGO_BIN_EXE_cerrojo");
     let others = [
-        trial("local", true, Box::new(|_| Ok((String::new(), Box::new(()))))),
-        trial("bucket", old.has_buckets, Box::new(|_| bucket())),
-        trial("new_server", old.has_server, Box::new(|_| Ok(serve(new)))),
-        trial("old_server", old.has_server, Box::new(|old| Ok(serve(&old.program)))),
+        test("local", true, Box::new(|_| Ok((String::new(), Box::new(()))))),
+        test("bucket", old.has_buckets, Box::new(|_| bucket())),
+        test("new_server", old.has_server, Box::new(|_| Ok(serve(new)))),
+        test("old_server", old.has_server, Box::new(|old| Ok(serve(&old.program)))),
     ];
     let program = old.program.clone();
     let at_fences = Trial::test("old_and_new_share_fences", move || {

@@ -13,7 +13,7 @@ use crate::{
     world::{Running, World, eventually},
 };
 
-pub(crate) const TRIALS: &[(&str, Proof)] = &[
+pub(crate) const TESTS: &[(&str, Proof)] = &[
     // Proves: runner
     ("a_store_that_goes_away_ends_the_command_while_its_lease_is_valid", store_goes_away),
     // Proves: runner

@@ -15,7 +15,7 @@ use crate::{
     world::{Running, World, answer, as_owner, eventually},
 };
 
-pub(crate) const TRIALS: &[(&str, Proof)] = &[
+pub(crate) const TESTS: &[(&str, Proof)] = &[
     // Proves: runner
     ("a_lock_whose_runner_dies_before_it_gives_back_is_free", runner_dies_behind_the_command),
     // Proves: runner

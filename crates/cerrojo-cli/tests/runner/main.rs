@@ -1,6 +1,6 @@
 //! The runner under everything that can befall it: real processes, real signals, real terminals.
 //!
-//! Most of a trial is waiting, so many run at once.
+//! Most of a test is waiting, so many run at once.
 #![allow(
     clippy::disallowed_methods,
     reason = "a test that watches other processes polls, and its own clock decides nothing"
@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use cerrojo_testbed::{need, need_namespaces};
 use libtest_mimic::{Arguments, Failed, Trial};
 
-/// A trial's work: it panics when it proves wrong.
+/// A test's work: it panics when it proves wrong.
 type Proof = fn();
 
 const THREADS: usize = 12;
@@ -39,31 +39,31 @@ const THREADS: usize = 12;
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(THREADS);
-    let plain = [commands::TRIALS, start::TRIALS, streams::TRIALS].concat();
-    let mut trials: Vec<_> = plain.into_iter().map(|(name, proof)| trial(name, proof)).collect();
+    let plain = [commands::TESTS, start::TESTS, streams::TESTS].concat();
+    let mut tests: Vec<_> = plain.into_iter().map(|(name, proof)| test(name, proof)).collect();
     let no_redis = need("redis-server").is_ignored();
-    let on_redis = given_back::TRIALS.iter().map(|(name, proof)| trial(name, *proof));
-    trials.extend(on_redis.map(|trial| trial.with_kind("redis").with_ignored_flag(no_redis)));
+    let on_redis = given_back::TESTS.iter().map(|(name, proof)| test(name, *proof));
+    tests.extend(on_redis.map(|test| test.with_kind("redis").with_ignored_flag(no_redis)));
     let no_namespaces = need_namespaces().is_ignored();
-    trials.extend([
-        trial("a_machine_without_proc_is_told_so", start::no_proc).with_ignored_flag(no_namespaces),
+    tests.extend([
+        test("a_machine_without_proc_is_told_so", start::no_proc).with_ignored_flag(no_namespaces),
         // Proves: runner
-        trial("the_first_process_of_a_container_gives_back_itself", given_back::first_process)
+        test("the_first_process_of_a_container_gives_back_itself", given_back::first_process)
             .with_ignored_flag(no_namespaces || no_redis),
-        trial(
+        test(
             "the_first_process_of_a_container_ends_a_hold_that_is_shorter_than_the_ttl",
             given_back::first_process_with_a_short_hold,
         )
         .with_ignored_flag(no_namespaces || no_redis),
     ]);
-    trials.extend(matrix::rows().map(|row| trial(&row.name(), move || row.prove())));
+    tests.extend(matrix::rows().map(|row| test(&row.name(), move || row.prove())));
     let missing = terminal::is_missing();
-    let on_terminals = terminal::TRIALS.iter().map(|(name, proof)| trial(name, *proof));
-    trials.extend(on_terminals.map(|trial| trial.with_kind("tmux").with_ignored_flag(missing)));
-    libtest_mimic::run(&arguments, trials).exit_code()
+    let on_terminals = terminal::TESTS.iter().map(|(name, proof)| test(name, *proof));
+    tests.extend(on_terminals.map(|test| test.with_kind("tmux").with_ignored_flag(missing)));
+    libtest_mimic::run(&arguments, tests).exit_code()
 }
 
-fn trial(name: &str, proof: impl FnOnce() + Send + 'static) -> Trial {
+fn test(name: &str, proof: impl FnOnce() + Send + 'static) -> Trial {
     let run = move || -> Result<(), Failed> {
         proof();
         Ok(())

@@ -115,7 +115,7 @@ const MATRIX: &[Rule] = &[
     Rule(Holding, RunnerAndGuardian, BOTH, STOP, OutlivesItsLease),
 ];
 
-/// A trial each.
+/// A test each.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
     MATRIX.iter().flat_map(|Rule(phase, target, shapes, signals, then)| {
         shapes.iter().flat_map(move |shape| {

@@ -18,7 +18,7 @@ use crate::{
     world::{Finished, Running, World, eventually},
 };
 
-pub(crate) const TRIALS: &[(&str, Proof)] = &[
+pub(crate) const TESTS: &[(&str, Proof)] = &[
     // Proves: runner
     ("a_signal_that_comes_while_the_command_is_started_reaches_it", signal_at_the_gate),
     // Proves: runner

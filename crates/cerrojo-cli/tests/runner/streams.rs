@@ -10,7 +10,7 @@ use crate::{
     world::{Finished, Running, World},
 };
 
-pub(crate) const TRIALS: &[(&str, Proof)] = &[
+pub(crate) const TESTS: &[(&str, Proof)] = &[
     ("ten_thousand_lines_pass_through_intact", lines),
     ("the_command_has_the_callers_descriptors_and_no_others", descriptors),
     ("it_works_inside_a_pipeline", pipeline),

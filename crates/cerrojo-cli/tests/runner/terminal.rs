@@ -15,7 +15,7 @@ use crate::{
     world::{World, eventually},
 };
 
-pub(crate) const TRIALS: &[(&str, Proof)] = &[
+pub(crate) const TESTS: &[(&str, Proof)] = &[
     ("a_pager_works", pager),
     ("a_pager_behind_a_pipe_works", pager_behind_a_pipe),
     ("an_editor_works", editor),
@@ -40,12 +40,12 @@ const PROMPT: &str = "ready>";
 const INNER_PROMPT: &str = "inner%";
 const CERROJO: &str = env!("CARGO_BIN_EXE_cerrojo");
 
-/// Whether the trials are left out, which is said; never where all is required.
+/// Whether the tests are left out, which is said; never where all is required.
 pub(crate) fn is_missing() -> bool {
     if Command::new("tmux").arg("-V").output().is_ok() {
         return false;
     }
-    eprintln!("tmux trials: tmux is not installed");
+    eprintln!("tmux tests: tmux is not installed");
     std::env::var_os("CERROJO_TEST_REQUIRE").is_none()
 }
 

@@ -1,25 +1,25 @@
 //! Who may do what.
 
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::rig::{
-    ALL, Answer, Client, Files, OWNER, STRANGER, await_log, beside, entry, launch, serve, text,
-    trial,
+    ALL, Answer, Client, Files, OWNER, STRANGER, await_log, beside, entry, launch, serve, test,
+    text,
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(every_request_needs_a_known_bearer_token),
-        trial(the_page_and_the_probes_need_no_credentials),
-        trial(every_request_needs_its_right),
-        trial(every_request_keeps_to_the_prefixes),
-        trial(lists_show_only_the_clients_prefixes),
-        trial(events_show_only_the_clients_prefixes),
-        trial(only_who_may_look_is_told_the_holder),
-        trial(secrets_are_shown_to_nobody_else),
-        trial(other_web_sites_are_refused_on_loopback),
+        test(every_request_needs_a_known_bearer_token),
+        test(the_page_and_the_probes_need_no_credentials),
+        test(every_request_needs_its_right),
+        test(every_request_keeps_to_the_prefixes),
+        test(lists_show_only_the_clients_prefixes),
+        test(events_show_only_the_clients_prefixes),
+        test(only_who_may_look_is_told_the_holder),
+        test(secrets_are_shown_to_nobody_else),
+        test(other_web_sites_are_refused_on_loopback),
     ]
 }
 

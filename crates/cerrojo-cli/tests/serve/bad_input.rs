@@ -3,21 +3,21 @@
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{OWNER, encoded, serve, trial};
+use crate::rig::{OWNER, encoded, serve, test};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(json_is_read_as_editors_and_shells_write_it),
-        trial(a_body_may_come_in_chunks),
-        trial(a_malformed_body_is_400),
-        trial(an_unknown_or_missing_field_is_named),
-        trial(a_wrong_value_is_422_and_names_its_field),
-        trial(a_wrong_query_is_named),
-        trial(an_unknown_path_is_404_and_a_wrong_method_405),
-        trial(odd_names_and_labels_come_back_unchanged),
-        trial(a_client_that_closes_its_sending_side_counts_as_gone),
-        trial(a_request_needs_one_valid_host),
-        trial(what_is_no_http_ends_only_its_connection),
+        test(json_is_read_as_editors_and_shells_write_it),
+        test(a_body_may_come_in_chunks),
+        test(a_malformed_body_is_400),
+        test(an_unknown_or_missing_field_is_named),
+        test(a_wrong_value_is_422_and_names_its_field),
+        test(a_wrong_query_is_named),
+        test(an_unknown_path_is_404_and_a_wrong_method_405),
+        test(odd_names_and_labels_come_back_unchanged),
+        test(a_client_that_closes_its_sending_side_counts_as_gone),
+        test(a_request_needs_one_valid_host),
+        test(what_is_no_http_ends_only_its_connection),
     ]
 }
 

@@ -3,17 +3,17 @@
 
 use std::fs;
 
-use cerrojo_trials::{lock_server::LockServer, rounds};
+use cerrojo_tests::{lock_server::LockServer, rounds};
 use libtest_mimic::Trial;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
-use crate::rig::{Client, Connection, launch, trial};
+use crate::rig::{Client, Connection, launch, test};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(waiting_requests_cost_under_20_kb_each),
-        trial(a_listener_that_does_not_read_is_dropped),
+        test(waiting_requests_cost_under_20_kb_each),
+        test(a_listener_that_does_not_read_is_dropped),
     ]
 }
 

@@ -4,18 +4,18 @@ use cerrojo_testbed::{Process, RedisServer};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{OWNER, Stream, beside, cerrojo, needing, serve, serve_on, text, trial};
+use crate::rig::{OWNER, Stream, beside, cerrojo, needing, serve, serve_on, test, text};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(a_quiet_stream_gets_a_comment),
-        trial(what_this_server_does_is_exact_and_told_once),
+        test(a_quiet_stream_gets_a_comment),
+        test(what_this_server_does_is_exact_and_told_once),
         needing(&["redis-server"], the_store_is_listed_only_for_a_listener),
-        trial(a_break_is_a_loss),
-        trial(an_expiry_is_a_loss),
-        trial(a_command_beside_the_server_is_found_by_listing),
-        trial(a_name_or_a_prefix_selects_the_events),
-        trial(each_listener_gets_all_events),
+        test(a_break_is_a_loss),
+        test(an_expiry_is_a_loss),
+        test(a_command_beside_the_server_is_found_by_listing),
+        test(a_name_or_a_prefix_selects_the_events),
+        test(each_listener_gets_all_events),
     ]
 }
 

@@ -6,15 +6,15 @@ use cerrojo_testbed::{Direction, Port, Proxy, RedisServer};
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{Client, OWNER, launch, needing, refusal, serve, serve_on, trial, until};
+use crate::rig::{Client, OWNER, launch, needing, refusal, serve, serve_on, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
         needing(&["redis-server"], a_server_without_its_store_is_healthy_but_not_ready),
         needing(&["redis-server"], a_lost_answer_of_the_store_is_indeterminate),
-        trial(a_removed_store_is_corrupt),
-        trial(port_0_picks_a_free_port),
-        trial(a_start_without_its_port_or_store_fails_and_says_why),
+        test(a_removed_store_is_corrupt),
+        test(port_0_picks_a_free_port),
+        test(a_start_without_its_port_or_store_fails_and_says_why),
     ]
 }
 

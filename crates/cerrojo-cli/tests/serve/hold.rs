@@ -2,31 +2,29 @@
 
 use std::time::{Duration, Instant};
 
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{
-    Island, OWNER, assert_fields, beside, logged, long, needing, serve, trial, until,
-};
+use crate::rig::{Island, OWNER, assert_fields, beside, logged, long, needing, serve, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
-    let mut trials = long([
-        trial(a_hold_of_200_ttls_stays_valid_with_fresh_requests),
+pub(crate) fn tests() -> Vec<Trial> {
+    let mut tests = long([
+        test(a_hold_of_200_ttls_stays_valid_with_fresh_requests),
         needing(Island::PROGRAMS, a_machine_that_stops_answering_loses_its_lock),
     ]);
-    trials.extend([
-        trial(the_server_renews_and_says_so),
-        trial(a_line_that_is_read_late_promises_no_more_than_the_lease_has),
-        trial(a_broken_hold_is_lost),
-        trial(a_hold_that_is_released_ends),
-        trial(an_earlier_break_does_not_end_a_new_hold),
-        trial(the_lock_is_free_when_the_client_goes),
-        trial(a_hold_waits_for_its_turn),
-        trial(a_named_owner_connects_again_on_any_server),
-        trial(a_named_owner_that_goes_is_no_longer_renewed),
+    tests.extend([
+        test(the_server_renews_and_says_so),
+        test(a_line_that_is_read_late_promises_no_more_than_the_lease_has),
+        test(a_broken_hold_is_lost),
+        test(a_hold_that_is_released_ends),
+        test(an_earlier_break_does_not_end_a_new_hold),
+        test(the_lock_is_free_when_the_client_goes),
+        test(a_hold_waits_for_its_turn),
+        test(a_named_owner_connects_again_on_any_server),
+        test(a_named_owner_that_goes_is_no_longer_renewed),
     ]);
-    trials
+    tests
 }
 
 fn the_server_renews_and_says_so() {

@@ -1,6 +1,6 @@
-//! HTTP/2 without TLS. All requests of a trial share one connection.
+//! HTTP/2 without TLS. All requests of a test share one connection.
 
-use cerrojo_trials::{lock_server::LockServer, runtime, soon};
+use cerrojo_tests::{lock_server::LockServer, runtime, soon};
 use http_body_util::{BodyExt, Full};
 use hyper::{
     Request, Response,
@@ -12,14 +12,14 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use tokio::{net::TcpStream, runtime::Runtime, task::JoinHandle};
 
-use crate::rig::{Answer, serve, serve_on, trial};
+use crate::rig::{Answer, serve, serve_on, test};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(answers_and_problems_are_the_same),
-        trial(a_thousand_waiters_do_not_block_a_release),
-        trial(a_reset_stream_leaves_the_queue),
-        trial(a_reset_hold_frees_its_lock_and_no_other),
+        test(answers_and_problems_are_the_same),
+        test(a_thousand_waiters_do_not_block_a_release),
+        test(a_reset_stream_leaves_the_queue),
+        test(a_reset_hold_frees_its_lock_and_no_other),
     ]
 }
 

@@ -1,40 +1,40 @@
 //! Each limit refuses clearly, and gives its room back. All servers here have a cap on their memory.
 
 use cerrojo_testbed::Certificates;
-use cerrojo_trials::{LONG, lock_server::LockServer};
+use cerrojo_tests::{LONG, lock_server::LockServer};
 use libtest_mimic::Trial;
 use serde_json::json;
 
 use crate::rig::{
     ALL, Answer, Client, Connection, Files, OWNER, beside, curl, entry, launch, long, needing,
-    trial, until,
+    test, until,
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
-    let mut trials = long([trial(an_idle_connection_is_closed)]);
-    trials.extend([
-        trial(a_lock_that_expires_gives_its_room_back),
-        trial(a_wait_and_a_hold_outlast_the_request_time),
-        trial(a_slow_body_is_408),
-        trial(a_connection_without_a_valid_request_is_closed),
-        trial(a_large_body_is_413),
-        trial(a_large_head_is_431),
-        trial(waits_and_event_streams_are_limited_for_each_client),
-        trial(locks_are_limited_for_each_client),
+pub(crate) fn tests() -> Vec<Trial> {
+    let mut tests = long([test(an_idle_connection_is_closed)]);
+    tests.extend([
+        test(a_lock_that_expires_gives_its_room_back),
+        test(a_wait_and_a_hold_outlast_the_request_time),
+        test(a_slow_body_is_408),
+        test(a_connection_without_a_valid_request_is_closed),
+        test(a_large_body_is_413),
+        test(a_large_head_is_431),
+        test(waits_and_event_streams_are_limited_for_each_client),
+        test(locks_are_limited_for_each_client),
         needing(&["curl"], without_tokens_each_address_is_a_client),
-        trial(locks_are_limited_for_all_clients),
-        trial(a_release_through_another_server_gives_the_room_back),
-        trial(a_retry_at_the_limits_takes_the_room_of_its_first_request),
-        trial(the_rate_is_limited_and_renewals_have_their_own),
-        trial(open_requests_are_limited_and_renewals_have_a_reserve),
-        trial(waiters_leave_connections_for_holders_and_operators),
-        trial(holds_of_known_owners_leave_connections_too),
-        trial(waits_that_change_their_connections_leave_some_too),
-        trial(a_connection_too_many_is_503),
-        trial(few_open_files_mean_few_connections),
+        test(locks_are_limited_for_all_clients),
+        test(a_release_through_another_server_gives_the_room_back),
+        test(a_retry_at_the_limits_takes_the_room_of_its_first_request),
+        test(the_rate_is_limited_and_renewals_have_their_own),
+        test(open_requests_are_limited_and_renewals_have_a_reserve),
+        test(waiters_leave_connections_for_holders_and_operators),
+        test(holds_of_known_owners_leave_connections_too),
+        test(waits_that_change_their_connections_leave_some_too),
+        test(a_connection_too_many_is_503),
+        test(few_open_files_mean_few_connections),
         needing(&["curl"], with_tls_a_connection_too_many_is_closed),
     ]);
-    trials
+    tests
 }
 
 fn capped(arguments: &[&str]) -> (LockServer, Client) {

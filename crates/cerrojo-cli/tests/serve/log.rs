@@ -6,23 +6,23 @@ use std::{
 };
 
 use cerrojo_testbed::{Port, Process};
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::rig::{
-    ALL, Client, Files, OWNER, await_log, cerrojo, entry, launch, logged, serve, text, trial, until,
+    ALL, Client, Files, OWNER, await_log, cerrojo, entry, launch, logged, serve, test, text, until,
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(each_request_that_may_change_something_is_one_line),
-        trial(a_line_says_who_did_what),
-        trial(a_break_is_one_line_that_says_all),
-        trial(a_name_cannot_forge_a_line),
-        trial(the_level_warn_turns_the_lines_off),
-        trial(a_log_that_nobody_reads_does_not_stop_the_server),
-        trial(dropped_lines_are_counted),
+        test(each_request_that_may_change_something_is_one_line),
+        test(a_line_says_who_did_what),
+        test(a_break_is_one_line_that_says_all),
+        test(a_name_cannot_forge_a_line),
+        test(the_level_warn_turns_the_lines_off),
+        test(a_log_that_nobody_reads_does_not_stop_the_server),
+        test(dropped_lines_are_counted),
     ]
 }
 

@@ -30,36 +30,36 @@ mod waiting;
 
 use std::process::ExitCode;
 
-use cerrojo_trials::Theme;
+use cerrojo_tests::Group;
 
 fn main() -> ExitCode {
     cerrojo_testbed::sweep_at_exit().unwrap();
     // The slow ones start first.
-    let themes = [
-        openapi::trials(),
-        events::trials(),
-        stores::trials(),
-        series::trials(),
-        proxies::trials(),
-        shares::trials(),
-        rotation::trials(),
-        hold::trials(),
-        limits::trials(),
-        health::trials(),
-        tokens_file::trials(),
-        tls::trials(),
-        shutdown::trials(),
-        access::trials(),
-        bad_input::trials(),
-        http2::trials(),
-        log::trials(),
-        manual::trials(),
-        metrics::trials(),
-        protocol::trials(),
-        retries::trials(),
-        waiting::trials(),
+    let groups = [
+        openapi::tests(),
+        events::tests(),
+        stores::tests(),
+        series::tests(),
+        proxies::tests(),
+        shares::tests(),
+        rotation::tests(),
+        hold::tests(),
+        limits::tests(),
+        health::tests(),
+        tokens_file::tests(),
+        tls::tests(),
+        shutdown::tests(),
+        access::tests(),
+        bad_input::tests(),
+        http2::tests(),
+        log::tests(),
+        manual::tests(),
+        metrics::tests(),
+        protocol::tests(),
+        retries::tests(),
+        waiting::tests(),
     ];
     // In a debug build, 10,000 waiters need half a core. With less, the server's calls to its store time out.
-    let crowds = Theme::busy("crowd", crowd::trials(), 1);
-    cerrojo_trials::run([Theme::busy("server", themes.into_iter().flatten(), 8), crowds])
+    let crowds = Group::busy("crowd", crowd::tests(), 1);
+    cerrojo_tests::run([Group::busy("server", groups.into_iter().flatten(), 8), crowds])
 }

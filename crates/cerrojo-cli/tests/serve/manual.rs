@@ -1,13 +1,13 @@
 //! The commands of the manual, as typed.
 
 use cerrojo_testbed::Certificates;
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 use libtest_mimic::Trial;
 use serde_json::Value;
 
 use crate::rig::{Island, OWNER, assert_fields, block, needing, text, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
         needing(Island::PROGRAMS, the_first_page_starts_takes_and_holds),
         needing(Island::PROGRAMS, a_client_is_added_and_served_on_every_address),

@@ -3,14 +3,14 @@
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{first_column, serve, trial, until};
+use crate::rig::{first_column, serve, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(requests_are_counted_by_their_outcome),
-        trial(gauges_rise_and_come_back),
-        trial(the_manual_has_every_metric),
-        trial(a_client_cannot_make_new_series),
+        test(requests_are_counted_by_their_outcome),
+        test(gauges_rise_and_come_back),
+        test(the_manual_has_every_metric),
+        test(a_client_cannot_make_new_series),
     ]
 }
 

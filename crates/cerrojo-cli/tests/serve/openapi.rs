@@ -13,7 +13,7 @@ const SETTINGS: &str = "crates/cerrojo-cli/tests/serve/openapi";
 /// A phase prints nothing until it ends.
 const SILENCE_MAX: Duration = Duration::from_secs(1200);
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     let package = repository(PACKAGES).join("schemathesis/__init__.py");
     long([needing(&["python3", package.to_str().unwrap()], schemathesis_finds_nothing)])
 }

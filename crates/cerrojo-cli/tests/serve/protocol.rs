@@ -5,29 +5,29 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::rig::{
-    OWNER, STRANGER, assert_fields, cerrojo, encoded, first_column, needing, serve, serve_on, text,
-    trial,
+    OWNER, STRANGER, assert_fields, cerrojo, encoded, first_column, needing, serve, serve_on, test,
+    text,
 };
 
 const GRANT: &str = "name owner share token store_id version ttl_ms valid_for_ms waited_ms";
 const HOLDER: &str =
     "name held owner share token host pid label held_for_ms ends_in_ms broken kept_until_ms awaits";
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(a_lock_is_acquired_renewed_and_released),
-        trial(a_ttl_is_a_text_with_a_unit_or_whole_seconds),
-        trial(a_held_lock_is_contended_and_names_its_holder),
-        trial(only_the_owner_renews_and_releases),
-        trial(a_lease_that_is_not_renewed_ends),
-        trial(answers_have_the_fields_of_the_command_line),
-        trial(the_command_line_shares_the_locks_and_their_owners),
-        trial(a_list_is_read_page_by_page),
-        trial(a_break_frees_at_expiry_or_now),
-        trial(a_break_for_one_holder_spares_any_other),
-        trial(info_tells_the_version_and_the_rights),
-        trial(openapi_has_every_request_of_the_manual),
-        trial(one_connection_carries_requests_back_to_back),
+        test(a_lock_is_acquired_renewed_and_released),
+        test(a_ttl_is_a_text_with_a_unit_or_whole_seconds),
+        test(a_held_lock_is_contended_and_names_its_holder),
+        test(only_the_owner_renews_and_releases),
+        test(a_lease_that_is_not_renewed_ends),
+        test(answers_have_the_fields_of_the_command_line),
+        test(the_command_line_shares_the_locks_and_their_owners),
+        test(a_list_is_read_page_by_page),
+        test(a_break_frees_at_expiry_or_now),
+        test(a_break_for_one_holder_spares_any_other),
+        test(info_tells_the_version_and_the_rights),
+        test(openapi_has_every_request_of_the_manual),
+        test(one_connection_carries_requests_back_to_back),
         needing(&["redis-server"], an_approximate_store_has_no_tokens),
     ]
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::rig::{Client, OWNER, beside, block, needing, serve, text, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
         needing(&["nginx"], the_manuals_nginx_passes_waits_holds_events_and_the_pages_requests),
         needing(&["nginx"], the_manuals_nginx_leaves_a_dead_server_and_takes_it_back),

@@ -3,16 +3,16 @@
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{OWNER, STRANGER, beside, serve, trial, until};
+use crate::rig::{OWNER, STRANGER, beside, serve, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(a_retry_gets_the_same_grant_on_any_server),
-        trial(a_retry_passes_the_waiters_of_its_own_lock),
-        trial(a_wait_that_is_sent_twice_gets_one_grant),
-        trial(a_grant_that_nobody_read_is_found_again),
-        trial(an_owner_has_open_requests_for_one_lock_only),
-        trial(a_killed_server_loses_no_lock),
+        test(a_retry_gets_the_same_grant_on_any_server),
+        test(a_retry_passes_the_waiters_of_its_own_lock),
+        test(a_wait_that_is_sent_twice_gets_one_grant),
+        test(a_grant_that_nobody_read_is_found_again),
+        test(an_owner_has_open_requests_for_one_lock_only),
+        test(a_killed_server_loses_no_lock),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! What the trials start, and how they speak to it.
+//! What the tests start, and how they speak to it.
 
 mod answer;
 mod client;
@@ -8,10 +8,10 @@ mod curl;
 mod island;
 mod pages;
 mod program;
-mod trial;
+mod test;
 
 pub(crate) use answer::{Answer, assert_fields, text};
-pub(crate) use cerrojo_trials::block_until as until;
+pub(crate) use cerrojo_tests::block_until as until;
 pub(crate) use client::{Client, OWNER, STRANGER, encoded};
 pub(crate) use connection::{Connection, Stream};
 pub(crate) use credentials::{ALL, Files, entry};
@@ -21,4 +21,4 @@ pub(crate) use pages::{block, first_column, repository};
 pub(crate) use program::{
     await_log, beside, cerrojo, command, launch, logged, logged_in, refusal, serve, serve_on,
 };
-pub(crate) use trial::{long, needing, trial};
+pub(crate) use test::{long, needing, test};

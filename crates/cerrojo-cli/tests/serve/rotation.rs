@@ -1,21 +1,21 @@
 //! A store's password and certificates change while the server runs.
 
 use cerrojo_testbed::{Certificates, Proxy, RedisServer};
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{Client, Files, logged, needing, refusal, serve, serve_on, trial, until};
+use crate::rig::{Client, Files, logged, needing, refusal, serve, serve_on, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
         needing(&["redis-server"], a_hold_outlives_the_old_password),
         needing(&["redis-server"], a_hold_outlives_the_old_certificates),
         needing(&["redis-server"], a_password_that_fails_is_tried_again),
         needing(&["redis-server"], a_waiter_stays_on_the_old_connection),
         needing(&["redis-server"], a_waiter_whose_old_connection_fails_is_told_to_ask_again),
-        trial(another_store_is_refused),
-        trial(a_store_file_is_read_as_people_save_it),
+        test(another_store_is_refused),
+        test(a_store_file_is_read_as_people_save_it),
     ]
 }
 

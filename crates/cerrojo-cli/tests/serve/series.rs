@@ -4,24 +4,24 @@ use std::{mem, path::Path, thread, time::Duration};
 
 use cerrojo::OwnerId;
 use cerrojo_testbed::{Direction, Proxy, RedisServer};
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::rig::{
     Answer, Client, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in, needing,
-    serve, serve_on, text, trial, until,
+    serve, serve_on, test, text, until,
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(two_servers_on_the_embedded_store_serve_one_owner),
-        trial(a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing),
-        trial(a_place_in_memory_outlasts_its_requests),
-        trial(a_wait_ends_with_a_grant_or_at_its_deadline),
-        trial(a_request_that_resumes_does_not_ask_the_store_anew),
-        trial(a_hold_waits_by_short_requests),
-        trial(a_short_request_needs_an_owner),
+        test(two_servers_on_the_embedded_store_serve_one_owner),
+        test(a_hold_in_a_bucket_that_has_gone_on_elsewhere_releases_nothing),
+        test(a_place_in_memory_outlasts_its_requests),
+        test(a_wait_ends_with_a_grant_or_at_its_deadline),
+        test(a_request_that_resumes_does_not_ask_the_store_anew),
+        test(a_hold_waits_by_short_requests),
+        test(a_short_request_needs_an_owner),
         needing(&["redis-server"], retries_that_come_faster_than_the_store_answers_do_not_pile_up),
         needing(&["redis-server"], a_short_request_stays_open_for_a_call_to_the_store),
         needing(

@@ -4,20 +4,20 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
 use crate::rig::{
-    Answer, Client, OWNER, STRANGER, Stream, await_log, beside, serve, text, trial, until,
+    Answer, Client, OWNER, STRANGER, Stream, await_log, beside, serve, test, text, until,
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(events_tell_each_holder_once_from_any_server),
-        trial(a_release_elsewhere_gives_back_the_room_of_that_reader_only),
-        trial(holders_and_waiters_are_listed_with_their_shares),
-        trial(permits_are_counted_and_another_total_is_refused),
-        trial(a_downgrade_lets_readers_in_and_a_hold_goes_on),
-        trial(a_retry_finds_its_own_share_and_gets_no_other),
-        trial(a_break_means_one_holder_or_some_or_all),
-        trial(a_refusal_names_the_waiter_or_the_activity_and_a_break_removes_a_waiter),
-        trial(a_page_ends_after_a_thousand_holders),
+        test(events_tell_each_holder_once_from_any_server),
+        test(a_release_elsewhere_gives_back_the_room_of_that_reader_only),
+        test(holders_and_waiters_are_listed_with_their_shares),
+        test(permits_are_counted_and_another_total_is_refused),
+        test(a_downgrade_lets_readers_in_and_a_hold_goes_on),
+        test(a_retry_finds_its_own_share_and_gets_no_other),
+        test(a_break_means_one_holder_or_some_or_all),
+        test(a_refusal_names_the_waiter_or_the_activity_and_a_break_removes_a_waiter),
+        test(a_page_ends_after_a_thousand_holders),
     ]
 }
 

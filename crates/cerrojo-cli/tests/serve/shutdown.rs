@@ -1,19 +1,19 @@
 //! The server stops on a signal, and loses no lock.
 
 use cerrojo_testbed::{Direction, Proxy, RedisServer};
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use crate::rig::{Connection, assert_fields, beside, needing, serve, serve_on, trial, until};
+use crate::rig::{Connection, assert_fields, beside, needing, serve, serve_on, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(a_client_that_sends_nothing_does_not_keep_the_server),
-        trial(term_sends_waiters_and_holds_elsewhere_and_releases_nothing),
-        trial(a_hold_leaves_with_a_full_ttl),
-        trial(ctrl_c_stops_like_term),
+        test(a_client_that_sends_nothing_does_not_keep_the_server),
+        test(term_sends_waiters_and_holds_elsewhere_and_releases_nothing),
+        test(a_hold_leaves_with_a_full_ttl),
+        test(ctrl_c_stops_like_term),
         needing(&["redis-server"], a_silent_store_does_not_keep_the_server),
         needing(&["redis-server"], a_second_signal_ends_the_server_at_once),
     ]

@@ -11,7 +11,7 @@ use crate::{
     series::serve_one_owner,
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
         needing(&["zkServer.sh"], zookeeper_serves_a_round),
         needing(&["postgres"], postgres_serves_a_round),

@@ -3,14 +3,14 @@
 use std::{fs, path::Path};
 
 use cerrojo_testbed::{Certificates, Process};
-use cerrojo_trials::{LONG, lock_server::LockServer};
+use cerrojo_tests::{LONG, lock_server::LockServer};
 use libtest_mimic::Trial;
 
 use crate::rig::{
-    ALL, Answer, Files, block, command, curl, entry, needing, refusal, serve, trial, until,
+    ALL, Answer, Files, block, command, curl, entry, needing, refusal, serve, test, until,
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
         needing(&["curl"], new_certificates_apply_to_new_connections),
         needing(&["curl"], a_wrong_certificate_leaves_the_last_good_one),
@@ -19,11 +19,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         needing(&["curl"], a_client_is_known_by_its_certificate_or_its_bearer_token),
         needing(&["curl", "openssl"], a_certificate_may_name_its_client_by_a_uri),
         needing(&["curl", "openssl"], the_client_certificate_of_the_manual_is_accepted),
-        trial(wrong_files_stop_the_start_and_are_named),
+        test(wrong_files_stop_the_start_and_are_named),
     ]
 }
 
-/// A server with copies of the certificates, which a trial can replace.
+/// A server with copies of the certificates, which a test can replace.
 struct Site {
     server: LockServer,
     files: Files,

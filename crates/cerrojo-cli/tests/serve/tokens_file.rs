@@ -5,16 +5,16 @@ use std::{fs, os::unix::fs::symlink};
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{ALL, Client, Files, entry, logged, refusal, serve, trial, until};
+use crate::rig::{ALL, Client, Files, entry, logged, refusal, serve, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(a_bearer_token_is_rotated_without_a_restart),
-        trial(a_wrong_or_missing_file_leaves_the_last_good_one),
-        trial(a_removed_client_keeps_its_holds_and_waits_and_loses_its_events),
-        trial(a_swapped_link_is_a_change),
-        trial(a_file_is_read_as_people_save_it),
-        trial(a_wrong_file_stops_the_start_and_says_why),
+        test(a_bearer_token_is_rotated_without_a_restart),
+        test(a_wrong_or_missing_file_leaves_the_last_good_one),
+        test(a_removed_client_keeps_its_holds_and_waits_and_loses_its_events),
+        test(a_swapped_link_is_a_change),
+        test(a_file_is_read_as_people_save_it),
+        test(a_wrong_file_stops_the_start_and_says_why),
     ]
 }
 

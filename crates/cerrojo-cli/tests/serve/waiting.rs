@@ -3,16 +3,16 @@
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{Client, OWNER, STRANGER, assert_fields, await_log, beside, serve, trial, until};
+use crate::rig::{Client, OWNER, STRANGER, assert_fields, await_log, beside, serve, test, until};
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(waiters_get_the_lock_in_their_order),
-        trial(the_waiters_of_all_servers_are_shown),
-        trial(a_waiter_that_goes_leaves_the_queue),
-        trial(cancel_ends_the_wait_of_its_owner_only),
-        trial(cancel_leaves_a_grant_alone),
-        trial(the_validity_counts_from_the_request),
+        test(waiters_get_the_lock_in_their_order),
+        test(the_waiters_of_all_servers_are_shown),
+        test(a_waiter_that_goes_leaves_the_queue),
+        test(cancel_ends_the_wait_of_its_owner_only),
+        test(cancel_leaves_a_grant_alone),
+        test(the_validity_counts_from_the_request),
     ]
 }
 

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 use serde_json::Value;
 
 use crate::{

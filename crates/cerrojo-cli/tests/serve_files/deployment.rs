@@ -4,7 +4,7 @@ mod docker;
 mod kubernetes;
 mod systemd;
 
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::json;
 
@@ -14,8 +14,8 @@ use crate::{
     secrets::{FIRST, Secrets},
 };
 
-pub(crate) fn trials() -> Vec<Trial> {
-    [systemd::trials(), docker::trials(), kubernetes::trials()].into_iter().flatten().collect()
+pub(crate) fn tests() -> Vec<Trial> {
+    [systemd::tests(), docker::tests(), kubernetes::tests()].into_iter().flatten().collect()
 }
 
 /// Starts a file's arguments, with the folder of `secrets` for /etc/cerrojo and with a free port.

@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use cerrojo_trials::rounds;
+use cerrojo_tests::rounds;
 use libtest_mimic::Trial;
 
 use crate::programs::{
@@ -32,7 +32,7 @@ const BOTH: &[Needed] = &[Program("redis-server"), Program("nginx")];
 type Built = (&'static Language, Arc<OnceLock<Example>>);
 
 #[allow(clippy::print_stderr, reason = "says what is left out")]
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     let all: Vec<Built> = LANGUAGES.iter().map(|language| (language, Arc::default())).collect();
     let (shell, renewing) = all.split_at(1);
     // Most of a case's time is the start of the language's runtime.
@@ -44,7 +44,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         test(built, built.0.linters, "passes_its_linters", Example::passes_its_linters)
     };
     // The longest come first.
-    let trials = [
+    let tests = [
         case(shell, &[], faults::holds_for_many_ttls),
         case(some, REDIS, faults::outlasts_a_frozen_server_of_two),
         case(some, REDIS, faults::outlasts_a_killed_server_of_two),
@@ -99,7 +99,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         case(&all, &[], faults::copies_take_turns_and_say_who_they_are),
         case(renewing, &[], faults::is_imported_without_running_its_demo),
     ];
-    trials.into_iter().flatten().collect()
+    tests.into_iter().flatten().collect()
 }
 
 /// One test for each language, whose history is judged.

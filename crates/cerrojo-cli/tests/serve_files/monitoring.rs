@@ -3,28 +3,28 @@
 use std::{fs, process::Command};
 
 use cerrojo_testbed::{Process, temporary_folder};
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use cerrojo_trials::block_until;
+use cerrojo_tests::block_until;
 
 use crate::{
     api::serve,
-    programs::{Needed::File, read, repository, run, trial},
+    programs::{Needed::File, read, repository, run, test},
     secrets::{FIRST, Secrets},
 };
 
 const PROMTOOL: &str = "target/programs/promtool";
 const ALERTS: &str = "deploy/prometheus/alerts.yml";
 
-pub(crate) fn trials() -> Vec<Trial> {
+pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        trial(&[], the_server_exports_each_metric_and_label_that_a_query_uses),
-        trial(&[File(PROMTOOL)], promtool_accepts_the_metrics_of_the_server),
-        trial(&[File(PROMTOOL)], the_alerts_pass_their_tests),
-        trial(&[File(PROMTOOL)], the_queries_of_the_dashboard_parse),
-        trial(&[], each_alert_has_a_test_and_a_line_in_the_manual),
+        test(&[], the_server_exports_each_metric_and_label_that_a_query_uses),
+        test(&[File(PROMTOOL)], promtool_accepts_the_metrics_of_the_server),
+        test(&[File(PROMTOOL)], the_alerts_pass_their_tests),
+        test(&[File(PROMTOOL)], the_queries_of_the_dashboard_parse),
+        test(&[], each_alert_has_a_test_and_a_line_in_the_manual),
     ]
 }
 

@@ -1,4 +1,4 @@
-//! Finds and runs other programs, and ignores the trials of those that are missing.
+//! Finds and runs other programs, and ignores the tests of those that are missing.
 
 use std::{
     any::type_name_of_val,
@@ -10,7 +10,7 @@ use std::{
 use cerrojo_testbed::need;
 use libtest_mimic::Trial;
 
-/// What a trial needs.
+/// What a test needs.
 #[derive(Clone, Copy)]
 pub(crate) enum Needed {
     /// A program that `cargo xtask test` installs.
@@ -24,7 +24,7 @@ pub(crate) enum Needed {
 }
 
 impl Needed {
-    /// The name, if its trials are to be ignored.
+    /// The name, if its tests are to be ignored.
     fn missing(self) -> Option<&'static str> {
         let is_required = env::var_os("CERROJO_TEST_REQUIRE").is_some();
         match self {
@@ -39,18 +39,18 @@ impl Needed {
     }
 }
 
-pub(crate) fn trial(needs: &[Needed], proof: impl FnOnce() + Send + 'static) -> Trial {
+pub(crate) fn test(needs: &[Needed], proof: impl FnOnce() + Send + 'static) -> Trial {
     named(type_name_of_val(&proof).trim_start_matches("serve_files::"), needs, proof)
 }
 
 pub(crate) fn named(name: &str, needs: &[Needed], proof: impl FnOnce() + Send + 'static) -> Trial {
-    let trial = Trial::test(name, || {
+    let test = Trial::test(name, || {
         proof();
         Ok(())
     });
     match needs.iter().chain([&Needed::Program("curl")]).find_map(|needed| needed.missing()) {
-        Some(name) => trial.with_kind(format!("no {name}")).with_ignored_flag(true),
-        None => trial,
+        Some(name) => test.with_kind(format!("no {name}")).with_ignored_flag(true),
+        None => test,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The Node.js process that has the browser. It gets the name of a trial, and asks for servers until it has a verdict.
+//! The Node.js process that has the browser. It gets the name of a test, and asks for servers until it has a verdict.
 
 use std::{io, process::Command, time::Duration};
 
@@ -8,17 +8,17 @@ use tempfile::TempDir;
 
 use crate::{node_folder, servers::Servers, sources};
 
-/// For each message. The waits of a trial end before this.
+/// For each message. The waits of a test end before this.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// Starts with the first trial, and anew after a failed one.
+/// Starts with the first test, and anew after a failed one.
 #[derive(Default)]
 pub(crate) struct Driver(Option<Node>);
 
 impl Driver {
-    pub(crate) fn run(&mut self, trial: &str) -> io::Result<()> {
+    pub(crate) fn run(&mut self, test: &str) -> io::Result<()> {
         let mut node = self.0.take().map_or_else(Node::start, Ok)?;
-        node.run(trial)?;
+        node.run(test)?;
         self.0 = Some(node);
         Ok(())
     }
@@ -41,8 +41,8 @@ impl Node {
         Ok(Self { process: Process::spawn(&mut command)?, _home: home })
     }
 
-    fn run(&mut self, trial: &str) -> io::Result<()> {
-        let (mut servers, mut line) = (Servers::default(), trial.to_owned());
+    fn run(&mut self, test: &str) -> io::Result<()> {
+        let (mut servers, mut line) = (Servers::default(), test.to_owned());
         loop {
             let message: Value = serde_json::from_str(&self.process.ask(&line, LIMIT)?)?;
             let words = message.as_array().into_iter().flatten().filter_map(Value::as_str);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 
-/** Only a failing trial comes near it. */
+/** Only a failing test comes near it. */
 export const LIMIT_MS = 60_000;
 
 /** Waits until `read` gives `wanted`, or a text that matches it. */

@@ -12,10 +12,10 @@ const SCRIPT: &str = r#"ln -s "$PACKAGES" node_modules
 node_modules/.bin/tsc --allowJs --checkJs --strict --noEmit --skipLibCheck --typeRoots none --target es2023 \
   --lib es2023,dom,dom.iterable,dom.asynciterable "$PAGE"/*.js
 { cat "$PAGE"/state.js; find "$PAGE" -name '*.js' ! -name state.js -exec cat {} +; } >page.js
-cp -r "$TESTS"/*.ts "$TESTS"/*.mjs "$TESTS"/trials .
-node_modules/.bin/eslint --max-warnings 0 page.js *.ts trials"#;
+cp -r "$TESTS"/*.ts "$TESTS"/*.mjs "$TESTS"/tests .
+node_modules/.bin/eslint --max-warnings 0 page.js *.ts tests"#;
 
-pub(crate) fn trial() -> Trial {
+pub(crate) fn test() -> Trial {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let packages = root.join("target/programs/linters/node/node_modules");
     let is_ignored = need(packages.join(".bin/eslint").to_str().unwrap()).is_ignored();

@@ -1,8 +1,8 @@
 //! The page of `cerrojo serve` in headless Chromium, against the real server.
 //!
-//! Each exported function of `trials/*.ts` is a trial. They run one at a time, in one browser.
+//! Each exported function of `tests/*.ts` is a test. They run one at a time, in one browser.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
-#![allow(clippy::print_stderr, reason = "it says why trials are ignored")]
+#![allow(clippy::print_stderr, reason = "it says why tests are ignored")]
 #![cfg(target_os = "linux")]
 
 mod driver;
@@ -31,12 +31,12 @@ fn main() -> ExitCode {
     if !missing.is_empty() {
         eprintln!("missing: {}; `cargo xtask test` installs that", missing.join(", "));
     }
-    let trials = names().into_iter().map(|name| {
+    let tests = names().into_iter().map(|name| {
         let driver = Arc::clone(&driver);
-        let trial = Trial::test(name.clone(), move || Ok(driver.lock().unwrap().run(&name)?));
-        trial.with_ignored_flag(!missing.is_empty())
+        let test = Trial::test(name.clone(), move || Ok(driver.lock().unwrap().run(&name)?));
+        test.with_ignored_flag(!missing.is_empty())
     });
-    libtest_mimic::run(&arguments, trials.chain([linters::trial()]).collect()).exit_code()
+    libtest_mimic::run(&arguments, tests.chain([linters::test()]).collect()).exit_code()
 }
 
 fn missing() -> Vec<&'static str> {
@@ -49,19 +49,19 @@ fn missing() -> Vec<&'static str> {
 
 /// Such as `search::a_search_finds_names_by_their_start_and_survives_a_reload`.
 fn names() -> Vec<String> {
-    let files = fs::read_dir(sources().join("trials")).unwrap();
+    let files = fs::read_dir(sources().join("tests")).unwrap();
     let mut names: Vec<_> = files.flat_map(|file| names_in(&file.unwrap().path())).collect();
     names.sort();
     names
 }
 
 fn names_in(file: &Path) -> Vec<String> {
-    let (theme, text) =
+    let (group, text) =
         (file.file_stem().unwrap().to_str().unwrap(), fs::read_to_string(file).unwrap());
     let heads = text.lines().filter_map(|line| line.strip_prefix("export async function "));
     let names: Vec<_> =
-        heads.map(|head| format!("{theme}::{}", head.split('(').next().unwrap())).collect();
-    assert!(!names.is_empty(), "no trial in {}", file.display());
+        heads.map(|head| format!("{group}::{}", head.split('(').next().unwrap())).collect();
+    assert!(!names.is_empty(), "no test in {}", file.display());
     names
 }
 

@@ -13,7 +13,7 @@ type Lock = { held: boolean; broken: boolean; held_for_ms: number };
 export type Fields = Record<string, string | number | boolean>;
 
 const CLIENTS_FILE = `${tmpdir()}/clients.toml`;
-const TRIAL: Client = { name: "trial", rights: ["acquire", "look", "break"] };
+const TEST: Client = { name: "test", rights: ["acquire", "look", "break"] };
 
 export const bearerOf = (name: string): string => `${name}-0123456789abcdef0123456789abcdef`;
 
@@ -26,7 +26,7 @@ export function writeClients(clients: Client[]): void {
     const lines = Object.entries({ name, sha256, prefixes, rights }).map(([key, value]) => `${key} = ${JSON.stringify(value)}\n`);
     return `[[client]]\n${lines.join("")}`;
   };
-  writeFileSync(`${CLIENTS_FILE}.new`, [TRIAL, ...clients].map(entry).join(""));
+  writeFileSync(`${CLIENTS_FILE}.new`, [TEST, ...clients].map(entry).join(""));
   renameSync(`${CLIENTS_FILE}.new`, CLIENTS_FILE);
 }
 
@@ -46,7 +46,7 @@ export class Server {
   static async withClients(clients: Client[]): Promise<Server> {
     writeClients(clients);
     const server = await Server.start("--tokens", CLIENTS_FILE);
-    server.#headers = { authorization: `Bearer ${bearerOf(TRIAL.name)}` };
+    server.#headers = { authorization: `Bearer ${bearerOf(TEST.name)}` };
     return server;
   }
 

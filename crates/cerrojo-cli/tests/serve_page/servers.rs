@@ -1,9 +1,9 @@
-//! The servers of one trial.
+//! The servers of one test.
 
 use std::{io, path::Path};
 
 use cerrojo_testbed::{Nginx, RedisServer};
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 
 #[derive(Default)]
 pub(crate) struct Servers {

@@ -1,4 +1,4 @@
-// What a trial gets: a tab, which must stay free of errors, policy violations and requests to elsewhere.
+// What a test gets: a tab, which must stay free of errors, policy violations and requests to elsewhere.
 
 import assert from "node:assert/strict";
 import type { Disposable, Page } from "playwright-core";
@@ -42,7 +42,7 @@ export class Site {
     return tab;
   }
 
-  /** Clears the tab for the next trial. A new tab would cost more than most trials. */
+  /** Clears the tab for the next test. A new tab would cost more than most tests. */
   async finish(): Promise<void> {
     await this.#page.evaluate("sessionStorage.clear()");
     await this.#script?.dispose();

@@ -4,8 +4,8 @@ use std::{io, sync::Arc};
 
 use cerrojo::{ErrorKind, FencedLocker, LeaseState, Ttl};
 use cerrojo_testbed::{Direction, Nginx, PostgresServer, Proxy, Shared, need};
-use cerrojo_trials::{
-    LONG, Outcome, Theme, connected, eventually, kind, lock_server::LockServer, soon, trial, ttl,
+use cerrojo_tests::{
+    Group, LONG, Outcome, connected, eventually, kind, lock_server::LockServer, soon, test, ttl,
     until,
 };
 use futures_util::future::try_join_all;
@@ -28,25 +28,25 @@ enum Way {
     Nginx,
 }
 
-pub(crate) fn theme() -> Theme {
-    let (postgres, mut trials) = (Arc::<Shared<PostgresServer>>::default(), Vec::new());
+pub(crate) fn group() -> Group {
+    let (postgres, mut tests) = (Arc::<Shared<PostgresServer>>::default(), Vec::new());
     for way in [Way::Named, Way::Nginx] {
         for fault in [Fault::Frozen, Fault::Killed, Fault::CutOff, Fault::Silenced] {
             // Proves: short-outage
             let (name, postgres) = ("holders_and_newcomers_outlast_one_server", postgres.clone());
             let name = format!("{name}::{way:?}_{fault:?}").to_lowercase();
             let proof = move || holders_and_newcomers_outlast_one_server(postgres, way, fault);
-            trials.push(trial(&name, proof));
+            tests.push(test(&name, proof));
         }
     }
-    trials.extend(cerrojo_trials::named! { |name, proof| trial(name, proof);
+    tests.extend(cerrojo_tests::named! { |name, proof| test(name, proof);
         self::twelve_waiters_are_no_failure_for_nginx_and_keep_their_order,
         self::a_server_that_is_full_is_left_for_the_next_one,
         self::a_refusal_names_the_writer_that_waits,
         self::a_grant_that_comes_after_the_release_is_released_too,
     });
     let is_ignored = ["nginx", "postgres"].iter().any(|it| need(it).is_ignored());
-    Theme::waiting("balancer", trials.into_iter().map(|it| it.with_ignored_flag(is_ignored)))
+    Group::waiting("balancer", tests.into_iter().map(|it| it.with_ignored_flag(is_ignored)))
 }
 
 /// The first server reaches the store through `to_store`.

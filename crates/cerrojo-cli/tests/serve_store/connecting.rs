@@ -8,8 +8,8 @@ use cerrojo::{
     spi::{Acquired, Backend, Request},
 };
 use cerrojo_testbed::{Certificates, Direction, Port, Proxy, RedisServer};
-use cerrojo_trials::{
-    Outcome, Theme, connected, faults::SilentRoute, goes_on, kind, named, trial, ttl, until,
+use cerrojo_tests::{
+    Group, Outcome, connected, faults::SilentRoute, goes_on, kind, named, test, ttl, until,
 };
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -18,8 +18,8 @@ use tokio::{
 
 use crate::site::{self, BEARER, HASHES, locker, server};
 
-pub(crate) fn theme() -> Theme {
-    let trials = named! { |name, proof| trial(name, proof);
+pub(crate) fn group() -> Group {
+    let tests = named! { |name, proof| test(name, proof);
         self::an_approximate_store_gives_no_tokens,
         self::a_short_lease_outlives_a_silent_connection_of_the_server_to_redis,
         self::a_lock_that_is_handed_over_as_the_waiter_leaves_is_given_back,
@@ -28,7 +28,7 @@ pub(crate) fn theme() -> Theme {
         self::a_proxy_without_http2_carries_locks,
         self::the_command_line_takes_turns_with_the_store_itself,
     };
-    Theme::waiting("connecting", trials).needs("redis-server")
+    Group::waiting("connecting", tests).needs("redis-server")
 }
 
 // Proves: token-types

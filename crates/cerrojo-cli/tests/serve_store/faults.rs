@@ -5,17 +5,17 @@ use cerrojo::{
     backend::http::Http, clock, spi::Backend,
 };
 use cerrojo_testbed::Direction;
-use cerrojo_trials::{
-    LONG, Outcome, Theme, connected, eventually, kind, lock_server::LockServer, millis, named,
-    soon, trial, ttl, until,
+use cerrojo_tests::{
+    Group, LONG, Outcome, connected, eventually, kind, lock_server::LockServer, millis, named,
+    soon, test, ttl, until,
 };
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 
 use crate::site::{beside, locker, port, proxy, server};
 
-pub(crate) fn theme() -> Theme {
-    let trials = named! { |name, proof| trial(name, proof);
+pub(crate) fn group() -> Group {
+    let tests = named! { |name, proof| test(name, proof);
         self::a_killed_server_loses_no_lock_and_no_waiter,
         self::a_stopped_server_loses_no_lock_and_no_waiter,
         self::a_silent_server_is_left_for_the_next_one,
@@ -33,7 +33,7 @@ pub(crate) fn theme() -> Theme {
         self::a_late_break_leaves_the_next_holder_alone,
         self::a_server_on_another_store_is_a_loss,
     };
-    Theme::waiting("faults", trials)
+    Group::waiting("faults", tests)
 }
 
 fn both(first: &LockServer, second: &LockServer) -> String {

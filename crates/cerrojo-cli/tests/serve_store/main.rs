@@ -13,11 +13,11 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     suite::set_ups().run_with(|| {
         vec![
-            balancer::theme(),
-            slow_store::theme(),
-            faults::theme(),
-            connecting::theme(),
-            older::theme(),
+            balancer::group(),
+            slow_store::group(),
+            faults::group(),
+            connecting::group(),
+            older::group(),
         ]
     })
 }

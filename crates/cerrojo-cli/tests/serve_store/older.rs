@@ -3,7 +3,7 @@
 use std::io;
 
 use cerrojo::{Break, Error, ErrorKind, OwnerId};
-use cerrojo_trials::{Outcome, Theme, named, trial, ttl};
+use cerrojo_tests::{Group, Outcome, named, test, ttl};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -12,11 +12,11 @@ use tokio::{
 
 use crate::site::locker;
 
-pub(crate) fn theme() -> Theme {
-    let trials = named! { |name, proof| trial(name, proof);
+pub(crate) fn group() -> Group {
+    let tests = named! { |name, proof| test(name, proof);
         self::a_server_without_shares_grants_plain_locks_and_nothing_in_place_of_a_share,
     };
-    Theme::waiting("older", trials)
+    Group::waiting("older", tests)
 }
 
 /// For the name `careless` it ignores a field that it does not know, as no real server does.

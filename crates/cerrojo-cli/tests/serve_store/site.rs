@@ -1,10 +1,10 @@
-//! Servers for one trial.
+//! Servers for one test.
 
 use std::{env, fs, io, path::Path};
 
 use cerrojo::{FencedLocker, Result};
 use cerrojo_testbed::{Certificates, Proxy};
-use cerrojo_trials::{connected, lock_server::LockServer};
+use cerrojo_tests::{connected, lock_server::LockServer};
 
 pub(crate) const BEARER: &str = "test";
 /// The hashes of [`BEARER`], and of `foo`.

@@ -9,8 +9,8 @@ use cerrojo::{
     spi::{Acquired, Backend, Inspect, Request},
 };
 use cerrojo_testbed::{Direction, EtcdServer, Nginx, Proxy, RedisServer, ZooKeeperServer, need};
-use cerrojo_trials::{
-    LONG, Outcome, Theme, connected, kind, lock_server::LockServer, millis, soon, trial, ttl, until,
+use cerrojo_tests::{
+    Group, LONG, Outcome, connected, kind, lock_server::LockServer, millis, soon, test, ttl, until,
 };
 
 use crate::site::server;
@@ -49,19 +49,19 @@ const ZOOKEEPER: Store = Store {
     start: || ZooKeeperServer::builder().fast().start().map(|it| (it.port(), Box::new(it) as _)),
 };
 
-pub(crate) fn theme() -> Theme {
+pub(crate) fn group() -> Group {
     let lacks = |store: Store| need("nginx").is_ignored() || need(store.program).is_ignored();
     let grants = [REDIS, ETCD, ZOOKEEPER].map(|store| {
         let name = format!("a_free_lock_is_granted_and_handed_on::{}", store.scheme);
-        trial(&name, move || a_free_lock_is_granted_and_handed_on(store))
+        test(&name, move || a_free_lock_is_granted_and_handed_on(store))
             .with_ignored_flag(lacks(store))
     });
-    let others = cerrojo_trials::named! { |name, proof| trial(name, proof).with_ignored_flag(lacks(REDIS));
+    let others = cerrojo_tests::named! { |name, proof| test(name, proof).with_ignored_flag(lacks(REDIS));
         self::a_request_that_the_store_has_left_unanswered_is_repeated_at_once,
         self::a_waiter_outlasts_the_call_limit_while_its_server_answers,
         self::a_grant_that_outlasts_a_request_is_heard_after_a_slow_answer,
     };
-    Theme::waiting("slow_store", grants.into_iter().chain(others))
+    Group::waiting("slow_store", grants.into_iter().chain(others))
 }
 
 struct Site {

@@ -14,7 +14,7 @@ use cerrojo::{
 use cerrojo_testbed::{
     Certificates, EtcdServer, Nginx, PostgresServer, Proxy, Shared, ZooKeeperServer,
 };
-use cerrojo_trials::{
+use cerrojo_tests::{
     connected,
     lock_server::LockServer,
     rounds,

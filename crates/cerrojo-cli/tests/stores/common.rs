@@ -15,14 +15,14 @@ mod waiting;
 use std::sync::Arc;
 
 use cerrojo_testbed::need;
-use cerrojo_trials::faults::Breakable;
+use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 use serde_json::Value;
 
 use crate::world::{self, Finished, World};
 
 /// Tests with their names. A test panics when it fails.
-pub(crate) type Trials<S = dyn Store> = &'static [(&'static str, fn(&S))];
+pub(crate) type Tests<S = dyn Store> = &'static [(&'static str, fn(&S))];
 
 /// How one store differs from the others.
 pub(crate) struct Facts {
@@ -63,31 +63,31 @@ pub(crate) trait Place {
 }
 
 /// The common tests that fit the store, and its own.
-pub(crate) fn trials<S: Store + Default + 'static>(own: &[Trials<S>]) -> Vec<Trial> {
+pub(crate) fn tests<S: Store + Default + 'static>(own: &[Tests<S>]) -> Vec<Trial> {
     let servers = Arc::<S>::default();
     let facts = servers.facts();
     let mut common = vec![
-        scripts::TRIALS,
-        shared::TRIALS,
-        shares::TRIALS,
-        loss::TRIALS,
-        minimum_hold::TRIALS,
-        secrets::TRIALS,
-        waiting::TRIALS,
-        queue::TRIALS,
-        probes::TRIALS,
+        scripts::TESTS,
+        shared::TESTS,
+        shares::TESTS,
+        loss::TESTS,
+        minimum_hold::TESTS,
+        secrets::TESTS,
+        waiting::TESTS,
+        queue::TESTS,
+        probes::TESTS,
     ];
-    common.extend(facts.is_fenced.then_some(fenced::TRIALS));
-    common.extend(facts.has_sessions.then_some(sessions::TRIALS));
+    common.extend(facts.is_fenced.then_some(fenced::TESTS));
+    common.extend(facts.has_sessions.then_some(sessions::TESTS));
     let mut all = named::<dyn Store>(&(servers.clone() as _), &common);
     all.extend(named(&servers, own));
     all
 }
 
-fn named<S: Store + ?Sized>(servers: &Arc<S>, lists: &[Trials<S>]) -> Vec<Trial> {
+fn named<S: Store + ?Sized>(servers: &Arc<S>, lists: &[Tests<S>]) -> Vec<Trial> {
     let Facts { name: store, program, .. } = servers.facts();
     let is_ignored = need(program).is_ignored();
-    let trial = |&(name, proof): &(&str, fn(&S))| {
+    let test = |&(name, proof): &(&str, fn(&S))| {
         let servers = Arc::clone(servers);
         let run = move || {
             proof(&servers);
@@ -95,7 +95,7 @@ fn named<S: Store + ?Sized>(servers: &Arc<S>, lists: &[Trials<S>]) -> Vec<Trial>
         };
         Trial::test(format!("{store}::{name}"), run).with_ignored_flag(is_ignored)
     };
-    lists.iter().copied().flatten().map(trial).collect()
+    lists.iter().copied().flatten().map(test).collect()
 }
 
 /// The answer has a token if the store is fenced, and otherwise none.

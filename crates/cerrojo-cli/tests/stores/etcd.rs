@@ -1,4 +1,4 @@
-//! The server that trials share, those that they have for themselves, and a prefix for each.
+//! The server that tests share, those that they have for themselves, and a prefix for each.
 
 mod leaders;
 
@@ -8,7 +8,7 @@ use std::sync::{
 };
 
 use cerrojo_testbed::{EtcdServer, Shared};
-use cerrojo_trials::faults::Breakable;
+use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
@@ -16,10 +16,10 @@ use crate::{
     world::World,
 };
 
-/// A user with the needed permissions below [`TRIALS`], and no others.
+/// A user with the needed permissions below [`TESTS`], and no others.
 const USER: &str = "client";
 const PASSWORD: &str = "hush-hush";
-const TRIALS: &str = "trials/";
+const TESTS: &str = "tests/";
 
 /// The shared server, started on first use.
 #[derive(Default)]
@@ -35,14 +35,14 @@ pub(crate) struct Site {
 impl Site {
     fn on(server: Arc<EtcdServer>) -> Self {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let prefix = format!("{TRIALS}{}/", NUMBER.fetch_add(1, Ordering::Relaxed));
+        let prefix = format!("{TESTS}{}/", NUMBER.fetch_add(1, Ordering::Relaxed));
         let url = format!("etcd://{USER}:{PASSWORD}@{}/{prefix}", server.address());
         Self { server, prefix, world: World::on(url) }
     }
 }
 
 fn start() -> EtcdServer {
-    EtcdServer::builder().fast().user(USER, PASSWORD, TRIALS).start().unwrap()
+    EtcdServer::builder().fast().user(USER, PASSWORD, TESTS).start().unwrap()
 }
 
 impl Store for Servers {
@@ -93,6 +93,6 @@ impl Place for Site {
     }
 }
 
-pub(crate) fn trials() -> Vec<Trial> {
-    common::trials::<Servers>(&[leaders::TRIALS])
+pub(crate) fn tests() -> Vec<Trial> {
+    common::tests::<Servers>(&[leaders::TESTS])
 }

@@ -30,8 +30,7 @@ use self::{common::queue, world::World};
 const THREADS: usize = 8;
 
 fn main() -> ExitCode {
-    let stores =
-        [zookeeper::trials(), postgres::trials(), etcd::trials(), redis::trials(), local()];
+    let stores = [zookeeper::tests(), postgres::tests(), etcd::tests(), redis::tests(), local()];
     let mut arguments = Arguments::from_args();
     arguments.test_threads.get_or_insert(THREADS);
     libtest_mimic::run(&arguments, stores.into_iter().flatten().collect()).exit_code()
@@ -39,15 +38,15 @@ fn main() -> ExitCode {
 
 /// The embedded store has the tests that need no server.
 fn local() -> Vec<Trial> {
-    let trial = |name: &str, proof: fn(&World)| {
+    let test = |name: &str, proof: fn(&World)| {
         Trial::test(format!("local::{name}"), move || {
             proof(&World::new());
             Ok(())
         })
     };
     vec![
-        trial("dead_waiters_leave_whatever_their_ttl", queue::dead_waiters_leave),
-        trial("an_operator_sees_and_removes_waiters", queue::waiters_are_seen_and_removed),
-        trial("a_refusal_names_an_ended_job_and_a_set", queue::a_refusal_names_its_reason),
+        test("dead_waiters_leave_whatever_their_ttl", queue::dead_waiters_leave),
+        test("an_operator_sees_and_removes_waiters", queue::waiters_are_seen_and_removed),
+        test("a_refusal_names_an_ended_job_and_a_set", queue::a_refusal_names_its_reason),
     ]
 }

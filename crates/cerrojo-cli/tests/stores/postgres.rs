@@ -1,4 +1,4 @@
-//! The server that trials share, those that they have for themselves, and how each gets a store of its own there.
+//! The server that tests share, those that they have for themselves, and how each gets a store of its own there.
 
 mod busy_rows;
 mod connections;
@@ -12,7 +12,7 @@ use std::sync::{
 };
 
 use cerrojo_testbed::{PostgresBuilder, PostgresServer, Shared};
-use cerrojo_trials::faults::Breakable;
+use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
@@ -53,7 +53,7 @@ impl Servers {
 impl Site {
     fn on(server: Arc<PostgresServer>) -> Self {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let schema = format!("trial_{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        let schema = format!("test_{}", NUMBER.fetch_add(1, Ordering::Relaxed));
         let world = World::on(url(&server, CLIENT, &schema));
         Self { server, schema, world }
     }
@@ -149,12 +149,12 @@ impl Place for Site {
     }
 }
 
-pub(crate) fn trials() -> Vec<Trial> {
-    common::trials::<Servers>(&[
-        busy_rows::TRIALS,
-        connections::TRIALS,
-        init::TRIALS,
-        scripts::TRIALS,
-        secrets::TRIALS,
+pub(crate) fn tests() -> Vec<Trial> {
+    common::tests::<Servers>(&[
+        busy_rows::TESTS,
+        connections::TESTS,
+        init::TESTS,
+        scripts::TESTS,
+        secrets::TESTS,
     ])
 }

@@ -1,10 +1,10 @@
-//! A server for each trial.
+//! A server for each test.
 
 mod redlock;
 mod scripts;
 
 use cerrojo_testbed::RedisServer;
-use cerrojo_trials::faults::Breakable;
+use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
@@ -79,6 +79,6 @@ impl Place for Site {
     }
 }
 
-pub(crate) fn trials() -> Vec<Trial> {
-    common::trials::<Servers>(&[redlock::TRIALS, scripts::TRIALS])
+pub(crate) fn tests() -> Vec<Trial> {
+    common::tests::<Servers>(&[redlock::TESTS, scripts::TESTS])
 }

@@ -1,4 +1,4 @@
-//! The server that trials share, those that they have for themselves, and a node for each.
+//! The server that tests share, those that they have for themselves, and a node for each.
 
 use std::sync::{
     Arc,
@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use cerrojo_testbed::{Shared, ZooKeeperServer};
-use cerrojo_trials::faults::Breakable;
+use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
@@ -30,7 +30,7 @@ pub(crate) struct Site {
 impl Site {
     fn on(server: Arc<ZooKeeperServer>) -> Self {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let root = format!("/trial-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
+        let root = format!("/test-{}", NUMBER.fetch_add(1, Ordering::Relaxed));
         let world = World::on(format!("zookeeper://client:{PASSWORD}@{}{root}", server.address()));
         // From now on the path belongs to this user.
         world.run(&["store", "init"]).assert_code(0);
@@ -38,7 +38,7 @@ impl Site {
     }
 }
 
-/// Sessions may last for as long as any TTL of the trials.
+/// Sessions may last for as long as any TTL of the tests.
 fn start() -> ZooKeeperServer {
     ZooKeeperServer::builder().fast().option("maxSessionTimeout", "3600000").start().unwrap()
 }
@@ -92,8 +92,8 @@ impl Place for Site {
     }
 }
 
-pub(crate) fn trials() -> Vec<Trial> {
-    common::trials::<Servers>(&[&[(
+pub(crate) fn tests() -> Vec<Trial> {
+    common::tests::<Servers>(&[&[(
         "a_minimum_hold_above_the_longest_session_is_refused_before_the_job",
         minimum_hold_above_the_longest_session,
     )]])

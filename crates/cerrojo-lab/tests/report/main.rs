@@ -13,13 +13,13 @@ use libtest_mimic::{Arguments, Trial};
 
 fn main() -> ExitCode {
     let no_browser = cerrojo_testbed::need("chromium").is_ignored();
-    let in_browser = rendering::TRIALS.iter().map(trial);
+    let in_browser = rendering::TESTS.iter().map(test);
     let in_browser = in_browser.map(|it| it.with_kind("chromium").with_ignored_flag(no_browser));
-    let trials = in_browser.chain(markup::TRIALS.iter().map(trial)).collect();
-    libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
+    let tests = in_browser.chain(markup::TESTS.iter().map(test)).collect();
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
-fn trial(&(name, proof): &(&str, fn())) -> Trial {
+fn test(&(name, proof): &(&str, fn())) -> Trial {
     Trial::test(name, move || {
         proof();
         Ok(())

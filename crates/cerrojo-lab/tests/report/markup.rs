@@ -7,7 +7,7 @@ use cerrojo_lab::{
 
 use crate::stories::{self, NASTY, TOKEN};
 
-pub(crate) const TRIALS: &[(&str, fn())] = &[
+pub(crate) const TESTS: &[(&str, fn())] = &[
     ("page_has_its_parts_in_order", parts),
     ("findings_have_their_time_and_lines", findings),
     ("several_runs_begin_with_their_verdicts", contents),

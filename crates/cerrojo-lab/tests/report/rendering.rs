@@ -9,7 +9,7 @@ use crate::{
     stories::{self, NASTY},
 };
 
-pub(crate) const TRIALS: &[(&str, fn())] = &[
+pub(crate) const TESTS: &[(&str, fn())] = &[
     ("page_fits_wide_narrow_and_printed_and_asks_for_nothing", page_is_rendered),
     ("pictures_are_well_formed_and_no_labels_overlap", pictures_are_rendered),
     ("light_and_dark_differ_and_both_have_contrast", light_and_dark),

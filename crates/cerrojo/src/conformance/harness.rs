@@ -12,7 +12,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
     /// One store.
     type Instance: Instance<Backend = Self::Backend>;
 
-    /// The set-up's name, the first half of its trials' names: `memory`, `local`.
+    /// The set-up's name, the first half of its tests' names: `memory`, `local`.
     fn name(&self) -> String;
 
     /// What the backend can do; the cases that need more are left out.
@@ -22,7 +22,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// When the store cannot be made: the trial fails.
+    /// When the store cannot be made: the test fails.
     ///
     /// # Cancel safety
     ///
@@ -50,7 +50,7 @@ pub trait Instance: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// When the store cannot be reached: the trial fails.
+    /// When the store cannot be reached: the test fails.
     ///
     /// # Cancel safety
     ///

@@ -1,4 +1,4 @@
-//! The entry points of a test program: the list of trials, and the `main` of a child process.
+//! The entry points of a test program: the list of tests, and the `main` of a child process.
 
 use std::{io::Write, process::ExitCode};
 
@@ -13,14 +13,14 @@ use super::{
     verdict::{Failure, Verdict},
 };
 
-/// One trial for each case that the harness's backend supports, named `harness::case`.
+/// One test for each case that the harness's backend supports, named `harness::case`.
 pub fn trials<H: Harness>(harness: &H) -> Vec<Trial> {
     let can = harness.capabilities();
     let cases = cases::all::<H>().into_iter().filter(|case| case.wants(&can).is_none());
-    cases.map(|case| trial(harness.clone(), case)).collect()
+    cases.map(|case| test(harness.clone(), case)).collect()
 }
 
-fn trial<H: Harness>(harness: H, case: Case<H>) -> Trial {
+fn test<H: Harness>(harness: H, case: Case<H>) -> Trial {
     let name = format!("{}::{}", harness.name(), case.name);
     Trial::test(name, move || case.run(harness).map_err(Failed::from))
 }

@@ -1,4 +1,4 @@
-//! An answer of the server, and the checks that most trials make of it.
+//! An answer of the server, and the checks that most tests make of it.
 
 use std::collections::BTreeSet;
 

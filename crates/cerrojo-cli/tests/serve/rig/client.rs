@@ -1,11 +1,11 @@
 //! The requests of the protocol, each on a connection of its own.
 
-use cerrojo_trials::lock_server::LockServer;
+use cerrojo_tests::lock_server::LockServer;
 use serde_json::{Value, json};
 
 use super::{Answer, Connection, Stream, until};
 
-/// Owner ids for trials that name one.
+/// Owner ids for tests that name one.
 pub(crate) const OWNER: &str = "5f0c6a1e9b7d4c28a3e1f09b6d2c7e44";
 pub(crate) const STRANGER: &str = "77aa11bb22cc33dd44ee55ff66009988";
 
@@ -69,7 +69,7 @@ impl Client {
         self.send(&format!("GET {target}"), "").answer()
     }
 
-    /// One attempt, with a TTL that no trial outlasts.
+    /// One attempt, with a TTL that no test outlasts.
     #[track_caller]
     pub(crate) fn attempt(&self, name: &str) -> Answer {
         self.post("acquire", &json!({"name": name, "ttl": "10m", "wait": 0}))

@@ -1,4 +1,4 @@
-//! HTTP/1.1 on a plain socket: a trial decides which bytes go out, and when the connection ends.
+//! HTTP/1.1 on a plain socket: a test decides which bytes go out, and when the connection ends.
 
 use std::{
     io::{self, BufRead, BufReader, ErrorKind, Read, Write},
@@ -6,7 +6,7 @@ use std::{
     time::Instant,
 };
 
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 use serde_json::Value;
 
 use super::Answer;

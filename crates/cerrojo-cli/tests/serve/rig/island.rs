@@ -3,7 +3,7 @@
 use std::{env, path::Path, process::Command};
 
 use cerrojo_testbed::Process;
-use cerrojo_trials::LONG;
+use cerrojo_tests::LONG;
 
 use super::{Files, command, program::PROGRAM};
 

@@ -2,7 +2,7 @@
 
 use std::{env, ffi::OsStr, fs, path::Path, process::Command};
 
-use cerrojo_trials::lock_server::{Launch, LockServer};
+use cerrojo_tests::lock_server::{Launch, LockServer};
 use serde_json::Value;
 
 use super::{Client, until};

@@ -5,10 +5,10 @@ use std::{fs, process::Command};
 use cerrojo_testbed::temporary_folder;
 use libtest_mimic::Trial;
 
-use crate::programs::{read, run, trial};
+use crate::programs::{read, run, test};
 
-pub(super) fn trials() -> Vec<Trial> {
-    vec![trial(&[], the_command_of_the_image_serves), trial(&[], each_copied_file_is_unpacked)]
+pub(super) fn tests() -> Vec<Trial> {
+    vec![test(&[], the_command_of_the_image_serves), test(&[], each_copied_file_is_unpacked)]
 }
 
 /// The arguments of the instructions that start like this.

@@ -6,12 +6,12 @@ use cerrojo_testbed::{PostgresServer, temporary_folder};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use cerrojo_trials::block_until;
+use cerrojo_tests::block_until;
 
 use crate::{
     programs::{
         Needed::{File, Program},
-        cerrojo, read, repository, run, trial,
+        cerrojo, read, repository, run, test,
     },
     secrets::{FIRST, SECOND, Secrets, clients},
 };
@@ -20,12 +20,12 @@ const MANIFESTS: &str = "deploy/kubernetes/cerrojo.yaml";
 const PACKAGES: &str = "target/peers/python";
 const VALIDATOR: &str = "target/peers/python/kubernetes_validate";
 
-pub(super) fn trials() -> Vec<Trial> {
+pub(super) fn tests() -> Vec<Trial> {
     let needs = [File(VALIDATOR), Program("postgres")];
     vec![
-        trial(&needs[..1], the_manifests_fit_the_schemas),
-        trial(&needs[..1], the_manifests_refer_to_each_other),
-        trial(&needs, two_pods_share_a_lock_and_follow_their_secrets),
+        test(&needs[..1], the_manifests_fit_the_schemas),
+        test(&needs[..1], the_manifests_refer_to_each_other),
+        test(&needs, two_pods_share_a_lock_and_follow_their_secrets),
     ]
 }
 

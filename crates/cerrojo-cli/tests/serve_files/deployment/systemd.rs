@@ -5,14 +5,14 @@ use std::{fs, process::Command};
 use cerrojo_testbed::temporary_folder;
 use libtest_mimic::Trial;
 
-use crate::programs::{Needed::Program, cerrojo, read, run, trial};
+use crate::programs::{Needed::Program, cerrojo, read, run, test};
 
 const UNIT: &str = "deploy/systemd/cerrojo.service";
 
-pub(super) fn trials() -> Vec<Trial> {
+pub(super) fn tests() -> Vec<Trial> {
     vec![
-        trial(&[Program("systemd-analyze")], the_unit_is_valid_and_hardened),
-        trial(&[], the_command_of_the_unit_serves),
+        test(&[Program("systemd-analyze")], the_unit_is_valid_and_hardened),
+        test(&[], the_command_of_the_unit_serves),
     ]
 }
 

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use cerrojo_testbed::Process;
-use cerrojo_trials::{LONG, block_until};
+use cerrojo_tests::{LONG, block_until};
 
 use super::{language::Example, scene::NAME};
 use crate::{

@@ -11,7 +11,7 @@ use cerrojo_testbed::{
     Direction::{ToClient, ToServer},
     HttpServer, Nginx, RedisServer, Response,
 };
-use cerrojo_trials::{LONG, block_until, lock_server::LockServer, millis, rounds};
+use cerrojo_tests::{LONG, block_until, lock_server::LockServer, millis, rounds};
 use serde_json::{Value, json};
 
 use super::{

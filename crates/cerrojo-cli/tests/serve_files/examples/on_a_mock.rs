@@ -7,7 +7,7 @@ use std::{
 };
 
 use cerrojo_testbed::{HttpServer, Response};
-use cerrojo_trials::{LONG, block_until};
+use cerrojo_tests::{LONG, block_until};
 use serde_json::{Value, json};
 
 use super::{

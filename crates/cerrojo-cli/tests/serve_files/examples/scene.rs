@@ -29,7 +29,7 @@ use cerrojo_judge::{
     judge::{LIMIT, Ruling, judge},
 };
 use cerrojo_testbed::{Process, temporary_folder};
-use cerrojo_trials::{LONG, block_until, lock_server::LockServer};
+use cerrojo_tests::{LONG, block_until, lock_server::LockServer};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

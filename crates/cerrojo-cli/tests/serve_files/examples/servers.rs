@@ -3,7 +3,7 @@
 use std::{fmt::Write, thread, time::Duration};
 
 use cerrojo_testbed::{Proxy, RedisServer, Request};
-use cerrojo_trials::{block_until, lock_server::LockServer};
+use cerrojo_tests::{block_until, lock_server::LockServer};
 use serde_json::{Value, json};
 
 use super::scene::NAME;

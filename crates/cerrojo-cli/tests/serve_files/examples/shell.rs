@@ -5,7 +5,7 @@
 use std::process::Command;
 
 use cerrojo_testbed::Process;
-use cerrojo_trials::{LONG, lock_server::LockServer};
+use cerrojo_tests::{LONG, lock_server::LockServer};
 use serde_json::json;
 
 use super::{

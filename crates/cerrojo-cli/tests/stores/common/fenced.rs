@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Store, Trials, loss::STAYS};
+use super::{Store, Tests, loss::STAYS};
 use crate::world::{answer, eventually};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("a_command_gets_a_growing_token_and_the_store_id", a_command_gets_token_and_store_id),
     ("a_fenced_file_refuses_the_older_of_two_commands", a_fenced_file_refuses_the_older),
     ("holding_without_a_command_tells_the_token", holding_without_a_command_tells_the_token),

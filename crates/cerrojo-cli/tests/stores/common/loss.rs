@@ -4,10 +4,10 @@ use std::os::unix::process::ExitStatusExt;
 
 use rustix::process::Signal;
 
-use super::{Store, Trials};
+use super::{Store, Tests};
 use crate::world::{Running, eventually, full};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("a_killed_runners_lock_is_given_back_by_its_guardian", a_killed_runner),
     ("a_killed_runners_lock_is_given_back_while_nobody_reads_about_it", a_killed_runner_unread),
     ("a_lock_broken_now_ends_the_command", a_lock_broken_now),

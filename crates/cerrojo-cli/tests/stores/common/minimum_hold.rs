@@ -2,10 +2,10 @@
 
 use cerrojo_testbed::Proxy;
 
-use super::{Place, Store, Trials, loss::STAYS};
+use super::{Place, Store, Tests, loss::STAYS};
 use crate::world::{Finished, World, answer, eventually};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("a_minimum_hold_survives_an_outage_at_the_end_of_the_job", outage_at_the_end_of_the_job),
     ("a_loss_that_only_the_minimum_hold_reveals_is_79", loss_during_the_job),
     ("a_break_during_a_short_job_ends_its_minimum_hold", break_during_the_job),

@@ -5,10 +5,10 @@ use std::{
     net::TcpStream,
 };
 
-use super::{Store, Trials};
+use super::{Store, Tests};
 use crate::world::{Running, World, eventually, objects, stay};
 
-pub(crate) const TRIALS: Trials =
+pub(crate) const TESTS: Tests =
     &[("probes_tell_the_leader_the_standby_and_an_outage", probes_tell_the_role)];
 
 /// A candidate, and the address of its probes.

@@ -9,10 +9,10 @@ use std::{
 use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 use serde_json::Value;
 
-use super::Trials;
+use super::Tests;
 use crate::world::{Running, World, answer, eventually};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     // Proves: dead-waiters
     ("dead_waiters_leave_whatever_their_ttl", |store| dead_waiters_leave(store.site().world())),
     // Proves: reasons

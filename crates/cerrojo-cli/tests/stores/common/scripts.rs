@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-use super::{Store, Trials, as_owner, check_token};
+use super::{Store, Tests, as_owner, check_token};
 use crate::world::{answer, eventually, is_gone};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("a_script_acquires_renews_and_releases", a_script_acquires_renews_and_releases),
     ("an_acquire_that_names_its_owner_finds_its_grant", an_acquire_names_its_owner),
     ("a_lock_is_listed_shown_and_broken", a_lock_is_listed_shown_and_broken),

@@ -5,10 +5,10 @@ use std::{
     io,
 };
 
-use super::{Store, Trials, traced};
+use super::{Store, Tests, traced};
 use crate::world::{Running, World, answer, eventually};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("a_command_does_not_get_the_password", a_command_does_not_get_the_password),
     (
         "a_command_that_does_not_get_the_store_takes_no_lock_in_another",

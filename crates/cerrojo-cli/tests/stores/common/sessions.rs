@@ -2,10 +2,10 @@
 
 use rustix::process::Signal;
 
-use super::{Store, Trials};
+use super::{Store, Tests};
 use crate::world::{answer, eventually};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("nothing_is_left_when_a_program_has_ended", nothing_is_left_when_a_program_has_ended),
     ("the_ttl_that_is_told_is_the_one_that_was_granted", the_ttl_that_is_told),
 ];

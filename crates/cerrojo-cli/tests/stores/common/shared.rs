@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use super::{Store, Trials};
+use super::{Store, Tests};
 use crate::world::{Running, eventually};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("runs_that_count_lose_nothing", runs_that_count_lose_nothing),
     ("runs_wait_in_the_order_in_which_they_came", runs_wait_in_the_order_in_which_they_came),
     ("a_refusal_names_the_holder", a_refusal_names_the_holder),

@@ -2,10 +2,10 @@
 
 use rustix::process::Signal;
 
-use super::{Store, Trials, as_owner};
+use super::{Store, Tests, as_owner};
 use crate::world::{answer, eventually};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("shares_are_taken_listed_and_broken", shares_are_taken_listed_and_broken),
     ("shares_and_names_are_given_back_by_the_guardian", a_killed_runner_of_several_names),
     ("a_candidate_outlasts_an_outage", a_candidate_outlasts_an_outage),

@@ -1,9 +1,9 @@
 //! Waiting covers the way to the store.
 
-use super::{Store, Trials, as_owner};
+use super::{Store, Tests, as_owner};
 use crate::world::{answer, eventually, is_gone};
 
-pub(crate) const TRIALS: Trials = &[
+pub(crate) const TESTS: Tests = &[
     ("a_wait_covers_a_server_that_starts_late", a_server_that_starts_late),
     ("a_wait_goes_on_while_the_server_is_restarted", a_server_that_is_restarted),
 ];

@@ -6,11 +6,11 @@ use cerrojo_testbed::{EtcdCluster, EtcdServer};
 
 use super::Servers;
 use crate::{
-    common::Trials,
+    common::Tests,
     world::{World, eventually},
 };
 
-pub(crate) const TRIALS: Trials<Servers> =
+pub(crate) const TESTS: Tests<Servers> =
     &[("candidates_lead_in_turn_through_the_kill_of_the_servers_leader", lead_in_turn)];
 
 /// A term lasts until it takes the file `pass`. `sentinel` is locked until all its processes are gone.

@@ -4,11 +4,11 @@ use std::thread;
 
 use super::{Servers, Site};
 use crate::{
-    common::Trials,
+    common::Tests,
     world::{answer, eventually},
 };
 
-pub(crate) const TRIALS: Trials<Servers> =
+pub(crate) const TESTS: Tests<Servers> =
     &[("a_name_broken_just_after_its_minimum_hold_began_is_released", break_after_the_renewal)];
 
 /// Does `work` while another session holds the row of `name`.

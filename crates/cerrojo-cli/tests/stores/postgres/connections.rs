@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use super::{Servers, Site};
-use crate::{common::Trials, world::Running};
+use crate::{common::Tests, world::Running};
 
-pub(crate) const TRIALS: Trials<Servers> = &[
+pub(crate) const TESTS: Tests<Servers> = &[
     ("more_jobs_than_there_are_connections_all_run", more_jobs_than_there_are_connections),
     ("a_user_without_a_name_is_asked_for_one_in_the_url", user_without_a_name),
 ];

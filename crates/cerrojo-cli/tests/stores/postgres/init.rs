@@ -5,11 +5,11 @@ use serde_json::Value;
 
 use super::{CLIENT, STRANGER, Servers, builder};
 use crate::{
-    common::Trials,
+    common::Tests,
     world::{Running, World, answer},
 };
 
-pub(crate) const TRIALS: Trials<Servers> = &[
+pub(crate) const TESTS: Tests<Servers> = &[
     ("missing_tables_are_told_and_made_by_init", missing_tables_are_told_and_made_by_init),
     ("init_again_changes_nothing_and_stops_nobody", init_again_changes_nothing_and_stops_nobody),
     ("inits_that_start_at_once_all_succeed", inits_that_start_at_once_all_succeed),

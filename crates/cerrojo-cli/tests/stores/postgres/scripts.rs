@@ -2,11 +2,11 @@
 
 use super::Servers;
 use crate::{
-    common::Trials,
+    common::Tests,
     world::{World, answer},
 };
 
-pub(crate) const TRIALS: Trials<Servers> = &[
+pub(crate) const TESTS: Tests<Servers> = &[
     ("keywords_and_values_name_the_same_store", keywords_and_values_name_the_same_store),
     ("prune_removes_free_rows_and_no_held_ones", prune_removes_free_rows_and_no_held_ones),
 ];

@@ -2,11 +2,11 @@
 
 use super::Servers;
 use crate::{
-    common::{Trials, traced},
+    common::{Tests, traced},
     world::World,
 };
 
-pub(crate) const TRIALS: Trials<Servers> =
+pub(crate) const TESTS: Tests<Servers> =
     &[("a_url_that_is_wrong_is_not_repeated", a_url_that_is_wrong_is_not_repeated)];
 
 fn a_url_that_is_wrong_is_not_repeated(_: &Servers) {

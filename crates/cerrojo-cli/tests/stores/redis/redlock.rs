@@ -4,11 +4,11 @@ use cerrojo_testbed::RedisServer;
 
 use super::{PASSWORD, Servers};
 use crate::{
-    common::{Trials, as_owner, queue},
+    common::{Tests, as_owner, queue},
     world::{World, answer},
 };
 
-pub(crate) const TRIALS: Trials<Servers> = &[
+pub(crate) const TESTS: Tests<Servers> = &[
     ("redlock_runs_and_excludes", redlock_runs_and_excludes),
     ("redlock_serves_every_command", redlock_serves_every_command),
     ("redlock_goes_on_without_one_of_three", redlock_goes_on_without_one_of_three),

@@ -4,11 +4,11 @@ use serde_json::Value;
 
 use super::Servers;
 use crate::{
-    common::{Trials, check_token},
+    common::{Tests, check_token},
     world::{World, eventually},
 };
 
-pub(crate) const TRIALS: Trials<Servers> = &[
+pub(crate) const TESTS: Tests<Servers> = &[
     ("a_command_gets_no_token_and_no_store_id", a_command_gets_no_token_and_no_store_id),
     ("holding_without_a_command_tells_no_token", holding_without_a_command_tells_no_token),
     ("fenced_refuses_it", fenced_refuses_it),

@@ -1,4 +1,4 @@
-//! Orders of a listing and of this server's own changes that no trial can force.
+//! Orders of a listing and of this server's own changes that no test can force.
 
 use std::time::Duration;
 

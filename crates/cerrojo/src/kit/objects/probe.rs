@@ -12,41 +12,41 @@ use super::{
 };
 use crate::clock::Instant;
 
-/// Google takes a second for each write of a trial.
+/// Google takes a second for each write of an attempt.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
-/// A failed request spoils a trial, so another one begins.
-const TRIALS_MAX: u32 = 5;
+/// A failed request spoils an attempt, so another one begins.
+const ATTEMPTS_MAX: u32 = 5;
 /// How many writes race on one version, in one race after the other.
 const RACES: [usize; 3] = [3, 4, 8];
 /// A loser that is refused so long after the winner has waited in a line: the writes have met, and the server kept them apart.
 /// A larger race would only take longer. On SeaweedFS, each place in that line costs 2 s or more.
 const IN_LINE: Duration = Duration::from_secs(1);
 
-/// An object that only one trial uses.
+/// An object that only one attempt uses.
 struct Probe<'a> {
     objects: &'a Objects,
     key: String,
 }
 
-/// Refuses a store that writes although a condition is not met. The trial's object is `PREFIX` with a random end, and is removed.
+/// Refuses a store that writes although a condition is not met. The attempt's object is `PREFIX` with a random end, and is removed.
 pub(crate) async fn check_writes(
     objects: &Objects,
     prefix: &str,
     mut patience: Patience,
 ) -> Answer<()> {
-    let mut trials = 1;
+    let mut attempts = 1;
     loop {
         let probe = Probe::new(objects, prefix);
         let outcome = probe.try_writes(&mut patience).await;
         drop(objects.discard(&probe.key).await);
         match outcome {
-            Err(error) if trials < TRIALS_MAX => patience.after(error).await?,
+            Err(error) if attempts < ATTEMPTS_MAX => patience.after(error).await?,
             Err(error) if error.cause == Cause::Conflict => {
                 return Err(unsuitable("refuses writes whose condition is met"));
             }
             outcome => return outcome,
         }
-        trials += 1;
+        attempts += 1;
     }
 }
 

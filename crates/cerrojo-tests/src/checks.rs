@@ -1,0 +1,56 @@
+//! Assertions about guards, lockers and errors.
+
+use cerrojo::{Error, ErrorKind, Guard, LeaseState, Locker, Result, Token, clock, spi::Backend};
+
+use crate::{
+    test::Outcome,
+    time::{LONG, eventually, ttl},
+};
+
+/// The lock is ours now and its renewals go on.
+pub async fn goes_on<T: Token>(guard: &Guard<T>) -> Outcome {
+    let before = guard.renewals();
+    eventually("two renewals", || Ok(guard.renewals() >= before + 2)).await?;
+    assert_ne!(guard.state(), LeaseState::Lost);
+    Ok(())
+}
+
+/// Reads lost, which is final.
+pub async fn is_lost<T: Token>(guard: &Guard<T>) -> Outcome {
+    clock::within(LONG, guard.lost()).await?;
+    assert_eq!((guard.state(), guard.valid_until()), (LeaseState::Lost, None));
+    Ok(())
+}
+
+/// Releases it, now or soon: where the answer came too late, the store is asked again.
+pub async fn let_go<T: Token>(guard: Guard<T>) -> Result<()> {
+    match guard.release().await {
+        Err(error) if error.kind() == ErrorKind::Indeterminate => Ok(()),
+        answer => answer,
+    }
+}
+
+/// All of it works: a new grant, its renewals, its release, and the next grant.
+pub async fn works<B: Backend>(locks: &Locker<B>, name: &str) -> Outcome {
+    let guard = locks.acquire(name).ttl(ttl(6_000)).wait(LONG).await?;
+    goes_on(&guard).await?;
+    let_go(guard).await?;
+    Ok(locks.acquire(name).wait(LONG).await?.release().await?)
+}
+
+pub fn kind<T>(answer: Result<T>) -> Option<ErrorKind> {
+    answer.err().map(|error| error.kind())
+}
+
+pub fn kind_of<T>(answer: &Result<T>) -> Option<ErrorKind> {
+    answer.as_ref().err().map(Error::kind)
+}
+
+/// An error of one of these kinds, whose message has all these words.
+pub fn check_error(error: &Error, kinds: &[ErrorKind], words: &[&str]) -> Outcome {
+    let said = error.to_string();
+    if kinds.contains(&error.kind()) && words.iter().all(|word| said.contains(word)) {
+        return Ok(());
+    }
+    Err(format!("expected {kinds:?} and {words:?}, but {:?}: {said}", error.kind()).into())
+}

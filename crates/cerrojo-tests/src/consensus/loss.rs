@@ -1,0 +1,159 @@
+//! Holders that lose their locks: by another's hand, by a kill, by a pause.
+
+use std::time::Duration;
+
+use cerrojo::{
+    FencedGuard, Instant, LeaseState, Result, clock,
+    fence::{FileError, file::FencedFile},
+};
+use cerrojo_testbed::Process;
+
+use super::{
+    site::Site,
+    store::Store,
+    timing::{ENDLESS_MS, in_time},
+};
+use crate::{
+    checks::is_lost,
+    child::{opened, say},
+    test::{Outcome, runtime},
+    time::{LONG, ttl},
+    waiter::{NAME, Waiter},
+    waiter_process::Child,
+};
+
+/// Within which the end of a session is told that somebody else has ended.
+const TOLD: Duration = Duration::from_secs(1);
+
+/// All its locks are reported lost within a second, and the next acquisition gets a new session.
+// Proves: loss-on-time
+pub async fn a_session_ended_by_another_client_is_lost_for_all_its_locks_at_once<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    in_time(TOLD, async || ended_by_another(&site).await).await
+}
+
+/// How much later the holder is told.
+async fn ended_by_another<S: Store>(site: &Site<S>) -> Outcome<Duration> {
+    let locks = site.locks().await?;
+    let mut held = Vec::new();
+    for name in ["a", "b", "c"] {
+        held.push(locks.acquire(name).ttl(ttl(ENDLESS_MS)).await?);
+    }
+    let other = locks.acquire("other").ttl(ttl(ENDLESS_MS / 2)).await?;
+    let session = site.first("a")?.session;
+    assert_eq!([site.first("b")?.session, site.first("c")?.session], [session; 2]);
+    assert_ne!(site.first("other")?.session, session);
+    site.end_session(session)?;
+    let ended = Instant::now();
+    for guard in &held {
+        is_lost(guard).await?;
+    }
+    let told = Instant::now().since(ended);
+    assert_eq!(other.state(), LeaseState::Held);
+    let token = held[0].token();
+    // Within this process nobody enters before they have gone, or could not be valid any more.
+    drop(held);
+    let again = locks.acquire("a").ttl(ttl(ENDLESS_MS)).wait(LONG).await?;
+    assert!(again.token() > token);
+    assert_ne!(site.first("a")?.session, session);
+    again.release().await?;
+    other.release().await?;
+    Ok(told)
+}
+
+/// The TTL of holders that die, and after it the second within which the next one enters.
+const TTL: Duration = Duration::from_secs(3);
+const NEXT_ENTERS: Duration = Duration::from_secs(1);
+
+/// The bound is the TTL, plus one second, plus the time that the servers need to notice.
+// Proves: progress
+pub async fn the_next_enters_a_second_after_the_ttl_of_a_killed_holder<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    in_time(TTL + NEXT_ENTERS + S::GRAIN, async || after_a_kill(&site).await).await
+}
+
+/// How much later the next one enters.
+async fn after_a_kill<S: Store>(site: &Site<S>) -> Outcome<Duration> {
+    let mut child = Child::open(&site.url(""))?;
+    child.wait_for_lock(TTL.as_secs() * 1_000)?;
+    let token = child.granted()?.token;
+    let waiter = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
+    site.until_queued(2).await?;
+    child.0.kill()?;
+    let (guard, delay) = waiter.entered_after(Instant::now()).await?;
+    assert!(guard.token().get() > token);
+    guard.release().await?;
+    Ok(delay)
+}
+
+/// A process that has the lock, and writes when it is told to.
+fn writer<S: Store>(site: &Site<S>, place: &str) -> Outcome<Process> {
+    let child = opened(&["write", &site.url(""), place])?;
+    assert_eq!(child.line(LONG)?, "holds");
+    Ok(child)
+}
+
+pub(super) fn play<S: Store>(url: &str, more: &[&str]) -> Result<()> {
+    let [place] = more else { panic!("write {more:?}") };
+    let runtime = runtime();
+    runtime.block_on(async {
+        let locks = S::open(url).await?;
+        say("open");
+        let guard = locks.acquire(NAME).ttl(ttl(TTL.as_secs() * 1_000)).await?;
+        say("holds");
+        std::io::stdin().read_line(&mut String::new()).unwrap();
+        // By the clock, before anything else has run.
+        let state = guard.state();
+        let written = write(&FencedFile::at(*place), &guard, "late").await;
+        say(&format!("{state:?} {}", if written.is_ok() { "wrote" } else { "refused" }));
+        Ok(())
+    })
+}
+
+async fn write(
+    file: &FencedFile,
+    guard: &FencedGuard,
+    text: &'static str,
+) -> std::result::Result<(), FileError> {
+    file.update(guard.token(), guard.store_id(), move |_| text).await
+}
+
+// Proves: loss-on-time, fence
+pub async fn a_frozen_holder_is_taken_over_reads_lost_and_its_write_is_refused<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let place = folder.path().join("file");
+    let mut frozen = writer(&site, &place.display().to_string())?;
+    frozen.freeze()?;
+    let guard = site.locks().await?.acquire(NAME).wait(LONG).await?;
+    let file = FencedFile::at(&place);
+    write(&file, &guard, "newer").await?;
+    frozen.thaw()?;
+    assert_eq!(frozen.ask("write", LONG)?, "Lost refused");
+    assert_eq!(std::fs::read_to_string(&place)?, "newer");
+    Ok(guard.release().await?)
+}
+
+/// A process that is frozen for less than its session lasts has lost nothing.
+pub async fn a_holder_frozen_for_a_moment_holds_on<S: Store>(site: Site<S>) -> Outcome {
+    let folder = tempfile::tempdir()?;
+    let mut frozen = writer(&site, &folder.path().join("file").display().to_string())?;
+    frozen.freeze()?;
+    clock::sleep(TTL / 10).await;
+    frozen.thaw()?;
+    assert_eq!(frozen.ask("write", LONG)?, "Held wrote");
+    Ok(())
+}
+
+// Proves: loss-on-time
+pub async fn locks_may_have_a_session_each<S: Store>(site: Site<S>) -> Outcome {
+    let locks = S::open(&site.url("sessions=per-lock")).await?;
+    let (first, second) = (locks.acquire(NAME).await?, locks.acquire("other").await?);
+    site.end_session(site.first(NAME)?.session)?;
+    is_lost(&first).await?;
+    assert_eq!(second.state(), LeaseState::Held);
+    Ok(second.release().await?)
+}

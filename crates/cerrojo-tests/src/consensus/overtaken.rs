@@ -1,0 +1,283 @@
+//! Requests that arrive after they were given up, asked again by another connection, and answered.
+
+use std::time::Duration;
+
+use cerrojo::{Break, ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, clock};
+use cerrojo_testbed::{Direction, Proxy};
+
+use super::{
+    site::Site,
+    store::{Fenced, Store},
+    timing::ENDLESS_MS,
+};
+use crate::{
+    checks::{is_lost, kind},
+    test::Outcome,
+    time::{LONG, ttl, until},
+    waiter::{NAME, Waiter},
+};
+
+/// How late. The end of the connection comes later yet, so the request is carried out.
+const LATE: Duration = Duration::from_secs(6);
+/// The TTL of the holder of a lock that others renew: its renewals do not come in between.
+const SELDOM_MS: u64 = 40_000;
+
+/// A way to one server on which requests can be delayed, while new connections go straight there.
+pub struct Detour {
+    slow: Proxy,
+    front: Proxy,
+    server: u16,
+}
+
+impl Detour {
+    pub fn start<S: Store>(site: &Site<S>) -> Outcome<Self> {
+        let server = site.ports()[0];
+        let slow = Proxy::start(server)?;
+        let front = Proxy::start(slow.port())?;
+        Ok(Self { slow, front, server })
+    }
+
+    pub fn url<S: Store>(&self, site: &Site<S>) -> String {
+        site.url_at(&[self.front.port()], "")
+    }
+
+    async fn locks<S: Store>(&self, site: &Site<S>) -> Outcome<Locker<S::Backend>> {
+        Ok(S::open(&self.url(site)).await?)
+    }
+
+    /// Delays the requests of `work` after the first reply: its read passes, and its write is late.
+    pub async fn delay_after_a_look<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Outcome<T> {
+        self.slow.hold(Direction::ToClient)?;
+        let before = self.slow.counts()?;
+        let working = tokio::spawn(work);
+        self.slow.await_counts(LONG, move |now| {
+            now.to_server.passed > before.to_server.passed
+                && now.to_client.arrived > before.to_client.arrived
+        })?;
+        self.delay()?;
+        self.slow.flow(Direction::ToClient)?;
+        Ok(working.await?)
+    }
+
+    /// Delays all further requests.
+    pub fn delay(&self) -> Outcome {
+        self.slow.delay(Direction::ToServer, LATE)?;
+        Ok(self.front.lead_to(self.server)?)
+    }
+
+    /// Waits until all that was late has arrived, and has been carried out.
+    pub async fn arrived(&self) -> Outcome {
+        let arrived = self.slow.counts()?.to_server.arrived;
+        self.slow.await_counts(LONG, move |now| now.to_server.passed >= arrived)?;
+        clock::sleep(Duration::from_millis(500)).await;
+        Ok(())
+    }
+}
+
+fn name() -> LockName {
+    NAME.parse().unwrap()
+}
+
+async fn held(locks: &Locker<impl Fenced>, ttl_ms: u64) -> Outcome<FencedGuard> {
+    Ok(locks.acquire(NAME).ttl(ttl(ttl_ms)).wait(LONG).await?)
+}
+
+/// Nobody else enters, and its holder reads held.
+async fn stands<S: Store>(site: &Site<S>, guard: &FencedGuard) -> Outcome {
+    assert!(site.locks().await?.try_acquire(NAME).await.is_err(), "two at once");
+    assert_ne!(guard.state(), LeaseState::Lost);
+    Ok(())
+}
+
+/// The holder that is meant releases just between the look and the break.
+// Proves: breaking
+pub async fn a_break_means_who_held_the_lock_when_it_was_asked_for<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let proxy = Proxy::start(site.ports()[0])?;
+    let breaker = S::open(&site.url_at(&[proxy.port()], "call_limit_ms=4000")).await?;
+    for when in [Break::Now, Break::AtExpiry] {
+        while !leaves_the_next_one_alone(&site, &proxy, (&breaker, when)).await? {}
+    }
+    Ok(())
+}
+
+/// Answers to the driver's heartbeats have fewer bytes, as many as there may be before the connection is left.
+const LOOK: u64 = 100;
+
+/// False: on a busy machine the connection was left meanwhile, and the look asked again on another one.
+async fn leaves_the_next_one_alone<S: Store>(
+    site: &Site<S>,
+    proxy: &Proxy,
+    (breaker, when): (&Locker<impl Fenced>, Break),
+) -> Outcome<bool> {
+    site.until_queued(0).await?;
+    let locks = site.locks().await?;
+    let meant = held(&locks, ENDLESS_MS).await?;
+    let next = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
+    site.until_queued(2).await?;
+    proxy.hold(Direction::ToClient)?;
+    let before = proxy.counts()?;
+    let breaking = tokio::spawn({
+        let breaker = breaker.clone();
+        async move { breaker.break_lock(&name(), when).await }
+    });
+    proxy.await_counts(LONG, move |now| now.to_client.arrived > before.to_client.arrived + LOOK)?;
+    meant.release().await?;
+    let (next, _) = next.entered().await?;
+    proxy.heal()?;
+    let broken = breaking.await?;
+    if proxy.counts()?.connections_seen > before.connections_seen {
+        drop(next);
+        return Ok(false);
+    }
+    // It may be unknown on a busy machine.
+    if let Ok(broken) = broken {
+        assert!(broken.is_none(), "{when:?} has broken {broken:?}");
+    }
+    stands(site, &next).await?;
+    let shown = locks.holder(&name()).await?;
+    assert!(shown.is_some_and(|holder| !holder.broken), "{when:?} has broken the next one");
+    next.release().await?;
+    Ok(true)
+}
+
+pub async fn a_break_that_is_overtaken_by_its_repetition_breaks_nobody_else<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let detour = Detour::start(&site)?;
+    let breaker = detour.locks(&site).await?;
+    let broken = held(&site.locks().await?, SELDOM_MS).await?;
+    let next = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
+    site.until_queued(2).await?;
+    let again = breaker.clone();
+    let first = async move { breaker.break_lock(&name(), Break::Now).await };
+    assert!(kind(detour.delay_after_a_look(first).await?).is_some(), "it was not late");
+    again.break_lock(&name(), Break::Now).await?;
+    let (next, _) = next.entered().await?;
+    detour.arrived().await?;
+    stands(&site, &next).await?;
+    drop(broken);
+    Ok(next.release().await?)
+}
+
+/// The former holder retries until the release is known.
+pub async fn a_release_that_is_overtaken_by_its_repetition_frees_nobody_elses_lock<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let detour = Detour::start(&site)?;
+    let guard = held(&detour.locks(&site).await?, ENDLESS_MS).await?;
+    let next = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
+    site.until_queued(2).await?;
+    detour.delay()?;
+    drop(guard);
+    let (next, _) = next.entered().await?;
+    detour.arrived().await?;
+    stands(&site, &next).await?;
+    Ok(next.release().await?)
+}
+
+pub async fn a_release_by_the_owner_id_that_is_overtaken_by_a_renewal_frees_nothing<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let detour = Detour::start(&site)?;
+    let (locks, releaser) = (site.locks().await?, detour.locks(&site).await?);
+    let guard = held(&locks, SELDOM_MS).await?;
+    let owner = guard.owner();
+    let late = async move { releaser.release(&name(), owner).await };
+    assert!(kind(detour.delay_after_a_look(late).await?).is_some(), "it was not late");
+    locks.renew(&name(), owner, ttl(SELDOM_MS)).await?;
+    detour.arrived().await?;
+    stands(&site, &guard).await?;
+    Ok(guard.release().await?)
+}
+
+/// The keeper's own renewals are heartbeats, which leave no trace in its entry. It may lose its lock, but not early.
+// Proves: unknown-outcome
+pub async fn a_release_or_break_that_is_overtaken_by_heartbeats_ends_no_lease_early<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let locks = site.locks().await?;
+    let overtaken = async |name: &str, is_break: bool| -> Outcome {
+        let (detour, name) = (Detour::start(&site)?, name.parse::<LockName>()?);
+        let outsider = detour.locks(&site).await?;
+        let guard = locks.acquire(&name).ttl(ttl(15_000)).wait(LONG).await?;
+        let (owner, asked) = (guard.owner(), name.clone());
+        let late = async move {
+            match is_break {
+                true => outsider.break_lock(&asked, Break::Now).await.map(drop),
+                false => outsider.release(&asked, owner).await,
+            }
+        };
+        assert!(kind(detour.delay_after_a_look(late).await?).is_some(), "it was not late");
+        detour.arrived().await?;
+        assert!(locks.try_acquire(&name).await.is_err(), "freed within the keeper's validity");
+        Ok(())
+    };
+    overtaken("released", false).await?;
+    overtaken("broken", true).await
+}
+
+/// A release by owner id marks the entry, and then deletes it.
+// Proves: unknown-outcome
+pub async fn a_release_goes_on_when_the_reply_to_its_mark_is_lost<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (locks, proxy) = (site.locks().await?, Proxy::start(site.ports()[0])?);
+    let releaser = S::open(&site.url_at(&[proxy.port()], "call_limit_ms=4000")).await?;
+    let guard = held(&locks, SELDOM_MS).await?;
+    let owner = guard.owner();
+    guard.detach().await?;
+    proxy.delay(Direction::ToClient, Duration::from_millis(300))?;
+    let releasing = tokio::spawn(async move { releaser.release(&name(), owner).await });
+    let is_marked = async || Ok(locks.holder(&name()).await?.is_none_or(|holder| holder.broken));
+    until("the mark", is_marked).await?;
+    proxy.delay(Direction::ToClient, Duration::ZERO)?;
+    proxy.cut()?;
+    // On a busy machine the cut may hit the deletion, whose outcome is then unknown.
+    let answer = kind(releasing.await?);
+    assert!(matches!(answer, None | Some(ErrorKind::Indeterminate)), "{answer:?}");
+    Ok(locks.acquire(NAME).wait(Duration::from_millis(SELDOM_MS / 4)).await?.release().await?)
+}
+
+pub async fn a_renewal_that_is_overtaken_by_a_longer_one_shortens_nothing<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let detour = Detour::start(&site)?;
+    let (locks, renewer) = (site.locks().await?, detour.locks(&site).await?);
+    let guard = held(&locks, 3_000).await?;
+    let owner = guard.owner();
+    guard.detach().await?;
+    let late = async move { renewer.renew(&name(), owner, ttl(3_000)).await };
+    assert!(kind(detour.delay_after_a_look(late).await?).is_some(), "it was not late");
+    let begun = Instant::now();
+    locks.renew(&name(), owner, ttl(15_000)).await?;
+    detour.arrived().await?;
+    let next = Waiter::start(&site.locks().await?, ttl(ENDLESS_MS));
+    let (next, after) = next.entered_after(begun).await?;
+    assert!(after >= Duration::from_secs(15), "free after {after:?}");
+    Ok(next.release().await?)
+}
+
+/// The holder goes on, and so does what it was renewed for.
+pub async fn a_take_up_that_is_overtaken_by_a_renewal_takes_nothing_away<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let detour = Detour::start(&site)?;
+    let (locks, taker) = (site.locks().await?, detour.locks(&site).await?);
+    let _session = taker.acquire("other").ttl(ttl(6_000)).await?;
+    let guard = held(&locks, 6_000).await?;
+    let owner = guard.owner();
+    let late = async move { taker.resume(&name(), owner, ttl(6_000)).await.map(drop) };
+    assert!(kind(detour.delay_after_a_look(late).await?).is_some(), "it was not late");
+    locks.renew(&name(), owner, ttl(6_000)).await?;
+    detour.arrived().await?;
+    let enough = guard.renewals() + 4;
+    until("it goes on", async || Ok(guard.renewals() >= enough)).await?;
+    stands(&site, &guard).await?;
+    locks.break_lock(&name(), Break::Now).await?;
+    is_lost(&guard).await
+}

@@ -1,0 +1,150 @@
+//! Locks that are renewed by their owner id while somebody keeps them.
+
+use cerrojo::{
+    ErrorKind, FencedGuard, Instant, LeaseState, LockName, Locker, OwnerId, clock, spi::Backend,
+};
+use cerrojo_testbed::{Direction, Proxy};
+
+use super::{
+    route::Route,
+    site::Site,
+    store::{Fenced, Store},
+    timing::ENDLESS_MS,
+};
+use crate::{
+    checks::{check_error, goes_on, is_lost},
+    kind,
+    test::Outcome,
+    time::{millis, soon, ttl, until},
+    waiter::{NAME, Waiter},
+};
+
+/// The holder's TTL.
+const KEPT_MS: u64 = 5_000;
+const LONGER_MS: u64 = 7_000;
+const SHORTER_MS: u64 = 2_000;
+
+/// With TTLs above and below that of the holder.
+async fn renewed(locks: &Locker<impl Fenced>, guard: &FencedGuard, ttl_ms: u64) -> Outcome {
+    let name: LockName = NAME.parse()?;
+    let renewed = locks.renew(&name, guard.owner(), ttl(ttl_ms)).await?;
+    assert_eq!(renewed.token(), guard.token());
+    Ok(())
+}
+
+pub async fn whoever_keeps_a_lock_goes_on_though_others_renew_it<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (locks, others) = (site.locks().await?, site.locks().await?);
+    let guard = locks.acquire(NAME).ttl(ttl(KEPT_MS)).await?;
+    let waiter = Waiter::start(&others, ttl(ENDLESS_MS));
+    site.until_queued(2).await?;
+    for (ttl_ms, renewals) in [(LONGER_MS, 5), (SHORTER_MS, 2)] {
+        renewed(&others, &guard, ttl_ms).await?;
+        let enough = guard.renewals() + renewals;
+        until("it goes on", async || {
+            assert_ne!(guard.state(), LeaseState::Lost);
+            Ok(guard.renewals() >= enough)
+        })
+        .await?;
+        assert!(waiter.is_waiting(), "two at once");
+    }
+    assert_eq!(guard.state(), LeaseState::Held);
+    guard.release().await?;
+    waiter.entered_after(Instant::now()).await?.0.release().await?;
+    site.until_queued(0).await
+}
+
+pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (route, others) = (Route::start(&site)?, site.locks().await?);
+    let guard = S::open(&route.url(&site)).await?.acquire(NAME).ttl(ttl(KEPT_MS)).await?;
+    let waiter = Waiter::start(&others, ttl(ENDLESS_MS));
+    site.until_queued(2).await?;
+    let promised = ttl(LONGER_MS).get();
+    let begun = Instant::now();
+    renewed(&others, &guard, LONGER_MS).await?;
+    goes_on(&guard).await?;
+    route.hold()?;
+    is_lost(&guard).await?;
+    let (next, late) = waiter.entered_after(begun).await?;
+    assert!(late >= promised, "free after {late:?}, not {promised:?}");
+    Ok(next.release().await?)
+}
+
+/// As a lock server finds it, for a request that is repeated. A second move could undo that of another server.
+pub async fn a_lease_that_is_found_stays_in_a_session_of_its_own<S: Store>(
+    site: Site<S>,
+) -> Outcome {
+    let (locks, others) = (site.locks().await?, site.locks().await?);
+    let name: LockName = NAME.parse()?;
+    let found = async || {
+        let guard = others.try_acquire(NAME).ttl(ttl(KEPT_MS)).await?;
+        let owner = guard.owner();
+        guard.detach().await?;
+        let lease = locks.resume_for(&name, owner, ttl(KEPT_MS)).await?;
+        assert!(!lease.is_in_session());
+        Ok::<_, cerrojo::Error>((owner, lease))
+    };
+    found().await?.1.release().await?;
+    found().await?.1.release_unchanged().await?;
+    let (owner, lease) = found().await?;
+    others.renew(&name, owner, ttl(KEPT_MS)).await?;
+    assert_eq!(kind(lease.release_unchanged().await), Some(ErrorKind::Lost));
+    others.release(&name, owner).await?;
+
+    for is_taken_over in [false, true] {
+        let (owner, lease) = found().await?;
+        if is_taken_over {
+            others.renew(&name, owner, ttl(KEPT_MS)).await?;
+        }
+        let guard = lease.keep_until_taken_over();
+        until("it is kept for longer than its TTL", async || Ok(guard.renewals() > 3)).await?;
+        assert_eq!(kind(guard.release().await), is_taken_over.then_some(ErrorKind::Lost));
+        assert_eq!(others.release(&name, owner).await.is_ok(), is_taken_over);
+    }
+    site.until_queued(0).await
+}
+
+/// Each renewal ends the session that the resume has just seen.
+pub async fn a_resume_that_renewals_keep_overtaking_says_so<S: Store>(site: Site<S>) -> Outcome {
+    overtaken(site, async |near, name, owner| near.renew(name, owner, ttl(ENDLESS_MS)).await).await
+}
+
+pub async fn a_resume_that_resumes_keep_overtaking_says_so<S: Store>(site: Site<S>) -> Outcome {
+    overtaken(site, async |near, name, owner| near.resume(name, owner, ttl(ENDLESS_MS)).await).await
+}
+
+/// A client far from the store resumes the lease, and a near one moves it again and again.
+async fn overtaken<S: Store, T>(
+    site: Site<S>,
+    move_it: impl AsyncFn(&S::Backend, &LockName, OwnerId) -> T,
+) -> Outcome {
+    let (near, proxy) = (S::connect(&site.url("")).await?, Proxy::start(site.ports()[0])?);
+    let far = S::connect(&site.url_at(&[proxy.port()], "call_limit_ms=4000")).await?;
+    let guard = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
+    let (name, owner) = (guard.name().clone(), guard.owner());
+    guard.detach().await?;
+    proxy.delay(Direction::ToServer, millis(150))?;
+    let moving = async {
+        loop {
+            drop(move_it(&near, &name, owner).await);
+            clock::sleep(millis(20)).await;
+        }
+    };
+    // On a busy machine it may get through, or find no answer.
+    let resuming = async {
+        loop {
+            match far.resume(&name, owner, ttl(ENDLESS_MS)).await {
+                Err(error) if error.kind() != ErrorKind::Indeterminate => return error,
+                _ => {}
+            }
+        }
+    };
+    let error = tokio::select! {
+        error = soon("a resume that fails", resuming) => error?,
+        () = moving => unreachable!(),
+    };
+    check_error(&error, &[ErrorKind::Unavailable], &["keeps being moved", "renew or resume"])
+}

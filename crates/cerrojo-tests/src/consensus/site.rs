@@ -1,0 +1,161 @@
+//! Where a test takes place: servers, and a root of its own in what they keep.
+
+use std::{
+    future::Future,
+    io,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use cerrojo::{Locker, OwnerId};
+use cerrojo_testbed::Shared;
+use libtest_mimic::Trial;
+
+use super::store::{Entry, Servers, Store};
+use crate::{
+    admission::Admission,
+    faults::Breakable,
+    test::{Outcome, bounded, runtime, test_on},
+    time::until,
+    waiter::NAME,
+};
+
+/// Servers for all tests of a target.
+pub struct Sites<S: Store> {
+    /// The three that nobody breaks.
+    calm: Arc<Shared<Servers<S>>>,
+    /// A test that breaks servers has three for itself, one test after the other: the machine is small.
+    turn: Arc<Mutex<()>>,
+}
+
+impl<S: Store> Default for Sites<S> {
+    fn default() -> Self {
+        Self { calm: Arc::default(), turn: Arc::default() }
+    }
+}
+
+impl<S: Store> Sites<S> {
+    /// A test that breaks no server.
+    pub fn calm<W: Future<Output = Outcome>>(
+        &self,
+        name: &str,
+        proof: impl FnOnce(Site<S>) -> W + Send + 'static,
+    ) -> Trial {
+        let start = || S::start_cluster().map(Box::new).map(Servers::Three);
+        test_on(&self.calm, name, start, move |servers| proof(Site::on(servers)))
+    }
+
+    /// A test that may do to its three servers what it wants.
+    pub fn broken<W: Future<Output = Outcome>>(
+        &self,
+        name: &str,
+        proof: impl FnOnce(Site<S>) -> W + Send + 'static,
+    ) -> Trial {
+        let turn = Arc::clone(&self.turn);
+        Trial::test(name, move || {
+            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            let _admission = Admission::wait();
+            prove(Arc::new(Servers::Three(Box::new(S::start_cluster()?))), proof)
+        })
+    }
+
+    /// A test that counts what is in a server, where nobody else is.
+    pub fn apart<W: Future<Output = Outcome>>(
+        &self,
+        name: &str,
+        proof: impl FnOnce(Site<S>) -> W + Send + 'static,
+    ) -> Trial {
+        self.of(name, S::start_server, proof)
+    }
+
+    /// A test with one server like this.
+    #[allow(clippy::unused_self, reason = "as the others")]
+    pub fn of<W: Future<Output = Outcome>>(
+        &self,
+        name: &str,
+        start: fn() -> io::Result<S::Server>,
+        proof: impl FnOnce(Site<S>) -> W + Send + 'static,
+    ) -> Trial {
+        Trial::test(name, move || {
+            let _admission = Admission::wait();
+            prove(Arc::new(Servers::One(start()?)), proof)
+        })
+    }
+}
+
+fn prove<S: Store, W: Future<Output = Outcome>>(
+    servers: Arc<Servers<S>>,
+    proof: impl FnOnce(Site<S>) -> W,
+) -> Outcome {
+    runtime().block_on(bounded(proof(Site::on(servers))))
+}
+
+/// The environment of one test.
+pub struct Site<S: Store> {
+    pub servers: Arc<Servers<S>>,
+    /// Below it are its locks.
+    pub root: String,
+}
+
+impl<S: Store> Site<S> {
+    pub fn on(servers: Arc<Servers<S>>) -> Self {
+        Self { servers, root: format!("t{}", &OwnerId::random().to_hex()[..16]) }
+    }
+
+    pub fn ports(&self) -> Vec<u16> {
+        self.servers.nodes().iter().map(Breakable::port).collect()
+    }
+
+    /// Of all servers.
+    pub fn url(&self, options: &str) -> String {
+        self.url_at(&self.ports(), options)
+    }
+
+    /// Of what passes on to them.
+    pub fn url_at(&self, ports: &[u16], options: &str) -> String {
+        let places: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        S::url(&places.join(","), &self.root, options)
+    }
+
+    /// A locker with sessions of its own.
+    pub async fn locks(&self) -> Outcome<Locker<S::Backend>> {
+        Ok(S::open(&self.url("")).await?)
+    }
+
+    /// Waits until so many entries are in the queue of [`NAME`], the holder's among them.
+    pub async fn until_queued(&self, count: usize) -> Outcome {
+        let what = format!("{count} in the queue");
+        until(&what, async || Ok(self.queue(NAME)?.len() == count)).await
+    }
+
+    pub async fn until_complete(&self) -> Outcome {
+        S::until_complete(&self.servers).await
+    }
+
+    pub fn end_session(&self, session: u64) -> Outcome {
+        S::end_session(&self.servers, session)
+    }
+
+    pub fn sessions(&self) -> Outcome<usize> {
+        S::sessions(&self.servers)
+    }
+
+    pub fn watches(&self) -> Outcome<usize> {
+        S::watches(&self.servers)
+    }
+
+    pub fn entries(&self) -> Outcome<Vec<Entry>> {
+        S::entries(&self.servers, &self.root)
+    }
+
+    /// The entries for a lock, in order.
+    pub fn queue(&self, name: &str) -> Outcome<Vec<Entry>> {
+        let mut all = self.entries()?;
+        all.retain(|entry| entry.name == name);
+        Ok(all)
+    }
+
+    /// The entry of the holder.
+    pub fn first(&self, name: &str) -> Outcome<Entry> {
+        self.queue(name)?.into_iter().next().ok_or_else(|| format!("no entry for {name}").into())
+    }
+}

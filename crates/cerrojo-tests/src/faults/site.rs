@@ -1,0 +1,88 @@
+//! How the fault tests reach a store that keeps leases by TTL, and look into it. "The lock" is [`NAME`](crate::waiter::NAME).
+
+use std::time::Duration;
+
+use cerrojo::{
+    Guard, Locker, OwnerId,
+    spi::{Backend, Lease},
+};
+use cerrojo_testbed::Proxy;
+use libtest_mimic::Trial;
+
+use super::server::Breakable;
+use crate::{
+    test::Outcome,
+    time::{millis, until},
+};
+
+/// A store that one test has for itself, with a proxy in front of each server.
+pub trait FaultSite: Sized + 'static {
+    type Backend: Backend;
+    /// What the tests have in common, such as a server.
+    type Shared;
+
+    /// How many answers a release by an owner id waits for, before it sends the request that frees the lock.
+    const ANSWERS_BEFORE_RELEASE: usize;
+    /// The same for a break.
+    const ANSWERS_BEFORE_BREAK: usize;
+
+    /// A test that breaks no server.
+    fn test<W: Future<Output = Outcome>>(
+        shared: &Self::Shared,
+        name: &str,
+        proof: impl FnOnce(Self) -> W + Send + 'static,
+    ) -> Trial;
+    fn proxies(&self) -> Vec<&Proxy>;
+    /// A store whose connections pass the proxies, with this limit for a call.
+    async fn by_proxy(&self, limit: Duration) -> Outcome<Self::Backend>;
+    async fn past_proxy(&self) -> Outcome<Self::Backend>;
+    /// Heals the proxies, and waits until the servers have done what was held back.
+    async fn arrive(&self) -> Outcome;
+    /// How much longer each server keeps the lock; zero where it is free.
+    async fn left(&self) -> Outcome<Vec<Duration>>;
+
+    /// A grant may be answered before all servers have it.
+    async fn until_held_everywhere(&self, _name: &str, _owner: OwnerId) -> Outcome {
+        Ok(())
+    }
+}
+
+/// A site with one server.
+pub trait OneServer: FaultSite {
+    /// A TTL whose renewals a busy machine still makes in time.
+    const SHORT_TTL_MS: u64;
+    /// A TTL within which a connection that went silent is replaced.
+    const SILENT_TTL_MS: u64;
+    /// Whether a prune asks the server.
+    const PRUNES: bool;
+
+    /// On a server of its own, which may be broken.
+    async fn on_own_server() -> Outcome<Self>;
+    fn server(&self) -> &dyn Breakable;
+    /// The fencing token, if the store has one.
+    fn token_of(guard: &Guard<<<Self::Backend as Backend>::Lease as Lease>::Token>) -> Option<u64>;
+    /// Waits until somebody is in the lock's queue.
+    async fn until_one_waits(&self) -> Outcome;
+
+    fn proxy(&self) -> &Proxy {
+        self.proxies()[0]
+    }
+
+    /// A locker with connections of its own, which pass the proxy.
+    async fn locks_with_limit(&self, limit_ms: u64) -> Outcome<Locker<Self::Backend>> {
+        self.by_proxy(millis(limit_ms)).await.map(Locker::new)
+    }
+}
+
+/// Waits until no server keeps the lock.
+pub(super) async fn until_free(site: &impl FaultSite) -> Outcome {
+    until("a free lock", async || Ok(site.left().await?.iter().all(Duration::is_zero))).await
+}
+
+/// After a release has returned. One server has freed the lock by then, but of several only a majority need have.
+pub(super) async fn is_released(site: &impl FaultSite) -> Outcome {
+    if let [left] = site.left().await?[..] {
+        assert_eq!(left, Duration::ZERO, "the lock is still held");
+    }
+    until_free(site).await
+}

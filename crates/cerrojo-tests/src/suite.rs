@@ -1,0 +1,106 @@
+//! Runs the conformance suite on the set-ups of one store.
+
+mod erased;
+mod namespace;
+mod selection;
+mod set_up;
+
+use std::process::ExitCode;
+
+use cerrojo::{
+    conformance::Harness,
+    spi::{Backend, Lease},
+};
+use libtest_mimic::{Arguments, Trial};
+
+pub use self::namespace::{Namespace, broken};
+use self::{
+    erased::{ErasedHarness, SuiteToken},
+    set_up::SetUp,
+};
+use crate::{
+    group::{self, Group, needing},
+    test::is_long,
+};
+
+/// The set-ups of one store.
+///
+/// Each set-up runs behind [`cerrojo::Erased`], as it does for `FencedLocker`, the command and the server. The stores' own tests
+/// use the typed backends.
+#[must_use]
+pub struct Suite {
+    parts: Vec<Part>,
+    needs: Vec<&'static str>,
+}
+
+struct Part {
+    set_up: Box<dyn SetUp>,
+    is_variant: bool,
+    needs: Vec<&'static str>,
+}
+
+impl Suite {
+    /// The main set-up, which runs every case. The cases are ignored if a program of `needs` is not installed.
+    pub fn new<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
+        main: &H,
+        needs: &[&'static str],
+    ) -> Self {
+        Self { parts: Vec::new(), needs: needs.to_vec() }.add(ErasedHarness::of(main), false)
+    }
+
+    /// A further store, which runs every case on its typed backend.
+    pub fn other_store(self, harness: impl Harness) -> Self {
+        self.add(Box::new(harness), false)
+    }
+
+    /// A set-up that runs the cases of `selection.rs`, and every case in `cargo xtask long variants`.
+    pub fn variant<H: Harness<Backend: Backend<Lease: Lease<Token: SuiteToken>>>>(
+        self,
+        harness: &H,
+    ) -> Self {
+        self.add(ErasedHarness::of(harness), true)
+    }
+
+    pub fn further_variants_need(mut self, program: &'static str) -> Self {
+        self.needs.push(program);
+        self
+    }
+
+    fn add(mut self, set_up: Box<dyn SetUp>, is_variant: bool) -> Self {
+        self.parts.push(Part { set_up, is_variant, needs: self.needs.clone() });
+        self
+    }
+
+    /// Runs the suite beside the other groups. In a child process of a case it plays that child instead.
+    pub fn run_with(self, others: fn() -> Vec<Group>) -> ExitCode {
+        if let Some(code) = self.parts.iter().find_map(|part| part.set_up.child_main()) {
+            return code;
+        }
+        let suite = Group::waiting("suite", self.tests(false));
+        let variants = Group::waiting("variants", self.tests(true));
+        let stores = self.parts.iter().filter(|part| !part.is_variant).count();
+        // A test that is still to start keeps its servers. The suite must not keep them for longer.
+        drop(self);
+        // Most cases are short, so they fill the time beside the last of the store's own tests.
+        group::run_for_stores(others().into_iter().chain([suite, variants]), stores)
+    }
+
+    /// The cases of the variants, or of the other set-ups. Unless a filter is given, it prints what is left out.
+    fn tests(&self, is_variant: bool) -> Vec<Trial> {
+        let (mut all, mut left_out) = (Vec::new(), String::new());
+        let parts = self.parts.iter().filter(|part| part.is_variant == is_variant);
+        for Part { set_up, needs, .. } in parts {
+            let mut tests = set_up.tests();
+            selection::check_names(&tests, &set_up.left_out());
+            left_out += &set_up.left_out();
+            if is_variant && !is_long() {
+                left_out += &selection::select(&set_up.name(), &mut tests);
+            }
+            all.extend(needing(needs, tests));
+        }
+        if Arguments::from_args().filter.is_none() {
+            eprint!("{left_out}");
+        }
+        all
+    }
+}

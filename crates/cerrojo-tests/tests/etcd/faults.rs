@@ -1,0 +1,22 @@
+//! Faults of etcd's servers, of clients, and of the network, on clusters of three: no update is lost, a dead holder is
+//! followed in time, and nothing is left behind. The tests are those of all stores of the kind; servers that are broken on purpose are a test's own.
+
+mod room;
+pub(crate) mod site;
+mod users;
+mod writes;
+
+use cerrojo_tests::{Group, consensus, rounds};
+
+use self::site::Sites;
+
+pub(crate) fn group() -> Group {
+    let sites = Sites::default();
+    let mut all = consensus::tests(&sites, rounds(12, 200));
+    all.push(consensus::many_faults(&sites, rounds(2, 60)));
+    all.extend(consensus::owners(&sites));
+    all.extend(users::tests(&sites));
+    all.extend(room::tests(&sites));
+    all.extend(writes::tests(&sites));
+    Group::waiting("faults", all).needs("etcd")
+}

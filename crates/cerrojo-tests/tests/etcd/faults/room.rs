@@ -1,0 +1,153 @@
+//! A cluster whose space is used up.
+
+use std::{io, sync::Arc};
+
+use cerrojo::{Break, ErrorKind, backend::etcd::Writes};
+use cerrojo_tests::{
+    LONG, Outcome,
+    consensus::{ENDLESS_MS, Servers},
+    goes_on, is_lost, kind, named, soon, ttl,
+    waiter::NAME,
+};
+use libtest_mimic::Trial;
+use tokio::task::JoinSet;
+
+use super::site::{Locks, Server, Site, Sites, builder, connect, etcdctl};
+
+/// What a server may keep, and what is written at a time.
+const ROOM: usize = 4 << 20;
+const PIECE: usize = 16 << 10;
+const AT_ONCE: usize = 60;
+const SERVERS_MAX: usize = 10;
+
+pub(crate) fn tests(sites: &Sites) -> Vec<Trial> {
+    named![|name, proof| sites.of(name, with_little_room, proof);
+        self::what_was_written_without_room_is_never_told_as_not_done,
+        self::without_room_locks_are_kept_handed_over_and_released,
+        self::without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in,
+    ]
+}
+
+fn with_little_room() -> io::Result<Server> {
+    // It notices soon how large it has become.
+    builder()
+        .option("quota-backend-bytes", &ROOM.to_string())
+        .option("backend-batch-limit", "1")
+        .start()
+}
+
+/// Each member writes first, and looks then whether there was room. Most servers come to that; some refuse all that is too much beforehand.
+// Proves: unknown-outcome
+async fn what_was_written_without_room_is_never_told_as_not_done(mut site: Site) -> Outcome {
+    for _ in 0..SERVERS_MAX {
+        if written_without_room(&site).await? > 0 {
+            return Ok(());
+        }
+        site = Site::on(Arc::new(Servers::One(with_little_room()?)));
+    }
+    Err("no server has written anything without room".into())
+}
+
+/// How many.
+async fn written_without_room(site: &Site) -> Outcome<usize> {
+    let store = connect(&site.url("")).await?;
+    let locks = Locks::new(store.clone());
+    let guard = locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
+    let held = store.held_key(&guard).await?;
+    let (mut refused, mut number) = (Vec::new(), 0);
+    while refused.is_empty() {
+        let mut writing = JoinSet::new();
+        for _ in 0..AT_ONCE {
+            number += 1;
+            let (held, key) = (held.clone(), format!("{}/data/{number}", site.root));
+            writing.spawn(async move {
+                let written = held.write(Writes::new().put(&key, vec![b'x'; PIECE])).await;
+                (key, kind(written))
+            });
+        }
+        refused = writing.join_all().await;
+        refused.retain(|(_, kind)| kind.is_some());
+    }
+    let keys = etcdctl(
+        &site.servers,
+        &["get", "--prefix", "--keys-only", &format!("{}/data/", site.root)],
+    )?;
+    let done: Vec<_> = refused.iter().filter(|(key, _)| keys.lines().any(|it| it == key)).collect();
+    assert!(done.iter().all(|(_, kind)| *kind == Some(ErrorKind::Indeterminate)), "{done:?}");
+    // What needs no room goes on.
+    guard.release().await?;
+    Ok(done.len())
+}
+
+/// Until nothing has room any more.
+async fn fill(site: &Site) -> Outcome {
+    for bytes in [PIECE * 16, PIECE, 1] {
+        let value = "x".repeat(bytes.min(100_000));
+        let mut number = 0;
+        while etcdctl(
+            &site.servers,
+            &["put", &format!("{}/data/{bytes}/{number}", site.root), &value],
+        )
+        .is_ok()
+        {
+            number += 1;
+        }
+    }
+    Ok(())
+}
+
+/// Some servers take no transaction then, not even one that only reads or deletes.
+// Proves: short-outage
+async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Outcome {
+    let (holder, other) = (site.locks().await?, site.locks().await?);
+    let standing = holder.acquire("standing").ttl(ttl(ENDLESS_MS)).await?;
+    let (name, owner) = (standing.name().clone(), standing.owner());
+    standing.detach().await?;
+    let held = holder.acquire(NAME).ttl(ttl(6_000)).await?;
+    let [broken, kept] = ["broken", "kept"].map(|name| other.acquire(name).ttl(ttl(ENDLESS_MS)));
+    let (broken, kept) = (broken.await?, kept.await?);
+    let waiter =
+        tokio::spawn(async move { other.acquire(NAME).ttl(ttl(6_000)).wait(LONG * 2).await });
+    site.until_queued(2).await?;
+    fill(&site).await?;
+    assert!(etcdctl(&site.servers, &["alarm", "list"])?.contains("NOSPACE"));
+    goes_on(&held).await?;
+    held.release().await?;
+    let next = soon("the next", waiter).await???;
+    goes_on(&next).await?;
+    let newcomer = site.locks().await?;
+    assert_eq!(newcomer.list(None, 10).await?.len(), 4);
+    newcomer.renew(&name, owner, ttl(ENDLESS_MS)).await?;
+    let ends_in = newcomer.holder(&name).await?.and_then(|holder| holder.ends_in);
+    assert!(ends_in > Some(ttl(ENDLESS_MS - 8_000).get()), "{ends_in:?}");
+    // What is kept by somebody has no need of it.
+    let needless = newcomer.renew(kept.name(), kept.owner(), ttl(ENDLESS_MS)).await;
+    assert_eq!(kind(needless), Some(ErrorKind::Indeterminate));
+    newcomer.break_lock(broken.name(), Break::Now).await?;
+    is_lost(&broken).await?;
+    newcomer.release(kept.name(), kept.owner()).await?;
+    newcomer.release(&name, owner).await?;
+    next.release().await?;
+    assert_eq!(newcomer.list(None, 10).await?.len(), 0);
+    Ok(())
+}
+
+/// Its place is on a short lease, and cannot move.
+async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
+    let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
+    let wait = |locks: Locks, ttl_ms| {
+        tokio::spawn(async move { locks.acquire(NAME).ttl(ttl(ttl_ms)).wait(LONG * 2).await })
+    };
+    let first = wait(site.locks().await?, ENDLESS_MS);
+    site.until_queued(2).await?;
+    let second = wait(site.locks().await?, 6_000);
+    site.until_queued(3).await?;
+    fill(&site).await?;
+    held.release().await?;
+    let next = soon("the next", second).await???;
+    assert!(!first.is_finished());
+    first.abort();
+    goes_on(&next).await?;
+    next.release().await?;
+    site.until_queued(0).await
+}

@@ -1,0 +1,57 @@
+//! What locks in etcd have beyond what all stores have: one queue with `etcdctl lock`, sessions that others can end, writes that only the holder makes,
+//! and who notices that a cluster was restored.
+
+mod fleet;
+mod guarded;
+mod lists;
+mod proxied;
+mod renewals;
+mod sessions;
+mod site;
+mod store;
+
+use cerrojo_tests::{Group, named, test};
+use libtest_mimic::Trial;
+
+use self::site::Shared;
+
+fn all(shared: &Shared) -> Vec<Trial> {
+    let mut all = named![|name, proof| shared.test(name, proof);
+        fleet::etcdctl_and_we_stand_in_one_line,
+        fleet::shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it,
+        fleet::a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only,
+        fleet::a_waiter_whose_lease_died_is_granted_by_the_server_and_not_by_us,
+        guarded::the_holder_writes_all_or_nothing,
+        guarded::another_client_can_compare_the_key,
+        lists::a_list_passes_large_neighbours,
+        lists::a_long_list_is_of_one_moment,
+        lists::a_reader_who_gives_up_harms_no_server,
+        lists::a_guarded_write_that_is_too_large_is_invalid,
+        proxied::a_lock_behind_a_grpc_proxy_is_kept,
+        proxied::waiters_behind_a_grpc_proxy_enter_at_once,
+        renewals::each_of_many_renewals_has_its_own_answer,
+        renewals::a_renewal_that_is_given_up_takes_no_other_along,
+        renewals::a_resume_into_an_older_session_does_not_shorten_the_lease,
+        renewals::a_shorter_renewal_or_resume_does_not_restart_the_longer_ttl,
+        sessions::the_url_alone_opens_a_fenced_store,
+        sessions::a_child_that_was_forked_after_a_connect_connects_again,
+        sessions::a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease,
+        sessions::each_of_many_readers_is_released_by_its_owner_id,
+        sessions::a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl,
+        sessions::a_session_withdraws_only_what_hangs_from_it,
+        sessions::an_entry_is_either_moved_or_removed,
+    ];
+    all.extend(named![|name, proof| test(name, proof);
+        store::a_restored_cluster_is_another_store,
+        store::whoever_has_seen_a_later_revision_tells_all_that_a_cluster_was_restored,
+        store::a_restored_cluster_without_the_stores_key_is_another_store,
+        store::a_token_that_has_expired_is_renewed,
+        store::a_cluster_that_has_no_leader_yet_is_waited_for,
+        store::a_frozen_member_is_soon_left,
+    ]);
+    all
+}
+
+pub(crate) fn group() -> Group {
+    Group::waiting("locks", all(&Shared::default())).needs("etcd")
+}

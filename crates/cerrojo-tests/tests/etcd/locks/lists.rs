@@ -1,0 +1,110 @@
+//! Reading all locks: many of them, large neighbours, and readers who give up.
+
+use std::time::Duration;
+
+use cerrojo::{
+    ErrorKind, Locker,
+    backend::etcd::{Etcd, HeldKey, Writes},
+    clock,
+};
+use cerrojo_testbed::{Direction, Proxy};
+use cerrojo_tests::{LONG, Outcome, check_error, connected, millis, until, works};
+
+use super::site::{NAME, Site};
+
+/// As many as a server takes in one transaction.
+const AT_ONCE: usize = 100;
+
+/// Keys of another program's, between those of locks whose names begin with `l` and with `n`.
+async fn neighbours(site: &Site, held: &HeldKey, count: usize, bytes: usize) -> Outcome {
+    let at_once = AT_ONCE.min(1_000_000 / bytes);
+    for first in (0..count).step_by(at_once) {
+        let keys = (first..count.min(first + at_once)).map(|it| format!("{}m{it:07}", site.prefix));
+        let writes = keys.fold(Writes::new(), |all, key| all.put(key, vec![b'x'; bytes]));
+        held.write(writes).await?;
+    }
+    Ok(())
+}
+
+/// For a busy machine, which takes its time for much at once.
+async fn patient(site: &Site) -> Outcome<(Etcd, Locker<Etcd>)> {
+    let url = format!("{}?call_limit_ms=10000", site.url());
+    let store = connected(|| Etcd::connect(&url)).await?;
+    Ok((store.clone(), Locker::new(store)))
+}
+
+pub(crate) async fn a_list_passes_large_neighbours(site: Site) -> Outcome {
+    let (store, locks) = patient(&site).await?;
+    let (first, last) = (locks.acquire("l").await?, locks.acquire("n").await?);
+    let held = store.held_key(&first).await?;
+    neighbours(&site, &held, 1_050, 5_000).await?;
+    neighbours(&site, &held, 1, 900_000).await?;
+    until("a list of both", async || {
+        let listed = locks.list(None, 10).await?;
+        Ok(listed.iter().map(|it| &it.name).eq([first.name(), last.name()]))
+    })
+    .await?;
+    first.release().await?;
+    Ok(last.release().await?)
+}
+
+/// One of two locks is held at any time, at the one end or at the other.
+pub(crate) async fn a_long_list_is_of_one_moment(site: Site) -> Outcome {
+    let (store, locks) = patient(&site).await?;
+    let guard = locks.acquire(NAME).await?;
+    neighbours(&site, &store.held_key(&guard).await?, 4_500, 1).await?;
+    let slow = Proxy::start(site.server.port())?;
+    slow.delay(Direction::ToClient, millis(20))?;
+    let url = format!("etcd://{}/{}?call_limit_ms=10000", slow.address(), site.prefix);
+    let reader = Locker::new(connected(|| Etcd::connect(&url)).await?);
+    let mut first = locks.acquire("l").await?;
+    let moving = tokio::spawn(async move {
+        loop {
+            let last = locks.acquire("n").wait(LONG).await?;
+            first.release().await?;
+            first = locks.acquire("l").wait(LONG).await?;
+            last.release().await?;
+        }
+        #[allow(unreachable_code, reason = "says what fails")]
+        Ok::<_, cerrojo::Error>(())
+    });
+    for _ in 0..40 {
+        // Nothing is proved by one that took too long.
+        let Ok(held) = reader.list(None, 10).await else { continue };
+        assert!(held.iter().any(|it| it.name != *guard.name()), "neither of two: {held:?}");
+    }
+    assert!(!moving.is_finished(), "{:?}", moving.await);
+    moving.abort();
+    Ok(guard.release().await?)
+}
+
+/// Some servers ended when a transaction was given up that was reading.
+pub(crate) async fn a_reader_who_gives_up_harms_no_server(site: Site) -> Outcome {
+    let (store, locks) = site.locks().await?;
+    let guard = locks.acquire(NAME).await?;
+    neighbours(&site, &store.held_key(&guard).await?, 20_000, 100).await?;
+    let before = site.server.id();
+    for tenths in 0..60 {
+        let reader = Locker::new(site.locks().await?.0);
+        // Whether it is done in time makes no difference.
+        drop(clock::within(Duration::from_micros(500 * tenths), reader.list(None, 10)).await);
+    }
+    works(&locks, "other").await?;
+    site.server.etcdctl(&["endpoint", "health"])?;
+    assert_eq!(site.server.id(), before);
+    Ok(guard.release().await?)
+}
+
+/// More than the server lets in at all.
+pub(crate) async fn a_guarded_write_that_is_too_large_is_invalid(site: Site) -> Outcome {
+    let (store, locks) = patient(&site).await?;
+    let guard = locks.acquire(NAME).await?;
+    let held = store.held_key(&guard).await?;
+    let key = format!("{}data", site.prefix);
+    for size in [1_800_000, 2_500_000] {
+        let error = held.write(Writes::new().put(&key, vec![b'x'; size])).await.unwrap_err();
+        check_error(&error, &[ErrorKind::Invalid], &["--max-request-bytes"])?;
+    }
+    held.write(Writes::new().put(&key, "small")).await?;
+    Ok(guard.release().await?)
+}

@@ -1,0 +1,128 @@
+//! The leases that locks hang from.
+
+use cerrojo::{
+    AnyLocker, Deadline, LeaseState, Locker, Options,
+    backend::etcd::{Entry, Etcd},
+    sessions::{Session, SessionEnd, SessionStore},
+    spi::{Backend, Inspect, Request},
+};
+use cerrojo_testbed::{Direction, Proxy};
+use cerrojo_tests::{LONG, Outcome, connected, consensus::forks, millis, ttl};
+use futures_util::future::try_join_all;
+
+use super::site::{NAME, Site};
+
+pub(crate) async fn the_url_alone_opens_a_fenced_store(site: Site) -> Outcome {
+    let url = site.url();
+    match connected(|| cerrojo::connect(&url, Options::default())).await? {
+        AnyLocker::Fenced(locks) => Ok(locks.acquire(NAME).await?.release().await?),
+        _ => Err("etcd is not fenced".into()),
+    }
+}
+
+/// Each by a program of its own, as `cerrojo renew` and `cerrojo release` are.
+pub(crate) async fn a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease(
+    site: Site,
+) -> Outcome {
+    let (_, locks) = site.locks().await?;
+    let guard = locks.acquire(NAME).ttl(ttl(60_000)).await?;
+    let (name, owner) = (guard.name().clone(), guard.owner());
+    guard.detach().await?;
+    locks.close(Deadline::after(LONG)).await?;
+    let leases = || {
+        let keys = format!("{}!session/", site.prefix);
+        let said = site.server.etcdctl(&["get", "--prefix", "--keys-only", &keys])?;
+        Ok::<_, std::io::Error>(said.lines().filter(|key| !key.is_empty()).count())
+    };
+    for _ in 0..2 {
+        let (_, locks) = site.locks().await?;
+        locks.renew(&name, owner, ttl(60_000)).await?;
+        locks.close(Deadline::after(LONG)).await?;
+        assert_eq!((leases()?, site.queue()?.len()), (1, 1));
+    }
+    let (_, locks) = site.locks().await?;
+    locks.release(&name, owner).await?;
+    locks.close(Deadline::after(LONG)).await?;
+    assert_eq!(leases()?, 0);
+    Ok(())
+}
+
+/// A release reads the oldest entries first, and only then the whole queue.
+pub(crate) async fn each_of_many_readers_is_released_by_its_owner_id(site: Site) -> Outcome {
+    let ((_, readers), (_, other)) = (site.locks().await?, site.locks().await?);
+    let mut guards = Vec::new();
+    for _ in 0..12 {
+        guards.push(readers.acquire(NAME).shared().await?);
+    }
+    while let Some(youngest) = guards.pop() {
+        other.release(youngest.name(), youngest.owner()).await?;
+        assert_eq!(site.queue()?.len(), guards.len());
+    }
+    Ok(())
+}
+
+/// A place that was taken over by another session still has the name that the first one gave it.
+pub(crate) async fn a_session_withdraws_only_what_hangs_from_it(site: Site) -> Outcome {
+    let (store, _) = site.locks().await?;
+    let open = || store.store().open(ttl(60_000), SessionEnd::Closed);
+    let (first, second) = (open().await?, open().await?);
+    let request = Request::new(NAME.parse()?, ttl(60_000));
+    let (name, owner) = (request.name(), request.owner());
+    assert!(first.enter(&request).await?.is_some());
+    assert!(second.adopt(name, owner).await?.is_some());
+    assert!(!first.withdraw(name, owner).await?);
+    assert_eq!(site.queue()?.len(), 1);
+    assert!(second.withdraw(name, owner).await?);
+    assert_eq!(site.queue()?.len(), 0);
+    Ok(())
+}
+
+/// So many at once share batches. In a batch, etcd checks all conditions before it makes any change.
+pub(crate) async fn an_entry_is_either_moved_or_removed(site: Site) -> Outcome {
+    let (store, _) = site.locks().await?;
+    let open = || store.store().open(ttl(60_000), SessionEnd::Closed);
+    let (first, second) = (open().await?, open().await?);
+    let enter = async |number| -> Outcome<_> {
+        let request = Request::new(format!("job/{number}").parse()?, ttl(60_000));
+        Ok(first.enter(&request).await?.ok_or("the lock is taken")?.0)
+    };
+    let entries = try_join_all((0..200).map(enter)).await?;
+    // Otherwise the moves would wait until the session has its key.
+    second.enter(&Request::new(NAME.parse()?, ttl(60_000))).await?;
+    let (first, second) = (&first, &second);
+    let race = |entry: Entry| async move {
+        let mut moved = entry.clone();
+        tokio::try_join!(biased; second.take(&mut moved), first.leave(&entry))
+    };
+    let outcomes = try_join_all(entries.into_iter().map(race)).await?;
+    assert_eq!(outcomes.iter().filter(|(moved, removed)| moved == removed).count(), 0);
+    let moved = outcomes.iter().filter(|(moved, _)| *moved).count();
+    assert_eq!(store.list(None, 1_000).await?.len(), moved + 1);
+    Ok(())
+}
+
+/// The lease that it makes is old when the lock comes to it, and the holder has sent heartbeats meanwhile.
+pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl(
+    site: Site,
+) -> Outcome {
+    let (way, slow) = (Proxy::start(site.server.port())?, Proxy::start(site.server.port())?);
+    let by = async |proxy: &Proxy| {
+        let url = format!("etcd://{}/{}?call_limit_ms=8000", proxy.address(), site.prefix);
+        connected(|| Etcd::connect(&url)).await
+    };
+    let (keeper, renewer) = (Locker::new(by(&way).await?), by(&slow).await?);
+    let guard = keeper.acquire(NAME).ttl(ttl(6_000)).await?;
+    slow.delay(Direction::ToServer, millis(1_500))?;
+    renewer.renew(&NAME.parse()?, guard.owner(), ttl(6_000)).await?;
+    way.hold(Direction::ToServer)?;
+    way.hold(Direction::ToClient)?;
+    let next = site.locks().await?.1.acquire(NAME).wait(LONG).await?;
+    assert_eq!(guard.state(), LeaseState::Lost, "two at once");
+    Ok(next.release().await?)
+}
+
+#[allow(clippy::unused_async, reason = "as the other tests")]
+pub(crate) async fn a_child_that_was_forked_after_a_connect_connects_again(site: Site) -> Outcome {
+    assert_eq!(forks::connect_again(&site.url())?, "granted");
+    Ok(())
+}

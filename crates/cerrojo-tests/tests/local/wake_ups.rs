@@ -1,0 +1,145 @@
+//! A waiter of the local store gets its turn, whatever becomes of the socket for its wake-ups.
+
+use std::{
+    fs::{self, File},
+    os::unix::net::UnixDatagram,
+    path::{Path, PathBuf},
+};
+
+use cerrojo::{
+    FencedGuard, Instant, Locker, Result,
+    backend::local::{Local, TICK},
+    clock,
+};
+use cerrojo_tests::{LONG, Outcome, millis, test, ttl, until};
+use libtest_mimic::Trial;
+use tempfile::TempDir;
+use tokio::task::JoinHandle;
+
+use crate::child::open_talker;
+
+pub(crate) fn tests() -> Vec<Trial> {
+    vec![
+        test("a_process_whose_socket_was_deleted_while_it_was_idle_is_woken_again", deleted),
+        test("a_waiter_whose_wake_ups_are_all_lost_gets_its_turn", all_lost),
+        test("a_waiter_stays_in_the_queue_while_its_process_gets_other_messages", never_quiet),
+        test("a_stopped_waiter_is_passed_while_the_next_process_gets_other_messages", stopped),
+    ]
+}
+
+/// Two open stores in one folder. The first holds the lock for longer than any test waits.
+struct Site {
+    place: TempDir,
+    holder: Locker<Local>,
+    waiter: Locker<Local>,
+    guard: FencedGuard,
+}
+
+impl Site {
+    async fn start() -> Outcome<Self> {
+        let place = tempfile::tempdir()?;
+        let holder = Locker::new(Local::connect(store_in(place.path())).await?);
+        let waiter = Locker::new(Local::connect(store_in(place.path())).await?);
+        let guard = holder.acquire("job").ttl(ttl(600_000)).await?;
+        Ok(Self { place, holder, waiter, guard })
+    }
+
+    fn sockets(&self) -> Outcome<Vec<PathBuf>> {
+        let entries = fs::read_dir(store_in(self.place.path()).join("wake"))?;
+        entries.map(|entry| Ok(entry?.path())).collect()
+    }
+
+    fn wait(&self) -> JoinHandle<Result<FencedGuard>> {
+        let waiter = self.waiter.clone();
+        tokio::spawn(async move { waiter.acquire("job").wait(LONG * 2).await })
+    }
+
+    async fn waiting(&self) -> Outcome<usize> {
+        Ok(self.holder.waiters("job").await?.len())
+    }
+
+    async fn hand_over(self, waiting: JoinHandle<Result<FencedGuard>>) -> Outcome {
+        self.guard.release().await?;
+        until("the waiter's turn", async || Ok(waiting.is_finished())).await?;
+        Ok(waiting.await??.release().await?)
+    }
+}
+
+fn store_in(place: &Path) -> PathBuf {
+    place.join("store")
+}
+
+/// A process without waiters records no heartbeat. So one that opens the store with another boot id deletes its socket.
+async fn deleted() -> Outcome {
+    let site = Site::start().await?;
+    until("a socket", async || {
+        site.waiter.acquire("job").wait(millis(20)).await.unwrap_err();
+        Ok(site.sockets()?.len() == 1)
+    })
+    .await?;
+    // Nothing shows when the ticks have stopped.
+    clock::sleep(2 * TICK).await;
+    fs::remove_file(site.sockets()?.remove(0))?;
+    let waiting = site.wait();
+    until("a waiter with a socket", async || {
+        Ok(site.waiting().await? == 1 && site.sockets()?.len() == 1)
+    })
+    .await?;
+    site.hand_over(waiting).await
+}
+
+/// That happens when unread messages to stopped processes fill the sender's buffer. Here another socket takes them.
+async fn all_lost() -> Outcome {
+    let site = Site::start().await?;
+    let waiting = site.wait();
+    until("a waiter", async || Ok(site.waiting().await? == 1)).await?;
+    let other = site.place.path().join("other");
+    let _unread = UnixDatagram::bind(&other)?;
+    fs::rename(other, site.sockets()?.remove(0))?;
+    site.hand_over(waiting).await
+}
+
+/// Sends the wake-up of a waiter that has left.
+fn disturb(socket: &Path) -> std::io::Result<usize> {
+    UnixDatagram::unbound()?.send_to(&[0; 16], socket)
+}
+
+/// The messages go on for longer than a heartbeat is valid.
+async fn never_quiet() -> Outcome {
+    let site = Site::start().await?;
+    let waiting = site.wait();
+    until("a waiter", async || Ok(site.waiting().await? == 1)).await?;
+    let socket = site.sockets()?.remove(0);
+    let late = Instant::now() + TICK * 6;
+    until("the waiter, still listed", async || {
+        disturb(&socket)?;
+        Ok(Instant::now() > late && site.waiting().await? == 1)
+    })
+    .await?;
+    site.hand_over(waiting).await
+}
+
+/// The release wakes only the first waiter, so the second has to look for itself.
+async fn stopped() -> Outcome {
+    let site = Site::start().await?;
+    let mut first = open_talker(&store_in(site.place.path()));
+    first.say("acquire job 60000 600000")?;
+    until("one waiter", async || Ok(site.waiting().await? == 1)).await?;
+    let of_first = site.sockets()?;
+    let waiting = site.wait();
+    until("two waiters", async || Ok(site.waiting().await? == 2)).await?;
+    let socket = site.sockets()?.into_iter().find(|socket| !of_first.contains(socket));
+    let socket = socket.ok_or("the second waiter has no socket")?;
+    // It must not be stopped inside a transaction, where it would block all others.
+    let turn = File::open(store_in(site.place.path()).join("turn"))?;
+    turn.lock()?;
+    first.freeze()?;
+    turn.unlock()?;
+    site.guard.release().await?;
+    until("the second waiter's turn", async || {
+        disturb(&socket)?;
+        Ok(waiting.is_finished())
+    })
+    .await?;
+    Ok(waiting.await??.release().await?)
+}

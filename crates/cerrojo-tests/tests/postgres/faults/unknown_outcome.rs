@@ -1,0 +1,100 @@
+//! Answers that leave it open whether the lock was granted.
+
+use std::sync::Arc;
+
+use cerrojo::{
+    ErrorKind, LockName,
+    backend::postgres::Postgres,
+    clock,
+    spi::{Acquired, Backend, Inspect, Lease, Request},
+};
+use cerrojo_testbed::{Direction, Proxy, need};
+use cerrojo_tests::{Outcome, millis, test, ttl, until};
+use libtest_mimic::Trial;
+
+use super::site::Site;
+use crate::server::{OnServer, ROLE, Shared, lose_standby};
+
+pub(crate) fn tests(shared: &Shared) -> Vec<Trial> {
+    // Proves: unknown-outcome
+    let pooled = "a_pooler_that_lost_its_server_amid_a_grant_leaves_it_unknown";
+    vec![
+        shared.test(pooled, behind_a_pooler).with_ignored_flag(need("pgbouncer").is_ignored()),
+        // Proves: unknown-outcome
+        test("a_grant_that_waits_for_no_standby_any_more_is_unknown", unconfirmed),
+    ]
+}
+
+/// Long enough that it is the answer that counts.
+const PATIENT: &str = "call_limit_ms=20000&listen=no";
+
+/// What comes of a request while `meddle` is at work, and the token once it is asked again.
+async fn ask_amid(
+    store: Postgres,
+    meddle: impl AsyncFnOnce() -> Outcome,
+) -> Outcome<(ErrorKind, u64)> {
+    let request = Arc::new(Request::new("a".parse::<LockName>()?, ttl(60_000)));
+    let asking = {
+        let (store, request) = (store.clone(), Arc::clone(&request));
+        tokio::spawn(async move { store.acquire(&request).await.map(drop) })
+    };
+    meddle().await?;
+    let kind = asking.await?.unwrap_err().kind();
+    loop {
+        match store.acquire(&request).await {
+            Ok(Acquired::Granted(lease)) => return Ok((kind, lease.grant().number.get())),
+            Ok(Acquired::Refused(_)) => return Err("refused".into()),
+            // A pooler rests before it connects again.
+            Err(error) if error.kind() == ErrorKind::Unavailable => clock::sleep(millis(50)).await,
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+async fn behind_a_pooler(site: Site) -> Outcome {
+    let way = Proxy::start(site.server.port())?;
+    let bouncer = site.pooler().by_port(way.port()).start()?;
+    let store = Postgres::connect(&site.url_of(ROLE, &bouncer.address(), PATIENT)).await?;
+    // Both of its connections, so that none is being made while nothing comes through.
+    until("two clients of the pooler", async || {
+        let asking = (0..8).map(|number| {
+            let store = store.clone();
+            tokio::spawn(async move { store.holder(&format!("n{number}").parse().unwrap()).await })
+        });
+        for asked in asking.collect::<Vec<_>>() {
+            asked.await??;
+        }
+        Ok(bouncer.admin("SHOW CLIENTS")?.matches(&format!("|{ROLE}|")).count() == 2)
+    })
+    .await?;
+    store.holder(&"a".parse()?).await?;
+    way.hold(Direction::ToClient)?;
+    let (kind, token) = ask_amid(store, async || {
+        until("the grant", async || site.is_held("a").await).await?;
+        way.cut()?;
+        Ok(way.heal()?)
+    })
+    .await?;
+    assert_eq!(kind, ErrorKind::Indeterminate);
+    assert_eq!(i64::try_from(token)?, site.token("a").await?);
+    Ok(())
+}
+
+/// An administrator ends the wait for a standby that is away.
+async fn unconfirmed() -> Outcome {
+    let site = Site::alone().await?;
+    let store = Postgres::connect(&site.url_of(ROLE, &site.server.address(), PATIENT)).await?;
+    lose_standby(&site.server).await?;
+    let (kind, token) = ask_amid(store, async || {
+        let cancel = "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
+            WHERE wait_event = 'SyncRep' AND query LIKE '%acquire%'";
+        until("a grant that waits", async || Ok(site.number(cancel).await? > 0)).await?;
+        site.server.superuser_sql("ALTER SYSTEM RESET synchronous_standby_names")?;
+        site.server.superuser_sql("SELECT pg_reload_conf()")?;
+        Ok(())
+    })
+    .await?;
+    assert_eq!(kind, ErrorKind::Indeterminate);
+    assert_eq!(i64::try_from(token)?, site.token("a").await?);
+    Ok(())
+}

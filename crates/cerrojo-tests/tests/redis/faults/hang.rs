@@ -1,0 +1,175 @@
+//! Servers that do not answer, or too late: every call ends in time, and all works again afterwards on the same value.
+
+use cerrojo::{
+    ErrorKind,
+    backend::redis::{Redis, TICK},
+    clock,
+};
+use cerrojo_testbed::Direction;
+use cerrojo_tests::{
+    LONG, Outcome, bounded, eventually,
+    faults::{FAULTS, LIMIT, SilentRoute, break_briefly, together},
+    goes_on, kind, millis, runtime, test, ttl, works,
+};
+use libtest_mimic::Trial;
+
+use super::site::{Locks, Site, connect};
+
+pub(crate) fn tests() -> Vec<Trial> {
+    vec![
+        test("a_server_a_little_faster_than_the_limit_serves_all", just_in_time),
+        test("a_far_server_is_connected_within_three_round_trips", far_server),
+        test("a_renewal_by_owner_id_leaves_a_silent_connection", silent_renewal),
+        test("a_renewal_by_owner_id_keeps_a_connection_that_answers_late", late_renewal),
+        test("a_waiter_listens_again_when_its_client_gives_up_the_connection", deaf_waiter),
+        // Proves: bounded-cost
+        test("connections_stay_one_over_many_cycles_and_faults", constant_connections),
+        test("waiters_outlive_a_server_that_hangs", hung_waiters),
+        Trial::test("a_store_outlives_the_runtime_that_was_dialing", dead_runtime),
+    ]
+}
+
+async fn locks_of(site: &Site) -> cerrojo::Result<Locks> {
+    connect(&site.url(&format!("call_limit_ms={}", LIMIT.as_millis()))).await
+}
+
+async fn far_server() -> Outcome {
+    let site = Site::start()?;
+    site.proxy.delay(Direction::ToClient, millis(1_500))?;
+    Ok(Redis::connect(&site.url("call_limit_ms=4400")).await.map(drop)?)
+}
+
+async fn just_in_time() -> Outcome {
+    let site = Site::start()?;
+    let locks = connect(&site.url("call_limit_ms=1000")).await?;
+    // The server knows all scripts by then: to be told that it does not would take as long again.
+    works(&locks, "a").await?;
+    site.proxy.delay(Direction::ToClient, millis(400))?;
+    let guard = locks.acquire("a").ttl(ttl(6_000)).await?;
+    assert_eq!(kind(locks.try_acquire("a").await), Some(ErrorKind::Contended));
+    goes_on(&guard).await?;
+    guard.release().await?;
+    assert_eq!(site.proxy.counts()?.connections_seen, 1);
+    site.proxy.heal()?;
+    works(&locks, "a").await
+}
+
+/// This is how a lock server renews for a guard, whose TTL may be far below the limit.
+async fn silent_renewal() -> Outcome {
+    let site = Site::start()?;
+    let way = SilentRoute::start(&site.proxy, site.server.port())?;
+    let locks = connect(&site.url("call_limit_ms=4500")).await?;
+    let guard = locks.acquire("a").ttl(ttl(600_000)).await?;
+    way.go_silent()?;
+    locks.renew(guard.name(), guard.owner(), ttl(1_000)).await?;
+    Ok(guard.release().await?)
+}
+
+/// The answer comes after one limit of a guard's renewal, and before the second.
+async fn late_renewal() -> Outcome {
+    let site = Site::start()?;
+    let locks = connect(&site.url("call_limit_ms=4500")).await?;
+    let guard = locks.acquire("a").ttl(ttl(600_000)).await?;
+    let renew = || locks.renew(guard.name(), guard.owner(), ttl(12_000));
+    // The first one also sends the script.
+    renew().await?;
+    site.proxy.delay(Direction::ToClient, millis(2_200))?;
+    renew().await?;
+    site.proxy.heal()?;
+    guard.release().await?;
+    assert_eq!(site.proxy.counts()?.connections_seen, 1);
+    Ok(())
+}
+
+/// A release would pass over a waiter that has no connection.
+async fn deaf_waiter() -> Outcome {
+    let site = Site::start()?;
+    let (holds, waits) = (locks_of(&site).await?, locks_of(&site).await?);
+    let holder = holds.acquire("a").ttl(ttl(600_000)).await?;
+    let faults = async {
+        eventually("it waits", || Ok(site.server.command(&["ZCARD", "cerrojo:{a}:line"])? == "1"))
+            .await?;
+        // A new waiter looks again soon, and then at each tick. Answers come in order, so a call outlasts each look.
+        waits.holder(holder.name()).await?;
+        let sent = site.proxy.counts()?.to_server.passed;
+        eventually("it looks again", || Ok(site.proxy.counts()?.to_server.passed > sent)).await?;
+        waits.holder(holder.name()).await?;
+        let before = site.proxy.counts()?.connections_seen;
+        site.proxy.hold(Direction::ToClient)?;
+        let calls = tokio::join!(waits.holder(holder.name()), waits.holder(holder.name()));
+        assert!(calls.0.is_err() && calls.1.is_err(), "{calls:?}");
+        site.proxy.heal()?;
+        let dials = eventually("it dials", || Ok(site.proxy.counts()?.connections_seen > before));
+        clock::within(TICK / 2, dials).await.map_err(|_| "it sleeps until its next tick")??;
+        Outcome::Ok(holder.release().await?)
+    };
+    let waiter = async { Outcome::Ok(waits.acquire("a").wait(LONG).await?) };
+    Ok(tokio::try_join!(waiter, faults)?.0.release().await?)
+}
+
+const CYCLES: usize = 200;
+
+/// Sixteen tasks at a time, a fault at every tenth cycle.
+async fn constant_connections() -> Outcome {
+    let site = Site::start()?;
+    let locks = locks_of(&site).await?;
+    let mut faults = 0;
+    for cycle in 0..CYCLES {
+        if cycle % 10 == 0 {
+            break_briefly(&site.proxy, &locks, faults % FAULTS).await?;
+            faults += 1;
+        }
+        together(&locks, &cycle.to_string()).await;
+        site.proxy.await_counts(LONG, |counts| counts.connections_open <= 1)?;
+    }
+    works(&locks, "a").await?;
+    let counts = site.proxy.counts()?;
+    assert_eq!(counts.connections_open, 1);
+    // One that hangs is given up, and so is one that was made while the next fault began.
+    assert!(counts.connections_seen <= 3 * faults + 1, "{counts:?} after {faults} faults");
+    drop(locks);
+    site.proxy.await_counts(LONG, |counts| counts.connections_open == 0)?;
+    Ok(())
+}
+
+/// The server hangs for several limits while ten wait; each gets its turn.
+async fn hung_waiters() -> Outcome {
+    let site = Site::start()?;
+    let locks = locks_of(&site).await?;
+    let holder = locks.acquire("a").ttl(ttl(60_000)).await?;
+    let mut waiting = tokio::task::JoinSet::new();
+    for _ in 0..10 {
+        let locks = locks_of(&site).await?;
+        waiting.spawn(async move {
+            let guard = locks.acquire("a").ttl(ttl(60_000)).wait(LONG).await?;
+            guard.release().await
+        });
+    }
+    eventually("ten in line", || Ok(site.server.command(&["ZCARD", "cerrojo:{a}:line"])? == "10"))
+        .await?;
+    site.server.freeze()?;
+    clock::sleep(LIMIT * 4).await;
+    site.server.thaw()?;
+    holder.release().await?;
+    while let Some(entered) = waiting.join_next().await {
+        entered??;
+    }
+    Ok(())
+}
+
+/// What dials belongs to a runtime, and may go with it.
+fn dead_runtime() -> Outcome {
+    let site = Site::start()?;
+    let first = runtime();
+    let locks = first.block_on(locks_of(&site))?;
+    site.proxy.cut()?;
+    site.proxy.hold(Direction::ToClient)?;
+    let before = site.proxy.counts()?.connections_seen;
+    let asking = locks.clone();
+    let asking = first.spawn(async move { asking.acquire("a").wait(LONG).await });
+    site.proxy.await_counts(LONG, move |counts| counts.connections_seen > before)?;
+    first.shutdown_background();
+    drop(asking);
+    site.proxy.heal()?;
+    runtime().block_on(bounded(works(&locks, "b")))
+}

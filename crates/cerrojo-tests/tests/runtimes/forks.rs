@@ -1,0 +1,173 @@
+//! A forked child has a copy of its parent's guards, waiters and runtime.
+
+use std::{
+    fs,
+    io::{self, Read},
+    process::Command,
+};
+
+use cerrojo::{Result, clock};
+use cerrojo_testbed::{BucketServer, Cloud, Direction, Fork, Process, need};
+use cerrojo_tests::{LONG, Outcome, child::say, kind, millis, runtime, ttl};
+use futures_util::FutureExt;
+use libtest_mimic::Trial;
+use tokio::runtime::Runtime;
+
+use crate::site::{ENDLESS_MS, behind_proxy, connect, holder, on, one_thread};
+
+pub(crate) const ROLE: &str = "fork";
+pub(crate) const CALLING_ROLE: &str = "fork-during-calls";
+pub(crate) const LOOKING_ROLE: &str = "fork-during-a-look";
+
+const HELD: [&str; 3] = ["dropped", "released", "outlives"];
+
+pub(crate) fn tests() -> Vec<Trial> {
+    // Proves: owner-only
+    let name = "a_forked_child_neither_releases_nor_renews_nor_waits_for_its_parent";
+    let mut all = on(name, &["postgres", "redis", "redlock"], child_changes_nothing);
+    let name = "a_forked_child_neither_sends_its_parents_calls_nor_reads_their_answers";
+    all.extend(on(name, &["postgres", "redis"], child_leaves_connections_alone));
+    let on_s3 =
+        Trial::test("s3::a_forked_child_sends_no_request_of_its_parent", child_sends_nothing);
+    all.push(on_s3.with_ignored_flag(need(Cloud::S3.program()).is_ignored()));
+    all
+}
+
+fn start_parent(fork: &Fork, role: &str, url: &str) -> io::Result<Process> {
+    let mut command = Command::new(std::env::current_exe()?);
+    Process::spawn(fork.apply(command.args(["--child", role, url]).envs(Cloud::variables())))
+}
+
+/// Returns `true` in the parent, once the child has ended.
+fn fork_and_wait() -> bool {
+    let parent = std::process::id();
+    let (mut end_of_child, child_lives) = io::pipe().unwrap();
+    fs::create_dir(Fork::AT).unwrap();
+    if std::process::id() != parent {
+        std::mem::forget(child_lives);
+        return false;
+    }
+    drop(child_lives);
+    end_of_child.read_to_end(&mut Vec::new()).unwrap();
+    say("child ended");
+    true
+}
+
+fn child_changes_nothing(url: &str) -> Outcome {
+    let runtime = runtime();
+    let locks = runtime.block_on(connect(url))?;
+    let _awaited = runtime.block_on(locks.acquire("awaited").into_future())?;
+    let fork = Fork::new()?;
+    let parent = start_parent(&fork, ROLE, url)?;
+    let said = [parent.line(LONG)?, parent.line(LONG)?];
+    for name in HELD {
+        assert!(holder(url, name)?.is_some(), "the child has released `{name}`");
+    }
+    assert_eq!(said, ["release: Some(Lost), renewals: 0, waiter: Some(Invalid)", "child ended"]);
+    Ok(())
+}
+
+pub(crate) fn play(url: &str) -> Result<()> {
+    let runtime = one_thread();
+    let locks = runtime.block_on(connect(url))?;
+    let hold = |name, ms| runtime.block_on(locks.acquire(name).ttl(ttl(ms)).into_future());
+    let [dropped, released, outlives] = HELD.map(|name| hold(name, ENDLESS_MS).unwrap());
+    let renewed = hold("renewed", 3_000)?;
+    let mut waiter = locks.acquire("awaited").wait(millis(2_000)).into_future();
+    runtime.block_on(async { assert!((&mut waiter).now_or_never().is_none()) });
+    let renewals = renewed.renewals();
+    if fork_and_wait() {
+        // It keeps its locks until the test ends it.
+        io::stdin().lines().next();
+        return Ok(());
+    }
+    drop(dropped);
+    runtime.block_on(async {
+        let release = kind(released.release().await);
+        renewed.signal().valid_until_changes(renewed.valid_until()).await;
+        let renewals = renewed.renewals() - renewals;
+        let waiter = kind(waiter.await);
+        say(&format!("release: {release:?}, renewals: {renewals}, waiter: {waiter:?}"));
+    });
+    drop((runtime, outlives, renewed));
+    Ok(())
+}
+
+/// Answers are matched to calls by their order. With one answer too few or too many, a call would get that of another.
+fn child_leaves_connections_alone(url: &str) -> Outcome {
+    let runtime = runtime();
+    let locks = runtime.block_on(connect(url))?;
+    let _taken = runtime.block_on(locks.acquire("taken").ttl(ttl(ENDLESS_MS)).into_future())?;
+    let (fork, (proxy, far_url)) = (Fork::new()?, behind_proxy(url)?);
+    let mut parent = start_parent(&fork, CALLING_ROLE, &far_url)?;
+    assert_eq!(parent.line(LONG)?, "connected");
+    proxy.delay(Direction::ToClient, millis(200))?;
+    assert_eq!(parent.ask("fork", LONG)?, "child ended");
+    let by_child = holder(url, "free")?;
+    assert_eq!(parent.ask("go on", LONG)?, "has the lock of another: false");
+    assert_eq!(by_child, None, "the child has sent its parent's call");
+    Ok(())
+}
+
+/// Forks with one call that is sent, and one that is not yet.
+pub(crate) fn play_calling(url: &str) -> Result<()> {
+    let runtime = one_thread();
+    let locks = runtime.block_on(connect(url))?;
+    say("connected");
+    io::stdin().lines().next();
+    let begin = |name: &'static str| {
+        let _within = runtime.enter();
+        let mut call = locks.try_acquire(name).ttl(ttl(ENDLESS_MS)).into_future();
+        assert!((&mut call).now_or_never().is_none());
+        call
+    };
+    let sent = begin("taken");
+    run_for(&runtime, 20);
+    let unsent = begin("free");
+    let_child_run(&runtime);
+    // The child may have taken the event of an answer, so a timeout is right too.
+    let (taken, _free) = runtime.block_on(async { tokio::join!(sent, unsent) });
+    say(&format!("has the lock of another: {}", taken.is_ok()));
+    Ok(())
+}
+
+fn child_sends_nothing() -> Outcome {
+    let server = BucketServer::start(Cloud::S3)?;
+    let url = server.url("locks");
+    let (fork, (proxy, url)) = (Fork::new()?, behind_proxy(&url)?);
+    let mut parent = start_parent(&fork, LOOKING_ROLE, &url)?;
+    assert_eq!(parent.line(LONG)?, "connected");
+    let before = proxy.counts()?.to_server.arrived;
+    assert_eq!(parent.ask("fork", LONG)?, "child ended");
+    assert_eq!(proxy.counts()?.to_server.arrived, before, "the child has sent a request");
+    assert_eq!(parent.ask("go on", LONG)?, "holder: None");
+    Ok(())
+}
+
+/// Forks with a request that its connection has not sent yet.
+pub(crate) fn play_looking(url: &str) -> Result<()> {
+    let runtime = one_thread();
+    runtime.block_on(cerrojo::init_store(url, &[]))?;
+    let locks = runtime.block_on(connect(url))?;
+    say("connected");
+    io::stdin().lines().next();
+    let mut look = Box::pin(locks.holder_of("free"));
+    runtime.block_on(async { assert!((&mut look).now_or_never().is_none()) });
+    let_child_run(&runtime);
+    say(&format!("holder: {:?}", runtime.block_on(look)?));
+    Ok(())
+}
+
+/// A child runs the runtime, and ends. Returns when the test says so.
+fn let_child_run(runtime: &Runtime) {
+    if !fork_and_wait() {
+        // Nothing should happen, so there is no event to wait for.
+        run_for(runtime, 900);
+        std::process::exit(0);
+    }
+    io::stdin().lines().next();
+}
+
+fn run_for(runtime: &Runtime, ms: u64) {
+    runtime.block_on(async { clock::sleep(millis(ms)).await });
+}

@@ -1,0 +1,33 @@
+//! Faults of ZooKeeper's servers, of clients, and of the network, on clusters of three: no update is lost, a dead holder is
+//! followed in time, and nothing is left behind. The tests are those of all stores of the kind; servers that are broken on purpose are a test's own.
+
+pub(crate) mod site;
+mod users;
+
+use cerrojo_tests::{
+    Group,
+    consensus::{self, overtaken, renewals},
+    named, rounds,
+};
+use libtest_mimic::Trial;
+
+use self::site::Sites;
+
+/// Those of several clients that know one owner id that do not rest on a request being overtaken: no session of ZooKeeper's allows that.
+fn owners(sites: &Sites) -> Vec<Trial> {
+    named![|name, proof| sites.calm(name, proof);
+        renewals::whoever_keeps_a_lock_goes_on_though_others_renew_it,
+        renewals::what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off,
+        overtaken::a_break_means_who_held_the_lock_when_it_was_asked_for,
+        overtaken::a_release_goes_on_when_the_reply_to_its_mark_is_lost,
+    ]
+}
+
+pub(crate) fn group() -> Group {
+    let sites = Sites::default();
+    let mut all = consensus::tests(&sites, rounds(12, 200));
+    all.push(consensus::many_faults(&sites, rounds(2, 60)));
+    all.extend(owners(&sites));
+    all.extend(users::tests(&sites));
+    Group::waiting("faults", all).needs("zkServer.sh")
+}

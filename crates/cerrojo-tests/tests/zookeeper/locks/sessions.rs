@@ -1,0 +1,49 @@
+//! The sessions that the servers grant.
+
+use cerrojo::{
+    ErrorKind,
+    sessions::{Session, SessionEnd, SessionStore},
+    spi::Request,
+};
+use cerrojo_tests::{LONG, Outcome, consensus::forks, millis, ttl};
+
+use super::site::{NAME, Site};
+
+/// A TTL that is too short is rounded up. One that is too long is refused with the name of the setting.
+// Proves: safe-setup
+pub(crate) async fn ttls_are_as_the_servers_grant_them(site: Site) -> Outcome {
+    let (_, locks) = site.locks().await?;
+    // A second at least, of which two thirds are certain.
+    let guard = locks.acquire(NAME).ttl(ttl(10)).await?;
+    assert!(guard.remaining() > millis(300), "{:?} are left", guard.remaining());
+    drop(guard);
+    let error = locks.acquire(NAME).ttl(ttl(61_000)).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert!(error.to_string().contains("maxSessionTimeout"), "{error}");
+    Ok(())
+}
+
+/// The first is the store's own. Another one is opened when that carries all that it may.
+pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> Outcome {
+    let (store, _) = site.locks().await?;
+    let mut opened = Vec::new();
+    for _ in 0..2 {
+        let session = store.store().open(ttl(6_000), SessionEnd::Closed).await?;
+        session.enter(&Request::new(NAME.parse()?, ttl(6_000)).with_wait(LONG)).await?;
+        opened.push(session);
+    }
+    let line = site.queue().await?;
+    let [first, second] = &line[..] else { return Err(format!("{line:?}").into()) };
+    assert_ne!(first.split('-').nth(1), second.split('-').nth(1));
+    Ok(())
+}
+
+/// The driver's threads do not survive a fork.
+#[allow(clippy::unused_async, reason = "as the other tests")]
+pub(crate) async fn a_child_that_was_forked_after_a_connect_is_told_to_fork_first(
+    site: Site,
+) -> Outcome {
+    let said = forks::connect_again(&site.url())?;
+    assert!(said.starts_with("error invalid") && said.contains("fork first"), "{said}");
+    Ok(())
+}
