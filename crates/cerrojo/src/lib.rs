@@ -237,6 +237,10 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod net;
+#[cfg(feature = "object-store")]
+mod objects;
+pub mod sessions;
 #[macro_use]
 mod runtime;
 
@@ -245,7 +249,6 @@ pub mod backend;
 pub mod conformance;
 pub mod fence;
 mod keeper;
-mod kit;
 mod locks;
 #[cfg(feature = "record")]
 pub mod record;
@@ -257,7 +260,6 @@ pub use keeper::{
     status::{LeaseState, LostSignal},
     watched,
 };
-pub use kit::sessions;
 #[cfg(feature = "blocking")]
 pub use locks::blocking;
 pub use locks::{

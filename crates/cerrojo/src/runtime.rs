@@ -1,5 +1,8 @@
 //! Time, randomness, tracing, forks and task scheduling. This room knows nothing of locks.
 
+pub(crate) mod mutex;
+pub(crate) mod on_drop;
+pub(crate) mod unread;
 #[macro_use]
 pub(crate) mod events;
 

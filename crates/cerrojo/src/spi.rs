@@ -45,8 +45,20 @@ pub(crate) mod erased;
 mod inspect;
 mod lease;
 mod load;
+#[cfg(any(
+    feature = "etcd",
+    feature = "local",
+    feature = "postgres",
+    feature = "redis",
+    feature = "zookeeper"
+))]
+pub(crate) mod note;
+pub(crate) mod places;
+pub(crate) mod polling;
 mod presence;
 mod request;
+pub(crate) mod terms;
+pub(crate) mod waiters;
 
 pub(crate) use self::backend::{TokenOf, only_exclusive};
 pub use self::{
@@ -59,4 +71,4 @@ pub use self::{
 };
 #[cfg(doc)]
 use crate::ErrorKind;
-pub use crate::kit::polling::{Poll, poll_until_granted};
+pub use polling::{Poll, poll_until_granted};

@@ -10,5 +10,6 @@ pub(crate) mod owner;
 pub(crate) mod presented;
 pub(crate) mod share;
 mod shown;
+pub(crate) mod sql;
 pub(crate) mod token;
 pub(crate) mod validity;

@@ -16,12 +16,12 @@ use crate::{
     Activity, Error, ErrorKind, FencedGrant, FencingToken, HolderInfo, LockName, OwnerId, Result,
     Share, StoreId, Ttl, WaiterInfo,
     clock::{self, Instant},
-    kit::{
-        lease::{Terms, lost_unless, methods_from_terms},
-        mutex::Mutex,
+    runtime::mutex::Mutex,
+    spi::{
+        Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held,
         places::keep_place,
+        terms::{Terms, lost_unless, methods_from_terms},
     },
-    spi::{Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held},
 };
 
 /// A store inside this process. Clones share it.

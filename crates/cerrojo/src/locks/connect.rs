@@ -6,7 +6,7 @@ use crate::{
     AnyLocker, Erased, Error, ErrorKind, FencedLocker, FencedStore, Locker, Options, Result,
     backend::memory::Memory,
     clock::{self, Instant},
-    kit::typed,
+    net::typed,
     runtime::backoff::{Backoff, Pauses},
 };
 

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     Activity, Break, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
-    kit::mutex::Mutex,
+    runtime::mutex::Mutex,
     spi::{Acquired, Backend, Inspect, Request},
 };
 

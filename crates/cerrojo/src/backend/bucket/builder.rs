@@ -12,14 +12,12 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, Result,
-    kit::{
-        objects::{
-            address::{Address, checked_key},
-            error::RequestError,
-            open,
-            variables::Variables,
-        },
-        url::Parsed,
+    net::url::Parsed,
+    objects::{
+        address::{Address, checked_key},
+        error::RequestError,
+        open,
+        variables::Variables,
     },
 };
 

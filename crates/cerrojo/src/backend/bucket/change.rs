@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Error, OwnerId, Result,
     clock::{self, Instant},
-    kit::objects::{
+    objects::{
         error::{Answer, Cause, RequestError},
         patience::Patience,
         values::{Condition, WriteId},

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{
-    kit::{objects::address::Address, url::Parsed},
-    spi::CALL_LIMIT,
-};
+use crate::{net::url::Parsed, objects::address::Address, spi::CALL_LIMIT};
 
 pub(super) const OPTIONS: &[&str] = &["poll_ms", "clock_margin_ms", "call_limit_ms"];
 

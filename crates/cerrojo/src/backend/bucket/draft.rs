@@ -9,7 +9,7 @@ use super::{
 use crate::{
     Activity, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::Instant,
-    kit::objects::values::WriteId,
+    objects::values::WriteId,
     spi::{Admission, Load, Request, no_downgrade, not_held, other_total},
 };
 

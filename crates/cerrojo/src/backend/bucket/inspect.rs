@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Break, HolderInfo, LockName, Result,
     clock::Instant,
-    kit::objects::{
+    objects::{
         error::{Answer, Cause, RequestError},
         probe,
         values::Listed,

@@ -2,7 +2,7 @@
 
 use data_encoding::BASE32_DNSSEC as BASE32HEX;
 
-use crate::{LockName, kit::url::Parsed};
+use crate::{LockName, net::url::Parsed};
 
 /// With the longest name, a key then has less than the 1,024 bytes that the clouds allow.
 const PREFIX_BYTES_MAX: usize = 180;

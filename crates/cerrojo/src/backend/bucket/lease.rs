@@ -10,11 +10,11 @@ use super::{
 };
 use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, OwnerId, Result, Ttl,
-    kit::{
-        lease::{Terms, lost_unless, methods_from_terms},
-        objects::values::WriteId,
+    objects::values::WriteId,
+    spi::{
+        Lease, not_held,
+        terms::{Terms, lost_unless, methods_from_terms},
     },
-    spi::{Lease, not_held},
 };
 
 /// A lease in a [`Bucket`](super::Bucket).

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
     FencingToken, Identity, OwnerId, Share, StoreId,
-    kit::objects::{
+    objects::{
         error::{Answer, Cause, RequestError},
         values::{Object, WriteId, as_text},
     },
@@ -180,7 +180,7 @@ fn whole<S: Serializer>(owner: &OwnerId, to: S) -> Result<S::Ok, S::Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kit::objects::values::Version;
+    use crate::objects::values::Version;
 
     const FIRST: &str = r#"{"v":1,"store":"0a1b2c3d4e5f60718293a4b5c6d7e8f9","write":"","holders":[{"owner":"ffffffffffffffffffffffffffffffff","share":"1/4","term":{"write":"","ttl_ms":10},"who":{}}]}"#;
 

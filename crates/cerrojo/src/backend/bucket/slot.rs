@@ -8,11 +8,7 @@ use super::{
     record::Record,
     watch::{Sighting, Watch},
 };
-use crate::{
-    LockName,
-    clock::Instant,
-    kit::{mutex::Mutex, objects::values::Version},
-};
+use crate::{LockName, clock::Instant, objects::values::Version, runtime::mutex::Mutex};
 
 /// So many names are remembered beside those that are in use.
 const REMEMBERED_MAX: usize = 10_000;

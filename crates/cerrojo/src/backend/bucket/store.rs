@@ -15,16 +15,14 @@ use super::{
 use crate::{
     StoreId,
     clock::Instant,
-    kit::{
-        mutex::Mutex,
-        objects::{
-            error::{Answer, Cause, RequestError},
-            patience::Patience,
-            probe,
-            requests::Objects,
-            values::{Condition, WriteId, as_text},
-        },
+    objects::{
+        error::{Answer, Cause, RequestError},
+        patience::Patience,
+        probe,
+        requests::Objects,
+        values::{Condition, WriteId, as_text},
     },
+    runtime::mutex::Mutex,
 };
 
 /// How many calls of each [`Lane`] run at once. Each needs one connection.

@@ -7,7 +7,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use super::record::{Holder, Record, Term};
-use crate::{clock::Instant, kit::objects::values::WriteId};
+use crate::{clock::Instant, objects::values::WriteId};
 
 /// For a clock that runs faster than the holder's: 1 % and this.
 const ALLOWANCE: Duration = Duration::from_millis(100);

@@ -14,12 +14,9 @@ use super::{
 };
 use crate::{
     Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
-    kit::{
-        error::{At, StoreError},
-        lease::lost_unless,
-        note::Note,
-        sessions::{Removal, SessionEnd, SessionRuntime, SessionStore, Sessions},
-    },
+    net::error::{At, StoreError},
+    sessions::{Removal, SessionEnd, SessionRuntime, SessionStore, Sessions},
+    spi::{note::Note, terms::lost_unless},
 };
 
 /// How many entries of a queue are read in a batch, to find an owner's.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     clock,
-    kit::{
+    runtime::{
         mutex::Mutex,
         unread::{Receipt, Unread},
     },

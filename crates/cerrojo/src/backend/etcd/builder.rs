@@ -10,11 +10,11 @@ use super::{
 };
 use crate::{
     Result,
-    kit::{
+    net::{
         error::StoreError,
-        sessions::Sharing,
         url::{Parsed, checked_limit, checked_password},
     },
+    sessions::Sharing,
 };
 
 impl Etcd {

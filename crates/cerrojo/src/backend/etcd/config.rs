@@ -3,9 +3,9 @@
 use std::{fmt, time::Duration};
 
 use super::keys::KeySpace;
-use crate::kit::{
+use crate::{
+    net::url::{self, Parsed, Tls, Url, UrlOptions, decoded},
     sessions::Sharing,
-    url::{self, Parsed, Tls, Url, UrlOptions, decoded},
 };
 
 /// The port of a member that names none.

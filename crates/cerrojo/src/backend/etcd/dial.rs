@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     clock,
-    kit::{certificates, connector::connector, url::Tls},
+    net::{certificates, connector::connector, url::Tls},
 };
 
 /// How many cancelled calls are remembered, so that their late answers are no protocol error.

@@ -12,7 +12,7 @@ use super::{
     watches::{Subject, Urgency},
     wire::{KeyValue, RangeRequest},
 };
-use crate::{LockName, clock, kit::note::Note, runtime::rng};
+use crate::{LockName, clock, runtime::rng, spi::note::Note};
 
 impl EtcdClient {
     /// False: the entry has changed since it was read.

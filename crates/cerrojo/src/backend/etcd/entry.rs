@@ -10,12 +10,9 @@ use super::{
 };
 use crate::{
     Identity, Share,
-    kit::{
-        mutex::Mutex,
-        note::Note,
-        sessions::{Outlook, Position},
-    },
-    spi::Request,
+    runtime::mutex::Mutex,
+    sessions::{Outlook, Position},
+    spi::{Request, note::Note},
 };
 
 /// An entry in a lock's queue. It is small, because a process may have thousands.

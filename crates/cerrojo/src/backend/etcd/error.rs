@@ -7,11 +7,8 @@ use tonic::{Code, Status};
 use crate::{
     Error, ErrorKind, LockName, StoreId,
     fence::Stale,
-    kit::{
-        certificates::Unreadable,
-        error::StoreError,
-        sessions::{keeps_being_moved, kept_being_voided},
-    },
+    net::{certificates::Unreadable, error::StoreError},
+    sessions::{keeps_being_moved, kept_being_voided},
 };
 
 #[derive(Debug, thiserror::Error)]

@@ -14,11 +14,8 @@ use super::{
 use crate::{
     Claim, Result, Share,
     fence::Stale,
-    kit::{
-        error::At,
-        sessions::{Repeats, SessionStore},
-        versions::Versions,
-    },
+    net::{error::At, versions::Versions},
+    sessions::{Repeats, SessionStore},
 };
 
 /// The key that holds a lock. It exists exactly as long as the lock is held.

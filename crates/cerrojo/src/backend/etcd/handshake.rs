@@ -15,7 +15,7 @@ use super::{
     keys::KeySpace,
     wire::{Compare, DeleteRangeRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest},
 };
-use crate::{ErrorKind, StoreId, kit::error::StoreError};
+use crate::{ErrorKind, StoreId, net::error::StoreError};
 
 /// A revision is seen a little before the index of its entry.
 const SLACK: i64 = 8;

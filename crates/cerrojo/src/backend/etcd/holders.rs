@@ -8,10 +8,7 @@ use super::{
     keys::owner_of,
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest},
 };
-use crate::{
-    Activity, LockName, OwnerId, Share,
-    kit::{note::Note, sessions::count_holders},
-};
+use crate::{Activity, LockName, OwnerId, Share, sessions::count_holders, spi::note::Note};
 
 impl EtcdClient {
     /// The earliest holder.

@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     HolderInfo, Identity, LockName, Result, WaiterInfo,
-    kit::{error::At, note::Note},
-    spi::{Break, Inspect},
+    net::error::At,
+    spi::{Break, Inspect, note::Note},
 };
 
 /// How many keys are read at once, at most, and about how many bytes.

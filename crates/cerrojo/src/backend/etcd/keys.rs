@@ -7,7 +7,7 @@
 use super::wire::{KeyValue, Keys};
 use crate::{
     LockName, OwnerId, Result, Share,
-    kit::sessions::{decode_name, decode_share, encode_name, encode_share},
+    sessions::{decode_name, decode_share, encode_name, encode_share},
 };
 
 /// The longest prefix, in bytes.

@@ -22,8 +22,9 @@ use super::{
 use crate::{
     ErrorKind, StoreId,
     clock::{self, Instant},
-    kit::{error::StoreError, mutex::Mutex, reconnect::FailedAttempt, sessions::SessionRuntime},
-    runtime::{backoff::Backoff, rng},
+    net::{error::StoreError, reconnect::FailedAttempt},
+    runtime::{backoff::Backoff, mutex::Mutex, rng},
+    sessions::SessionRuntime,
 };
 
 /// One connection attempt and its result. Concurrent callers share it.

@@ -13,8 +13,8 @@ use super::{
 };
 use crate::{
     Share, clock,
-    kit::sessions::{Blockers, Position},
     runtime::rng,
+    sessions::{Blockers, Position},
 };
 
 impl EtcdSession {

@@ -18,15 +18,13 @@ use super::{
 use crate::{
     ErrorKind, LockName, OwnerId, Result, Share, Ttl,
     clock::{self, Instant},
-    kit::{
+    net::{
         error::{At, StoreError},
-        note::Note,
-        on_drop::OnDrop,
-        sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, count_holders},
         versions::Versions,
     },
-    runtime::rng,
-    spi::{Admission, Load, Request, other_total},
+    runtime::{on_drop::OnDrop, rng},
+    sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, count_holders},
+    spi::{Admission, Load, Request, note::Note, other_total},
 };
 
 /// How often a heartbeat is sent while the leader keeps changing.

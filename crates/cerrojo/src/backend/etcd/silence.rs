@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{clock::Instant, kit::mutex::Mutex};
+use crate::{clock::Instant, runtime::mutex::Mutex};
 
 /// A slow member is not silent, nor is an idle one. A cancelled call counts with the time that it waited.
 #[derive(Debug)]

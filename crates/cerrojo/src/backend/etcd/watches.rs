@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     clock,
-    kit::{mutex::Mutex, on_drop::OnDrop},
+    runtime::{mutex::Mutex, on_drop::OnDrop},
 };
 
 /// The events that a watch reports.

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Activity, Error, ErrorKind, FencingToken, LockName, NoToken, OwnerId, Result, Share, Token,
     Ttl,
-    kit::error::StoreError,
+    net::error::StoreError,
     spi::{Acquired, Backend, Request},
 };
 

@@ -17,7 +17,7 @@ use super::{
     config::{Bearer, Config},
     error::HttpError,
 };
-use crate::kit::{
+use crate::net::{
     certificates,
     connector::connector,
     dial::{ConfinedExecutor, Dial},

@@ -5,7 +5,7 @@ use std::{fmt, fs, path::PathBuf, time::Duration};
 use hyper::{Uri, header::HeaderValue};
 
 use super::error::HttpError;
-use crate::kit::{
+use crate::net::{
     certificates::Unreadable,
     url::{self, Parsed, Tls, Url, decoded},
 };

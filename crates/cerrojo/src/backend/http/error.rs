@@ -7,7 +7,7 @@ use hyper::StatusCode;
 use super::wire::Problem;
 use crate::{
     Error, ErrorKind, LockName,
-    kit::{certificates::Unreadable, error::StoreError},
+    net::{certificates::Unreadable, error::StoreError},
     spi::not_held,
 };
 

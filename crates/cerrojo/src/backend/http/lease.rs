@@ -15,8 +15,7 @@ use super::{
 use crate::{
     Activity, Error, ErrorKind, FencedGrant, LockName, OwnerId, Result, Share, Token, Ttl,
     clock::Instant,
-    kit::lease::lost_unless,
-    spi::{Lease, not_held},
+    spi::{Lease, not_held, terms::lost_unless},
 };
 
 /// The shortest time limit of a renewal.

@@ -21,8 +21,8 @@ use super::{
 use crate::{
     Error, ErrorKind, Result,
     clock::{self, Instant},
-    kit::{error::StoreError, mutex::Mutex},
-    runtime::rng,
+    net::error::StoreError,
+    runtime::{mutex::Mutex, rng},
 };
 
 /// No request is late before this.

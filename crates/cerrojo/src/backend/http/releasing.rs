@@ -11,7 +11,8 @@ use super::{
     wire::{Released, owned},
 };
 use crate::{
-    Error, ErrorKind, LockName, OwnerId, Result, clock, kit::lease::lost_unless, spi::CALL_LIMIT,
+    Error, ErrorKind, LockName, OwnerId, Result, clock,
+    spi::{CALL_LIMIT, terms::lost_unless},
 };
 
 /// How often a release is tried while others keep renewing the lease.

@@ -7,7 +7,7 @@ use super::{
     config::Config,
     error::Failed,
 };
-use crate::{clock::Instant, kit::mutex::Mutex};
+use crate::{clock::Instant, runtime::mutex::Mutex};
 
 /// For how long the slowest answer counts, although later ones are quicker.
 const SLOW_FOR: Duration = Duration::from_secs(5);

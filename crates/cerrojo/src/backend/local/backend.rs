@@ -23,13 +23,11 @@ use super::{
 use crate::{
     Activity, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, StoreId, Ttl, WaiterInfo,
     clock,
-    kit::{
-        lease::{Terms, lost_unless},
-        on_drop::OnDrop,
-        places::keep_place,
-    },
+    runtime::on_drop::OnDrop,
     spi::{
         Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
+        places::keep_place,
+        terms::{Terms, lost_unless},
     },
 };
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::{Error, ErrorKind, Result, kit::typed};
+use crate::{Error, ErrorKind, Result, net::typed};
 
 /// The folder that a URL names after `local:`.
 ///

@@ -9,8 +9,10 @@ use super::{
 use crate::{
     Error, ErrorKind, FencedGrant, FencingToken, Result,
     clock::{self, Instant},
-    kit::lease::{Terms, lost_unless, methods_from_terms},
-    spi::{Lease, not_held},
+    spi::{
+        Lease, not_held,
+        terms::{Terms, lost_unless, methods_from_terms},
+    },
 };
 
 /// A lease of a [`Local`](super::Local) store.

@@ -26,7 +26,7 @@ use super::{
     thread::Thread,
     worker::Worker,
 };
-use crate::{Instant, OwnerId, kit::mutex::Mutex, spi::BoundTo};
+use crate::{Instant, OwnerId, runtime::mutex::Mutex, spi::BoundTo};
 
 /// How often a process with waiters records a heartbeat and checks for missed wake-ups.
 pub const TICK: Duration = Duration::from_millis(500);

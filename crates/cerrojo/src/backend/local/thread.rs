@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use crate::{kit::mutex::Mutex, runtime::process::Process};
+use crate::runtime::{mutex::Mutex, process::Process};
 
 /// For how long closing waits for the work of a thread, which a hanging disk can hold up.
 const CLOSING_MAX: Duration = Duration::from_secs(1);

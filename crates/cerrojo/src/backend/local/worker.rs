@@ -21,8 +21,7 @@ use super::{
 use crate::{
     StoreId,
     clock::{self, Instant},
-    kit::on_drop::OnDrop,
-    runtime::process::Process,
+    runtime::{on_drop::OnDrop, process::Process},
     spi::CALL_LIMIT,
 };
 

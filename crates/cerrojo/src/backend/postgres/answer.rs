@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer};
 use tokio_postgres::Row;
 
 use super::error::PgError;
-use crate::{HolderInfo, LockName, Share, kit::note};
+use crate::{HolderInfo, LockName, Share, spi::note};
 
 /// A lease as the store has granted or renewed it.
 #[derive(Clone, Copy, Debug)]

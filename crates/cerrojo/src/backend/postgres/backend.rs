@@ -12,13 +12,13 @@ use super::{
 use crate::{
     Activity, FencedGrant, LockName, OwnerId, Result, Share, Ttl,
     clock::{self, Instant},
-    kit::{
-        error::{At, StoreError},
-        lease::{Terms, lost_unless},
+    net::error::{At, StoreError},
+    runtime::backoff::Backoff,
+    spi::{
+        Acquired, Backend, Refusal, Request, other_total,
+        terms::{Terms, lost_unless},
         waiters::{HandOver, Waiter},
     },
-    runtime::backoff::Backoff,
-    spi::{Acquired, Backend, Refusal, Request, other_total},
 };
 
 /// How long a request retries at least while another transaction holds the row. Any other request has it for a moment.

@@ -10,11 +10,11 @@ use super::{
 };
 use crate::{
     Error, Result,
-    kit::{
+    net::{
         error::StoreError,
-        sql::quoted_role,
         url::{checked_limit, checked_password},
     },
+    values::sql::quoted_role,
 };
 
 impl Postgres {

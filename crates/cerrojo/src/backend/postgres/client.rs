@@ -15,14 +15,10 @@ use super::{
 use crate::{
     LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::{self, Instant},
-    kit::{
-        error::{At, StoreError},
-        lease::lost_unless,
-        sql::Names,
-        waiters::Waiters,
-    },
+    net::error::{At, StoreError},
     runtime::backoff::{Backoff, Pauses},
-    spi::{Request, no_downgrade, not_held},
+    spi::{Request, no_downgrade, not_held, terms::lost_unless, waiters::Waiters},
+    values::sql::Names,
 };
 
 /// The shortest time limit of a renewal, so that a slow server is not burdened with reconnects.

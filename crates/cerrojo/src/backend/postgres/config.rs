@@ -13,7 +13,7 @@ use tokio_postgres::config::Host;
 
 use self::password::Password;
 use super::{error::PgError, tls::Tls};
-use crate::kit::sql::Names;
+use crate::values::sql::Names;
 
 /// How waiters learn that they have been made the owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

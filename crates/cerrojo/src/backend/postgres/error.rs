@@ -9,7 +9,7 @@ use tokio_postgres::error::SqlState;
 use crate::{
     ErrorKind,
     fence::Stale,
-    kit::{certificates::Unreadable, error::StoreError},
+    net::{certificates::Unreadable, error::StoreError},
 };
 
 #[derive(Debug, thiserror::Error)]

@@ -15,14 +15,15 @@ use super::{
     backend::Postgres, client::PgClient, connection::Parameter, error::PgError,
     statement::GuardStatement,
 };
-#[cfg(doc)]
-use crate::ErrorKind;
 use crate::{
     Claim, Error, Result, Share,
     clock::{self, Instant},
     fence::Stale,
-    kit::error::StoreError,
+    net::error::StoreError,
 };
+
+#[cfg(doc)]
+use crate::ErrorKind;
 
 /// Of a transaction that has failed, COMMIT alone says that it went well; what stands before it is an error then.
 const COMMIT: &str = "SELECT; COMMIT";

@@ -8,7 +8,7 @@ use super::{
     error::PgError,
     schema,
 };
-use crate::{Result, clock::Instant, kit::error::StoreError};
+use crate::{Result, clock::Instant, net::error::StoreError};
 
 pub(super) async fn init(config: &Config, quoted_roles: &[String]) -> Result<()> {
     match make(config, quoted_roles).await {

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     Activity, HolderInfo, LockName, OwnerId, Result, WaiterInfo, clock,
-    kit::{error::At, note},
-    spi::{Break, Inspect},
+    net::error::At,
+    spi::{Break, Inspect, note},
 };
 
 /// How many rows one step of pruning looks at.

@@ -8,8 +8,10 @@ use super::{
 };
 use crate::{
     FencedGrant, FencingToken, Result,
-    kit::lease::{Terms, lost_unless, methods_from_terms},
-    spi::{Lease, not_held},
+    spi::{
+        Lease, not_held,
+        terms::{Terms, lost_unless, methods_from_terms},
+    },
 };
 
 /// A lease of a [`Postgres`](super::Postgres) store.

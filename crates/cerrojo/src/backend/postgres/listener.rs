@@ -21,8 +21,8 @@ use super::{
 use crate::{
     OwnerId,
     clock::{self, Instant},
-    kit::{mutex::Mutex, on_drop::OnDrop, waiters::Waiters},
-    runtime::{process::spawn_confined, rng},
+    runtime::{mutex::Mutex, on_drop::OnDrop, process::spawn_confined, rng},
+    spi::waiters::Waiters,
 };
 
 /// How often the connection is checked.

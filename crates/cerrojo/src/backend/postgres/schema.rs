@@ -1,6 +1,6 @@
 //! The tables and functions, made and brought up to date.
 
-use crate::kit::sql::Names;
+use crate::values::sql::Names;
 
 /// In the order in which they are applied.
 const FILES: [&str; 14] = [

@@ -7,7 +7,7 @@ use super::{
     client::PgClient,
     error::{LOST, PgError, STALE},
 };
-use crate::{Claim, Error, ErrorKind, Result, StoreId, fence::Stale, kit::error::StoreError};
+use crate::{Claim, Error, ErrorKind, Result, StoreId, fence::Stale, net::error::StoreError};
 
 /// The owner is bound as text, so that a driver needs no type for UUIDs.
 const GUARD: &str = "SELECT \"cerrojo\".\"lock_guard\"($1, $2::text::uuid, $3)";

@@ -18,7 +18,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use self::verifier::Verifier;
 use super::error::PgError;
-use crate::kit::certificates;
+use crate::net::certificates;
 
 /// How much of TLS is asked for. The names are libpq's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -37,8 +37,8 @@ use super::{
 use crate::{
     StoreId,
     clock::{self, Instant},
-    kit::{on_drop::OnDrop, reconnect::RECONNECT},
-    runtime::{backoff::Backoff, process::spawn_confined},
+    net::reconnect::RECONNECT,
+    runtime::{backoff::Backoff, on_drop::OnDrop, process::spawn_confined},
 };
 
 /// While one has a batch under way, the other collects the next.

@@ -14,12 +14,12 @@ use super::{
 use crate::{
     Activity, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
-    kit::{
-        error::{At, StoreError},
-        lease::{Terms, lost_unless},
+    net::error::{At, StoreError},
+    spi::{
+        Acquired, Backend, Refusal, Request, other_total,
+        terms::{Terms, lost_unless},
         waiters::HandOver,
     },
-    spi::{Acquired, Backend, Refusal, Request, other_total},
 };
 
 /// Locks on one logical Redis server. Clones share one connection.

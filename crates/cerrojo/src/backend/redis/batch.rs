@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     clock,
-    kit::{
+    runtime::{
         mutex::Mutex,
         unread::{Receipt, Unread},
     },

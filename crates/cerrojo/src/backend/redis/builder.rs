@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Result,
-    kit::{
+    net::{
         error::StoreError,
         url::{Parsed, checked_limit, checked_password},
     },

@@ -29,13 +29,13 @@ use super::{
 use crate::{
     Activity, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
-    kit::{
-        error::{At, StoreError},
-        lease::{Terms, lost_unless},
+    net::error::{At, StoreError},
+    runtime::rng,
+    spi::{
+        Request, no_downgrade, not_held,
+        terms::{Terms, lost_unless},
         waiters::Waiters,
     },
-    runtime::rng,
-    spi::{Request, no_downgrade, not_held},
 };
 
 /// The shortest time limit of a renewal.

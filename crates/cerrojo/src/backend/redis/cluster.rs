@@ -19,7 +19,7 @@ use super::{
     error,
     server::{Connector, Location, Server, without_timeouts},
 };
-use crate::{clock, kit::on_drop::OnDrop};
+use crate::{clock, runtime::on_drop::OnDrop};
 
 /// How long the nodes are given to agree where a slot is, before each further try.
 const PAUSES: [Duration; 5] = [

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use super::Format;
-use crate::kit::url::{Parsed, Tls, Url, UrlOptions, address, choose, decoded};
+use crate::net::url::{Parsed, Tls, Url, UrlOptions, address, choose, decoded};
 
 /// The port of a Redis server that names none.
 const PORT: u16 = 6379;

@@ -7,7 +7,7 @@ use redis::ErrorKind as Driver;
 use super::config::Address;
 use crate::{
     ErrorKind, LockName,
-    kit::{certificates::Unreadable, error::StoreError},
+    net::{certificates::Unreadable, error::StoreError},
 };
 
 #[derive(Debug, thiserror::Error)]

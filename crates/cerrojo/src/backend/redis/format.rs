@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-use crate::{Activity, HolderInfo, Identity, LockName, OwnerId, Share, kit::note};
+use crate::{Activity, HolderInfo, Identity, LockName, OwnerId, Share, spi::note};
 
 /// The format of a lock's key and value, so that fleets can be mixed.
 ///

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     HolderInfo, LockName, Result, Share, WaiterInfo,
-    kit::error::At,
+    net::error::At,
     spi::{Break, Inspect},
 };
 

@@ -9,11 +9,11 @@ use super::{
 use crate::{
     NoToken, Result,
     clock::Instant,
-    kit::{
-        error::At,
-        lease::{Terms, lost_unless, methods_from_terms},
+    net::error::At,
+    spi::{
+        Lease,
+        terms::{Terms, lost_unless, methods_from_terms},
     },
-    spi::Lease,
 };
 
 /// Two reads of the same end differ by less. It is half of `RISE` in value.lua.

@@ -22,11 +22,8 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    kit::{
-        on_drop::OnDrop,
-        reconnect::{FailedAttempt, RECONNECT},
-    },
-    runtime::process::spawn_confined,
+    net::reconnect::{FailedAttempt, RECONNECT},
+    runtime::{on_drop::OnDrop, process::spawn_confined},
 };
 
 /// A server that has not answered so many calls in a row is given another connection: the old one may be half open.

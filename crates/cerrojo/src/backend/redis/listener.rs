@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use redis::{PushInfo, PushKind, Value};
 
-use crate::kit::waiters::Waiters;
+use crate::spi::waiters::Waiters;
 
 pub(crate) fn listener(waiters: &Arc<Waiters>) -> Listener {
     let waiters = Arc::downgrade(waiters);

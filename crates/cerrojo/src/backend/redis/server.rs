@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     clock,
-    kit::{certificates, cryptography, url::Tls},
+    net::{certificates, cryptography, url::Tls},
     runtime::process::spawn_confined,
 };
 

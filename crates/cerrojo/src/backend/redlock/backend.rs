@@ -15,8 +15,8 @@ use crate::{
     Activity, Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
     backend::redis::{config::Config, error::RedisError, format},
     clock::{self, Instant},
-    kit::{error::StoreError, lease::Terms},
-    spi::{Acquired, Backend, Inspect, Lease, Refusal, Request, not_held},
+    net::error::StoreError,
+    spi::{Acquired, Backend, Inspect, Lease, Refusal, Request, not_held, terms::Terms},
 };
 
 /// A free lock goes to the first that asks. In this time the waiter that a release has called can win a round.

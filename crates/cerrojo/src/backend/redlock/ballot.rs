@@ -13,7 +13,7 @@ use crate::{
     Share,
     backend::redis::{error::RedisError, format::LockState},
     clock::{self, Instant},
-    kit::error::StoreError,
+    net::error::StoreError,
 };
 
 /// The number of nodes.

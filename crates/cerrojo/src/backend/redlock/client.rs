@@ -30,12 +30,12 @@ use crate::{
         script::{DETAILS, Script},
         timing::millis,
     },
-    kit::{
-        lease::{Terms, lost_unless},
-        mutex::Mutex,
+    runtime::mutex::Mutex,
+    spi::{
+        Request, not_held,
+        terms::{Terms, lost_unless},
         waiters::Waiters,
     },
-    spi::{Request, not_held},
 };
 
 /// How many released owners are remembered.

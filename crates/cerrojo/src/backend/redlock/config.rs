@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::{
     Ttl,
-    backend::redis::{config as single, config::Servers},
-    kit::url::{Parsed, Parts, UrlOptions, decoded},
+    backend::redis::config::{self as single, Servers},
+    net::url::{Parsed, Parts, UrlOptions, decoded},
 };
 
 /// The nodes, or the error in their URLs, and the settings.
@@ -91,7 +91,7 @@ pub(super) fn check(nodes: Vec<single::Config>) -> Parsed<Vec<single::Config>> {
 
 /// Takes Redlock's own options out of the URL, and passes the rest to each node.
 pub(super) fn parse(url: &str) -> Parsed<Config> {
-    crate::kit::url::checked(url)?;
+    crate::net::url::checked(url)?;
     let (scheme, rest) = url.split_once("://").ok_or("the URL must begin with redlock://")?;
     let scheme = match scheme {
         "redlock" => "redis",

@@ -17,7 +17,7 @@ use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result, WaiterInfo,
     backend::redis::{error::RedisError, format, scan, script as single},
     clock::Instant,
-    kit::error::StoreError,
+    net::error::StoreError,
     spi::{Break, Inspect},
 };
 

@@ -10,8 +10,10 @@ use super::{
 use crate::{
     Identity, NoToken, Result,
     clock::Instant,
-    kit::lease::{Terms, lost_unless, methods_from_terms},
-    spi::{Lease, not_held},
+    spi::{
+        Lease, not_held,
+        terms::{Terms, lost_unless, methods_from_terms},
+    },
 };
 
 /// A lease of a [`Redlock`](super::Redlock) store.

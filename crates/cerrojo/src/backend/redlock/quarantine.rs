@@ -16,7 +16,7 @@ use crate::{
         info::Info,
     },
     clock::Instant,
-    kit::mutex::Mutex,
+    runtime::mutex::Mutex,
 };
 
 /// How often a node in use is checked.

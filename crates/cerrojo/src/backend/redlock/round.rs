@@ -16,12 +16,11 @@ use crate::{
         timing::{POLL, next_tick},
     },
     clock::Instant,
-    kit::{lease::Terms, waiters::Waiter},
     runtime::{
         backoff::{Backoff, Pauses},
         rng,
     },
-    spi::Request,
+    spi::{Request, terms::Terms, waiters::Waiter},
 };
 
 /// The pause after a round without a winner, at first and at most. Slow rounds get up to four times as long.

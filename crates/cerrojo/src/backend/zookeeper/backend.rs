@@ -16,13 +16,9 @@ use super::{
 };
 use crate::{
     Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
-    kit::lease::lost_unless,
-    kit::{
-        error::StoreError,
-        sessions::{
-            Removal, SessionEnd, SessionRuntime, SessionStore, Sessions, Sharing, WAITER_TTL,
-        },
-    },
+    net::error::StoreError,
+    sessions::{Removal, SessionEnd, SessionRuntime, SessionStore, Sessions, Sharing, WAITER_TTL},
+    spi::terms::lost_unless,
 };
 
 /// Locks in ZooKeeper. Clones share their sessions.

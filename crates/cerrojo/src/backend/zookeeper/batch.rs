@@ -4,7 +4,7 @@ use std::{fmt, future::Future, sync::Arc};
 
 use tokio::sync::oneshot;
 
-use crate::kit::{mutex::Mutex, sessions::SessionRuntime};
+use crate::{runtime::mutex::Mutex, sessions::SessionRuntime};
 
 /// The largest batch.
 const BATCH_MAX: usize = 1_000;

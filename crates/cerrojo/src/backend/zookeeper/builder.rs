@@ -10,11 +10,11 @@ use super::{
 };
 use crate::{
     Result,
-    kit::{
+    net::{
         error::StoreError,
-        sessions::Sharing,
         url::{self, Parsed, checked_limit},
     },
+    sessions::Sharing,
 };
 
 impl ZooKeeper {

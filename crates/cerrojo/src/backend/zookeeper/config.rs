@@ -5,9 +5,9 @@ use std::time::Duration;
 use zookeeper_client::{Acl, AuthId, Permission};
 
 use super::format::Format;
-use crate::kit::{
+use crate::{
+    net::url::{self, Parsed, Tls, Url, decoded},
     sessions::Sharing,
-    url::{self, Parsed, Tls, Url, decoded},
 };
 
 /// The port of a server that names none.

@@ -20,9 +20,11 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    kit::sessions::{INSIST_FOR, SessionEnd, SessionRuntime},
-    runtime::backoff::{Backoff, Pauses},
-    runtime::process::Process,
+    runtime::{
+        backoff::{Backoff, Pauses},
+        process::Process,
+    },
+    sessions::{INSIST_FOR, SessionEnd, SessionRuntime},
     spi::CALL_LIMIT,
 };
 

@@ -5,7 +5,7 @@ use std::{fmt, num::NonZeroU64};
 use super::queue::Queue;
 use crate::{
     Share,
-    kit::sessions::{Blockers, Outlook, Position},
+    sessions::{Blockers, Outlook, Position},
 };
 
 /// Our node in a lock's queue. It is small, because a process may have thousands.

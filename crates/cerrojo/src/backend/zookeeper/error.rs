@@ -7,10 +7,8 @@ use zookeeper_client::Error as Driver;
 use crate::{
     Error, ErrorKind, LockName, StoreId,
     fence::Stale,
-    kit::{
-        error::StoreError,
-        sessions::{keeps_being_moved, kept_being_voided},
-    },
+    net::error::StoreError,
+    sessions::{keeps_being_moved, kept_being_voided},
 };
 
 /// The code by which a server refuses an ephemeral node to a session that it alone knows.
@@ -22,7 +20,7 @@ pub(super) enum ZkError {
     Config(String),
     #[cfg(feature = "zookeeper-tls")]
     #[error(transparent)]
-    Pem(#[from] crate::kit::certificates::Unreadable),
+    Pem(#[from] crate::net::certificates::Unreadable),
     #[cfg(feature = "zookeeper-tls")]
     #[error("TLS cannot be set up: {0}")]
     Tls(#[source] Driver),

@@ -13,10 +13,8 @@ use super::{
 use crate::{
     Claim, Error, Result, Share,
     fence::Stale,
-    kit::{
-        mutex::Mutex,
-        sessions::{Repeats, SessionStore},
-    },
+    runtime::mutex::Mutex,
+    sessions::{Repeats, SessionStore},
     spi::Inspect,
 };
 

@@ -6,7 +6,7 @@ use super::{
     queue::{Queue, asked_share},
     tree::Tree,
 };
-use crate::{Activity, LockName, OwnerId, Share, kit::note::Note};
+use crate::{Activity, LockName, OwnerId, Share, spi::note::Note};
 
 /// How often a change is tried while the entry keeps changing.
 const TRIES_MAX: usize = 5;

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result, Share, WaiterInfo,
-    kit::{note::Note, sessions::decode_name},
-    spi::{Break, Inspect},
+    sessions::decode_name,
+    spi::{Break, Inspect, note::Note},
 };
 
 /// So many locks or entries are asked for at a time.

@@ -3,7 +3,7 @@
 use super::{
     connection::Connection, entry::Entry, error::ZkError, holders::read_downgrade, queue::Queue,
 };
-use crate::{Share, kit::sessions::Position};
+use crate::{Share, sessions::Position};
 
 /// How often the queue is read again while its first entry keeps moving.
 const TRIES_MAX: usize = 5;

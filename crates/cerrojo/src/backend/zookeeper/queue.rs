@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::{
     OwnerId, Share,
-    kit::sessions::{Outlook, count_holders, decode_share, encode_share},
+    sessions::{Outlook, count_holders, decode_share, encode_share},
 };
 
 /// The id of the session that an entry belongs to.

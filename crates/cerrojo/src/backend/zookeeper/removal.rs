@@ -14,7 +14,7 @@ use super::{
     error::ZkError,
     shared_connection::SharedConnection,
 };
-use crate::{clock, kit::note::Note, runtime::rng};
+use crate::{clock, runtime::rng, spi::note::Note};
 
 /// The pause after a watch has failed.
 const PAUSE: Duration = Duration::from_secs(1);

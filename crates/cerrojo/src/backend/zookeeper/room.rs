@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     Share, clock,
-    kit::sessions::{Blockers, Position},
+    sessions::{Blockers, Position},
 };
 
 /// These hold no reference to the session while they wait, so that it can be closed.

@@ -27,11 +27,8 @@ use super::{
 use crate::{
     LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
-    kit::{
-        note::Note,
-        sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, SessionRuntime},
-    },
-    spi::{Admission, Request, other_total},
+    sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, SessionRuntime},
+    spi::{Admission, Request, note::Note, other_total},
 };
 
 /// How often a step is tried while the lock's node disappears or the entry keeps changing.

@@ -8,10 +8,7 @@ use std::{
 use zookeeper_client::{Acl, Acls, CreateMode, CreateOptions};
 
 use super::{config::Config, error::ZkError, format::Format};
-use crate::{
-    Error, LockName,
-    kit::{error::StoreError, sessions::encode_name},
-};
+use crate::{Error, LockName, net::error::StoreError, sessions::encode_name};
 
 /// Beside the locks, and never the name of one.
 const STORE: &str = "!store";

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use super::turns::TurnId;
-use crate::{Instant, kit::mutex::Mutex};
+use crate::{Instant, runtime::mutex::Mutex};
 
 /// How many turns of each kind are remembered.
 const TURNS_MAX: usize = 1024;

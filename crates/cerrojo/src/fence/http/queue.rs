@@ -7,7 +7,7 @@ use std::{
 
 use tokio::sync::{Mutex as Line, OwnedMutexGuard};
 
-use crate::kit::mutex::Mutex;
+use crate::runtime::mutex::Mutex;
 
 /// The lines that somebody stands in. Ended ones are removed when the map is full.
 #[derive(Debug, Default)]

@@ -21,8 +21,7 @@ use crate::{
             table::{FenceTable, apply},
         },
     },
-    kit::mutex::Mutex,
-    runtime::process::spawn_confined,
+    runtime::{mutex::Mutex, process::spawn_confined},
 };
 
 const TURNS: &str = include_str!("../sql/turns.sql");

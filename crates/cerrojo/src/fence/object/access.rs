@@ -14,7 +14,7 @@ use super::{
 use crate::{
     LockName, clock,
     fence::PresentedGrant,
-    kit::objects::{
+    objects::{
         error::{Answer, Cause, RequestError},
         patience::Patience,
         probe,

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Error, ErrorKind, StoreId,
     fence::under::{Under, takes_a_grant},
-    kit::objects::{
+    objects::{
         address::{Address, checked_key},
         open,
         patience::Patience,

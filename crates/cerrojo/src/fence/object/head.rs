@@ -12,7 +12,7 @@ use super::error::ObjectError;
 use crate::{
     LockName, StoreId,
     fence::{Fence, PresentedGrant, binding::bound_after, line::OBJECT_MAGIC},
-    kit::objects::values::{WriteId, as_text},
+    objects::values::{WriteId, as_text},
 };
 
 const FORMAT: u32 = 1;

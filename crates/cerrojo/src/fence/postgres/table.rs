@@ -12,7 +12,7 @@ use crate::{
         PresentedToken,
         under::{Under, takes_a_grant},
     },
-    kit::sql::{Names, quoted_role},
+    values::sql::{Names, quoted_role},
 };
 
 const TABLE: &str = include_str!("../sql/fence.sql");

@@ -12,7 +12,7 @@ use crate::{
         process::Proof,
     },
     clock::Instant,
-    kit::note::Note,
+    spi::note::Note,
 };
 
 /// One row of the table `lease` or `share`.

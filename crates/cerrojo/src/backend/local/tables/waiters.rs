@@ -16,7 +16,7 @@ use crate::{
         sockets::{PeerId, Wake},
     },
     clock::Instant,
-    kit::note::Note,
+    spi::note::Note,
 };
 
 /// How long a heartbeat is valid. A stopped process at the head of a queue delays the others for so long.

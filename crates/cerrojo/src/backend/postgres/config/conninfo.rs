@@ -17,10 +17,8 @@ use super::{
 };
 use crate::{
     backend::postgres::tls::{Mode, Tls},
-    kit::{
-        sql::Names,
-        url::{Parsed, UrlOptions, checked, decoded},
-    },
+    net::url::{Parsed, UrlOptions, checked, decoded},
+    values::sql::Names,
 };
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);

@@ -9,8 +9,8 @@ use crate::{
     StoreId,
     backend::postgres::{config::Config, error::PgError, schema::VERSION},
     clock::Instant,
-    kit::server_clock::ServerClock,
-    kit::sql::Names,
+    net::server_clock::ServerClock,
+    values::sql::Names,
 };
 
 /// The result of the handshake.

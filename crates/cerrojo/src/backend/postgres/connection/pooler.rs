@@ -16,7 +16,7 @@ use tokio_postgres::{
     tls::{ChannelBinding, TlsConnect, TlsStream},
 };
 
-use crate::kit::mutex::Mutex;
+use crate::runtime::mutex::Mutex;
 
 /// A cancel request: its length, a code, the process id, a secret.
 const MESSAGE_BYTES: usize = 16;

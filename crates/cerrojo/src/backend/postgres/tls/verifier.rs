@@ -20,7 +20,7 @@ use rustls::{
 };
 
 use super::x509::{self, Trust};
-use crate::{backend::postgres::error::PgError, kit::certificates};
+use crate::{backend::postgres::error::PgError, net::certificates};
 
 /// The errors with which webpki refuses certificates that libpq accepts. Its other errors are final.
 const OF_FORM: [&str; 2] = ["CaUsedAsEndEntity", "UnsupportedCertVersion"];

@@ -19,8 +19,9 @@ use crate::{
         error::PgError,
     },
     clock::Instant,
-    kit::server_clock::ServerClock,
-    kit::{note, sql::Names},
+    net::server_clock::ServerClock,
+    spi::note,
+    values::sql::Names,
 };
 
 /// A request for one name.

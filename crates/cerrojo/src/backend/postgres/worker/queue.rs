@@ -17,7 +17,7 @@ use crate::{
     LockName, OwnerId,
     backend::postgres::{answer::Answer, error::PgError},
     clock::{self, Instant},
-    kit::{
+    runtime::{
         mutex::Mutex,
         unread::{Receipt, Unread},
     },

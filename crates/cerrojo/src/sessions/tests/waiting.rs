@@ -8,7 +8,7 @@ use super::{Script, ask, granted, name, pass, script::CALL_LIMIT, secs, shared};
 use crate::{
     ErrorKind,
     clock::{self, Instant},
-    kit::sessions::WEIGHT_MAX,
+    sessions::WEIGHT_MAX,
     spi::{Lease, Request, Wait},
 };
 

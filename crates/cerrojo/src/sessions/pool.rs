@@ -12,7 +12,7 @@ use super::{
 use crate::{
     Error, ErrorKind, Result, Ttl,
     clock::{self, Instant},
-    kit::mutex::Mutex,
+    runtime::mutex::Mutex,
 };
 
 /// The most sessions that locks share. Beyond that, a lock with a new TTL gets the next longer session, or else the

@@ -3,7 +3,7 @@
 use hyper::Uri;
 use object_store::path::Path;
 
-use crate::kit::url::{Parsed, Url, UrlOptions, choose, decoded};
+use crate::net::url::{Parsed, Url, UrlOptions, choose, decoded};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Provider {

@@ -12,8 +12,7 @@ use super::{
 use crate::{
     ErrorKind, FencedGrant, FencingToken, LockName, OwnerId, Result, Share, Ttl,
     clock::Instant,
-    kit::lease::lost_unless,
-    spi::{Lease, not_held},
+    spi::{Lease, not_held, terms::lost_unless},
 };
 
 /// A lock in a store of [`Sessions`](super::Sessions).

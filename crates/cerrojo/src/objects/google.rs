@@ -14,7 +14,7 @@ use super::{
     transport::Transport,
     variables::{Variables, ascii},
 };
-use crate::kit::url::Parsed;
+use crate::net::url::Parsed;
 
 const KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
 const TOKEN_SERVICE: &str = "https://accounts.google.com/o/oauth2/token";

@@ -5,7 +5,7 @@
 
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use super::on_drop::OnDrop;
+use crate::runtime::on_drop::OnDrop;
 
 /// The versions of one etcd key or ZooKeeper node.
 #[derive(Debug, Default)]

@@ -20,8 +20,10 @@ use super::{
 use crate::{
     Error, ErrorKind, LockName, OwnerId, Result, Ttl,
     clock::{self, Instant},
-    kit::mutex::Mutex,
-    runtime::backoff::{Backoff, Pauses},
+    runtime::{
+        backoff::{Backoff, Pauses},
+        mutex::Mutex,
+    },
     spi::Request,
 };
 

@@ -9,12 +9,11 @@ use std::{
 use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 
-use super::{lease::Terms, mutex::Mutex};
+use super::{Request, terms::Terms};
 use crate::{
     Ttl,
     clock::{self, Instant},
-    runtime::rng,
-    spi::Request,
+    runtime::{mutex::Mutex, rng},
 };
 
 /// How many early notifications are kept.

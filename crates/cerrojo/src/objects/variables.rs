@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, process::Command};
 
-use crate::kit::{typed::QUOTES, url::Parsed};
+use crate::net::{typed::QUOTES, url::Parsed};
 
 /// Has no `Debug`: the values are secrets.
 #[derive(Clone)]

@@ -67,7 +67,11 @@ pub(crate) use waiting::WAITER_TTL;
 
 /// Earlier names of [`SessionRuntime`], [`HeldEntry`] and [`Position`].
 #[doc(no_inline)]
-pub use self::{HeldEntry as Standing, Position as Place, SessionRuntime as Home};
+pub use HeldEntry as Standing;
+#[doc(no_inline)]
+pub use Position as Place;
+#[doc(no_inline)]
+pub use SessionRuntime as Home;
 
 #[cfg(test)]
 mod tests;

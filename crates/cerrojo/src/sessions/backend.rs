@@ -15,10 +15,10 @@ use super::{
 };
 use crate::{
     Activity, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo, clock,
-    kit::{lease::lost_unless, mutex::Mutex},
+    runtime::mutex::Mutex,
     spi::{
         Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held,
-        only_exclusive, other_total,
+        only_exclusive, other_total, terms::lost_unless,
     },
 };
 

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, StoreId, Ttl,
     clock::{self, Instant},
-    kit::sessions::{FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore},
+    sessions::{FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore},
     spi::{Break, Inspect, Request},
 };
 

@@ -2,11 +2,11 @@
 
 use std::{future::Future, time::Duration};
 
+use super::{Acquired, Request};
 use crate::{
     HolderInfo, Result,
     clock::{self, Instant},
     runtime::rng,
-    spi::{Acquired, Request},
 };
 
 /// How often to ask: the pause starts at `first`, grows by half each time, and is never above `most`.

@@ -16,7 +16,7 @@ use super::{
     transport::Transport,
     variables::{Variables, ascii},
 };
-use crate::kit::url::{Parsed, choose};
+use crate::net::url::{Parsed, choose};
 
 const ENCRYPTIONS: &[(&str, ())] = &[("AES256", ()), ("aws:kms", ()), ("aws:kms:dsse", ())];
 const NO_CREDENTIALS: &str = "no credentials were found: set AWS_ACCESS_KEY_ID and \

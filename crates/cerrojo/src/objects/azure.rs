@@ -14,7 +14,7 @@ use super::{
     transport::Transport,
     variables::Variables,
 };
-use crate::kit::url::Parsed;
+use crate::net::url::Parsed;
 
 /// What the crate calls a credential that never changes, its field in a connection string, and its variables.
 const KEYS: &[(Key, &str, &[&str])] = &[

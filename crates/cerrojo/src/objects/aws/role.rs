@@ -4,7 +4,7 @@ use hyper::Method;
 use object_store::aws::AwsCredential;
 use serde_json::Value;
 
-use crate::kit::objects::{
+use crate::objects::{
     credentials::{Issued, Source},
     error::Answer,
     issuer::{Program, for_a_header, form, time_until, token_in, unreadable},

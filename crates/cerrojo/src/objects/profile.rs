@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, io, path::PathBuf};
 
 use super::variables::{Variables, cleaned};
-use crate::kit::url::Parsed;
+use crate::net::url::Parsed;
 
 type Settings = BTreeMap<String, String>;
 

@@ -86,7 +86,7 @@ impl<S: SessionStore> Client<S> {
 impl<E> FoundEntry<E> {
     /// What an entry with this note is. `None`: it waits.
     pub(crate) fn unless_waiting(note: &[u8], holds: bool) -> Option<Self> {
-        match crate::kit::note::Note::read(note) {
+        match crate::spi::note::Note::read(note) {
             Some(note) if note.dismissed => Some(Self::Removed),
             note => (holds || note.is_some_and(|note| note.broken)).then_some(Self::Holding),
         }

@@ -6,8 +6,7 @@ use super::runtime::SessionRuntime;
 use crate::{
     Activity, LockName, OwnerId, Result, Share, StoreId, Ttl,
     clock::Instant,
-    kit::lease::lost_unless,
-    spi::{Inspect, Request},
+    spi::{Inspect, Request, terms::lost_unless},
 };
 
 /// How much the entries of a session may [weigh](SessionStore::weight) together.

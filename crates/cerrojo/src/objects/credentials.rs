@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    kit::mutex::Mutex,
+    runtime::mutex::Mutex,
 };
 
 /// Credentials are refreshed so long before they expire.

@@ -12,7 +12,7 @@ use super::{
     requests::Objects,
     variables::Variables,
 };
-use crate::kit::url::Parsed;
+use crate::net::url::Parsed;
 
 /// The caller has taken its own options, which are `taken`, from the address. Any other but the provider's is an error.
 pub(crate) fn by_address(

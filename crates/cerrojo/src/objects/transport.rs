@@ -41,12 +41,14 @@ use super::{
     rotation::Rotation,
     variables::Variables,
 };
-use crate::kit::{
-    certificates::{self, Unreadable},
-    connector::connector,
-    dial::{ConfinedExecutor, Dial},
-    mutex::Mutex,
-    url::{Parsed, Tls},
+use crate::{
+    net::{
+        certificates::{self, Unreadable},
+        connector::connector,
+        dial::{ConfinedExecutor, Dial},
+        url::{Parsed, Tls},
+    },
+    runtime::mutex::Mutex,
 };
 
 /// How long a connection may take to be made, or stay silent while it has something to send.
