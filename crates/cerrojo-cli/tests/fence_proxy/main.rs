@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         turns::term_waits_for_open_answers,
         turns::a_client_that_stalls_in_its_body_has_no_turn,
     };
-    let suite = Suite::of(suite::BehindProxy).repeating_faults(rounds(1, 20)).tests();
+    let suite = Suite::of(suite::BehindProxy).repeating_faults(rounds(1, 20)).trials();
     let tls = named! {
         |name, proof| Trial::test(name, proof);
         answers::tls_that_is_cut_ends_only_an_answer_with_a_length,
