@@ -237,10 +237,6 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod net;
-#[cfg(feature = "object-store")]
-mod objects;
-pub mod sessions;
 #[macro_use]
 mod runtime;
 
@@ -250,8 +246,12 @@ pub mod conformance;
 pub mod fence;
 mod keeper;
 mod locks;
+mod net;
+#[cfg(feature = "object-store")]
+mod objects;
 #[cfg(feature = "record")]
 pub mod record;
+pub mod sessions;
 pub mod spi;
 mod values;
 
