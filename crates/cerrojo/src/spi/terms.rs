@@ -1,7 +1,5 @@
 //! The part of a lease that is the same in every store that ends leases by their TTL.
 
-pub(crate) use methods_from_terms;
-
 use super::{Request, not_held};
 use crate::{LockName, OwnerId, Result, Share, Ttl, clock::Instant};
 
@@ -74,6 +72,7 @@ macro_rules! methods_from_terms {
         }
     };
 }
+pub(crate) use methods_from_terms;
 
 /// The result of a release: an error unless the owner held the lock.
 pub(crate) fn lost_unless(was_held: bool, name: &LockName) -> Result<()> {
