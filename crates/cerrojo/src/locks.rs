@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod acquire_all;
 pub(crate) mod acquire_any;
+mod acquiring;
 pub(crate) mod any_guard;
 pub(crate) mod any_locker;
 pub(crate) mod arguments;
@@ -11,8 +12,8 @@ pub mod blocking;
 pub(crate) mod connect;
 pub(crate) mod delegated;
 pub(crate) mod fenced_locker;
+mod first_runtime;
 mod forward;
-mod grants;
 pub(crate) mod guard;
 pub(crate) mod guards;
 pub(crate) mod lead;

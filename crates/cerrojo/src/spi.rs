@@ -60,7 +60,6 @@ mod request;
 pub(crate) mod terms;
 pub(crate) mod waiters;
 
-pub(crate) use self::backend::{TokenOf, only_exclusive};
 pub use self::{
     backend::{Acquired, Backend, CALL_LIMIT, Refusal},
     inspect::{Break, Inspect},
@@ -68,6 +67,10 @@ pub use self::{
     load::{Admission, Load, blocking_waiter, no_downgrade, other_total},
     presence::Presence,
     request::{BoundTo, CancelHandle, PLACE_KEPT, Request, Wait},
+};
+pub(crate) use self::{
+    backend::{TokenOf, only_exclusive},
+    erased::{ArcBackend, BoxLease, typed_grant},
 };
 #[cfg(doc)]
 use crate::ErrorKind;

@@ -8,7 +8,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::{
     calls::{attempt_limit, is_known, no_answer, pauses, wait_for_retry},
     cleanup::Cleanup,
-    hold::{Granted, Origin, start_hold},
+    hold::{Hold, Origin, start_hold},
     inline_task::InlineTask,
     queue::Turn,
     record::Others,
@@ -24,7 +24,7 @@ use crate::{
         process::Process,
         scheduling::let_others_take_it,
     },
-    spi::{Acquired, Backend, CALL_LIMIT, Lease, Request, Wait},
+    spi::{Acquired, BoxLease, CALL_LIMIT, Request, Wait},
 };
 
 /// Between attempts to acquire from a store that fails.
@@ -44,17 +44,17 @@ pub(crate) enum Start {
 
 /// A pending acquisition.
 #[derive(Debug)]
-pub(crate) struct Acquisition<B: Backend> {
+pub(crate) struct Acquisition {
     pub(crate) start: Start,
-    pub(crate) shared: Arc<Shared<B>>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) request: Request,
     /// Kept until the grant, or by an exclusive lease until it is released. Then the next task of this locker asks the store.
     pub(crate) turn: Option<Turn>,
 }
 
-impl<B: Backend> Acquisition<B> {
+impl Acquisition {
     /// The work goes on when the caller drops it, so a grant that comes late is released.
-    pub(crate) fn begin(self, runtime: Handle) -> InlineTask<Result<Granted<B>>> {
+    pub(crate) fn begin(self, runtime: Handle) -> InlineTask<Result<Hold>> {
         let (open, schedule) = (self.shared.open.token(), Arc::clone(&self.shared.schedule));
         let (kept_on, process) = (runtime.id(), Process::this());
         let Self { start, shared, mut request, turn } = self;
@@ -78,14 +78,14 @@ fn forked() -> Error {
 }
 
 /// The store may bind the lease to this process before there is a guard. If the runtime ends meanwhile, the lease is detached.
-async fn resume_here<B: Backend>(shared: &Arc<Shared<B>>, request: &Request) -> Result<B::Lease> {
+async fn resume_here(shared: &Arc<Shared>, request: &Request) -> Result<BoxLease> {
     let mut cleanup = Cleanup::of_request(shared, request, Step::Detach(request.ttl()));
     let resumed = resume(shared, request).await;
     cleanup.disarm();
     resumed
 }
 
-pub(super) async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
+pub(super) async fn resume(shared: &Shared, request: &Request) -> Result<BoxLease> {
     let (name, owner) = (request.name(), request.owner());
     let resumed = clock::within(CALL_LIMIT, shared.backend.resume(name, owner, request.ttl()));
     resumed.await.unwrap_or_else(|elapsed| {
@@ -96,11 +96,11 @@ pub(super) async fn resume<B: Backend>(shared: &Shared<B>, request: &Request) ->
 }
 
 /// Asks until there is a grant with the TTL that was asked for and at least half of it left, a refusal, or an error.
-pub(super) async fn obtain<B: Backend>(
-    shared: &Arc<Shared<B>>,
+pub(super) async fn obtain(
+    shared: &Arc<Shared>,
     request: &mut Request,
     open: &TaskTrackerToken,
-) -> Result<B::Lease> {
+) -> Result<BoxLease> {
     for _ in 0..LATE_GRANTS_MAX {
         let mut cleanup = Cleanup::of_request(shared, request, Step::GiveBack);
         let Attempts { answer, has_failed, may_be_granted } = acquire(shared, request).await;
@@ -151,9 +151,9 @@ pub(super) async fn obtain<B: Backend>(
 }
 
 /// How the attempts of one owner have ended.
-pub(super) struct Attempts<L> {
+pub(super) struct Attempts {
     /// The last one.
-    pub(super) answer: Result<Acquired<L>>,
+    pub(super) answer: Result<Acquired<BoxLease>>,
     /// Whether one of them ended with an error.
     pub(super) has_failed: bool,
     /// Whether one of them had an unknown outcome.
@@ -161,10 +161,7 @@ pub(super) struct Attempts<L> {
 }
 
 /// Asks the store. After a transient error the same owner retries, while the request waits.
-pub(super) async fn acquire<B: Backend>(
-    shared: &Shared<B>,
-    request: &Request,
-) -> Attempts<B::Lease> {
+pub(super) async fn acquire(shared: &Shared, request: &Request) -> Attempts {
     let patience = shared.settings.outage_patience;
     let (mut outage, mut may_be_granted) = (None, false);
     loop {
@@ -202,7 +199,7 @@ pub(super) async fn acquire<B: Backend>(
 /// Gives a lease that was handed over its whole TTL. A renewal that succeeds is a whole lease, however late its answer comes.
 ///
 /// After an error the same owner asks again. It then finds its grant, or waits anew.
-async fn confirm<L: Lease>(mut lease: L, request: &Request) -> Result<L> {
+async fn confirm(mut lease: BoxLease, request: &Request) -> Result<BoxLease> {
     let error = match clock::within(attempt_limit(request.ttl()), lease.renew()).await {
         Ok(Ok(())) => return Ok(lease),
         Ok(Err(error)) if error.kind() == ErrorKind::Corrupt => return Err(error),
@@ -241,7 +238,7 @@ impl Outage {
 }
 
 /// After an error the owner may hold the lock or wait in the store's queue. False: that may still be so.
-async fn give_back<B: Backend>(shared: &Shared<B>, request: &Request) -> bool {
+async fn give_back(shared: &Shared, request: &Request) -> bool {
     let given = shared.backend.give_back(request.name(), request.owner());
     match clock::within(CALL_LIMIT, given).await {
         Ok(given) if is_known(&given) => true,
@@ -258,10 +255,10 @@ async fn give_back<B: Backend>(shared: &Shared<B>, request: &Request) -> bool {
 }
 
 /// Retries for one TTL, and once more at its end: a request that was delayed may have been granted just now.
-async fn give_back_later<B: Backend>(
-    shared: Arc<Shared<B>>,
+async fn give_back_later(
+    shared: Arc<Shared>,
     request: Request,
-    mut cleanup: Cleanup<B>,
+    mut cleanup: Cleanup,
     _open: TaskTrackerToken,
 ) {
     let ttl = request.ttl();
@@ -275,12 +272,12 @@ async fn give_back_later<B: Backend>(
     cleanup.disarm();
 }
 
-pub(super) fn is_fresh<B: Backend>(shared: &Shared<B>, lease: &B::Lease) -> bool {
+pub(super) fn is_fresh(shared: &Shared, lease: &BoxLease) -> bool {
     shared.validity(lease).is_fresh(Instant::now())
 }
 
 /// Renews until at least half of the TTL is left (invariant 5). False: the lease cannot be used.
-async fn freshen<B: Backend>(shared: &Shared<B>, lease: &mut B::Lease) -> bool {
+async fn freshen(shared: &Shared, lease: &mut BoxLease) -> bool {
     for _ in 0..LATE_GRANTS_MAX {
         if is_fresh(shared, lease) {
             return true;
@@ -294,7 +291,7 @@ async fn freshen<B: Backend>(shared: &Shared<B>, lease: &mut B::Lease) -> bool {
 }
 
 /// One attempt to release a lease that cannot be used.
-pub(super) async fn give_up<L: Lease>(mut lease: L, name: &LockName) {
+pub(super) async fn give_up(mut lease: BoxLease, name: &LockName) {
     if let Ok(Err(error)) = clock::within(CALL_LIMIT, lease.release()).await {
         tell!(debug, lock = name.as_str(), %error, "an unusable grant was not given back");
     }

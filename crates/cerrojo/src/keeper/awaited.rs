@@ -7,26 +7,23 @@ use std::{
 };
 
 use super::{
-    hold::Granted,
+    hold::Hold,
     inline_task::InlineTask,
     own_releases::{Of, OwnReleases},
 };
-use crate::{
-    LockName, Result,
-    spi::{Backend, CancelHandle},
-};
+use crate::{LockName, Result, spi::CancelHandle};
 
 /// Awaits an acquisition. If it is dropped before the answer, the request is cancelled, and counts as a release until it has ended.
-pub(crate) struct Awaited<'a, B: Backend> {
-    work: Option<InlineTask<Result<Granted<B>>>>,
+pub(crate) struct Awaited<'a> {
+    work: Option<InlineTask<Result<Hold>>>,
     cancel: CancelHandle,
     name: &'a LockName,
     releases: &'a Arc<OwnReleases>,
 }
 
-impl<'a, B: Backend> Awaited<'a, B> {
+impl<'a> Awaited<'a> {
     pub(crate) fn new(
-        work: InlineTask<Result<Granted<B>>>,
+        work: InlineTask<Result<Hold>>,
         cancel: CancelHandle,
         name: &'a LockName,
         releases: &'a Arc<OwnReleases>,
@@ -35,8 +32,8 @@ impl<'a, B: Backend> Awaited<'a, B> {
     }
 }
 
-impl<B: Backend> Future for Awaited<'_, B> {
-    type Output = Option<Result<Granted<B>>>;
+impl Future for Awaited<'_> {
+    type Output = Option<Result<Hold>>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Some(work) = &mut self.work else { return Poll::Ready(None) };
@@ -46,7 +43,7 @@ impl<B: Backend> Future for Awaited<'_, B> {
     }
 }
 
-impl<B: Backend> Drop for Awaited<'_, B> {
+impl Drop for Awaited<'_> {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
             self.cancel.cancel();

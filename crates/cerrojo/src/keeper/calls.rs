@@ -6,7 +6,7 @@ use crate::{
     Error, ErrorKind, LockName, Result, Ttl,
     clock::{self, Instant},
     runtime::backoff::{Backoff, Pauses},
-    spi::{CALL_LIMIT, Lease},
+    spi::{BoxLease, CALL_LIMIT},
 };
 
 /// The longest pause before a retry, so that a long lease is not left alone for hours.
@@ -43,7 +43,7 @@ impl Cause {
 }
 
 /// One attempt, for a lease that is about to go to another process.
-pub(super) async fn renew_once<L: Lease>(lease: &mut L, name: &LockName) -> Result<()> {
+pub(super) async fn renew_once(lease: &mut BoxLease, name: &LockName) -> Result<()> {
     match renew(lease).await {
         Renewal::Failed(error) => Err(error),
         Renewal::Lost(_) => Err(lost_error(name)),
@@ -52,7 +52,7 @@ pub(super) async fn renew_once<L: Lease>(lease: &mut L, name: &LockName) -> Resu
 }
 
 /// One attempt, with a time limit.
-pub(super) async fn renew<L: Lease>(lease: &mut L) -> Renewal {
+pub(super) async fn renew(lease: &mut BoxLease) -> Renewal {
     match clock::within(attempt_limit(lease.ttl()), lease.renew()).await {
         Ok(Ok(())) => Renewal::Renewed,
         Ok(Err(error)) if error.kind() == ErrorKind::Lost => Renewal::Lost(Cause::Refused),

@@ -9,24 +9,21 @@ use super::{
     shared::Shared,
     shutdown::{Candidate, Leftover, Step},
 };
-use crate::{
-    LeaseState,
-    spi::{Backend, Request},
-};
+use crate::{LeaseState, spi::Request};
 
 /// Hands a lease to the shutdown thread when it is dropped, unless it was disarmed.
-pub(super) struct Cleanup<B: Backend>(Option<Subject<B>>);
+pub(super) struct Cleanup(Option<Subject>);
 
-enum Subject<B: Backend> {
+enum Subject {
     /// A request that the store may have granted or resumed.
-    Requested(Arc<Shared<B>>, Leftover, Candidate),
+    Requested(Arc<Shared>, Leftover, Candidate),
     /// A lease that was granted.
-    Granted(Arc<LeaseRecord<B>>),
+    Granted(Arc<LeaseRecord>),
 }
 
-impl<B: Backend> Cleanup<B> {
+impl Cleanup {
     /// For work that acquires or resumes a lease.
-    pub(super) fn of_request(shared: &Arc<Shared<B>>, request: &Request, step: Step) -> Self {
+    pub(super) fn of_request(shared: &Arc<Shared>, request: &Request, step: Step) -> Self {
         let (name, owner) = (request.name().clone(), request.owner());
         Self(Some(Subject::Requested(
             Arc::clone(shared),
@@ -36,7 +33,7 @@ impl<B: Backend> Cleanup<B> {
     }
 
     /// For work on a held lease.
-    pub(super) fn of(record: &Arc<LeaseRecord<B>>) -> Self {
+    pub(super) fn of(record: &Arc<LeaseRecord>) -> Self {
         Self(Some(Subject::Granted(Arc::clone(record))))
     }
 
@@ -47,7 +44,7 @@ impl<B: Backend> Cleanup<B> {
 }
 
 /// Work is only dropped before its end when its runtime ends.
-impl<B: Backend> Drop for Cleanup<B> {
+impl Drop for Cleanup {
     fn drop(&mut self) {
         match self.0.take() {
             None => {}

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, Result, Share, clock,
     runtime::process::Process,
-    spi::{Acquired, Backend, CALL_LIMIT, Lease, Refusal, Request},
+    spi::{Acquired, BoxLease, CALL_LIMIT, Refusal, Request},
 };
 
 /// How often a request for a named owner begins again, because another request of that owner has overtaken it.
@@ -30,11 +30,11 @@ pub enum OwnerOrigin {
 }
 
 /// A lease with its whole TTL.
-pub(crate) async fn obtain_for<B: Backend>(
-    shared: &Arc<Shared<B>>,
+pub(crate) async fn obtain_for(
+    shared: &Arc<Shared>,
     request: &mut Request,
     origin: OwnerOrigin,
-) -> Result<B::Lease> {
+) -> Result<BoxLease> {
     let open = shared.open.token();
     let mut lease = match origin {
         OwnerOrigin::New => obtain(shared, request, &open).await?,
@@ -57,7 +57,7 @@ pub(crate) async fn obtain_for<B: Backend>(
 
 /// Never asks for a lock that the owner holds. A failed attempt could remove that lease, and in another session the owner would
 /// wait behind itself.
-async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &mut Request) -> Result<B::Lease> {
+async fn obtain_named(shared: &Shared, request: &mut Request) -> Result<BoxLease> {
     let mut refusal = Refusal::default();
     for _ in 0..ROUNDS_MAX {
         let holders = Box::pin(limited("acquire", shared.backend.holders(request.name()))).await;
@@ -102,7 +102,7 @@ async fn obtain_named<B: Backend>(shared: &Shared<B>, request: &mut Request) -> 
 }
 
 /// Renews the owner's lease, which only the whole owner id can do. `None`: it has none.
-async fn own_lease<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<Option<B::Lease>> {
+async fn own_lease(shared: &Shared, request: &Request) -> Result<Option<BoxLease>> {
     let found = async {
         let lease = renew_for(shared, request).await?;
         if lease.share() != request.share() {
@@ -131,32 +131,20 @@ fn may_be_own(request: &Request, holder: &HolderInfo) -> bool {
 }
 
 /// The owner's lease, ready to be kept here but not bound to this process, as a resumed one may be.
-pub(crate) async fn resume_for<B: Backend>(
-    shared: &Shared<B>,
-    request: &Request,
-) -> Result<B::Lease> {
+pub(crate) async fn resume_for(shared: &Shared, request: &Request) -> Result<BoxLease> {
     ready_to_keep(shared, request, renew_for(shared, request).await?).await
 }
 
-async fn renew_for<B: Backend>(shared: &Shared<B>, request: &Request) -> Result<B::Lease> {
+async fn renew_for(shared: &Shared, request: &Request) -> Result<BoxLease> {
     limited("renew", shared.backend.renew(request.name(), request.owner(), request.ttl())).await
 }
 
-async fn ready_to_keep<B: Backend>(
-    shared: &Shared<B>,
-    request: &Request,
-    lease: B::Lease,
-) -> Result<B::Lease> {
+async fn ready_to_keep(shared: &Shared, request: &Request, lease: BoxLease) -> Result<BoxLease> {
     if lease.ends_by_itself() { Ok(lease) } else { resume(shared, request).await }
 }
 
 /// Returns the error for the caller, who must learn that an earlier attempt may have been granted.
-async fn withdraw<B: Backend>(
-    shared: &Shared<B>,
-    request: &Request,
-    error: Error,
-    may_be_granted: bool,
-) -> Error {
+async fn withdraw(shared: &Shared, request: &Request, error: Error, may_be_granted: bool) -> Error {
     let withdrawn = shared.backend.withdraw(request.name(), request.owner());
     // What is left ends with its TTL.
     let _ = clock::within(CALL_LIMIT, withdrawn).await;
@@ -170,14 +158,9 @@ async fn withdraw<B: Backend>(
 /// Starts to renew the lease here. It counts as resumed: no failure of this process releases it.
 ///
 /// Must be called inside a runtime.
-pub(crate) fn keep<B: Backend>(
-    shared: &Arc<Shared<B>>,
-    name: LockName,
-    lease: B::Lease,
-    others: Others,
-) -> Hold {
+pub(crate) fn keep(shared: &Arc<Shared>, name: LockName, lease: BoxLease, others: Others) -> Hold {
     let (open, process) = (shared.open.token(), Process::this());
     let origin =
         Origin { name, ttl: lease.ttl(), turn: None, open, process, is_resumed: true, others };
-    start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin).1
+    start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin)
 }

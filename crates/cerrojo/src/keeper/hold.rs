@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{BoxFuture, Either, select};
+use futures_util::future::{Either, select};
 use tokio::{
     runtime::{self, Handle},
     sync::oneshot,
@@ -27,25 +27,24 @@ use super::{
     status::{LostSignal, Published},
 };
 use crate::{
-    Error, ErrorKind, LeaseState, LockName, Result, Share, Token, Ttl,
+    Error, ErrorKind, FencedGrant, LeaseState, LockName, Result, Share, Ttl,
     clock::Instant,
     runtime::{
         backoff::Backoff, events, process::Process, scheduling::let_others_take_it, timer::Timer,
     },
-    spi::{Backend, Lease, TokenOf, no_downgrade},
+    spi::{BoxLease, no_downgrade},
 };
 
 /// When the keeper begins to listen for the end of a lease, if the store reports it.
 const WATCHED_AFTER: Duration = Duration::from_millis(2);
 
-/// The two parts of a guard.
-pub(crate) type Granted<B> = (<TokenOf<B> as Token>::Grant, Hold);
-
 /// A guard's link to the keeper. Dropping it releases the lease.
 pub(crate) struct Hold {
     pub(crate) signal: LostSignal,
-    /// None once the hold has been ended.
-    kept: Option<Arc<dyn AnyRecord>>,
+    /// `None` from an approximate store.
+    pub(crate) grant: Option<FencedGrant>,
+    /// `None` once the hold has been ended.
+    kept: Option<Arc<LeaseRecord>>,
     /// For a hold without a turn. The queue knows the others.
     own: Option<Box<OwnHold>>,
 }
@@ -71,7 +70,7 @@ impl Hold {
     }
 
     fn is_inherited(&self) -> bool {
-        self.kept.as_ref().is_some_and(|kept| kept.process().is_forked())
+        self.kept.as_ref().is_some_and(|kept| kept.process.is_forked())
     }
 
     /// The hold counts as a reader's before the store is asked, since the outcome may stay unknown.
@@ -112,19 +111,6 @@ impl Hold {
     }
 }
 
-/// A [`LeaseRecord`] without the type of its backend.
-trait AnyRecord: Send + Sync {
-    fn process(&self) -> Process;
-
-    /// The guard ends, and waits for the answer.
-    fn end(self: Arc<Self>) -> Ending;
-
-    /// The guard was dropped.
-    fn on_guard_drop(self: Arc<Self>);
-
-    fn downgrade<'a>(&'a self, signal: &'a LostSignal) -> BoxFuture<'a, Result<()>>;
-}
-
 /// The task that ends the hold.
 enum Ending {
     /// The guard's own task.
@@ -148,12 +134,12 @@ pub(super) struct Origin {
 }
 
 /// Makes the record of a new lease and schedules its first renewal.
-pub(super) fn start_hold<B: Backend>(
-    shared: &Arc<Shared<B>>,
+pub(super) fn start_hold(
+    shared: &Arc<Shared>,
     runtime: runtime::Id,
-    lease: B::Lease,
+    lease: BoxLease,
     origin: Origin,
-) -> Granted<B> {
+) -> Hold {
     let Origin { name, ttl, turn, open, process, is_resumed, others } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
@@ -189,10 +175,10 @@ pub(super) fn start_hold<B: Backend>(
     let first = kept.first_due();
     // There is no guard yet, so parking cannot fail.
     drop(record.park(kept, first));
-    (grant, Hold { signal, kept: Some(record), own })
+    Hold { signal, grant, kept: Some(record), own }
 }
 
-impl<L: Lease> Kept<L> {
+impl Kept {
     /// When the lease is first due. Most leases are released before that.
     fn first_due(&mut self) -> Instant {
         if self.lease.may_end() {
@@ -202,13 +188,13 @@ impl<L: Lease> Kept<L> {
     }
 }
 
-impl<B: Backend> LeaseRecord<B> {
+impl LeaseRecord {
     fn span(&self) -> Option<tracing::Span> {
         events::span(|| tracing::debug_span!("lease", lock = self.name().as_str()))
     }
 
     /// Takes the lease out, for the guard's own task.
-    fn take(&self) -> Option<Kept<B::Lease>> {
+    fn take(&self) -> Option<Kept> {
         let mut slot = self.slot();
         match std::mem::replace(&mut *slot, Slot::Ended) {
             Slot::Parked(kept) => Some(kept),
@@ -252,13 +238,8 @@ impl<B: Backend> LeaseRecord<B> {
             }
         }
     }
-}
 
-impl<B: Backend> AnyRecord for LeaseRecord<B> {
-    fn process(&self) -> Process {
-        self.process
-    }
-
+    /// The guard ends, and waits for the answer.
     fn end(self: Arc<Self>) -> Ending {
         let listed = self.shared.own_releases.begin(self.name(), Of::Lease);
         // Another runtime may have no timers, or may end before the release does.
@@ -286,21 +267,19 @@ impl<B: Backend> AnyRecord for LeaseRecord<B> {
         self.send_to_keeper(EndRequest::new(listed, None));
     }
 
-    fn downgrade<'a>(&'a self, signal: &'a LostSignal) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async {
-            self.shared.backend.offers(Share::Shared)?;
-            self.shared.become_reader(signal);
-            let asked = self.shared.backend.downgrade(self.name(), self.published.owner);
-            let result = limited("downgrade", asked).await;
-            if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
-                self.published.change(|status| status.state = LeaseState::Lost);
-            }
-            result
-        })
+    async fn downgrade(&self, signal: &LostSignal) -> Result<()> {
+        self.shared.backend.offers(Share::Shared)?;
+        self.shared.become_reader(signal);
+        let asked = self.shared.backend.downgrade(self.name(), self.published.owner);
+        let result = limited("downgrade", asked).await;
+        if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
+            self.published.change(|status| status.state = LeaseState::Lost);
+        }
+        result
     }
 }
 
-impl<B: Backend> Scheduled for LeaseRecord<B> {
+impl Scheduled for LeaseRecord {
     fn on_due(self: Arc<Self>, ticket: Ticket) -> Option<Work<()>> {
         let process = self.process;
         if process.is_forked() {

@@ -21,12 +21,12 @@ use crate::{
     LeaseState, LockName, Result, Ttl,
     clock::Instant,
     runtime::{backoff::Backoff, process::Process},
-    spi::{Backend, Lease, TokenOf},
+    spi::BoxLease,
 };
 
 /// The shared state of one lease. A task takes the lease out of the slot to use it, so a lease has one call at a time.
-pub(super) struct LeaseRecord<B: Backend> {
-    pub(super) shared: Arc<Shared<B>>,
+pub(super) struct LeaseRecord {
+    pub(super) shared: Arc<Shared>,
     pub(super) published: Arc<Published>,
     /// The TTL that was asked for.
     pub(super) ttl: Ttl,
@@ -34,15 +34,15 @@ pub(super) struct LeaseRecord<B: Backend> {
     pub(super) runtime: runtime::Id,
     /// A forked child makes no call for the lease.
     pub(super) process: Process,
-    pub(super) slot: Mutex<Slot<B::Lease>>,
+    pub(super) slot: Mutex<Slot>,
     /// `None` once the lease is lost, or the shutdown thread has it.
     pub(super) candidate: Mutex<Option<Candidate>>,
 }
 
 /// Where the lease is.
-pub(super) enum Slot<L> {
+pub(super) enum Slot {
     /// In the slot, until it is due or the guard ends.
-    Parked(Kept<L>),
+    Parked(Kept),
     /// With the keeper, which receives messages here.
     InUse { message: Option<Message>, waker: Option<Waker> },
     /// The keeper has ended with its runtime. The guard gives the lease back.
@@ -85,8 +85,8 @@ impl EndRequest {
 }
 
 /// A lease with the keeper's state for it.
-pub(super) struct Kept<L> {
-    pub(super) lease: L,
+pub(super) struct Kept {
+    pub(super) lease: BoxLease,
     pub(super) granted_at: Instant,
     pub(super) renew_at: Instant,
     pub(super) backoff: Backoff,
@@ -110,23 +110,19 @@ pub(crate) enum Others {
 }
 
 /// A lease that cannot be parked, since its guard has ended.
-pub(super) type Refused<L> = Box<(Kept<L>, EndRequest)>;
+pub(super) type Refused = Box<(Kept, EndRequest)>;
 
-impl<B: Backend> LeaseRecord<B> {
+impl LeaseRecord {
     pub(super) fn name(&self) -> &LockName {
         &self.published.name
     }
 
-    pub(super) fn slot(&self) -> MutexGuard<'_, Slot<B::Lease>> {
+    pub(super) fn slot(&self) -> MutexGuard<'_, Slot> {
         self.slot.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Puts the lease into the slot until `at`. Returns the lease instead if the guard has ended meanwhile.
-    pub(super) fn park(
-        self: &Arc<Self>,
-        mut kept: Kept<B::Lease>,
-        at: Instant,
-    ) -> Result<(), Refused<B::Lease>> {
+    pub(super) fn park(self: &Arc<Self>, mut kept: Kept, at: Instant) -> Result<(), Refused> {
         let mut slot = self.slot();
         match std::mem::replace(&mut *slot, Slot::Ended) {
             Slot::InUse { message: Some(Message::EndRequest(end_request)), .. } => {
@@ -141,12 +137,12 @@ impl<B: Backend> LeaseRecord<B> {
     }
 
     /// Schedules [`Message::Due`] for `at`. The keeper goes on using the lease meanwhile.
-    pub(super) fn wake_at(self: &Arc<Self>, kept: &mut Kept<B::Lease>, at: Instant) {
+    pub(super) fn wake_at(self: &Arc<Self>, kept: &mut Kept, at: Instant) {
         kept.due = self.shared.schedule.add(self.runtime, at, Arc::clone(self) as _);
     }
 
     /// Takes the lease off the schedule.
-    pub(super) fn unschedule(&self, kept: &mut Kept<B::Lease>) {
+    pub(super) fn unschedule(&self, kept: &mut Kept) {
         if let Some(due) = kept.due.take() {
             self.shared.schedule.remove(self.runtime, due);
         }
@@ -207,11 +203,11 @@ impl<B: Backend> LeaseRecord<B> {
         self.candidate.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    pub(super) fn token_of(&self, lease: &B::Lease) -> Option<u64> {
-        <TokenOf<B> as crate::Token>::number(&lease.grant())
+    pub(super) fn token_of(&self, lease: &BoxLease) -> Option<u64> {
+        lease.grant().map(|grant| grant.number.get())
     }
 
-    pub(super) fn declare_lost(&self, lease: &B::Lease, cause: Cause) {
+    pub(super) fn declare_lost(&self, lease: &BoxLease, cause: Cause) {
         // Lost already if the validity is over.
         let _ = self.published.change(|status| status.state = LeaseState::Lost);
         drop(self.take_candidate());
@@ -220,7 +216,7 @@ impl<B: Backend> LeaseRecord<B> {
         self.shared.meters.lost(self.name(), cause.as_str());
     }
 
-    pub(super) fn count_hold(&self, kept: &Kept<B::Lease>, now: Instant) {
+    pub(super) fn count_hold(&self, kept: &Kept, now: Instant) {
         self.shared.meters.hold(self.name(), now.since(kept.granted_at));
     }
 }

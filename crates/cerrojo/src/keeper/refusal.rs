@@ -5,18 +5,14 @@ use std::time::Duration;
 use super::shared::Shared;
 use crate::{
     Error, ErrorKind, HolderInfo, LockName, OwnerId, Share, WaiterInfo, clock,
-    spi::{Admission, Backend, Load, Refusal, Request, blocking_waiter},
+    spi::{Admission, ArcBackend, Load, Refusal, Request, blocking_waiter},
 };
 
 /// How long the look at the queue may delay a refusal.
 const LOOK_LIMIT: Duration = Duration::from_secs(1);
 
 /// The error for a refused request.
-pub(super) async fn refused<B: Backend>(
-    shared: &Shared<B>,
-    request: &Request,
-    refusal: Refusal,
-) -> Error {
+pub(super) async fn refused(shared: &Shared, request: &Request, refusal: Refusal) -> Error {
     if request.is_cancelled() {
         return contended(request.name(), refusal);
     }
@@ -24,8 +20,8 @@ pub(super) async fn refused<B: Backend>(
 }
 
 /// The error for a refusal. Unless the holder that it names leaves too little, the queue is read: a waiter may be the reason.
-pub(crate) async fn explained<B: Backend>(
-    shared: &Shared<B>,
+pub(crate) async fn explained(
+    shared: &Shared,
     (name, share): (&LockName, Share),
     owner: Option<OwnerId>,
     mut refusal: Refusal,
@@ -33,14 +29,14 @@ pub(crate) async fn explained<B: Backend>(
     let blocks =
         |holder: &HolderInfo| Load::default().with(holder.share).admits(share) != Admission::Enter;
     if !refusal.is_explained && !refusal.holder().is_some_and(blocks) {
-        let look = Box::pin(waiter_before(&*shared.backend, (name, share), owner));
+        let look = Box::pin(waiter_before(&shared.backend, (name, share), owner));
         refusal.waiter = clock::within(LOOK_LIMIT, look).await.ok().flatten().map(Box::new);
     }
     contended(name, refusal)
 }
 
-async fn waiter_before<B: Backend>(
-    backend: &B,
+async fn waiter_before(
+    backend: &ArcBackend,
     (name, share): (&LockName, Share),
     owner: Option<OwnerId>,
 ) -> Option<WaiterInfo> {

@@ -12,18 +12,18 @@ use super::{
 use crate::{
     Error, ErrorKind, LeaseState, LockName, Result, clock,
     runtime::{backoff::Backoff, scheduling::let_others_take_it},
-    spi::{Backend, CALL_LIMIT, Lease, not_held},
+    spi::{CALL_LIMIT, not_held},
 };
 
 /// The first pause before a detach is retried. It is short, because a program often ends soon after a detach.
 const DETACH_PAUSE: Duration = Duration::from_millis(50);
 
 /// Ends the hold in the task that awaits the guard's release.
-pub(super) fn end_in_caller<B: Backend>(
-    record: Arc<LeaseRecord<B>>,
-    mut kept: Kept<B::Lease>,
+pub(super) fn end_in_caller(
+    record: Arc<LeaseRecord>,
+    mut kept: Kept,
     listed: Releasing,
-    mut cleanup: Cleanup<B>,
+    mut cleanup: Cleanup,
 ) -> Work<Result<()>> {
     // The future of an async function would store the lease twice.
     Box::pin(async move {
@@ -42,11 +42,11 @@ pub(super) fn end_in_caller<B: Backend>(
 }
 
 /// Ends the hold of a guard that was dropped, or that could not take the lease out of the record.
-pub(super) async fn end_in_keeper<B: Backend>(
-    record: Arc<LeaseRecord<B>>,
-    mut kept: Kept<B::Lease>,
+pub(super) async fn end_in_keeper(
+    record: Arc<LeaseRecord>,
+    mut kept: Kept,
     end_request: EndRequest,
-    mut cleanup: Cleanup<B>,
+    mut cleanup: Cleanup,
 ) {
     let result = end_hold(&record, &mut kept, &mut cleanup).await;
     if is_known(&result) {
@@ -62,11 +62,7 @@ pub(super) async fn end_in_keeper<B: Backend>(
 }
 
 /// The first attempt, whose result the guard gets.
-async fn end_hold<B: Backend>(
-    record: &LeaseRecord<B>,
-    kept: &mut Kept<B::Lease>,
-    cleanup: &mut Cleanup<B>,
-) -> Result<()> {
+async fn end_hold(record: &LeaseRecord, kept: &mut Kept, cleanup: &mut Cleanup) -> Result<()> {
     let (is_lost, now) = record.published.change_at(|status| status.state = LeaseState::Released);
     if is_lost {
         record.declare_lost(&kept.lease, Cause::ValidityEnded);
@@ -82,7 +78,7 @@ async fn end_hold<B: Backend>(
 }
 
 /// Done, not held, or unknown. A lease that is to be detached is never released: another process may work under it.
-async fn attempt<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>) -> Result<()> {
+async fn attempt(record: &LeaseRecord, kept: &mut Kept) -> Result<()> {
     let name = record.name();
     let (step, answer) = if record.published.is_detached() || kept.others == Others::Seen {
         let answer = clock::within(CALL_LIMIT, Box::pin(kept.lease.detach())).await;
@@ -113,16 +109,12 @@ async fn attempt<B: Backend>(record: &LeaseRecord<B>, kept: &mut Kept<B::Lease>)
 
 /// Whether the lease may be broken, and another process may rely on it. That process may have renewed it for longer, and the
 /// keeper's own renewals have seen that end since. So an unchanged lease proves nothing.
-fn may_be_relied_on<B: Backend>(record: &LeaseRecord<B>, cause: Cause) -> bool {
+fn may_be_relied_on(record: &LeaseRecord, cause: Cause) -> bool {
     cause == Cause::Refused && record.published.is_given_out()
 }
 
 /// The user releases a lost lease within its validity. As any release, that ends it for all who know the owner id.
-pub(super) async fn release_lost<B: Backend>(
-    record: &LeaseRecord<B>,
-    kept: &mut Kept<B::Lease>,
-    cause: Cause,
-) {
+pub(super) async fn release_lost(record: &LeaseRecord, kept: &mut Kept, cause: Cause) {
     if may_be_relied_on(record, cause) {
         drop(attempt(record, kept).await);
     } else {
@@ -132,11 +124,7 @@ pub(super) async fn release_lost<B: Backend>(
 
 /// Releases a lost lease, once, unless it ends by itself or another process may rely on it. This process may also have been paused
 /// while another one renewed for the same owner, so the store checks that the lease is unchanged.
-pub(super) async fn abandon<B: Backend>(
-    record: &LeaseRecord<B>,
-    kept: &mut Kept<B::Lease>,
-    cause: Cause,
-) {
+pub(super) async fn abandon(record: &LeaseRecord, kept: &mut Kept, cause: Cause) {
     let ends_by_itself = cause == Cause::ValidityEnded && kept.lease.ends_by_itself();
     if !ends_by_itself && !may_be_relied_on(record, cause) {
         let abandoned = clock::within(CALL_LIMIT, kept.lease.abandon()).await;
@@ -145,11 +133,7 @@ pub(super) async fn abandon<B: Backend>(
 }
 
 /// Retries the release or detach until its outcome is known or the validity has ended.
-async fn retry<B: Backend>(
-    record: Arc<LeaseRecord<B>>,
-    mut kept: Kept<B::Lease>,
-    mut cleanup: Cleanup<B>,
-) {
+async fn retry(record: Arc<LeaseRecord>, mut kept: Kept, mut cleanup: Cleanup) {
     let (mut backoff, mut pauses) = (Backoff::default(), pauses(kept.lease.ttl()));
     if record.published.is_detached() {
         pauses.first = pauses.first.min(DETACH_PAUSE);

@@ -13,7 +13,7 @@ use crate::{
     Error, LeaseState, LostSignal, Share,
     clock::{self, Instant},
     runtime::backoff::Backoff,
-    spi::{Backend, Lease},
+    spi::BoxLease,
 };
 
 /// How keeping ended.
@@ -24,11 +24,11 @@ enum End {
 
 /// Renews the lease if it is time, and parks it again. If the store reports the end of a lease, this future keeps the lease and
 /// listens.
-pub(super) fn keep<B: Backend>(
-    record: Arc<LeaseRecord<B>>,
-    mut kept: Kept<B::Lease>,
+pub(super) fn keep(
+    record: Arc<LeaseRecord>,
+    mut kept: Kept,
     ticket: Ticket,
-    mut cleanup: Cleanup<B>,
+    mut cleanup: Cleanup,
 ) -> Work<()> {
     let mut ticket = Some(ticket);
     // The future of an async function would store the lease twice.
@@ -79,11 +79,7 @@ pub(super) fn keep<B: Backend>(
 
 /// Releases a lost lease, but not before the validity or the guard ends. The user's work may still be stopping, and a broken lock
 /// is not yet free.
-async fn clean_up_after_loss<B: Backend>(
-    record: Arc<LeaseRecord<B>>,
-    mut kept: Kept<B::Lease>,
-    cause: Cause,
-) {
+async fn clean_up_after_loss(record: Arc<LeaseRecord>, mut kept: Kept, cause: Cause) {
     record.count_hold(&kept, Instant::now());
     let until = record.shared.validity(&kept.lease).until;
     match clock::until(until, record.end_request()).await {
@@ -102,7 +98,7 @@ async fn clean_up_after_loss<B: Backend>(
     }
 }
 
-async fn look_and_renew<L: Lease>(kept: &mut Kept<L>) -> Renewal {
+async fn look_and_renew(kept: &mut Kept) -> Renewal {
     if kept.others == Others::Absent {
         let limit = attempt_limit(kept.lease.ttl()) / 2;
         let look = clock::within(limit, Box::pin(kept.lease.is_unchanged())).await;
@@ -113,14 +109,14 @@ async fn look_and_renew<L: Lease>(kept: &mut Kept<L>) -> Renewal {
     renew(&mut kept.lease).await
 }
 
-impl<B: Backend> LeaseRecord<B> {
+impl LeaseRecord {
     /// The next renewal, or the end of the validity.
-    fn next_due(&self, kept: &Kept<B::Lease>) -> Instant {
+    fn next_due(&self, kept: &Kept) -> Instant {
         kept.renew_at.min(self.published.read().valid_until)
     }
 
     /// One attempt. `None`: the hold goes on.
-    async fn renew(&self, kept: &mut Kept<B::Lease>) -> Option<End> {
+    async fn renew(&self, kept: &mut Kept) -> Option<End> {
         let renewal = tokio::select! {
             biased;
             // A release that names the lease's state needs the answer of the renewal.
@@ -148,14 +144,14 @@ impl<B: Backend> LeaseRecord<B> {
     }
 
     /// The pause before a retry. Pauses shrink towards the end of the validity, to find a store that is back by then.
-    fn pause(&self, kept: &mut Kept<B::Lease>) -> Duration {
+    fn pause(&self, kept: &mut Kept) -> Duration {
         let until = self.shared.validity(&kept.lease).until;
         let ttl = kept.lease.ttl();
         kept.backoff.next(pauses(ttl)).min((until.remaining() / 3).max(pauses(ttl).first))
     }
 
     /// False if the old validity is over: the user may have read lost already, and lost is final.
-    fn publish_renewal(&self, lease: &B::Lease) -> bool {
+    fn publish_renewal(&self, lease: &BoxLease) -> bool {
         let (until, ttl) = (self.shared.validity(lease).until, lease.ttl());
         // Anyone who knows the owner id may have downgraded it.
         if lease.share() == Share::Shared && self.published.read().share.is_exclusive() {
@@ -169,7 +165,7 @@ impl<B: Backend> LeaseRecord<B> {
         })
     }
 
-    fn at_risk(&self, lease: &B::Lease, error: &Error) {
+    fn at_risk(&self, lease: &BoxLease, error: &Error) {
         self.trace_risk(lease, error);
         self.shared.meters.renewal_failed(self.name());
         let mut before = LeaseState::AtRisk;
@@ -182,7 +178,7 @@ impl<B: Backend> LeaseRecord<B> {
     }
 
     /// Warns only when most of the validity has gone. Otherwise each cron job would send a mail at each restart of the store.
-    fn trace_risk(&self, lease: &B::Lease, error: &Error) {
+    fn trace_risk(&self, lease: &BoxLease, error: &Error) {
         let (lock, token) = (self.name(), self.token_of(lease));
         let until = self.shared.validity(lease).until;
         if until.remaining() > lease.certain_for() / 3 {
@@ -192,7 +188,7 @@ impl<B: Backend> LeaseRecord<B> {
         }
     }
 
-    fn lost(&self, lease: &B::Lease, cause: Cause) -> End {
+    fn lost(&self, lease: &BoxLease, cause: Cause) -> End {
         self.declare_lost(lease, cause);
         End::Lost(cause)
     }

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Drift, LockName, clock,
     runtime::timer::Timer,
-    spi::{Backend, CALL_LIMIT, Lease},
+    spi::{ArcBackend, BoxLease, CALL_LIMIT},
     values::validity::Validity,
 };
 
@@ -34,8 +34,8 @@ pub(crate) struct Settings {
 }
 
 #[derive(Debug)]
-pub(crate) struct Shared<B> {
-    pub(crate) backend: Arc<B>,
+pub(crate) struct Shared {
+    pub(crate) backend: ArcBackend,
     pub(super) settings: Settings,
     pub(crate) meters: Meters,
     /// Counts acquisitions and leases, until they have ended.
@@ -49,7 +49,7 @@ pub(crate) struct Shared<B> {
     pub(super) timer: Arc<Timer>,
 }
 
-impl<B> Shared<B> {
+impl Shared {
     /// This locker's holds of `name` that pass the filter.
     pub(crate) fn holds(
         &self,
@@ -67,13 +67,11 @@ impl<B> Shared<B> {
         self.own_holds.count_downgrade();
         self.queue.end_turn_of(hold);
     }
-}
 
-impl<B: Backend> Shared<B> {
-    pub(crate) fn new(backend: B, settings: Settings) -> Self {
+    pub(crate) fn new(backend: ArcBackend, settings: Settings) -> Self {
         let meters = Meters::new(backend.kind(), settings.label_lock_name);
         let (open, schedule, rescue) = (TaskTracker::new(), Arc::default(), Rescue::default());
-        let (backend, queue, own_holds) = (Arc::new(backend), Arc::default(), Arc::default());
+        let (queue, own_holds) = (Arc::default(), Arc::default());
         let (own_releases, timer) = (Arc::default(), Timer::new(KEEPER_LIMIT));
         Self {
             backend,
@@ -89,7 +87,7 @@ impl<B: Backend> Shared<B> {
         }
     }
 
-    pub(crate) fn validity(&self, lease: &B::Lease) -> Validity {
+    pub(crate) fn validity(&self, lease: &BoxLease) -> Validity {
         // Where a suspend delays the end of a lease, the TTL counts from that much later.
         let suspended = lease.suspended().map(clock::suspended_since).unwrap_or_default();
         Validity::new(lease.counted_from() + suspended, lease.certain_for(), self.settings.drift)

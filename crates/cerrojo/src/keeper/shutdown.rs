@@ -20,7 +20,7 @@ use crate::{
     LockName, OwnerId, Result, Ttl,
     clock::{self, Elapsed, Instant},
     runtime::process::Process,
-    spi::{Backend, Lease},
+    spi::ArcBackend,
 };
 
 /// For how long the end of a runtime may be held up, by all its leases together.
@@ -107,9 +107,9 @@ impl Rescue {
 
     /// Starts the step, and waits for it and all earlier ones, within [`LIMIT`]. After that the thread goes on alone, while the
     /// process lives.
-    pub(super) fn finish<B: Backend>(
+    pub(super) fn finish(
         &self,
-        backend: &Arc<B>,
+        backend: &ArcBackend,
         runtime: Option<runtime::Id>,
         leftover: Leftover,
         candidate: Option<Candidate>,
@@ -171,20 +171,20 @@ impl EndedRuntime {
 }
 
 /// Starts the thread. It ends when it has had nothing to do for a while.
-fn start<B: Backend>(backend: &Arc<B>) -> UnboundedSender<Job> {
+fn start(backend: &ArcBackend) -> UnboundedSender<Job> {
     let (jobs, inbox) = unbounded_channel();
     let backend = Arc::clone(backend);
     let work = move || {
         let runtime = runtime::Builder::new_current_thread().enable_all().build();
         let Ok(runtime) = runtime else { return };
-        runtime.block_on(release_leftovers(&*backend, inbox));
+        runtime.block_on(release_leftovers(&backend, inbox));
         runtime.shutdown_background();
     };
     drop(thread::Builder::new().name("cerrojo-shutdown".to_owned()).spawn(work));
     jobs
 }
 
-async fn release_leftovers<B: Backend>(backend: &B, inbox: UnboundedReceiver<Job>) {
+async fn release_leftovers(backend: &ArcBackend, inbox: UnboundedReceiver<Job>) {
     let backend = match clock::within(LIMIT, backend.anew()).await {
         Ok(Ok(Some(backend))) => backend,
         outcome => {
@@ -217,7 +217,7 @@ async fn next(inbox: &mut UnboundedReceiver<Job>) -> Option<Job> {
 
 impl Leftover {
     /// An error: the store does not answer.
-    async fn finish<B: Backend>(&self, backend: &B) -> Result<Result<()>, Elapsed> {
+    async fn finish(&self, backend: &ArcBackend) -> Result<Result<()>, Elapsed> {
         let (name, owner) = (&self.name, self.owner);
         let step = async {
             match self.step {

@@ -213,6 +213,7 @@ impl LostSignal {
         self.0.owner
     }
 
+    /// Records that the caller gets the guard. A resumed lease whose guard never got there is not released.
     pub(crate) fn accept(&self) {
         self.0.is_detached.store(false, Ordering::Release);
     }

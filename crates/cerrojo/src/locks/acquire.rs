@@ -1,19 +1,18 @@
 //! The calls by which a [`Locker`] acquires, and their settings.
 
-use std::pin::Pin;
+use std::{pin::Pin, sync::Arc};
 
-use futures_util::future::BoxFuture;
+use futures_util::TryFutureExt;
 
 use super::{
     any_guard::run_and_release,
     arguments::{Arguments, IntoLockName, IntoTtl, share_setters},
-    grants::Grants,
     lead::lead,
     name_list::NameList,
 };
 use crate::{
-    AcquireAll, AcquireAny, Activity, AfterTerm, BoundTo, Error, Guard, Leaders, LockName, Locker,
-    LostSignal, Result, Ttl, Wait,
+    AcquireAll, AcquireAny, AfterTerm, BoundTo, Error, Guard, Leaders, LockName, Locker, Result,
+    Ttl, Wait,
     spi::{Backend, TokenOf},
 };
 #[cfg(doc)]
@@ -123,7 +122,7 @@ impl<B: Backend> Locker<B> {
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
     ) -> AcquireAll<'_, Guard<TokenOf<B>>> {
-        AcquireAll::new(self, NameList::ordered(names))
+        AcquireAll::new(&self.core, Guard::new, NameList::ordered(names))
     }
 
     /// Acquires one of `names`, 1 to 1,000 of them: the first in this order that is free, or else the first that is granted.
@@ -154,7 +153,7 @@ impl<B: Backend> Locker<B> {
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
     ) -> AcquireAny<'_, Guard<TokenOf<B>>> {
-        AcquireAny::new(self, NameList::of(names))
+        AcquireAny::new(&self.core, Guard::new, NameList::of(names))
     }
 
     /// Stands for election as `candidate`, runs `work` during each term, and then stands again behind the other candidates.
@@ -192,41 +191,7 @@ impl<B: Backend> Locker<B> {
 
     /// Follows who [leads](Locker::lead) `name`.
     pub fn leaders(&self, name: impl IntoLockName) -> Leaders {
-        Leaders::new(self, name.into_lock_name())
-    }
-}
-
-impl<B: Backend> Grants<Guard<TokenOf<B>>> for Locker<B> {
-    fn grant(
-        &self,
-        name: Result<LockName>,
-        arguments: Arguments,
-    ) -> BoxFuture<'_, Result<Guard<TokenOf<B>>>> {
-        Box::pin(self.acquire_guard(name, arguments))
-    }
-
-    fn check<'a>(
-        &'a self,
-        name: &'a LockName,
-        arguments: &'a Arguments,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(self.check_own_holds(name, arguments))
-    }
-
-    fn set_activity<'a>(
-        &'a self,
-        hold: &'a LostSignal,
-        activity: Option<&'a Activity>,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(Locker::set_activity(self, hold.name(), hold.owner(), activity))
-    }
-
-    fn stand_back<'a>(&'a self, arguments: &'a Arguments) -> BoxFuture<'a, ()> {
-        Box::pin(self.pause_after_term(arguments))
-    }
-
-    fn is_closed(&self) -> bool {
-        self.is_closing()
+        Leaders::new(Arc::clone(&self.core), name.into_lock_name())
     }
 }
 
@@ -280,7 +245,7 @@ impl<'a, B: Backend> Acquire<'a, B> {
         work: impl AsyncFnMut(&Guard<TokenOf<B>>) -> A,
     ) -> Result<A::Output> {
         self.arguments.label = Some(candidate.into());
-        lead(self.locker, self.name?, self.arguments, work).await
+        lead(&self.locker.core, Guard::new, self.name?, self.arguments, work).await
     }
 
     /// [`Locker::with`] with these settings.
@@ -302,6 +267,6 @@ impl<'a, B: Backend> IntoFuture for Acquire<'a, B> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send + 'a>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        self.locker.grant(self.name, self.arguments)
+        Box::pin(self.locker.core.acquire(self.name, self.arguments).map_ok(Guard::new))
     }
 }

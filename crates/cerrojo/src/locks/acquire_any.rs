@@ -5,15 +5,15 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 
 use super::{
+    acquiring::{Core, late},
     any_guard::run_and_release,
     arguments::{Arguments, setters},
-    grants::Grants,
     guards::release_all,
-    locker::late,
     name_list::{NameList, name_setters},
 };
 use crate::{
-    Error, ErrorKind, LeaseState, LockGuard, LockName, Result, Wait, clock, runtime::flag::Flag,
+    Error, ErrorKind, LeaseState, LockGuard, LockName, Result, Wait, clock, keeper::Hold,
+    runtime::flag::Flag,
 };
 
 /// Between the requests for a name that is in use with another number of permits. It has no place for this request.
@@ -22,15 +22,17 @@ const OTHER_USE_PAUSE: Duration = Duration::from_secs(1);
 /// An acquisition of one of several names that has not started yet: await it. Each setting applies to all names.
 #[must_use = "nothing is acquired until this is awaited"]
 #[derive(Debug)]
-pub struct AcquireAny<'a, G> {
-    locker: &'a dyn Grants<G>,
+pub struct AcquireAny<'a, G: 'a> {
+    core: &'a Core,
+    /// Gives a hold the type of guard that the locker promises.
+    guard: fn(Hold) -> G,
     names: Result<NameList>,
     arguments: Arguments,
 }
 
 impl<'a, G: LockGuard> AcquireAny<'a, G> {
-    pub(super) fn new(locker: &'a dyn Grants<G>, names: Result<NameList>) -> Self {
-        Self { locker, names, arguments: Arguments::default() }
+    pub(super) fn new(core: &'a Core, guard: fn(Hold) -> G, names: Result<NameList>) -> Self {
+        Self { core, guard, names, arguments: Arguments::default() }
     }
 
     setters!();
@@ -48,19 +50,17 @@ impl<'a, G: LockGuard> IntoFuture for AcquireAny<'a, G> {
     type IntoFuture = BoxFuture<'a, Result<G>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { grant_any(self.locker, &self.names?, self.arguments).await })
+        Box::pin(
+            async move { grant_any(self.core, &self.names?, self.arguments).await.map(self.guard) },
+        )
     }
 }
 
 /// Starts again if the lock is lost while the other requests end.
-pub(super) async fn grant_any<G: LockGuard>(
-    locker: &dyn Grants<G>,
-    names: &NameList,
-    arguments: Arguments,
-) -> Result<G> {
+pub(super) async fn grant_any(core: &Core, names: &NameList, arguments: Arguments) -> Result<Hold> {
     let arguments = arguments.with_caller().await;
     loop {
-        match first_free(locker, names, &arguments).await {
+        match first_free(core, names, &arguments).await {
             Err(error) if error.kind() == ErrorKind::Contended || error.kind().may_pass() => {
                 if arguments.wait.is_over() {
                     return Err(error);
@@ -68,10 +68,10 @@ pub(super) async fn grant_any<G: LockGuard>(
             }
             answer => return answer,
         }
-        let guard = first_granted(locker, names, &arguments).await?;
-        let signal = guard.lost_signal();
+        let hold = first_granted(core, names, &arguments).await?;
+        let signal = &hold.signal;
         if signal.state() != LeaseState::Lost {
-            return Ok(guard);
+            return Ok(hold);
         }
         if arguments.wait.is_over() {
             return Err(late(signal.name()));
@@ -80,15 +80,11 @@ pub(super) async fn grant_any<G: LockGuard>(
 }
 
 /// Tries the names one after the other, so that it takes only one.
-async fn first_free<G>(
-    locker: &dyn Grants<G>,
-    names: &NameList,
-    arguments: &Arguments,
-) -> Result<G> {
+async fn first_free(core: &Core, names: &NameList, arguments: &Arguments) -> Result<Hold> {
     let mut refusal = None;
     for name in names.iter() {
-        match locker
-            .grant(Ok(name.clone()), Arguments { wait: Wait::No, ..arguments.clone() })
+        match core
+            .acquire(Ok(name.clone()), Arguments { wait: Wait::No, ..arguments.clone() })
             .await
         {
             Err(error) if is_refusal(&error) => refusal = Some(to_report(refusal, error)),
@@ -99,13 +95,9 @@ async fn first_free<G>(
 }
 
 /// Queues on all names. When it returns, the other requests have left their queues, and their grants are released.
-async fn first_granted<G: LockGuard>(
-    locker: &dyn Grants<G>,
-    names: &NameList,
-    arguments: &Arguments,
-) -> Result<G> {
+async fn first_granted(core: &Core, names: &NameList, arguments: &Arguments) -> Result<Hold> {
     let ended = Arc::new(Flag::default());
-    let ask = |name| ask_for(locker, name, names.arguments_for(name, arguments), &ended);
+    let ask = |name| ask_for(core, name, names.arguments_for(name, arguments), &ended);
     let mut requests: FuturesUnordered<_> = names.iter().map(ask).collect();
     let mut refusal = None;
     let first = loop {
@@ -123,15 +115,15 @@ async fn first_granted<G: LockGuard>(
 }
 
 /// Waits for one name of the choice, until `ended` is set.
-async fn ask_for<G>(
-    locker: &dyn Grants<G>,
+async fn ask_for(
+    core: &Core,
     name: &LockName,
     arguments: Arguments,
     ended: &Arc<Flag>,
-) -> Result<G> {
+) -> Result<Hold> {
     let arguments = Arguments { ended: Some(Arc::clone(ended)), ..arguments };
     loop {
-        match locker.grant(Ok(name.clone()), arguments.clone()).await {
+        match core.acquire(Ok(name.clone()), arguments.clone()).await {
             Err(error) if error.other_total().is_some() && !arguments.wait.is_over() => {
                 arguments.wait.bound(clock::within(OTHER_USE_PAUSE, ended.wait())).await;
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{forward::forward, guard::run_until_lost};
 use crate::{
     ApproximateGuard, Error, ErrorKind, FencedGuard, FencingToken, Guard, Instant, LeaseState,
-    LockName, LostSignal, OwnerId, Result, Share, StoreId, Token, Ttl,
+    LockName, LostSignal, OwnerId, Result, Share, StoreId, Token, Ttl, keeper::Hold,
 };
 
 /// A held lock of an [`AnyLocker`](crate::AnyLocker). Its variant says which promise the store makes.
@@ -27,6 +27,13 @@ pub enum AnyGuard {
 }
 
 impl AnyGuard {
+    pub(super) fn new(hold: Hold) -> Self {
+        match hold.grant {
+            Some(_) => Self::Fenced(Guard::new(hold)),
+            None => Self::Approximate(Guard::new(hold)),
+        }
+    }
+
     forward! { Guard:
         fn name() -> &LockName;
         fn owner() -> OwnerId;
@@ -123,7 +130,7 @@ impl<T: Token> LockGuard for Guard<T> {
     }
 
     fn without_token(self) -> ApproximateGuard {
-        Guard::new(((), self.hold))
+        Guard::new(self.hold)
     }
 }
 

@@ -1,18 +1,13 @@
 //! A locker of either kind.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use futures_util::{TryFutureExt, future::BoxFuture};
-
-use super::{
-    any_guard::not_fenced, arguments::Arguments, forward::forward, grants::Grants,
-    name_list::NameList,
-};
+use super::{acquiring::Core, any_guard::not_fenced, forward::forward, name_list::NameList};
 use crate::{
     AcquireAll, AcquireAny, Activity, AfterTerm, AnyGuard, AnyRenewed, Break, Deadline, Delegated,
     Erased, FencedLocker, FencingToken, HolderInfo, Identity, IntoLockName, IntoTtl, Leaders,
-    LockName, LockRequest, Locker, LostSignal, NoToken, OwnerId, OwnerOrigin, Result, Ttl, Wait,
-    WaiterInfo, spi::Request,
+    LockName, LockRequest, Locker, NoToken, OwnerId, OwnerOrigin, Result, Ttl, Wait, WaiterInfo,
+    spi::Request,
 };
 
 /// A locker whose backend was chosen at run time. Each [guard](AnyGuard) says which promise the store makes.
@@ -28,6 +23,13 @@ pub enum AnyLocker {
 }
 
 impl AnyLocker {
+    pub(super) fn core(&self) -> &Arc<Core> {
+        match self {
+            Self::Fenced(locker) => &locker.core,
+            Self::Approximate(locker) => &locker.core,
+        }
+    }
+
     /// Whether its locks carry fencing tokens.
     #[must_use]
     pub fn is_fenced(&self) -> bool {
@@ -48,7 +50,7 @@ impl AnyLocker {
 
     /// See [`Locker::acquire`], also for errors and cancel safety.
     pub fn acquire(&self, name: impl IntoLockName) -> LockRequest<'_, AnyGuard> {
-        LockRequest::new(self, name)
+        LockRequest::new(self.core(), AnyGuard::new, name)
     }
 
     /// See [`Locker::try_acquire`], also for errors and cancel safety.
@@ -70,7 +72,7 @@ impl AnyLocker {
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
     ) -> AcquireAll<'_, AnyGuard> {
-        AcquireAll::new(self, NameList::ordered(names))
+        AcquireAll::new(self.core(), AnyGuard::new, NameList::ordered(names))
     }
 
     /// See [`Locker::acquire_any`], also for errors and cancel safety.
@@ -78,7 +80,7 @@ impl AnyLocker {
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
     ) -> AcquireAny<'_, AnyGuard> {
-        AcquireAny::new(self, NameList::of(names))
+        AcquireAny::new(self.core(), AnyGuard::new, NameList::of(names))
     }
 
     /// See [`Locker::lead`], also for errors and cancel safety.
@@ -93,10 +95,7 @@ impl AnyLocker {
 
     /// See [`Locker::leaders`].
     pub fn leaders(&self, name: impl IntoLockName) -> Leaders {
-        match self {
-            Self::Fenced(locker) => locker.leaders(name),
-            Self::Approximate(locker) => locker.leaders(name),
-        }
+        Leaders::new(Arc::clone(self.core()), name.into_lock_name())
     }
 
     /// See [`Locker::resume`], also for errors and cancel safety.
@@ -107,12 +106,7 @@ impl AnyLocker {
         ttl: impl IntoTtl,
     ) -> Result<AnyGuard> {
         let (name, ttl) = (&name.into_lock_name()?, ttl.into_ttl()?);
-        match self {
-            Self::Fenced(locker) => locker.resume(name, owner, ttl).await.map(AnyGuard::Fenced),
-            Self::Approximate(locker) => {
-                locker.resume(name, owner, ttl).await.map(AnyGuard::Approximate)
-            }
-        }
+        self.core().resume(name, owner, ttl).await.map(AnyGuard::new)
     }
 
     /// See [`Locker::renew`], also for errors and cancel safety.
@@ -159,55 +153,5 @@ impl AnyLocker {
 impl From<FencedLocker> for AnyLocker {
     fn from(locker: FencedLocker) -> Self {
         Self::Fenced(Locker::clone(&locker))
-    }
-}
-
-impl Grants<AnyGuard> for AnyLocker {
-    fn grant(
-        &self,
-        name: Result<LockName>,
-        arguments: Arguments,
-    ) -> BoxFuture<'_, Result<AnyGuard>> {
-        match self {
-            Self::Fenced(locker) => {
-                Box::pin(locker.acquire_guard(name, arguments).map_ok(AnyGuard::Fenced))
-            }
-            Self::Approximate(locker) => {
-                Box::pin(locker.acquire_guard(name, arguments).map_ok(AnyGuard::Approximate))
-            }
-        }
-    }
-
-    fn check<'a>(
-        &'a self,
-        name: &'a LockName,
-        arguments: &'a Arguments,
-    ) -> BoxFuture<'a, Result<()>> {
-        match self {
-            Self::Fenced(locker) => locker.check(name, arguments),
-            Self::Approximate(locker) => locker.check(name, arguments),
-        }
-    }
-
-    fn set_activity<'a>(
-        &'a self,
-        hold: &'a LostSignal,
-        activity: Option<&'a Activity>,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(AnyLocker::set_activity(self, hold.name(), hold.owner(), activity))
-    }
-
-    fn stand_back<'a>(&'a self, arguments: &'a Arguments) -> BoxFuture<'a, ()> {
-        match self {
-            Self::Fenced(locker) => Grants::stand_back(locker, arguments),
-            Self::Approximate(locker) => Grants::stand_back(locker, arguments),
-        }
-    }
-
-    fn is_closed(&self) -> bool {
-        match self {
-            Self::Fenced(locker) => locker.is_closing(),
-            Self::Approximate(locker) => locker.is_closing(),
-        }
     }
 }

@@ -2,68 +2,61 @@
 
 use std::{fmt, sync::Arc};
 
-use futures_util::future::BoxFuture;
-
 #[cfg(doc)]
 use crate::ErrorKind;
 use crate::{
-    ApproximateGuard, Guard, Instant, LockName, OwnerId, Result, Share, StoreId, Token, Ttl,
+    ApproximateGuard, Guard, Instant, LockName, OwnerId, Result, Share, StoreId, Ttl,
     keeper::{
         Shared,
         delegation::{self, Others},
         limited,
     },
-    spi::{Backend, Lease, TokenOf},
+    spi::BoxLease,
 };
 
 /// A lease from [`Locker::acquire_for`](crate::Locker::acquire_for). Nothing renews it, and dropping it does not release it.
 pub struct Delegated {
-    owner: OwnerId,
-    token: Option<u64>,
-    store_id: Option<StoreId>,
-    ttl: Ttl,
+    shared: Arc<Shared>,
+    name: LockName,
+    lease: BoxLease,
+    /// What the lease said when it was granted or found. A lease in a session may say otherwise later.
     share: Share,
+    ttl: Ttl,
     valid_until: Instant,
     version: Option<u64>,
     is_in_session: bool,
-    lease: Box<dyn AnyLease>,
 }
 
 impl Delegated {
-    pub(super) fn new<B: Backend>(
-        shared: &Arc<Shared<B>>,
-        name: &LockName,
-        lease: B::Lease,
-    ) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, name: &LockName, lease: BoxLease) -> Self {
         Self {
-            owner: lease.owner(),
-            token: TokenOf::<B>::number(&lease.grant()),
-            store_id: TokenOf::<B>::store(&lease.grant()),
-            ttl: lease.ttl(),
+            shared: Arc::clone(shared),
+            name: name.clone(),
             share: lease.share(),
+            ttl: lease.ttl(),
             valid_until: shared.validity(&lease).until,
             version: lease.version(),
             is_in_session: !lease.ends_by_itself(),
-            lease: Box::new(StoreLease { shared: Arc::clone(shared), name: name.clone(), lease }),
+            lease,
         }
     }
 
     /// The owner id, a secret. It differs from the request's if the store needed several attempts.
     #[must_use]
     pub fn owner(&self) -> OwnerId {
-        self.owner
+        self.lease.owner()
     }
 
     /// The number of the fencing token; `None` from an approximate store.
     #[must_use]
     pub fn token(&self) -> Option<u64> {
-        self.token
+        self.lease.grant().map(|grant| grant.number.get())
     }
 
     /// The id of the store that granted the token; `None` from an approximate store.
     #[must_use]
     pub fn store_id(&self) -> Option<StoreId> {
-        self.store_id
+        self.lease.grant().map(|grant| grant.store)
     }
 
     /// What the lease took of its name when it was granted or found.
@@ -135,7 +128,7 @@ impl Delegated {
     ///
     /// Outside of a Tokio runtime.
     pub fn keep(self) -> ApproximateGuard {
-        self.lease.keep(Others::Ignored)
+        self.into_guard(Others::Ignored)
     }
 
     /// As [`keep`](Self::keep), but the guard releases nothing once another process has renewed the lease. Both `release` and
@@ -148,49 +141,21 @@ impl Delegated {
     ///
     /// Outside of a Tokio runtime.
     pub fn keep_until_taken_over(self) -> ApproximateGuard {
-        self.lease.keep(Others::Absent)
+        self.into_guard(Others::Absent)
+    }
+
+    fn into_guard(self, others: Others) -> ApproximateGuard {
+        let hold = delegation::keep(&self.shared, self.name, self.lease, others);
+        hold.signal.accept();
+        Guard::new(hold)
     }
 }
 
 impl fmt::Debug for Delegated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Delegated")
-            .field("owner", &self.owner)
-            .field("token", &self.token)
+            .field("owner", &self.owner())
+            .field("token", &self.token())
             .finish_non_exhaustive()
-    }
-}
-
-/// A [`StoreLease`] without the type of its backend.
-trait AnyLease: Send {
-    fn release(&mut self) -> BoxFuture<'_, Result<()>>;
-    fn abandon(&mut self) -> BoxFuture<'_, Result<()>>;
-    fn detach(&mut self) -> BoxFuture<'_, Result<()>>;
-    fn keep(self: Box<Self>, others: Others) -> ApproximateGuard;
-}
-
-struct StoreLease<B: Backend> {
-    shared: Arc<Shared<B>>,
-    name: LockName,
-    lease: B::Lease,
-}
-
-impl<B: Backend> AnyLease for StoreLease<B> {
-    fn release(&mut self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(self.lease.release())
-    }
-
-    fn abandon(&mut self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(self.lease.abandon())
-    }
-
-    fn detach(&mut self) -> BoxFuture<'_, Result<()>> {
-        Box::pin(self.lease.detach())
-    }
-
-    fn keep(self: Box<Self>, others: Others) -> ApproximateGuard {
-        let guard = Guard::new(((), delegation::keep(&self.shared, self.name, self.lease, others)));
-        guard.accept();
-        guard
     }
 }

@@ -48,7 +48,7 @@ impl FencedLocker {
 
     /// See [`Locker::acquire`], also for errors and cancel safety.
     pub fn acquire(&self, name: impl IntoLockName) -> LockRequest<'_, FencedGuard> {
-        LockRequest::new(&self.0, name)
+        LockRequest::new(&self.0.core, FencedGuard::new, name)
     }
 
     /// See [`Locker::try_acquire`], also for errors and cancel safety.

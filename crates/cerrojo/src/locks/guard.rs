@@ -1,6 +1,6 @@
 //! The user's side of a grant.
 
-use std::{fmt, future::Future, pin::pin};
+use std::{fmt, future::Future, marker::PhantomData, pin::pin};
 
 use super::self_wait::as_work_of;
 #[cfg(doc)]
@@ -10,6 +10,7 @@ use crate::{
     StoreId, Token, Ttl,
     clock::Instant,
     keeper::{Hold, lost_error},
+    spi::typed_grant,
     values::presented::{PresentedGrant, PresentedToken},
 };
 
@@ -23,8 +24,8 @@ use crate::{
 #[must_use = "dropping the guard releases the lock"]
 #[clippy::has_significant_drop]
 pub struct Guard<T: Token> {
-    grant: T::Grant,
     pub(super) hold: Hold,
+    kind: PhantomData<T>,
 }
 
 /// A held lock with a fencing token: for correctness, together with a [fence](crate::fence) at the resource.
@@ -34,13 +35,13 @@ pub type FencedGuard = Guard<FencingToken>;
 pub type ApproximateGuard = Guard<NoToken>;
 
 impl<T: Token> Guard<T> {
-    pub(crate) fn new((grant, hold): (T::Grant, Hold)) -> Self {
-        Self { grant, hold }
+    /// `T` must be the token type of the backend that granted the hold, or [`NoToken`].
+    pub(crate) fn new(hold: Hold) -> Self {
+        Self { hold, kind: PhantomData }
     }
 
-    /// Records that the caller has the guard. A resumed lease whose guard never got there is not released.
-    pub(crate) fn accept(&self) {
-        self.hold.signal.accept();
+    fn grant(&self) -> T::Grant {
+        typed_grant::<T>(self.hold.grant)
     }
 
     /// The name of the lock.
@@ -182,12 +183,12 @@ impl<T: Token> Guard<T> {
 impl Guard<FencingToken> {
     /// The fencing token: hand it to the resource with every access.
     pub fn token(&self) -> FencingToken {
-        FencingToken::mint(&self.grant)
+        FencingToken::mint(&self.grant())
     }
 
     /// The id of the store that granted the token. Tokens of different stores cannot be compared.
     pub fn store_id(&self) -> StoreId {
-        self.grant.store
+        self.grant().store
     }
 
     /// The holder's proof of its grant, for a resource that asks the store itself, such as a guarded transaction.
@@ -200,7 +201,7 @@ impl Guard<FencingToken> {
 
     /// Forgets the token. There is no way back.
     pub fn into_approximate(self) -> ApproximateGuard {
-        Guard { grant: (), hold: self.hold }
+        Guard::new(self.hold)
     }
 }
 
@@ -228,7 +229,7 @@ impl<T: Token> fmt::Debug for Guard<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Guard")
             .field("name", self.name())
-            .field("token", &T::number(&self.grant))
+            .field("token", &T::number(&self.grant()))
             .field("state", &self.state())
             .finish_non_exhaustive()
     }

@@ -7,7 +7,9 @@ use futures_util::future::{join_all, select_all};
 use super::guard::run_until_any_is_lost;
 #[cfg(doc)]
 use crate::Guard;
-use crate::{ErrorKind, Instant, IntoLockName, LeaseState, LockGuard, LostSignal, Result};
+use crate::{
+    ErrorKind, Instant, IntoLockName, LeaseState, LockGuard, LostSignal, Result, keeper::Hold,
+};
 
 /// The locks of [`Locker::acquire_all`](crate::Locker::acquire_all). Dropping this releases them all in the background.
 ///
@@ -79,7 +81,7 @@ impl<G: LockGuard> Guards<G> {
     ///
     /// As [`Guard::release`].
     pub async fn release(self) -> Result<()> {
-        release_all(self.guards).await
+        release_all(self.guards.into_iter().map(|guard| guard.without_token().hold).collect()).await
     }
 }
 
@@ -110,9 +112,8 @@ impl<'a, G> IntoIterator for &'a Guards<G> {
 }
 
 /// The last name goes first, so that the next holder of the first name finds the others free.
-pub(super) async fn release_all<G: LockGuard>(guards: Vec<G>) -> Result<()> {
-    let releases = guards.into_iter().rev().map(|guard| guard.without_token().release());
-    worst(join_all(releases).await)
+pub(super) async fn release_all(holds: Vec<Hold>) -> Result<()> {
+    worst(join_all(holds.into_iter().rev().map(Hold::end)).await)
 }
 
 /// A loss, or else the first error.

@@ -2,9 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use super::{arguments::Arguments, grants::Grants, guard::run_until_lost};
+use super::{acquiring::Core, arguments::Arguments, guard::run_until_lost};
 use crate::{
     Error, ErrorKind, LockGuard, LockName, Result, clock,
+    keeper::Hold,
     runtime::backoff::{Backoff, Pauses},
 };
 
@@ -38,13 +39,14 @@ impl<T> AfterTerm for ControlFlow<T> {
 
 /// See [`Locker::lead`](crate::Locker::lead).
 pub(super) async fn lead<G: LockGuard, A: AfterTerm>(
-    locker: &dyn Grants<G>,
+    core: &Core,
+    guard: fn(Hold) -> G,
     name: LockName,
     arguments: Arguments,
     mut work: impl AsyncFnMut(&G) -> A,
 ) -> Result<A::Output> {
     loop {
-        let term = campaign(locker, &name, &arguments).await?;
+        let term = guard(campaign(core, &name, &arguments).await?);
         let mut after = ControlFlow::Continue(());
         // A resignation counts also if the lease is lost in the same moment.
         let until_end = async { after = work(&term).await.into_control_flow() };
@@ -54,25 +56,23 @@ pub(super) async fn lead<G: LockGuard, A: AfterTerm>(
         if let ControlFlow::Break(output) = after {
             return Ok(output);
         }
-        locker.stand_back(&arguments).await;
+        stand_back(core, &arguments).await;
     }
 }
 
 /// Waits for the next term, through outages of any length. A candidate that an operator removes joins the queue again.
-pub(super) async fn campaign<G>(
-    locker: &dyn Grants<G>,
-    name: &LockName,
-    arguments: &Arguments,
-) -> Result<G> {
+pub(super) async fn campaign(core: &Core, name: &LockName, arguments: &Arguments) -> Result<Hold> {
     if arguments.share.as_ref().is_ok_and(|share| !share.is_exclusive()) {
         let message = format!("a leader holds `{name}` alone: leave out `shared` and `permits`");
         return Err(Error::new(ErrorKind::Invalid, message));
     }
     let mut backoff = Backoff::default();
     loop {
-        match locker.grant(Ok(name.clone()), arguments.clone()).await {
+        match Box::pin(core.acquire(Ok(name.clone()), arguments.clone())).await {
             Err(error)
-                if error.kind().may_pass() && !locker.is_closed() && !arguments.wait.is_over() =>
+                if error.kind().may_pass()
+                    && !core.closed.is_set()
+                    && !arguments.wait.is_over() =>
             {
                 tell!(warn, lock = name.as_str(), %error, "cannot stand for election; trying again");
                 arguments.wait.bound(clock::sleep(backoff.next(OUTAGE_PAUSES))).await;
@@ -80,5 +80,15 @@ pub(super) async fn campaign<G>(
             Err(error) if error.is_waiter_removed() && !arguments.wait.is_over() => {}
             term => return term,
         }
+    }
+}
+
+/// Pauses after a term, to give the other candidates time to win. The deadline and the locker's close end the pause.
+pub(super) async fn stand_back(core: &Core, arguments: &Arguments) {
+    let pause = arguments.ttl.as_ref().map(|ttl| core.shared.backend.stand_back(*ttl));
+    if let Ok(pause) = pause
+        && !pause.is_zero()
+    {
+        arguments.wait.bound(clock::within(pause, core.closed.wait())).await;
     }
 }

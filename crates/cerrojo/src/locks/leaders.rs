@@ -1,13 +1,13 @@
 //! Follows who leads.
 
-use std::{fmt::Debug, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
-
+use super::acquiring::Core;
+#[cfg(doc)]
+use crate::Locker;
 use crate::{
-    Error, HolderInfo, LockName, Locker, Result,
+    Error, HolderInfo, LockName, Result,
     clock::{self, Instant},
-    spi::Backend,
 };
 
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -21,7 +21,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 #[must_use = "the store is asked only by `next`"]
 #[derive(Debug)]
 pub struct Leaders {
-    locker: Box<dyn Shows>,
+    core: Arc<Core>,
     name: Result<LockName>,
     interval: Duration,
     asked_at: Option<Instant>,
@@ -29,23 +29,9 @@ pub struct Leaders {
     told: Option<Option<(String, Option<u64>)>>,
 }
 
-/// A [`Locker`] without the type of its backend.
-trait Shows: Debug + Send + Sync {
-    fn leader<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Option<HolderInfo>>>;
-}
-
-impl<B: Backend> Shows for Locker<B> {
-    fn leader<'a>(&'a self, name: &'a LockName) -> BoxFuture<'a, Result<Option<HolderInfo>>> {
-        Box::pin(async {
-            Ok(self.holder(name).await?.filter(|holder| holder.share.is_exclusive()))
-        })
-    }
-}
-
 impl Leaders {
-    pub(super) fn new<B: Backend>(locker: &Locker<B>, name: Result<LockName>) -> Self {
-        let locker = Box::new(locker.clone());
-        Self { locker, name, interval: INTERVAL, asked_at: None, told: None }
+    pub(super) fn new(core: Arc<Core>, name: Result<LockName>) -> Self {
+        Self { core, name, interval: INTERVAL, asked_at: None, told: None }
     }
 
     /// The time between two questions to the store, from 1 ms to 24 h. Default: 100 ms.
@@ -72,7 +58,7 @@ impl Leaders {
                 clock::sleep_until(asked_at + self.interval).await;
             }
             self.asked_at = Some(Instant::now());
-            let leader = self.locker.leader(name).await?;
+            let leader = self.core.holder(name).await?.filter(|holder| holder.share.is_exclusive());
             let term = Some(leader.as_ref().map(|leader| (leader.owner.clone(), leader.token)));
             if term != self.told {
                 self.told = term;

@@ -1,28 +1,19 @@
 //! The locker: acquires locks from one store.
 
-mod acquiring;
-mod first_runtime;
-
 use std::{
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    marker::PhantomData,
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::Arc,
     time::Duration,
 };
 
-use futures_util::future::{Either, select};
-
-use self::first_runtime::FirstRuntime;
-use super::{arguments::IntoLockName, options::check_label, self_wait::OfTask};
+use super::{acquiring::Core, arguments::IntoLockName, options::check_label};
 use crate::{
     Activity, Delegated, Error, ErrorKind, Guard, HolderInfo, Identity, LockName, Options, OwnerId,
     OwnerOrigin, Renewed, Result, Share, Ttl, WaiterInfo,
     clock::{self, Deadline},
-    keeper::{Acquisition, Shared, Start, awaited::Awaited, delegation, limited, queue::Turn},
-    runtime::flag::Flag,
-    spi::{Backend, Break, Request, TokenOf},
+    keeper::delegation,
+    spi::{ArcBackend, Backend, Break, Request, TokenOf, erased::erase},
 };
 
 /// Acquires locks from one store. Cheap to clone; clones share everything.
@@ -46,24 +37,17 @@ use crate::{
 /// ```
 #[derive(Debug)]
 pub struct Locker<B> {
-    inner: Arc<Inner<B>>,
+    pub(super) core: Arc<Core>,
+    /// The core has the backend behind `dyn`. Its type only decides the type of the guards.
+    backend: PhantomData<fn() -> B>,
 }
 
-#[derive(Debug)]
-struct Inner<B> {
-    shared: Arc<Shared<B>>,
-    /// Shared by all requests.
-    identity: Arc<Identity>,
-    of_task: OfTask,
-    first_runtime: FirstRuntime,
-    closed: Flag,
-    pending: AtomicUsize,
-    waiters_max: usize,
-}
+impl<B: RefUnwindSafe> UnwindSafe for Locker<B> {}
+impl<B: RefUnwindSafe> RefUnwindSafe for Locker<B> {}
 
 impl<B> Clone for Locker<B> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner) }
+        Self { core: Arc::clone(&self.core), backend: PhantomData }
     }
 }
 
@@ -75,16 +59,7 @@ impl<B: Backend> Locker<B> {
 
     /// A locker with these options. Does no I/O.
     pub fn with_options(backend: B, options: Options) -> Self {
-        let inner = Inner {
-            shared: Arc::new(Shared::new(backend, options.for_keeper())),
-            identity: Arc::new(options.identity),
-            waiters_max: options.waiters_max,
-            of_task: if options.guards_stay_in_task { OfTask::All } else { OfTask::ReadAndWrite },
-            first_runtime: FirstRuntime::current(),
-            closed: Flag::default(),
-            pending: AtomicUsize::new(0),
-        };
-        Self { inner: Arc::new(inner) }
+        Self { core: Arc::new(Core::new(erase(backend), options)), backend: PhantomData }
     }
 
     /// Resumes a lease by its [owner id](Guard::owner), wherever it was acquired, and renews it from now on with this TTL.
@@ -107,14 +82,7 @@ impl<B: Backend> Locker<B> {
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<Guard<TokenOf<B>>> {
-        if self.inner.closed.is_set() {
-            return Err(closed());
-        }
-        let request = Request::new(name.clone(), ttl).with_owner(owner);
-        tokio::task::coop::consume_budget().await;
-        let guard = self.ask(name, Start::Resume, request, None)?.await?;
-        guard.accept();
-        Ok(guard)
+        self.core.resume(name, owner, ttl).await.map(Guard::new)
     }
 
     /// Renews a lease by its [owner id](Guard::owner), wherever it was acquired. It ends `ttl` from now, or later if an earlier
@@ -133,8 +101,8 @@ impl<B: Backend> Locker<B> {
         owner: OwnerId,
         ttl: Ttl,
     ) -> Result<Renewed<TokenOf<B>>> {
-        let lease = self.call("renew", self.backend().renew(name, owner, ttl)).await?;
-        let validity = self.inner.shared.validity(&lease);
+        let lease = self.core.call("renew", self.backend().renew(name, owner, ttl)).await?;
+        let validity = self.core.shared.validity(&lease);
         Ok(Renewed::new(&lease, validity.until))
     }
 
@@ -148,7 +116,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn release(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        self.call("release", self.backend().release(name, owner)).await
+        self.core.call("release", self.backend().release(name, owner)).await
     }
 
     /// Releases for another process, whose request may have been delayed: only if the lease still has the
@@ -169,7 +137,7 @@ impl<B: Backend> Locker<B> {
         owner: OwnerId,
         version: u64,
     ) -> Result<Option<u64>> {
-        self.call("release", self.backend().release_version(name, owner, version)).await
+        self.core.call("release", self.backend().release_version(name, owner, version)).await
     }
 
     /// [Downgrades](Guard::downgrade) the lease of an owner, wherever it was acquired. A guard of this locker is a reader's
@@ -183,13 +151,13 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<()> {
-        self.check_offered(Share::Shared)?;
-        let shared = &self.inner.shared;
+        self.core.check_offered(Share::Shared)?;
+        let shared = &self.core.shared;
         for hold in shared.holds(name, |hold| hold.owner() == owner && hold.share().is_exclusive())
         {
             shared.become_reader(&hold);
         }
-        self.call("downgrade", self.backend().downgrade(name, owner)).await
+        self.core.call("downgrade", self.backend().downgrade(name, owner)).await
     }
 
     /// Tells other clients why this owner keeps `name` without working, or with `None` that it works. They find it as
@@ -211,7 +179,7 @@ impl<B: Backend> Locker<B> {
         owner: OwnerId,
         activity: Option<&Activity>,
     ) -> Result<()> {
-        self.call("activity", self.backend().set_activity(name, owner, activity)).await
+        self.core.set_activity(name, owner, activity).await
     }
 
     /// How long a holder with this TTL must stand back after its release, so that a waiter gets the lock before it asks again.
@@ -225,7 +193,7 @@ impl<B: Backend> Locker<B> {
     /// How other clients see this locker's holds and waiters.
     #[must_use]
     pub fn identity(&self) -> &Identity {
-        &self.inner.identity
+        &self.core.identity
     }
 
     /// Acquires a lease for another process, as a lock server does. That process renews and releases it by its owner id.
@@ -250,17 +218,15 @@ impl<B: Backend> Locker<B> {
         origin: OwnerOrigin,
     ) -> Result<Delegated> {
         check_label(request.identity())?;
-        self.check_offered(request.share())?;
-        if self.inner.closed.is_set() {
-            return Err(closed());
-        }
-        let (shared, name) = (&self.inner.shared, request.name().clone());
-        let (_pending, timer) = (self.count_pending()?, shared.meters.acquisition(&name));
+        self.core.check_offered(request.share())?;
+        self.core.check_open()?;
+        let (shared, name) = (&self.core.shared, request.name().clone());
+        let (_pending, timer) = (self.core.count_pending()?, shared.meters.acquisition(&name));
         request = request.delegated();
         match delegation::obtain_for(shared, &mut request, origin).await {
             Err(error) if request.is_cancelled() => Err(error),
             lease => {
-                let lease = self.inner.first_runtime.explain(timer.answered(lease)).await?;
+                let lease = self.core.first_runtime.explain(timer.answered(lease)).await?;
                 Ok(Delegated::new(shared, &name, lease))
             }
         }
@@ -278,9 +244,9 @@ impl<B: Backend> Locker<B> {
     /// When dropped, it may or may not take effect.
     pub async fn resume_for(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Delegated> {
         let (shared, request) =
-            (&self.inner.shared, Request::new(name.clone(), ttl).with_owner(owner));
+            (&self.core.shared, Request::new(name.clone(), ttl).with_owner(owner));
         let lease = delegation::resume_for(shared, &request).await;
-        Ok(Delegated::new(shared, name, self.inner.first_runtime.explain(lease).await?))
+        Ok(Delegated::new(shared, name, self.core.first_runtime.explain(lease).await?))
     }
 
     /// Takes no more acquisitions, ends the waiting ones, and waits until everything that was held is released.
@@ -293,8 +259,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped and called again; the locker stays closed.
     pub async fn close(&self, deadline: Deadline) -> Result<()> {
-        self.inner.closed.set();
-        let open = &self.inner.shared.open;
+        self.core.closed.set();
+        let open = &self.core.shared.open;
         open.close();
         let released = clock::until(deadline.instant(), open.wait()).await;
         released.map_err(|elapsed| {
@@ -320,7 +286,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped at any time.
     pub async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        self.call("list", self.backend().list(after, limit)).await
+        self.core.call("list", self.backend().list(after, limit)).await
     }
 
     /// The holder of `name`, or the earliest of several; `None` when the lock is free.
@@ -333,7 +299,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped at any time.
     pub async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.call("show", self.backend().holder(name)).await
+        self.core.holder(name).await
     }
 
     /// [`Locker::holder`] for a name that is text: `locks.holder_of("report")`.
@@ -359,7 +325,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// May be dropped at any time.
     pub async fn holders(&self, name: impl IntoLockName) -> Result<Vec<HolderInfo>> {
-        self.call("holders", self.backend().holders(&name.into_lock_name()?)).await
+        self.core.call("holders", self.backend().holders(&name.into_lock_name()?)).await
     }
 
     /// The waiters in the store's queue for `name`, the next one first; at most the first [`WaiterInfo::LISTED_MAX`].
@@ -376,7 +342,7 @@ impl<B: Backend> Locker<B> {
     /// May be dropped at any time.
     pub async fn waiters(&self, name: impl IntoLockName) -> Result<Vec<WaiterInfo>> {
         let mut waiters =
-            self.call("waiters", self.backend().waiters(&name.into_lock_name()?)).await?;
+            self.core.call("waiters", self.backend().waiters(&name.into_lock_name()?)).await?;
         waiters.truncate(WaiterInfo::LISTED_MAX);
         Ok(waiters)
     }
@@ -391,7 +357,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        let broken = self.call("break", self.backend().break_lock(name, when)).await?;
+        let broken = self.core.call("break", self.backend().break_lock(name, when)).await?;
         Ok(broken.inspect(|holder| trace_break(holder, when)))
     }
 
@@ -410,7 +376,8 @@ impl<B: Backend> Locker<B> {
         holder: &str,
         when: Break,
     ) -> Result<Option<HolderInfo>> {
-        let broken = self.call("break", self.backend().break_holder(name, holder, when)).await?;
+        let broken =
+            self.core.call("break", self.backend().break_holder(name, holder, when)).await?;
         Ok(broken.inspect(|holder| trace_break(holder, when)))
     }
 
@@ -428,7 +395,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
-        let removed = self.call("break", self.backend().break_waiter(name, waiter)).await?;
+        let removed = self.core.call("break", self.backend().break_waiter(name, waiter)).await?;
         if let Some(waiter) = &removed {
             tell!(warn, lock = name.as_str(), waiter = waiter.id, "waiter removed");
         }
@@ -445,81 +412,17 @@ impl<B: Backend> Locker<B> {
     ///
     /// When dropped, it may or may not take effect.
     pub async fn prune(&self) -> Result<u64> {
-        self.call("prune", self.backend().prune()).await
+        self.core.call("prune", self.backend().prune()).await
     }
 
     #[cfg(feature = "record")]
-    pub(crate) fn shared_backend(&self) -> Arc<B> {
-        Arc::clone(&self.inner.shared.backend)
+    pub(crate) fn shared_backend(&self) -> Arc<crate::Erased<TokenOf<B>>> {
+        Arc::new(crate::Erased::typed(Arc::clone(self.backend())))
     }
 
-    fn backend(&self) -> &B {
-        &self.inner.shared.backend
+    fn backend(&self) -> &ArcBackend {
+        &self.core.shared.backend
     }
-
-    /// One call to the store, with a time limit.
-    async fn call<T>(&self, what: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
-        self.inner.first_runtime.explain(limited(what, call).await).await
-    }
-
-    /// Asks the store in the caller's task. Dropping the future cancels the request, and another task cleans up.
-    fn ask<'a>(
-        &'a self,
-        name: &'a LockName,
-        start: Start,
-        request: Request,
-        turn: Option<Turn>,
-    ) -> Result<impl Future<Output = Result<Guard<TokenOf<B>>>>> {
-        let runtime = tokio::runtime::Handle::try_current().map_err(no_runtime)?;
-        let cancel = request.cancel_handle();
-        let shared = Arc::clone(&self.inner.shared);
-        let work = Acquisition { start, shared, request, turn }.begin(runtime);
-        Ok(self.answer(name, Awaited::new(work, cancel, name, &self.inner.shared.own_releases)))
-    }
-
-    /// Apart from [`Locker::ask`], so that the future does not store the request.
-    async fn answer(
-        &self,
-        name: &LockName,
-        acquisition: Awaited<'_, B>,
-    ) -> Result<Guard<TokenOf<B>>> {
-        // Not `select!`, which may yield first: the acquisition begins on the runtime for which it was made.
-        let Either::Left((answer, _)) = select(acquisition, pin!(self.inner.closed.wait())).await
-        else {
-            return Err(closed());
-        };
-        let Some(granted) = answer else {
-            let message = format!("the runtime ended while `{name}` was being acquired");
-            return Err(Error::new(ErrorKind::Indeterminate, message));
-        };
-        self.inner.first_runtime.explain(granted).await.map(Guard::new)
-    }
-
-    fn count_pending(&self) -> Result<PendingAcquisition<'_>> {
-        let (count, max) = (&self.inner.pending, self.inner.waiters_max);
-        let one_more = |count| (count < max).then(|| count + 1);
-        let counted = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
-        counted.map(|_| PendingAcquisition(count)).map_err(|_| {
-            let message = format!("too many pending acquisitions: Options::waiters_max is {max}");
-            Error::new(ErrorKind::Unavailable, message)
-        })
-    }
-}
-
-/// Counts as a pending acquisition until it is dropped.
-struct PendingAcquisition<'a>(&'a AtomicUsize);
-
-impl Drop for PendingAcquisition<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-pub(super) fn late(name: &LockName) -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        format!("the grant of `{name}` came too late to be used, and was released"),
-    )
 }
 
 fn trace_break(holder: &HolderInfo, when: Break) {
@@ -531,13 +434,4 @@ fn trace_break(holder: &HolderInfo, when: Break) {
         token = holder.token,
         "broken"
     );
-}
-
-fn closed() -> Error {
-    Error::new(ErrorKind::Unavailable, "this locker is closed: the program is shutting down")
-}
-
-fn no_runtime(error: tokio::runtime::TryCurrentError) -> Error {
-    Error::new(ErrorKind::Invalid, "acquire must be called inside a Tokio runtime")
-        .with_source(error)
 }

@@ -3,7 +3,11 @@
 use std::{fmt, time::Duration};
 
 use super::forward::forward;
-use crate::{FencingToken, NoToken, Share, StoreId, Token, Ttl, clock::Instant, spi::Lease};
+use crate::{
+    FencingToken, NoToken, Share, StoreId, Token, Ttl,
+    clock::Instant,
+    spi::{BoxLease, typed_grant},
+};
 
 /// A lease that was [renewed by its owner id](crate::Locker::renew). Dropping this changes nothing.
 pub struct Renewed<T: Token> {
@@ -15,8 +19,8 @@ pub struct Renewed<T: Token> {
 }
 
 impl<T: Token> Renewed<T> {
-    pub(crate) fn new(lease: &impl Lease<Token = T>, valid_until: Instant) -> Self {
-        let (grant, ttl, share) = (lease.grant(), lease.ttl(), lease.share());
+    pub(crate) fn new(lease: &BoxLease, valid_until: Instant) -> Self {
+        let (grant, ttl, share) = (typed_grant::<T>(lease.grant()), lease.ttl(), lease.share());
         Self { grant, ttl, share, valid_until, version: lease.version() }
     }
 

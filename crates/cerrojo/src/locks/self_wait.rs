@@ -96,9 +96,9 @@ impl Caller {
         Self { task, running }
     }
 
-    pub(super) fn outlook<B>(
+    pub(super) fn outlook(
         &self,
-        locker: &Shared<B>,
+        locker: &Shared,
         (name, share): (&LockName, Share),
         of_task: OfTask,
     ) -> Outlook {

@@ -1,34 +1,50 @@
-//! The three traits behind `dyn`, for a backend chosen at run time.
+//! The one place where the types of a backend and of its leases are erased.
+//!
+//! A locker calls [`erase`] once, so the keeper and all requests have no type parameters. Each method here only forwards a call and boxes
+//! its future. [`Erased`] is the same `dyn` value with the kind of its tokens in its type.
 
-use std::{fmt::Debug, future::Future, pin::Pin, time::Duration};
+use std::{any::Any, fmt::Debug, marker::PhantomData, num::NonZeroU64, sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
 
 use crate::{
-    Activity, HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
+    Activity, FencedGrant, HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
     clock::Instant,
-    spi::{Acquired, Backend, Break, Inspect, Lease, Request},
+    spi::{Acquired, Backend, Break, Inspect, Lease, Request, TokenOf},
 };
 
-type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type ArcBackend = Arc<dyn DynBackend>;
+pub(crate) type BoxLease = Box<dyn DynLease>;
 
-trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
+/// Forgets the backend's type. An [`Erased`] backend gets no second layer.
+pub(crate) fn erase<B: Backend>(backend: B) -> ArcBackend {
+    match (&backend as &dyn Any).downcast_ref::<Erased<TokenOf<B>>>() {
+        Some(erased) => Arc::clone(&erased.0),
+        None => Arc::new(backend),
+    }
+}
+
+/// Gives an erased grant its type back. `T` is the token type of the backend that made the grant, or `NoToken`.
+pub(crate) fn typed_grant<T: Token>(grant: Option<FencedGrant>) -> T::Grant {
+    T::grant(grant).unwrap_or_else(|| unreachable!("each lease of a fenced backend has a grant"))
+}
+
+pub(crate) trait DynBackend: Debug + Send + Sync + 'static {
     fn kind(&self) -> &'static str;
-    fn acquire<'a>(
-        &'a self,
-        request: &'a Request,
-    ) -> BoxFuture<'a, Result<Acquired<ErasedLease<T>>>>;
+    fn acquire<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Acquired<BoxLease>>>;
     fn give_back<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>>;
     fn resume<'a>(
         &'a self,
         name: &'a LockName,
         owner: OwnerId,
         ttl: Ttl,
-    ) -> BoxFuture<'a, Result<ErasedLease<T>>>;
+    ) -> BoxFuture<'a, Result<BoxLease>>;
     fn renew<'a>(
         &'a self,
         name: &'a LockName,
         owner: OwnerId,
         ttl: Ttl,
-    ) -> BoxFuture<'a, Result<ErasedLease<T>>>;
+    ) -> BoxFuture<'a, Result<BoxLease>>;
     fn release<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>>;
     fn release_version<'a>(
         &'a self,
@@ -37,7 +53,7 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
         version: u64,
     ) -> BoxFuture<'a, Result<Option<u64>>>;
     fn withdraw<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, ()>;
-    fn anew(&self) -> BoxFuture<'_, Result<Option<Erased<T>>>>;
+    fn anew(&self) -> BoxFuture<'_, Result<Option<ArcBackend>>>;
     fn close(&self) -> BoxFuture<'_, ()>;
     fn offers(&self, share: Share) -> Result<()>;
     fn downgrade<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>>;
@@ -75,9 +91,9 @@ trait DynBackend<T: Token>: Debug + Send + Sync + 'static {
     fn prune(&self) -> BoxFuture<'_, Result<u64>>;
 }
 
-trait DynLease<T: Token>: Debug + Send + 'static {
+pub(crate) trait DynLease: Debug + Send + 'static {
     fn owner(&self) -> OwnerId;
-    fn grant(&self) -> T::Grant;
+    fn grant(&self) -> Option<FencedGrant>;
     fn counted_from(&self) -> Instant;
     fn ttl(&self) -> Ttl;
     fn share(&self) -> Share;
@@ -95,36 +111,13 @@ trait DynLease<T: Token>: Debug + Send + 'static {
     fn may_end(&mut self) -> bool;
 }
 
-/// A backend of any type. `T` still says whether its locks are fenced.
-#[derive(Debug)]
-pub struct Erased<T: Token>(Box<dyn DynBackend<T>>);
-
-/// A lease of an [`Erased`] backend.
-#[derive(Debug)]
-pub struct ErasedLease<T: Token>(Box<dyn DynLease<T>>);
-
-impl<T: Token> Erased<T> {
-    /// Forgets the backend's type.
-    pub fn new<B: Backend<Lease: Lease<Token = T>>>(backend: B) -> Self {
-        Self(Box::new(backend))
-    }
-}
-
-impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
+impl<B: Backend> DynBackend for B {
     fn kind(&self) -> &'static str {
         Backend::kind(self)
     }
 
-    fn acquire<'a>(
-        &'a self,
-        request: &'a Request,
-    ) -> BoxFuture<'a, Result<Acquired<ErasedLease<T>>>> {
-        Box::pin(async move {
-            Ok(match Backend::acquire(self, request).await? {
-                Acquired::Granted(lease) => Acquired::Granted(ErasedLease(Box::new(lease))),
-                Acquired::Refused(refusal) => Acquired::Refused(refusal),
-            })
-        })
+    fn acquire<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Acquired<BoxLease>>> {
+        Box::pin(async move { Ok(map_lease(Backend::acquire(self, request).await?, boxed)) })
     }
 
     fn give_back<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>> {
@@ -136,11 +129,8 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
         name: &'a LockName,
         owner: OwnerId,
         ttl: Ttl,
-    ) -> BoxFuture<'a, Result<ErasedLease<T>>> {
-        Box::pin(async move {
-            let lease = Backend::resume(self, name, owner, ttl).await?;
-            Ok(ErasedLease(Box::new(lease) as Box<dyn DynLease<T>>))
-        })
+    ) -> BoxFuture<'a, Result<BoxLease>> {
+        Box::pin(async move { Backend::resume(self, name, owner, ttl).await.map(boxed) })
     }
 
     fn renew<'a>(
@@ -148,11 +138,8 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
         name: &'a LockName,
         owner: OwnerId,
         ttl: Ttl,
-    ) -> BoxFuture<'a, Result<ErasedLease<T>>> {
-        Box::pin(async move {
-            let lease = Backend::renew(self, name, owner, ttl).await?;
-            Ok(ErasedLease(Box::new(lease) as Box<dyn DynLease<T>>))
-        })
+    ) -> BoxFuture<'a, Result<BoxLease>> {
+        Box::pin(async move { Backend::renew(self, name, owner, ttl).await.map(boxed) })
     }
 
     fn release<'a>(&'a self, name: &'a LockName, owner: OwnerId) -> BoxFuture<'a, Result<()>> {
@@ -172,8 +159,8 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
         Box::pin(Backend::withdraw(self, name, owner))
     }
 
-    fn anew(&self) -> BoxFuture<'_, Result<Option<Erased<T>>>> {
-        Box::pin(async move { Ok(Backend::anew(self).await?.map(Erased::new)) })
+    fn anew(&self) -> BoxFuture<'_, Result<Option<ArcBackend>>> {
+        Box::pin(async move { Ok(Backend::anew(self).await?.map(erase)) })
     }
 
     fn offers(&self, share: Share) -> Result<()> {
@@ -251,13 +238,15 @@ impl<T: Token, B: Backend<Lease: Lease<Token = T>>> DynBackend<T> for B {
     }
 }
 
-impl<T: Token, L: Lease<Token = T>> DynLease<T> for L {
+impl<L: Lease> DynLease for L {
     fn owner(&self) -> OwnerId {
         Lease::owner(self)
     }
 
-    fn grant(&self) -> T::Grant {
-        Lease::grant(self)
+    fn grant(&self) -> Option<FencedGrant> {
+        let grant = Lease::grant(self);
+        let number = NonZeroU64::new(L::Token::number(&grant)?)?;
+        Some(FencedGrant { number, store: L::Token::store(&grant)? })
     }
 
     fn counted_from(&self) -> Instant {
@@ -321,6 +310,43 @@ impl<T: Token, L: Lease<Token = T>> DynLease<T> for L {
     }
 }
 
+fn boxed(lease: impl Lease) -> BoxLease {
+    Box::new(lease)
+}
+
+fn map_lease<L, M>(answer: Acquired<L>, map: impl FnOnce(L) -> M) -> Acquired<M> {
+    match answer {
+        Acquired::Granted(lease) => Acquired::Granted(map(lease)),
+        Acquired::Refused(refusal) => Acquired::Refused(refusal),
+    }
+}
+
+/// A backend of any type. `T` still says whether its locks are fenced.
+#[derive(Debug)]
+pub struct Erased<T: Token>(ArcBackend, PhantomData<T>);
+
+/// A lease of an [`Erased`] backend.
+#[derive(Debug)]
+pub struct ErasedLease<T: Token>(BoxLease, PhantomData<T>);
+
+impl<T: Token> Erased<T> {
+    /// Forgets the backend's type.
+    pub fn new<B: Backend<Lease: Lease<Token = T>>>(backend: B) -> Self {
+        Self::typed(erase(backend))
+    }
+
+    /// `T` must be the token type that `backend` had before it was erased.
+    pub(crate) fn typed(backend: ArcBackend) -> Self {
+        Self(backend, PhantomData)
+    }
+}
+
+impl<T: Token> ErasedLease<T> {
+    fn typed(lease: BoxLease) -> Self {
+        Self(lease, PhantomData)
+    }
+}
+
 impl<T: Token> Backend for Erased<T> {
     type Lease = ErasedLease<T>;
 
@@ -329,7 +355,7 @@ impl<T: Token> Backend for Erased<T> {
     }
 
     async fn acquire(&self, request: &Request) -> Result<Acquired<ErasedLease<T>>> {
-        self.0.acquire(request).await
+        Ok(map_lease(self.0.acquire(request).await?, ErasedLease::typed))
     }
 
     async fn give_back(&self, name: &LockName, owner: OwnerId) -> Result<()> {
@@ -337,11 +363,11 @@ impl<T: Token> Backend for Erased<T> {
     }
 
     async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<ErasedLease<T>> {
-        self.0.resume(name, owner, ttl).await
+        self.0.resume(name, owner, ttl).await.map(ErasedLease::typed)
     }
 
     async fn renew(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<ErasedLease<T>> {
-        self.0.renew(name, owner, ttl).await
+        self.0.renew(name, owner, ttl).await.map(ErasedLease::typed)
     }
 
     async fn release_version(
@@ -383,7 +409,7 @@ impl<T: Token> Backend for Erased<T> {
     }
 
     async fn anew(&self) -> Result<Option<Self>> {
-        self.0.anew().await
+        Ok(self.0.anew().await?.map(Self::typed))
     }
 
     async fn close(&self) {
@@ -438,7 +464,7 @@ impl<T: Token> Lease for ErasedLease<T> {
     }
 
     fn grant(&self) -> T::Grant {
-        self.0.grant()
+        typed_grant::<T>(self.0.grant())
     }
 
     fn counted_from(&self) -> Instant {

@@ -134,7 +134,10 @@ impl Script {
 
     /// Begins an acquisition. Returns a task that ends when its lease is released, and the caller's result.
     pub(super) fn serve(&self, wait: Wait, turn: Option<Turn>) -> (JoinHandle<()>, Reply) {
-        let shared = Arc::new(Shared::new(Scripted(self.clone()), Options::default().for_keeper()));
+        let shared = Arc::new(Shared::new(
+            Arc::new(Scripted(self.clone())),
+            Options::default().for_keeper(),
+        ));
         let request = Request::new(name(), self.ttl).with_wait(wait);
         let open = shared.open.clone();
         let acquisition = Acquisition { start: Start::Acquire, shared, request, turn };

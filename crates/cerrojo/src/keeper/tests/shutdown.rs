@@ -101,7 +101,7 @@ fn runtimes_that_end_one_after_another_leave_nothing() {
 #[test]
 fn a_forked_process_gives_back_nothing_of_its_parent() {
     let (store, runtime) = (Memory::new(), new_runtime());
-    let mut shared = Shared::new(store.clone(), Options::default().for_keeper());
+    let mut shared = Shared::new(Arc::new(store.clone()), Options::default().for_keeper());
     shared.rescue.process = Process::other();
     let (shared, request) = (Arc::new(shared), Request::new(name(), Ttl::default()));
     let acquisition = Acquisition { start: Start::Acquire, shared, request, turn: None };

@@ -14,7 +14,8 @@ pub struct Guards<G: LockGuard> {
 }
 
 impl<G: LockGuard> Guards<G> {
-    pub(super) fn new(guards: Vec<G>, signal: JointSignal, thread: &Arc<LockerThread>) -> Self {
+    pub(super) fn new(guards: crate::Guards<G>, thread: &Arc<LockerThread>) -> Self {
+        let signal = guards.signal();
         Self { guards: guards.into_iter().map(|guard| Guard::new(guard, thread)).collect(), signal }
     }
 

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use super::{guard::Guard, thread::LockerThread};
 use crate::{
     Activity, AnyRenewed, Break, Deadline, HolderInfo, IntoLockName, IntoTtl, LockGuard, LockName,
-    Options, OwnerId, Result, WaiterInfo,
+    Options, OwnerId, Result, WaiterInfo, keeper::Hold,
 };
 
 /// Acquires locks from one store. Cheap to clone, and shared by any number of threads.
 #[derive(Debug)]
 pub struct Locker<G> {
     pub(super) locker: crate::AnyLocker,
-    /// Gives a guard the type that this locker promises.
-    pub(super) narrow: fn(crate::AnyGuard) -> Result<G>,
+    /// Gives a hold the type of guard that this locker promises.
+    pub(super) guard: fn(Hold) -> G,
     pub(super) thread: Arc<LockerThread>,
 }
 
@@ -31,7 +31,7 @@ pub fn connect(url: &str) -> Result<AnyLocker> {
 /// [`connect`] with these options.
 pub fn connect_with(url: &str, options: Options) -> Result<AnyLocker> {
     let (thread, locker) = LockerThread::start(url.to_owned(), options)?;
-    Ok(Locker { locker, narrow: Ok, thread: Arc::new(thread) })
+    Ok(Locker { locker, guard: crate::AnyGuard::new, thread: Arc::new(thread) })
 }
 
 impl AnyLocker {
@@ -44,13 +44,13 @@ impl AnyLocker {
     /// See [`crate::AnyLocker::into_fenced`], also for errors.
     pub fn into_fenced(self) -> Result<FencedLocker> {
         let locker = self.locker.into_fenced()?.into();
-        Ok(Locker { locker, narrow: crate::AnyGuard::into_fenced, thread: self.thread })
+        Ok(Locker { locker, guard: crate::FencedGuard::new, thread: self.thread })
     }
 }
 
 impl<G> Clone for Locker<G> {
     fn clone(&self) -> Self {
-        Self { locker: self.locker.clone(), narrow: self.narrow, thread: Arc::clone(&self.thread) }
+        Self { locker: self.locker.clone(), guard: self.guard, thread: Arc::clone(&self.thread) }
     }
 }
 
@@ -63,7 +63,7 @@ impl<G: LockGuard> Locker<G> {
         ttl: impl IntoTtl,
     ) -> Result<Guard<G>> {
         let (locker, name, ttl) = (self.locker.clone(), name.into_lock_name()?, ttl.into_ttl()?);
-        self.guard(self.thread.call(async move { locker.resume(name, owner, ttl).await })?)
+        self.hold(async move { locker.core().resume(&name, owner, ttl).await })
     }
 
     /// See [`crate::Locker::renew`], also for errors.
@@ -171,8 +171,12 @@ impl<G: LockGuard> Locker<G> {
         self.thread.call(async move { locker.close(deadline).await })
     }
 
-    pub(super) fn guard(&self, guard: crate::AnyGuard) -> Result<Guard<G>> {
-        Ok(Guard::new((self.narrow)(guard)?, &self.thread))
+    /// Runs `acquire` on the locker's thread, and makes a guard of its hold.
+    pub(super) fn hold(
+        &self,
+        acquire: impl Future<Output = Result<Hold>> + Send + 'static,
+    ) -> Result<Guard<G>> {
+        Ok(Guard::new((self.guard)(self.thread.call(acquire)?), &self.thread))
     }
 }
 

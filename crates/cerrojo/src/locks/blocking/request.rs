@@ -10,8 +10,7 @@ use crate::{
         acquire_any::grant_any,
         any_guard::unless_lost,
         arguments::{Arguments, setters},
-        grants::Grants,
-        lead::campaign,
+        lead::{campaign, stand_back},
         name_list::{NameList, name_setters},
         self_wait::{Caller, as_work_of},
     },
@@ -89,8 +88,8 @@ impl<G: LockGuard> LockRequest<'_, G> {
     /// [`Locker::acquire`] with these settings.
     pub fn acquire(self) -> Result<Guard<G>> {
         let (locker, name, arguments) = (self.locker.locker.clone(), self.name, self.arguments);
-        let grant = async move { locker.grant(name, arguments).await };
-        self.locker.guard(self.locker.thread.call(grant)?)
+        let grant = async move { locker.core().acquire(name, arguments).await };
+        self.locker.hold(grant)
     }
 
     /// [`Locker::with`] with these settings.
@@ -117,11 +116,11 @@ impl<G: LockGuard> LockRequest<'_, G> {
             let stands_back = std::mem::replace(&mut has_led, true);
             let elected = async move {
                 if stands_back {
-                    Grants::stand_back(&locker, &arguments).await;
+                    stand_back(locker.core(), &arguments).await;
                 }
-                campaign(&locker, &name, &arguments).await
+                campaign(locker.core(), &name, &arguments).await
             };
-            let term = self.locker.guard(self.locker.thread.call(elected)?)?;
+            let term = self.locker.hold(elected)?;
             let after = as_work_of(&[term.lost_signal()], || work(&term));
             if let ControlFlow::Break(output) = after.into_control_flow() {
                 return Ok(output);
@@ -146,11 +145,12 @@ impl<G: LockGuard> AcquireAll<'_, G> {
     /// [`Locker::acquire_all`] with these settings.
     pub fn acquire(self) -> Result<Guards<G>> {
         let (locker, names, arguments) = (self.locker.locker.clone(), self.names?, self.arguments);
-        let grant = async move { grant_all(&locker, &names, arguments).await };
-        let guards = self.locker.thread.call(grant)?;
-        let signal = guards.signal();
-        let narrowed = guards.into_iter().map(self.locker.narrow).collect::<Result<_>>()?;
-        Ok(Guards::new(narrowed, signal, &self.locker.thread))
+        let grant = async move { grant_all(locker.core(), &names, arguments).await };
+        let holds = self.locker.thread.call(grant)?;
+        Ok(Guards::new(
+            crate::Guards::new(holds.into_iter().map(self.locker.guard).collect()),
+            &self.locker.thread,
+        ))
     }
 }
 
@@ -170,7 +170,7 @@ impl<G: LockGuard> AcquireAny<'_, G> {
     /// [`Locker::acquire_any`] with these settings.
     pub fn acquire(self) -> Result<Guard<G>> {
         let (locker, names, arguments) = (self.locker.locker.clone(), self.names?, self.arguments);
-        let grant = async move { grant_any(&locker, &names, arguments).await };
-        self.locker.guard(self.locker.thread.call(grant)?)
+        let grant = async move { grant_any(locker.core(), &names, arguments).await };
+        self.locker.hold(grant)
     }
 }

@@ -1,0 +1,358 @@
+//! From the arguments of a request to a valid hold.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use futures_util::future::{Either, OptionFuture, select};
+use tracing::Instrument;
+
+use super::{
+    arguments::Arguments,
+    first_runtime::FirstRuntime,
+    options::check_label,
+    self_wait::{Caller, OfTask, Outlook, with_warning},
+};
+use crate::{
+    Activity, Error, ErrorKind, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId,
+    Result, Share, Ttl,
+    keeper::{
+        Acquisition, Hold, Shared, Start, awaited::Awaited, did_nothing, limited, queue::Turn,
+        refusal::explained,
+    },
+    runtime::flag::Flag,
+    spi::{ArcBackend, Refusal, Request, Wait},
+};
+
+/// What is behind every type of locker. The clones of a locker share it.
+#[derive(Debug)]
+pub(super) struct Core {
+    pub(super) shared: Arc<Shared>,
+    pub(super) identity: Arc<Identity>,
+    pub(super) first_runtime: FirstRuntime,
+    pub(super) closed: Flag,
+    of_task: OfTask,
+    pending: AtomicUsize,
+    waiters_max: usize,
+}
+
+impl Core {
+    pub(super) fn new(backend: ArcBackend, options: Options) -> Self {
+        Self {
+            shared: Arc::new(Shared::new(backend, options.for_keeper())),
+            identity: Arc::new(options.identity),
+            first_runtime: FirstRuntime::current(),
+            closed: Flag::default(),
+            of_task: if options.guards_stay_in_task { OfTask::All } else { OfTask::ReadAndWrite },
+            pending: AtomicUsize::new(0),
+            waiters_max: options.waiters_max,
+        }
+    }
+
+    /// Checks the arguments, refuses a caller that would wait for itself, and acquires. Every request for a new guard comes here.
+    pub(super) async fn acquire(
+        &self,
+        name: Result<LockName>,
+        arguments: Arguments,
+    ) -> Result<Hold> {
+        let (name, ttl, share) = (name?, arguments.ttl?, arguments.share?);
+        let identity = self.identity_with(arguments.label)?;
+        self.check_offered(share)?;
+        let caller = match arguments.caller {
+            Some(caller) => *caller,
+            None => Caller::this_task().await,
+        };
+        let outlook =
+            self.outlook(&caller, (&name, share), (arguments.wait, arguments.is_behind_own_holds));
+        let (wait, self_wait, suspect) = match outlook {
+            Outlook::MayWait => (arguments.wait, None, None),
+            Outlook::Suspect(hold) => (arguments.wait, None, Some(hold)),
+            Outlook::OnlyAtOnce(error) => (Wait::No, Some(error), None),
+            Outlook::WaitsForItself(error) => {
+                return Err(Box::pin(self.with_holder(&name, error)).await);
+            }
+        };
+        let timer = self.shared.meters.acquisition(&name);
+        let request = || {
+            let identity = Arc::clone(identity.as_ref().unwrap_or(&self.identity));
+            let request = Request::of(identity, name.clone(), ttl).with_share(share);
+            request.with_wait(wait).with_bound_to(arguments.bound_to.clone())
+        };
+        let span = tracing::debug_span!("acquire", lock = name.as_str(), ?ttl);
+        let hold =
+            pin!(self.valid_hold((&name, share), (wait, arguments.ended.as_deref()), request));
+        let hold = match suspect {
+            None => hold.instrument(span).await,
+            Some(suspect) => Box::pin(with_warning(suspect, hold).instrument(span)).await,
+        };
+        match (timer.answered(hold), self_wait) {
+            (Err(refused), Some(error)) if refused.kind() == ErrorKind::Contended => Err(error
+                .with_holder(refused.holder().cloned())
+                .with_waiter(refused.waiter().cloned())),
+            (hold, _) => hold.inspect(|hold| hold.signal.set_task(caller.task)),
+        }
+    }
+
+    /// A hold that is valid as it is handed out: one whose validity passed on the way here is given back.
+    async fn valid_hold(
+        &self,
+        (name, share): (&LockName, Share),
+        (wait, ended): (Wait, Option<&Flag>),
+        request: impl Fn() -> Request,
+    ) -> Result<Hold> {
+        let _pending = self.count_pending()?;
+        if wait.is_over() {
+            self.shared.own_releases.wait_for(name, None).await;
+        }
+        loop {
+            let turn = self.turn((name, share), wait, ended).await?;
+            // A store that answers at once must not keep other tasks from running, the keeper among them.
+            tokio::task::coop::consume_budget().await;
+            // It may have been closed while we waited for the turn.
+            self.check_open()?;
+            let hold = match ended {
+                None => self.ask(name, Start::Acquire, request(), turn)?.await?,
+                Some(ended) => Box::pin(self.ask_until(ended, request(), turn)).await?,
+            };
+            if hold.signal.state() != LeaseState::Lost {
+                return Ok(hold);
+            }
+            if wait.is_over() {
+                return Err(late(name));
+            }
+        }
+    }
+
+    /// Waits behind the other tasks of this locker. A request that does not wait needs no turn.
+    async fn turn(
+        &self,
+        (name, share): (&LockName, Share),
+        wait: Wait,
+        ended: Option<&Flag>,
+    ) -> Result<Option<Turn>> {
+        if matches!(wait, Wait::No) {
+            return Ok(None);
+        }
+        match self.shared.queue.free_turn(name, share) {
+            None => Box::pin(self.wait_for_turn((name, share), wait, ended)).await,
+            free => Ok(free),
+        }
+    }
+
+    /// Asks the store in the caller's task. Dropping the future cancels the request, and another task cleans up.
+    fn ask<'a>(
+        &'a self,
+        name: &'a LockName,
+        start: Start,
+        request: Request,
+        turn: Option<Turn>,
+    ) -> Result<impl Future<Output = Result<Hold>>> {
+        let runtime = tokio::runtime::Handle::try_current().map_err(no_runtime)?;
+        let cancel = request.cancel_handle();
+        let shared = Arc::clone(&self.shared);
+        let work = Acquisition { start, shared, request, turn }.begin(runtime);
+        Ok(self.answer(name, Awaited::new(work, cancel, name, &self.shared.own_releases)))
+    }
+
+    /// Apart from [`Self::ask`], so that the future does not store the request.
+    async fn answer(&self, name: &LockName, acquisition: Awaited<'_>) -> Result<Hold> {
+        // Not `select!`, which may yield first: the acquisition begins on the runtime for which it was made.
+        let Either::Left((answer, _)) = select(acquisition, pin!(self.closed.wait())).await else {
+            return Err(closed());
+        };
+        let Some(granted) = answer else {
+            let message = format!("the runtime ended while `{name}` was being acquired");
+            return Err(Error::new(ErrorKind::Indeterminate, message));
+        };
+        self.first_runtime.explain(granted).await
+    }
+
+    /// Cancels the request when `ended` is set, and awaits its end.
+    async fn ask_until(&self, ended: &Flag, request: Request, turn: Option<Turn>) -> Result<Hold> {
+        let (name, cancel) = (request.name().clone(), request.cancel_handle());
+        if ended.is_set() {
+            return Err(no_longer_wanted(&name));
+        }
+        let mut answer = pin!(self.ask(&name, Start::Acquire, request, turn)?);
+        if let Either::Left((answer, _)) = select(answer.as_mut(), pin!(ended.wait())).await {
+            return answer;
+        }
+        cancel.cancel();
+        answer.await
+    }
+
+    async fn wait_for_turn(
+        &self,
+        (name, share): (&LockName, Share),
+        wait: Wait,
+        ended: Option<&Flag>,
+    ) -> Result<Option<Turn>> {
+        let shared = &self.shared;
+        let turn = async {
+            match shared.queue.turn_within((name, share), wait, &shared.schedule).await {
+                None => Box::pin(self.last_chance((name, share), wait)).await,
+                turn => Ok(turn),
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.closed.wait() => Err(closed()),
+            Some(()) = OptionFuture::from(ended.map(Flag::wait)) => Err(no_longer_wanted(name)),
+            turn = turn => turn,
+        }
+    }
+
+    /// The deadline has passed without a turn. Those who have it may be giving the lock up.
+    async fn last_chance(
+        &self,
+        (name, share): (&LockName, Share),
+        wait: Wait,
+    ) -> Result<Option<Turn>> {
+        let shared = &self.shared;
+        if let Wait::Until(deadline) = wait {
+            shared.own_releases.wait_for(name, Some(deadline.instant())).await;
+        }
+        // If a hold's release is in doubt, only the store can tell whether the lock is taken.
+        let is_in_doubt = shared.queue.holder(name).is_some_and(|it| it.valid_until().is_none());
+        match shared.queue.free_turn(name, share) {
+            None if !is_in_doubt => Err(self.refused_in_queue(name, share).await),
+            turn => Ok(turn),
+        }
+    }
+
+    /// The deadline passed behind others of this process. Unless one of them holds the lock, they may wait only for the store.
+    async fn refused_in_queue(&self, name: &LockName, share: Share) -> Error {
+        let holder = match self.holder(name).await {
+            Err(error) if self.shared.queue.holder(name).is_none() => {
+                return did_nothing(error);
+            }
+            holder => holder.ok().flatten(),
+        };
+        explained(&self.shared, (name, share), None, Refusal::by(holder)).await
+    }
+
+    fn outlook(
+        &self,
+        caller: &Caller,
+        asked: (&LockName, Share),
+        (wait, is_behind_own_holds): (Wait, bool),
+    ) -> Outlook {
+        let of_task = if is_behind_own_holds { OfTask::None } else { self.of_task };
+        match wait {
+            Wait::No => Outlook::MayWait,
+            _ => caller.outlook(&self.shared, asked, of_task),
+        }
+    }
+
+    async fn with_holder(&self, name: &LockName, error: Error) -> Error {
+        error.with_holder(self.holder(name).await.ok().flatten())
+    }
+
+    /// Fails if the request would wait for its caller's own hold.
+    pub(super) async fn check_own_holds(
+        &self,
+        name: &LockName,
+        arguments: &Arguments,
+    ) -> Result<()> {
+        let (Some(caller), Ok(share)) = (&arguments.caller, &arguments.share) else {
+            return Ok(());
+        };
+        match self.outlook(caller, (name, *share), (arguments.wait, arguments.is_behind_own_holds))
+        {
+            Outlook::WaitsForItself(error) => Err(self.with_holder(name, error).await),
+            _ => Ok(()),
+        }
+    }
+
+    /// The identity of a request with its own label. `None`: the locker's.
+    fn identity_with(&self, label: Option<String>) -> Result<Option<Arc<Identity>>> {
+        let own = &self.identity;
+        let identity =
+            label.is_some().then(|| Arc::new(Identity { label, ..Identity::clone(own) }));
+        check_label(identity.as_ref().unwrap_or(own))?;
+        Ok(identity)
+    }
+
+    pub(super) fn check_offered(&self, share: Share) -> Result<()> {
+        if share.is_exclusive() { Ok(()) } else { self.shared.backend.offers(share) }
+    }
+
+    pub(super) fn check_open(&self) -> Result<()> {
+        if self.closed.is_set() { Err(closed()) } else { Ok(()) }
+    }
+
+    /// Starts a hold from the lease that `owner` has already.
+    pub(super) async fn resume(&self, name: &LockName, owner: OwnerId, ttl: Ttl) -> Result<Hold> {
+        self.check_open()?;
+        let request = Request::new(name.clone(), ttl).with_owner(owner);
+        tokio::task::coop::consume_budget().await;
+        let hold = self.ask(name, Start::Resume, request, None)?.await?;
+        hold.signal.accept();
+        Ok(hold)
+    }
+
+    pub(super) async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
+        self.call("show", self.shared.backend.holder(name)).await
+    }
+
+    pub(super) async fn set_activity(
+        &self,
+        name: &LockName,
+        owner: OwnerId,
+        activity: Option<&Activity>,
+    ) -> Result<()> {
+        self.call("activity", self.shared.backend.set_activity(name, owner, activity)).await
+    }
+
+    /// One call to the store, with a time limit.
+    pub(super) async fn call<T>(
+        &self,
+        what: &str,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        self.first_runtime.explain(limited(what, call).await).await
+    }
+
+    pub(super) fn count_pending(&self) -> Result<PendingAcquisition<'_>> {
+        let (count, max) = (&self.pending, self.waiters_max);
+        let one_more = |count| (count < max).then(|| count + 1);
+        let counted = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more);
+        counted.map(|_| PendingAcquisition(count)).map_err(|_| {
+            let message = format!("too many pending acquisitions: Options::waiters_max is {max}");
+            Error::new(ErrorKind::Unavailable, message)
+        })
+    }
+}
+
+/// Counts as a pending acquisition until it is dropped.
+pub(super) struct PendingAcquisition<'a>(&'a AtomicUsize);
+
+impl Drop for PendingAcquisition<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+pub(super) fn late(name: &LockName) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        format!("the grant of `{name}` came too late to be used, and was released"),
+    )
+}
+
+fn closed() -> Error {
+    Error::new(ErrorKind::Unavailable, "this locker is closed: the program is shutting down")
+}
+
+fn no_runtime(error: tokio::runtime::TryCurrentError) -> Error {
+    Error::new(ErrorKind::Invalid, "acquire must be called inside a Tokio runtime")
+        .with_source(error)
+}
+
+fn no_longer_wanted(name: &LockName) -> Error {
+    Error::new(ErrorKind::Contended, format!("the wait for `{name}` was ended"))
+}
