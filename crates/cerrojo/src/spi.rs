@@ -16,6 +16,21 @@
 //! * **Futures may be dropped at any await.** A dropped call may still take effect, but never after a later call of the same lease.
 //! * **[`Lease::counted_from`] is never too late.**
 //!
+//! # The ways to let go of a lease
+//!
+//! A store must implement the first two. The defaults of the others suit a store whose leases end by their TTL alone, and whose
+//! owner ids stay in one process.
+//!
+//! | Method | Called when | What the store does | Default |
+//! |---|---|---|---|
+//! | [`Lease::release`] | a guard is released or dropped | ends this lease | required |
+//! | [`Backend::give_back`] | an acquire has failed, and may have been granted | removes the owner's lease and its waiter, without reading them first | required |
+//! | [`Backend::release`] | somebody releases by owner id, or a runtime has ended before the release | reads the lease, and ends it if it is still as it was read | `give_back` |
+//! | [`Backend::release_version`] | a lock server releases for its client | ends the lease if it has the version that the client has seen | `Backend::release` |
+//! | [`Lease::abandon`] | a lease is lost, or another process may have taken it over | ends the lease, unless somebody has renewed it since our last answer | `Lease::release` |
+//! | [`Backend::withdraw`] | a lock server's acquire has failed for an owner that its client chose | removes only what that acquire left in this backend's sessions | nothing |
+//! | [`Lease::detach`] | a guard is detached | keeps the lease for one more TTL, whatever becomes of this process | nothing |
+//!
 //! # Shares
 //!
 //! A store that [offers](Backend::offers) shares lets several owners hold one name.

@@ -9,7 +9,7 @@ use super::{
     shared::Shared,
     shutdown::{Candidate, Leftover, Step},
 };
-use crate::{LeaseState, spi::Request};
+use crate::spi::Request;
 
 /// Hands a lease to the shutdown thread when it is dropped, unless it was disarmed.
 pub(super) struct Cleanup(Option<Subject>);
@@ -57,8 +57,7 @@ impl Drop for Cleanup {
             Some(Subject::Granted(record)) => {
                 let is_ours = record.on_keeper_exit();
                 // Signals outlive the guard, and must not say "held" while another owner gets the lock.
-                let ends = || record.published.change(|status| status.state = LeaseState::Released);
-                if is_ours && ends() {
+                if is_ours && let (false, _) = record.publish_release() {
                     let (name, owner) = (record.name().clone(), record.published.owner);
                     let step = match record.published.is_detached() {
                         true => Step::Detach(record.ttl),

@@ -1,9 +1,6 @@
 //! A hold, from the grant to the end of its guard: starts the record, and decides which task does each piece of work on it.
 
-use std::{
-    sync::{Arc, Mutex, TryLockError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{Either, select};
 use tokio::{
@@ -19,7 +16,7 @@ use super::{
     own_holds::OwnHold,
     own_releases::Of,
     queue::Turn,
-    record::{EndRequest, Kept, LeaseRecord, Message, Others, Slot},
+    record::{EndRequest, Handover, Kept, LeaseRecord, Others},
     release,
     renewal::keep,
     schedule::{Scheduled, Ticket, Work},
@@ -29,9 +26,7 @@ use super::{
 use crate::{
     Error, ErrorKind, FencedGrant, LeaseState, LockName, Result, Share, Ttl,
     clock::Instant,
-    runtime::{
-        backoff::Backoff, events, process::Process, scheduling::let_others_take_it, timer::Timer,
-    },
+    runtime::{backoff::Backoff, events, process::Process, timer::Timer},
     spi::{BoxLease, no_downgrade},
 };
 
@@ -149,15 +144,7 @@ pub(super) fn start_hold(
         published.mark_detached();
         published.mark_given_out();
     }
-    let record = Arc::new(LeaseRecord {
-        shared: Arc::clone(shared),
-        published: Arc::clone(&published),
-        ttl,
-        runtime,
-        process,
-        slot: Mutex::new(Slot::InUse { message: None, waker: None }),
-        candidate: Mutex::new(Some(shared.rescue.candidate())),
-    });
+    let record = Arc::new(LeaseRecord::new(shared, Arc::clone(&published), ttl, runtime, process));
     tell!(debug, lock = published.name.as_str(), token = record.token_of(&lease), "acquired");
     let signal = LostSignal::new(published);
     let turn = turn.filter(|_| lease.share().is_exclusive()).and_then(|turn| turn.held_by(&signal));
@@ -193,24 +180,10 @@ impl LeaseRecord {
         events::span(|| tracing::debug_span!("lease", lock = self.name().as_str()))
     }
 
-    /// Takes the lease out, for the guard's own task.
-    fn take(&self) -> Option<Kept> {
-        let mut slot = self.slot();
-        match std::mem::replace(&mut *slot, Slot::Ended) {
-            Slot::Parked(kept) => Some(kept),
-            other => {
-                *slot = other;
-                None
-            }
-        }
-    }
-
-    /// Leaves the end of the hold to the keeper.
+    /// Leaves the end of the hold to the keeper's task.
     fn send_to_keeper(self: Arc<Self>, end_request: EndRequest) {
-        let mut slot = self.slot();
-        match std::mem::replace(&mut *slot, Slot::Ended) {
-            Slot::Parked(kept) => {
-                drop(slot);
+        match self.request_end(end_request) {
+            Handover::Taken(kept, end_request) => {
                 let (runtime, due) = (self.runtime, kept.due);
                 let shared = Arc::clone(&self.shared);
                 let (cleanup, span) = (Cleanup::of(&self), self.span());
@@ -219,23 +192,9 @@ impl LeaseRecord {
                 // If the runtime has ended, the work is dropped, which runs its clean-up.
                 drop(shared.schedule.submit(runtime, due, work));
             }
-            Slot::InUse { waker, .. } => {
-                *slot =
-                    Slot::InUse { message: Some(Message::EndRequest(end_request)), waker: None };
-                drop(slot);
-                if let Some(waker) = waker {
-                    waker.wake();
-                    let_others_take_it();
-                }
-            }
-            Slot::Orphaned => {
-                drop(slot);
-                drop(Cleanup::of(&self));
-            }
-            Slot::Ended => {
-                drop(slot);
-                end_request.answer(Err(lost_error(self.name())));
-            }
+            // The request stays listed as a release until the shutdown thread is done.
+            Handover::Orphaned(_listed) => drop(Cleanup::of(&self)),
+            Handover::Done => {}
         }
     }
 
@@ -246,7 +205,7 @@ impl LeaseRecord {
         let here = Handle::try_current().ok().filter(|runtime| runtime.id() == self.runtime);
         let timer = here.is_none().then(|| Arc::clone(&self.shared.timer));
         if let Some(runtime) = here
-            && let Some(mut kept) = self.take()
+            && let Some(mut kept) = self.take_to_end()
         {
             self.unschedule(&mut kept);
             let (cleanup, span) = (Cleanup::of(&self), self.span());
@@ -273,7 +232,7 @@ impl LeaseRecord {
         let asked = self.shared.backend.downgrade(self.name(), self.published.owner);
         let result = limited("downgrade", asked).await;
         if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost) {
-            self.published.change(|status| status.state = LeaseState::Lost);
+            self.publish_loss();
         }
         result
     }
@@ -283,49 +242,17 @@ impl Scheduled for LeaseRecord {
     fn on_due(self: Arc<Self>, ticket: Ticket) -> Option<Work<()>> {
         let process = self.process;
         if process.is_forked() {
-            self.published.change(|status| status.state = LeaseState::Lost);
+            self.publish_loss();
             return None;
         }
-        let mut slot = self.slot();
-        match std::mem::replace(&mut *slot, Slot::Ended) {
-            Slot::Parked(kept) => {
-                *slot = Slot::InUse { message: None, waker: None };
-                drop(slot);
-                let (cleanup, span) = (Cleanup::of(&self), self.span());
-                let work = events::within(span, keep(self, kept, ticket, cleanup));
-                Some(process.confine(work, || ()))
-            }
-            Slot::InUse { message, waker } => {
-                let message = message.or(Some(Message::Due(ticket)));
-                *slot = Slot::InUse { message, waker: None };
-                drop(slot);
-                if let Some(waker) = waker {
-                    waker.wake();
-                }
-                None
-            }
-            other => {
-                *slot = other;
-                None
-            }
-        }
+        let (kept, ticket) = self.take_for_renewal(ticket)?;
+        let (cleanup, span) = (Cleanup::of(&self), self.span());
+        let work = events::within(span, keep(self, kept, ticket, cleanup));
+        Some(process.confine(work, || ()))
     }
 
-    /// From now on the guard must release the lease. The turn passes to the next task at once.
     fn on_shutdown(self: Arc<Self>) {
-        // If the lease is just being parked on a runtime that is ending, the guard finds that out by itself.
-        let mut slot = match self.slot.try_lock() {
-            Err(TryLockError::WouldBlock) => return,
-            Err(TryLockError::Poisoned(slot)) => slot.into_inner(),
-            Ok(slot) => slot,
-        };
-        let before = std::mem::replace(&mut *slot, Slot::Orphaned);
-        if !matches!(before, Slot::Parked(_)) {
-            *slot = before;
-            return;
-        }
-        drop(slot);
-        drop(before);
+        self.orphan_if_parked();
     }
 }
 

@@ -1,7 +1,18 @@
-//! The record of a held lease, which its guard and the keeper share.
+//! The record of a held lease, which its guard and the keeper share. Every change of a lease's state is in this file.
+//!
+//! A lease has two states. Its [`LeaseState`] is what the user reads: held, at risk, lost or released. A lease is also lost, without any
+//! change here, when its validity ends. Its [`Location`] says which task may call the store for it:
+//!
+//! | From | To | When | Method |
+//! |---|---|---|---|
+//! | in use | parked | it was granted or renewed | `park` |
+//! | parked | in use | a renewal is due | `take_for_renewal` |
+//! | parked, orphaned | ended | the guard ends | `take_to_end`, `request_end` |
+//! | in use | ended | the keeper hears that the guard has ended; the validity of a lost lease ends | `receive`, `park`; `mark_ended` |
+//! | parked; in use | orphaned | the keeper's runtime ends | `orphan_if_parked`; `on_keeper_exit` |
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError},
     task::{Poll, Waker},
 };
 
@@ -9,7 +20,7 @@ use tokio::{runtime, sync::oneshot};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    calls::Cause,
+    calls::{Cause, lost_error},
     own_releases::Releasing,
     queue::HeldTurn,
     schedule::{Due, Ticket},
@@ -18,13 +29,13 @@ use super::{
     status::Published,
 };
 use crate::{
-    LeaseState, LockName, Result, Ttl,
+    Error, LeaseState, LockName, LostSignal, Result, Share, Ttl,
     clock::Instant,
-    runtime::{backoff::Backoff, process::Process},
+    runtime::{backoff::Backoff, process::Process, scheduling::let_others_take_it},
     spi::BoxLease,
 };
 
-/// The shared state of one lease. A task takes the lease out of the slot to use it, so a lease has one call at a time.
+/// The shared state of one lease. A task takes the lease out of the record to use it, so a lease has one call at a time.
 pub(super) struct LeaseRecord {
     pub(super) shared: Arc<Shared>,
     pub(super) published: Arc<Published>,
@@ -34,14 +45,14 @@ pub(super) struct LeaseRecord {
     pub(super) runtime: runtime::Id,
     /// A forked child makes no call for the lease.
     pub(super) process: Process,
-    pub(super) slot: Mutex<Slot>,
+    location: Mutex<Location>,
     /// `None` once the lease is lost, or the shutdown thread has it.
-    pub(super) candidate: Mutex<Option<Candidate>>,
+    candidate: Mutex<Option<Candidate>>,
 }
 
 /// Where the lease is.
-pub(super) enum Slot {
-    /// In the slot, until it is due or the guard ends.
+enum Location {
+    /// In the record, until it is due or the guard ends.
     Parked(Kept),
     /// With the keeper, which receives messages here.
     InUse { message: Option<Message>, waker: Option<Waker> },
@@ -112,28 +123,124 @@ pub(crate) enum Others {
 /// A lease that cannot be parked, since its guard has ended.
 pub(super) type Refused = Box<(Kept, EndRequest)>;
 
+/// What is left to do after a guard has asked for the end of its hold.
+pub(super) enum Handover {
+    /// The lease was parked. The caller must start the work that ends it.
+    Taken(Kept, EndRequest),
+    /// The keeper's runtime has ended. The caller must pass the lease to the shutdown thread.
+    Orphaned(EndRequest),
+    /// Nothing: the task that uses the lease has the request, or the lease had ended already.
+    Done,
+}
+
 impl LeaseRecord {
+    /// The record of a new lease, which counts as in use until it is parked.
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        published: Arc<Published>,
+        ttl: Ttl,
+        runtime: runtime::Id,
+        process: Process,
+    ) -> Self {
+        let location = Mutex::new(Location::InUse { message: None, waker: None });
+        let candidate = Mutex::new(Some(shared.rescue.candidate()));
+        Self { shared: Arc::clone(shared), published, ttl, runtime, process, location, candidate }
+    }
+
     pub(super) fn name(&self) -> &LockName {
         &self.published.name
     }
 
-    pub(super) fn slot(&self) -> MutexGuard<'_, Slot> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn token_of(&self, lease: &BoxLease) -> Option<u64> {
+        lease.grant().map(|grant| grant.number.get())
     }
 
-    /// Puts the lease into the slot until `at`. Returns the lease instead if the guard has ended meanwhile.
+    pub(super) fn count_hold(&self, kept: &Kept, now: Instant) {
+        self.shared.meters.hold(self.name(), now.since(kept.granted_at));
+    }
+
+    pub(super) fn take_candidate(&self) -> Option<Candidate> {
+        self.candidate.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+/// The changes of the lease's [`Location`].
+impl LeaseRecord {
+    fn location(&self) -> MutexGuard<'_, Location> {
+        self.location.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Puts the lease into the record until `at`. Returns the lease instead if the guard has ended meanwhile.
     pub(super) fn park(self: &Arc<Self>, mut kept: Kept, at: Instant) -> Result<(), Refused> {
-        let mut slot = self.slot();
-        match std::mem::replace(&mut *slot, Slot::Ended) {
-            Slot::InUse { message: Some(Message::EndRequest(end_request)), .. } => {
+        let mut location = self.location();
+        match std::mem::replace(&mut *location, Location::Ended) {
+            Location::InUse { message: Some(Message::EndRequest(end_request)), .. } => {
                 Err(Box::new((kept, end_request)))
             }
             _ => {
                 kept.due = self.shared.schedule.add(self.runtime, at, Arc::clone(self) as _);
-                *slot = Slot::Parked(kept);
+                *location = Location::Parked(kept);
                 Ok(())
             }
         }
+    }
+
+    /// Takes a parked lease that is due. If a task is using the lease, that task is told instead.
+    pub(super) fn take_for_renewal(&self, ticket: Ticket) -> Option<(Kept, Ticket)> {
+        let mut location = self.location();
+        match std::mem::replace(&mut *location, Location::Ended) {
+            Location::Parked(kept) => {
+                *location = Location::InUse { message: None, waker: None };
+                return Some((kept, ticket));
+            }
+            Location::InUse { message, waker } => {
+                let message = message.or(Some(Message::Due(ticket)));
+                *location = Location::InUse { message, waker: None };
+                drop(location);
+                if let Some(waker) = waker {
+                    waker.wake();
+                }
+            }
+            other => *location = other,
+        }
+        None
+    }
+
+    /// Takes a parked lease for good, so that the guard's own task can end it.
+    pub(super) fn take_to_end(&self) -> Option<Kept> {
+        let mut location = self.location();
+        match std::mem::replace(&mut *location, Location::Ended) {
+            Location::Parked(kept) => Some(kept),
+            other => {
+                *location = other;
+                None
+            }
+        }
+    }
+
+    /// The guard has ended, and leaves the end of the lease to another task.
+    pub(super) fn request_end(&self, end_request: EndRequest) -> Handover {
+        let mut location = self.location();
+        match std::mem::replace(&mut *location, Location::Ended) {
+            Location::Parked(kept) => return Handover::Taken(kept, end_request),
+            Location::Orphaned => return Handover::Orphaned(end_request),
+            Location::InUse { waker, .. } => {
+                *location = Location::InUse {
+                    message: Some(Message::EndRequest(end_request)),
+                    waker: None,
+                };
+                drop(location);
+                if let Some(waker) = waker {
+                    waker.wake();
+                    let_others_take_it();
+                }
+            }
+            Location::Ended => {
+                drop(location);
+                end_request.answer(Err(lost_error(self.name())));
+            }
+        }
+        Handover::Done
     }
 
     /// Schedules [`Message::Due`] for `at`. The keeper goes on using the lease meanwhile.
@@ -163,12 +270,12 @@ impl LeaseRecord {
 
     async fn receive(&self, is_wanted: impl Fn(&Message) -> bool + Send) -> Message {
         std::future::poll_fn(|context| {
-            let mut slot = self.slot();
-            let Slot::InUse { message, waker } = &mut *slot else { return Poll::Pending };
+            let mut location = self.location();
+            let Location::InUse { message, waker } = &mut *location else { return Poll::Pending };
             match message.take() {
                 Some(received) if is_wanted(&received) => {
                     if matches!(received, Message::EndRequest(_)) {
-                        *slot = Slot::Ended;
+                        *location = Location::Ended;
                     }
                     Poll::Ready(received)
                 }
@@ -183,40 +290,94 @@ impl LeaseRecord {
 
     /// The lease has gone: nothing is left for the guard to end.
     pub(super) fn mark_ended(&self) {
-        *self.slot() = Slot::Ended;
+        *self.location() = Location::Ended;
     }
 
     /// The keeper ends with its runtime. True: the keeper must release the lease. False: the guard lives, and will release it.
     pub(super) fn on_keeper_exit(&self) -> bool {
-        let mut slot = self.slot();
-        let is_left = match &*slot {
-            Slot::InUse { message, .. } => matches!(message, Some(Message::EndRequest(_))),
+        let mut location = self.location();
+        let is_left = match &*location {
+            Location::InUse { message, .. } => matches!(message, Some(Message::EndRequest(_))),
             _ => true,
         };
         if !is_left {
-            *slot = Slot::Orphaned;
+            *location = Location::Orphaned;
         }
         is_left
     }
 
-    pub(super) fn take_candidate(&self) -> Option<Candidate> {
-        self.candidate.lock().unwrap_or_else(PoisonError::into_inner).take()
+    /// The keeper's runtime has ended, so from now on the guard must release the lease. The next task may ask the store at once.
+    pub(super) fn orphan_if_parked(&self) {
+        // If the lease is just being parked on a runtime that is ending, the guard finds that out by itself.
+        let mut location = match self.location.try_lock() {
+            Err(TryLockError::WouldBlock) => return,
+            Err(TryLockError::Poisoned(location)) => location.into_inner(),
+            Ok(location) => location,
+        };
+        if matches!(*location, Location::Parked(_)) {
+            let parked = std::mem::replace(&mut *location, Location::Orphaned);
+            drop(location);
+            drop(parked);
+        }
+    }
+}
+
+/// The changes of the [`LeaseState`] that guards read.
+impl LeaseRecord {
+    /// Moves the end of the validity. False if the old validity is over: the user may have seen the loss, and a loss is final.
+    pub(super) fn publish_renewal(&self, lease: &BoxLease) -> bool {
+        let (until, ttl) = (self.shared.validity(lease).until, lease.ttl());
+        // Anyone who knows the owner id may have downgraded it.
+        if lease.share() == Share::Shared && self.published.read().share.is_exclusive() {
+            self.shared.become_reader(&LostSignal::new(Arc::clone(&self.published)));
+        }
+        self.published.change(|status| {
+            status.state = LeaseState::Held;
+            status.valid_until = until;
+            status.ttl = ttl;
+            status.renewals += 1;
+        })
     }
 
-    pub(super) fn token_of(&self, lease: &BoxLease) -> Option<u64> {
-        lease.grant().map(|grant| grant.number.get())
+    /// A renewal has failed with an unknown outcome.
+    pub(super) fn publish_risk(&self, lease: &BoxLease, error: &Error) {
+        self.trace_risk(lease, error);
+        self.shared.meters.renewal_failed(self.name());
+        let mut before = LeaseState::AtRisk;
+        self.published.change(|status| {
+            before = std::mem::replace(&mut status.state, LeaseState::AtRisk);
+        });
+        if before == LeaseState::Held {
+            self.shared.meters.at_risk(self.name());
+        }
     }
 
+    /// Warns only when most of the validity has gone. Otherwise each cron job would send a mail at each restart of the store.
+    fn trace_risk(&self, lease: &BoxLease, error: &Error) {
+        let (lock, token) = (self.name(), self.token_of(lease));
+        let until = self.shared.validity(lease).until;
+        if until.remaining() > lease.certain_for() / 3 {
+            tell!(info, lock = lock.as_str(), token, %error, "a renewal failed; trying again");
+        } else {
+            tell!(warn, lock = lock.as_str(), token, %error, "renewals fail; trying again until the validity ends");
+        }
+    }
+
+    /// Publishes the loss, logs it and counts it.
     pub(super) fn declare_lost(&self, lease: &BoxLease, cause: Cause) {
-        // Lost already if the validity is over.
-        let _ = self.published.change(|status| status.state = LeaseState::Lost);
+        self.publish_loss();
         drop(self.take_candidate());
         let token = self.token_of(lease);
         tell!(warn, lock = self.name().as_str(), token, cause = cause.as_str(), "lost");
         self.shared.meters.lost(self.name(), cause.as_str());
     }
 
-    pub(super) fn count_hold(&self, kept: &Kept, now: Instant) {
-        self.shared.meters.hold(self.name(), now.since(kept.granted_at));
+    pub(super) fn publish_loss(&self) {
+        self.published.change(|status| status.state = LeaseState::Lost);
+    }
+
+    /// Called before the store is asked to release. Returns whether the lease was lost instead, and the time of that check.
+    pub(super) fn publish_release(&self) -> (bool, Instant) {
+        self.published.change_at(|status| status.state = LeaseState::Released)
     }
 }

@@ -10,7 +10,7 @@ use super::{
     schedule::Work,
 };
 use crate::{
-    Error, ErrorKind, LeaseState, LockName, Result, clock,
+    Error, ErrorKind, LockName, Result, clock,
     runtime::{backoff::Backoff, scheduling::let_others_take_it},
     spi::{CALL_LIMIT, not_held},
 };
@@ -63,7 +63,7 @@ pub(super) async fn end_in_keeper(
 
 /// The first attempt, whose result the guard gets.
 async fn end_hold(record: &LeaseRecord, kept: &mut Kept, cleanup: &mut Cleanup) -> Result<()> {
-    let (is_lost, now) = record.published.change_at(|status| status.state = LeaseState::Released);
+    let (is_lost, now) = record.publish_release();
     if is_lost {
         record.declare_lost(&kept.lease, Cause::ValidityEnded);
     }

@@ -10,7 +10,6 @@ use super::{
     schedule::{Ticket, Work},
 };
 use crate::{
-    Error, LeaseState, LostSignal, Share,
     clock::{self, Instant},
     runtime::backoff::Backoff,
     spi::BoxLease,
@@ -135,7 +134,7 @@ impl LeaseRecord {
             }
             Renewal::Renewed => return Some(self.lost(&kept.lease, Cause::ValidityEnded)),
             Renewal::Failed(error) => {
-                self.at_risk(&kept.lease, &error);
+                self.publish_risk(&kept.lease, &error);
                 kept.renew_at = Instant::now() + self.pause(kept);
             }
             Renewal::Lost(cause) => return Some(self.lost(&kept.lease, cause)),
@@ -148,44 +147,6 @@ impl LeaseRecord {
         let until = self.shared.validity(&kept.lease).until;
         let ttl = kept.lease.ttl();
         kept.backoff.next(pauses(ttl)).min((until.remaining() / 3).max(pauses(ttl).first))
-    }
-
-    /// False if the old validity is over: the user may have read lost already, and lost is final.
-    fn publish_renewal(&self, lease: &BoxLease) -> bool {
-        let (until, ttl) = (self.shared.validity(lease).until, lease.ttl());
-        // Anyone who knows the owner id may have downgraded it.
-        if lease.share() == Share::Shared && self.published.read().share.is_exclusive() {
-            self.shared.become_reader(&LostSignal::new(Arc::clone(&self.published)));
-        }
-        self.published.change(|status| {
-            status.state = LeaseState::Held;
-            status.valid_until = until;
-            status.ttl = ttl;
-            status.renewals += 1;
-        })
-    }
-
-    fn at_risk(&self, lease: &BoxLease, error: &Error) {
-        self.trace_risk(lease, error);
-        self.shared.meters.renewal_failed(self.name());
-        let mut before = LeaseState::AtRisk;
-        self.published.change(|status| {
-            before = std::mem::replace(&mut status.state, LeaseState::AtRisk);
-        });
-        if before == LeaseState::Held {
-            self.shared.meters.at_risk(self.name());
-        }
-    }
-
-    /// Warns only when most of the validity has gone. Otherwise each cron job would send a mail at each restart of the store.
-    fn trace_risk(&self, lease: &BoxLease, error: &Error) {
-        let (lock, token) = (self.name(), self.token_of(lease));
-        let until = self.shared.validity(lease).until;
-        if until.remaining() > lease.certain_for() / 3 {
-            tell!(info, lock = lock.as_str(), token, %error, "a renewal failed; trying again");
-        } else {
-            tell!(warn, lock = lock.as_str(), token, %error, "renewals fail; trying again until the validity ends");
-        }
     }
 
     fn lost(&self, lease: &BoxLease, cause: Cause) -> End {

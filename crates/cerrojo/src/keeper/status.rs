@@ -140,13 +140,13 @@ impl Published {
         Status { state: status.state_at(now), ..*status }
     }
 
-    /// Changes the status. False: the lease is lost, and stays so.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Status)) -> bool {
+    /// Changes the status, for `record.rs`. False: the lease is lost, and stays so.
+    pub(super) fn change(&self, change: impl FnOnce(&mut Status)) -> bool {
         !self.change_at(change).0
     }
 
-    /// The same. Returns whether the lease is lost, and the time by which that was judged.
-    pub(crate) fn change_at(&self, change: impl FnOnce(&mut Status)) -> (bool, Instant) {
+    /// Changes the status unless the lease is lost. Returns whether it is lost, and the time of that check.
+    pub(super) fn change_at(&self, change: impl FnOnce(&mut Status)) -> (bool, Instant) {
         let (mut status, now) = self.lock();
         let lost = status.state_at(now) == LeaseState::Lost;
         if lost {
