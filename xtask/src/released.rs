@@ -9,7 +9,7 @@ use crate::{
     files,
     process::{self, Outcome},
     programs::{self, Program},
-    tests,
+    runs,
 };
 
 /// The test program in which another `cerrojo` and today's share locks.
