@@ -9,17 +9,12 @@
 //! Read `acquisition`, `hold`, `renewal` and `release`, in this order.
 
 mod acquisition;
-pub(crate) mod awaited;
 mod calls;
-mod cleanup;
 pub(crate) mod delegation;
 mod hold;
 mod inline_task;
-pub(crate) mod own_holds;
-pub(crate) mod own_releases;
 pub(crate) mod queue;
 mod record;
-pub(crate) mod refusal;
 mod release;
 mod renewal;
 mod schedule;
@@ -29,7 +24,7 @@ pub(crate) mod status;
 pub mod watched;
 
 pub(crate) use self::{
-    acquisition::{Acquisition, Start},
+    acquisition::{Acquisition, Awaited, Start, explained},
     calls::{did_nothing, limited, lost_error},
     hold::Hold,
     shared::{Settings, Shared},

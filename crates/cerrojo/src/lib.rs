@@ -263,23 +263,19 @@ pub use keeper::{
 #[cfg(feature = "blocking")]
 pub use locks::blocking;
 pub use locks::{
-    acquire::Acquire,
-    acquire_all::AcquireAll,
-    acquire_any::AcquireAny,
     any_guard::{AnyGuard, LockGuard},
     any_locker::AnyLocker,
-    arguments::{IntoLockName, IntoTtl},
     connect::{Initialized, connect, init_store, init_store_sql, store_exists},
     delegated::Delegated,
     fenced_locker::{ApproximateStore, FencedLocker, FencedStore},
     guard::{ApproximateGuard, FencedGuard, Guard},
     guards::{Guards, JointSignal},
-    lead::AfterTerm,
-    leaders::Leaders,
-    locker::Locker,
+    leaders::{AfterTerm, Leaders},
+    locker::{Acquire, Locker},
     options::Options,
     renewed::{AnyRenewed, Renewed},
-    request::LockRequest,
+    request::{IntoLockName, IntoTtl, LockRequest},
+    sets::{AcquireAll, AcquireAny},
 };
 pub use runtime::clock::{self, Deadline, Instant};
 pub use spi::{

@@ -1,30 +1,39 @@
-//! From a request to a lease.
+//! From a request to a lease, or to an error that names the reason of the refusal.
+//!
+//! [`Acquisition::begin`] runs [`obtain`], which calls the backend in [`acquire`]. A lease then goes to `start_hold`.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
 
 use tokio::runtime::Handle;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     calls::{attempt_limit, is_known, no_answer, pauses, wait_for_retry},
-    cleanup::Cleanup,
     hold::{Hold, Origin, start_hold},
     inline_task::InlineTask,
     queue::Turn,
     record::Others,
-    refusal::refused,
-    shared::Shared,
+    release::Cleanup,
+    shared::{Of, OwnReleases, Shared},
     shutdown::Step,
 };
 use crate::{
-    Error, ErrorKind, LockName, Result,
+    Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, WaiterInfo,
     clock::{self, Instant},
     runtime::{
         backoff::{Backoff, Pauses},
         process::Process,
         scheduling::let_others_take_it,
     },
-    spi::{Acquired, BoxLease, CALL_LIMIT, Request, Wait},
+    spi::{
+        Acquired, Admission, ArcBackend, BoxLease, CALL_LIMIT, CancelHandle, Load, Refusal,
+        Request, Wait, blocking_waiter,
+    },
 };
 
 /// Between attempts to acquire from a store that fails.
@@ -294,5 +303,99 @@ async fn freshen(shared: &Shared, lease: &mut BoxLease) -> bool {
 pub(super) async fn give_up(mut lease: BoxLease, name: &LockName) {
     if let Ok(Err(error)) = clock::within(CALL_LIMIT, lease.release()).await {
         tell!(debug, lock = name.as_str(), %error, "an unusable grant was not given back");
+    }
+}
+
+/// Awaits an acquisition. If it is dropped before the answer, the request is cancelled, and counts as a release until it has ended.
+pub(crate) struct Awaited<'a> {
+    work: Option<InlineTask<Result<Hold>>>,
+    cancel: CancelHandle,
+    name: &'a LockName,
+    releases: &'a Arc<OwnReleases>,
+}
+
+impl<'a> Awaited<'a> {
+    pub(crate) fn new(
+        work: InlineTask<Result<Hold>>,
+        cancel: CancelHandle,
+        name: &'a LockName,
+        releases: &'a Arc<OwnReleases>,
+    ) -> Self {
+        Self { work: Some(work), cancel, name, releases }
+    }
+}
+
+impl Future for Awaited<'_> {
+    type Output = Option<Result<Hold>>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let Some(work) = &mut self.work else { return Poll::Ready(None) };
+        let answer = ready!(Pin::new(work).poll(context));
+        self.work = None;
+        Poll::Ready(answer)
+    }
+}
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        if let Some(work) = self.work.take() {
+            self.cancel.cancel();
+            work.abandon(self.releases.begin(self.name, Of::Acquisition));
+        }
+    }
+}
+
+/// How long the look at the queue may delay a refusal.
+const LOOK_LIMIT: Duration = Duration::from_secs(1);
+
+/// The error for a refused request.
+pub(super) async fn refused(shared: &Shared, request: &Request, refusal: Refusal) -> Error {
+    if request.is_cancelled() {
+        return contended(request.name(), refusal);
+    }
+    explained(shared, (request.name(), request.share()), Some(request.owner()), refusal).await
+}
+
+/// The error for a refusal. Unless the holder that it names leaves too little, the queue is read: a waiter may be the reason.
+pub(crate) async fn explained(
+    shared: &Shared,
+    (name, share): (&LockName, Share),
+    owner: Option<OwnerId>,
+    mut refusal: Refusal,
+) -> Error {
+    let blocks =
+        |holder: &HolderInfo| Load::default().with(holder.share).admits(share) != Admission::Enter;
+    if !refusal.is_explained && !refusal.holder().is_some_and(blocks) {
+        let look = Box::pin(waiter_before(&shared.backend, (name, share), owner));
+        refusal.waiter = clock::within(LOOK_LIMIT, look).await.ok().flatten().map(Box::new);
+    }
+    contended(name, refusal)
+}
+
+async fn waiter_before(
+    backend: &ArcBackend,
+    (name, share): (&LockName, Share),
+    owner: Option<OwnerId>,
+) -> Option<WaiterInfo> {
+    let mut waiters = backend.waiters(name).await.ok().filter(|waiters| !waiters.is_empty())?;
+    let own = owner.map(|owner| owner.short());
+    waiters.retain(|waiter| Some(&waiter.id) != own.as_ref());
+    blocking_waiter(&backend.holders(name).await.ok()?, &waiters, share).cloned()
+}
+
+fn contended(name: &LockName, refusal: Refusal) -> Error {
+    let Refusal { holder, waiter, why, is_removed, .. } = refusal;
+    if is_removed {
+        let message = format!(
+            "the wait for `{name}` was ended: an operator has removed this waiter from the queue"
+        );
+        return Error::new(ErrorKind::Contended, message).about(name).of_removed_waiter();
+    }
+    let error = Error::new(ErrorKind::Contended, format!("`{name}` is taken")).about(name);
+    let error =
+        error.with_holder(holder.map(|holder| *holder)).with_waiter(waiter.map(|waiter| *waiter));
+    match why {
+        Some(why) => error.with_source(why),
+        None => error,
     }
 }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 pub(crate) use super::record::Others;
 use super::{
-    acquisition::{Attempts, acquire, give_up, is_fresh, obtain, resume},
+    acquisition::{Attempts, acquire, give_up, is_fresh, obtain, refused, resume},
     calls::{did_nothing, limited, renew_once},
     hold::{Hold, Origin, start_hold},
-    refusal::refused,
     shared::Shared,
 };
 use crate::{

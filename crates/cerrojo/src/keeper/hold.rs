@@ -11,16 +11,13 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     calls::{limited, lost_error},
-    cleanup::Cleanup,
     inline_task::InlineTask,
-    own_holds::OwnHold,
-    own_releases::Of,
     queue::Turn,
     record::{EndRequest, Handover, Kept, LeaseRecord, Others},
-    release,
+    release::{self, Cleanup},
     renewal::keep,
     schedule::{Scheduled, Ticket, Work},
-    shared::{KEEPER_LIMIT, Shared},
+    shared::{KEEPER_LIMIT, Of, OwnHold, Shared},
     status::{LostSignal, Published},
 };
 use crate::{

@@ -21,10 +21,9 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     calls::{Cause, lost_error},
-    own_releases::Releasing,
     queue::HeldTurn,
     schedule::{Due, Ticket},
-    shared::Shared,
+    shared::{Releasing, Shared},
     shutdown::Candidate,
     status::Published,
 };

@@ -4,9 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     calls::{Cause, Renewal, attempt_limit, lost_error, pauses, renew},
-    cleanup::Cleanup,
     record::{EndRequest, Kept, LeaseRecord, Message, Others},
-    release::{abandon, end_in_keeper, release_lost},
+    release::{Cleanup, abandon, end_in_keeper, release_lost},
     schedule::{Ticket, Work},
 };
 use crate::{

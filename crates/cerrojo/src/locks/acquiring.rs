@@ -1,4 +1,6 @@
-//! From the arguments of a request to a valid hold.
+//! The core of every locker: from the arguments of a request to a valid hold.
+//!
+//! An acquire reads from top to bottom: [`Core::acquire`], `valid_hold`, `queue_slot`, `ask`. The keeper takes over in `Acquisition::begin`.
 
 use std::{
     pin::pin,
@@ -12,21 +14,75 @@ use futures_util::future::{Either, OptionFuture, select};
 use tracing::Instrument;
 
 use super::{
-    arguments::Arguments,
     first_runtime::FirstRuntime,
     options::check_label,
     self_wait::{Caller, OfTask, Outlook, with_warning},
 };
 use crate::{
-    Activity, Error, ErrorKind, HolderInfo, Identity, LeaseState, LockName, Options, OwnerId,
-    Result, Share, Ttl,
+    Activity, BoundTo, Error, ErrorKind, HolderInfo, Identity, LeaseState, LockName, Options,
+    OwnerId, Result, Share, Ttl,
     keeper::{
-        Acquisition, Hold, Shared, Start, awaited::Awaited, did_nothing, limited, queue::Turn,
-        refusal::explained,
+        Acquisition, Awaited, Hold, Shared, Start, did_nothing, explained, limited, queue::Turn,
     },
     runtime::flag::Flag,
     spi::{ArcBackend, Refusal, Request, Wait},
 };
+
+/// The settings of a request. A bad one is kept as its error, so that the caller needs one `?` only.
+#[derive(Debug)]
+pub(super) struct Arguments {
+    pub(super) ttl: Result<Ttl>,
+    pub(super) share: Result<Share>,
+    pub(super) wait: Wait,
+    pub(super) bound_to: BoundTo,
+    /// Instead of the locker's label.
+    pub(super) label: Option<String>,
+    pub(super) is_behind_own_holds: bool,
+    /// `None`: the task that polls the request.
+    pub(super) caller: Option<Box<Caller>>,
+    /// Ends the wait when it is set. Unlike a request that is dropped, this one tells when it has left the store's queue.
+    pub(super) ended: Option<Arc<Flag>>,
+}
+
+impl Arguments {
+    /// The same with the polling task as the caller, unless there is one.
+    pub(super) async fn with_caller(mut self) -> Self {
+        if self.caller.is_none() {
+            self.caller = Some(Box::new(Caller::this_task().await));
+        }
+        self
+    }
+}
+
+impl Default for Arguments {
+    fn default() -> Self {
+        Self {
+            ttl: Ok(Ttl::default()),
+            share: Ok(Share::Exclusive),
+            wait: Wait::Forever,
+            bound_to: BoundTo::default(),
+            label: None,
+            is_behind_own_holds: false,
+            caller: None,
+            ended: None,
+        }
+    }
+}
+
+impl Clone for Arguments {
+    fn clone(&self) -> Self {
+        let copy = |why: &Error| Error::new(why.kind(), why.to_string());
+        Self {
+            ttl: self.ttl.as_ref().copied().map_err(copy),
+            share: self.share.as_ref().copied().map_err(copy),
+            bound_to: self.bound_to.clone(),
+            label: self.label.clone(),
+            caller: self.caller.clone(),
+            ended: self.ended.clone(),
+            ..*self
+        }
+    }
+}
 
 /// What is behind every type of locker. The clones of a locker share it.
 #[derive(Debug)]

@@ -2,7 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{acquiring::Core, any_guard::not_fenced, forward::forward, name_list::NameList};
+use super::{
+    acquiring::Core,
+    any_guard::{forward, not_fenced},
+    sets::NameList,
+};
 use crate::{
     AcquireAll, AcquireAny, Activity, AfterTerm, AnyGuard, AnyRenewed, Break, Deadline, Delegated,
     Erased, FencedLocker, FencingToken, HolderInfo, Identity, IntoLockName, IntoTtl, Leaders,

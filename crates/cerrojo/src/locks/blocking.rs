@@ -20,14 +20,12 @@
 //! ZooKeeper connect only after the fork.
 
 mod guard;
-mod guards;
 mod locker;
 mod request;
 mod thread;
 
 pub use self::{
-    guard::{AnyGuard, FencedGuard, Guard},
-    guards::Guards,
+    guard::{AnyGuard, FencedGuard, Guard, Guards},
     locker::{AnyLocker, FencedLocker, Leaders, Locker, connect, connect_with},
     request::{AcquireAll, AcquireAny, LockRequest},
 };

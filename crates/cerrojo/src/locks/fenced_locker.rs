@@ -1,4 +1,4 @@
-//! Short names for "any fenced store".
+//! The locker that most programs use, and the traits for "any fenced store" and "any approximate store".
 
 use std::ops::Deref;
 

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use super::forward::forward;
+use super::any_guard::forward;
 use crate::{
     FencingToken, NoToken, Share, StoreId, Token, Ttl,
     clock::Instant,

@@ -1,15 +1,16 @@
-//! A held lock of a blocking locker.
+//! The held locks of a blocking locker: one, or several together.
 
 use std::{fmt, ops::Deref, sync::Arc};
 
 use super::thread::{LockerThread, block_on};
-#[cfg(doc)]
-use crate::ErrorKind;
 use crate::{
-    Claim, LockGuard, Result, Wait,
+    Claim, IntoLockName, JointSignal, LockGuard, Result, Wait,
     locks::guard::{check_not_lost, from_borrowed_guard, run_until_lost},
     values::presented::{PresentedGrant, PresentedToken},
 };
+
+#[cfg(doc)]
+use crate::ErrorKind;
 
 /// A held lock. Dropping it releases the lock, and waits for the store's answer, for 5 s at most.
 ///
@@ -136,3 +137,44 @@ impl<G: LockGuard + fmt::Debug> fmt::Debug for Guard<G> {
 
 from_borrowed_guard!(FencedGuard: Claim, PresentedGrant, PresentedToken);
 from_borrowed_guard!(&FencedGuard: Claim, PresentedGrant, PresentedToken);
+
+/// The locks of [`Locker::acquire_all`](super::Locker::acquire_all). Dropping this releases them all.
+#[must_use = "dropping the guards releases the locks"]
+#[derive(Debug)]
+pub struct Guards<G: LockGuard> {
+    guards: Vec<Guard<G>>,
+    signal: JointSignal,
+}
+
+impl<G: LockGuard> Guards<G> {
+    pub(super) fn new(guards: crate::Guards<G>, thread: &Arc<LockerThread>) -> Self {
+        let signal = guards.signal();
+        Self { guards: guards.into_iter().map(|guard| Guard::new(guard, thread)).collect(), signal }
+    }
+
+    /// See [`crate::Guards::get`].
+    pub fn get(&self, name: impl IntoLockName) -> Option<&Guard<G>> {
+        self.guards.get(self.signal.position(name)?)
+    }
+
+    /// The guards, ordered by name.
+    pub fn iter(&self) -> impl Iterator<Item = &Guard<G>> {
+        self.guards.iter()
+    }
+
+    /// See [`crate::Guards::signal`].
+    #[must_use]
+    pub fn signal(&self) -> JointSignal {
+        self.signal.clone()
+    }
+
+    /// [`Guard::check`] for all of them, with the same errors.
+    pub fn check(&self) -> Result<()> {
+        self.guards.iter().try_for_each(Guard::check)
+    }
+
+    /// See [`crate::Guards::release`], also for errors.
+    pub fn release(self) -> Result<()> {
+        crate::locks::guards::worst(self.guards.into_iter().rev().map(Guard::release))
+    }
+}

@@ -2,17 +2,19 @@
 
 use std::ops::ControlFlow;
 
-use super::{guard::Guard, guards::Guards, locker::Locker};
+use super::{
+    guard::{Guard, Guards},
+    locker::Locker,
+};
 use crate::{
     AfterTerm, IntoLockName, LockGuard, LockName, Result, Wait,
     locks::{
-        acquire_all::grant_all,
-        acquire_any::grant_any,
+        acquiring::Arguments,
         any_guard::unless_lost,
-        arguments::{Arguments, setters},
-        lead::{campaign, stand_back},
-        name_list::{NameList, name_setters},
+        leaders::{campaign, stand_back},
+        request::setters,
         self_wait::{Caller, as_work_of},
+        sets::{NameList, grant_all, grant_any, name_setters},
     },
 };
 
