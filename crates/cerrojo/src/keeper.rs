@@ -1,12 +1,15 @@
 //! Obtains leases, renews them, declares their loss and releases them.
 //!
-//! Only this room renews a lease or decides that it is lost. A lease is held, at risk (a renewal has failed, but the validity still
-//! runs), lost or released. A failed call has an unknown outcome and is retried. A lease is lost when the store says so, its session
-//! ends, another store answers at the same address, or its validity ends.
+//! Only this module renews a lease or decides that it is lost. A lease is lost when the store says so, its session ends, another store
+//! answers at the same address, or its validity ends. A failed call has an unknown outcome, and the keeper retries it. A backend
+//! retries only within one call, or to keep its own connections and sessions.
 //!
-//! The caller's own task acquires and releases. One task renews all leases of a locker, each when it is due.
+//! The caller's own task acquires and releases. One task, the keeper's, renews all leases of a locker, each when it is due.
 //!
-//! Read `acquisition`, `hold`, `renewal` and `release`, in this order.
+//! Four types make one held lease. The guard has a `Hold`, which points to the `LeaseRecord` that it shares with the keeper's task.
+//! The record has the backend's lease (in `Kept`) while no task uses it, and the `Published` status, which guards and signals read.
+//!
+//! Read `acquisition`, `hold`, `record`, `renewal` and `release`, in this order.
 
 mod acquisition;
 mod calls;

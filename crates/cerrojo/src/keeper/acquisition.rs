@@ -16,7 +16,7 @@ use super::{
     calls::{attempt_limit, is_known, no_answer, pauses, wait_for_retry},
     hold::{Hold, Origin, start_hold},
     inline_task::InlineTask,
-    queue::Turn,
+    queue::QueueSlot,
     record::Others,
     release::Cleanup,
     shared::{Of, OwnReleases, Shared},
@@ -36,10 +36,10 @@ use crate::{
     },
 };
 
-/// Between attempts to acquire from a store that fails.
+/// The pauses between attempts to acquire from a store that fails.
 const OUTAGE_PAUSES: Pauses = Pauses::millis(20, 1_000);
 
-/// How many grants may come too late before the acquisition fails.
+/// How many grants may come too late before the acquisition fails, and how often each is renewed before it counts as late.
 const LATE_GRANTS_MAX: u32 = 3;
 
 /// How a hold begins.
@@ -58,15 +58,16 @@ pub(crate) struct Acquisition {
     pub(crate) shared: Arc<Shared>,
     pub(crate) request: Request,
     /// Kept until the grant, or by an exclusive lease until it is released. Then the next task of this locker asks the store.
-    pub(crate) turn: Option<Turn>,
+    pub(crate) slot: Option<QueueSlot>,
 }
 
 impl Acquisition {
-    /// The work goes on when the caller drops it, so a grant that comes late is released.
+    /// Obtains the lease and starts its hold. The caller's task polls this work. The work goes on in another task when the caller
+    /// drops it, so a grant that comes late is released.
     pub(crate) fn begin(self, runtime: Handle) -> InlineTask<Result<Hold>> {
         let (open, schedule) = (self.shared.open.token(), Arc::clone(&self.shared.schedule));
         let (kept_on, process) = (runtime.id(), Process::this());
-        let Self { start, shared, mut request, turn } = self;
+        let Self { start, shared, mut request, slot } = self;
         let work = async move {
             let (name, is_resumed) = (request.name().clone(), start == Start::Resume);
             let lease = match start {
@@ -74,7 +75,7 @@ impl Acquisition {
                 Start::Resume => Box::pin(resume_here(&shared, &request)).await,
             }?;
             let (ttl, others) = (request.ttl(), Others::Ignored);
-            let origin = Origin { name, ttl, turn, open, process, is_resumed, others };
+            let origin = Origin { name, ttl, slot, open, process, is_resumed, others };
             Ok(start_hold(&shared, kept_on, lease, origin))
         };
         InlineTask::new(runtime, schedule, process.confine(Box::pin(work), || Err(forked())))
@@ -104,7 +105,8 @@ pub(super) async fn resume(shared: &Shared, request: &Request) -> Result<BoxLeas
     })
 }
 
-/// Asks until there is a grant with the TTL that was asked for and at least half of it left, a refusal, or an error.
+/// Asks until there is a grant with the TTL that was asked for and at least half of it left, a refusal, or an error. After a grant
+/// that came too late, a new owner asks at once.
 pub(super) async fn obtain(
     shared: &Arc<Shared>,
     request: &mut Request,
@@ -161,15 +163,16 @@ pub(super) async fn obtain(
 
 /// How the attempts of one owner have ended.
 pub(super) struct Attempts {
-    /// The last one.
+    /// The answer to the last attempt.
     pub(super) answer: Result<Acquired<BoxLease>>,
-    /// Whether one of them ended with an error.
+    /// Whether any attempt ended with an error.
     pub(super) has_failed: bool,
-    /// Whether one of them had an unknown outcome.
+    /// Whether any attempt had an unknown outcome.
     pub(super) may_be_granted: bool,
 }
 
-/// Asks the store. After a transient error the same owner retries, while the request waits.
+/// Asks the store. After a transient error the same owner retries, with [`OUTAGE_PAUSES`], until the request's deadline.
+/// Without a deadline it retries for `Options::outage_patience` in each outage.
 pub(super) async fn acquire(shared: &Shared, request: &Request) -> Attempts {
     let patience = shared.settings.outage_patience;
     let (mut outage, mut may_be_granted) = (None, false);
@@ -246,7 +249,7 @@ impl Outage {
     }
 }
 
-/// After an error the owner may hold the lock or wait in the store's queue. False: that may still be so.
+/// Removes the lease or the waiter that a failed acquire may have left in the store. False: the outcome is unknown.
 async fn give_back(shared: &Shared, request: &Request) -> bool {
     let given = shared.backend.give_back(request.name(), request.owner());
     match clock::within(CALL_LIMIT, given).await {
@@ -263,7 +266,7 @@ async fn give_back(shared: &Shared, request: &Request) -> bool {
     }
 }
 
-/// Retries for one TTL, and once more at its end: a request that was delayed may have been granted just now.
+/// Retries [`give_back`] for one TTL, and once more at its end: a request that was delayed may have been granted just now.
 async fn give_back_later(
     shared: Arc<Shared>,
     request: Request,

@@ -42,7 +42,7 @@ impl Cause {
     }
 }
 
-/// One attempt, for a lease that is about to go to another process.
+/// Renews once, for a lease that is about to go to another process.
 pub(super) async fn renew_once(lease: &mut BoxLease, name: &LockName) -> Result<()> {
     match renew(lease).await {
         Renewal::Failed(error) => Err(error),
@@ -51,7 +51,7 @@ pub(super) async fn renew_once(lease: &mut BoxLease, name: &LockName) -> Result<
     }
 }
 
-/// One attempt, with a time limit.
+/// Renews once, with a time limit.
 pub(super) async fn renew(lease: &mut BoxLease) -> Renewal {
     match clock::within(attempt_limit(lease.ttl()), lease.renew()).await {
         Ok(Ok(())) => Renewal::Renewed,
@@ -74,7 +74,7 @@ pub(crate) async fn limited<T>(what: &str, call: impl Future<Output = Result<T>>
     })
 }
 
-/// The error of a read. That changes nothing, so its outcome is never unknown.
+/// The error of a failed read. A read changes nothing, so its outcome is never unknown.
 pub(crate) fn did_nothing(error: Error) -> Error {
     match error.kind() {
         ErrorKind::Indeterminate => Error::new(ErrorKind::Unavailable, error.to_string()),
@@ -92,7 +92,8 @@ pub(super) fn is_known(result: &Result<()>) -> bool {
     result.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost)
 }
 
-/// The pauses between failed renewals or releases of one lease.
+/// The pauses between failed renewals or releases of one lease. They double from TTL/30 to TTL/6, and the retries end with the
+/// lease's validity.
 pub(super) fn pauses(ttl: Ttl) -> Pauses {
     Pauses { first: ttl.get() / 30, max: (ttl.get() / 6).min(PAUSE_MAX) }
 }

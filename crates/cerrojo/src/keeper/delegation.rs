@@ -28,7 +28,7 @@ pub enum OwnerOrigin {
     Named,
 }
 
-/// A lease with its whole TTL.
+/// Obtains a lease for another process. At least half of its TTL is left, or it has just been renewed.
 pub(crate) async fn obtain_for(
     shared: &Arc<Shared>,
     request: &mut Request,
@@ -160,6 +160,6 @@ async fn withdraw(shared: &Shared, request: &Request, error: Error, may_be_grant
 pub(crate) fn keep(shared: &Arc<Shared>, name: LockName, lease: BoxLease, others: Others) -> Hold {
     let (open, process) = (shared.open.token(), Process::this());
     let origin =
-        Origin { name, ttl: lease.ttl(), turn: None, open, process, is_resumed: true, others };
+        Origin { name, ttl: lease.ttl(), slot: None, open, process, is_resumed: true, others };
     start_hold(shared, tokio::runtime::Handle::current().id(), lease, origin)
 }

@@ -12,7 +12,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use super::{
     calls::{limited, lost_error},
     inline_task::InlineTask,
-    queue::Turn,
+    queue::QueueSlot,
     record::{EndRequest, Handover, Kept, LeaseRecord, Others},
     release::{self, Cleanup},
     renewal::keep,
@@ -37,7 +37,7 @@ pub(crate) struct Hold {
     pub(crate) grant: Option<FencedGrant>,
     /// `None` once the hold has been ended.
     kept: Option<Arc<LeaseRecord>>,
-    /// For a hold without a turn. The queue knows the others.
+    /// Lists a hold that has no queue slot among the locker's holds. The queue lists those that have one.
     own: Option<Box<OwnHold>>,
 }
 
@@ -118,7 +118,7 @@ pub(super) struct Origin {
     pub(super) name: LockName,
     /// The TTL that was asked for.
     pub(super) ttl: Ttl,
-    pub(super) turn: Option<Turn>,
+    pub(super) slot: Option<QueueSlot>,
     pub(super) open: TaskTrackerToken,
     pub(super) process: Process,
     pub(super) is_resumed: bool,
@@ -132,7 +132,7 @@ pub(super) fn start_hold(
     lease: BoxLease,
     origin: Origin,
 ) -> Hold {
-    let Origin { name, ttl, turn, open, process, is_resumed, others } = origin;
+    let Origin { name, ttl, slot, open, process, is_resumed, others } = origin;
     let (validity, grant) = (shared.validity(&lease), lease.grant());
     let published = Published::new(name, lease.owner(), lease.ttl(), validity.until);
     let published = published.with_share(lease.share()).sleeping_along(lease.suspended().is_some());
@@ -144,8 +144,8 @@ pub(super) fn start_hold(
     let record = Arc::new(LeaseRecord::new(shared, Arc::clone(&published), ttl, runtime, process));
     tell!(debug, lock = published.name.as_str(), token = record.token_of(&lease), "acquired");
     let signal = LostSignal::new(published);
-    let turn = turn.filter(|_| lease.share().is_exclusive()).and_then(|turn| turn.held_by(&signal));
-    let own = turn.is_none().then(|| shared.own_holds.add(&signal));
+    let slot = slot.filter(|_| lease.share().is_exclusive()).and_then(|slot| slot.held_by(&signal));
+    let own = slot.is_none().then(|| shared.own_holds.add(&signal));
     let mut kept = Kept {
         granted_at: lease.counted_from(),
         renew_at: validity.renew_at(shared.settings.tick),
@@ -153,7 +153,7 @@ pub(super) fn start_hold(
         backoff: Backoff::default(),
         others,
         due: None,
-        _turn: turn,
+        _slot: slot,
         _open: open,
     };
     let first = kept.first_due();

@@ -1,10 +1,8 @@
 //! The queue in which the tasks of one locker wait for a name, so that the store sees few waiters of each locker.
 //!
-//! Tasks whose shares fit together ask the store at the same time. An exclusive hold keeps its turn until it is released, and any
-//! other hold until it is granted. So a writer waits in the store's queue while this locker reads, and stops new readers there.
-//!
-//! This is also where a lease could be passed from one task to the next without asking the store:
-//! docs/decisions/0003-local-hand-over.md says how.
+//! A task needs a [`QueueSlot`] to ask the store. Tasks whose shares fit together have slots at the same time. An exclusive hold keeps
+//! its slot until it is released, and any other request until it is granted. So a writer waits in the store's queue while this locker
+//! reads, and stops new readers there.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -25,29 +23,29 @@ use super::{
 };
 use crate::{LockName, Share, runtime::scheduling::let_others_take_it, spi::Wait};
 
-/// The names for which tasks of this locker have a turn.
+/// The names for which tasks of this locker have a slot.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     names: Mutex<Names>,
 }
 
-type Names = HashMap<LockName, Line, rapidhash::fast::RandomState>;
+type Names = HashMap<LockName, NameQueue, rapidhash::fast::RandomState>;
 
 #[derive(Debug, Default)]
-struct Line {
-    /// The share of the first task that has a turn. The others are of the same kind.
+struct NameQueue {
+    /// The share of the first task that has a slot. The others are of the same kind.
     first: Share,
-    /// The sum of the [`units`] of all turns.
+    /// The sum of the [`units`] of all slots.
     units: u16,
     /// The hold that was granted as exclusive, until it ends.
     holder: Option<LostSignal>,
-    /// Whether that hold has the turn. A downgrade ends the turn.
-    is_holders_turn: bool,
+    /// Whether that hold has the slot. A downgrade ends the slot.
+    holder_has_slot: bool,
     /// Most names have none.
     waiters: Option<Box<Waiters>>,
 }
 
-/// The tasks that wait for a turn.
+/// The tasks that wait for a slot.
 #[derive(Debug, Default)]
 struct Waiters {
     by_arrival: BTreeMap<u64, Arc<Waiter>>,
@@ -56,16 +54,16 @@ struct Waiters {
 
 /// The right to ask the store for one name. It passes to the next waiters when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Turn {
-    /// `None` once a hold has taken the turn over.
+pub(crate) struct QueueSlot {
+    /// `None` once a hold has taken the slot over.
     queue: Option<Arc<Queue>>,
     name: LockName,
     share: Share,
 }
 
-/// The turn of an exclusive hold. It ends when this is dropped, or earlier with a downgrade.
+/// The slot of an exclusive hold. It ends when this is dropped, or earlier with a downgrade.
 #[derive(Debug)]
-pub(super) struct HeldTurn {
+pub(super) struct HeldSlot {
     queue: Arc<Queue>,
     hold: LostSignal,
 }
@@ -79,7 +77,7 @@ struct Waiter {
     wait: Wait,
     number: u64,
     woken: Notify,
-    /// Whether it has taken its turn or has left.
+    /// Whether it has taken its slot or has left.
     is_settled: AtomicBool,
 }
 
@@ -98,8 +96,8 @@ fn units(share: Share) -> u16 {
     }
 }
 
-impl Line {
-    /// Gives a turn if those who have one leave enough. Permits of another N get one too, so that the store refuses them soon.
+impl NameQueue {
+    /// Gives a slot if those who have one leave enough. Permits with another total get one too, so that the store refuses them soon.
     fn admit(&mut self, share: Share) -> bool {
         let room = match (self.first, share) {
             _ if self.units == 0 => u32::MAX,
@@ -126,7 +124,7 @@ impl Line {
             && self.admit(share)
     }
 
-    /// Gives turns to the waiters at the head, and returns them. A waiter past its deadline gets none.
+    /// Gives slots to the waiters at the head, and returns them. A waiter past its deadline gets none.
     fn admit_waiters(&mut self) -> Vec<Arc<Waiter>> {
         let mut woken = Vec::new();
         let Some(mut waiters) = self.waiters.take() else { return woken };
@@ -143,7 +141,7 @@ impl Line {
         woken
     }
 
-    fn end_turn(&mut self, share: Share) {
+    fn give_up_slot(&mut self, share: Share) {
         self.units = self.units.saturating_sub(units(share));
     }
 
@@ -151,74 +149,74 @@ impl Line {
         self.holder.as_ref().is_some_and(|holder| holder.address() == hold.address())
     }
 
-    /// Ends the turn of this hold, if it still has it.
-    fn end_turn_of(&mut self, hold: &LostSignal) {
-        if self.is_held_by(hold) && std::mem::take(&mut self.is_holders_turn) {
+    /// Ends the slot of this hold, if it still has it.
+    fn give_up_slot_of(&mut self, hold: &LostSignal) {
+        if self.is_held_by(hold) && std::mem::take(&mut self.holder_has_slot) {
             self.units = 0;
         }
     }
 
     fn remove_holder(&mut self, hold: &LostSignal) {
         if self.is_held_by(hold) {
-            self.end_turn_of(hold);
+            self.give_up_slot_of(hold);
             self.holder = None;
         }
     }
 }
 
 impl Queue {
-    /// Our turn, if we need not wait for it.
-    pub(crate) fn free_turn(self: &Arc<Self>, name: &LockName, share: Share) -> Option<Turn> {
+    /// A slot, if one is free now.
+    pub(crate) fn try_slot(self: &Arc<Self>, name: &LockName, share: Share) -> Option<QueueSlot> {
         let is_free = self.names().entry(name.clone()).or_default().admit_newcomer(share);
-        is_free.then(|| self.given_turn(name, share))
+        is_free.then(|| self.given_slot(name, share))
     }
 
-    /// Waits in first-come order until it is our turn. `None`: the deadline has passed, and others have the turn.
+    /// Waits in first-come order for a slot. `None`: the deadline has passed, and others have all slots.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future leaves the queue.
-    pub(crate) async fn turn_within(
+    pub(crate) async fn slot_within(
         self: &Arc<Self>,
         (name, share): (&LockName, Share),
         wait: Wait,
         schedule: &Arc<Schedule>,
-    ) -> Option<Turn> {
-        let has_turn = match self.enter(name, share, wait) {
-            Some(waiter) => Waiting::new(waiter, schedule).take_turn().await,
+    ) -> Option<QueueSlot> {
+        let has_slot = match self.enter(name, share, wait) {
+            Some(waiter) => Waiting::new(waiter, schedule).take_slot().await,
             None => true,
         };
-        if has_turn { Some(self.given_turn(name, share)) } else { self.free_turn(name, share) }
+        if has_slot { Some(self.given_slot(name, share)) } else { self.try_slot(name, share) }
     }
 
-    /// The same without a deadline.
+    /// Waits for a slot without a deadline.
     #[cfg(test)]
-    pub(crate) async fn turn(self: &Arc<Self>, name: &LockName, share: Share) -> Turn {
-        self.turn_within((name, share), Wait::Forever, &Arc::default()).await.unwrap()
+    pub(crate) async fn slot(self: &Arc<Self>, name: &LockName, share: Share) -> QueueSlot {
+        self.slot_within((name, share), Wait::Forever, &Arc::default()).await.unwrap()
     }
 
-    /// The hold that has got an exclusive turn. It may have been downgraded since.
+    /// The hold that has got an exclusive slot. It may have been downgraded since.
     pub(crate) fn holder(&self, name: &LockName) -> Option<LostSignal> {
         self.names().get(name)?.holder.clone()
     }
 
-    /// Ends the turn of this hold, if it has one.
-    pub(super) fn end_turn_of(&self, hold: &LostSignal) {
-        self.change(hold.name(), |line| line.end_turn_of(hold));
+    /// Ends the slot of this hold, if it has one.
+    pub(super) fn give_up_slot_of(&self, hold: &LostSignal) {
+        self.change(hold.name(), |of_name| of_name.give_up_slot_of(hold));
     }
 
-    fn given_turn(self: &Arc<Self>, name: &LockName, share: Share) -> Turn {
-        Turn { queue: Some(Arc::clone(self)), name: name.clone(), share }
+    fn given_slot(self: &Arc<Self>, name: &LockName, share: Share) -> QueueSlot {
+        QueueSlot { queue: Some(Arc::clone(self)), name: name.clone(), share }
     }
 
-    /// None: it is our turn.
+    /// Adds a waiter. `None`: the caller has got a slot at once.
     fn enter(self: &Arc<Self>, name: &LockName, share: Share, wait: Wait) -> Option<Arc<Waiter>> {
         let mut names = self.names();
-        let line = names.entry(name.clone()).or_default();
-        if line.admit_newcomer(share) {
+        let of_name = names.entry(name.clone()).or_default();
+        if of_name.admit_newcomer(share) {
             return None;
         }
-        let waiters = line.waiters.get_or_insert_default();
+        let waiters = of_name.waiters.get_or_insert_default();
         waiters.last += 1;
         let (queue, name, number) = (Arc::clone(self), name.clone(), waiters.last);
         let (woken, is_settled) = Default::default();
@@ -227,14 +225,14 @@ impl Queue {
         Some(waiter)
     }
 
-    /// Changes a line. Then wakes the waiters that fit, or removes the name.
-    fn change(&self, name: &LockName, change: impl FnOnce(&mut Line)) {
+    /// Changes the queue of one name. Then wakes the waiters that fit, or removes the name.
+    fn change(&self, name: &LockName, change: impl FnOnce(&mut NameQueue)) {
         let mut names = self.names();
-        let Some((name, mut line)) = names.remove_entry(name) else { return };
-        change(&mut line);
-        let woken = line.admit_waiters();
-        if line.units > 0 || line.holder.is_some() {
-            names.insert(name, line);
+        let Some((name, mut of_name)) = names.remove_entry(name) else { return };
+        change(&mut of_name);
+        let woken = of_name.admit_waiters();
+        if of_name.units > 0 || of_name.holder.is_some() {
+            names.insert(name, of_name);
         }
         drop(names);
         if !woken.is_empty() {
@@ -248,47 +246,47 @@ impl Queue {
     }
 }
 
-impl Turn {
-    /// Keeps an exclusive turn for its hold. Any other turn ends.
-    pub(super) fn held_by(mut self, hold: &LostSignal) -> Option<HeldTurn> {
+impl QueueSlot {
+    /// Keeps an exclusive slot for its hold. Any other slot ends.
+    pub(super) fn held_by(mut self, hold: &LostSignal) -> Option<HeldSlot> {
         let queue = self.queue.take_if(|_| self.share.is_exclusive())?;
         let mut names = queue.names();
-        let line = names.get_mut(&self.name)?;
-        (line.holder, line.is_holders_turn) = (Some(hold.clone()), true);
+        let of_name = names.get_mut(&self.name)?;
+        (of_name.holder, of_name.holder_has_slot) = (Some(hold.clone()), true);
         drop(names);
-        Some(HeldTurn { queue, hold: hold.clone() })
+        Some(HeldSlot { queue, hold: hold.clone() })
     }
 }
 
-impl Drop for Turn {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         if let Some(queue) = &self.queue {
-            queue.change(&self.name, |line| line.end_turn(self.share));
+            queue.change(&self.name, |of_name| of_name.give_up_slot(self.share));
         }
     }
 }
 
-impl Drop for HeldTurn {
+impl Drop for HeldSlot {
     fn drop(&mut self) {
-        self.queue.change(self.hold.name(), |line| line.remove_holder(&self.hold));
+        self.queue.change(self.hold.name(), |of_name| of_name.remove_holder(&self.hold));
     }
 }
 
 impl Waiter {
-    /// False: it has taken its turn or has left before.
+    /// False: it has taken its slot or has left before.
     fn settle(&self) -> bool {
         !self.is_settled.swap(true, Ordering::AcqRel)
     }
 
-    /// A waiter that has not taken the turn that it was given passes it on.
+    /// A waiter that has not taken the slot that it was given passes it on.
     fn leave(&self) {
         if !self.settle() {
             return;
         }
-        self.queue.change(&self.name, |line| {
-            let waiters = line.waiters.as_mut();
+        self.queue.change(&self.name, |of_name| {
+            let waiters = of_name.waiters.as_mut();
             if waiters.and_then(|waiters| waiters.by_arrival.remove(&self.number)).is_none() {
-                line.end_turn(self.share);
+                of_name.give_up_slot(self.share);
             }
         });
     }
@@ -318,7 +316,7 @@ impl<'a> Waiting<'a> {
     }
 
     /// False: the deadline came first.
-    async fn take_turn(self) -> bool {
+    async fn take_slot(self) -> bool {
         let waiter = &self.waiter;
         waiter.wait.bound(waiter.woken.notified()).await.is_some() && waiter.settle()
     }
@@ -353,9 +351,9 @@ mod tests {
     async fn one_at_a_time_in_order_and_nothing_stays() {
         let queue = Arc::new(Queue::default());
         let name: LockName = "x".parse().unwrap();
-        let first = queue.turn(&name, Share::Exclusive).await;
-        let mut second = Box::pin(queue.turn(&name, Share::Exclusive));
-        let mut third = Box::pin(queue.turn(&name, Share::Exclusive));
+        let first = queue.slot(&name, Share::Exclusive).await;
+        let mut second = Box::pin(queue.slot(&name, Share::Exclusive));
+        let mut third = Box::pin(queue.slot(&name, Share::Exclusive));
         assert!(poll(second.as_mut()).is_none());
         assert!(poll(third.as_mut()).is_none());
         drop(first);
@@ -367,12 +365,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_waiter_that_leaves_when_its_turn_has_come_passes_it_on() {
+    async fn a_waiter_that_leaves_just_as_it_gets_a_slot_passes_it_on() {
         let queue = Arc::new(Queue::default());
         let name: LockName = "x".parse().unwrap();
-        let first = queue.turn(&name, Share::Exclusive).await;
-        let mut second = Box::pin(queue.turn(&name, Share::Exclusive));
-        let mut third = Box::pin(queue.turn(&name, Share::Exclusive));
+        let first = queue.slot(&name, Share::Exclusive).await;
+        let mut second = Box::pin(queue.slot(&name, Share::Exclusive));
+        let mut third = Box::pin(queue.slot(&name, Share::Exclusive));
         assert!(poll(second.as_mut()).is_none() && poll(third.as_mut()).is_none());
         drop(first);
         drop(second);
@@ -384,14 +382,14 @@ mod tests {
     async fn readers_ask_together_but_not_before_an_earlier_writer() {
         let queue = Arc::new(Queue::default());
         let name: LockName = "x".parse().unwrap();
-        let first = queue.turn(&name, Share::Shared).await;
-        let mut writer = Box::pin(queue.turn(&name, Share::Exclusive));
-        let mut readers = [(); 2].map(|()| Box::pin(queue.turn(&name, Share::Shared)));
+        let first = queue.slot(&name, Share::Shared).await;
+        let mut writer = Box::pin(queue.slot(&name, Share::Exclusive));
+        let mut readers = [(); 2].map(|()| Box::pin(queue.slot(&name, Share::Shared)));
         assert!(poll(writer.as_mut()).is_none());
         assert!(readers.iter_mut().all(|reader| poll(reader.as_mut()).is_none()));
         drop(writer);
-        let turns = readers.each_mut().map(|reader| poll(reader.as_mut()).unwrap());
-        drop((first, turns));
+        let slots = readers.each_mut().map(|reader| poll(reader.as_mut()).unwrap());
+        drop((first, slots));
         assert!(queue.names().is_empty());
     }
 
@@ -400,10 +398,10 @@ mod tests {
         let queue = Arc::new(Queue::default());
         let name: LockName = "x".parse().unwrap();
         let permits = |taken| Share::permits(taken, 3).unwrap();
-        let two = queue.free_turn(&name, permits(2)).unwrap();
-        assert!(queue.free_turn(&name, permits(2)).is_none());
-        let one = queue.free_turn(&name, permits(1)).unwrap();
-        let mut next = Box::pin(queue.turn(&name, permits(2)));
+        let two = queue.try_slot(&name, permits(2)).unwrap();
+        assert!(queue.try_slot(&name, permits(2)).is_none());
+        let one = queue.try_slot(&name, permits(1)).unwrap();
+        let mut next = Box::pin(queue.slot(&name, permits(2)));
         assert!(poll(next.as_mut()).is_none());
         drop(one);
         assert!(poll(next.as_mut()).is_none());

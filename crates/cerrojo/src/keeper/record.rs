@@ -21,7 +21,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
     calls::{Cause, lost_error},
-    queue::HeldTurn,
+    queue::HeldSlot,
     schedule::{Due, Ticket},
     shared::{Releasing, Shared},
     shutdown::Candidate,
@@ -103,7 +103,7 @@ pub(super) struct Kept {
     pub(super) others: Others,
     pub(super) due: Option<Due>,
     /// Kept until the lease is released. Then the next task of this locker asks the store.
-    pub(super) _turn: Option<HeldTurn>,
+    pub(super) _slot: Option<HeldSlot>,
     /// Keeps `Locker::close` waiting.
     pub(super) _open: TaskTrackerToken,
 }

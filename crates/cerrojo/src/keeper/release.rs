@@ -39,7 +39,7 @@ pub(super) fn end_in_caller(
         let result = end_hold(&record, &mut kept, &mut cleanup).await;
         if is_known(&result) {
             cleanup.disarm();
-            // The turn passes before a request that waits for this release goes on.
+            // The queue slot passes before a request that waits for this release goes on.
             drop(kept);
         } else {
             drop(tokio::spawn(retry(record, kept, cleanup)));
@@ -60,7 +60,7 @@ pub(super) async fn end_in_keeper(
     let result = end_hold(&record, &mut kept, &mut cleanup).await;
     if is_known(&result) {
         cleanup.disarm();
-        // The turn passes before a request that waits for this release goes on.
+        // The queue slot passes before a request that waits for this release goes on.
         drop(kept);
         end_request.answer(result);
     } else {
@@ -86,7 +86,7 @@ async fn end_hold(record: &LeaseRecord, kept: &mut Kept, cleanup: &mut Cleanup) 
     attempt(record, kept).await
 }
 
-/// Done, not held, or unknown. A lease that is to be detached is never released: another process may work under it.
+/// Makes one call to release or detach. A lease that is to be detached is never released: another process may work under it.
 async fn attempt(record: &LeaseRecord, kept: &mut Kept) -> Result<()> {
     let name = record.name();
     let (step, answer) = if record.published.is_detached() || kept.others == Others::Seen {
@@ -141,7 +141,7 @@ pub(super) async fn abandon(record: &LeaseRecord, kept: &mut Kept, cause: Cause)
     }
 }
 
-/// Retries the release or detach until its outcome is known or the validity has ended.
+/// Retries the release or detach with [`pauses`], until its outcome is known or the validity has ended.
 async fn retry(record: Arc<LeaseRecord>, mut kept: Kept, mut cleanup: Cleanup) {
     let (mut backoff, mut pauses) = (Backoff::default(), pauses(kept.lease.ttl()));
     if record.published.is_detached() {

@@ -113,7 +113,7 @@ impl LeaseRecord {
         kept.renew_at.min(self.published.read().valid_until)
     }
 
-    /// One attempt. `None`: the hold goes on.
+    /// Renews once, and sets the time of the next renewal or retry. `None`: the hold goes on.
     async fn renew(&self, kept: &mut Kept) -> Option<End> {
         let renewal = tokio::select! {
             biased;

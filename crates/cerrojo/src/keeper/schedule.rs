@@ -26,7 +26,7 @@ use crate::{
 /// A future that owns all that it needs.
 pub(crate) type Work<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// How many entries are started together. Other calls to the store get their turn between two portions.
+/// How many entries are started together. Other calls to the store can go between two portions.
 const PORTION: usize = 1_000;
 /// How long the next portion waits for this one, so that a call that hangs delays no other lease.
 const PORTION_WAIT_MAX: Duration = Duration::from_millis(50);

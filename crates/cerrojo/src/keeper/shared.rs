@@ -71,7 +71,7 @@ impl Shared {
     pub(crate) fn become_reader(&self, hold: &LostSignal) {
         hold.mark_shared();
         self.own_holds.count_downgrade();
-        self.queue.end_turn_of(hold);
+        self.queue.give_up_slot_of(hold);
     }
 
     pub(crate) fn new(backend: ArcBackend, settings: Settings) -> Self {

@@ -100,7 +100,7 @@ impl Published {
         Self { name, owner, status, changed, is_detached, is_given_out, task, runs, witness: None }
     }
 
-    /// The same for a lease with this share.
+    /// Sets the lease's share. The default is exclusive.
     pub(crate) fn with_share(mut self, share: Share) -> Self {
         self.status.get_mut().unwrap_or_else(PoisonError::into_inner).share = share;
         self

@@ -22,7 +22,8 @@ use crate::{
     Activity, BoundTo, Error, ErrorKind, HolderInfo, Identity, LeaseState, LockName, Options,
     OwnerId, Result, Share, Ttl,
     keeper::{
-        Acquisition, Awaited, Hold, Shared, Start, did_nothing, explained, limited, queue::Turn,
+        Acquisition, Awaited, Hold, Shared, Start, did_nothing, explained, limited,
+        queue::QueueSlot,
     },
     runtime::flag::Flag,
     spi::{ArcBackend, Refusal, Request, Wait},
@@ -45,7 +46,7 @@ pub(super) struct Arguments {
 }
 
 impl Arguments {
-    /// The same with the polling task as the caller, unless there is one.
+    /// Records the polling task as the caller, unless there is a caller already.
     pub(super) async fn with_caller(mut self) -> Self {
         if self.caller.is_none() {
             self.caller = Some(Box::new(Caller::this_task().await));
@@ -153,7 +154,7 @@ impl Core {
         }
     }
 
-    /// A hold that is valid as it is handed out: one whose validity passed on the way here is given back.
+    /// Takes a queue slot and asks the store. If the lease is lost before it gets here, this asks again at once, until the deadline.
     async fn valid_hold(
         &self,
         (name, share): (&LockName, Share),
@@ -165,14 +166,14 @@ impl Core {
             self.shared.own_releases.wait_for(name, None).await;
         }
         loop {
-            let turn = self.turn((name, share), wait, ended).await?;
+            let slot = self.queue_slot((name, share), wait, ended).await?;
             // A store that answers at once must not keep other tasks from running, the keeper among them.
             tokio::task::coop::consume_budget().await;
-            // It may have been closed while we waited for the turn.
+            // It may have been closed while we waited for the slot.
             self.check_open()?;
             let hold = match ended {
-                None => self.ask(name, Start::Acquire, request(), turn)?.await?,
-                Some(ended) => Box::pin(self.ask_until(ended, request(), turn)).await?,
+                None => self.ask(name, Start::Acquire, request(), slot)?.await?,
+                Some(ended) => Box::pin(self.ask_until(ended, request(), slot)).await?,
             };
             if hold.signal.state() != LeaseState::Lost {
                 return Ok(hold);
@@ -183,18 +184,18 @@ impl Core {
         }
     }
 
-    /// Waits behind the other tasks of this locker. A request that does not wait needs no turn.
-    async fn turn(
+    /// Waits behind the other tasks of this locker. A request that does not wait needs no slot.
+    async fn queue_slot(
         &self,
         (name, share): (&LockName, Share),
         wait: Wait,
         ended: Option<&Flag>,
-    ) -> Result<Option<Turn>> {
+    ) -> Result<Option<QueueSlot>> {
         if matches!(wait, Wait::No) {
             return Ok(None);
         }
-        match self.shared.queue.free_turn(name, share) {
-            None => Box::pin(self.wait_for_turn((name, share), wait, ended)).await,
+        match self.shared.queue.try_slot(name, share) {
+            None => Box::pin(self.wait_for_slot((name, share), wait, ended)).await,
             free => Ok(free),
         }
     }
@@ -205,16 +206,16 @@ impl Core {
         name: &'a LockName,
         start: Start,
         request: Request,
-        turn: Option<Turn>,
+        slot: Option<QueueSlot>,
     ) -> Result<impl Future<Output = Result<Hold>>> {
         let runtime = tokio::runtime::Handle::try_current().map_err(no_runtime)?;
         let cancel = request.cancel_handle();
         let shared = Arc::clone(&self.shared);
-        let work = Acquisition { start, shared, request, turn }.begin(runtime);
+        let work = Acquisition { start, shared, request, slot }.begin(runtime);
         Ok(self.answer(name, Awaited::new(work, cancel, name, &self.shared.own_releases)))
     }
 
-    /// Apart from [`Self::ask`], so that the future does not store the request.
+    /// Awaits the acquisition, or the locker's close. It is a function of its own so that the future does not store the request.
     async fn answer(&self, name: &LockName, acquisition: Awaited<'_>) -> Result<Hold> {
         // Not `select!`, which may yield first: the acquisition begins on the runtime for which it was made.
         let Either::Left((answer, _)) = select(acquisition, pin!(self.closed.wait())).await else {
@@ -228,12 +229,17 @@ impl Core {
     }
 
     /// Cancels the request when `ended` is set, and awaits its end.
-    async fn ask_until(&self, ended: &Flag, request: Request, turn: Option<Turn>) -> Result<Hold> {
+    async fn ask_until(
+        &self,
+        ended: &Flag,
+        request: Request,
+        slot: Option<QueueSlot>,
+    ) -> Result<Hold> {
         let (name, cancel) = (request.name().clone(), request.cancel_handle());
         if ended.is_set() {
             return Err(no_longer_wanted(&name));
         }
-        let mut answer = pin!(self.ask(&name, Start::Acquire, request, turn)?);
+        let mut answer = pin!(self.ask(&name, Start::Acquire, request, slot)?);
         if let Either::Left((answer, _)) = select(answer.as_mut(), pin!(ended.wait())).await {
             return answer;
         }
@@ -241,42 +247,42 @@ impl Core {
         answer.await
     }
 
-    async fn wait_for_turn(
+    async fn wait_for_slot(
         &self,
         (name, share): (&LockName, Share),
         wait: Wait,
         ended: Option<&Flag>,
-    ) -> Result<Option<Turn>> {
+    ) -> Result<Option<QueueSlot>> {
         let shared = &self.shared;
-        let turn = async {
-            match shared.queue.turn_within((name, share), wait, &shared.schedule).await {
+        let slot = async {
+            match shared.queue.slot_within((name, share), wait, &shared.schedule).await {
                 None => Box::pin(self.last_chance((name, share), wait)).await,
-                turn => Ok(turn),
+                slot => Ok(slot),
             }
         };
         tokio::select! {
             biased;
             () = self.closed.wait() => Err(closed()),
             Some(()) = OptionFuture::from(ended.map(Flag::wait)) => Err(no_longer_wanted(name)),
-            turn = turn => turn,
+            slot = slot => slot,
         }
     }
 
-    /// The deadline has passed without a turn. Those who have it may be giving the lock up.
+    /// The deadline has passed without a slot. The tasks that have one may be giving the lock up.
     async fn last_chance(
         &self,
         (name, share): (&LockName, Share),
         wait: Wait,
-    ) -> Result<Option<Turn>> {
+    ) -> Result<Option<QueueSlot>> {
         let shared = &self.shared;
         if let Wait::Until(deadline) = wait {
             shared.own_releases.wait_for(name, Some(deadline.instant())).await;
         }
         // If a hold's release is in doubt, only the store can tell whether the lock is taken.
         let is_in_doubt = shared.queue.holder(name).is_some_and(|it| it.valid_until().is_none());
-        match shared.queue.free_turn(name, share) {
+        match shared.queue.try_slot(name, share) {
             None if !is_in_doubt => Err(self.refused_in_queue(name, share).await),
-            turn => Ok(turn),
+            slot => Ok(slot),
         }
     }
 

@@ -40,7 +40,7 @@ impl AnyLocker {
         matches!(self, Self::Fenced(_))
     }
 
-    /// The same locker with guards that have a token.
+    /// Converts it to a locker whose guards have a token.
     ///
     /// # Errors
     ///

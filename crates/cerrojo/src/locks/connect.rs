@@ -18,7 +18,7 @@ struct Scheme {
     feature: Option<(&'static str, bool)>,
 }
 
-/// Between tries to open a store, at first and at most.
+/// The pauses between attempts to open a store that cannot be reached. They end after [`Options::connect_patience`].
 const PAUSES: Pauses = Pauses::millis(50, 1_000);
 
 const SCHEMES: &[Scheme] = &[
@@ -166,7 +166,8 @@ async fn open(url: &str, options: &Options) -> Result<AnyLocker> {
 
 /// Whether a store exists at a URL: false if [`connect`] would create one.
 ///
-/// That is so of `local:` and `file:` alone. Whether a server has a store, [`connect`] says. Does no I/O but to look at a folder.
+/// Only `local:` and `file:` are checked, by a look at their folder. For any other URL the answer is true, and only [`connect`]
+/// can tell.
 ///
 /// # Errors
 ///
@@ -196,7 +197,9 @@ pub enum Initialized {
     Bucket,
 }
 
-/// Makes what a store needs before it can be connected to, or brings it up to date; as often as one likes, also when many start at once.
+/// Makes what a store needs before it can be connected to, or brings it up to date.
+///
+/// It may be called any number of times, also by many processes at once.
 ///
 /// * `postgres:`: tables and functions, as [`Builder::init`](crate::backend::postgres::Builder::init) makes them, and the
 ///   right to use them for each role of `grant_to`. The role in the URL owns them from then on;

@@ -16,7 +16,7 @@ use crate::{
 #[cfg(doc)]
 use crate::Locker;
 
-/// Between campaigns on a store that fails.
+/// The pauses between campaigns on a store that fails. Only the deadline or the locker's close ends these retries.
 const OUTAGE_PAUSES: Pauses = Pauses::millis(100, 5_000);
 
 /// What the work of a [leader](crate::Locker::lead) returns: `()` to stand again, or a [`ControlFlow`] to choose.

@@ -272,7 +272,7 @@ impl<B: Backend> Locker<B> {
     }
 
     /// Renews a lease by its [owner id](Guard::owner), wherever it was acquired. It ends `ttl` from now, or later if an earlier
-    /// renewal said so. The lease's keeper goes on keeping it.
+    /// renewal said so. Background renewal continues.
     ///
     /// # Errors
     ///

@@ -65,11 +65,11 @@ pub(super) enum OfTask {
 /// What the caller's own holds mean for its request.
 #[derive(Debug)]
 pub(super) enum Outlook {
-    /// Nothing.
+    /// No hold of the caller is in the way.
     MayWait,
-    /// The same, but its task has acquired this hold, and may still have the guard.
+    /// The request may wait, but its task has acquired this hold, and may still have the guard.
     Suspect(LostSignal),
-    /// It fits beside its own holds. Whoever keeps it out may be waiting for those, so it must not wait.
+    /// The request fits beside its caller's holds. Whoever keeps it out may be waiting for those, so it must not wait.
     OnlyAtOnce(Error),
     WaitsForItself(Error),
 }

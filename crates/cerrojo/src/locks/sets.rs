@@ -21,7 +21,7 @@ use crate::{
 
 /// After so long a wait for one name, the names that are held tell others why.
 const TELL_AFTER: Duration = Duration::from_millis(250);
-/// For how many names that is done at a time.
+/// For how many names the activity is set at a time.
 const ACTIVITY_CALLS_MAX: usize = 16;
 
 /// The setters of a builder that has a field `names`.
@@ -81,7 +81,7 @@ impl<'a, G: LockGuard> IntoFuture for AcquireAll<'a, G> {
     }
 }
 
-/// Starts again if a lock is lost while a later one is awaited.
+/// Acquires all names. If one is lost while a later one is awaited, the whole set starts again at once, until the deadline.
 pub(super) async fn grant_all(
     core: &Core,
     names: &NameList,
@@ -154,7 +154,8 @@ async fn tell(core: &Core, holds: &[Hold], activity: Option<&Activity>, stop: &F
     stream::iter(holds).for_each_concurrent(ACTIVITY_CALLS_MAX, set).await;
 }
 
-/// Between the requests for a name that is in use with another number of permits. It has no place for this request.
+/// The pause between requests for a name that is in use with another number of permits. Such a request cannot wait in the store's
+/// queue, so it is repeated until the deadline.
 const OTHER_USE_PAUSE: Duration = Duration::from_secs(1);
 
 /// An acquisition of one of several names that has not started yet: await it. Each setting applies to all names.
@@ -194,7 +195,7 @@ impl<'a, G: LockGuard> IntoFuture for AcquireAny<'a, G> {
     }
 }
 
-/// Starts again if the lock is lost while the other requests end.
+/// Acquires one of the names. If it is lost while the other requests end, the whole choice starts again at once, until the deadline.
 pub(super) async fn grant_any(core: &Core, names: &NameList, arguments: Arguments) -> Result<Hold> {
     let arguments = arguments.with_caller().await;
     loop {

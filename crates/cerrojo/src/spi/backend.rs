@@ -45,13 +45,13 @@ impl Refusal {
         Self { is_removed: true, is_explained: true, ..Self::default() }
     }
 
-    /// The same refusal from a store that tells which waiter, if any, keeps the request out. Otherwise the core reads the queue.
+    /// Names the waiter, if any, that keeps the request out. Without this call, the core reads the queue.
     #[must_use]
     pub fn behind(self, waiter: Option<WaiterInfo>) -> Self {
         Self { waiter: waiter.map(Box::new), is_explained: true, ..self }
     }
 
-    /// The same refusal with the reason that the user finds as the error's source.
+    /// Adds a reason, which the user finds as the error's source.
     #[must_use]
     pub fn because(self, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self { why: Some(why.into()), ..self }
@@ -123,7 +123,7 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
         ttl: Ttl,
     ) -> impl Future<Output = Result<Self::Lease>> + Send;
 
-    /// Renews a lease by its owner id, so that it ends `ttl` from now or later. The lease's keeper goes on keeping it. Dropping
+    /// Renews a lease by its owner id, so that it ends `ttl` from now or later. Background renewal continues. Dropping
     /// the returned lease changes nothing.
     ///
     /// # Errors
@@ -225,7 +225,7 @@ pub trait Backend: Inspect + Debug + Send + Sync + 'static {
     }
 
     /// Releases a lease by its owner id, if it still has this [version](Lease::version). Otherwise it stays, and its present version is
-    /// returned. So a request that has passed through a lock server can be late too. Default: [`Backend::release`].
+    /// returned. So a request that a lock server passes on late does no harm. Default: [`Backend::release`].
     ///
     /// # Errors
     ///

@@ -2,7 +2,7 @@
 
 use crate::{Error, ErrorKind, HolderInfo, LockName, Share, WaiterInfo};
 
-/// The shares of the holders of a name, and of the waiters before a request. Add them in the order of the line.
+/// The shares of the holders of a name, and of the waiters before a request. Add them in the order of the queue.
 ///
 /// ```
 /// use cerrojo::{Share, spi::{Admission, Load}};

@@ -138,42 +138,43 @@ impl Request {
         }
     }
 
-    /// The same request with waiting.
+    /// Sets how long the request waits.
     #[must_use]
     pub fn with_wait(mut self, wait: impl Into<Wait>) -> Self {
         self.wait = wait.into();
         self
     }
 
-    /// The same request for this share of the name.
+    /// Asks for this share of the name.
     #[must_use]
     pub fn with_share(mut self, share: Share) -> Self {
         self.share = share;
         self
     }
 
-    /// The same request by this owner: to retry after a lost reply, or to resume the owner's lease.
+    /// Sets the owner: to retry after a lost reply, or to resume the owner's lease.
     #[must_use]
     pub fn with_owner(mut self, owner: OwnerId) -> Self {
         self.owner = owner;
         self
     }
 
-    /// The same request with this identity.
+    /// Sets the identity that other clients see.
     #[must_use]
     pub fn with_identity(mut self, identity: impl Into<Arc<Identity>>) -> Self {
         self.identity = identity.into();
         self
     }
 
-    /// The same request with its lease bound to these processes.
+    /// Binds the lease to these processes.
     #[must_use]
     pub fn with_bound_to(mut self, bound_to: BoundTo) -> Self {
         self.bound_to = bound_to;
         self
     }
 
-    /// The same request for a process that has to show that it is there. A failure of the store ends it: that process asks again.
+    /// Makes the request for another process, which has to show that it is still there. A failure of the store then ends the
+    /// request, and that process asks again.
     #[must_use]
     pub fn with_presence(mut self, presence: Presence) -> Self {
         self.presence = Some(presence);
@@ -195,13 +196,13 @@ impl Request {
         !self.is_cancelled()
     }
 
-    /// The same request by a new owner: an owner that was released is never acquired with again.
+    /// A copy of the request with a new owner id. An owner id that was released never acquires again.
     #[must_use]
     pub(crate) fn with_new_owner(&self) -> Self {
         Self { owner: OwnerId::random(), ..self.clone() }
     }
 
-    /// The same request for another process. Its lease is bound to none.
+    /// Marks the request as made for another process. Its lease is bound to no process.
     pub(crate) fn delegated(self) -> Self {
         Self { is_delegated: true, bound_to: BoundTo::Nothing, ..self }
     }

@@ -11,7 +11,7 @@ use crate::{ErrorKind, Locker, backend::memory::Memory, clock, spi::CALL_LIMIT};
 // Proves: progress
 #[tokio::test(start_paused = true)]
 async fn a_waiter_that_is_not_polled_delays_nobody_after_its_deadline() {
-    // Its turn comes before the deadline, or after it.
+    // Its slot comes before the deadline, or after it.
     for held_for in [millis(100), millis(500)] {
         let locks = Locker::new(Memory::new());
         let guard = locks.acquire(name()).await.unwrap();
@@ -26,7 +26,7 @@ async fn a_waiter_that_is_not_polled_delays_nobody_after_its_deadline() {
 }
 
 #[test]
-fn a_waiter_on_an_idle_runtime_gets_no_turn_after_its_deadline() {
+fn a_waiter_on_an_idle_runtime_gets_no_slot_after_its_deadline() {
     let [idle, busy] =
         [(); 2].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
     let locks = Locker::new(Memory::new());

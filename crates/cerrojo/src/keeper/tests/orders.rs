@@ -82,8 +82,8 @@ async fn follow(signal: LostSignal) {
 async fn lives(script: Script, events: &[Event], end: End) {
     script.plan(Call::Renew, [WorksAfter(secs(1))]).plan(Call::Release, [WorksAfter(millis(50))]);
     let queue = Arc::new(Queue::default());
-    let turn = queue.turn(&name(), crate::Share::Exclusive).await;
-    let (settled, answer) = script.serve(Wait::Forever, Some(turn));
+    let slot = queue.slot(&name(), crate::Share::Exclusive).await;
+    let (settled, answer) = script.serve(Wait::Forever, Some(slot));
     let guard = answer.await.unwrap().unwrap();
     let (signal, follower) = (guard.signal(), tokio::spawn(follow(guard.signal())));
     for event in events {
@@ -95,8 +95,8 @@ async fn lives(script: Script, events: &[Event], end: End) {
     let all = clock::within(secs(40), settled).await;
     assert!(all.is_ok(), "something of it is left");
     assert!(
-        clock::within(secs(0), queue.turn(&name(), crate::Share::Exclusive)).await.is_ok(),
-        "the turn is not passed on"
+        clock::within(secs(0), queue.slot(&name(), crate::Share::Exclusive)).await.is_ok(),
+        "the slot is not passed on"
     );
     let releases = script.times_of(Call::Release);
     let is_left_standing = end == End::Detached && !was_lost;

@@ -187,21 +187,21 @@ async fn a_grant_whose_caller_is_gone_is_given_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_turn_is_kept_until_the_lease_has_been_given_back() {
+async fn a_slot_is_kept_until_the_lease_has_been_given_back() {
     let script = Script::new();
     script.plan(Call::Release, [WorksAfter(secs(2))]);
     let queue = Arc::new(Queue::default());
-    let turn = queue.turn(&name(), crate::Share::Exclusive).await;
-    let (_keeper, answer) = script.serve(Wait::Forever, Some(turn));
+    let slot = queue.slot(&name(), crate::Share::Exclusive).await;
+    let (_keeper, answer) = script.serve(Wait::Forever, Some(slot));
     let guard = answer.await.unwrap().unwrap();
     assert!(
-        clock::within(secs(60), queue.turn(&name(), crate::Share::Exclusive)).await.is_err(),
+        clock::within(secs(60), queue.slot(&name(), crate::Share::Exclusive)).await.is_err(),
         "two of one process at the store"
     );
     drop(guard);
     assert!(
-        clock::within(millis(1_900), queue.turn(&name(), crate::Share::Exclusive)).await.is_err(),
+        clock::within(millis(1_900), queue.slot(&name(), crate::Share::Exclusive)).await.is_err(),
         "asked before the release"
     );
-    assert!(clock::within(millis(200), queue.turn(&name(), crate::Share::Exclusive)).await.is_ok());
+    assert!(clock::within(millis(200), queue.slot(&name(), crate::Share::Exclusive)).await.is_ok());
 }

@@ -52,7 +52,7 @@ async fn a_store_that_answers_at_once_lets_other_tasks_run() {
 }
 
 #[test]
-fn a_waiter_whose_runtime_ends_leaves_the_line() {
+fn a_waiter_whose_runtime_ends_leaves_the_queue() {
     let (store, lives, ends) = (Memory::new(), paused_runtime(), paused_runtime());
     let (locks, others) = (Locker::new(store.clone()), Locker::new(store));
     let guard = lives.block_on(locks.acquire(name()).into_future()).unwrap();

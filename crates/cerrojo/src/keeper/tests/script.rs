@@ -14,7 +14,7 @@ use crate::{
     ApproximateGuard, Error, ErrorKind, HolderInfo, LockName, NoToken, Options, OwnerId, Result,
     Ttl,
     clock::{self, Instant},
-    keeper::queue::Turn,
+    keeper::queue::QueueSlot,
     spi::{Acquired, Backend, Break, Inspect, Lease, Refusal, Request, Wait},
 };
 
@@ -72,7 +72,7 @@ impl Script {
         }
     }
 
-    /// The same, but a grant is of 2 s until it is renewed.
+    /// Makes each grant last only 2 s until it is renewed.
     pub(super) fn handing_over() -> Self {
         Self { provisional: Ttl::secs(2).ok(), ..Self::new() }
     }
@@ -133,14 +133,14 @@ impl Script {
     }
 
     /// Begins an acquisition. Returns a task that ends when its lease is released, and the caller's result.
-    pub(super) fn serve(&self, wait: Wait, turn: Option<Turn>) -> (JoinHandle<()>, Reply) {
+    pub(super) fn serve(&self, wait: Wait, slot: Option<QueueSlot>) -> (JoinHandle<()>, Reply) {
         let shared = Arc::new(Shared::new(
             Arc::new(Scripted(self.clone())),
             Options::default().for_keeper(),
         ));
         let request = Request::new(name(), self.ttl).with_wait(wait);
         let open = shared.open.clone();
-        let acquisition = Acquisition { start: Start::Acquire, shared, request, turn };
+        let acquisition = Acquisition { start: Start::Acquire, shared, request, slot };
         let acquisition = acquisition.begin(Handle::current());
         let (reply, answer) = oneshot::channel();
         tokio::spawn(async {

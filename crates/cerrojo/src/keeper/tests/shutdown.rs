@@ -104,7 +104,7 @@ fn a_forked_process_gives_back_nothing_of_its_parent() {
     let mut shared = Shared::new(Arc::new(store.clone()), Options::default().for_keeper());
     shared.rescue.process = Process::other();
     let (shared, request) = (Arc::new(shared), Request::new(name(), Ttl::default()));
-    let acquisition = Acquisition { start: Start::Acquire, shared, request, turn: None };
+    let acquisition = Acquisition { start: Start::Acquire, shared, request, slot: None };
     let guard = runtime.block_on(acquisition.begin(runtime.handle().clone())).unwrap().unwrap();
     drop(runtime);
     drop(guard);
@@ -112,7 +112,7 @@ fn a_forked_process_gives_back_nothing_of_its_parent() {
 }
 
 /// Begins the work, and goes away without waiting for the answer.
-async fn turn_away_from(work: impl Future) {
+async fn slot_away_from(work: impl Future) {
     let mut work = pin!(work);
     std::future::poll_fn(|context| {
         assert!(work.as_mut().poll(context).is_pending());
@@ -130,7 +130,7 @@ fn a_take_up_that_reached_nobody_leaves_the_lease_standing() {
         let owner = guard.owner();
         guard.detach().await.unwrap();
         let away = store.interrupt();
-        turn_away_from(locks.resume(&name(), owner, Ttl::default())).await;
+        slot_away_from(locks.resume(&name(), owner, Ttl::default())).await;
         drop(away);
         locks.close(Deadline::after(LIMIT)).await.unwrap();
     });
