@@ -30,10 +30,6 @@ pub use test::{Outcome, bounded, is_long, rounds, runtime, test, test_on};
 pub use time::{LONG, block_until, connected, eventually, millis, soon, ttl, until};
 
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/library.md")]
-mod library_page {}
-
-#[cfg(doctest)]
 #[doc = include_str!("../../../docs/sharing.md")]
 mod sharing_page {}
 

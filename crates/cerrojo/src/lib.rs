@@ -11,6 +11,8 @@
 //! Code that needs a token does not compile against an approximate lock. All async calls need a Tokio runtime with its
 //! timers and I/O enabled. Cerrojo is tested on Linux only.
 //!
+//! This page shows the library. The manual, in the folder `docs` of the repository, has the guarantees, guides, and a page for each store.
+//!
 //! # Take a lock
 //!
 //! ```
@@ -27,6 +29,17 @@
 //! ```
 //!
 //! Create one locker for the process, and clone it.
+//!
+//! # Which type?
+//!
+//! | You need | Locker | Its guard |
+//! |---|---|---|
+//! | a lock with a fencing token: **start here** | [`FencedLocker`] | [`FencedGuard`] |
+//! | a store that may be approximate, such as Redis | [`AnyLocker`] | [`AnyGuard`] |
+//! | no async code | [`blocking::FencedLocker`], [`blocking::AnyLocker`] | [`blocking::Guard`] |
+//! | code that is generic over a backend, such as the tests of a store | [`Locker`] | [`Guard`] |
+//!
+//! [All other names](#the-names-by-subject) are grouped at the end of this page.
 //!
 //! # Choose a store
 //!
@@ -45,17 +58,8 @@
 //! | `redlock://a,b,c` | all clients of these Redis servers; approximate |
 //! | `https://locks.example:7420` | all clients of the store behind a `cerrojo serve`; fenced if that store is |
 //!
-//! [`FencedLocker`] refuses an approximate store. [`AnyLocker`] takes both kinds:
-//!
-//! ```no_run
-//! # async fn example() -> cerrojo::Result<()> {
-//! let locks = cerrojo::AnyLocker::connect("redis://cache.example").await?;
-//! locks.with("warm-cache", async |_| println!("rarely twice at once")).await?;
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! [`connect`] also takes [`Options`]. For one known store, use [`Locker`] with a type from [`backend`].
+//! [`FencedLocker`] refuses an approximate store; open that with [`AnyLocker::connect`]. To set [`Options`], call [`connect`] and then
+//! [`into_fenced`](AnyLocker::into_fenced). [`FencedLocker::new`] takes a store that you have opened with a type from [`backend`].
 //!
 //! # Skip the work, or limit the wait
 //!
@@ -80,16 +84,19 @@
 //!
 //! # Stop when the lease is lost
 //!
-//! [`Guard::run`] drops the work and fails with [`ErrorKind::Lost`] when the lease ends. [`Locker::with`] also acquires and
-//! releases.
+//! [`with`](Locker::with) acquires, runs your work, and releases. If the lease ends first, it drops the work and fails with
+//! [`ErrorKind::Lost`]. [`Guard::run`] does that for a guard that you already have.
 //!
 //! ```
 //! # async fn rebuild_index() -> cerrojo::Result<()> { Ok(()) }
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> cerrojo::Result<()> {
 //! # let locks = cerrojo::FencedLocker::connect("memory:").await?;
+//! // The first `?` is the lock's error, the second the work's.
+//! locks.with("indexer", async |_guard| rebuild_index().await).await??;
+//!
 //! let guard = locks.acquire("indexer").await?;
-//! guard.run(rebuild_index()).await??; // The first `?` is the lock's error, the second the work's.
+//! guard.run(rebuild_index()).await??;
 //! # Ok(())
 //! # }
 //! ```
@@ -147,26 +154,10 @@
 //! | The request is made | It fails |
 //! |---|---|
 //! | inside the work of [`Locker::with`], [`Locker::lead`] or [`Guard::run`] | always |
-//! | by the task that acquired the hold, as a writer beside its reader or the reverse | unless the hold is running other work, or the request says [`behind_own_holds`](Acquire::behind_own_holds) |
+//! | by the task that acquired the hold, as a writer beside its reader or the reverse | unless the hold is running other work, or the request says [`behind_own_holds`](LockRequest::behind_own_holds) |
 //! | by that task, in any other case | if [`Options::guards_stay_in_task`] is set |
 //!
 //! In the last case the request waits by default, because a loop may hand each guard to a new task.
-//!
-//! # Lock without async code
-//!
-//! The lockers of [`blocking`] need no runtime:
-//!
-//! ```
-//! # #[cfg(feature = "blocking")]
-//! # fn main() -> cerrojo::Result<()> {
-//! let locks = cerrojo::blocking::connect("memory:")?.into_fenced()?;
-//! let guard = locks.acquire("report")?;
-//! guard.check()?; // A loss cannot stop blocking work, so check between its steps.
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "blocking"))]
-//! # fn main() {}
-//! ```
 //!
 //! # See who holds a lock
 //!
@@ -198,9 +189,48 @@
 //! # }
 //! ```
 //!
-//! # Write a store
+//! Within those 2 s Cerrojo also finishes a `detach` that is under way, and detaches a lease whose `resume` was dropped. Guards that
+//! are never dropped, as in a `static`, shorten the wait: it then lasts for the first release and at least 0.2 s more. On `local`, the
+//! leases that a process renews end as soon as it exits, even if a `detach` or `resume` was under way.
 //!
-//! Implement the traits of [`spi`], and run the [`conformance`] suite on them.
+//! # With several runtimes
+//!
+//! Keep a Tokio runtime running while others depend on it, or use the [`blocking`] lockers, which have a thread of their own. A
+//! current-thread runtime is idle between two calls of `block_on`.
+//!
+//! * A lease is renewed and released by the runtime that acquired it. While that runtime is idle, nothing renews the lease, and a
+//!   release or detach on another runtime is [`ErrorKind::Indeterminate`] after 6 s. The end of one runtime releases no lock of another.
+//! * `postgres`, `redis` and `redlock` have their connections on the runtime that opened the store. While that runtime is idle, calls
+//!   on `postgres` fail, and the other two lose some seconds before they reconnect. The error says so if the locker was made there too.
+//!
+//! # After a fork
+//!
+//! Connect after the fork, in each process, on a runtime of that process. If the parent needs locks before it forks:
+//!
+//! * Its locks and waiters stay with it. In the child, an inherited guard is lost when its next renewal is due, and its `release`,
+//!   `detach` and `downgrade` fail with [`ErrorKind::Lost`].
+//! * End the child with `exec` or `std::process::exit`. **Do not let it run or drop the parent's Tokio runtime.** Both processes share
+//!   that runtime's sockets and events, so a call of the parent may time out. In a Redis Cluster, and on a connection that you gave to a
+//!   fence, the parent could even get the answer to another call, such as a grant.
+//! * Fork while no other thread starts or ends. At that moment Rust's standard library holds a global lock, and the child would hang
+//!   on it. A `local` store has no thread left once it is closed.
+//! * With ZooKeeper, a child cannot connect if the parent was already connected.
+//!
+//! # The names by subject
+//!
+//! | Subject | Names |
+//! |---|---|
+//! | Open a store | [`connect`], [`Options`], [`Drift`], [`init_store`], [`init_store_sql`], [`Initialized`], [`store_exists`], [`backend`] |
+//! | Ask for a lock | [`LockRequest`], [`LockName`], [`Ttl`], [`Wait`], [`BoundTo`], [`IntoLockName`], [`IntoTtl`] |
+//! | Hold it | [`Guard`], [`FencedGuard`], [`ApproximateGuard`], [`AnyGuard`], [`LeaseState`], [`LostSignal`] |
+//! | Protect data | [`fence`], [`FencingToken`], [`StoreId`], [`Claim`] |
+//! | Shares, sets and leaders | [`Share`], [`Permits`], [`AcquireAll`], [`AcquireAny`], [`Guards`], [`JointSignal`], [`Leaders`], [`AfterTerm`] |
+//! | One lease in several processes | [`OwnerId`], [`Renewed`], [`AnyRenewed`], [`Delegated`], [`OwnerOrigin`] |
+//! | Inspect and break | [`HolderInfo`], [`WaiterInfo`], [`Identity`], [`Activity`], [`Break`], [`watched`], [`record`] |
+//! | Errors | [`Error`], [`ErrorKind`], [`Result`], [`InvalidName`], [`InvalidTtl`], [`InvalidShare`], [`InvalidId`] |
+//! | Time | [`Deadline`], [`Instant`], [`parse_duration`], [`clock`] |
+//! | Generic code | [`Locker`], [`Acquire`], [`FencedStore`], [`ApproximateStore`], [`LockGuard`], [`Token`], [`NoToken`], [`Erased`], [`ErasedLease`] |
+//! | Write a store | [`spi`], [`sessions`], [`FencedGrant`], [`conformance`] |
 //!
 //! # Features
 //!
@@ -210,7 +240,7 @@
 //! | `postgres` | the PostgreSQL store with TLS, and fence tables |
 //! | `etcd` | the etcd store, with TLS |
 //! | `zookeeper` | the ZooKeeper store, without TLS |
-//! | `zookeeper-tls` | the same with TLS; its driver also builds `aws-lc`, which is slow to compile |
+//! | `zookeeper-tls` | the ZooKeeper store with TLS; its driver also builds `aws-lc`, which is slow to compile |
 //! | `redis` | the Redis and Redlock stores, with TLS, Sentinel and Cluster, and fences for keys |
 //! | `object-store` | the store in a bucket of S3, Google or Azure, with TLS, and [the fence for objects](fence::object) |
 //! | `http` | the locks of a `cerrojo serve`, with TLS |
@@ -220,8 +250,6 @@
 //! | `conformance` | the test suite for a store of your own |
 //!
 //! The `memory` store and the fences for files need no feature. SQLite and TLS need a C compiler, but no system library.
-//!
-//! The manual is the folder `docs` of the repository. It has guides, the guarantees, and a page for each store.
 //!
 //! [`memory`]: backend::memory
 //! [`local`]: backend::local

@@ -14,9 +14,23 @@ use crate::{
     spi::Request,
 };
 
-/// A locker whose backend was chosen at run time. Each [guard](AnyGuard) says which promise the store makes.
+/// A locker on a store that may be approximate, such as Redis. Each [guard](AnyGuard) says which promise the store makes.
 ///
 /// Code that needs a fencing token calls [`into_fenced`](Self::into_fenced) once, at its start.
+///
+/// ```
+/// use cerrojo::{AnyGuard, AnyLocker};
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> cerrojo::Result<()> {
+/// let guard = AnyLocker::connect("memory:").await?.acquire("report").await?;
+/// match &guard {
+///     AnyGuard::Fenced(guard) => println!("token {}", guard.token()),
+///     AnyGuard::Approximate(_) => println!("a second holder is possible"),
+/// }
+/// guard.release().await
+/// # }
+/// ```
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub enum AnyLocker {
@@ -52,12 +66,12 @@ impl AnyLocker {
         }
     }
 
-    /// See [`Locker::acquire`], also for errors and cancel safety.
+    /// See [`FencedLocker::acquire`], also for errors and cancel safety.
     pub fn acquire(&self, name: impl IntoLockName) -> LockRequest<'_, AnyGuard> {
         LockRequest::new(self.core(), AnyGuard::new, name)
     }
 
-    /// See [`Locker::try_acquire`], also for errors and cancel safety.
+    /// See [`FencedLocker::try_acquire`], also for errors and cancel safety.
     pub fn try_acquire(&self, name: impl IntoLockName) -> LockRequest<'_, AnyGuard> {
         self.acquire(name).wait(Wait::No)
     }
@@ -129,6 +143,12 @@ impl AnyLocker {
         }
     }
 
+    /// See [`Locker::holder`], also for errors and cancel safety.
+    #[deprecated(since = "0.2.0", note = "use `holders`, whose first entry is the earliest holder")]
+    pub async fn holder_of(&self, name: impl IntoLockName) -> Result<Option<HolderInfo>> {
+        self.holder(&name.into_lock_name()?).await
+    }
+
     forward! { Locker:
         fn identity() -> &Identity;
         fn stand_back(ttl: Ttl) -> Duration;
@@ -141,7 +161,6 @@ impl AnyLocker {
         async fn release_version(name: &LockName, owner: OwnerId, version: u64) -> Result<Option<u64>>;
         async fn list(after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>>;
         async fn holder(name: &LockName) -> Result<Option<HolderInfo>>;
-        async fn holder_of(name: impl IntoLockName) -> Result<Option<HolderInfo>>;
         async fn holders(name: impl IntoLockName) -> Result<Vec<HolderInfo>>;
         async fn waiters(name: impl IntoLockName) -> Result<Vec<WaiterInfo>>;
         async fn break_lock(name: &LockName, when: Break) -> Result<Option<HolderInfo>>;

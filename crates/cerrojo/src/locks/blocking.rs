@@ -1,7 +1,8 @@
 //! Locks for a program without async code (feature `blocking`).
 //!
 //! Each [`connect`] starts one thread with a runtime of its own. That thread renews the leases while the caller's threads work.
-//! It ends with the last clone of the locker and the last guard.
+//! It ends with the last clone of the locker and the last guard. If the store does not answer, dropping the last of them waits for
+//! up to 4 s, after the 5 s for the release of a guard.
 //!
 //! ```
 //! use std::time::Duration;

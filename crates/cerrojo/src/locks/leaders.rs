@@ -21,7 +21,7 @@ const OUTAGE_PAUSES: Pauses = Pauses::millis(100, 5_000);
 
 /// What the work of a [leader](crate::Locker::lead) returns: `()` to stand again, or a [`ControlFlow`] to choose.
 pub trait AfterTerm {
-    /// What [`Locker::lead`](crate::Locker::lead) returns in the end.
+    /// What [`Locker::lead`] returns in the end.
     type Output;
 
     /// `Continue` stands again, and `Break` ends with its value.
@@ -44,7 +44,7 @@ impl<T> AfterTerm for ControlFlow<T> {
     }
 }
 
-/// See [`Locker::lead`](crate::Locker::lead).
+/// See [`Locker::lead`].
 pub(super) async fn lead<G: LockGuard, A: AfterTerm>(
     core: &Core,
     guard: fn(Hold) -> G,
@@ -136,7 +136,7 @@ impl Leaders {
     ///
     /// # Errors
     ///
-    /// As [`Locker::holder_of`]. The next call asks again.
+    /// As [`Locker::holders`]. The next call asks again.
     ///
     /// # Cancel safety
     ///

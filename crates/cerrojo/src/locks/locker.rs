@@ -26,24 +26,23 @@ use crate::{
     keeper::delegation,
     spi::{ArcBackend, Backend, Break, Request, TokenOf, erased::erase},
 };
+#[cfg(doc)]
+use crate::{FencedLocker, LockRequest};
 
-/// Acquires locks from one store. Cheap to clone; clones share everything.
+/// A locker with its backend in its type, for code that is generic over stores. Most programs use [`FencedLocker`], which has all
+/// these methods too. Cheap to clone; clones share everything.
 ///
 /// ```
-/// # async fn report() {}
+/// use cerrojo::{FencedLocker, FencedStore, Locker};
+///
+/// async fn pay(locks: &Locker<impl FencedStore>) -> cerrojo::Result<()> {
+///     locks.with("invoices/42", async |guard| println!("paid under token {}", guard.token())).await
+/// }
+///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> cerrojo::Result<()> {
-/// use std::time::Duration;
-/// use cerrojo::{Locker, Ttl, backend::memory::Memory};
-///
-/// let locks = Locker::new(Memory::new());
-/// let guard = locks.acquire("nightly-report").await?; // a TTL of 30 s, waits until dropped
-/// guard.run(report()).await?;
-/// guard.release().await?;
-///
-/// let quick = locks.acquire("invoices/42").ttl(Ttl::secs(10)?).wait(Duration::from_secs(3)).await?;
-/// println!("token {}", quick.token());
-/// # Ok(())
+/// let locks = FencedLocker::connect("memory:").await?;
+/// pay(&locks).await
 /// # }
 /// ```
 #[derive(Debug)]
@@ -73,26 +72,7 @@ impl<B: Backend> Locker<B> {
         Self { core: Arc::new(Core::new(erase(backend), options)), backend: PhantomData }
     }
 
-    /// Acquires `name`: await the returned value, or set a [`ttl`](Acquire::ttl) and a [`wait`](Acquire::wait) first.
-    ///
-    /// By default the TTL is 30 s, and the call waits until it is granted or dropped. The lease is renewed in the
-    /// background while the guard lives. Tasks of one process are served in order. The order between processes depends
-    /// on the backend.
-    ///
-    /// # Errors
-    ///
-    /// [`ErrorKind::Contended`] when waiting was over, with [the holder](Error::holder) or [the waiter](Error::waiter) in the way, and at once if the caller
-    /// [would wait for itself](crate#no-upgrade-no-re-entrancy);
-    /// [`ErrorKind::Invalid`] for a bad name, before any I/O, and outside of a Tokio runtime;
-    /// [`ErrorKind::Unavailable`], [`ErrorKind::Indeterminate`] or [`ErrorKind::Corrupt`] when the store fails. Nothing is
-    /// held after an error, but after an indeterminate one the name may stay locked for a TTL.
-    ///
-    /// # Cancel safety
-    ///
-    /// May be dropped at any time: the waiter leaves the store's queue, and a grant that comes late is given back.
-    ///
-    /// Drop a future that you no longer poll. Until its deadline it keeps its place, and a lock that it is granted is renewed until
-    /// the future is dropped.
+    /// See [`FencedLocker::acquire`], also for errors and cancel safety.
     pub fn acquire<N>(&self, name: N) -> Acquire<'_, B>
     where
         N: TryInto<LockName>,
@@ -101,17 +81,7 @@ impl<B: Backend> Locker<B> {
         Acquire::new(self, name)
     }
 
-    /// Acquires `name` only if it is free now. The same as `acquire(name).wait(Wait::No)`.
-    ///
-    /// If this locker is just releasing `name`, as for a dropped guard, the call first waits for that answer, for 5 s at most.
-    ///
-    /// # Errors
-    ///
-    /// As [`Locker::acquire`]; [`ErrorKind::Contended`] when it is not free.
-    ///
-    /// # Cancel safety
-    ///
-    /// As [`Locker::acquire`].
+    /// See [`FencedLocker::try_acquire`], also for errors and cancel safety.
     pub fn try_acquire<N>(&self, name: N) -> Acquire<'_, B>
     where
         N: TryInto<LockName>,
@@ -120,12 +90,12 @@ impl<B: Backend> Locker<B> {
         self.acquire(name).wait(Wait::No)
     }
 
-    /// Acquires `name`, [runs](Guard::run) `work` under the lock, and releases it. [`Acquire::with`] does the same with other settings.
+    /// Acquires `name`, [runs](Guard::run) `work` under the lock, and releases it. [`LockRequest::with`] does the same with other settings.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> cerrojo::Result<()> {
-    /// # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+    /// # let locks = cerrojo::FencedLocker::connect("memory:").await?;
     /// let receipt = locks.with("invoices/42", async |guard| format!("paid under {}", guard.token())).await?;
     /// # Ok(())
     /// # }
@@ -133,7 +103,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`Locker::acquire`]: the work has not begun. [`ErrorKind::Lost`] when the lease was lost before its release: the work
+    /// As [`FencedLocker::acquire`]: the work has not begun. [`ErrorKind::Lost`] when the lease was lost before its release: the work
     /// may be done in part or in whole. A release without an answer is no error: it is retried in the background.
     ///
     /// # Cancel safety
@@ -155,7 +125,7 @@ impl<B: Backend> Locker<B> {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> cerrojo::Result<()> {
-    /// # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+    /// # let locks = cerrojo::FencedLocker::connect("memory:").await?;
     /// let both = locks.acquire_all(["account/9", "account/7"]).await?;
     /// for guard in &both {
     ///     println!("{} under token {}", guard.name(), guard.token());
@@ -167,11 +137,11 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`Locker::acquire`], for the name that failed. The names before it are released.
+    /// As [`FencedLocker::acquire`], for the name that failed. The names before it are released.
     ///
     /// # Cancel safety
     ///
-    /// As [`Locker::acquire`]. The names that were taken are released in the background.
+    /// As [`FencedLocker::acquire`]. The names that were taken are released in the background.
     pub fn acquire_all(
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
@@ -186,7 +156,7 @@ impl<B: Backend> Locker<B> {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> cerrojo::Result<()> {
-    /// # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+    /// # let locks = cerrojo::FencedLocker::connect("memory:").await?;
     /// let first = locks.acquire_any(["gpu/0", "gpu/1"]).await?;
     /// let second = locks.acquire_any(["gpu/0", "gpu/1"]).await?;
     /// assert_eq!([first.name().as_str(), second.name().as_str()], ["gpu/0", "gpu/1"]);
@@ -198,11 +168,11 @@ impl<B: Backend> Locker<B> {
     ///
     /// [`ErrorKind::Contended`] when all names were refused, with the reason for one of them. A name that is in use with
     /// another number of permits is asked again each second, unless all names are: that is [`ErrorKind::Invalid`].
-    /// Any other error of [`Locker::acquire`] for one name ends the whole request.
+    /// Any other error of [`FencedLocker::acquire`] for one name ends the whole request.
     ///
     /// # Cancel safety
     ///
-    /// As [`Locker::acquire`].
+    /// As [`FencedLocker::acquire`].
     pub fn acquire_any(
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
@@ -220,7 +190,7 @@ impl<B: Backend> Locker<B> {
     /// # use std::ops::ControlFlow;
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> cerrojo::Result<()> {
-    /// # let locks = cerrojo::Locker::new(cerrojo::backend::memory::Memory::new());
+    /// # let locks = cerrojo::FencedLocker::connect("memory:").await?;
     /// let token = locks.lead("scheduler", "node-3", async |term| ControlFlow::Break(term.token())).await?;
     /// # Ok(())
     /// # }
@@ -228,8 +198,8 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Invalid`] and [`ErrorKind::Corrupt`] as [`Locker::acquire`]; `candidate` has at most 256 bytes.
-    /// [`ErrorKind::Unavailable`] once the locker is closed. With a [`wait`](Acquire::wait), any error after that deadline.
+    /// [`ErrorKind::Invalid`] and [`ErrorKind::Corrupt`] as [`FencedLocker::acquire`]; `candidate` has at most 256 bytes.
+    /// [`ErrorKind::Unavailable`] once the locker is closed. With a [`wait`](LockRequest::wait), any error after that deadline.
     ///
     /// # Cancel safety
     ///
@@ -256,7 +226,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] when this owner does not hold `name`; else as [`Locker::acquire`]. A failure does not release the
+    /// [`ErrorKind::Lost`] when this owner does not hold `name`; else as [`FencedLocker::acquire`]. A failure does not release the
     /// lease.
     ///
     /// # Cancel safety
@@ -391,7 +361,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`Locker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], with the store's last error, or with a
+    /// As [`FencedLocker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], with the store's last error, or with a
     /// lease.
     ///
     /// # Cancel safety
@@ -497,6 +467,7 @@ impl<B: Backend> Locker<B> {
     /// # Cancel safety
     ///
     /// May be dropped at any time.
+    #[deprecated(since = "0.2.0", note = "use `holders`, whose first entry is the earliest holder")]
     pub async fn holder_of(&self, name: impl IntoLockName) -> Result<Option<HolderInfo>> {
         self.holder(&name.into_lock_name()?).await
     }
@@ -505,7 +476,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`Locker::holder_of`].
+    /// [`ErrorKind::Invalid`] for a bad name, and any error of the store.
     ///
     /// # Cancel safety
     ///
@@ -517,11 +488,17 @@ impl<B: Backend> Locker<B> {
     /// The waiters in the store's queue for `name`, the next one first; at most the first [`WaiterInfo::LISTED_MAX`].
     ///
     /// The tasks of one locker queue up inside their process. Only the first ones, whose shares fit together, ask the store and are
-    /// listed. A waiter that has died is listed until the store notices that.
+    /// listed. A waiter that has died is listed until the store notices that. Use the list only for display: it may be out of date.
+    ///
+    /// | Store | Limit of the list |
+    /// |---|---|
+    /// | `local` | It has a waiter's pid, but no host or label. |
+    /// | `redis`, `redlock` | With another library's `format`, it has no identities, and none of that library's waiters. Two formats with the same prefix and lock name may share a queue. |
+    /// | `redlock` | It has the waiters that a majority of the nodes knows. They may get the lock in another order. |
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Invalid`] from a store that cannot list its waiters; else as [`Locker::holder_of`].
+    /// [`ErrorKind::Invalid`] from a store that cannot list its waiters; else as [`Locker::holders`].
     ///
     /// # Cancel safety
     ///
@@ -622,7 +599,7 @@ fn trace_break(holder: &HolderInfo, when: Break) {
     );
 }
 
-/// An acquisition that has not started yet: await it.
+/// An acquisition of a [`Locker`] that has not started yet: await it. The other lockers return a [`LockRequest`].
 #[must_use = "nothing is acquired until this is awaited"]
 #[derive(Debug)]
 pub struct Acquire<'a, B> {
@@ -640,18 +617,23 @@ impl<'a, B: Backend> Acquire<'a, B> {
     ///
     /// After a crash, other clients wait this long. During an outage of the store, the holder may work for at most this
     /// long.
-    pub fn ttl(self, ttl: Ttl) -> Self {
+    pub fn ttl(mut self, ttl: Ttl) -> Self {
         // Not generic: released programs write `.ttl(length.try_into()?)`, which needs the type.
-        self.ttl_of(ttl)
+        self.arguments.ttl = Ok(ttl);
+        self
     }
 
-    /// The same for a [`Duration`](std::time::Duration). A length out of range fails the acquisition, before any I/O.
+    /// Sets the TTL from a [`Duration`]. A length out of range fails the acquisition, before any I/O.
+    #[deprecated(
+        since = "0.2.0",
+        note = "use `ttl(length.into_ttl()?)`, or `ttl(length)` on a `FencedLocker`"
+    )]
     pub fn ttl_of(mut self, length: impl IntoTtl) -> Self {
         self.arguments.ttl = length.into_ttl();
         self
     }
 
-    /// How long to wait: a [`Duration`](std::time::Duration) from now, a [`Deadline`], or a [`Wait`]. Default: [`Wait::Forever`].
+    /// How long to wait: a [`Duration`] from now, a [`Deadline`], or a [`Wait`]. Default: [`Wait::Forever`].
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.arguments.wait = wait.into();
         self
@@ -665,7 +647,7 @@ impl<'a, B: Backend> Acquire<'a, B> {
 
     share_setters!();
 
-    /// [`Locker::lead`](crate::Locker::lead) with these settings. Errors and cancel safety are the same.
+    /// [`Locker::lead`] with these settings. Errors and cancel safety are the same.
     pub async fn lead<A: AfterTerm>(
         mut self,
         candidate: impl Into<String>,

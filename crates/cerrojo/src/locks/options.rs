@@ -15,7 +15,7 @@ pub struct Options {
     pub drift: Drift,
     /// The time window in which renewals are batched, 0 to 1 s. Default: 20 ms. For short TTLs a twelfth of the TTL.
     pub tick: Duration,
-    /// How other clients see this process. Default: its pid, and the host name on Linux.
+    /// How other clients see this process. Default: its pid, and the host name on Linux. A label has at most 256 bytes.
     pub identity: Identity,
     /// How long acquire retries a store that answers only errors, when it waits without a deadline. Default: 30 s. With
     /// a deadline it is the deadline.

@@ -47,21 +47,22 @@ macro_rules! share_setters {
 /// The setters of a builder that has a field `arguments`.
 macro_rules! setters {
     () => {
-        /// The length of the lease: a [`Duration`](std::time::Duration) or a [`Ttl`](crate::Ttl), from 10 ms to 24 h. Default: 30 s.
+        /// The length of the lease: a `Duration` or a `Ttl`, from 10 ms to 24 h. Default: 30 s.
         ///
-        /// The lease is renewed at each third of it. After a crash of the holder, other clients wait that long.
+        /// The lease is renewed at each third of it. After a crash of the holder, other clients wait that long. During an
+        /// outage of the store, the holder may work for at most that long.
         pub fn ttl(mut self, ttl: impl $crate::IntoTtl) -> Self {
             self.arguments.ttl = ttl.into_ttl();
             self
         }
 
-        /// How long to wait: see [`Acquire::wait`](crate::Acquire::wait). Default: without a limit.
+        /// How long to wait: a `Duration` from now, a `Deadline`, or a `Wait`. Default: without a limit.
         pub fn wait(mut self, wait: impl Into<$crate::Wait>) -> Self {
             self.arguments.wait = wait.into();
             self
         }
 
-        /// See [`Acquire::bound_to`](crate::Acquire::bound_to). Default: this process.
+        /// The processes that must have ended before a store may pass the lease on early. Default: this process.
         pub fn bound_to(mut self, bound_to: $crate::BoundTo) -> Self {
             self.arguments.bound_to = bound_to;
             self

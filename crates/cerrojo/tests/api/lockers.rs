@@ -22,6 +22,7 @@ async fn released_calls_still_infer_their_argument_types() -> Result<()> {
 }
 
 #[tokio::test]
+#[expect(deprecated, reason = "a deprecated method must still work")]
 async fn a_name_may_be_any_text_and_a_ttl_a_duration() -> Result<()> {
     let (locks, name) = (locks(), "job".to_owned());
     let guard = locks.acquire(&name).ttl(Duration::from_secs(100) / 3).await?;
@@ -51,6 +52,7 @@ async fn token_of(locks: &Locker<impl FencedStore>, name: &str) -> Result<u64> {
 }
 
 #[tokio::test]
+#[expect(deprecated, reason = "a deprecated method must still work")]
 async fn with_holds_the_lock_during_the_work_and_may_be_spawned() -> Result<()> {
     let task = tokio::spawn(async {
         let (locks, name, mut seen) = (locks(), "job".to_owned(), Vec::new());

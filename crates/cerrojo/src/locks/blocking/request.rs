@@ -19,12 +19,12 @@ use crate::{
 };
 
 impl<G: LockGuard> Locker<G> {
-    /// Waits until `name` is granted, with a TTL of 30 s. See [`crate::Locker::acquire`], also for errors.
+    /// Waits until `name` is granted, with a TTL of 30 s. See [`crate::FencedLocker::acquire`], also for errors.
     pub fn acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
         self.request(name).acquire()
     }
 
-    /// See [`crate::Locker::try_acquire`], also for errors.
+    /// See [`crate::FencedLocker::try_acquire`], also for errors.
     pub fn try_acquire(&self, name: impl IntoLockName) -> Result<Guard<G>> {
         self.request(name).wait(Wait::No).acquire()
     }
