@@ -81,7 +81,7 @@ const COMMANDS: &[Command] = &[
     Command {
         name: "proofs",
         takes: "",
-        does: "writes docs/proofs.md from the `Proves:` comments on the tests",
+        does: "writes PROOFS.md from the `Proves:` comments on the tests",
         run: commands::proofs::run,
     },
     Command {

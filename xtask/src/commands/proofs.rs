@@ -8,12 +8,12 @@ use crate::{
 };
 
 const GUARANTEES: &str = "docs/guarantees.md";
-const INDEX: &str = "docs/proofs.md";
+const INDEX: &str = "PROOFS.md";
 
 const INTRODUCTION: &str = "\
 # Index of proofs
 
-The tests of each promise in [guarantees.md](guarantees.md). Their names and comments state the finer promises.
+The tests of each promise in [guarantees.md](docs/guarantees.md). Their names and comments state the finer promises.
 
 Conformance cases run on every store that has the capabilities they need. The suite prints the cases that it skips.
 The tests in `src/consensus/` run on etcd and ZooKeeper, and those in `src/queue/` on PostgreSQL and Redis.
@@ -56,7 +56,7 @@ fn promises(guarantees: &str) -> Result<Vec<Promise<'_>>, String> {
     let mut promises = Vec::<Promise<'_>>::new();
     for section in guarantees.split("\n### ").skip(1) {
         let title = section.lines().next().unwrap_or_default();
-        let link = section.split_once("(proofs.md#").and_then(|(_, link)| link.split_once(')'));
+        let link = section.split_once("(../PROOFS.md#").and_then(|(_, link)| link.split_once(')'));
         let (name, _) =
             link.ok_or(format!("{GUARANTEES}: \"{title}\" has no link to its proofs"))?;
         if promises.iter().any(|promise| promise.name == name) {
@@ -95,7 +95,7 @@ fn entry(proofs: &[&Marker<'_>]) -> Option<String> {
     let file = proofs.first()?.file;
     let tests = proofs.iter().filter_map(|proof| proof.test).map(|test| format!("  `{test}`"));
     let tests = tests.collect::<Vec<_>>().join(",\n");
-    Some(format!("* [{}](../{file}):\n{tests}\n", file.trim_start_matches("crates/")))
+    Some(format!("* [{}]({file}):\n{tests}\n", file.trim_start_matches("crates/")))
 }
 
 #[cfg(test)]
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     const PAGE: &str =
-        "\n### 1. Safe\n[Proofs](proofs.md#safe)\n### 2. Fair\n[Proofs](proofs.md#fair)";
+        "\n### 1. Safe\n[Proofs](../PROOFS.md#safe)\n### 2. Fair\n[Proofs](../PROOFS.md#fair)";
     const TEST: &str = "#[test]\nfn works() {}";
 
     fn index_of(page: &str, names: &str, code: &str) -> Result<String, String> {
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_test_is_listed_under_each_of_its_promises() {
-        let entry = "* [a.rs](../crates/a.rs):\n  `works`\n";
+        let entry = "* [a.rs](crates/a.rs):\n  `works`\n";
         let safe = format!("\n## safe\n\nPromise 1. Safe.\n\n{entry}");
         let fair = format!("\n## fair\n\nPromise 2. Fair.\n\n{entry}");
         assert_eq!(index_of(PAGE, "fair, safe", TEST), Ok(format!("{INTRODUCTION}{safe}{fair}")));

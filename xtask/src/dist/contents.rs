@@ -47,7 +47,9 @@ fn manual(folder: &Path) -> Outcome {
     let pages = tree::texts(&process::root(), &["md", "svg"]).map_err(|error| error.to_string())?;
     let mut manual =
         pages.iter().filter(|(file, _)| file.starts_with("docs/") || !file.contains('/'));
-    manual.try_for_each(|(file, text)| files::write(&folder.join(file), text))
+    manual.try_for_each(|(file, text)| files::write(&folder.join(file), text))?;
+    let screenshot = "docs/server/page.png";
+    files::copy(&process::root().join(screenshot), &folder.join(screenshot))
 }
 
 fn examples(folder: &Path) -> Outcome {
