@@ -6,6 +6,7 @@ mod commands {
     pub(crate) mod bench;
     pub(crate) mod ci;
     pub(crate) mod dist;
+    pub(crate) mod instructions;
     pub(crate) mod long;
     pub(crate) mod proofs;
     pub(crate) mod stall;
@@ -51,7 +52,7 @@ const COMMANDS: &[Command] = &[
     Command {
         name: "ci",
         takes: "",
-        does: "runs every gate, up to the first that fails",
+        does: "runs every check, up to the first that fails",
         run: commands::ci::run,
     },
     Command {
@@ -71,6 +72,12 @@ const COMMANDS: &[Command] = &[
         takes: "[ARGS of cerrojo-bench]",
         does: "runs the comparisons and prints their figures",
         run: commands::bench::run,
+    },
+    Command {
+        name: "instructions",
+        takes: "[COMMIT ...]",
+        does: "counts the instructions of a lock on `memory`, here and in each commit",
+        run: commands::instructions::run,
     },
     Command {
         name: "dist",

@@ -52,7 +52,7 @@ pub(crate) fn output(command: &mut Command) -> Result<String, String> {
     output_shown_as(command, &shown)
 }
 
-/// The same for a script, up to its first failure. The shell's environment is not shown.
+/// Runs a script up to its first failure, and answers what it printed. The shell's environment is not shown.
 pub(crate) fn output_of_script(shell: &mut Command, script: &str) -> Result<String, String> {
     output_shown_as(shell.args(["-ec", script]), script.trim())
 }

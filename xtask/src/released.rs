@@ -28,15 +28,15 @@ const RELEASES: &[Release] = &[
     },
 ];
 
-/// The program of each release and today's take turns on one lock, on every store.
-pub(crate) fn take_turns_with_todays() -> Outcome {
+/// The program of each release and today's share one lock, on every store.
+pub(crate) fn share_locks_with_todays() -> Outcome {
     let built = programs::build()?;
     let runs = RELEASES.iter().map(|release| rollout(&built, release.commit, &release.program()?));
     runs::run(&runs.collect::<Result<Vec<_>, _>>()?)
 }
 
-/// This program and that of the tests take turns on one lock, on every store.
-pub(crate) fn takes_turns_in_tests(program: &Path) -> Outcome {
+/// This program and that of the tests share one lock, on every store.
+pub(crate) fn shares_locks_in_tests(program: &Path) -> Outcome {
     runs::run(&[rollout(&programs::build()?, "installed", program)?])
 }
 
@@ -77,21 +77,22 @@ impl Release {
             return Ok(program);
         }
         let (sources, target) = (folder.join(self.commit), folder.join("target"));
-        self.unpack(&sources)?;
+        unpack(self.commit, &sources)?;
         let mut build = process::cargo("build --locked --all-features -p cerrojo-cli");
         process::run(build.arg("--target-dir").arg(&target).current_dir(&sources))?;
         files::copy(&target.join("debug/cerrojo"), &program)?;
         Ok(program)
     }
+}
 
-    fn unpack(&self, folder: &Path) -> Outcome {
-        files::clear(folder)?;
-        let tar = folder.join("sources.tar");
-        let mut archive = Command::new("git");
-        archive.args(["archive", "--output"]).arg(&tar).arg(self.commit);
-        process::run(archive.current_dir(process::root()))
-            .map_err(|e| format!("{e}; a shallow clone lacks it: git fetch --unshallow"))?;
-        // The releases share a build folder. With their commits' dates, cargo would take one's build for the other's.
-        process::run(Command::new("tar").args(["--touch", "-xf"]).arg(&tar).arg("-C").arg(folder))
-    }
+/// Replaces the contents of `folder` by the sources of a commit.
+pub(crate) fn unpack(commit: &str, folder: &Path) -> Outcome {
+    files::clear(folder)?;
+    let tar = folder.join("sources.tar");
+    let mut archive = Command::new("git");
+    archive.args(["archive", "--output"]).arg(&tar).arg(commit);
+    process::run(archive.current_dir(process::root()))
+        .map_err(|e| format!("{e}; a shallow clone lacks it: git fetch --unshallow"))?;
+    // Several commits share a build folder. With their own dates, cargo would take one's build for the other's.
+    process::run(Command::new("tar").args(["--touch", "-xf"]).arg(&tar).arg("-C").arg(folder))
 }

@@ -94,7 +94,7 @@ const PARTS: &[Part] = &[
     part("versions-postgres", Work::Versions("postgres")),
     part("versions-etcd", Work::Versions("etcd")),
     part("versions-zookeeper", Work::Versions("zookeeper")),
-    part("rollout", Work::Other(released::take_turns_with_todays)),
+    part("rollout", Work::Other(released::share_locks_with_todays)),
     part("api-library", Work::Other(|| released::apis_are_kept(|name| name == "cerrojo"))),
     part("api-others", Work::Other(|| released::apis_are_kept(|name| name != "cerrojo"))),
     part("features", Work::Other(each_feature_alone)),

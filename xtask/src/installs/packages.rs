@@ -45,7 +45,7 @@ pub(super) fn archive() -> Outcome {
     ensure(libraries.is_empty(), format!("the static program needs {libraries:?}"))?;
     check_share(&site, "cerrojo-*-linux/share")?;
     program::check_release(&site)?;
-    released::takes_turns_in_tests(&site.path(INSTALLED))?;
+    released::shares_locks_in_tests(&site.path(INSTALLED))?;
     files::copy(&site.path(INSTALLED), &site.path("image/cerrojo"))?;
     locks_in_an_empty_image(&site)?;
     finds_a_host_without_modules(&site)
