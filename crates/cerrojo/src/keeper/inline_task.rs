@@ -1,5 +1,7 @@
 //! A future that the caller's task polls while it is quick. It moves to a task of its own when it is slow, or when the caller
 //! drops it.
+//!
+//! That saves two task switches for each call. The future is polled only on the runtime where it began.
 
 use std::{
     fmt,
