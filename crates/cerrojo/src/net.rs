@@ -2,6 +2,7 @@
 #![cfg_attr(
     not(all(
         feature = "etcd",
+        feature = "http",
         feature = "local",
         feature = "postgres",
         feature = "redis",
@@ -10,6 +11,11 @@
     allow(dead_code, unused_imports, unused_macros, reason = "each store uses only a part")
 )]
 
+#[cfg(any(feature = "etcd", feature = "http", feature = "object-store"))]
+pub(crate) mod dial;
+pub(crate) mod error;
+pub(crate) mod late_requests;
+pub(crate) mod reconnect;
 #[cfg(any(
     feature = "etcd",
     feature = "http",
@@ -18,16 +24,7 @@
     feature = "redis",
     feature = "zookeeper-tls"
 ))]
-pub(crate) mod certificates;
-#[cfg(any(feature = "etcd", feature = "http", feature = "object-store"))]
-pub(crate) mod connector;
-#[cfg(any(feature = "redis", feature = "zookeeper-tls"))]
-pub(crate) mod cryptography;
-#[cfg(any(feature = "http", feature = "object-store"))]
-pub(crate) mod dial;
-pub(crate) mod error;
-pub(crate) mod reconnect;
-pub(crate) mod server_clock;
+pub(crate) mod tls;
 pub(crate) mod typed;
 #[cfg(any(
     feature = "etcd",
@@ -38,4 +35,3 @@ pub(crate) mod typed;
     feature = "zookeeper"
 ))]
 pub(crate) mod url;
-pub(crate) mod versions;

@@ -68,7 +68,6 @@ mod load;
     feature = "zookeeper"
 ))]
 pub(crate) mod note;
-pub(crate) mod places;
 pub(crate) mod polling;
 mod presence;
 mod request;

@@ -19,8 +19,8 @@ use crate::{
     runtime::mutex::Mutex,
     spi::{
         Acquired, Backend, Break, CALL_LIMIT, Inspect, Lease, Refusal, Request, not_held,
-        places::keep_place,
         terms::{Terms, lost_unless, methods_from_terms},
+        waiters::keep_place,
     },
 };
 

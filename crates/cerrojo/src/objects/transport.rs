@@ -43,9 +43,8 @@ use super::{
 };
 use crate::{
     net::{
-        certificates::{self, Unreadable},
-        connector::connector,
-        dial::{ConfinedExecutor, Dial},
+        dial::{ConfinedExecutor, Dial, connector},
+        tls::{self, Unreadable},
         url::{Parsed, Tls},
     },
     runtime::mutex::Mutex,
@@ -209,7 +208,7 @@ impl Transport {
         });
         let config = || {
             let refused = |error: rustls::Error| RequestError::invalid(error.to_string());
-            certificates::client_config(&self.0.tls, Arc::new(ring::default_provider()), refused)
+            tls::client_config(&self.0.tls, Arc::new(ring::default_provider()), refused)
         };
         let tls = is_encrypted.then(config).transpose()?.map(|config| Arc::new(config).into());
         Ok(Dial { tcp, tunnel, tls })

@@ -1,4 +1,4 @@
-//! The waiters of this process, for stores that keep the queue themselves and can notify a waiter.
+//! The waiters of this process, for stores that keep the queue themselves: their notifications, and their places in the queue.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::OptionFuture;
 use tokio::sync::watch;
 
-use super::{Request, terms::Terms};
+use super::{Acquired, PLACE_KEPT, Refusal, Request, terms::Terms};
 use crate::{
     Ttl,
     clock::{self, Instant},
@@ -233,6 +233,15 @@ impl HandOver {
         let current_ttl = Ttl::try_from(self.ttl).unwrap_or(request.ttl());
         Terms { current_ttl, ..Terms::granted(request, self.asked) }
     }
+}
+
+/// The answer to a request that [keeps its place](crate::spi::Request::keeps_place). `place` leaves the queue when it is dropped.
+pub(crate) fn keep_place<L>(place: impl Send + 'static) -> Acquired<L> {
+    drop(tokio::spawn(async move {
+        clock::sleep(PLACE_KEPT).await;
+        drop(place);
+    }));
+    Acquired::Refused(Refusal::default())
 }
 
 #[cfg(test)]

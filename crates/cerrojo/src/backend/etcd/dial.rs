@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     clock,
-    net::{certificates, connector::connector, url::Tls},
+    net::{dial::connector, tls, url::Tls},
 };
 
 /// How many cancelled calls are remembered, so that their late answers are no protocol error.
@@ -125,7 +125,7 @@ async fn probe_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error +
 
 fn connector_of(tls: &Tls) -> Result<TlsConnector, EtcdError> {
     let provider = Arc::new(ring::default_provider());
-    let mut config = certificates::client_config(tls, provider, EtcdError::Tls)?;
+    let mut config = tls::client_config(tls, provider, EtcdError::Tls)?;
     config.alpn_protocols.push(b"h2".to_vec());
     Ok(Arc::new(config).into())
 }

@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 use crate::{
     Error, ErrorKind, LockName, StoreId,
     fence::Stale,
-    net::{certificates::Unreadable, error::StoreError},
+    net::{error::StoreError, tls::Unreadable},
     sessions::{keeps_being_moved, kept_being_voided},
 };
 

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     Claim, Result, Share,
     fence::Stale,
-    net::{error::At, versions::Versions},
+    net::{error::At, late_requests::Versions},
     sessions::{Repeats, SessionStore},
 };
 

@@ -20,7 +20,7 @@ use crate::{
     clock::{self, Instant},
     net::{
         error::{At, StoreError},
-        versions::Versions,
+        late_requests::Versions,
     },
     runtime::{on_drop::OnDrop, rng},
     sessions::{Dismissal, FoundEntry, HeldEntry, Outlook, Position, Session, count_holders},

@@ -18,9 +18,8 @@ use super::{
     error::HttpError,
 };
 use crate::net::{
-    certificates,
-    connector::connector,
-    dial::{ConfinedExecutor, Dial},
+    dial::{ConfinedExecutor, Dial, connector},
+    tls,
     url::Tls,
 };
 
@@ -114,7 +113,7 @@ impl Channel {
 
 fn tls_connector(tls: &Tls, version: Version) -> Result<TlsConnector, HttpError> {
     let provider = Arc::new(ring::default_provider());
-    let mut config = certificates::client_config(tls, provider, HttpError::Tls)?;
+    let mut config = tls::client_config(tls, provider, HttpError::Tls)?;
     config.alpn_protocols.push(match version {
         Version::Http2 => b"h2".to_vec(),
         Version::Http1 => b"http/1.1".to_vec(),

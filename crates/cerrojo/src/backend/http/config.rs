@@ -6,7 +6,7 @@ use hyper::{Uri, header::HeaderValue};
 
 use super::error::HttpError;
 use crate::net::{
-    certificates::Unreadable,
+    tls::Unreadable,
     url::{self, Parsed, Tls, Url, decoded},
 };
 

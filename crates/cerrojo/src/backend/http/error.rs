@@ -7,7 +7,7 @@ use hyper::StatusCode;
 use super::wire::Problem;
 use crate::{
     Error, ErrorKind, LockName,
-    net::{certificates::Unreadable, error::StoreError},
+    net::{error::StoreError, tls::Unreadable},
     spi::not_held,
 };
 

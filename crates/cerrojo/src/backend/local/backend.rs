@@ -26,8 +26,8 @@ use crate::{
     runtime::on_drop::OnDrop,
     spi::{
         Acquired, Backend, Break, Inspect, Refusal, Request, no_downgrade, not_held, other_total,
-        places::keep_place,
         terms::{Terms, lost_unless},
+        waiters::keep_place,
     },
 };
 

@@ -9,7 +9,7 @@ use tokio_postgres::error::SqlState;
 use crate::{
     ErrorKind,
     fence::Stale,
-    net::{certificates::Unreadable, error::StoreError},
+    net::{error::StoreError, tls::Unreadable},
 };
 
 #[derive(Debug, thiserror::Error)]

@@ -18,7 +18,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use self::verifier::Verifier;
 use super::error::PgError;
-use crate::net::certificates;
+use crate::net::tls;
 
 /// How much of TLS is asked for. The names are libpq's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,8 +110,8 @@ fn client_certificate(
     key: &Path,
     provider: &CryptoProvider,
 ) -> Result<Arc<SingleCertAndKey>, PgError> {
-    let chain = certificates::chain(cert)?;
-    let key = provider.key_provider.load_private_key(certificates::private_key(key)?);
+    let chain = tls::chain(cert)?;
+    let key = provider.key_provider.load_private_key(tls::private_key(key)?);
     let certified = CertifiedKey::new(chain, key.map_err(PgError::Tls)?);
     let of_version_1 = certified.cert.first().and_then(x509::key_of_version_1);
     let is_pair = match of_version_1 {

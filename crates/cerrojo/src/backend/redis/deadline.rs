@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redis::Value;
 
-use crate::{clock::Instant, net::server_clock::ServerClock, runtime::mutex::Mutex};
+use crate::{clock::Instant, net::late_requests::ServerClock, runtime::mutex::Mutex};
 
 /// How often a request is sent that the server takes for late. The nodes of a cluster have different clocks.
 pub(super) const SENDS_MAX: u32 = 3;

@@ -28,7 +28,7 @@ use super::{
     sentinels::Sentinels,
     server::{Connector, Location, Server, keepalive, without_timeouts},
 };
-use crate::net::{certificates::Unreadable, url::Tls};
+use crate::net::{tls::Unreadable, url::Tls};
 
 /// One connection. Clones share it.
 #[derive(Clone)]
@@ -298,7 +298,7 @@ fn cluster(config: &Config, addresses: &[Address]) -> Result<ClusterClient, Redi
         None => builder,
         Some(tls) => {
             // This driver would set a choice for the process by itself, or panic.
-            crate::net::cryptography::choose();
+            crate::net::tls::choose();
             builder.tls(TlsMode::Secure).certs(certificates(tls)?)
         }
     };

@@ -7,7 +7,7 @@ use redis::ErrorKind as Driver;
 use super::config::Address;
 use crate::{
     ErrorKind, LockName,
-    net::{certificates::Unreadable, error::StoreError},
+    net::{error::StoreError, tls::Unreadable},
 };
 
 #[derive(Debug, thiserror::Error)]

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     clock,
-    net::{certificates, cryptography, url::Tls},
+    net::{tls, url::Tls},
     runtime::process::spawn_confined,
 };
 
@@ -152,7 +152,7 @@ pub(super) fn keepalive(limit: Duration) -> TcpKeepalive {
 }
 
 fn connector(tls: &Tls) -> Result<TlsConnector, RedisError> {
-    let config = certificates::client_config(tls, cryptography::provider(), RedisError::Tls)?;
+    let config = tls::client_config(tls, tls::provider(), RedisError::Tls)?;
     Ok(Arc::new(config).into())
 }
 

@@ -20,7 +20,7 @@ pub(super) enum ZkError {
     Config(String),
     #[cfg(feature = "zookeeper-tls")]
     #[error(transparent)]
-    Pem(#[from] crate::net::certificates::Unreadable),
+    Pem(#[from] crate::net::tls::Unreadable),
     #[cfg(feature = "zookeeper-tls")]
     #[error("TLS cannot be set up: {0}")]
     Tls(#[source] Driver),

@@ -10,7 +10,7 @@ use super::{
     error::ZkError,
     holders::is_downgraded,
 };
-use crate::net::versions::Versions;
+use crate::net::late_requests::Versions;
 
 /// How often raising the version is tried while others raise it too.
 const TRIES_MAX: usize = 50;

@@ -9,7 +9,7 @@ use crate::{
     StoreId,
     backend::postgres::{config::Config, error::PgError, schema::VERSION},
     clock::Instant,
-    net::server_clock::ServerClock,
+    net::late_requests::ServerClock,
     values::sql::Names,
 };
 

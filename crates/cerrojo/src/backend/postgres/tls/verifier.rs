@@ -20,7 +20,7 @@ use rustls::{
 };
 
 use super::x509::{self, Trust};
-use crate::{backend::postgres::error::PgError, net::certificates};
+use crate::{backend::postgres::error::PgError, net::tls};
 
 /// The errors with which webpki refuses certificates that libpq accepts. Its other errors are final.
 const OF_FORM: [&str; 2] = ["CaUsedAsEndEntity", "UnsupportedCertVersion"];
@@ -52,7 +52,7 @@ impl Verifier {
         file: Option<&Path>,
         checks_name: bool,
     ) -> Result<Self, PgError> {
-        let certificates = certificates::trusted(file)?;
+        let certificates = tls::trusted(file)?;
         if certificates.is_empty() {
             return Err(PgError::NoRoots);
         }

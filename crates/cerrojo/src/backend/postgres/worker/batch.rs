@@ -19,7 +19,7 @@ use crate::{
         error::PgError,
     },
     clock::Instant,
-    net::server_clock::ServerClock,
+    net::late_requests::ServerClock,
     spi::note,
     values::sql::Names,
 };

@@ -1,11 +1,40 @@
-//! Stops lost requests from taking effect late, by the version of a key.
+//! Two ways to keep a delayed request from taking effect after its caller has given up and released the lock.
 //!
-//! Every request compares the version. After a lost request the key is rewritten, before the next request or by it. A
-//! request with an older version then does nothing.
+//! * **A deadline** ([`ServerClock`]; PostgreSQL and Redis). The request carries a time on the server's clock, after which
+//!   the server refuses it. If that clock jumps, timely requests are refused, or late ones pass.
+//! * **A version** ([`Versions`]; etcd and ZooKeeper). Every request compares the version of a key. A request is *lost* if
+//!   its outcome is unknown. The key is then rewritten, before the next request or by it, so the lost request does nothing
+//!   if it still arrives.
+
+use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use crate::runtime::on_drop::OnDrop;
+use crate::{clock::Instant, runtime::on_drop::OnDrop};
+
+/// By how much the rates of two clocks may differ.
+const DRIFT: u32 = 1_000;
+
+/// A reading: at `read_at` by our clock the server's showed `micros`, or more.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ServerClock {
+    pub(crate) read_at: Instant,
+    /// Since the epoch.
+    pub(crate) micros: i64,
+}
+
+impl ServerClock {
+    /// The server's time at our instant `until`, or earlier, never later. After a long idle time the first request may
+    /// so be refused as late. Its answer brings a new reading, and it is retried.
+    pub(crate) fn at(self, until: Instant) -> i64 {
+        let ahead = until.since(self.read_at);
+        self.micros.saturating_add(micros(ahead - ahead / DRIFT))
+    }
+}
+
+fn micros(length: Duration) -> i64 {
+    i64::try_from(length.as_micros()).unwrap_or(i64::MAX)
+}
 
 /// The versions of one etcd key or ZooKeeper node.
 #[derive(Debug, Default)]
@@ -71,6 +100,18 @@ impl<V: Copy + Default + Ord> Versions<V> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_may_be_done_until_its_asker_gives_it_up() {
+        let clock = ServerClock { read_at: Instant::now(), micros: 5_000_000 };
+        let until = |after| Instant::now() + Duration::from_secs(after);
+        assert_eq!(clock.at(until(2)), 6_998_000);
+        crate::clock::sleep(Duration::from_secs(30_000)).await;
+        let shown = ServerClock { read_at: Instant::now(), micros: 30_005_000_000 };
+        assert!(clock.at(until(2)) < shown.micros, "a request after a night is late at first");
+        assert!(shown.at(until(2)) > shown.micros, "and is done by the new reading");
+        assert_eq!(ServerClock { micros: i64::MAX, ..clock }.at(until(2)), i64::MAX);
+    }
 
     #[test]
     fn only_a_request_without_a_certain_answer_spoils_its_version() {

@@ -1,4 +1,4 @@
-//! Certificates and keys from files in PEM form.
+//! TLS for clients: the connector, its cryptography provider, and certificates and keys from PEM files.
 
 use std::{
     io,
@@ -8,7 +8,7 @@ use std::{
 
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::CryptoProvider,
+    crypto::{CryptoProvider, ring},
     pki_types::{
         CertificateDer, PrivateKeyDer,
         pem::{self, PemObject},
@@ -75,4 +75,17 @@ pub(crate) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, Unreada
 
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Unreadable> {
     PrivateKeyDer::from_pem_file(path).map_err(|error| Unreadable::new(path, error))
+}
+
+/// The program's provider, or else `ring`. Installs nothing, so the program can still choose later.
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
+}
+
+/// Installs `ring` unless a provider is installed. For drivers that use only the process's provider.
+pub(crate) fn choose() {
+    if CryptoProvider::get_default().is_none() {
+        // Fails only if another thread was faster.
+        drop(ring::default_provider().install_default());
+    }
 }
