@@ -2,7 +2,7 @@
 //!
 //! No error message repeats a login.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
 use percent_encoding::percent_decode_str;
 
@@ -50,7 +50,7 @@ impl<'a> Url<'a> {
             url.split_once("://").ok_or("the URL must begin with a scheme and ://")?;
         let Parts { login, hosts, path, query } = Parts::of(rest);
         let secrets = Secrets::of(path, query);
-        let is_host = |host| address(host, 1).is_ok();
+        let is_host = |host| Address::parse(host, 1).is_ok();
         if secrets.may_be_cut && !hosts.is_empty() && !hosts.split(',').all(is_host) {
             return Err(CUT.to_owned());
         }
@@ -99,18 +99,67 @@ pub(crate) fn decoded(text: &str) -> Parsed<String> {
     decoded.map(|text| text.into_owned()).map_err(|_| "a part of the URL is not UTF-8".to_owned())
 }
 
-/// A host, without the brackets of an IPv6 address, and its port. `port` is the default.
-pub(crate) fn address(text: &str, port: u16) -> Parsed<(String, u16)> {
-    let wrong = || format!("`{text}` is not a valid host:port");
-    let (host, port) = match text.rsplit_once(':') {
-        // An IPv6 address is in brackets.
-        Some((host, number)) if !number.contains(']') => {
-            (host, number.parse().map_err(|_| wrong())?)
+/// A host and its port. It is displayed as in a URL.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Address {
+    /// An IPv6 address has no brackets here.
+    pub(crate) host: String,
+    pub(crate) port: u16,
+}
+
+impl Address {
+    pub(crate) fn parse(text: &str, default_port: u16) -> Parsed<Self> {
+        let wrong = || format!("`{text}` is not a valid host:port");
+        let (host, port) = match text.rsplit_once(':') {
+            // An IPv6 address is in brackets.
+            Some((host, number)) if !number.contains(']') => {
+                (host, number.parse().map_err(|_| wrong())?)
+            }
+            _ => (text, default_port),
+        };
+        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        if host.is_empty() { Err(wrong()) } else { Ok(Self { host: decoded(host)?, port }) }
+    }
+
+    pub(crate) fn parse_list(hosts: &str, default_port: u16) -> Parsed<Vec<Self>> {
+        hosts.split(',').map(|host| Self::parse(host, default_port)).collect()
+    }
+
+    /// `host:port` as Redis writes it, even for an IPv6 address.
+    pub(crate) fn without_brackets(&self) -> String {
+        format!("{}:{}", self.host, self.port)
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.host.contains(':') {
+            true => write!(f, "[{}]:{}", self.host, self.port),
+            false => write!(f, "{}:{}", self.host, self.port),
         }
-        _ => (text, port),
-    };
-    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    if host.is_empty() { Err(wrong()) } else { Ok((decoded(host)?, port)) }
+    }
+}
+
+/// A user and a password. Neither is ever shown.
+#[derive(Clone)]
+pub(crate) struct Login {
+    pub(crate) user: Option<String>,
+    pub(crate) password: String,
+}
+
+impl Login {
+    /// Reads `user:password` or `:password`. The error message recommends `forms`.
+    pub(crate) fn parse(text: &str, forms: &str) -> Parsed<Self> {
+        let (user, password) = text.split_once(':').ok_or(format!("the login must be {forms}"))?;
+        let user = Some(decoded(user)?).filter(|user| !user.is_empty());
+        Ok(Self { user, password: decoded(password)? })
+    }
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Login(..)")
+    }
 }
 
 /// Checks the time limit of a call.
@@ -333,10 +382,10 @@ mod tests {
         for (text, host, port) in
             [("h", "h", 9), ("h:1", "h", 1), ("[::1]:2", "::1", 2), ("[::1]", "::1", 9)]
         {
-            assert_eq!(address(text, 9), Ok((host.to_owned(), port)));
+            assert_eq!(Address::parse(text, 9), Ok(Address { host: host.to_owned(), port }));
         }
         for text in ["", ":1", "h:x", "[]:1", "h:65536"] {
-            assert!(address(text, 9).unwrap_err().contains("host:port"), "{text}");
+            assert!(Address::parse(text, 9).unwrap_err().contains("host:port"), "{text}");
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     backend::Etcd,
-    config::{Config, Login, parse},
+    config::{Config, parse},
     error::EtcdError,
     keys::KeySpace,
 };
@@ -12,7 +12,7 @@ use crate::{
     Result,
     net::{
         error::StoreError,
-        url::{Parsed, checked_limit, checked_password},
+        url::{Login, Parsed, checked_limit, checked_password},
     },
     sessions::Sharing,
 };
@@ -63,7 +63,7 @@ impl Builder {
     /// The user and the password. Prefer this to a password in the URL, which may end up in logs.
     #[must_use]
     pub fn login(self, user: impl Into<String>, password: impl Into<String>) -> Self {
-        let login = Login { user: user.into(), password: password.into() };
+        let login = Login { user: Some(user.into()), password: password.into() };
         Self(self.0.and_then(|config| {
             checked_password(&login.password)?;
             Ok(Config { login: Some(login), ..config })

@@ -1,10 +1,10 @@
 //! The store's settings, and how they are read from a URL.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use super::keys::KeySpace;
 use crate::{
-    net::url::{self, Parsed, Tls, Url, UrlOptions, decoded},
+    net::url::{Address, Login, Parsed, Tls, Url, UrlOptions, decoded},
     sessions::Sharing,
 };
 
@@ -24,35 +24,6 @@ pub(super) struct Config {
     pub(super) call_limit: Duration,
 }
 
-/// A host and its port.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Address {
-    pub(super) host: String,
-    pub(super) port: u16,
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
-    }
-}
-
-/// A user and a password. The password is never shown.
-#[derive(Clone)]
-pub(super) struct Login {
-    pub(super) user: String,
-    pub(super) password: String,
-}
-
-impl fmt::Debug for Login {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
-    }
-}
-
 /// The URL itself is not repeated: it may hold a password.
 pub(super) fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
@@ -63,8 +34,8 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
     };
     let options = &mut url.options;
     let config = Config {
-        members: url.hosts.split(',').map(address).collect::<Parsed<_>>()?,
-        login: url.login.map(login_of).transpose()?,
+        members: Address::parse_list(url.hosts, PORT)?,
+        login: url.login.map(|text| Login::parse(text, "user:password")).transpose()?,
         tls: if is_encrypted { Some(options.tls()?) } else { None },
         space: KeySpace::new(prefix(url.path, options)?)?,
         sharing: Sharing::named(options.take("sessions").as_deref())?,
@@ -72,15 +43,6 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
     };
     options.nothing_left("prefix, sessions, call_limit_ms; with etcds ca, cert, key")?;
     Ok(config)
-}
-
-fn login_of(text: &str) -> Parsed<Login> {
-    let (user, password) = text.split_once(':').ok_or("the login must be user:password")?;
-    Ok(Login { user: decoded(user)?, password: decoded(password)? })
-}
-
-fn address(text: &str) -> Parsed<Address> {
-    url::address(text, PORT).map(|(host, port)| Address { host, port })
 }
 
 /// A path gets a final slash; the option is used as given.
@@ -132,7 +94,7 @@ mod tests {
             parse("etcds://u%40x:p%3A@h?sessions=per-lock&call_limit_ms=500&ca=/c&cert=/d&key=/e")
                 .unwrap();
         let login = config.login.unwrap();
-        assert_eq!((login.user.as_str(), login.password.as_str()), ("u@x", "p:"));
+        assert_eq!((login.user.as_deref(), login.password.as_str()), (Some("u@x"), "p:"));
         assert_eq!(config.sharing, Sharing::PerLock);
         assert_eq!(config.call_limit, Duration::from_millis(500));
         assert_eq!(config.tls.unwrap().client, Some(("/d".into(), "/e".into())));

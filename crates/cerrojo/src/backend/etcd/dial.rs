@@ -19,15 +19,14 @@ use tonic::{
     codegen::{Service, http::Uri},
 };
 
-use super::{
-    config::{Address, Config},
-    connection::Connection,
-    error::EtcdError,
-    wire::AuthenticateRequest,
-};
+use super::{config::Config, connection::Connection, error::EtcdError, wire::AuthenticateRequest};
 use crate::{
     clock,
-    net::{dial::connector, tls, url::Tls},
+    net::{
+        dial::connector,
+        tls,
+        url::{Address, Login, Tls},
+    },
 };
 
 /// How many cancelled calls are remembered, so that their late answers are no protocol error.
@@ -37,17 +36,16 @@ const CANCELLED_MAX: usize = 10_000;
 pub(super) struct Dial {
     connector: HttpConnector,
     tls: Option<TlsConnector>,
-    login: Option<AuthenticateRequest>,
+    login: Option<Login>,
     limit: Duration,
 }
 
 impl Dial {
     pub(super) fn new(config: &Config) -> Result<Self, EtcdError> {
-        let login = config.login.clone();
         Ok(Self {
             connector: connector(config.call_limit),
             tls: config.tls.as_ref().map(connector_of).transpose()?,
-            login: login.map(|it| AuthenticateRequest { name: it.user, password: it.password }),
+            login: config.login.clone(),
             limit: config.call_limit,
         })
     }
@@ -58,8 +56,9 @@ impl Dial {
         let wrong = |error| EtcdError::Dial { endpoint: member.to_string(), error };
         let uri: Uri = format!("{scheme}://{member}").parse().map_err(|e| wrong(Box::from(e)))?;
         let made = self.open(member, uri).await.map_err(wrong)?;
-        let Some(login) = &self.login else { return Ok(made) };
-        let token = made.ask(login.clone()).await?.token.parse();
+        let Some(Login { user, password }) = self.login.clone() else { return Ok(made) };
+        let login = AuthenticateRequest { name: user.unwrap_or_default(), password };
+        let token = made.ask(login).await?.token.parse();
         Ok(made.with_token(token.map_err(|_| EtcdError::Answer("a token"))?))
     }
 

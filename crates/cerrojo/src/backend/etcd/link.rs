@@ -11,7 +11,7 @@ use std::{
 use tokio::sync::watch;
 
 use super::{
-    config::{Address, Config},
+    config::Config,
     connection::{ANSWER_MAX, Connection},
     dial::Dial,
     error::EtcdError,
@@ -22,7 +22,7 @@ use super::{
 use crate::{
     ErrorKind, StoreId,
     clock::{self, Instant},
-    net::{error::StoreError, reconnect::FailedAttempt},
+    net::{error::StoreError, reconnect::FailedAttempt, url::Address},
     runtime::{backoff::Backoff, mutex::Mutex, rng},
     sessions::SessionRuntime,
 };

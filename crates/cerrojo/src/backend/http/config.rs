@@ -73,7 +73,7 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
 }
 
 fn server(url: &Url<'_>, host: &str) -> Parsed<String> {
-    url::address(host, 1)?;
+    url::Address::parse(host, 1)?;
     let server = format!("{}://{host}/{}", url.scheme, url.path);
     match server.parse::<Uri>().is_ok() && !server.contains('#') && !url.path.contains('@') {
         true => Ok(server.trim_end_matches('/').to_owned()),

@@ -5,14 +5,14 @@ use std::time::Duration;
 use super::{
     Format,
     backend::Redis,
-    config::{Config, Login, check, checked_space, parse},
+    config::{Config, check, checked_space, parse},
     error::RedisError,
 };
 use crate::{
     Result,
     net::{
         error::StoreError,
-        url::{Parsed, checked_limit, checked_password},
+        url::{Login, Parsed, checked_limit, checked_password},
     },
 };
 
@@ -76,7 +76,7 @@ impl Builder {
     pub fn login(self, user: Option<&str>, password: &str) -> Self {
         let password = checked_password(password).map(str::to_owned);
         Self(self.0.and_then(|config| {
-            let login = Login { user: user.map(str::to_owned), password: Some(password?) };
+            let login = Some(Login { user: user.map(str::to_owned), password: password? });
             Ok(Config { login, ..config })
         }))
     }

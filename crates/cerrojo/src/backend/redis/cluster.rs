@@ -15,11 +15,10 @@ use redis::{
 use tokio::sync::oneshot;
 
 use super::{
-    config::Address,
     error,
     server::{Connector, Location, Server, without_timeouts},
 };
-use crate::{clock, runtime::on_drop::OnDrop};
+use crate::{clock, net::url::Address, runtime::on_drop::OnDrop};
 
 /// How long the nodes are given to agree where a slot is, before each further try.
 const PAUSES: [Duration; 5] = [
@@ -48,12 +47,10 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    pub(super) async fn connect(
-        &self,
-        (host, port): &Address,
-    ) -> Result<Server, error::RedisError> {
-        let first = self.first_host.as_ref().filter(|_| ["", "?"].contains(&host.as_str()));
-        let location = Location::Host((first.unwrap_or(host).clone(), *port));
+    pub(super) async fn connect(&self, address: &Address) -> Result<Server, error::RedisError> {
+        let Address { host, port } = address.clone();
+        let first = self.first_host.clone().filter(|_| ["", "?"].contains(&host.as_str()));
+        let location = Location::Host(Address { host: first.unwrap_or(host), port });
         self.connector.connect(&location, &self.settings, without_timeouts()).await
     }
 }
@@ -115,7 +112,7 @@ fn is_moving(error: &RedisError) -> bool {
 
 fn address(text: &str) -> Option<Address> {
     let (host, port) = text.rsplit_once(':')?;
-    Some((host.to_owned(), port.parse().ok()?))
+    Some(Address { host: host.to_owned(), port: port.parse().ok()? })
 }
 
 /// The distinct masters in an answer to CLUSTER SLOTS: `[[first, last, [host, port, ...], replicas...], ...]`. `host`
@@ -127,7 +124,8 @@ pub(super) fn masters(slots: &Value, host: &str) -> Vec<Address> {
         let Value::Array(node) = parts.get(2)? else { return None };
         let named: Option<String> = FromRedisValue::from_redis_value(node.first()?.clone()).ok()?;
         let port = FromRedisValue::from_redis_value(node.get(1)?.clone()).ok()?;
-        Some((named.filter(|named| !named.is_empty()).unwrap_or_else(|| host.to_owned()), port))
+        let host = named.filter(|named| !named.is_empty()).unwrap_or_else(|| host.to_owned());
+        Some(Address { host, port })
     };
     let mut masters: Vec<_> = slots.iter().filter_map(master).collect();
     masters.sort();
@@ -158,13 +156,13 @@ mod tests {
         ];
         let found = masters(&Value::Array(ranges), "a");
         let expected = [("::1", 7), ("a", 8), ("b.example", 7)];
-        assert_eq!(found, expected.map(|(host, port)| (host.to_owned(), port)));
+        assert_eq!(found, expected.map(|(host, port)| Address { host: host.to_owned(), port }));
     }
 
     #[test]
     fn the_new_node_of_a_slot_is_read_from_its_redirect() {
-        assert_eq!(address("10.0.0.1:7"), Some(("10.0.0.1".to_owned(), 7)));
-        assert_eq!(address("::1:7"), Some(("::1".to_owned(), 7)));
+        assert_eq!(address("10.0.0.1:7"), Some(Address { host: "10.0.0.1".to_owned(), port: 7 }));
+        assert_eq!(address("::1:7"), Some(Address { host: "::1".to_owned(), port: 7 }));
         assert_eq!(address("nonsense"), None);
     }
 }

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use super::Format;
-use crate::net::url::{Parsed, Tls, Url, UrlOptions, address, choose, decoded};
+use crate::net::url::{Address, Login, Parsed, Tls, Url, UrlOptions, choose, decoded};
 
 /// The port of a Redis server that names none.
 const PORT: u16 = 6379;
@@ -19,7 +19,7 @@ const KNOWN: &str = "prefix, format, overtake, replicas, call_limit_ms; with TLS
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     pub(crate) servers: Servers,
-    pub(crate) login: Login,
+    pub(crate) login: Option<Login>,
     pub(crate) db: i64,
     pub(crate) tls: Option<Tls>,
     pub(crate) format: Format,
@@ -35,7 +35,7 @@ impl Config {
     pub(super) fn advice_for_cluster(&self) -> String {
         let scheme = if self.tls.is_some() { "rediss" } else { "redis" };
         let address = match &self.servers {
-            Servers::One((host, port)) => format!("{host}:{port}"),
+            Servers::One(address) => address.without_brackets(),
             _ => "HOST:PORT".to_owned(),
         };
         format!(
@@ -44,28 +44,12 @@ impl Config {
     }
 }
 
-/// A host and its port.
-pub(crate) type Address = (String, u16);
-
 #[derive(Clone, Debug)]
 pub(crate) enum Servers {
     One(Address),
     Socket(PathBuf),
-    Sentinels { addresses: Vec<Address>, master: String, login: Login },
+    Sentinels { addresses: Vec<Address>, master: String, login: Option<Login> },
     Cluster(Vec<Address>),
-}
-
-/// A user and a password. Neither is ever shown.
-#[derive(Clone, Default)]
-pub(crate) struct Login {
-    pub(crate) user: Option<String>,
-    pub(crate) password: Option<String>,
-}
-
-impl std::fmt::Debug for Login {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(if self.password.is_some() { "Login(..)" } else { "Login(none)" })
-    }
 }
 
 /// How a scheme reaches its servers.
@@ -100,12 +84,13 @@ pub(crate) fn parse(url: &str) -> Parsed<Config> {
         }
         SchemeKind::Sentinels => sentinels(hosts, path, options)?,
         SchemeKind::Cluster => {
-            (Servers::Cluster(addresses(hosts, PORT)?), database(path, options)?)
+            (Servers::Cluster(Address::parse_list(hosts, PORT)?), database(path, options)?)
         }
     };
+    let login_of = |text| Login::parse(text, "user:password or :password");
     let config = Config {
         servers,
-        login: url.login.map(login_of).transpose()?.unwrap_or_default(),
+        login: url.login.map(login_of).transpose()?,
         db,
         tls: if encrypted { Some(options.tls()?) } else { None },
         format: options.one_of("format", &Format::ALL)?,
@@ -118,18 +103,6 @@ pub(crate) fn parse(url: &str) -> Parsed<Config> {
     Ok(config)
 }
 
-/// `user:password`, `:password` or, as Redis users write it, `password` behind an empty user.
-fn login_of(text: &str) -> Parsed<Login> {
-    let (user, password) =
-        text.split_once(':').ok_or("the login must be user:password or :password")?;
-    let user = Some(decoded(user)?).filter(|user| !user.is_empty());
-    Ok(Login { user, password: Some(decoded(password)?) })
-}
-
-fn addresses(hosts: &str, port: u16) -> Parsed<Vec<Address>> {
-    hosts.split(',').map(|host| address(host, port)).collect()
-}
-
 fn one_address(hosts: &str) -> Parsed<Address> {
     if hosts.contains(',') {
         return Err(
@@ -137,7 +110,7 @@ fn one_address(hosts: &str) -> Parsed<Address> {
                 .to_owned(),
         );
     }
-    address(hosts, PORT)
+    Address::parse(hosts, PORT)
 }
 
 fn database(path: &str, options: &UrlOptions) -> Parsed<i64> {
@@ -160,9 +133,9 @@ fn sentinels(hosts: &str, path: &str, options: &mut UrlOptions) -> Parsed<(Serve
     if master.contains('@') {
         return Err(options.wrong_path(master, "is not a valid master name"));
     }
-    let login =
-        Login { user: options.take("sentinel_user"), password: options.take("sentinel_password") };
-    let (addresses, master) = (addresses(hosts, SENTINEL_PORT)?, decoded(master)?);
+    let user = options.take("sentinel_user");
+    let login = options.take("sentinel_password").map(|password| Login { user, password });
+    let (addresses, master) = (Address::parse_list(hosts, SENTINEL_PORT)?, decoded(master)?);
     Ok((Servers::Sentinels { addresses, master, login }, database(db, options)?))
 }
 
@@ -186,11 +159,11 @@ fn yes(options: &mut UrlOptions, name: &str) -> Parsed<bool> {
 
 /// The servers, for messages. Has no login.
 pub(crate) fn endpoint(servers: &Servers) -> String {
-    let join = |addresses: &[(String, u16)]| {
-        addresses.iter().map(|(host, port)| format!("{host}:{port}")).collect::<Vec<_>>().join(",")
+    let join = |addresses: &[Address]| {
+        addresses.iter().map(Address::without_brackets).collect::<Vec<_>>().join(",")
     };
     match servers {
-        Servers::One((host, port)) => format!("{host}:{port}"),
+        Servers::One(address) => address.without_brackets(),
         Servers::Socket(path) => path.display().to_string(),
         Servers::Sentinels { addresses, master, .. } => {
             format!("{master} by Sentinel {}", join(addresses))
@@ -222,15 +195,17 @@ mod tests {
 
     #[test]
     fn each_scheme_reaches_its_servers() {
-        assert_eq!(servers("redis://h"), r#"One(("h", 6379))"#);
-        assert_eq!(servers("rediss://[::1]:7/3"), r#"One(("::1", 7))"#);
-        assert_eq!(servers("redis://[::1]"), r#"One(("::1", 6379))"#);
+        assert_eq!(servers("redis://h"), r#"One(Address { host: "h", port: 6379 })"#);
+        assert_eq!(servers("rediss://[::1]:7/3"), r#"One(Address { host: "::1", port: 7 })"#);
+        assert_eq!(servers("redis://[::1]"), r#"One(Address { host: "::1", port: 6379 })"#);
         assert_eq!(servers("redis+unix:///run/r%20s?db=2"), r#"Socket("/run/r s")"#);
-        assert_eq!(servers("redis+cluster://a,b:7"), r#"Cluster([("a", 6379), ("b", 7)])"#);
-        assert!(
-            servers("redis+sentinel://a,b:7/m")
-                .contains(r#"[("a", 26379), ("b", 7)], master: "m""#)
+        assert_eq!(
+            servers("redis+cluster://a,b:7"),
+            r#"Cluster([Address { host: "a", port: 6379 }, Address { host: "b", port: 7 }])"#
         );
+        assert!(servers("redis+sentinel://a,b:7/m").contains(
+            r#"[Address { host: "a", port: 26379 }, Address { host: "b", port: 7 }], master: "m""#
+        ));
         assert_eq!(parse("redis://h/3").unwrap().db, 3);
         assert_eq!(parse("redis+unix:///s?db=2").unwrap().db, 2);
         assert_eq!(parse("redis+sentinel://a/m/4").unwrap().db, 4);
@@ -239,11 +214,11 @@ mod tests {
     #[test]
     fn logins_are_decoded_and_never_shown() {
         let config = parse("redis://ann:p%40ss%3A@h").unwrap();
-        assert_eq!(config.login.user.as_deref(), Some("ann"));
-        assert_eq!(config.login.password.as_deref(), Some("p@ss:"));
+        assert_eq!(config.login.as_ref().unwrap().user.as_deref(), Some("ann"));
+        assert_eq!(config.login.as_ref().unwrap().password, "p@ss:");
         assert!(!format!("{config:?}").contains("p@ss"));
         let config = parse("redis+sentinel://:s3cret@h/m?sentinel_password=guard").unwrap();
-        assert_eq!(config.login.user, None);
+        assert_eq!(config.login.as_ref().unwrap().user, None);
         let shown = format!("{config:?}");
         assert!(!shown.contains("s3cret") && !shown.contains("guard"), "{shown}");
     }

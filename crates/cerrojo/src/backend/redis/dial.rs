@@ -21,14 +21,17 @@ use redis::{
 use super::{
     batch::{BatchCall, Batcher, InFlight},
     cluster::{Cluster, Nodes, masters},
-    config::{Address, Config, Login, Servers},
+    config::{Config, Servers},
     error::RedisError,
     listener::Listener,
     script::Script,
     sentinels::Sentinels,
     server::{Connector, Location, Server, keepalive, without_timeouts},
 };
-use crate::net::{tls::Unreadable, url::Tls};
+use crate::net::{
+    tls::Unreadable,
+    url::{Address, Login, Tls},
+};
 
 /// One connection. Clones share it.
 #[derive(Clone)]
@@ -119,7 +122,7 @@ impl Dial {
             Servers::Sentinels { addresses, master, login } => Topology::Sentinels(Sentinels {
                 addresses: addresses.clone(),
                 master: master.clone(),
-                login: with_login(RedisConnectionInfo::default(), login),
+                login: with_login(RedisConnectionInfo::default(), login.as_ref()),
             }),
             Servers::Cluster(nodes) => {
                 Topology::Cluster(Box::new(cluster(config, nodes)?), nodes.clone())
@@ -186,7 +189,7 @@ impl Dial {
 
     fn nodes(&self) -> Nodes {
         let first_host = match &self.topology {
-            Topology::Cluster(_, nodes) => nodes.first().map(|(first, _)| first.clone()),
+            Topology::Cluster(_, nodes) => nodes.first().map(|first| first.host.clone()),
             _ => None,
         };
         Nodes { connector: self.connector.clone(), settings: self.settings.clone(), first_host }
@@ -227,7 +230,7 @@ impl Dial {
         let server = self.connector.connect(&location, &self.settings, without_timeouts()).await?;
         let slots =
             server.ask(redis::cmd("CLUSTER").arg("SLOTS")).await.map_err(RedisError::Dial)?;
-        Ok(masters(&slots, &node.0))
+        Ok(masters(&slots, &node.host))
     }
 }
 
@@ -256,18 +259,15 @@ fn push_handler(
 }
 
 fn settings(config: &Config) -> RedisConnectionInfo {
-    let settings = RedisConnectionInfo::default();
-    with_login(settings.set_protocol(ProtocolVersion::RESP3).set_db(config.db), &config.login)
+    let settings = RedisConnectionInfo::default().set_protocol(ProtocolVersion::RESP3);
+    with_login(settings.set_db(config.db), config.login.as_ref())
 }
 
-fn with_login(settings: RedisConnectionInfo, login: &Login) -> RedisConnectionInfo {
-    let settings = match &login.user {
-        Some(user) => settings.set_username(user),
-        None => settings,
-    };
-    match &login.password {
-        Some(password) => settings.set_password(password),
-        None => settings,
+fn with_login(settings: RedisConnectionInfo, login: Option<&Login>) -> RedisConnectionInfo {
+    let Some(Login { user, password }) = login else { return settings };
+    match user {
+        Some(user) => settings.set_username(user).set_password(password),
+        None => settings.set_password(password),
     }
 }
 
@@ -278,8 +278,8 @@ fn cluster(config: &Config, addresses: &[Address]) -> Result<ClusterClient, Redi
         .set_nodelay(true)
         .set_keepalive(keepalive(limit))
         .set_user_timeout(limit);
-    let info = |(host, port): &Address| -> RedisResult<ConnectionInfo> {
-        let (host, port) = (host.clone(), *port);
+    let info = |address: &Address| -> RedisResult<ConnectionInfo> {
+        let Address { host, port } = address.clone();
         let address = match config.tls {
             None => ConnectionAddr::Tcp(host, port),
             Some(_) => ConnectionAddr::TcpTls { host, port, insecure: false, tls_params: None },

@@ -4,10 +4,9 @@ use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
 use redis::ErrorKind as Driver;
 
-use super::config::Address;
 use crate::{
     ErrorKind, LockName,
-    net::{error::StoreError, tls::Unreadable},
+    net::{error::StoreError, tls::Unreadable, url::Address},
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -71,8 +70,8 @@ pub(crate) enum RedisError {
 
 impl RedisError {
     /// The same error, of a server that another one has named.
-    pub(super) fn elsewhere(self, what: &'static str, (host, port): &Address) -> Self {
-        Self::Elsewhere { what, endpoint: format!("{host}:{port}"), error: Box::new(self) }
+    pub(super) fn elsewhere(self, what: &'static str, address: &Address) -> Self {
+        Self::Elsewhere { what, endpoint: address.without_brackets(), error: Box::new(self) }
     }
 
     /// Whether the server's memory is full.

@@ -13,7 +13,6 @@ use tokio::sync::watch;
 
 use super::{
     batch::{BatchCall, InFlight},
-    config::Address,
     deadline::{Deadlines, SENDS_MAX},
     dial::{Connection, Dial},
     error::RedisError,
@@ -22,7 +21,10 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
-    net::reconnect::{FailedAttempt, RECONNECT},
+    net::{
+        reconnect::{FailedAttempt, RECONNECT},
+        url::Address,
+    },
     runtime::{on_drop::OnDrop, process::spawn_confined},
 };
 

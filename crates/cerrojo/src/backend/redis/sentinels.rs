@@ -6,12 +6,14 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use redis::{AsyncConnectionConfig, FromRedisValue, RedisConnectionInfo, Value};
 
 use super::{
-    config::Address,
     error::RedisError,
     info::Info,
     server::{Connector, Location, Server, without_timeouts},
 };
-use crate::clock::{self, Instant};
+use crate::{
+    clock::{self, Instant},
+    net::url::Address,
+};
 
 /// The Sentinels, and the name of their master.
 #[derive(Clone)]
@@ -110,7 +112,7 @@ impl Sentinels {
         match sentinel.ask(&question).await {
             Ok(Value::Nil) => Reply::Named(None),
             Ok(answer) => match FromRedisValue::from_redis_value(answer) {
-                Ok(master) => Reply::Named(Some(master)),
+                Ok((host, port)) => Reply::Named(Some(Address { host, port })),
                 Err(error) => failed(RedisError::Answer(error.to_string())),
             },
             Err(error) => failed(RedisError::Dial(error)),

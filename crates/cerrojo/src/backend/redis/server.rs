@@ -16,13 +16,13 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{
-    config::Address,
-    error::{RedisError, was_closed_by_peer},
-};
+use super::error::{RedisError, was_closed_by_peer};
 use crate::{
     clock,
-    net::{tls, url::Tls},
+    net::{
+        tls,
+        url::{Address, Tls},
+    },
     runtime::process::spawn_confined,
 };
 
@@ -117,7 +117,7 @@ impl Connector {
     }
 
     async fn stream(&self, to: &Location) -> io::Result<Box<dyn Stream>> {
-        let (host, port) = match to {
+        let Address { host, port } = match to {
             Location::Socket(path) => return Ok(Box::new(UnixStream::connect(path).await?)),
             Location::Host(address) => address,
         };

@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(servers, [r#"One(("a", 6379))"#, r#"One(("b", 7))"#, r#"One(("c", 6379))"#]);
         for node in nodes {
             assert_eq!((node.db, node.space.as_str()), (3, "x"));
-            assert_eq!(node.login.password.as_deref(), Some("p@"));
+            assert_eq!(node.login.as_ref().unwrap().password, "p@");
             assert!(node.tls.is_some());
         }
     }

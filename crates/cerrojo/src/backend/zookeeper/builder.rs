@@ -60,7 +60,7 @@ impl Builder {
     pub fn login(self, user: &str, password: &str) -> Self {
         self.try_set(|config| {
             let password = url::checked_password(password)?;
-            let login = Some(checked_login(format!("{user}:{password}"))?);
+            let login = Some(checked_login(&format!("{user}:{password}"))?);
             Ok(Config { login, ..config })
         })
     }

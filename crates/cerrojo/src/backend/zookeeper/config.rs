@@ -6,7 +6,7 @@ use zookeeper_client::{Acl, AuthId, Permission};
 
 use super::format::Format;
 use crate::{
-    net::url::{self, Parsed, Tls, Url, decoded},
+    net::url::{self, Address, Login, Parsed, Tls, Url, decoded},
     sessions::Sharing,
 };
 
@@ -34,16 +34,6 @@ pub(super) struct Config {
     pub(super) call_limit: Duration,
 }
 
-/// `user:password`, which is never shown.
-#[derive(Clone)]
-pub(super) struct Login(pub(super) String);
-
-impl std::fmt::Debug for Login {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Login(..)")
-    }
-}
-
 impl Config {
     /// The ACL of new nodes.
     pub(super) fn acl(&self) -> Parsed<Vec<Acl>> {
@@ -63,7 +53,7 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
     let options = &mut url.options;
     let config = Config {
         servers: addresses(url.hosts)?,
-        login: url.login.map(|login| checked_login(decoded(login)?)).transpose()?,
+        login: url.login.map(|login| checked_login(&decoded(login)?)).transpose()?,
         tls: if is_encrypted { Some(options.tls()?) } else { None },
         root: checked_root(&root?)?,
         format: options.one_of("format", &Format::ALL)?,
@@ -76,10 +66,10 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
 }
 
 /// A user's name has no colon, and the password may have some.
-pub(super) fn checked_login(text: String) -> Parsed<Login> {
+pub(super) fn checked_login(text: &str) -> Parsed<Login> {
     match text.split_once(':') {
-        Some((user, _)) if !user.is_empty() => Ok(Login(text)),
-        _ => Err("the login must be user:password".to_owned()),
+        None | Some(("", _)) => Err("the login must be user:password".to_owned()),
+        Some((user, password)) => Ok(Login { user: Some(user.into()), password: password.into() }),
     }
 }
 
@@ -90,11 +80,10 @@ fn addresses(hosts: &str) -> Parsed<String> {
 }
 
 fn address(text: &str) -> Parsed<String> {
-    let (host, port) = url::address(text, PORT)?;
+    let address = Address::parse(text, PORT)?;
     let is_host = |c: char| c.is_ascii_alphanumeric() || ".-_:%".contains(c);
-    match port > 0 && host.chars().all(is_host) {
-        true if host.contains(':') => Ok(format!("[{host}]:{port}")),
-        true => Ok(format!("{host}:{port}")),
+    match address.port > 0 && address.host.chars().all(is_host) {
+        true => Ok(address.to_string()),
         false => Err(format!("`{text}` is not a valid host:port")),
     }
 }
@@ -165,7 +154,8 @@ mod tests {
     #[test]
     fn a_login_is_the_owner_of_the_nodes_unless_another_acl_is_named() {
         let config = parse("zookeeper://ann:p%40s:s@h").unwrap();
-        assert_eq!(config.login.as_ref().unwrap().0, "ann:p@s:s");
+        let Login { user, password } = config.login.as_ref().unwrap();
+        assert_eq!((user.as_deref(), password.as_str()), (Some("ann"), "p@s:s"));
         assert!(!format!("{config:?}").contains("p@s"));
         assert_eq!(config.acl().unwrap(), [Acl::new(Permission::ALL, AuthId::authed())]);
         let open = [Acl::new(Permission::ALL, AuthId::anyone())];

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     clock::{self, Instant},
+    net::url::Login,
     runtime::{
         backoff::{Backoff, Pauses},
         process::Process,
@@ -50,7 +51,7 @@ pub(super) struct Dial {
 #[derive(Debug)]
 struct Servers {
     addresses: String,
-    login: Option<super::config::Login>,
+    login: Option<Login>,
     /// The servers want a login before anything else (`enforce.auth.enabled`).
     is_login_first: AtomicBool,
     #[cfg(feature = "zookeeper-tls")]
@@ -195,7 +196,7 @@ impl Servers {
         };
         if let Some(login) = self.login.as_ref().filter(|_| !is_first) {
             // Sent already, and the answer says nothing.
-            drop(client.auth("digest", login.0.as_bytes()));
+            drop(client.auth("digest", &digest(login)));
         }
         Ok(client)
     }
@@ -215,7 +216,7 @@ impl Servers {
             let slow_after = Instant::now() + self.silence(timeout);
             let connector = self.connector(timeout, end);
             let connector = match &self.login {
-                Some(login) if is_login_first => connector.with_auth("digest", login.0.as_bytes()),
+                Some(login) if is_login_first => connector.with_auth("digest", &digest(login)),
                 _ => connector,
             };
             match self.connect(connector).await {
@@ -254,4 +255,9 @@ impl Servers {
     async fn connect(&self, connector: Connector) -> Result<Client, Driver> {
         connector.connect(&self.addresses).await
     }
+}
+
+/// A login as ZooKeeper's scheme `digest` takes it.
+fn digest(Login { user, password }: &Login) -> Vec<u8> {
+    format!("{}:{password}", user.as_deref().unwrap_or_default()).into_bytes()
 }
