@@ -39,19 +39,27 @@ impl Unreadable {
     }
 }
 
-/// A client that trusts the authorities of `tls`, and shows its certificate if it has one.
-pub(crate) fn client_config<E: From<Unreadable>>(
+/// A connector that trusts the authorities of `tls`, shows its certificate if it has one, and offers the protocol `alpn`.
+#[cfg(any(feature = "etcd", feature = "http", feature = "object-store", feature = "redis"))]
+pub(crate) fn connector<E: From<Unreadable>>(
     tls: &Tls,
-    provider: Arc<CryptoProvider>,
+    provider: impl Into<Arc<CryptoProvider>>,
+    alpn: Option<&str>,
     refused: fn(rustls::Error) -> E,
-) -> Result<ClientConfig, E> {
-    let builder = ClientConfig::builder_with_provider(provider);
+) -> Result<tokio_rustls::TlsConnector, E> {
+    let builder = ClientConfig::builder_with_provider(provider.into());
     let builder = builder.with_safe_default_protocol_versions().map_err(refused)?;
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted(tls.ca.as_deref())?);
     let builder = builder.with_root_certificates(roots);
-    let Some((cert, key)) = &tls.client else { return Ok(builder.with_no_client_auth()) };
-    builder.with_client_auth_cert(chain(cert)?, private_key(key)?).map_err(refused)
+    let mut config = match &tls.client {
+        Some((cert, key)) => {
+            builder.with_client_auth_cert(chain(cert)?, private_key(key)?).map_err(refused)?
+        }
+        None => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols.extend(alpn.map(Vec::from));
+    Ok(Arc::new(config).into())
 }
 
 /// The authorities in this file, or else those that the system trusts.
@@ -83,7 +91,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Installs `ring` unless a provider is installed. For drivers that use only the process's provider.
-pub(crate) fn choose() {
+pub(crate) fn install_provider() {
     if CryptoProvider::get_default().is_none() {
         // Fails only if another thread was faster.
         drop(ring::default_provider().install_default());

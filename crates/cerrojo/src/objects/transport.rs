@@ -43,7 +43,7 @@ use super::{
 };
 use crate::{
     net::{
-        dial::{ConfinedExecutor, Dial, connector},
+        dial::{ConfinedExecutor, Dial, tcp_connector},
         tls::{self, Unreadable},
         url::{Parsed, Tls},
     },
@@ -201,17 +201,14 @@ impl Transport {
     fn dial(&self, uri: &Uri, server: &str) -> Answer<Dial> {
         let is_encrypted = uri.scheme_str() == Some("https");
         let is_metadata = !is_encrypted && server != self.0.server;
-        let tcp = connector(if is_metadata { METADATA_CONNECT_LIMIT } else { CONNECT_LIMIT });
+        let tcp = tcp_connector(if is_metadata { METADATA_CONNECT_LIMIT } else { CONNECT_LIMIT });
         let tunnel = self.0.proxies.intercept(uri).map(|proxy| {
             let tunnel = Tunnel::new(proxy.uri().clone(), tcp.clone());
             proxy.basic_auth().cloned().into_iter().fold(tunnel, Tunnel::with_auth)
         });
-        let config = || {
-            let refused = |error: rustls::Error| RequestError::invalid(error.to_string());
-            tls::client_config(&self.0.tls, Arc::new(ring::default_provider()), refused)
-        };
-        let tls = is_encrypted.then(config).transpose()?.map(|config| Arc::new(config).into());
-        Ok(Dial { tcp, tunnel, tls })
+        let refused = |error: rustls::Error| RequestError::invalid(error.to_string());
+        let tls = || tls::connector(&self.0.tls, ring::default_provider(), None, refused);
+        Ok(Dial { tcp, tunnel, tls: is_encrypted.then(tls).transpose()? })
     }
 }
 

@@ -2,14 +2,8 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use hyper::{
-    client::conn::http2,
-    rt::{Read, Write},
-};
-use hyper_util::{
-    client::legacy::connect::HttpConnector,
-    rt::{TokioExecutor, TokioIo},
-};
+use hyper::client::conn::http2;
+use hyper_util::rt::TokioExecutor;
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -23,9 +17,8 @@ use super::{config::Config, connection::Connection, error::EtcdError, wire::Auth
 use crate::{
     clock,
     net::{
-        dial::connector,
-        tls,
-        url::{Address, Login, Tls},
+        dial, tls,
+        url::{Address, Login},
     },
 };
 
@@ -34,28 +27,26 @@ const CANCELLED_MAX: usize = 10_000;
 
 /// Knows how members are reached.
 pub(super) struct Dial {
-    connector: HttpConnector,
-    tls: Option<TlsConnector>,
+    streams: dial::Dial,
     login: Option<Login>,
     limit: Duration,
 }
 
 impl Dial {
     pub(super) fn new(config: &Config) -> Result<Self, EtcdError> {
-        Ok(Self {
-            connector: connector(config.call_limit),
-            tls: config.tls.as_ref().map(connector_of).transpose()?,
-            login: config.login.clone(),
-            limit: config.call_limit,
-        })
+        let connector =
+            |it| tls::connector(it, ring::default_provider(), Some("h2"), EtcdError::Tls);
+        let tls = config.tls.as_ref().map(connector).transpose()?;
+        let streams = dial::Dial { tcp: dial::tcp_connector(config.call_limit), tunnel: None, tls };
+        Ok(Self { streams, login: config.login.clone(), limit: config.call_limit })
     }
 
     /// Connects and logs in. The caller sets the time limit.
     pub(super) async fn connect(&self, member: &Address) -> Result<Connection, EtcdError> {
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let scheme = if self.streams.tls.is_some() { "https" } else { "http" };
         let wrong = |error| EtcdError::Dial { endpoint: member.to_string(), error };
         let uri: Uri = format!("{scheme}://{member}").parse().map_err(|e| wrong(Box::from(e)))?;
-        let made = self.open(member, uri).await.map_err(wrong)?;
+        let made = self.open(uri).await.map_err(wrong)?;
         let Some(Login { user, password }) = self.login.clone() else { return Ok(made) };
         let login = AuthenticateRequest { name: user.unwrap_or_default(), password };
         let token = made.ask(login).await?.token.parse();
@@ -64,30 +55,15 @@ impl Dial {
 
     /// Whether the member uses TLS although we do not.
     pub(super) async fn uses_tls(&self, member: &Address) -> bool {
-        if self.tls.is_some() {
+        if self.streams.tls.is_some() {
             return false;
         }
         let answered = clock::within(self.limit, probe_tls(member));
         answered.await.is_ok_and(|answered| answered.unwrap_or(false))
     }
 
-    async fn open(
-        &self,
-        member: &Address,
-        uri: Uri,
-    ) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
-        let stream = self.connector.clone().call(uri.clone()).await?;
-        let Some(tls) = &self.tls else { return self.start_http2(stream, uri).await };
-        let name = ServerName::try_from(member.host.clone())?;
-        let stream = tls.connect(name, stream.into_inner()).await?;
-        self.start_http2(TokioIo::new(stream), uri).await
-    }
-
-    async fn start_http2(
-        &self,
-        stream: impl Read + Write + Unpin + Send + 'static,
-        uri: Uri,
-    ) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
+    async fn open(&self, uri: Uri) -> Result<Connection, Box<dyn std::error::Error + Send + Sync>> {
+        let stream = self.streams.clone().call(uri.clone()).await?;
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder.max_concurrent_reset_streams(CANCELLED_MAX).max_local_error_reset_streams(None);
         let (sender, driver) = builder.handshake::<_, Body>(stream).await?;
@@ -120,11 +96,4 @@ async fn probe_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error +
         wrong,
         Some(rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_))
     ))
-}
-
-fn connector_of(tls: &Tls) -> Result<TlsConnector, EtcdError> {
-    let provider = Arc::new(ring::default_provider());
-    let mut config = tls::client_config(tls, provider, EtcdError::Tls)?;
-    config.alpn_protocols.push(b"h2".to_vec());
-    Ok(Arc::new(config).into())
 }

@@ -1,6 +1,6 @@
 //! The connections to one server, with the credentials as they were when it was made.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
@@ -11,16 +11,14 @@ use hyper::{
 use hyper_util::{client::legacy::Client, rt::TokioTimer};
 use rustls::crypto::ring;
 use serde_json::Value;
-use tokio_rustls::TlsConnector;
 
 use super::{
     config::{Bearer, Config},
     error::HttpError,
 };
 use crate::net::{
-    dial::{ConfinedExecutor, Dial, connector},
+    dial::{ConfinedExecutor, Dial, tcp_connector},
     tls,
-    url::Tls,
 };
 
 /// A page of 1,000 locks fits, with the longest texts and with 10,000 holders of the last one.
@@ -76,7 +74,9 @@ impl Channel {
         (index, server): (usize, &str),
         version: Version,
     ) -> Result<Self, HttpError> {
-        let tls = config.tls.as_ref().map(|tls| tls_connector(tls, version)).transpose()?;
+        let alpn = Some(if version == Version::Http2 { "h2" } else { "http/1.1" });
+        let connector = |it| tls::connector(it, ring::default_provider(), alpn, HttpError::Tls);
+        let tls = config.tls.as_ref().map(connector).transpose()?;
         let client = Client::builder(ConfinedExecutor)
             .timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
@@ -85,7 +85,7 @@ impl Channel {
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_keep_alive_timeout(config.call_limit)
             .http2_max_concurrent_reset_streams(CANCELLED_MAX)
-            .build(Dial { tcp: connector(config.call_limit), tunnel: None, tls });
+            .build(Dial { tcp: tcp_connector(config.call_limit), tunnel: None, tls });
         let authorization = config.bearer.as_ref().map(Bearer::header).transpose()?;
         Ok(Self { index, server: server.to_owned(), client, authorization })
     }
@@ -109,14 +109,4 @@ impl Channel {
         let body = Full::new(call.body.clone().unwrap_or_default());
         request.body(body).map_err(|error| HttpError::Config(error.to_string()))
     }
-}
-
-fn tls_connector(tls: &Tls, version: Version) -> Result<TlsConnector, HttpError> {
-    let provider = Arc::new(ring::default_provider());
-    let mut config = tls::client_config(tls, provider, HttpError::Tls)?;
-    config.alpn_protocols.push(match version {
-        Version::Http2 => b"h2".to_vec(),
-        Version::Http1 => b"http/1.1".to_vec(),
-    });
-    Ok(Arc::new(config).into())
 }

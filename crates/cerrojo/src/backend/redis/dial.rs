@@ -298,7 +298,7 @@ fn cluster(config: &Config, addresses: &[Address]) -> Result<ClusterClient, Redi
         None => builder,
         Some(tls) => {
             // This driver would set a choice for the process by itself, or panic.
-            crate::net::tls::choose();
+            crate::net::tls::install_provider();
             builder.tls(TlsMode::Secure).certs(certificates(tls)?)
         }
     };

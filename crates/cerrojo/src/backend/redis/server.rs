@@ -77,6 +77,7 @@ impl Server {
 
 impl Connector {
     pub(super) fn new(tls: Option<&Tls>, limit: Duration) -> Result<Self, RedisError> {
+        let connector = |it| tls::connector(it, tls::provider(), None, RedisError::Tls);
         Ok(Self { tls: tls.map(connector).transpose()?, limit })
     }
 
@@ -149,11 +150,6 @@ impl Connector {
 pub(super) fn keepalive(limit: Duration) -> TcpKeepalive {
     let idle = limit.max(Duration::from_secs(1));
     TcpKeepalive::new().with_time(idle).with_interval(idle).with_retries(2)
-}
-
-fn connector(tls: &Tls) -> Result<TlsConnector, RedisError> {
-    let config = tls::client_config(tls, tls::provider(), RedisError::Tls)?;
-    Ok(Arc::new(config).into())
 }
 
 /// Time limits for answers are the caller's.

@@ -11,7 +11,7 @@ use crate::net::{tls::Unreadable, url::Tls};
 
 /// The files are read once.
 pub(super) fn options(tls: &Tls, servers: &str) -> Result<TlsOptions, ZkError> {
-    crate::net::tls::choose();
+    crate::net::tls::install_provider();
     check(servers)?;
     let trusted = tls.ca.as_deref().map_or_else(|| Ok(of_the_system()), text)?;
     let options = TlsOptions::new().with_pem_ca(&trusted).map_err(ZkError::Tls)?;
