@@ -26,7 +26,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("objects", &["net", "spi", "values", "runtime"]),
     ("backend", &["sessions", "objects", "net", "spi", "values", "runtime"]),
     ("backend::redlock", &["backend::redis"]),
-    ("fence", &["objects", "values", "runtime"]),
+    ("fence", &["objects", "net::script", "values", "runtime"]),
     ("record", &["locks", "keeper::status", "spi", "values", "runtime"]),
     // Only by public paths, as a suite in another crate would.
     ("conformance", &["fence", "locks", "keeper", "spi", "values", "runtime"]),

@@ -16,6 +16,8 @@ pub(crate) mod dial;
 pub(crate) mod error;
 pub(crate) mod late_requests;
 pub(crate) mod reconnect;
+#[cfg(feature = "redis")]
+pub(crate) mod script;
 #[cfg(any(
     feature = "etcd",
     feature = "http",

@@ -22,7 +22,7 @@
 mod access;
 mod error;
 mod keys;
-pub(super) mod script;
+mod script;
 
 pub use self::{
     access::RedisFence,

@@ -45,6 +45,11 @@ impl Names {
         parts.join(&format!("\"{}\"", self.schema))
     }
 
+    /// Fills in the text once for each role, which takes the place of `"a_role"`.
+    pub(crate) fn grants(&self, text: &str, quoted_roles: &[String]) -> String {
+        quoted_roles.iter().map(|role| self.fill_in(text).replace("\"a_role\"", role)).collect()
+    }
+
     /// For messages.
     pub(crate) fn shown(&self) -> String {
         format!("{}.{}", self.schema, self.table)

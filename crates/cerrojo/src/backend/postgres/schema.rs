@@ -30,11 +30,6 @@ pub(crate) fn text(names: &Names) -> String {
     names.fill_in(&FILES.concat())
 }
 
-/// Grants a role the rights to use locks.
-pub(crate) fn grant(names: &Names, quoted_role: &str) -> String {
-    names.fill_in(GRANT).replace("\"a_role\"", quoted_role)
-}
-
 /// Each function by its name and its text.
 pub(crate) fn functions(names: &Names) -> (Vec<String>, Vec<String>) {
     let text = text(names);
@@ -49,7 +44,7 @@ pub(crate) fn functions(names: &Names) -> (Vec<String>, Vec<String>) {
 /// One transaction that makes or upgrades it: one at a time, and never downwards.
 pub(crate) fn transaction(names: &Names, quoted_roles: &[String]) -> String {
     let before = names.fill_in(REFUSE_NEWER).replace("SUPPORTED", &VERSION.to_string());
-    let grants: String = quoted_roles.iter().map(|role| grant(names, role)).collect();
+    let grants = names.grants(GRANT, quoted_roles);
     format!("BEGIN;\n{before}{}{grants}COMMIT;\n", text(names))
 }
 

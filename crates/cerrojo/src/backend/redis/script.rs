@@ -2,17 +2,10 @@
 
 use std::sync::LazyLock;
 
-use redis::{Arg, Cmd, ToRedisArgs};
+use redis::{Arg, Cmd};
 
-/// The initial capacity of a call, in arguments and bytes. It fits all but the longest names.
-const ROOM: (usize, usize) = (16, 512);
-
-/// A script's text and the hash by which a server that has seen it knows it.
-#[derive(Debug)]
-pub(crate) struct Script {
-    text: String,
-    hash: String,
-}
+use crate::net::script::CAPACITY;
+pub(crate) use crate::net::script::Script;
 
 macro_rules! script {
     ($name:ident, $($file:literal),+) => {
@@ -43,57 +36,13 @@ script!(DETAILS, "value", "line", "shares", "details");
 script!(WAITERS, "value", "line", "waiters");
 script!(HOLDER, "value", "line", "shares", "holder");
 pub(super) static BATCH: LazyLock<Script> =
-    LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
+    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/together.lua")));
 
-impl Script {
-    pub(crate) fn new(text: &str) -> Self {
-        Self { text: text.to_owned(), hash: redis::Script::new(text).get_hash().to_owned() }
-    }
-
-    /// Joined at run time, so that the program has each part once.
-    pub(crate) fn joined(parts: &[&str]) -> Self {
-        Self::new(&parts.concat())
-    }
-
-    /// A batch script, which includes the release script as a function.
-    pub(crate) fn for_many(release: &Self, text: &str) -> Self {
-        let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/many.lua"));
-        let release = &release.text;
-        Self::new(&format!("local function release(KEYS, ARGV)\n{release}end\n{value}{many}{text}"))
-    }
-
-    /// A call by the hash, which a server that has seen the text before knows.
-    pub(crate) fn call(&self, keys: &[impl ToRedisArgs]) -> Cmd {
-        let mut command = self.call_for(keys.len(), ROOM);
-        command.arg(keys);
-        command
-    }
-
-    /// The same before the keys are added, with this capacity in arguments and bytes.
-    pub(super) fn call_for(&self, keys: usize, room: (usize, usize)) -> Cmd {
-        let mut command = Cmd::with_capacity(room.0, room.1);
-        command.arg("EVALSHA").arg(&self.hash).arg(keys);
-        command
-    }
-
-    /// The command that loads the script.
-    pub(super) fn load(&self) -> Cmd {
-        let mut command = redis::cmd("SCRIPT");
-        command.arg("LOAD").arg(&self.text);
-        command
-    }
-
-    /// The same call with the script's text, as needed after SCRIPT FLUSH, a restart or a failover.
-    pub(crate) fn with_text(&self, call: &Cmd) -> Cmd {
-        let mut command = redis::cmd("EVAL");
-        command.arg(&self.text);
-        for argument in call.args_iter().skip(2) {
-            if let Arg::Simple(argument) = argument {
-                command.arg(argument);
-            }
-        }
-        command
-    }
+/// A batch script, which includes the release script as a function.
+pub(crate) fn batch_script(release: &Script, text: &str) -> Script {
+    let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/many.lua"));
+    let release = &release.text;
+    Script::new(&format!("local function release(KEYS, ARGV)\n{release}end\n{value}{many}{text}"))
 }
 
 /// The same call with the lock's key only, while the queue's keys may be on another node.
@@ -105,7 +54,7 @@ pub(super) fn with_lock_alone(call: &Cmd) -> Cmd {
         _ => None,
     };
     let (lock, others) = (rest.get(1), rest.iter().skip(1 + count.unwrap_or(1)));
-    let mut alone = Cmd::with_capacity(ROOM.0, ROOM.1);
+    let mut alone = Cmd::with_capacity(CAPACITY.0, CAPACITY.1);
     for word in head.iter().chain([&Arg::Simple(b"1".as_slice())]).chain(lock).chain(others) {
         if let Arg::Simple(word) = word {
             alone.arg(word);

@@ -6,7 +6,7 @@ use redis::Cmd;
 
 use crate::backend::redis::{
     format::Keys,
-    script::Script,
+    script::{Script, batch_script},
     timing::{PROVISIONAL, millis},
 };
 
@@ -63,7 +63,7 @@ pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
 });
 
 pub(super) static BATCH: LazyLock<Script> =
-    LazyLock::new(|| Script::for_many(&RELEASE, include_str!("lua/together.lua")));
+    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/together.lua")));
 
 pub(super) static MARK: LazyLock<Script> =
     LazyLock::new(|| Script::new(include_str!("lua/mark.lua")));

@@ -10,14 +10,14 @@ use crate::{
     ErrorKind, LockName, Result,
     fence::{
         PresentedGrant,
-        redis::{FencedScript, KeyError, script::Script},
+        redis::{FencedScript, KeyError},
     },
+    net::script::Script,
 };
 
 static ENTER: LazyLock<FencedScript> =
     LazyLock::new(|| FencedScript::new(include_str!("../lua/enter.lua")));
-static LEAVE: LazyLock<Script> =
-    LazyLock::new(|| Script::new(include_str!("../lua/leave.lua").to_owned()));
+static LEAVE: LazyLock<Script> = LazyLock::new(|| Script::new(include_str!("../lua/leave.lua")));
 
 /// Keeps the state in Redis, where it is [as durable as that server](crate::fence::redis).
 ///
@@ -85,8 +85,8 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Turns for RedisTurns<C> 
     }
 
     fn leave<'a>(&'a self, resource: &'a str, turn: &'a TurnId) -> BoxFuture<'a, Result<()>> {
-        let (mut redis, mut call) = (self.redis.clone(), LEAVE.call(1));
-        call.arg(self.key(resource)).arg(turn.as_str());
+        let (mut redis, mut call) = (self.redis.clone(), LEAVE.call(&[self.key(resource)]));
+        call.arg(turn.as_str());
         async move {
             let left = LEAVE.send(&mut redis, &call).await;
             left.map(drop).map_err(|error| failed(ErrorKind::Indeterminate, error))

@@ -91,9 +91,7 @@ impl FenceTable {
         roles: &[&str],
     ) -> Result<String> {
         let roles: Result<Vec<_>> = roles.iter().map(|role| quoted_role(role)).collect();
-        let grants =
-            roles?.into_iter().map(|role| self.names.fill_in(grant).replace("\"a_role\"", &role));
-        Ok(self.names.fill_in(objects) + &grants.collect::<String>())
+        Ok(self.names.fill_in(objects) + &self.names.grants(grant, &roles?))
     }
 
     /// Admits a token that is not smaller than the greatest seen of this resource, and remembers it when the transaction commits.

@@ -4,14 +4,11 @@ use std::sync::LazyLock;
 
 use redis::{FromRedisValue, ToRedisArgs, ToSingleRedisArg, aio::ConnectionLike};
 
-use super::{
-    error::KeyError,
-    keys::fence_key,
-    script::{FencedScript, Script},
-};
+use super::{error::KeyError, keys::fence_key, script::FencedScript};
 use crate::{
     StoreId,
     fence::under::{Under, takes_a_grant},
+    net::script::Script,
 };
 
 static COMMAND: LazyLock<FencedScript> =
@@ -68,9 +65,10 @@ async fn start_again(
     key: impl ToSingleRedisArg,
     store: Option<StoreId>,
 ) -> Result<(), KeyError> {
-    let script = Script::new(include_str!("../lua/start_again.lua").to_owned());
-    let (key, mut call) = (key.to_redis_args().concat(), script.call(1));
-    call.arg(fence_key(&key)).arg(store.map(|store| store.to_string()));
+    let script = Script::new(include_str!("../lua/start_again.lua"));
+    let key = key.to_redis_args().concat();
+    let mut call = script.call(&[fence_key(&key)]);
+    call.arg(store.map(|store| store.to_string()));
     script.send(redis, &call).await.map(drop).map_err(|error| match error.code() {
         Some("FENCEDAMAGED") => KeyError::damaged(&key),
         _ => KeyError::of_driver(error),
