@@ -8,6 +8,8 @@ pub(crate) mod events;
 
 pub(crate) mod backoff;
 pub mod clock;
+#[cfg_attr(not(feature = "object-store"), allow(dead_code, reason = "only buckets use all of it"))]
+pub(crate) mod files;
 pub(crate) mod flag;
 pub(crate) mod process;
 pub(crate) mod rng;

@@ -2,12 +2,13 @@
 
 use std::{
     ffi::OsString,
-    fs::{self, File, Metadata, OpenOptions},
-    io::{self, Write},
+    fs::{self, Metadata},
+    io,
     path::{Path, PathBuf},
 };
 
 use super::FileError;
+use crate::runtime::files::{self, Draft, KeepOwner, unless_missing};
 
 /// The suffix of a draft's name.
 const DRAFT: &str = ".cerrojo-draft";
@@ -123,81 +124,23 @@ pub(super) fn replace_as(
     model: Option<&Metadata>,
     bytes: &[u8],
 ) -> Result<(), FileError> {
-    let draft = beside(path, DRAFT);
-    let written = write_draft(&draft, model, bytes)
-        .and_then(|()| fs::rename(&draft, path).map_err(FileError::io("replace", path)));
-    if written.is_err() {
-        // Whatever was in the way is in the way here too; the next writer tries again.
-        drop(remove(&draft));
-    }
-    written?;
+    let mut draft = Draft(beside(path, DRAFT));
+    remove(&draft.0)?;
+    let written = draft.write(bytes, model, KeepOwner::Always);
+    written.map_err(|(step, error)| FileError::io(step, &draft.0)(error))?;
+    draft.rename(path).map_err(FileError::io("replace", path))?;
     sync_folder(path)
-}
-
-fn write_draft(draft: &Path, old: Option<&Metadata>, bytes: &[u8]) -> Result<(), FileError> {
-    remove(draft)?;
-    let mut file = make_draft(draft, old).map_err(FileError::io("create", draft))?;
-    file.write_all(bytes).map_err(FileError::io("write", draft))?;
-    if let Some(old) = old {
-        take_after(&file, old).map_err(FileError::io("give the old owner and mode to", draft))?;
-    }
-    file.sync_all().map_err(FileError::io("sync", draft))
 }
 
 /// Durable only after [`sync_folder`].
 pub(super) fn remove(path: &Path) -> Result<(), FileError> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(FileError::io("remove", path)(error))
-        }
-        _ => Ok(()),
-    }
+    unless_missing(fs::remove_file(path)).map(drop).map_err(FileError::io("remove", path))
 }
 
 /// Makes the names in the folder of `path` durable.
-#[cfg(unix)]
 pub(super) fn sync_folder(path: &Path) -> Result<(), FileError> {
-    let folder = match path.parent() {
-        Some(folder) if folder != Path::new("") => folder,
-        _ => Path::new("."),
-    };
-    let synced = File::open(folder).and_then(|folder| folder.sync_all());
-    synced.map_err(FileError::io("sync", folder))
-}
-
-/// Elsewhere a folder cannot be synced.
-#[cfg(not(unix))]
-pub(super) fn sync_folder(_: &Path) -> Result<(), FileError> {
-    Ok(())
-}
-
-/// The draft of a private file is private from its creation.
-#[cfg(unix)]
-fn make_draft(draft: &Path, old: Option<&Metadata>) -> io::Result<File> {
-    use std::os::unix::fs::OpenOptionsExt;
-    let mode = old.map_or(0o666, |_| 0o600);
-    OpenOptions::new().write(true).create_new(true).mode(mode).open(draft)
-}
-
-#[cfg(not(unix))]
-fn make_draft(draft: &Path, _: Option<&Metadata>) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).open(draft)
-}
-
-/// The owner first: to change it takes special bits of the mode away.
-#[cfg(unix)]
-fn take_after(file: &File, old: &Metadata) -> io::Result<()> {
-    use std::os::unix::fs::{MetadataExt, fchown};
-    let new = file.metadata()?;
-    if (new.uid(), new.gid()) != (old.uid(), old.gid()) {
-        fchown(file, Some(old.uid()), Some(old.gid()))?;
-    }
-    file.set_permissions(old.permissions())
-}
-
-#[cfg(not(unix))]
-fn take_after(file: &File, old: &Metadata) -> io::Result<()> {
-    file.set_permissions(old.permissions())
+    let folder = path.parent().filter(|folder| *folder != Path::new("")).unwrap_or(Path::new("."));
+    files::sync_folder(folder).map_err(FileError::io("sync", folder))
 }
 
 #[cfg(all(test, unix))]

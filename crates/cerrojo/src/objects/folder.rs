@@ -4,7 +4,7 @@
 
 use std::{
     fs::{self, File, TryLockError},
-    io::{self, Read, Write},
+    io::{self, Read},
     path::{Path, PathBuf},
     time::{Duration, UNIX_EPOCH},
 };
@@ -13,7 +13,10 @@ use super::{
     error::{Answer, Cause, RequestError},
     values::{Condition, Listed, Object, Version, WriteId},
 };
-use crate::clock;
+use crate::{
+    clock,
+    runtime::files::{self, Draft, KeepOwner, unless_missing},
+};
 
 const DRAFT: &str = ".cerrojo-draft-";
 
@@ -34,13 +37,13 @@ pub(super) fn put(key: &str, bytes: &[u8], condition: &Condition) -> Answer<Vers
     let folder = folder_of(&path);
     create_folder(folder)?;
     let to_sync = File::open(folder)?;
-    let draft = Draft::write(&path, bytes)?;
+    let mut draft = write_draft(&path, bytes)?;
     match condition {
-        Condition::Always => fs::rename(&draft.0, &path)?,
+        Condition::Always => draft.rename(&path)?,
         Condition::Absent => create(&draft, &path)?,
         Condition::Unchanged(version) => {
             let _locked = lock(&path, version)?;
-            fs::rename(&draft.0, &path)?;
+            draft.rename(&path)?;
         }
     }
     drop(draft);
@@ -175,43 +178,14 @@ fn create_folder(folder: &Path) -> io::Result<()> {
     }
     create_folder(folder_of(folder))?;
     fs::create_dir_all(folder)?;
-    File::open(folder_of(folder))?.sync_all()
+    files::sync_folder(folder_of(folder))
 }
 
-fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
-}
-
-/// Its name is removed when this is dropped.
-struct Draft(PathBuf);
-
-impl Draft {
-    fn write(of: &Path, bytes: &[u8]) -> io::Result<Self> {
-        let draft = Self(folder_of(of).join(format!("{DRAFT}{}", WriteId::random())));
-        let mut file = File::create_new(&draft.0)?;
-        if let Some(old) = unless_missing(fs::metadata(of))? {
-            #[cfg(unix)]
-            {
-                use std::os::unix::fs::{MetadataExt, fchown};
-                // Only root may give a file away. Others may still keep its group.
-                let group = |_| fchown(&file, None, Some(old.gid()));
-                drop(fchown(&file, Some(old.uid()), Some(old.gid())).or_else(group));
-            }
-            file.set_permissions(old.permissions())?;
-        }
-        file.write_all(bytes)?;
-        file.sync_all().map(|()| draft)
-    }
-}
-
-impl Drop for Draft {
-    fn drop(&mut self) {
-        // After a rename there is none.
-        drop(fs::remove_file(&self.0));
-    }
+fn write_draft(of: &Path, bytes: &[u8]) -> io::Result<Draft> {
+    let draft = Draft(folder_of(of).join(format!("{DRAFT}{}", WriteId::random())));
+    let old = unless_missing(fs::metadata(of))?;
+    draft.write(bytes, old.as_ref(), KeepOwner::IfAllowed).map_err(|(_, error)| error)?;
+    Ok(draft)
 }
 
 #[cfg(test)]
@@ -222,7 +196,7 @@ mod tests {
     fn a_new_file_has_the_time_of_its_link_and_not_of_its_draft() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("new");
-        let draft = Draft::write(&path, b"stalled").unwrap();
+        let draft = write_draft(&path, b"stalled").unwrap();
         File::open(&draft.0).unwrap().set_modified(UNIX_EPOCH).unwrap();
         let before_secs = clock::wall_micros() / 1_000_000;
         create(&draft, &path).unwrap();
@@ -237,7 +211,7 @@ mod tests {
         let [path, other] = ["new", "other"].map(|name| folder.path().join(name));
         let claim = File::create_new(claim_of(&path)).unwrap();
         claim.lock().unwrap();
-        let create = |path: &Path| create(&Draft::write(path, b"next").unwrap(), path);
+        let create = |path: &Path| create(&write_draft(path, b"next").unwrap(), path);
         assert_eq!(create(&path).unwrap_err().cause, Cause::Conflict);
         create(&other).unwrap();
         claim.unlock().unwrap();

@@ -13,6 +13,7 @@ use rustix::{
 };
 
 use super::error::LocalError;
+use crate::runtime::files::sync_folder;
 
 /// The files of a store.
 const DATABASE: &str = "locks.db";
@@ -250,7 +251,7 @@ fn metadata(path: &Path) -> Result<fs::Metadata, LocalError> {
 }
 
 fn sync(path: &Path) -> Result<(), LocalError> {
-    File::open(path).and_then(|folder| folder.sync_all()).map_err(LocalError::io("sync", path))
+    sync_folder(path).map_err(LocalError::io("sync", path))
 }
 
 fn check_filesystem(path: &Path) -> Result<(), LocalError> {
