@@ -49,13 +49,11 @@ pub(crate) use client::INSIST_FOR;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use encoding::{decode_name, encode_name};
 pub use lease::SessionLease;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-pub(crate) use moves::keeps_being_moved;
 pub use pool::{SESSIONS_MAX, Sharing};
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use removal::Removal;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
-pub(crate) use repeats::{Repeats, kept_being_voided};
+pub(crate) use repeats::Repeats;
 pub use runtime::SessionRuntime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use shares::{Blockers, Outlook, count_holders, decode_share, encode_share};

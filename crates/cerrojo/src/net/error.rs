@@ -1,8 +1,57 @@
 //! Turns a store's own error into the one that the user sees.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, time::Duration};
 
-use crate::{Error, ErrorKind, Result, fence::Stale};
+use crate::{Error, ErrorKind, LockName, Result, StoreId, fence::Stale, spi::CALL_LIMIT};
+
+/// The errors that several stores have in common. Each store's error type wraps them, and adds its own advice.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CallError {
+    #[error("{0}")]
+    Config(String),
+    #[error("no connection within {0:?}")]
+    DialTooSlow(Duration),
+    #[error("no answer within {0:?}")]
+    NoAnswer(Duration),
+    #[error("the request was cancelled because its Tokio runtime shut down")]
+    Abandoned,
+    #[error("unexpected answer from the server: {0}")]
+    Answer(String),
+    #[error("{0}")]
+    SessionRuntime(#[source] Error),
+    #[error("the session has ended")]
+    SessionEnded,
+    #[error("{0}")]
+    Stale(Stale),
+    #[error("`{0}` is not held by this owner any more")]
+    NotHeld(LockName),
+    #[error("this hold only reads `{0}`: a guarded write needs an exclusive hold or permits")]
+    OnlyReads(LockName),
+    #[error("the claim on `{0}` belongs to another store, {1}")]
+    OtherStore(LockName, StoreId),
+    #[error(
+        "nothing was written: for {CALL_LIMIT:?}, others have looked up, renewed or resumed the hold of `{0}` again and \
+         again, which voids a write that is under way; look it up once for each grant, and share the result"
+    )]
+    Voided(LockName),
+    #[error(
+        "the lease of `{0}` keeps being moved or changed: other clients renew or resume it at the same time, or make \
+         guarded writes"
+    )]
+    KeptMoving(LockName),
+}
+
+impl CallError {
+    pub(crate) fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Config(_) | Self::OnlyReads(_) | Self::OtherStore(..) => ErrorKind::Invalid,
+            Self::DialTooSlow(_) | Self::Voided(_) | Self::KeptMoving(_) => ErrorKind::Unavailable,
+            Self::NoAnswer(_) | Self::Abandoned | Self::Answer(_) => ErrorKind::Indeterminate,
+            Self::SessionRuntime(error) => error.kind(),
+            Self::SessionEnded | Self::Stale(_) | Self::NotHeld(_) => ErrorKind::Lost,
+        }
+    }
+}
 
 /// The private error type of a store on servers.
 pub(crate) trait StoreError: std::error::Error + Send + Sync + Sized + 'static {

@@ -14,7 +14,10 @@ use super::{
     pool,
     store::EntryOf,
 };
-use crate::{Error, ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, spi::not_held};
+use crate::{
+    Error, ErrorKind, LockName, OwnerId, Result, Ttl, clock::Instant, net::error::CallError,
+    spi::not_held,
+};
 
 /// How often a move is tried while the entry keeps changing.
 const MOVES_MAX: u32 = TRIES_MAX * 3;
@@ -32,21 +35,13 @@ enum Moved<E> {
     NotHeld,
 }
 
-/// The message for a call that other clients have overtaken at each attempt.
-pub(crate) fn keeps_being_moved(name: &LockName) -> String {
-    format!(
-        "the lease of `{name}` keeps being moved or changed: other clients renew or resume it at the same time, or make \
-         guarded writes"
-    )
-}
-
 /// The error after the last attempt. `ended` counts those whose session has ended; the others were overtaken.
 fn not_moved(name: &LockName, ended: u32) -> Error {
     let message = match ended > MOVES_MAX / 2 {
         true => format!(
             "the lease of `{name}` could not be moved to a new session: sessions expire or are closed too soon"
         ),
-        false => keeps_being_moved(name),
+        false => CallError::KeptMoving(name.clone()).to_string(),
     };
     Error::new(ErrorKind::Unavailable, message)
 }

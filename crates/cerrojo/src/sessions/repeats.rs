@@ -1,6 +1,6 @@
 //! How long a guarded write is repeated while others keep changing the version that it names.
 
-use crate::{LockName, clock::Instant, spi::CALL_LIMIT};
+use crate::{clock::Instant, spi::CALL_LIMIT};
 
 /// The repeats of one write.
 #[derive(Debug, Default)]
@@ -15,12 +15,4 @@ impl Repeats {
         let now = Instant::now();
         now < *self.end.get_or_insert(now + CALL_LIMIT)
     }
-}
-
-/// The message for a write that has run out of repeats.
-pub(crate) fn kept_being_voided(name: &LockName) -> String {
-    format!(
-        "nothing was written: for {CALL_LIMIT:?}, others have looked up, renewed or resumed the hold of `{name}` again and \
-         again, which voids a write that is under way; look it up once for each grant, and share the result"
-    )
 }

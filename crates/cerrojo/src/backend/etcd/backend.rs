@@ -7,7 +7,7 @@ use super::{
     client::EtcdClient,
     config::Config,
     entry::is_broken,
-    error::EtcdError,
+    error::{CallError, EtcdError},
     keys::{DETACHED, owner_of},
     session::EtcdSession,
     wire::{Compare, KeyValue, LeaseGrantRequest, RangeRequest, RequestOp, TxnRequest},
@@ -46,7 +46,7 @@ impl EtcdStore {
         let wanted = LeaseGrantRequest { ttl: i64::try_from(seconds).unwrap_or(i64::MAX) };
         let granted = self.inner.link.ask(wanted).await?;
         let ttl = u64::try_from(granted.ttl).ok().and_then(|seconds| Ttl::secs(seconds).ok());
-        let ttl = ttl.ok_or(EtcdError::Answer("the TTL of the lease is out of range"))?;
+        let ttl = ttl.ok_or(CallError::Answer("the TTL of the lease is out of range".into()))?;
         let kind = if end == SessionEnd::Ttl { DETACHED } else { &[] };
         Ok(EtcdSession::new(Arc::clone(&self.inner), granted.id, ttl, kind))
     }

@@ -9,7 +9,7 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::{
-    error::EtcdError,
+    error::{CallError, EtcdError},
     link::Link,
     plain,
     wire::{KeyValue, Keys, RangeRequest, RequestOp, TxnRequest, TxnResponse},
@@ -110,7 +110,7 @@ impl Batches {
         }
         // A transaction that is not sent by then is never sent.
         let answer = clock::within(self.limit, answer).await;
-        answer.map_err(|_| EtcdError::NoAnswer(self.limit))?.map_err(|_| EtcdError::Abandoned)?.0
+        answer.map_err(|_| CallError::NoAnswer(self.limit))?.map_err(|_| CallError::Abandoned)?.0
     }
 }
 
@@ -236,7 +236,9 @@ fn deliver(unread: &Unread, batch: Vec<Item>, answer: Result<TxnResponse, EtcdEr
     let receipt = unread.receipt(batch.len());
     for Item { reply, .. } in batch {
         let answer = match &mut answers {
-            Ok(answers) => answers.next().ok_or(EtcdError::Answer("fewer results than requests")),
+            Ok(answers) => {
+                answers.next().ok_or(CallError::Answer("fewer results than requests".into()).into())
+            }
             Err(error) => Err(EtcdError::Shared(Arc::clone(error))),
         };
         drop(reply.send((answer, receipt.clone())));

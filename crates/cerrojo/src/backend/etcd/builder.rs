@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     backend::Etcd,
     config::{Config, parse},
-    error::EtcdError,
+    error::{CallError, EtcdError},
     keys::KeySpace,
 };
 use crate::{
@@ -94,6 +94,6 @@ impl Builder {
     ///
     /// May be dropped at any time.
     pub async fn connect(self) -> Result<Etcd> {
-        Etcd::open(self.0.map_err(|why| EtcdError::Config(why).plain())?).await
+        Etcd::open(self.0.map_err(|why| EtcdError::from(CallError::Config(why)).plain())?).await
     }
 }

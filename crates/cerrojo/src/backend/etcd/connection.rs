@@ -25,7 +25,7 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use super::{
-    error::{EtcdError, NotSent},
+    error::{CallError, EtcdError, NotSent},
     silence::Silence,
     wire::{Call, WatchRequest, WatchResponse},
 };
@@ -89,10 +89,10 @@ impl Connection {
                 waiting.answered();
                 Ok(answer?.into_inner())
             }
-            () = self.ended() => Err(EtcdError::NoAnswer(self.limit)),
+            () = self.ended() => Err(CallError::NoAnswer(self.limit).into()),
             () = self.silent() => {
                 self.end();
-                Err(EtcdError::NoAnswer(self.limit))
+                Err(CallError::NoAnswer(self.limit).into())
             }
         }
     }
@@ -107,7 +107,7 @@ impl Connection {
         let work = async {
             let codec = ProstCodec::<Q, Q::Answer>::default();
             let mut answers = calls.streaming(request, path, codec).await?.into_inner();
-            let answer = answers.message().await?.ok_or(EtcdError::Answer("none"))?;
+            let answer = answers.message().await?.ok_or(CallError::Answer("none".into()))?;
             drop(open);
             // Wait for the stream's end. Otherwise `etcd grpc-proxy` confuses the next stream with this one, and delays
             // it.
@@ -116,7 +116,7 @@ impl Connection {
         };
         tokio::select! {
             answer = work => answer,
-            () = self.ended() => Err(EtcdError::NoAnswer(self.limit)),
+            () = self.ended() => Err(CallError::NoAnswer(self.limit).into()),
         }
     }
 

@@ -13,7 +13,12 @@ use tonic::{
     codegen::{Service, http::Uri},
 };
 
-use super::{config::Config, connection::Connection, error::EtcdError, wire::AuthenticateRequest};
+use super::{
+    config::Config,
+    connection::Connection,
+    error::{CallError, EtcdError},
+    wire::AuthenticateRequest,
+};
 use crate::{
     clock,
     net::{
@@ -50,7 +55,7 @@ impl Dial {
         let Some(Login { user, password }) = self.login.clone() else { return Ok(made) };
         let login = AuthenticateRequest { name: user.unwrap_or_default(), password };
         let token = made.ask(login).await?.token.parse();
-        Ok(made.with_token(token.map_err(|_| EtcdError::Answer("a token"))?))
+        Ok(made.with_token(token.map_err(|_| CallError::Answer("a token".into()))?))
     }
 
     /// Whether the member uses TLS although we do not.

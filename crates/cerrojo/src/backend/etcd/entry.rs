@@ -4,7 +4,7 @@ use std::{fmt, num::NonZeroU64, sync::Arc};
 
 use super::{
     batch::Lane,
-    error::EtcdError,
+    error::{CallError, EtcdError},
     keys::{asked_share, queue_of},
     wire::{KeyValue, Keys, RangeRequest},
 };
@@ -55,7 +55,7 @@ impl Entry {
         (share, note): (Share, Arc<[u8]>),
     ) -> Result<Self, EtcdError> {
         let number = NonZeroU64::new(revision.cast_unsigned());
-        let number = number.ok_or(EtcdError::Answer("the key has no create revision"))?;
+        let number = number.ok_or(CallError::Answer("the key has no create revision".into()))?;
         let (key, outlook, changed) = (key.into(), Outlook::unknown(), revision);
         Ok(Self { key, lease, number, changed, note, share, outlook, may_be_detached: false })
     }

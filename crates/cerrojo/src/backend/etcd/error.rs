@@ -1,20 +1,20 @@
 //! The errors of this store, and their kinds.
 
-use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
+use std::{borrow::Cow, error::Error as StdError, io, sync::Arc};
 
 use tonic::{Code, Status};
 
+pub(crate) use crate::net::error::CallError;
 use crate::{
-    Error, ErrorKind, LockName, StoreId,
+    ErrorKind, LockName,
     fence::Stale,
     net::{error::StoreError, tls::Unreadable},
-    sessions::{keeps_being_moved, kept_being_voided},
 };
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EtcdError {
-    #[error("{0}")]
-    Config(String),
+    #[error(transparent)]
+    Common(#[from] CallError),
     #[error(transparent)]
     Pem(#[from] Unreadable),
     #[error("TLS cannot be set up: {0}")]
@@ -27,54 +27,30 @@ pub(super) enum EtcdError {
     },
     #[error("{0} uses TLS: the URL has to begin with `etcds://`")]
     SpeaksTls(String),
-    #[error("{0}")]
-    SessionRuntime(#[source] Error),
     #[error("cannot connect to {endpoint}: {error}")]
     Handshake {
         endpoint: String,
         #[source]
         error: Box<EtcdError>,
     },
-    #[error("no connection within {0:?}")]
-    DialTooSlow(Duration),
     /// One failure of several requests.
     #[error(transparent)]
     Shared(Arc<EtcdError>),
     /// The connection had ended before.
     #[error("the connection has ended")]
     NotSent,
-    #[error("the request was cancelled because its Tokio runtime shut down")]
-    Abandoned,
     /// An error from a member.
     #[error("{}", .0.message())]
     Refused(Status),
     #[error("the connection broke: {}", with_causes(.0))]
     Broken(#[source] Status),
-    #[error("no answer within {0:?}")]
-    NoAnswer(Duration),
-    #[error("unexpected answer from the server: {0}")]
-    Answer(&'static str),
     #[error("the cluster's leader keeps changing")]
     Leaders,
-    #[error("the session has ended")]
-    SessionEnded,
     #[error(
         "this address now leads to another store, for example after a restore from a \
          snapshot. Its tokens cannot be compared with the old ones: connect again"
     )]
     AnotherStore,
-    #[error("the claim on `{0}` belongs to another store, {1}")]
-    OtherStore(LockName, StoreId),
-    #[error("{0}")]
-    Stale(Stale),
-    #[error("`{0}` is not held by this owner any more")]
-    NotHeld(LockName),
-    #[error("this hold only reads `{0}`: a guarded write needs an exclusive hold or permits")]
-    OnlyReads(LockName),
-    #[error("{}", kept_being_voided(.0))]
-    Voided(LockName),
-    #[error("{}", keeps_being_moved(.0))]
-    KeptMoving(LockName),
     #[error(
         "`{0}` is held by another program, which would not notice a break: only --now (Break::Now) can free this lock"
     )]
@@ -184,31 +160,19 @@ impl StoreError for EtcdError {
 
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Config(_)
-            | Self::Pem(_)
+            Self::Common(error) => error.kind(),
+            Self::Pem(_)
             | Self::Tls(_)
             | Self::SpeaksTls(_)
-            | Self::OnlyReads(_)
-            | Self::OtherStore(..)
             | Self::NotOurs(_)
             | Self::ForeignWaiter(_) => ErrorKind::Invalid,
             Self::Dial { error, .. } if tls_error(&**error).is_some() => ErrorKind::Invalid,
-            Self::Dial { .. }
-            | Self::Handshake { .. }
-            | Self::DialTooSlow(_)
-            | Self::NotSent
-            | Self::Voided(_)
-            | Self::KeptMoving(_)
-            | Self::Leaders => ErrorKind::Unavailable,
+            Self::Dial { .. } | Self::Handshake { .. } | Self::NotSent | Self::Leaders => {
+                ErrorKind::Unavailable
+            }
             Self::Shared(error) => error.kind(),
-            Self::SessionRuntime(error) => error.kind(),
             Self::Refused(status) => kind_of(status),
-            Self::Broken(_)
-            | Self::NoAnswer(_)
-            | Self::Abandoned
-            | Self::Answer(_)
-            | Self::OnlyBroken(_) => ErrorKind::Indeterminate,
-            Self::SessionEnded | Self::Stale(_) | Self::NotHeld(_) => ErrorKind::Lost,
+            Self::Broken(_) | Self::OnlyBroken(_) => ErrorKind::Indeterminate,
             Self::AnotherStore => ErrorKind::Corrupt,
         }
     }
@@ -227,17 +191,19 @@ impl StoreError for EtcdError {
                 }
                 None => "",
             },
-            Self::DialTooSlow(_) => {
+            Self::Common(CallError::DialTooSlow(_)) => {
                 "; the server may be stopped or slow, the network may be down, or only one side uses TLS"
             }
-            Self::NoAnswer(_) => "; the server may be stopped or slow, or the network may be down",
+            Self::Common(CallError::NoAnswer(_)) => {
+                "; the server may be stopped or slow, or the network may be down"
+            }
             Self::Refused(status) => advice(status),
             _ => "",
         })
     }
 
     fn stale(&self) -> Option<Stale> {
-        if let Self::Stale(stale) = self { Some(*stale) } else { None }
+        if let Self::Common(CallError::Stale(stale)) = self { Some(*stale) } else { None }
     }
 }
 

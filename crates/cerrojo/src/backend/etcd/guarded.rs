@@ -7,7 +7,7 @@ use super::{
     batch::Lane,
     client::EtcdClient,
     entry::share_of,
-    error::EtcdError,
+    error::{CallError, EtcdError},
     keys::owner_of,
     wire::{Compare, KeyValue, RangeRequest, RequestOp, TxnRequest, TxnResponse},
 };
@@ -139,7 +139,7 @@ impl HeldKey {
             // Nothing was done: the key was rewritten or renewed meanwhile.
             self.versions.learn(newer_version(&self.claim, answer)?);
             if !repeats.allows_another() {
-                return Err(EtcdError::Voided(self.claim.name.clone()));
+                return Err(CallError::Voided(self.claim.name.clone()).into());
             }
         }
     }
@@ -163,7 +163,7 @@ fn created(claim: &Claim) -> i64 {
 /// The key decides, not the claim: a downgrade gives it a new version, so no earlier write passes.
 fn unless_reader(claim: &Claim, held: KeyValue) -> Result<KeyValue, EtcdError> {
     match share_of(&held) {
-        Share::Shared => Err(EtcdError::OnlyReads(claim.name.clone())),
+        Share::Shared => Err(CallError::OnlyReads(claim.name.clone()).into()),
         _ => Ok(held),
     }
 }
@@ -173,8 +173,8 @@ fn refused(claim: &Claim, holder: Option<KeyValue>) -> EtcdError {
     let presented = claim.token.get();
     let highest = holder.map_or(0, |holder| holder.create_revision.cast_unsigned());
     match highest > presented {
-        true => EtcdError::Stale(Stale { presented, highest }),
-        false => EtcdError::NotHeld(claim.name.clone()),
+        true => CallError::Stale(Stale { presented, highest }).into(),
+        false => CallError::NotHeld(claim.name.clone()).into(),
     }
 }
 
@@ -196,7 +196,7 @@ impl Etcd {
         let (store, claim) = (self.store(), claim.into());
         let found = match claim.store == store.id() {
             true => find(&store.inner, claim).await,
-            false => Err(EtcdError::OtherStore(claim.name, claim.store)),
+            false => Err(CallError::OtherStore(claim.name, claim.store).into()),
         };
         found.at(&store.inner.endpoint)
     }

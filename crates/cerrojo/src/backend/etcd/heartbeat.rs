@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::{
-    error::EtcdError,
+    error::{CallError, EtcdError},
     link::Link,
     wire::{LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest},
 };
@@ -74,7 +74,7 @@ impl Heartbeat {
         answer: LeaseKeepAliveResponse,
     ) -> Result<Confirmed, EtcdError> {
         let left = u64::try_from(answer.ttl).ok().filter(|left| *left > 0);
-        let left = left.map(Duration::from_secs).ok_or(EtcdError::SessionEnded)?;
+        let left = left.map(Duration::from_secs).ok_or(CallError::SessionEnded)?;
         let since = asked - self.ttl.get().saturating_sub(left);
         Ok(Confirmed { since, term: answer.header.unwrap_or_default().raft_term })
     }

@@ -14,7 +14,7 @@ use super::{
     config::Config,
     connection::{ANSWER_MAX, Connection},
     dial::Dial,
-    error::EtcdError,
+    error::{CallError, EtcdError},
     handshake::{self, StoreState},
     keys::KeySpace,
     wire::{Call, RangeRequest},
@@ -68,7 +68,7 @@ impl Link {
         // A closed channel: no attempt is running.
         let (_, attempt) = watch::channel(None);
         Ok(Self {
-            runtime: SessionRuntime::start().map_err(EtcdError::SessionRuntime)?,
+            runtime: SessionRuntime::start().map_err(CallError::SessionRuntime)?,
             to,
             limit: config.call_limit * 2,
             attempt: Mutex::new(attempt),
@@ -109,9 +109,10 @@ impl Link {
         let mut tries = self.to.members.len();
         loop {
             let connection = clock::until(end, self.connection()).await;
-            let connection = connection.unwrap_or(Err(EtcdError::DialTooSlow(self.limit)))?;
+            let connection =
+                connection.unwrap_or(Err(CallError::DialTooSlow(self.limit).into()))?;
             let answer = clock::until(end, connection.ask_up_to(bytes, question.clone())).await;
-            match answer.unwrap_or(Err(EtcdError::NoAnswer(self.limit))) {
+            match answer.unwrap_or(Err(CallError::NoAnswer(self.limit).into())) {
                 Err(error) if error.needs_another_member() => {
                     connection.retire();
                     tries = tries.checked_sub(1).ok_or(error)?;
@@ -129,7 +130,7 @@ impl Link {
     ) -> Result<Q::Answer, EtcdError> {
         let limit = self.limit + longer;
         let work = async { self.connection().await?.ask_streaming(question).await };
-        clock::within(limit, work).await.unwrap_or(Err(EtcdError::NoAnswer(limit)))
+        clock::within(limit, work).await.unwrap_or(Err(CallError::NoAnswer(limit).into()))
     }
 
     /// The current connection, or a new one. Cancel safe: the attempt continues for the next caller.
@@ -176,12 +177,12 @@ fn start(runtime: &SessionRuntime, to: Arc<Cluster>, backoff: Option<Backoff>) -
 impl Cluster {
     /// Connects to the next member that accepts us. Fails with the last member's error.
     async fn any_member(&self) -> Result<Connection, EtcdError> {
-        let mut failure = EtcdError::DialTooSlow(self.limit);
+        let mut failure = EtcdError::from(CallError::DialTooSlow(self.limit));
         for _ in &self.members {
             let next = self.next.fetch_add(1, Ordering::Relaxed) % self.members.len();
             let Some(member) = self.members.get(next) else { continue };
             let made = clock::within(self.limit, self.one_member(member)).await;
-            match made.unwrap_or(Err(EtcdError::DialTooSlow(self.limit))) {
+            match made.unwrap_or(Err(CallError::DialTooSlow(self.limit).into())) {
                 Ok(connection) => return Ok(connection),
                 Err(error) => failure = self.explain(member, error).await,
             }

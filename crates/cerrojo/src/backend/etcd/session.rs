@@ -6,7 +6,7 @@ use super::{
     batch::Lane,
     client::EtcdClient,
     entry::{Entry, is_broken, moved_once_more, moves, share_of},
-    error::EtcdError,
+    error::{CallError, EtcdError},
     heartbeat::Heartbeat,
     keys::{DETACHED, owner_of},
     watches::{Subject, Urgency},
@@ -108,7 +108,7 @@ impl EtcdSession {
                 self.versions.learn(key.mod_revision);
                 Ok(Versioned::Outdated)
             }
-            None if version != 0 => Err(EtcdError::SessionEnded),
+            None if version != 0 => Err(CallError::SessionEnded.into()),
             _ => Ok(Versioned::Not(answer)),
         }
     }
@@ -255,7 +255,7 @@ impl EtcdSession {
                 return Ok(Some(HeldEntry { entry, ttl }));
             }
         }
-        Err(EtcdError::KeptMoving(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     async fn take_over(&self, entry: &mut Entry) -> Result<bool, EtcdError> {
@@ -355,7 +355,7 @@ impl EtcdSession {
             let confirmed = self.heartbeat.send(&self.store.link).await?;
             let (lives, term) = self.lives().await?;
             if !lives {
-                return Err(EtcdError::SessionEnded);
+                return Err(CallError::SessionEnded.into());
             }
             if confirmed.term == term {
                 return Ok(confirmed.since);

@@ -14,7 +14,7 @@ use tonic::Streaming;
 
 use super::{
     connection::Connection,
-    error::EtcdError,
+    error::{CallError, EtcdError},
     keys::KeySpace,
     link::Link,
     wire::{
@@ -197,7 +197,7 @@ impl Stream {
     ) -> Result<(), EtcdError> {
         let connection = link.connection().await?;
         let opened = clock::within(limit, connection.watch(requests)).await;
-        let answers = opened.unwrap_or(Err(EtcdError::NoAnswer(limit)))?;
+        let answers = opened.unwrap_or(Err(CallError::NoAnswer(limit).into()))?;
         tokio::select! {
             ended = self.receive(answers) => ended,
             ended = self.probe(&connection, limit) => ended,
@@ -210,7 +210,7 @@ impl Stream {
         while let Some(answer) = answers.message().await? {
             // One that was refused, as with a token that has expired, is tried again in another stream.
             if answer.created && answer.canceled {
-                return Err(EtcdError::Answer("the watch was refused"));
+                return Err(CallError::Answer("the watch was refused".into()).into());
             }
             self.deliver(&answer);
         }

@@ -6,15 +6,14 @@ mod etcd;
 
 use std::vec;
 
+pub(super) use self::{call::Call, etcd::*};
 use self::{
     compare::{CompareResult, CompareTarget, TargetUnion},
     range_request::{SortOrder, SortTarget},
     request_op::Request,
     response_op::Response,
 };
-use super::error::EtcdError;
-
-pub(super) use self::{call::Call, etcd::*};
+use super::error::{CallError, EtcdError};
 
 /// All keys with one prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -230,7 +229,7 @@ impl Found {
             Some(Response::ResponseRange(range)) => Some(range.kvs),
             _ => None,
         });
-        found.ok_or(EtcdError::Answer("fewer results than requests"))
+        found.ok_or(CallError::Answer("fewer results than requests".into()).into())
     }
 
     /// The first key of the last read.

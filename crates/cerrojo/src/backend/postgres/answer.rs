@@ -5,7 +5,7 @@ use std::{num::NonZeroU64, time::Duration};
 use serde::{Deserialize, Deserializer};
 use tokio_postgres::Row;
 
-use super::error::PgError;
+use super::error::{CallError, PgError};
 use crate::{HolderInfo, LockName, Share, spi::note};
 
 /// A lease as the store has granted or renewed it.
@@ -131,7 +131,7 @@ fn millis(ms: i64) -> Duration {
 }
 
 fn wrong(what: &str) -> PgError {
-    PgError::Answer(what.to_owned())
+    CallError::Answer(what.to_owned()).into()
 }
 
 /// Reads one row of arrays. Each answer comes with the index of its request.

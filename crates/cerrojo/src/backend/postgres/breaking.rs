@@ -3,7 +3,7 @@
 use super::{
     answer::{self, Answer, Held},
     client::{BUSY, PgClient},
-    error::PgError,
+    error::{CallError, PgError},
     worker::queue::Value,
 };
 use crate::{
@@ -133,7 +133,7 @@ impl PgClient {
             Err(error) if error.is_lock_timeout() => return Ok(Vec::new()),
             rows => rows?,
         };
-        let row = rows.first().ok_or_else(|| PgError::Answer("nothing".to_owned()))?;
+        let row = rows.first().ok_or_else(|| CallError::Answer("nothing".to_owned()))?;
         let mut broken: Vec<i64> = row.try_get("broken").map_err(PgError::Call)?;
         broken.sort_unstable();
         Ok(broken)

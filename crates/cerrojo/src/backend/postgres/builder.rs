@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, panic::AssertUnwindSafe, sync::Arc, time::Durat
 use super::{
     backend::Postgres,
     config::{Config, Listen, conninfo, password::Password},
-    error::PgError,
+    error::{CallError, PgError},
     schema,
 };
 use crate::{
@@ -191,5 +191,5 @@ impl Builder {
 }
 
 fn wrong(why: String) -> Error {
-    PgError::Config(why).plain()
+    PgError::from(CallError::Config(why)).plain()
 }

@@ -25,7 +25,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use self::prepared::CachedStatement;
 use super::{
     config::Config,
-    error::{PgError, dial_error, is_tls_error, outcome},
+    error::{CallError, PgError, dial_error, is_tls_error, outcome},
     tls::Mode,
 };
 use crate::clock::{self, Instant};
@@ -78,7 +78,8 @@ impl Connection {
         let (servers, limit) = (config.servers()?, config.dial_limit());
         let dials = servers.iter().map(|server| Self::connect(server, config.tls.mode, &tls));
         let mut dials: FuturesUnordered<_> = dials.collect();
-        let (mut newest, mut end) = (Err(PgError::DialTooSlow(limit)), Instant::now() + limit);
+        let mut newest = Err(PgError::from(CallError::DialTooSlow(limit)));
+        let mut end = Instant::now() + limit;
         while let Ok(Some(dialed)) = clock::until(end, dials.next()).await {
             if dialed.is_ok() {
                 end = end.min(Instant::now() + others);
@@ -135,7 +136,7 @@ impl Connection {
             }
         });
         let answer = clock::until(end, both).await;
-        let answer = answer.unwrap_or(Err(PgError::NoAnswer(end.since(start))));
+        let answer = answer.unwrap_or(Err(CallError::NoAnswer(end.since(start)).into()));
         self.is_over |= answer.as_ref().is_err_and(PgError::is_end);
         let answer = answer?;
         if self.inbox.is_unconfirmed { Err(PgError::Unconfirmed) } else { Ok(answer) }
@@ -296,7 +297,7 @@ async fn timeline(client: &Client) -> Result<(i64, bool), PgError> {
     let statement = include_str!("sql/timeline.sql");
     // A pooler connects only then.
     let rows = client.query_typed(statement, &[] as &[(_, Type)]).await.map_err(PgError::Dial)?;
-    let row = rows.first().ok_or_else(|| PgError::Answer("no timeline".to_owned()))?;
+    let row = rows.first().ok_or_else(|| CallError::Answer("no timeline".to_owned()))?;
     let process = row.try_get("process").map_err(PgError::Call)?;
     let is_direct = pooler::is_key_of(process, &client.cancel_token()).await;
     Ok((row.try_get("timeline").map_err(PgError::Call)?, is_direct))

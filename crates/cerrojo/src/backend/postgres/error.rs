@@ -6,6 +6,7 @@ use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
 use tokio_postgres::error::SqlState;
 
+pub(crate) use crate::net::error::CallError;
 use crate::{
     ErrorKind,
     fence::Stale,
@@ -14,8 +15,8 @@ use crate::{
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PgError {
-    #[error("{0}")]
-    Config(String),
+    #[error(transparent)]
+    Common(#[from] CallError),
     #[error(transparent)]
     Pem(#[from] Unreadable),
     #[error(
@@ -26,8 +27,6 @@ pub(crate) enum PgError {
     Tls(#[source] rustls::Error),
     #[error("cannot connect{}", detail(.0))]
     Dial(#[source] tokio_postgres::Error),
-    #[error("no connection within {0:?}")]
-    DialTooSlow(Duration),
     #[error("{0}")]
     Passfile(String),
     #[error("no password to connect with: {0}")]
@@ -44,8 +43,6 @@ pub(crate) enum PgError {
     Init(#[source] tokio_postgres::Error),
     #[error("the server has closed the connection")]
     Closed,
-    #[error("no answer within {0:?}")]
-    NoAnswer(Duration),
     #[error("the request was not sent within {0:?}: earlier requests are still running")]
     NotSent(Duration),
     #[error(
@@ -53,14 +50,10 @@ pub(crate) enum PgError {
          `listen=HOST:PORT` to the server itself"
     )]
     NoNotifications(Duration),
-    #[error("the request was cancelled because its Tokio runtime shut down")]
-    Abandoned,
     #[error(
         "the change was committed, but the synchronous standbys have not confirmed it: a failover may lose it"
     )]
     Unconfirmed,
-    #[error("unexpected answer from the server: {0}")]
-    Answer(String),
     #[error(
         "the lock store {0} does not exist: run `cerrojo store init`, or Postgres::builder(url).init()"
     )]
@@ -110,10 +103,6 @@ pub(crate) enum PgError {
         "`{0}` was not granted by the client's database: a guarded transaction must run in the locks' own database"
     )]
     WrongDatabase(String),
-    #[error("{0}")]
-    Stale(Stale),
-    #[error("`{0}` is not held by this owner any more")]
-    Lost(String),
     #[error(
         "the connection ended before the commit, and nothing was changed; `{0}` may still be held"
     )]
@@ -227,7 +216,9 @@ impl PgError {
         match self {
             Self::Shared(error) => error.known_advice(),
             Self::LoginRevoked(error) => error.known_advice(),
-            Self::DialTooSlow(_) => "; is it the right host and port, and is the server running?",
+            Self::Common(CallError::DialTooSlow(_)) => {
+                "; is it the right host and port, and is the server running?"
+            }
             Self::Dial(error) if is_tls_error(error) => {
                 "; TLS failed: check that `sslmode`, `sslrootcert`, `sslcert` and `sslkey` match the server"
             }
@@ -246,8 +237,8 @@ impl StoreError for PgError {
 
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Config(_)
-            | Self::Passfile(_)
+            Self::Common(error) => error.kind(),
+            Self::Passfile(_)
             | Self::Pem(_)
             | Self::NoRoots
             | Self::Tls(_)
@@ -259,8 +250,7 @@ impl StoreError for PgError {
             Self::AnotherStore | Self::Moved => ErrorKind::Corrupt,
             Self::Dial(error) => kind_of_dial(error),
             Self::Shared(error) => error.kind(),
-            Self::DialTooSlow(_)
-            | Self::NoPassword(_)
+            Self::NoPassword(_)
             | Self::LoginRevoked(_)
             | Self::Standby
             | Self::OldTimeline(..)
@@ -270,13 +260,7 @@ impl StoreError for PgError {
             | Self::NotEntered(_)
             | Self::Undone(_) => ErrorKind::Unavailable,
             Self::Call(error) | Self::Init(error) => kind_of_call(error),
-            Self::Closed
-            | Self::NoAnswer(_)
-            | Self::Abandoned
-            | Self::Unconfirmed
-            | Self::BrokenInPart(_)
-            | Self::Answer(_) => ErrorKind::Indeterminate,
-            Self::Stale(_) | Self::Lost(_) => ErrorKind::Lost,
+            Self::Closed | Self::Unconfirmed | Self::BrokenInPart(_) => ErrorKind::Indeterminate,
         }
     }
 
@@ -301,7 +285,7 @@ impl StoreError for PgError {
     }
 
     fn stale(&self) -> Option<Stale> {
-        if let Self::Stale(stale) = self { Some(*stale) } else { None }
+        if let Self::Common(CallError::Stale(stale)) = self { Some(*stale) } else { None }
     }
 }
 
@@ -366,7 +350,7 @@ pub(crate) fn dial_error(server: &tokio_postgres::Config, error: tokio_postgres:
     let is_connected = error.to_string().contains("communicating");
     if server.get_user().is_none() && is_connected && io_cause(&error).is_some_and(is_lookup) {
         let why = "the URL names no user, and this process's user has no name: write postgres://USER@HOST/DATABASE";
-        return PgError::Config(why.to_owned());
+        return CallError::Config(why.to_owned()).into();
     }
     PgError::Dial(error)
 }

@@ -12,7 +12,10 @@ use std::{
 use tokio_postgres::{Client, Row, Transaction, error::SqlState, types::Type};
 
 use super::{
-    backend::Postgres, client::PgClient, connection::Parameter, error::PgError,
+    backend::Postgres,
+    client::PgClient,
+    connection::Parameter,
+    error::{CallError, PgError},
     statement::GuardStatement,
 };
 use crate::{
@@ -261,9 +264,9 @@ impl PgClient {
         let error = match tokens.as_deref() {
             Ok(tokens) if tokens.contains(&presented) => PgError::Undone(name),
             Ok(&[.., highest]) if highest > presented => {
-                PgError::Stale(Stale { presented, highest })
+                CallError::Stale(Stale { presented, highest }).into()
             }
-            Ok(_) => PgError::Lost(name),
+            Ok(_) => CallError::NotHeld(claim.name.clone()).into(),
             Err(_) => PgError::Undone(name),
         };
         error.at(&self.endpoint)

@@ -5,7 +5,7 @@ use tokio_postgres::types::Type;
 use super::{
     config::{Config, endpoint},
     connection::{Connection, OTHERS_LIMIT, closing},
-    error::PgError,
+    error::{CallError, PgError},
     schema,
 };
 use crate::{Result, clock::Instant, net::error::StoreError};
@@ -42,6 +42,6 @@ async fn is_up_to_date(config: &Config) -> Result<bool, PgError> {
     let rows = connection.query(start + config.dial_limit(), &statement, &parameters).await;
     closing::close(connection, start).await;
     let rows = rows?;
-    let row = rows.first().ok_or_else(|| PgError::Answer("nothing".to_owned()))?;
+    let row = rows.first().ok_or_else(|| CallError::Answer("nothing".to_owned()))?;
     Ok(row.try_get::<_, i64>("missing").map_err(PgError::Call)? == 0)
 }

@@ -6,7 +6,7 @@ use super::{
     answer::{Held, with_share},
     backend::Postgres,
     client::PgClient,
-    error::PgError,
+    error::{CallError, PgError},
     worker::{queue::Value, sweep},
 };
 use crate::{
@@ -94,7 +94,7 @@ impl PgClient {
         }
         let rows = self.rows(function, parameters).await?;
         rows.first()
-            .ok_or_else(|| PgError::Answer("nothing".to_owned()))?
+            .ok_or_else(|| CallError::Answer("nothing".to_owned()))?
             .try_get(0)
             .map_err(PgError::Call)
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use super::{
     backend::Postgres,
     client::PgClient,
-    error::{LOST, PgError, STALE},
+    error::{CallError, LOST, PgError, STALE},
 };
 use crate::{Claim, Error, ErrorKind, Result, StoreId, fence::Stale, net::error::StoreError};
 
@@ -94,8 +94,8 @@ impl GuardStatement {
         let error = match (sqlstate, detail.and_then(|detail| detail.parse().ok())) {
             (STALE | LOST, _) if is_elsewhere => PgError::WrongDatabase(name),
             ("3F000" | "42883" | "42P01", _) => PgError::WrongDatabase(name),
-            (STALE, Some(highest)) => PgError::Stale(Stale { presented, highest }),
-            (STALE | LOST, _) => PgError::Lost(name),
+            (STALE, Some(highest)) => CallError::Stale(Stale { presented, highest }).into(),
+            (STALE | LOST, _) => CallError::NotHeld(self.claim.name.clone()).into(),
             _ => return None,
         };
         Some(error.at(&self.endpoint))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use redis::Value;
 
 use super::{
-    error::RedisError,
+    error::{CallError, RedisError},
     format::{LockState, read_details, shown},
 };
 use crate::{Share, WaiterInfo};
@@ -224,7 +224,7 @@ fn positive(number: i64) -> u64 {
 }
 
 fn wrong(parts: &[Value]) -> RedisError {
-    RedisError::Answer(format!("{parts:?}"))
+    CallError::Answer(format!("{parts:?}")).into()
 }
 
 fn list(answer: Value) -> Result<Vec<Value>, RedisError> {

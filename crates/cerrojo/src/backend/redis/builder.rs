@@ -6,7 +6,7 @@ use super::{
     Format,
     backend::Redis,
     config::{Config, check, checked_space, parse},
-    error::RedisError,
+    error::{CallError, RedisError},
 };
 use crate::{
     Result,
@@ -117,7 +117,7 @@ impl Builder {
     ///
     /// May be dropped at any time.
     pub async fn connect(self) -> Result<Redis> {
-        let config = self.0.and_then(check).map_err(|why| RedisError::Config(why).plain())?;
-        Redis::open(config).await
+        let invalid = |why| RedisError::from(CallError::Config(why)).plain();
+        Redis::open(self.0.and_then(check).map_err(invalid)?).await
     }
 }

@@ -16,7 +16,7 @@ use super::{
     breaking::TRIES,
     config::{Config, Servers, endpoint},
     dial::Dial,
-    error::RedisError,
+    error::{CallError, RedisError},
     format::{self, Keys, LockState},
     handshake::{Handshake, InfoCheck},
     info::Info,
@@ -97,7 +97,7 @@ impl RedisClient {
         }
         match self.link.ask(redis::cmd("CLUSTER").arg("INFO")).await {
             Ok(report) if Info::of(&report).is_one_of_several() => {
-                Err(RedisError::Config(self.config.advice_for_cluster()))
+                Err(CallError::Config(self.config.advice_for_cluster()).into())
             }
             _ => Ok(()),
         }

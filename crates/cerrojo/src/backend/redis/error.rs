@@ -4,6 +4,7 @@ use std::{borrow::Cow, error::Error as StdError, io, sync::Arc, time::Duration};
 
 use redis::ErrorKind as Driver;
 
+pub(crate) use crate::net::error::CallError;
 use crate::{
     ErrorKind, LockName,
     net::{error::StoreError, tls::Unreadable, url::Address},
@@ -11,9 +12,8 @@ use crate::{
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RedisError {
-    #[error("{0}")]
-    Config(String),
-
+    #[error(transparent)]
+    Common(#[from] CallError),
     #[error(transparent)]
     Certificate(#[from] Unreadable),
     #[error("`ca`, `cert` and `key` cannot be used together: {0}")]
@@ -30,8 +30,6 @@ pub(crate) enum RedisError {
     },
     #[error("no Sentinel knows a master of that name: use the name from `sentinel monitor`")]
     Unmonitored,
-    #[error("no connection within {0:?}")]
-    DialTooSlow(Duration),
     /// Why there was no connection a moment ago.
     #[error(transparent)]
     BackingOff(Arc<RedisError>),
@@ -41,12 +39,8 @@ pub(crate) enum RedisError {
     Busy(Duration),
     #[error("the call failed")]
     Call(#[source] redis::RedisError),
-    #[error("no answer within {0:?}")]
-    NoAnswer(Duration),
     #[error("the lease could not be ended: it was renewed during each of {0} attempts")]
     KeptChanging(u32),
-    #[error("unexpected answer from the server: {0}")]
-    Answer(String),
     #[error("it is unknown whether replicas have the grant: {0}")]
     WaitFailed(#[source] Box<RedisError>),
     #[error("{held} of {wanted} replicas have acknowledged the grant, so the lock was released")]
@@ -96,8 +90,8 @@ impl StoreError for RedisError {
 
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Config(_)
-            | Self::Certificate(_)
+            Self::Common(error) => error.kind(),
+            Self::Certificate(_)
             | Self::Tls(_)
             | Self::Braces(_)
             | Self::Shard
@@ -108,14 +102,13 @@ impl StoreError for RedisError {
             Self::Elsewhere { error, .. } => error.kind(),
             Self::Replica
             | Self::Unmonitored
-            | Self::DialTooSlow(_)
             | Self::Silent
             | Self::Busy(_)
             | Self::KeptChanging(_)
             | Self::Replicas { .. } => ErrorKind::Unavailable,
             Self::Call(error) => kind_of_call(error),
             Self::WaitFailed(error) if error.kind() == ErrorKind::Invalid => ErrorKind::Invalid,
-            Self::NoAnswer(_) | Self::Answer(_) | Self::WaitFailed(_) => ErrorKind::Indeterminate,
+            Self::WaitFailed(_) => ErrorKind::Indeterminate,
         }
     }
 
@@ -129,8 +122,8 @@ impl StoreError for RedisError {
             Self::Elsewhere { error, .. } => return error.advice(),
             Self::WaitFailed(error) => return error.advice(),
 
-            Self::DialTooSlow(_) => NO_HANDSHAKE.to_owned(),
-            Self::NoAnswer(_) => {
+            Self::Common(CallError::DialTooSlow(_)) => NO_HANDSHAKE.to_owned(),
+            Self::Common(CallError::NoAnswer(_)) => {
                 "; the server may be stopped or slow, or the network may be down".to_owned()
             }
             _ => String::new(),
@@ -366,7 +359,8 @@ mod tests {
         assert_eq!(RedisError::Call(cut()).kind(), ErrorKind::Indeterminate);
         assert!(RedisError::Call(cut()).ends_connection());
         assert_eq!(RedisError::Dial(cut()).kind(), ErrorKind::Unavailable);
-        assert_eq!(RedisError::NoAnswer(Duration::ZERO).kind(), ErrorKind::Indeterminate);
+        let silent = RedisError::from(CallError::NoAnswer(Duration::ZERO));
+        assert_eq!(silent.kind(), ErrorKind::Indeterminate);
         assert_eq!(RedisError::Call(answer("ERR")).kind(), ErrorKind::Indeterminate);
     }
 

@@ -15,7 +15,7 @@ use super::{
     batch::{BatchCall, InFlight},
     deadline::{Deadlines, SENDS_MAX},
     dial::{Connection, Dial},
-    error::RedisError,
+    error::{CallError, RedisError},
     handshake::Handshake,
     script::{self, Script},
 };
@@ -154,7 +154,7 @@ impl Exchange<'_> {
                 return Ok(answer);
             }
         }
-        Err(RedisError::NoAnswer(self.limit.0))
+        Err(CallError::NoAnswer(self.limit.0).into())
     }
 }
 
@@ -252,7 +252,7 @@ impl Link {
     /// A connection of its own to one node of a cluster.
     pub(super) async fn connection_to(&self, node: &Address) -> Result<Numbered, RedisError> {
         let dialed = clock::within(self.limit, Box::pin(self.dial.dial_node(node))).await;
-        let dialed = dialed.map_err(|_| RedisError::DialTooSlow(self.limit))?;
+        let dialed = dialed.map_err(|_| CallError::DialTooSlow(self.limit))?;
         Ok((dialed?, self.read().generation))
     }
 
@@ -274,7 +274,7 @@ impl Link {
     ) -> Result<T, RedisError> {
         let answer = match clock::until(end, work(connection)).await {
             Ok(answer) => answer.map_err(RedisError::Call),
-            Err(clock::Elapsed) => Err(RedisError::NoAnswer(limit)),
+            Err(clock::Elapsed) => Err(CallError::NoAnswer(limit).into()),
         };
         self.note(*generation, &answer);
         answer
@@ -305,7 +305,7 @@ impl Link {
             return Ok(present);
         }
         let connected = Box::pin(clock::within(limit, self.connection())).await;
-        connected.unwrap_or(Err(RedisError::DialTooSlow(limit)))
+        connected.unwrap_or(Err(CallError::DialTooSlow(limit).into()))
     }
 
     /// The current connection, or a new one. Cancel safe: the attempt continues for the next caller.
@@ -320,7 +320,7 @@ impl Link {
         match (self.present(), &self.read().failure) {
             (Some(present), _) => Ok(present),
             (None, Some(failure)) => Err(RedisError::BackingOff(Arc::clone(&failure.error))),
-            (None, None) => Err(RedisError::DialTooSlow(self.limit)),
+            (None, None) => Err(CallError::DialTooSlow(self.limit).into()),
         }
     }
 
@@ -358,7 +358,7 @@ impl Link {
             let made =
                 clock::within(link.limit, link.handshake.connect(&link.dial, &link.deadlines))
                     .await;
-            link.found(made.unwrap_or(Err(RedisError::DialTooSlow(link.limit))));
+            link.found(made.unwrap_or(Err(CallError::DialTooSlow(link.limit).into())));
         });
         Ok(())
     }
@@ -396,14 +396,14 @@ impl Link {
         let generation = self.read().generation;
         for _ in 0..TIMEOUTS_MAX {
             clock::sleep(limit).await;
-            self.note::<()>(generation, &Err(RedisError::NoAnswer(limit)));
+            self.note::<()>(generation, &Err(CallError::NoAnswer(limit).into()));
         }
     }
 
     /// Drops the connection if it is no longer usable. A cluster's driver reconnects by itself.
     fn note<T>(&self, generation: u64, answer: &Result<T, RedisError>) {
         let is_useless = match answer {
-            Err(RedisError::NoAnswer(_)) => {
+            Err(RedisError::Common(CallError::NoAnswer(_))) => {
                 self.write().failed_at = Some(Instant::now());
                 self.timeouts.fetch_add(1, Ordering::Relaxed) + 1 >= TIMEOUTS_MAX
             }

@@ -14,7 +14,13 @@ use std::{
 use redis::{Cmd, Value};
 use tokio::sync::Mutex;
 
-use super::{dial::Dial, error::RedisError, handshake::Handshake, link::Link, script::Script};
+use super::{
+    dial::Dial,
+    error::{CallError, RedisError},
+    handshake::Handshake,
+    link::Link,
+    script::Script,
+};
 use crate::clock::{self, Instant};
 
 /// How many such connections there are.
@@ -68,7 +74,7 @@ impl Replicas {
                 Ok(())
             }
             Value::Int(held) => Err(RedisError::Replicas { held, wanted: self.wanted }),
-            other => Err(RedisError::Answer(format!("{other:?}"))),
+            other => Err(CallError::Answer(format!("{other:?}")).into()),
         }
     }
 }

@@ -6,7 +6,7 @@ use redis::{Cmd, FromRedisValue};
 
 use super::{
     cluster::masters,
-    error::RedisError,
+    error::{CallError, RedisError},
     link::{Link, Numbered},
 };
 use crate::{HolderInfo, LockName, spi::Inspect};
@@ -48,7 +48,7 @@ async fn keys_on(link: &Link, on: &mut Numbered, pattern: &str) -> Result<Vec<St
 }
 
 fn odd(error: impl std::fmt::Display) -> RedisError {
-    RedisError::Answer(error.to_string())
+    CallError::Answer(error.to_string()).into()
 }
 
 fn step(cursor: u64, pattern: &str) -> Cmd {

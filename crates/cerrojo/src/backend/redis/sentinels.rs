@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use redis::{AsyncConnectionConfig, FromRedisValue, RedisConnectionInfo, Value};
 
 use super::{
-    error::RedisError,
+    error::{CallError, RedisError},
     info::Info,
     server::{Connector, Location, Server, without_timeouts},
 };
@@ -84,7 +84,7 @@ impl Sentinels {
         if let Some((_, server)) = chosen {
             return Ok(server);
         }
-        let silent = || RedisError::DialTooSlow(limit);
+        let silent = || RedisError::from(CallError::DialTooSlow(limit));
         Err(match (why, named.pop()) {
             (Some((Rank::Master, error)), _) => error,
             (_, Some(master)) => of_master(&master, silent()),
@@ -113,7 +113,7 @@ impl Sentinels {
             Ok(Value::Nil) => Reply::Named(None),
             Ok(answer) => match FromRedisValue::from_redis_value(answer) {
                 Ok((host, port)) => Reply::Named(Some(Address { host, port })),
-                Err(error) => failed(RedisError::Answer(error.to_string())),
+                Err(error) => failed(CallError::Answer(error.to_string()).into()),
             },
             Err(error) => failed(RedisError::Dial(error)),
         }

@@ -288,13 +288,14 @@ fn failure(endpoint: &str, reason: &Reason) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::error::CallError;
 
     fn conflict(owner: &str, pttl: i64) -> Vote {
         Vote::Conflicted(LockState { pttl, value: owner.into(), at: 0 })
     }
 
     fn failed() -> Vote {
-        Vote::Failed(Reason::Error(RedisError::NoAnswer(Duration::ZERO)))
+        Vote::Failed(Reason::Error(CallError::NoAnswer(Duration::ZERO).into()))
     }
 
     fn tally(nodes: usize, votes: impl IntoIterator<Item = Vote>) -> (Tally, usize) {
@@ -345,7 +346,7 @@ mod tests {
     fn a_poll_is_over_when_the_majority_has_spoken() {
         let poll = |answers: &[Option<bool>]| {
             let mut poll = YesOrNo::new(Nodes(3));
-            let late = || RedisError::NoAnswer(Duration::ZERO);
+            let late = || CallError::NoAnswer(Duration::ZERO).into();
             for (number, answer) in answers.iter().enumerate() {
                 poll.count(number, answer.ok_or_else(late));
             }

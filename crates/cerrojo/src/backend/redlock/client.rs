@@ -22,7 +22,7 @@ use crate::{
         Format,
         config::{Config, endpoint},
         dial::Dial,
-        error::RedisError,
+        error::{CallError, RedisError},
         format::{self, Keys},
         handshake::Handshake,
         link::Link,
@@ -79,7 +79,7 @@ pub(super) enum QueueAction<'a> {
 
 impl RedlockClient {
     pub(super) fn new(configs: Vec<Config>, settings: Settings) -> Result<Self, RedisError> {
-        let first = configs.first().ok_or_else(|| RedisError::Config("no nodes".to_owned()))?;
+        let first = configs.first().ok_or_else(|| CallError::Config("no nodes".to_owned()))?;
         let waiters = Arc::new(Waiters::default());
         let channel = format!("{}:waiter:{}", first.space, OwnerId::random().to_hex());
         let endpoints: Vec<_> = configs.iter().map(|config| endpoint(&config.servers)).collect();

@@ -6,7 +6,10 @@ use redis::{Cmd, Value};
 
 use super::script;
 use crate::{
-    backend::redis::{error::RedisError, timing::millis},
+    backend::redis::{
+        error::{CallError, RedisError},
+        timing::millis,
+    },
     clock::Instant,
 };
 
@@ -90,7 +93,7 @@ impl MarkQuery<'_> {
 }
 
 pub(super) fn parse(answer: &Value) -> Result<Mark, RedisError> {
-    let wrong = || RedisError::Answer(format!("{answer:?}"));
+    let wrong = || CallError::Answer(format!("{answer:?}"));
     let numbers: Result<Vec<u64>, _> = redis::FromRedisValue::from_redis_value(answer.clone());
     match numbers.map_err(|_| wrong())?.as_slice() {
         [kept_for, seen, marked_for, graces @ ..] => Ok(Mark {
@@ -99,6 +102,6 @@ pub(super) fn parse(answer: &Value) -> Result<Mark, RedisError> {
             marked_for: Duration::from_millis(*marked_for),
             graces: graces.as_chunks().0.iter().map(|[grace, rest]| (*grace, *rest)).collect(),
         }),
-        _ => Err(wrong()),
+        _ => Err(wrong().into()),
     }
 }

@@ -21,7 +21,7 @@ use crate::{
         answer::{self, Answer, Denial, Downgraded, Released, Renewed},
         batch::{BatchCall, Operation},
         breaking::TRIES,
-        error::RedisError,
+        error::{CallError, RedisError},
         format::{Keys, LockState},
         link::{Exchange, Link, Numbered},
         scan,
@@ -203,7 +203,7 @@ impl Node {
                 place_ends_in => Vote::BehindWriter(seen, place_ends_in),
             },
             Ok(Answer::Refused(_) | Answer::OtherTotal(_)) => Vote::Failed(Reason::Error(
-                RedisError::Answer("a refusal without a holder".to_owned()),
+                CallError::Answer("a refusal without a holder".to_owned()).into(),
             )),
             Err(error) => Vote::Failed(Reason::Error(error)),
         }
@@ -358,7 +358,7 @@ impl Node {
         let answer = self.link.ask(&redis::cmd("TIME")).await?;
         let after = Instant::now();
         let time: Result<(u64, u64), _> = redis::FromRedisValue::from_redis_value(answer);
-        let (seconds, micros) = time.map_err(|error| RedisError::Answer(error.to_string()))?;
+        let (seconds, micros) = time.map_err(|error| CallError::Answer(error.to_string()))?;
         Ok((Duration::from_secs(seconds) + Duration::from_micros(micros), before, after))
     }
 }

@@ -8,7 +8,7 @@ use super::{
     config::Config,
     connection::{Connection, until_ended},
     dial::Dial,
-    error::ZkError,
+    error::{CallError, ZkError},
     holders, removal,
     session::ZooKeeperSession,
     shared_connection::SharedConnection,
@@ -58,8 +58,9 @@ fn shared(connection: Connection) -> (SharedConnection, Connection) {
 async fn id_at(connection: &Connection, tree: &Tree) -> Result<Option<StoreId>, ZkError> {
     let Some((content, _)) = connection.read(&tree.store()).await? else { return Ok(None) };
     let id = std::str::from_utf8(&content).ok().and_then(|text| text.parse().ok());
-    id.map(Some)
-        .ok_or_else(|| ZkError::Answer(format!("{} does not contain a store id", tree.store())))
+    id.map(Some).ok_or_else(|| {
+        CallError::Answer(format!("{} does not contain a store id", tree.store())).into()
+    })
 }
 
 /// Reads or creates the store's id. This also tests the login, which servers check only when a node is accessed.
@@ -73,7 +74,7 @@ async fn id_or_new(connection: &Connection, tree: &Tree) -> Result<StoreId, ZkEr
             connection.create_all(tree, &tree.root).await?;
         }
     }
-    Err(ZkError::Answer(format!("{} keeps being deleted", tree.store())))
+    Err(CallError::Answer(format!("{} keeps being deleted", tree.store())).into())
 }
 
 impl ZooKeeperStore {
@@ -223,7 +224,7 @@ impl ZooKeeperStore {
                 return Ok(Removal::Done);
             }
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 }
 

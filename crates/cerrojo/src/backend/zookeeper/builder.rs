@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     backend::ZooKeeper,
     config::{Config, acl, checked_login, checked_root, parse},
-    error::ZkError,
+    error::{CallError, ZkError},
     format::Format,
 };
 use crate::{
@@ -110,6 +110,6 @@ impl Builder {
     ///
     /// May be dropped at any time.
     pub async fn connect(self) -> Result<ZooKeeper> {
-        ZooKeeper::open(self.0.map_err(|why| ZkError::Config(why).plain())?).await
+        ZooKeeper::open(self.0.map_err(|why| ZkError::from(CallError::Config(why)).plain())?).await
     }
 }

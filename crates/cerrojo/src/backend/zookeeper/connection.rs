@@ -12,7 +12,7 @@ use zookeeper_client::{
 };
 
 use super::{
-    error::{ZkError, is_connection_loss, is_refusal},
+    error::{CallError, ZkError, is_connection_loss, is_refusal},
     queue::{Queue, SessionNumber},
     tree::Tree,
 };
@@ -89,7 +89,7 @@ impl Connection {
         // Boxed, because each enclosing future would reserve space for it.
         match clock::within(self.limit, Box::pin(work)).await {
             Ok(answer) => answer.map_err(ZkError::Call),
-            Err(clock::Elapsed) => Err(ZkError::NoAnswer(self.limit)),
+            Err(clock::Elapsed) => Err(CallError::NoAnswer(self.limit).into()),
         }
     }
 
@@ -453,7 +453,7 @@ pub(super) async fn until_ended(mut states: StateWatcher) {
 pub(super) async fn next_event(watcher: OneshotWatcher) -> Result<(), ZkError> {
     // The driver panics if its task has ended with its runtime.
     let event = AssertUnwindSafe(watcher.changed()).catch_unwind().await;
-    event.map(drop).map_err(|_| ZkError::Ended)
+    event.map(drop).map_err(|_| CallError::SessionEnded.into())
 }
 
 /// False: the node has children.

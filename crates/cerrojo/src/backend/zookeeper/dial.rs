@@ -16,7 +16,7 @@ use zookeeper_client::{Client, Connector, Error as Driver};
 use super::{
     config::Config,
     connection::{Connection, until_ended},
-    error::ZkError,
+    error::{CallError, ZkError},
 };
 use crate::{
     clock::{self, Instant},
@@ -74,7 +74,7 @@ impl Dial {
         #[cfg(not(feature = "zookeeper-tls"))]
         if config.tls.is_some() {
             let why = "zookeepers: needs the crate feature `zookeeper-tls`, which this build does not have";
-            return Err(ZkError::Config(why.to_owned()));
+            return Err(CallError::Config(why.to_owned()).into());
         }
         let to = Arc::new(Servers {
             addresses: config.servers.clone(),
@@ -90,7 +90,7 @@ impl Dial {
         if DRIVER_RUNS_IN.get_or_init(Process::this).is_forked() {
             return Err(ZkError::Forked);
         }
-        Ok(Self { runtime: SessionRuntime::start().map_err(ZkError::SessionRuntime)?, to })
+        Ok(Self { runtime: SessionRuntime::start().map_err(CallError::SessionRuntime)?, to })
     }
 
     /// Opens the first session of a store. Waiters on this machine take the last free connection for moments, and a process that
@@ -118,7 +118,7 @@ impl Dial {
         let to = Arc::clone(&self.to);
         // If the caller has gone, the session is closed as soon as it is open.
         let opened = self.runtime.run(async move { to.open(timeout.max(TIMEOUT_MIN), end).await });
-        let connection = opened.await.map_err(ZkError::SessionRuntime)??;
+        let connection = opened.await.map_err(CallError::SessionRuntime)??;
         // Keeps the runtime alive until the driver has closed the session.
         self.runtime.spawn(until_ended(connection.states()));
         Ok(connection)

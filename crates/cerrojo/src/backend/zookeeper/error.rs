@@ -4,28 +4,22 @@ use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use zookeeper_client::Error as Driver;
 
-use crate::{
-    Error, ErrorKind, LockName, StoreId,
-    fence::Stale,
-    net::error::StoreError,
-    sessions::{keeps_being_moved, kept_being_voided},
-};
+pub(crate) use crate::net::error::CallError;
+use crate::{ErrorKind, fence::Stale, net::error::StoreError};
 
 /// The code by which a server refuses an ephemeral node to a session that it alone knows.
 const LOCAL_SESSION: i32 = -120;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ZkError {
-    #[error("{0}")]
-    Config(String),
+    #[error(transparent)]
+    Common(#[from] CallError),
     #[cfg(feature = "zookeeper-tls")]
     #[error(transparent)]
     Pem(#[from] crate::net::tls::Unreadable),
     #[cfg(feature = "zookeeper-tls")]
     #[error("TLS cannot be set up: {0}")]
     Tls(#[source] Driver),
-    #[error("{0}")]
-    SessionRuntime(#[source] Error),
     #[error(
         "this process was forked from one that had already connected to ZooKeeper, and the driver's threads do not \
          survive a fork: fork first and connect afterwards, or start the child with exec"
@@ -41,12 +35,6 @@ pub(super) enum ZkError {
     DialTooSlow(Duration),
     #[error("the call failed: {0}")]
     Call(#[source] Driver),
-    #[error("no answer within {0:?}")]
-    NoAnswer(Duration),
-    #[error("the session has ended")]
-    Ended,
-    #[error("unexpected answer from the server: {0}")]
-    Answer(String),
     #[error(
         "a TTL of {asked:?} is more than the longest session timeout, {granted:?}: use a \
          shorter TTL, or raise maxSessionTimeout (20 times tickTime by default)"
@@ -63,18 +51,6 @@ pub(super) enum ZkError {
         "a request of {0} bytes is too large: write less, or raise jute.maxbuffer on all servers"
     )]
     TooLarge(usize),
-    #[error("{0}")]
-    Stale(Stale),
-    #[error("`{0}` is not held by this owner any more")]
-    NotHeld(LockName),
-    #[error("this hold only reads `{0}`: a guarded write needs an exclusive hold or permits")]
-    OnlyReads(LockName),
-    #[error("{}", kept_being_voided(.0))]
-    Voided(LockName),
-    #[error("the claim on `{0}` belongs to another store, {1}")]
-    OtherStore(LockName, StoreId),
-    #[error("{}", keeps_being_moved(.0))]
-    KeptChanging(LockName),
     #[error(
         "{0} was created by another program, which would not notice a break: only --now \
          (Break::Now) can free this lock"
@@ -96,13 +72,13 @@ pub(super) enum ZkError {
 impl ZkError {
     /// For a call on a lock's session, whose end means a loss.
     pub(super) fn of_session(self) -> Self {
-        if self.is_end() { Self::Ended } else { self }
+        if self.is_end() { Self::Common(CallError::SessionEnded) } else { self }
     }
 
     /// Whether the session that was asked is of no further use.
     pub(super) fn is_end(&self) -> bool {
         match self {
-            Self::Ended => true,
+            Self::Common(CallError::SessionEnded) => true,
             Self::Shared(error) => error.is_end(),
             // The driver reports an unexpected error when its task has ended with its runtime.
             Self::Call(error) => matches!(
@@ -129,25 +105,19 @@ impl StoreError for ZkError {
 
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Config(_)
-            | Self::Forked
+            Self::Common(error) => error.kind(),
+            Self::Forked
             | Self::TtlTooLong { .. }
             | Self::Foreign(_)
             | Self::ForeignWaiter(_)
             | Self::TooLarge(_)
-            | Self::Write(..)
-            | Self::OnlyReads(_)
-            | Self::OtherStore(..) => ErrorKind::Invalid,
+            | Self::Write(..) => ErrorKind::Invalid,
             #[cfg(feature = "zookeeper-tls")]
             Self::Pem(_) | Self::Tls(_) => ErrorKind::Invalid,
-            Self::SessionRuntime(error) => error.kind(),
             Self::Dial(error) => kind_of_dial(error),
-            Self::DialTooSlow(_) | Self::TooMany | Self::KeptChanging(_) | Self::Voided(_) => {
-                ErrorKind::Unavailable
-            }
+            Self::DialTooSlow(_) | Self::TooMany => ErrorKind::Unavailable,
             Self::Call(error) => kind_of_call(error),
-            Self::NoAnswer(_) | Self::Answer(_) | Self::OnlyBroken(_) => ErrorKind::Indeterminate,
-            Self::Ended | Self::Stale(_) | Self::NotHeld(_) => ErrorKind::Lost,
+            Self::OnlyBroken(_) => ErrorKind::Indeterminate,
             Self::AnotherStore(_) => ErrorKind::Corrupt,
             Self::Shared(error) => error.kind(),
         }
@@ -162,7 +132,7 @@ impl StoreError for ZkError {
                 "; check the addresses, and that a majority of the servers is running. Use \
                  zookeepers: for a TLS port, and zookeeper: otherwise"
             }
-            Self::DialTooSlow(_) | Self::NoAnswer(_) => {
+            Self::DialTooSlow(_) | Self::Common(CallError::NoAnswer(_)) => {
                 "; the servers may be stopped, slow or without a majority, or the network may be down"
             }
             Self::Call(Driver::NoAuth) => {
@@ -183,7 +153,7 @@ impl StoreError for ZkError {
     }
 
     fn stale(&self) -> Option<Stale> {
-        if let Self::Stale(stale) = self { Some(*stale) } else { None }
+        if let Self::Common(CallError::Stale(stale)) = self { Some(*stale) } else { None }
     }
 }
 
@@ -279,7 +249,8 @@ mod tests {
                 assert_eq!(call.is_certain(), kind != ErrorKind::Indeterminate, "{error:?}");
             }
         }
-        assert_eq!(ZkError::NoAnswer(Duration::ZERO).kind(), ErrorKind::Indeterminate);
+        let silent = ZkError::from(CallError::NoAnswer(Duration::ZERO));
+        assert_eq!(silent.kind(), ErrorKind::Indeterminate);
         assert_eq!(ZkError::Dial(Driver::NoHosts).kind(), ErrorKind::Unavailable);
     }
 

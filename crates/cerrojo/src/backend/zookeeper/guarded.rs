@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use super::{
     backend::{ZooKeeper, ZooKeeperStore},
     connection::{Connection, Write, Written},
-    error::ZkError,
+    error::{CallError, ZkError},
     holders::{Hold, hold_of, share_of},
     node::Node,
     session::number,
@@ -170,7 +170,7 @@ impl HeldNode {
                 }
             }
             if !repeats.allows_another() {
-                return Err(ZkError::Voided(self.claim.name.clone()));
+                return Err(CallError::Voided(self.claim.name.clone()).into());
             }
         }
     }
@@ -181,8 +181,8 @@ async fn refused(store: &ZooKeeperStore, claim: &Claim) -> Error {
     let (presented, holder) = (claim.token.get(), store.holder(&claim.name).await);
     let highest = holder.ok().flatten().and_then(|holder| holder.token).unwrap_or_default();
     store.tree.error(match highest > presented {
-        true => ZkError::Stale(Stale { presented, highest }),
-        false => ZkError::NotHeld(claim.name.clone()),
+        true => CallError::Stale(Stale { presented, highest }).into(),
+        false => CallError::NotHeld(claim.name.clone()).into(),
     })
 }
 
@@ -203,7 +203,7 @@ impl ZooKeeper {
     pub async fn held_node(&self, claim: impl Into<Claim>) -> Result<HeldNode> {
         let (store, claim) = (self.store(), claim.into());
         if claim.store != store.id() {
-            return Err(store.tree.error(ZkError::OtherStore(claim.name, claim.store)));
+            return Err(store.tree.error(CallError::OtherStore(claim.name, claim.store).into()));
         }
         match held(store, &claim).await.map_err(|error| store.tree.error(error))? {
             Some(node) => {
@@ -233,7 +233,7 @@ async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkE
             return Ok(None);
         }
         if share_of(&node, &content.0) == Share::Shared {
-            return Err(ZkError::OnlyReads(claim.name.clone()));
+            return Err(CallError::OnlyReads(claim.name.clone()).into());
         }
         let path = format!("{lock}/{node}");
         let settled = match seen.replace(content.1) {
@@ -247,5 +247,5 @@ async fn held(store: &ZooKeeperStore, claim: &Claim) -> Result<Option<Node>, ZkE
             return Ok(settled);
         }
     }
-    Err(ZkError::KeptChanging(claim.name.clone()))
+    Err(CallError::KeptMoving(claim.name.clone()).into())
 }

@@ -2,7 +2,7 @@
 
 use super::{
     connection::{Connection, Content},
-    error::ZkError,
+    error::{CallError, ZkError},
     queue::{Queue, asked_share},
     tree::Tree,
 };
@@ -120,5 +120,5 @@ async fn change_note<T>(
             Err(error) => return Err(error),
         }
     }
-    Err(lost.unwrap_or_else(|| ZkError::KeptChanging(name.clone())))
+    Err(lost.unwrap_or_else(|| CallError::KeptMoving(name.clone()).into()))
 }

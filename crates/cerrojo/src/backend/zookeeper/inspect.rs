@@ -7,7 +7,7 @@ use futures_util::future::{join_all, try_join_all};
 use super::{
     backend::ZooKeeperStore,
     connection::{Connection, Content},
-    error::ZkError,
+    error::{CallError, ZkError},
     holders::{read_downgrade, share_of},
     queue::{Queue, owner_of},
     removal,
@@ -97,7 +97,7 @@ impl ZooKeeperStore {
                 return Ok(Some(first.holder));
             }
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     /// Reads these entries, also if they move to another session meanwhile. Those that have gone are left out.
@@ -124,7 +124,7 @@ impl ZooKeeperStore {
                 return Ok(found.into_iter().flatten().collect());
             }
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     /// The holders of this queue that are still there, and none that has entered since.
@@ -159,7 +159,7 @@ impl ZooKeeperStore {
                 return Ok(holders);
             }
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     async fn waiters_of(
@@ -196,7 +196,7 @@ impl ZooKeeperStore {
                 return Ok(Some(meant.into_waiter()));
             }
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     async fn holder_of_each(
@@ -222,7 +222,7 @@ impl ZooKeeperStore {
                 Some(content) => holders.push(holder(name, entry, &content)),
                 // A lock that changes hands all the time is left out.
                 None => match self.holder_of(connection, name).await {
-                    Err(ZkError::KeptChanging(_)) => {}
+                    Err(ZkError::Common(CallError::KeptMoving(_))) => {}
                     holder => holders.extend(holder?),
                 },
             }
@@ -293,7 +293,7 @@ impl ZooKeeperStore {
                 return Ok(may_be_done);
             }
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     /// Returns the earliest of these grants that was still there.

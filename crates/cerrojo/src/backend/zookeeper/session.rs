@@ -16,7 +16,7 @@ use super::{
     batch::Batcher,
     connection::{Connection, Content, NewEntry, next_event, until_ended},
     entry::Entry,
-    error::ZkError,
+    error::{CallError, ZkError},
     holders::{Hold, hold_of, is_downgraded, read_downgrade, share_of},
     position::position_in,
     queue::{self, Queue},
@@ -51,7 +51,7 @@ pub struct ZooKeeperSession {
 fn created(stat: &Stat) -> Result<NonZeroU64, ZkError> {
     let number = u64::try_from(stat.czxid).ok().and_then(NonZeroU64::new);
     number.ok_or_else(|| {
-        ZkError::Answer(format!("a node has the invalid creation zxid {}", stat.czxid))
+        CallError::Answer(format!("a node has the invalid creation zxid {}", stat.czxid)).into()
     })
 }
 
@@ -69,7 +69,7 @@ fn unbroken(content: &Content) -> Result<Option<(Note, NonZeroU64)>, ZkError> {
 
 /// The batch's task has ended.
 fn no_answer<T>() -> Result<T, ZkError> {
-    Err(ZkError::Answer("none".to_owned()))
+    Err(CallError::Answer("none".to_owned()).into())
 }
 
 fn is_unbroken(content: Option<&Content>) -> Result<bool, ZkError> {
@@ -83,14 +83,14 @@ impl ZooKeeperSession {
         tree: Arc<Tree>,
         runtime: &SessionRuntime,
     ) -> Result<Self, ZkError> {
-        let now = connection.get().ok_or(ZkError::Ended)?;
+        let now = connection.get().ok_or(CallError::SessionEnded)?;
         let (number, states) = (now.number(), now.states());
         let (reads, last_heartbeat) = (Batcher::new(runtime.clone()), AtomicU64::new(0));
         Ok(Self { tree, connection, number, states, ttl, reads, last_heartbeat })
     }
 
     pub(super) fn connection(&self) -> Result<Connection, ZkError> {
-        self.connection.get().ok_or(ZkError::Ended)
+        self.connection.get().ok_or(CallError::SessionEnded.into())
     }
 
     /// An answer from the leader also counts as a heartbeat.
@@ -302,7 +302,7 @@ impl ZooKeeperSession {
             entry.outlook = Outlook::holding();
             return Ok(Some(HeldEntry { entry, ttl }));
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     async fn find_earliest(
@@ -327,7 +327,7 @@ impl ZooKeeperSession {
                 }
             }));
         }
-        Err(ZkError::KeptChanging(name.clone()))
+        Err(CallError::KeptMoving(name.clone()).into())
     }
 
     /// A node cannot change its session, so a new entry replaces it, with the same sequence number and token. This is
@@ -476,7 +476,7 @@ impl Session for ZooKeeperSession {
                 return Ok(Some(held.entry));
             }
         }
-        self.convert(Err(ZkError::KeptChanging(name.clone())))
+        self.convert(Err(CallError::KeptMoving(name.clone()).into()))
     }
 
     async fn held(&self, name: &LockName, owner: OwnerId) -> Result<Option<HeldEntry<Entry>>> {

@@ -6,7 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use rustls::pki_types::ServerName;
 use zookeeper_client::TlsOptions;
 
-use super::error::ZkError;
+use super::error::{CallError, ZkError};
 use crate::net::{tls::Unreadable, url::Tls};
 
 /// The files are read once.
@@ -27,8 +27,9 @@ pub(super) fn options(tls: &Tls, servers: &str) -> Result<TlsOptions, ZkError> {
 fn check(servers: &str) -> Result<(), ZkError> {
     let hosts = servers.split(',').filter_map(|server| Some(server.rsplit_once(':')?.0));
     let mut hosts = hosts.map(|host| host.trim_matches(['[', ']']));
+    let wrong = |host| CallError::Config(format!("`{host}` is not a valid host name for TLS"));
     match hosts.find(|host| ServerName::try_from(*host).is_err()) {
-        Some(host) => Err(ZkError::Config(format!("`{host}` is not a valid host name for TLS"))),
+        Some(host) => Err(wrong(host).into()),
         None => Ok(()),
     }
 }

@@ -7,7 +7,11 @@ use std::{
 
 use zookeeper_client::{Acl, Acls, CreateMode, CreateOptions};
 
-use super::{config::Config, error::ZkError, format::Format};
+use super::{
+    config::Config,
+    error::{CallError, ZkError},
+    format::Format,
+};
 use crate::{Error, LockName, net::error::StoreError, sessions::encode_name};
 
 /// Beside the locks, and never the name of one.
@@ -28,7 +32,7 @@ pub(super) struct Tree {
 impl Tree {
     pub(super) fn new(config: &Config) -> Result<Self, ZkError> {
         let (endpoint, root) = (config.servers.clone(), config.root.clone());
-        let acl = config.acl().map_err(ZkError::Config)?;
+        let acl = config.acl().map_err(CallError::Config)?;
         Ok(Self { endpoint, root, format: config.format, acl, highest: AtomicU64::new(0) })
     }
 

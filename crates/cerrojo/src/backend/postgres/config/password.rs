@@ -14,7 +14,7 @@ use super::{
     hosts::{PORT, SOCKET_FOLDER},
     passfile::{Passfile, Wanted},
 };
-use crate::backend::postgres::error::PgError;
+use crate::backend::postgres::error::{CallError, PgError};
 
 type SourceError = Box<dyn StdError + Send + Sync>;
 type Source = Box<dyn Fn() -> Result<String, SourceError> + Send + Sync>;
@@ -94,7 +94,7 @@ fn name_of(server: &tokio_postgres::Config) -> &str {
 }
 
 fn wanted<'a>(server: &'a tokio_postgres::Config, host: &'a str) -> Result<Wanted<'a>, PgError> {
-    let no_user = || PgError::Config("a passfile needs a user in the URL".to_owned());
+    let no_user = || CallError::Config("a passfile needs a user in the URL".to_owned());
     let user = server.get_user().ok_or_else(no_user)?;
     Ok(Wanted {
         host,

@@ -7,7 +7,11 @@ use tokio_postgres::{Client, types::Type};
 use super::{Connection, closing};
 use crate::{
     StoreId,
-    backend::postgres::{config::Config, error::PgError, schema::VERSION},
+    backend::postgres::{
+        config::Config,
+        error::{CallError, PgError},
+        schema::VERSION,
+    },
     clock::Instant,
     net::late_requests::ServerClock,
     values::sql::Names,
@@ -52,7 +56,7 @@ async fn identify(client: &Client, names: &Names) -> Result<StoreInfo, PgError> 
         return Err(PgError::Encoding(encoding.to_owned()));
     }
     let store =
-        store.replace('-', "").parse().map_err(|_| PgError::Answer("invalid store id".into()))?;
+        store.replace('-', "").parse().map_err(|_| CallError::Answer("invalid store id".into()))?;
     let micros = row.try_get("clock_us").map_err(PgError::Call)?;
     let table = row.try_get("table_oid").map_err(PgError::Call)?;
     let reports_ends = row.try_get("tells_ends").map_err(PgError::Call)?;

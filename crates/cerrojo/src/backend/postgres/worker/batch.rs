@@ -16,7 +16,7 @@ use crate::{
     backend::postgres::{
         answer::{self, Answer},
         connection::Parameter,
-        error::PgError,
+        error::{CallError, PgError},
     },
     clock::Instant,
     net::late_requests::ServerClock,
@@ -255,7 +255,7 @@ impl Batch {
             }
         }
         let all: Option<Vec<_>> = answers.into_iter().collect();
-        all.ok_or_else(|| PgError::Answer("fewer results than requests".to_owned()))
+        all.ok_or_else(|| CallError::Answer("fewer results than requests".to_owned()).into())
     }
 }
 

@@ -15,7 +15,10 @@ use tokio_postgres::Row;
 use super::batch::{Call, Operation};
 use crate::{
     LockName, OwnerId,
-    backend::postgres::{answer::Answer, error::PgError},
+    backend::postgres::{
+        answer::Answer,
+        error::{CallError, PgError},
+    },
     clock::{self, Instant},
     runtime::{
         mutex::Mutex,
@@ -400,8 +403,8 @@ impl Queue {
         match clock::until(until, answered).await {
             Ok(Ok((answer, _))) => answer,
             // At the limit it may have been taken out of the queue just before.
-            Ok(Err(_)) if Instant::now() < until => Err(PgError::Abandoned),
-            _ if is_sent.load(Ordering::Relaxed) => Err(PgError::NoAnswer(limit)),
+            Ok(Err(_)) if Instant::now() < until => Err(CallError::Abandoned.into()),
+            _ if is_sent.load(Ordering::Relaxed) => Err(CallError::NoAnswer(limit).into()),
             _ => Err(PgError::NotSent(limit)),
         }
     }

@@ -8,7 +8,7 @@ use crate::{
     backend::postgres::{
         config::Config,
         connection::{Connection, Parameter},
-        error::PgError,
+        error::{CallError, PgError},
     },
     clock::Instant,
     runtime::rng,
@@ -70,7 +70,7 @@ impl Sweep {
 }
 
 pub(crate) fn read(rows: &[tokio_postgres::Row]) -> Result<Swept, PgError> {
-    let row = rows.first().ok_or_else(|| PgError::Answer("nothing".to_owned()))?;
+    let row = rows.first().ok_or_else(|| CallError::Answer("nothing".to_owned()))?;
     let removed: i64 = row.try_get("removed").map_err(PgError::Call)?;
     let last = row.try_get("last").map_err(PgError::Call)?;
     Ok(Swept { removed: u64::try_from(removed).unwrap_or(0), last })
