@@ -8,7 +8,7 @@
         feature = "redis",
         feature = "zookeeper"
     )),
-    allow(dead_code, unused_imports, unused_macros, reason = "each store uses only a part")
+    allow(dead_code, unused_imports, reason = "each store uses only a part")
 )]
 
 #[cfg(any(feature = "etcd", feature = "http", feature = "object-store"))]

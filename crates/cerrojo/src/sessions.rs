@@ -20,6 +20,10 @@
 //!
 //! A store that [has shares](SessionStore::has_shares) keeps a [`Share`](crate::Share) with each entry. An entry then holds when
 //! the entries before it [leave enough](crate::spi::Load), so the holders are the head of the queue.
+#![cfg_attr(
+    not(all(feature = "etcd", feature = "zookeeper")),
+    allow(dead_code, unused_imports, reason = "each store uses only a part")
+)]
 
 mod backend;
 mod cleanup;

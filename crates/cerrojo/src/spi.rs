@@ -67,11 +67,23 @@ mod load;
     feature = "redis",
     feature = "zookeeper"
 ))]
+#[cfg_attr(
+    not(all(feature = "etcd", feature = "postgres", feature = "redis", feature = "zookeeper")),
+    allow(dead_code, reason = "only some stores use it")
+)]
 pub(crate) mod note;
 pub(crate) mod polling;
 mod presence;
 mod request;
+#[cfg_attr(
+    not(all(feature = "postgres", feature = "redis")),
+    allow(unused, reason = "only some stores use it")
+)]
 pub(crate) mod terms;
+#[cfg_attr(
+    not(all(feature = "postgres", feature = "redis")),
+    allow(dead_code, reason = "only some stores use it")
+)]
 pub(crate) mod waiters;
 
 pub use self::{

@@ -10,6 +10,7 @@ pub(crate) mod owner;
 pub(crate) mod presented;
 pub(crate) mod share;
 mod shown;
+#[cfg(feature = "postgres")]
 pub(crate) mod sql;
 pub(crate) mod token;
 pub(crate) mod validity;
