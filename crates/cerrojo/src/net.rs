@@ -1,4 +1,6 @@
-//! The parts that several stores share. A module has a feature only if it needs an optional dependency.
+//! What the clients of several stores share: URLs, connections, TLS, errors, scripts, and protection from late requests.
+//!
+//! A module depends on a feature only if it needs an optional dependency.
 #![cfg_attr(
     not(all(
         feature = "etcd",

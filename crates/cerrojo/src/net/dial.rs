@@ -78,7 +78,7 @@ impl Connection for Pin<Box<dyn Stream>> {
     }
 }
 
-/// Lets the kernel detect a dead host or a broken network.
+/// Connects within `limit`, and lets the kernel detect a dead host or a broken network.
 pub(crate) fn tcp_connector(limit: Duration) -> HttpConnector {
     let mut connector = HttpConnector::new();
     let idle = limit.max(Duration::from_secs(1));

@@ -1,4 +1,4 @@
-//! Turns a store's own error into the one that the user sees.
+//! The errors that the stores have in common, and how a store's error becomes the one that the user sees.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -53,7 +53,7 @@ impl CallError {
     }
 }
 
-/// The private error type of a store on servers.
+/// The private error type of a store that is reached over a network.
 pub(crate) trait StoreError: std::error::Error + Send + Sync + Sized + 'static {
     /// The store's name in messages.
     const STORE: &str;
@@ -86,17 +86,17 @@ pub(crate) trait StoreError: std::error::Error + Send + Sync + Sized + 'static {
         }
     }
 
-    /// The same for the first connection.
+    /// The error that the user sees if the first connection fails.
     fn at_first(self, endpoint: &str) -> Error {
         Error::new(self.kind_at_first(), self.message(endpoint)).telling(self)
     }
 
-    /// A replica at the first connection is a mistake. Later it is a failover in progress.
+    /// At the first connection, a replica means a mistake in the URL. Later it means that a failover is in progress.
     fn kind_at_first(&self) -> ErrorKind {
         if self.is_replica() { ErrorKind::Invalid } else { self.kind() }
     }
 
-    /// For an error in the settings, before any server is involved.
+    /// The error that the user sees for a mistake in the settings, before any server is involved.
     fn plain(self) -> Error {
         Error::new(self.kind(), format!("{}: {self}{}", Self::STORE, self.advice())).telling(self)
     }

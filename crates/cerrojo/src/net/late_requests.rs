@@ -12,10 +12,10 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 
 use crate::{clock::Instant, runtime::on_drop::OnDrop};
 
-/// By how much the rates of two clocks may differ.
+/// The rates of two clocks may differ by one part in this many.
 const DRIFT: u32 = 1_000;
 
-/// A reading: at `read_at` by our clock the server's showed `micros`, or more.
+/// A lower bound on the server's clock: at our instant `read_at`, it showed at least `micros`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ServerClock {
     pub(crate) read_at: Instant,
@@ -24,8 +24,8 @@ pub(crate) struct ServerClock {
 }
 
 impl ServerClock {
-    /// The server's time at our instant `until`, or earlier, never later. After a long idle time the first request may
-    /// so be refused as late. Its answer brings a new reading, and it is retried.
+    /// The server's time at our instant `until`, or earlier, never later. After a long idle time the estimate lags, so
+    /// the server may refuse a timely request. The refusal brings a new reading, and the request is retried.
     pub(crate) fn at(self, until: Instant) -> i64 {
         let ahead = until.since(self.read_at);
         self.micros.saturating_add(micros(ahead - ahead / DRIFT))
@@ -62,7 +62,7 @@ impl<V: Copy + Default + Ord> Versions<V> {
         self.known.borrow().newest
     }
 
-    /// Whether a lost request may yet do something.
+    /// Whether a lost request may still take effect.
     pub(crate) fn has_lost_request(&self) -> bool {
         let Known { newest, lost } = *self.known.borrow();
         lost >= newest
@@ -77,7 +77,7 @@ impl<V: Copy + Default + Ord> Versions<V> {
         self.known.send_modify(|known| known.newest = known.newest.max(version));
     }
 
-    /// Ready when the key is there.
+    /// Waits until the key is known to exist.
     pub(crate) async fn first(&self) {
         drop(self.known.subscribe().wait_for(|known| known.newest != V::default()).await);
     }
@@ -91,7 +91,7 @@ impl<V: Copy + Default + Ord> Versions<V> {
         (self.newest(), self.has_lost_request().then_some(rewrite))
     }
 
-    /// Tracks a request that names this version. The guard records the request as lost when it runs.
+    /// Tracks a request that names this version. Dropping the guard records the request as lost.
     pub(crate) fn pending(&self, version: V) -> OnDrop<impl FnOnce()> {
         OnDrop::new(move || self.known.send_modify(|known| known.lost = known.lost.max(version)))
     }
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_may_be_done_until_its_asker_gives_it_up() {
+    async fn a_request_may_run_until_its_caller_gives_up() {
         let clock = ServerClock { read_at: Instant::now(), micros: 5_000_000 };
         let until = |after| Instant::now() + Duration::from_secs(after);
         assert_eq!(clock.at(until(2)), 6_998_000);
@@ -139,7 +139,7 @@ mod tests {
         versions.learn(6);
         drop(rewrite);
         assert!(versions.latest().await.1.is_none());
-        // Of one that was sent before.
+        // Losing a request with an older version needs no further rewrite.
         drop(versions.pending(5));
         assert!(!versions.has_lost_request());
     }

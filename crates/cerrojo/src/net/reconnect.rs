@@ -7,7 +7,8 @@ use crate::{
     runtime::backoff::{Backoff, Pauses},
 };
 
-/// The pause after a failed connection attempt. It is used without jitter.
+/// A failed connection attempt is retried when a call needs a connection, but not before this pause is over. The pause
+/// doubles from 10 ms to 1 s, without jitter. Concurrent calls share one attempt, each within its own time limit.
 pub(crate) const RECONNECT: Pauses = Pauses::millis(10, 1_000);
 
 /// A failed connection attempt. All callers get its error until the pause is over.

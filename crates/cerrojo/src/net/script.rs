@@ -17,19 +17,19 @@ impl Script {
         Self { text: text.to_owned(), hash: redis::Script::new(text).get_hash().to_owned() }
     }
 
-    /// Joined at run time, so that the program has each part once.
+    /// Joins the parts at run time, so that the binary contains each part only once.
     pub(crate) fn joined(parts: &[&str]) -> Self {
         Self::new(&parts.concat())
     }
 
-    /// A call by the hash, which a server that has seen the text before knows.
+    /// A call by the script's hash. The caller appends the arguments.
     pub(crate) fn call(&self, keys: &[impl ToRedisArgs]) -> Cmd {
         let mut command = self.call_for(keys.len(), CAPACITY);
         command.arg(keys);
         command
     }
 
-    /// The same before the keys are added, with this capacity in arguments and bytes.
+    /// The start of a call with this many keys, which the caller appends. `capacity` is in arguments and bytes.
     pub(crate) fn call_for(&self, keys: usize, capacity: (usize, usize)) -> Cmd {
         let mut command = Cmd::with_capacity(capacity.0, capacity.1);
         command.arg("EVALSHA").arg(&self.hash).arg(keys);
@@ -43,7 +43,8 @@ impl Script {
         command
     }
 
-    /// The same call with the script's text, as needed after SCRIPT FLUSH, a restart or a failover.
+    /// A copy of `call` with the script's text instead of its hash, as needed after SCRIPT FLUSH, a restart or a
+    /// failover.
     pub(crate) fn with_text(&self, call: &Cmd) -> Cmd {
         let mut command = redis::cmd("EVAL");
         command.arg(&self.text);
@@ -55,7 +56,8 @@ impl Script {
         command
     }
 
-    /// Sends the text only to the one server that lacks it. The driver would ask all nodes of a cluster.
+    /// Sends `call`, and repeats it once with the text if the server lacks the script. The driver's own way would load
+    /// the script on all nodes of a cluster.
     pub(crate) async fn send(
         &self,
         redis: &mut impl ConnectionLike,

@@ -28,7 +28,7 @@ pub(crate) fn is_for_a_shell(text: &str) -> bool {
 pub(crate) const QUOTES: [char; 7] =
     ['"', '\'', '`', '\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}'];
 
-/// Marks of order and direction, and spaces without width.
+/// Byte-order marks, marks of text direction, soft hyphens and zero-width characters.
 fn is_invisible(c: char) -> bool {
     matches!(c, '\u{feff}' | '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2064}')
 }

@@ -73,7 +73,7 @@ const CUT: &str = "/ ? # @ and % in a password must be percent-encoded: %2F %3F 
 struct Secrets {
     /// After the hosts: a `/` or `?` in a password ends the hosts, and the `@` comes later.
     may_be_cut: bool,
-    /// Among the options: one that is a password ends at its first &.
+    /// Among the options: an `&` in a password ends that option, and the rest looks like another one.
     has_option: bool,
 }
 

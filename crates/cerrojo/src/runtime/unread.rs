@@ -26,7 +26,7 @@ impl Default for Unread {
     }
 }
 
-/// Closed, so that it is ready whenever it is empty.
+/// A tracker without answers. It is closed, so that waiting for it ends whenever it is empty.
 fn none() -> TaskTracker {
     let answers = TaskTracker::new();
     answers.close();
@@ -34,12 +34,12 @@ fn none() -> TaskTracker {
 }
 
 impl Unread {
-    /// For a batch of so many requests: each answer takes a clone.
+    /// The receipt for a batch of this many requests. Each answer takes a clone.
     pub(crate) fn receipt(&self, requests: usize) -> Receipt {
         (requests > 1).then(|| self.0.lock().token())
     }
 
-    /// Ready when the next batch is to leave. May be dropped at any time.
+    /// Waits until the next batch should be sent. Cancel safe.
     pub(crate) async fn wait(&self) {
         let answers = self.0.lock().clone();
         if !answers.is_empty() && clock::within(WAIT_MAX, answers.wait()).await.is_err() {

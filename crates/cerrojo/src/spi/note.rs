@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Activity, Identity};
 
-/// Stands between the label and the activity in the short form. It is a semicolon, spelt as no JSON writer spells a user's.
+/// Separates the label from the activity in the short form. It is an escaped semicolon, and no JSON writer escapes a
+/// semicolon in a user's label.
 const MARK: &str = r"\u003b ";
 
 /// The JSON that a store keeps with an entry.
@@ -27,7 +28,7 @@ pub(crate) struct Note {
     /// The TTL of the entry's session, for stores that do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ttl_ms: Option<u64>,
-    /// How often the entry has changed its session. An earlier keeper does not remove a moved entry.
+    /// How often the entry has changed its session. A process that held the entry before a move does not remove it.
     #[serde(default, skip_serializing_if = "is_none")]
     pub(crate) moves: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -96,7 +97,7 @@ pub(crate) fn to_array(Identity { host, pid, label }: &Identity) -> String {
     serde_json::to_string(&(host, pid, label)).unwrap_or_default()
 }
 
-/// The same with an activity. Earlier releases read no fourth element, so it is the end of the label.
+/// The short form with an activity. Earlier releases read no fourth element, so the activity is appended to the label.
 pub(crate) fn to_array_with(identity: &Identity, activity: Option<&Activity>) -> String {
     let Some(activity) = activity else { return to_array(identity) };
     let label = Some(identity.label.clone().unwrap_or_default());
@@ -111,7 +112,7 @@ pub(crate) fn from_array(text: &str) -> (Identity, Option<Activity>) {
     let read = |text: &str| {
         serde_json::from_str(text).map(|(host, pid, label)| Identity { host, pid, label })
     };
-    // Behind a user's backslash the first part is no whole string.
+    // A user's backslash can make a false mark. The text before such a mark is not a complete JSON string.
     let marked = text.match_indices(MARK).find_map(|(at, _)| {
         let identity = read(&format!("{}\"]", text.get(..at)?)).ok()?;
         let [activity]: [String; 1] =

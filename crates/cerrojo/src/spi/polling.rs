@@ -27,7 +27,8 @@ impl Default for Poll {
     }
 }
 
-/// Asks `attempt` until it grants, waiting is over, or the request is cancelled.
+/// Repeats `attempt` until it grants the lock, the request's wait is over, or the request is cancelled. `poll` sets the
+/// pause after each refusal.
 ///
 /// The last attempt is made when waiting is over, so a lock that becomes free in the last pause is not missed.
 ///

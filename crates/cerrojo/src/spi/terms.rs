@@ -13,7 +13,7 @@ pub(crate) struct Terms {
     /// The TTL that runs now. After a hand-over it is shorter, until the first renewal.
     pub(crate) current_ttl: Ttl,
     pub(crate) counted_from: Instant,
-    /// By the store's last answer.
+    /// The share that the store reported last.
     pub(crate) share: Share,
 }
 

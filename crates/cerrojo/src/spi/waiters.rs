@@ -25,7 +25,7 @@ pub(crate) struct Waiters(Mutex<Registry>);
 
 #[derive(Debug, Default)]
 struct Registry {
-    /// By the owner as the store writes it.
+    /// The key is the owner as the store writes it.
     waiting: HashMap<Vec<u8>, Arc<watch::Sender<Signal>>>,
     /// Notifications that arrived between the store's answer and the registration of their waiter.
     early: VecDeque<(Vec<u8>, Signal)>,
@@ -66,7 +66,7 @@ pub(crate) struct Waiter {
 impl Waiters {
     /// Handles a message from the store. Unknown messages are ignored.
     /// * `yours MS ASKED OWNER`: the lock is handed over for MS milliseconds.
-    /// * `granted MS ASKED NUMBER OWNER`: the same, with the number of the grant.
+    /// * `granted MS ASKED NUMBER OWNER`: like `yours`, with the number of the grant.
     /// * `free 0 ASKED OWNER`: ask now.
     /// * `wake MS ASKED OWNER`: ask in MS milliseconds.
     /// * `removed 0 ASKED OWNER`: an operator has removed the waiter from the queue.
@@ -76,14 +76,14 @@ impl Waiters {
         }
     }
 
-    /// Registers a waiter that the store has queued. It gets the last early notification, and asks at once if all were woken
-    /// since it has `asked`.
+    /// Registers a waiter that the store has queued, and gives it its last early notification. The waiter asks again at
+    /// once if all waiters were woken after `asked`.
     pub(crate) fn register(self: &Arc<Self>, owner: Vec<u8>, asked: Instant) -> Waiter {
         let mut registry = self.0.lock();
         let at = registry.early.iter().position(|(early, _)| *early == owner);
         let early = at.and_then(|at| registry.early.remove(at));
         let mut signal = early.map_or(NOTHING, |(_, signal)| signal);
-        // It was meant for an earlier wait of this owner: nobody has seen this one yet.
+        // An early removal was meant for an earlier wait of this owner: no operator has seen the new wait yet.
         signal.is_removed = false;
         if registry.woken_at >= Some(asked) {
             signal.add(Signal::due_in(Duration::ZERO));
@@ -140,13 +140,14 @@ impl Signal {
 }
 
 impl Waiter {
-    /// Forgets the notifications so far, but for a removal.
+    /// Forgets the notifications so far, except a removal.
     pub(crate) fn reset(&self) {
         self.sender
             .send_modify(|signal| *signal = Signal { is_removed: signal.is_removed, ..NOTHING });
     }
 
-    /// Whether an operator has removed it. A request that was under way may have queued it again, or may be granted.
+    /// Whether an operator has removed the waiter. A request that was under way may have queued it again, or may be
+    /// granted.
     pub(crate) fn is_removed(&self) -> bool {
         self.signal.borrow().is_removed
     }
@@ -158,7 +159,8 @@ impl Waiter {
 
     /// [`Waiter::due`] while the request is queued. `None`: the request has ended.
     ///
-    /// A removal needs no sign of life: the next request of the owner may go to another process, which would not hear of it.
+    /// A removal is reported at once, without waiting for a sign of the client's presence. The owner's next request may
+    /// go to another process, which would not hear of the removal.
     pub(crate) async fn next(
         &mut self,
         request: &Request,

@@ -2,13 +2,13 @@
 
 use crate::{Error, ErrorKind, Result};
 
-/// So that the longest name that is made of it fits PostgreSQL's 63 bytes.
+/// The longest name of a schema or table. With any of our suffixes, it still fits PostgreSQL's 63 bytes.
 const LEN_MAX: usize = 40;
 
 /// The suffixes of the objects that belong to a table.
 const TAKEN: [&str; 5] = ["_waiter", "_token", "_store", "_answer", "_holding"];
 
-/// A schema, and the table in it whose name all others begin with.
+/// A schema and its main table. The names of all other objects begin with the table's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Names {
     schema: String,
@@ -18,7 +18,7 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    /// As they are in the files, where the schema is `cerrojo`.
+    /// The default names, which the SQL files use. The schema is `cerrojo`.
     pub(crate) fn of(table: &'static str) -> Self {
         Self { schema: "cerrojo".to_owned(), table: table.to_owned(), written: table }
     }
@@ -50,13 +50,13 @@ impl Names {
         quoted_roles.iter().map(|role| self.fill_in(text).replace("\"a_role\"", role)).collect()
     }
 
-    /// For messages.
+    /// `schema.table`, for messages.
     pub(crate) fn shown(&self) -> String {
         format!("{}.{}", self.schema, self.table)
     }
 }
 
-/// Lower case, so that it needs no quotes in anybody's SQL.
+/// A name must be in lower case, so that users need no quotes in their own SQL.
 fn checked(what: &str, name: String) -> Result<String, String> {
     let is_fit = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let begins = name.starts_with(|c: char| c.is_ascii_lowercase() || c == '_');
