@@ -1,4 +1,4 @@
-/* Linked into the static program only. It mends two things that glibc does badly without a dynamic loader. */
+/* Linked into the static program only. It fixes two things that glibc does badly without a dynamic loader. */
 #include <nss.h>
 #include <string.h>
 #include <sys/random.h>

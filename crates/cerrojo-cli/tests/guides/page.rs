@@ -34,6 +34,12 @@ impl Page {
         Self { skips_rust: true, ..self }
     }
 
+    /// Accepts the block with this mark, which another test program runs.
+    pub(crate) fn tested_elsewhere(mut self, mark: &'static str) -> Self {
+        self.marks.push(mark);
+        self
+    }
+
     /// Adds a test that gets one block for each mark. A mark is a text that only this block contains.
     pub(crate) fn test<const N: usize>(
         mut self,

@@ -1,13 +1,26 @@
-//! The scripts of docs/runner.md.
+//! The scripts of docs/cli.md.
 
-use crate::{page::Page, site::Site};
+use crate::{
+    page::Page,
+    site::{RUN, Site},
+};
 
 pub(crate) fn page() -> Page {
-    Page::new("docs/runner.md", &[])
+    Page::new("docs/cli.md", &[])
+        .test(["--any"], each_of_the_first_examples_runs_its_job)
         .test(["case $code"], the_script_explains_only_failures)
         .test(["-E 200"], a_held_lock_gets_its_own_code)
         .test(["--fenced"], the_job_gets_a_token)
         .test(["cerrojo lead"], a_leader_holds_its_name)
+        // `the_script_of_the_reference_works` in the program `cli` runs this block.
+        .tested_elsewhere("cerrojo acquire")
+}
+
+fn each_of_the_first_examples_runs_its_job([script]: [&str; 1]) {
+    let site = Site::new();
+    site.end_jobs();
+    site.run(script, 0);
+    assert_eq!(site.read("log"), RUN.repeat(script.lines().count()));
 }
 
 fn the_script_explains_only_failures([script]: [&str; 1]) {
