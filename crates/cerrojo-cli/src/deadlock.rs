@@ -9,14 +9,14 @@ use crate::{args::LockArgs, enclosing::Enclosing, names::Names, store};
 
 /// The holds of enclosing runs on the names of one request.
 #[derive(Debug, Default)]
-pub(crate) struct Around {
+pub(crate) struct OuterHolds {
     /// The request would wait for these. Only a choice of names goes on without them.
     blocking: Vec<HolderInfo>,
     /// The request fits beside these. It must not queue up for their names: whoever keeps it out may be waiting for them.
     beside: Vec<HolderInfo>,
 }
 
-impl Around {
+impl OuterHolds {
     /// Refuses a request that would wait for an enclosing run. Without the store's answer the request is not made, so an outage is
     /// waited for as long as one at the start.
     pub(crate) async fn read(
@@ -25,7 +25,7 @@ impl Around {
         asked: Share,
         lock_args: &LockArgs,
     ) -> Result<Self> {
-        let (enclosing, mut around) = (Enclosing::read(), Self::default());
+        let (enclosing, mut outer_holds) = (Enclosing::read(), Self::default());
         let (end, names_asked) = (Instant::now() + lock_args.connect_timeout(), names.distinct());
         for name in names_asked.iter().filter(|name| enclosing.may_hold(name)) {
             let mut outer = match store::retry_until(end, async || store.holders(*name).await).await
@@ -37,15 +37,17 @@ impl Around {
             outer.retain(|holder| enclosing.has_owner(&holder.owner));
             let load: Load = outer.iter().map(|holder| holder.share).collect();
             match load.admits(asked) {
-                Admission::Enter => around.beside.extend(outer.pop()),
+                Admission::Enter => outer_holds.beside.extend(outer.pop()),
                 Admission::OtherTotal(_) if lock_args.wait.is_none() => {}
-                Admission::Wait | Admission::OtherTotal(_) => around.blocking.extend(outer.pop()),
+                Admission::Wait | Admission::OtherTotal(_) => {
+                    outer_holds.blocking.extend(outer.pop())
+                }
             }
         }
-        let has_other_choice = names.is_choice() && around.blocking.len() < names_asked.len();
-        match around.blocking.first() {
+        let has_other_choice = names.is_choice() && outer_holds.blocking.len() < names_asked.len();
+        match outer_holds.blocking.first() {
             Some(outer) if !has_other_choice => Err(waits_for(outer.clone(), asked)),
-            _ => Ok(around),
+            _ => Ok(outer_holds),
         }
     }
 

@@ -34,10 +34,10 @@ fn escaped(
 /// Whether the character controls the terminal, ends a line or changes the text direction. All of these have four hex
 /// digits.
 fn needs_escape(c: char) -> bool {
-    let turns = ['\u{61c}', '\u{200e}', '\u{200f}'].contains(&c)
+    let changes_layout = ['\u{61c}', '\u{200e}', '\u{200f}'].contains(&c)
         || ('\u{2028}'..='\u{202e}').contains(&c)
         || ('\u{2066}'..='\u{2069}').contains(&c);
-    c.is_control() || turns
+    c.is_control() || changes_layout
 }
 
 #[cfg(test)]

@@ -4,15 +4,15 @@
 //! |---|---|---|
 //! | runner | the user | `cerrojo run`: holds and renews the lock, owns signals and terminal |
 //! | guardian | the runner | terminates the command on time whatever happens to the runner, and releases the lock if the runner does not |
-//! | gate | the guardian | waits until the lock is held, and becomes the command |
+//! | launcher | the guardian | waits until the lock is held, and becomes the command |
 //!
-//! Guardian and gate are this same program, selected by a hidden first argument, without runtime, log or argument
+//! Guardian and launcher are this same program, selected by a hidden first argument, without runtime, log or argument
 //! parser. They start before the acquisition, so that the lease can be bound to the runner, the guardian and the
 //! command's group. The lock passes on early only when all three are gone. Messages are packets on two sockets: between
-//! runner and guardian ([`message::Order`], [`message::Report`]), and between runner and gate ([`message::Start`]).
+//! runner and guardian ([`message::Order`], [`message::Report`]), and between runner and launcher ([`message::Start`]).
 
-mod gate;
-mod guarded;
+mod handle;
+mod launcher;
 mod message;
 mod process;
 mod release;
@@ -22,8 +22,8 @@ mod timer;
 use std::process::ExitCode;
 
 pub(crate) use self::{
-    guarded::Guarded,
-    message::{Lease, Order, Report, Start},
+    handle::GuardianHandle,
+    message::{Assignment, Order, Report, Start},
 };
 
 /// Runs the role that a hidden first argument selects. `None`: this is an ordinary start.
@@ -32,7 +32,7 @@ pub(crate) fn hidden() -> Option<ExitCode> {
     let first = words.next()?;
     match first.to_str()? {
         process::ARGUMENT => Some(process::main(&words.collect::<Vec<_>>())),
-        gate::ARGUMENT => Some(gate::main(&words.collect::<Vec<_>>())),
+        launcher::ARGUMENT => Some(launcher::main(&words.collect::<Vec<_>>())),
         _ => None,
     }
 }

@@ -1,8 +1,7 @@
 //! `cerrojo`: locks for the command line. The reference is `docs/cli.md`.
 
-mod acquisition;
 mod args;
-mod background;
+mod background_holder;
 mod commands;
 mod deadlock;
 mod enclosing;
@@ -10,11 +9,12 @@ mod escape;
 mod exit;
 mod grant;
 mod guardian;
-mod keeper;
 mod log;
 mod names;
 mod output;
 mod process_tree;
+mod reexec;
+mod request;
 mod runtime;
 mod signals;
 mod standing;
@@ -37,7 +37,7 @@ const FLUSH_LIMIT: Duration = Duration::from_secs(5);
 const SERVER_FLUSH_LIMIT: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    if let Some(code) = guardian::hidden().or_else(keeper::hidden) {
+    if let Some(code) = guardian::hidden().or_else(background_holder::hidden) {
         // The wait has a limit, because no key can interrupt these processes.
         stderr::flush_blocking(FLUSH_LIMIT);
         return code;

@@ -18,7 +18,7 @@ use crate::{
     escape,
     exit::{Exit, Failure},
     names::Names,
-    standing::Standing,
+    standing::WaitStatus,
     stderr,
 };
 
@@ -151,8 +151,8 @@ impl Output {
     }
 
     /// Reports on stderr that we wait for a lock.
-    pub(crate) fn waiting(self, standing: &Standing) {
-        let Standing { name, holder, waiter, place, waiting, .. } = standing;
+    pub(crate) fn waiting(self, standing: &WaitStatus) {
+        let WaitStatus { name, holder, waiter, place, waiting, .. } = standing;
         let (holder, waiter) = (holder.as_ref().map(holder_json), waiter.as_ref().map(waiter_json));
         let json = json!({"name": name.as_str(), "holder": holder, "waiter": waiter, "place": place, "waiting": waiting});
         let human = || {

@@ -3,7 +3,7 @@
 use cerrojo::{HolderInfo, LockName, WaiterInfo};
 
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub(crate) struct WaitStatus {
     pub(crate) name: LockName,
     /// How many other names would do too.
     pub(crate) alternatives: usize,
@@ -20,7 +20,7 @@ pub(crate) struct Standing {
     pub(crate) waiting: Option<usize>,
 }
 
-impl Standing {
+impl WaitStatus {
     pub(crate) fn has_reason(&self) -> bool {
         self.holder.is_some() || self.waiter.is_some()
     }

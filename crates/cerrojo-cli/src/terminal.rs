@@ -94,21 +94,21 @@ impl Drop for Terminal {
     }
 }
 
-/// Stops this process and returns when it is continued. `Whole` stops its whole group, as Ctrl-Z would.
-pub(crate) fn stop(job: Job) {
-    let _ = match job {
-        Job::Whole => process::kill_current_process_group(Signal::STOP),
-        Job::Part => process::kill_process(process::getpid(), Signal::STOP),
+/// Stops this process and returns when it is continued. `Group` stops its whole group, as Ctrl-Z would.
+pub(crate) fn stop(scope: Stop) {
+    let _ = match scope {
+        Stop::Group => process::kill_current_process_group(Signal::STOP),
+        Stop::Process => process::kill_process(process::getpid(), Signal::STOP),
     };
 }
 
 /// The processes to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Job {
+pub(crate) enum Stop {
     /// The rest of our group has not received the stop signal.
-    Whole,
+    Group,
     /// The rest of our group has received it.
-    Part,
+    Process,
 }
 
 /// Whether a shell is there that could continue our group. Without one, a stop would be for good, and the kernel does not

@@ -10,11 +10,11 @@ use rustix::process::Signal;
 
 use self::awaited::Awaited;
 use crate::{
-    acquisition::{Acquisition, Held},
     output::Output,
+    request::{Held, LockRequest},
     signals::{Signals, ends_a_wait},
     stderr,
-    terminal::{self, Job},
+    terminal::{self, Stop},
 };
 
 /// The outcome of a wait.
@@ -40,7 +40,7 @@ pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
     loop {
         match signals.next().await {
             signal if ends_a_wait(signal) => return signal,
-            Signal::TSTP if terminal::has_job_control() => terminal::stop(Job::Part),
+            Signal::TSTP if terminal::has_job_control() => terminal::stop(Stop::Process),
             _ => {}
         }
     }
@@ -49,7 +49,7 @@ pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
 /// Acquires the locks. While waiting, reports the reason on stderr: every second on a terminal, otherwise at each change.
 pub(crate) async fn acquire(
     store: &AnyLocker,
-    request: &Acquisition<'_>,
+    request: &LockRequest<'_>,
     output: Output,
 ) -> cerrojo::Result<Held> {
     with_progress(store, request, output, request.acquire(store)).await
@@ -58,11 +58,11 @@ pub(crate) async fn acquire(
 /// Awaits the answer to this request, and reports on stderr as [`acquire`] does.
 pub(crate) async fn with_progress<T>(
     store: &AnyLocker,
-    request: &Acquisition<'_>,
+    request: &LockRequest<'_>,
     output: Output,
     answer: impl Future<Output = T>,
 ) -> T {
-    let Acquisition { names, share, lock_args, .. } = *request;
+    let LockRequest { names, share, lock_args, .. } = *request;
     let waits = !lock_args.nonblock && !lock_args.quiet;
     let held = tokio::select! {
         biased;
@@ -78,7 +78,7 @@ pub(crate) async fn with_progress<T>(
 
 /// The first signal stops a server in order, and the second at once.
 #[cfg(feature = "serve")]
-pub(crate) async fn stop_in_order<F: Future<Output = ()>>(
+pub(crate) async fn serve_until_signal<F: Future<Output = ()>>(
     signals: &mut Signals,
     run_until: impl FnOnce(std::pin::Pin<Box<dyn Future<Output = ()>>>) -> F,
 ) -> crate::exit::Exit {

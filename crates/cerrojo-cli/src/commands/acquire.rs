@@ -7,19 +7,19 @@ use std::time::Duration;
 use cerrojo::{AnyGuard, AnyLocker, BoundTo, ErrorKind, OwnerId, clock};
 
 use crate::{
-    acquisition::{self, Acquisition},
     args::AcquireArgs,
+    background_holder::{Answer, BackgroundHolder, HoldOrder},
     exit::{Exit, Failure},
     grant::Grant,
-    keeper::{Answer, Keeper, KeeperOrder},
     names::Names,
     output::{self, Output},
+    request::{self, LockRequest},
     signals::Signals,
     stderr, store,
     waiting::{self, Waited, unless_interrupted},
 };
 
-/// How long the program waits at its end for a keeper to release its lock.
+/// How long the program waits at its end for a background holder to release its lock.
 const DISMISS_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(args: AcquireArgs, store: &str, output: Output) -> Result<Exit, Failure> {
@@ -29,7 +29,7 @@ pub(crate) async fn run(args: AcquireArgs, store: &str, output: Output) -> Resul
     let signals = Signals::catch()?;
     let code = args.lock_args.conflict_exit_code;
     let outcome = match args.pid {
-        Some(pid) => keep(KeeperOrder::new(args, pid, store, output), signals).await,
+        Some(pid) => keep(HoldOrder::new(args, pid, store, output), signals).await,
         None => acquire_and_detach(&args, owner, store, signals, output).await,
     };
     outcome.map_err(|failure| failure.with_conflict_code(code))
@@ -104,8 +104,8 @@ async fn acquire(
 ) -> cerrojo::Result<AnyGuard> {
     let AcquireArgs { name, share, ttl, lock_args, .. } = args;
     let (names, share) = (&Names::from(name), share.get());
-    let request = Acquisition { names, share, ttl: *ttl, lock_args, bound_to: BoundTo::Nothing };
-    acquisition::only(waiting::acquire(store, &request, output).await?)
+    let request = LockRequest { names, share, ttl: *ttl, lock_args, bound_to: BoundTo::Nothing };
+    request::only(waiting::acquire(store, &request, output).await?)
 }
 
 /// Succeeds when the answer is written. A signal ends the wait for a slow reader.
@@ -123,21 +123,21 @@ fn parent() -> Option<u32> {
 }
 
 /// Has a process in the background acquire the lock and keep it.
-async fn keep(order: KeeperOrder, mut signals: Signals) -> Result<Exit, Failure> {
-    let mut keeper = Keeper::start(&order)?;
-    match unless_interrupted(&mut signals, keeper.acquire(&order)).await {
-        Waited::Ready(answer) => conclude(answer?, keeper, &mut signals).await,
+async fn keep(order: HoldOrder, mut signals: Signals) -> Result<Exit, Failure> {
+    let mut holder = BackgroundHolder::start(&order)?;
+    match unless_interrupted(&mut signals, holder.acquire(&order)).await {
+        Waited::Ready(answer) => conclude(answer?, holder, &mut signals).await,
         Waited::Interrupted(signal) => {
-            dismiss(keeper).await;
+            dismiss(holder).await;
             Ok(signal.into())
         }
     }
 }
 
-/// The keeper keeps the lock only after a confirmation that the caller has the grant.
+/// The background holder keeps the lock only after a confirmation that the caller has the grant.
 async fn conclude(
     answer: Answer,
-    mut keeper: Keeper,
+    mut holder: BackgroundHolder,
     signals: &mut Signals,
 ) -> Result<Exit, Failure> {
     match answer {
@@ -146,16 +146,16 @@ async fn conclude(
             Ok(Exit::Child(code))
         }
         Answer::Granted(grant) => match deliver(&grant, signals).await {
-            Ok(Exit::Success) => keeper.confirm().await.map(|()| Exit::Success),
+            Ok(Exit::Success) => holder.confirm().await.map(|()| Exit::Success),
             outcome => {
-                dismiss(keeper).await;
+                dismiss(holder).await;
                 outcome
             }
         },
     }
 }
 
-/// Waits until the keeper has left the queue or released the lock. A slow keeper finishes in the background.
-async fn dismiss(keeper: Keeper) {
-    let _ = clock::within(DISMISS_LIMIT, keeper.dismiss()).await;
+/// Waits until the background holder has left the queue or released the lock. A slow background holder finishes in the background.
+async fn dismiss(holder: BackgroundHolder) {
+    let _ = clock::within(DISMISS_LIMIT, holder.dismiss()).await;
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 use cerrojo::{AnyLocker, BoundTo, Result, Share, clock};
 
 use self::probes::Probes;
-use super::run::{Job, Runner, is_known, tokens};
+use super::run::{Job, Runner, is_answered, tokens};
 use crate::{
-    acquisition::{Acquisition, Held},
     args::{LeadArgs, LockArgs, OnLost, PAUSE_MIN},
     exit::{Exit, Failure},
-    guardian::Guarded,
+    guardian::GuardianHandle,
     names::Names,
     output::Output,
+    request::{Held, LockRequest},
     signals::{Children, Signals},
     store,
     waiting::{self, Waited, unless_interrupted},
@@ -80,18 +80,18 @@ pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exi
 impl Candidate<'_> {
     /// Starts a guardian, and stands for one term.
     async fn stand(&self, signals: &mut Signals, children: &mut Children) -> Next {
-        let guarded = match Guarded::start(self.job.names.first(), self.job.words) {
-            Ok(guarded) => guarded,
+        let guardian = match GuardianHandle::start(self.job.names.first(), self.job.words) {
+            Ok(guardian) => guardian,
             Err(failure) => return self.end(Err(failure)).await,
         };
-        let next = match unless_interrupted(signals, guarded.started()).await {
+        let next = match unless_interrupted(signals, guardian.started()).await {
             Waited::Ready(Ok(group)) => {
-                self.under_guardian(Runner::new(&guarded, group, signals, children)).await
+                self.under_guardian(Runner::new(&guardian, group, signals, children)).await
             }
             Waited::Ready(Err(failure)) => self.end(Err(failure)).await,
             Waited::Interrupted(signal) => self.end(Ok(signal.into())).await,
         };
-        guarded.close(children).await;
+        guardian.close(children).await;
         next
     }
 
@@ -120,7 +120,7 @@ impl Candidate<'_> {
     async fn campaign(&self, bound_to: BoundTo) -> Result<Held> {
         let Self { job, store, lock_args, .. } = self;
         let (names, ttl) = (job.names, job.args.ttl);
-        let request = Acquisition { names, share: Share::Exclusive, ttl, lock_args, bound_to };
+        let request = LockRequest { names, share: Share::Exclusive, ttl, lock_args, bound_to };
         loop {
             match waiting::acquire(store, &request, job.output).await {
                 Err(error) if store::is_outage(&error) => {
@@ -138,10 +138,10 @@ impl Candidate<'_> {
         let (ended, tokens) = (self.job.run(&held, runner).await, tokens(&held));
         self.probes.set_term(None);
         let released = held.release().await;
-        let is_settled = is_known(&released);
+        let is_settled = is_answered(&released);
         let next = self.after(self.job.conclude(ended, released, &tokens), runner);
         if matches!(next, Next::End(_)) && !is_settled {
-            runner.give_up_on_store();
+            runner.leave_release_to_guardian();
         }
         next
     }

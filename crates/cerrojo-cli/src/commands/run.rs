@@ -12,13 +12,13 @@ mod runner;
 use cerrojo::{AnyLocker, BoundTo, Instant};
 
 use self::minimum_hold::MinimumHold;
-pub(super) use self::{job::Job, release::is_known, renewals::tokens, runner::Runner};
+pub(super) use self::{job::Job, release::is_answered, renewals::tokens, runner::Runner};
 use crate::{
-    acquisition::Acquisition,
     args::RunArgs,
     exit::{Exit, Failure},
-    guardian::Guarded,
+    guardian::GuardianHandle,
     output::Output,
+    request::LockRequest,
     signals::{Children, Signals},
     store,
     waiting::{self, Waited, unless_interrupted},
@@ -41,7 +41,7 @@ pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Ex
     let outcome = match &args.job.words() {
         Some(words) => {
             let job = Job { names, args: &args.job, words, on_lost: args.on_lost, store, output };
-            Run { args: &args, job }.guarded().await
+            Run { args: &args, job }.with_guardian().await
         }
         None => hold::run(&args, names, store, output).await,
     };
@@ -49,30 +49,30 @@ pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Ex
 }
 
 impl Run<'_> {
-    async fn guarded(&self) -> Result<Exit, Failure> {
+    async fn with_guardian(&self) -> Result<Exit, Failure> {
         let mut children = Children::watch()?;
         let signals = Signals::catch()?;
-        let guarded = Guarded::start(self.job.names.first(), self.job.words)?;
-        let outcome = self.connect_and_run(&guarded, signals, &mut children).await;
-        guarded.close(&mut children).await;
+        let guardian = GuardianHandle::start(self.job.names.first(), self.job.words)?;
+        let outcome = self.connect_and_run(&guardian, signals, &mut children).await;
+        guardian.close(&mut children).await;
         outcome
     }
 
     /// The guardian starts while the store is opened: both are needed before the lock can be asked for.
     async fn connect_and_run(
         &self,
-        guarded: &Guarded,
+        guardian: &GuardianHandle,
         mut signals: Signals,
         children: &mut Children,
     ) -> Result<Exit, Failure> {
         let store =
             store::connect_to_acquire(self.job.store, &self.args.lock_args, self.job.output);
-        let both = async { tokio::try_join!(store, guarded.started()) };
+        let both = async { tokio::try_join!(store, guardian.started()) };
         let (store, group) = match unless_interrupted(&mut signals, both).await {
             Waited::Ready(both) => both?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
         };
-        let mut runner = Runner::new(guarded, group, &mut signals, children);
+        let mut runner = Runner::new(guardian, group, &mut signals, children);
         let outcome = self.under_lock(&store, &mut runner).await;
         self.job.close(&store, &runner, &outcome).await;
         outcome
@@ -87,7 +87,7 @@ impl Run<'_> {
         let (names, share, ttl) = (job.names, args.share.get(), job.args.ttl);
         // With `--hold-at-least` the lease must outlive all processes, so it is bound to none.
         let bound_to = args.hold_at_least.map_or(runner.bound_to(), |_| BoundTo::Nothing);
-        let request = Acquisition { names, share, ttl, lock_args: &args.lock_args, bound_to };
+        let request = LockRequest { names, share, ttl, lock_args: &args.lock_args, bound_to };
         // When a signal comes first, dropping the acquisition makes it leave the store's queue.
         let acquire = waiting::acquire(store, &request, job.output);
         let held = match runner.meanwhile(acquire).await? {

@@ -8,7 +8,7 @@ use crate::{
     exit::{Exit, Failure},
     output::Output,
     signals::Signals,
-    waiting::{Waited, stop_in_order, unless_interrupted},
+    waiting::{Waited, serve_until_signal, unless_interrupted},
 };
 
 /// `url` is awaited only without `--store-file`, since it may create the default store.
@@ -32,5 +32,5 @@ pub(crate) async fn run(
     };
     let url = server.url();
     output.answer(|| format!("listening on {url}"), || json!({"url": url}))?;
-    Ok(stop_in_order(&mut signals, |stop| server.run(stop)).await)
+    Ok(serve_until_signal(&mut signals, |stop| server.run(stop)).await)
 }

@@ -1,4 +1,4 @@
-//! The messages between runner, guardian and gate: one JSON packet each.
+//! The messages between runner, guardian and launcher: one JSON packet each.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},
@@ -28,7 +28,7 @@ const PACKET_MAX: usize = 126 * 1024;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
     /// The lock is held. From now on the guardian is responsible for terminating the command.
-    Guard(Lease),
+    Assign(Assignment),
     /// The new end of the validity. For a lease that pauses during a suspend, also the machine's total suspend time so
     /// far.
     Renewed { valid_until_ns: u64, suspended_ns: Option<u64> },
@@ -45,14 +45,14 @@ pub(crate) enum Order {
 /// A message from the guardian to the runner.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Report {
-    /// The gate is running as the leader of this process group.
+    /// The launcher is running as the leader of this process group.
     Started { group: i32 },
     /// The command was stopped by this signal.
     Stopped { signal: i32 },
     /// The command ended by itself, with this `wait` status.
     Ended { status: i32 },
     /// The guardian has terminated the command and its descendants because of the lease.
-    EndedByUs,
+    Terminated,
 }
 
 /// Each lock's name and owner id, in the order in which they were taken.
@@ -62,7 +62,7 @@ pub(super) type Locks = Vec<(String, [u8; 16])>;
 ///
 /// This is sent over the socket, because other processes can read a command line or an environment.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Lease {
+pub(crate) struct Assignment {
     pub(crate) store: String,
     pub(crate) locks: Locks,
     pub(crate) valid_until_ns: u64,
@@ -71,21 +71,21 @@ pub(crate) struct Lease {
     pub(crate) on_lost: OnLost,
 }
 
-impl Lease {
+impl Assignment {
     /// The last validity that the guardian has received.
     pub(crate) fn valid_until(&self) -> Instant {
         Instant::from_nanos(self.valid_until_ns)
     }
 }
 
-/// The runner's message to the gate, sent together with the command's stdin, stdout and stderr.
+/// The runner's message to the launcher, sent together with the command's stdin, stdout and stderr.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Start {
     /// Variables to set, or to remove if the value is `None`.
     pub(crate) environment: Vec<(String, Option<String>)>,
 }
 
-/// Why the gate could not become the command.
+/// Why the launcher could not become the command.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ExecFailed {
     pub(super) errno: i32,

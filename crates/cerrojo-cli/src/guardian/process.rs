@@ -26,12 +26,12 @@ use rustix::{
 };
 
 use super::{
-    message::{self, Lease, Order, Report},
+    message::{self, Assignment, Order, Report},
     release,
     termination::{Step, Termination},
     timer::Timer,
 };
-use crate::{background::this_program, process_tree};
+use crate::{process_tree, reexec::this_program};
 
 /// The first argument of the guardian. The lock's name and the command's words follow.
 pub(super) const ARGUMENT: &str = "--guardian-of";
@@ -44,27 +44,27 @@ struct Guardian {
     runner: Option<OwnedFd>,
     children: SignalFd,
     timer: Timer,
-    /// The gate, and then the command: the leader of its group, which has the same id.
+    /// The launcher, and then the command: the leader of its group, which has the same id.
     leader: Pid,
     /// The leader's exit status.
     status: Option<ExitStatus>,
     /// Whether the termination had begun before the leader exited.
-    ended_by_us: bool,
+    was_terminated: bool,
     /// Whether any descendant is left.
     has_children: bool,
     /// Whether the runner was told that the command is gone.
     has_reported: bool,
     /// Set once the lock is held.
-    lease: Option<(Lease, Termination)>,
+    assignment: Option<(Assignment, Termination)>,
     /// The earliest instant for the release, after the command is gone.
     release_at: Option<Instant>,
 }
 
-/// Arguments: the lock's name, the command. Stdin is the socket to the runner, stdout the gate's.
+/// Arguments: the lock's name, the command. Stdin is the socket to the runner, stdout the launcher's.
 pub(super) fn main(words: &[OsString]) -> ExitCode {
     match Guardian::start(words).and_then(Guardian::run) {
         Ok(None) => ExitCode::SUCCESS,
-        Ok(Some((lease, at))) => release::run(&lease, at),
+        Ok(Some((assignment, at))) => release::run(&assignment, at),
         Err(error) => release::print_error(&format!("the guardian cannot continue: {error}")),
     }
 }
@@ -73,9 +73,9 @@ impl Guardian {
     fn start(words: &[OsString]) -> io::Result<Self> {
         set_name(NAME)?;
         process::set_child_subreaper(Some(process::getpid()))?;
-        let (runner, gate) = take_sockets()?;
+        let (runner, launcher) = take_sockets()?;
         // The command inherits the runner's signal mask.
-        let leader = start_gate(words, gate)?;
+        let leader = start_launcher(words, launcher)?;
         // Signals are blocked, not handled: only the runner controls the guardian.
         SigSet::all().thread_block()?;
         let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
@@ -91,17 +91,17 @@ impl Guardian {
             timer: Timer::new()?,
             leader,
             status: None,
-            ended_by_us: false,
+            was_terminated: false,
             has_children: true,
             has_reported: false,
-            lease: None,
+            assignment: None,
             release_at: None,
         })
     }
 
     /// Runs until the command is gone. If the guardian must release the lease, returns the lease and the instant for
     /// that.
-    fn run(mut self) -> io::Result<Option<(Lease, Option<Instant>)>> {
+    fn run(mut self) -> io::Result<Option<(Assignment, Option<Instant>)>> {
         loop {
             self.add_suspend_time();
             self.receive_orders();
@@ -111,8 +111,8 @@ impl Guardian {
                 Some(_) => self.clean_up(),
                 None => {}
             }
-            if self.has_reported && (self.runner.is_none() || self.lease.is_none()) {
-                return Ok(self.lease.map(|(lease, _)| (lease, self.release_at)));
+            if self.has_reported && (self.runner.is_none() || self.assignment.is_none()) {
+                return Ok(self.assignment.map(|(assignment, _)| (assignment, self.release_at)));
             }
             self.tick();
             self.await_event()?;
@@ -143,19 +143,19 @@ impl Guardian {
     }
 
     fn handle(&mut self, order: Order) {
-        match (order, &mut self.lease) {
-            (Order::Guard(lease), _) => {
-                let termination = Termination::of(&lease);
-                self.lease = Some((lease, termination));
+        match (order, &mut self.assignment) {
+            (Order::Assign(assignment), _) => {
+                let termination = Termination::of(&assignment);
+                self.assignment = Some((assignment, termination));
             }
-            (Order::Renewed { valid_until_ns, suspended_ns }, Some((lease, termination))) => {
-                lease.valid_until_ns = valid_until_ns;
+            (Order::Renewed { valid_until_ns, suspended_ns }, Some((assignment, termination))) => {
+                assignment.valid_until_ns = valid_until_ns;
                 termination.renewed(Instant::from_nanos(valid_until_ns));
                 termination.set_suspended(suspended_ns.map(Duration::from_nanos));
             }
             (Order::Lost, _) => self.begin_termination(),
             (Order::Signal(signal), _) => self.forward(signal),
-            (Order::Settled, _) => self.lease = None,
+            (Order::Settled, _) => self.assignment = None,
             (Order::Release { at_ns }, _) => {
                 release::close_stderr();
                 self.release_at = Some(Instant::from_nanos(at_ns));
@@ -165,10 +165,10 @@ impl Guardian {
         }
     }
 
-    /// The runner is gone. Without a lease there is nothing but the gate.
+    /// The runner is gone. Without a lease there is nothing but the launcher.
     fn runner_gone(&mut self) {
         self.runner = None;
-        match self.lease {
+        match self.assignment {
             Some(_) => self.begin_termination(),
             None => self.act(Step::Kill),
         }
@@ -176,19 +176,21 @@ impl Guardian {
 
     fn begin_termination(&mut self) {
         let step =
-            self.lease.as_mut().and_then(|(_, termination)| termination.begin(Instant::now()));
+            self.assignment.as_mut().and_then(|(_, termination)| termination.begin(Instant::now()));
         step.into_iter().for_each(|step| self.act(step));
     }
 
     /// Terminates leftover processes, which would otherwise run alongside the next holder.
     fn clean_up(&mut self) {
-        let step =
-            self.lease.as_mut().and_then(|(_, termination)| termination.clean_up(Instant::now()));
+        let step = self
+            .assignment
+            .as_mut()
+            .and_then(|(_, termination)| termination.clean_up(Instant::now()));
         step.into_iter().for_each(|step| self.act(step));
     }
 
     fn add_suspend_time(&mut self) {
-        if let Some((_, termination)) = &mut self.lease {
+        if let Some((_, termination)) = &mut self.assignment {
             termination.add_suspend_time(clock::suspended_since);
         }
     }
@@ -196,14 +198,14 @@ impl Guardian {
     /// Takes the step that is due by the clock.
     fn tick(&mut self) {
         self.add_suspend_time();
-        let termination = self.lease.as_mut().filter(|_| !self.has_reported);
+        let termination = self.assignment.as_mut().filter(|_| !self.has_reported);
         let step = termination.and_then(|(_, termination)| termination.tick(Instant::now()));
         step.into_iter().for_each(|step| self.act(step));
     }
 
     /// `None` before the lock is held and after the command is gone.
     fn termination(&self) -> Option<&Termination> {
-        self.lease.as_ref().filter(|_| !self.has_reported).map(|(_, termination)| termination)
+        self.assignment.as_ref().filter(|_| !self.has_reported).map(|(_, termination)| termination)
     }
 
     fn act(&self, step: Step) {
@@ -255,15 +257,15 @@ impl Guardian {
         match status.stopping_signal() {
             Some(signal) => self.report(&Report::Stopped { signal }),
             None => {
-                self.ended_by_us = self.is_terminating();
+                self.was_terminated = self.is_terminating();
                 self.status = Some(ExitStatus::from_raw(status.as_raw()));
             }
         }
     }
 
-    /// Without a lease there is nothing but the gate.
+    /// Without a lease there is nothing but the launcher.
     fn has_more_to_end(&self) -> bool {
-        self.lease.is_some() && self.has_children
+        self.assignment.is_some() && self.has_children
     }
 
     fn is_terminating(&self) -> bool {
@@ -274,8 +276,8 @@ impl Guardian {
     fn report_end(&mut self, status: ExitStatus) {
         if !self.has_reported {
             self.has_reported = true;
-            match self.ended_by_us {
-                true => self.report(&Report::EndedByUs),
+            match self.was_terminated {
+                true => self.report(&Report::Terminated),
                 false => self.report(&Report::Ended { status: status.into_raw() }),
             }
         }
@@ -292,16 +294,16 @@ impl Guardian {
 /// Moves both sockets away from stdin and stdout, so that nothing inherits them.
 fn take_sockets() -> io::Result<(OwnedFd, OwnedFd)> {
     let runner = stdin().as_fd().try_clone_to_owned()?;
-    let gate = stdout().as_fd().try_clone_to_owned()?;
+    let launcher = stdout().as_fd().try_clone_to_owned()?;
     let null = File::options().read(true).write(true).open("/dev/null")?;
     dup2_stdin(&null)?;
     dup2_stdout(&null)?;
     ioctl_fionbio(&runner, true)?;
-    Ok((runner, gate))
+    Ok((runner, launcher))
 }
 
-fn start_gate(words: &[OsString], gate: OwnedFd) -> io::Result<Pid> {
-    let mut command = this_program(super::gate::ARGUMENT)?;
-    command.arg(std::process::id().to_string()).args(words).stdin(Stdio::from(gate));
+fn start_launcher(words: &[OsString], launcher: OwnedFd) -> io::Result<Pid> {
+    let mut command = this_program(super::launcher::ARGUMENT)?;
+    command.arg(std::process::id().to_string()).args(words).stdin(Stdio::from(launcher));
     Ok(Pid::from_child(&command.process_group(0).spawn()?))
 }

@@ -5,8 +5,8 @@ use std::{fs::File, process::ExitCode, time::Duration};
 use cerrojo::{AnyLocker, ErrorKind, Instant, OwnerId, clock};
 use rustix::stdio::dup2_stderr;
 
-use super::message::{Lease, Locks};
-use crate::{background::close_inherited, exit::Failure, stderr, store};
+use super::message::{Assignment, Locks};
+use crate::{exit::Failure, reexec::close_inherited, stderr, store};
 
 /// The first and the longest pause between retries.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
@@ -14,13 +14,13 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
 /// Releases by owner id, since the guard died with the runner. Only this step of the guardian needs a runtime.
-pub(super) fn run(lease: &Lease, at: Option<Instant>) -> ExitCode {
-    let mut left = lease.locks.clone();
+pub(super) fn run(assignment: &Assignment, at: Option<Instant>) -> ExitCode {
+    let mut left = assignment.locks.clone();
     let names = quoted(&left);
     print_error(&format!("the runner of {names} is gone, and now its command is gone too"));
     // The release goes ahead even if descriptors stay open.
     drop(close_inherited());
-    match release(lease, &mut left, at) {
+    match release(assignment, &mut left, at) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => print_error(&format!(
             "{} could not be released, and expires with its TTL: {error}",
@@ -33,25 +33,27 @@ fn quoted(locks: &Locks) -> String {
     locks.iter().map(|(name, _)| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
-fn release(lease: &Lease, left: &mut Locks, at: Option<Instant>) -> Result<(), Failure> {
+fn release(assignment: &Assignment, left: &mut Locks, at: Option<Instant>) -> Result<(), Failure> {
     let runtime =
         crate::runtime::start().map_err(|error| Failure::system("cannot start", error))?;
     let released = runtime.block_on(async {
         if let Some(at) = at {
             clock::sleep_until(at).await;
         }
-        retry_until_expiry(lease, left).await
+        retry_until_expiry(assignment, left).await
     });
     runtime.shutdown_background();
     released
 }
 
 /// Retries until the validity ends. Without a release the lock stays held for the rest of its TTL, which may be hours.
-async fn retry_until_expiry(lease: &Lease, left: &mut Locks) -> Result<(), Failure> {
+async fn retry_until_expiry(assignment: &Assignment, left: &mut Locks) -> Result<(), Failure> {
     let mut pause = PAUSE.0;
     loop {
-        let error = match try_release(&lease.store, left).await {
-            Err(error) if is_transient(&error) && Instant::now() < lease.valid_until() => error,
+        let error = match try_release(&assignment.store, left).await {
+            Err(error) if is_transient(&error) && Instant::now() < assignment.valid_until() => {
+                error
+            }
             answer => return answer,
         };
         print_error(&format!(
@@ -59,7 +61,7 @@ async fn retry_until_expiry(lease: &Lease, left: &mut Locks) -> Result<(), Failu
             quoted(left)
         ));
         close_stderr();
-        clock::sleep(pause.min(lease.valid_until().remaining())).await;
+        clock::sleep(pause.min(assignment.valid_until().remaining())).await;
         pause = (pause * 2).min(PAUSE.1);
     }
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use cerrojo::Instant;
 
-use super::message::Lease;
+use super::message::Assignment;
 use crate::args::OnLost;
 
 /// The most time that killed processes get to disappear before the validity ends.
@@ -51,7 +51,7 @@ pub(super) struct Termination {
     on_lost: OnLost,
 }
 
-impl Lease {
+impl Assignment {
     /// How much validity is left when the termination begins.
     pub(crate) fn left_at_termination(&self) -> Duration {
         let Termination { grace, margin, .. } = Termination::of(self);
@@ -60,18 +60,18 @@ impl Lease {
 }
 
 impl Termination {
-    pub(super) fn of(lease: &Lease) -> Self {
-        let grace = match lease.on_lost {
+    pub(super) fn of(assignment: &Assignment) -> Self {
+        let grace = match assignment.on_lost {
             OnLost::Kill => Duration::ZERO,
-            OnLost::Term | OnLost::Ignore => Duration::from_nanos(lease.grace_ns),
+            OnLost::Term | OnLost::Ignore => Duration::from_nanos(assignment.grace_ns),
         };
         Self {
             phase: Phase::Running,
-            valid_until: lease.valid_until(),
+            valid_until: assignment.valid_until(),
             suspended: None,
             grace,
-            margin: MARGIN_MAX.min(Duration::from_nanos(lease.ttl_ns) / 16),
-            on_lost: lease.on_lost,
+            margin: MARGIN_MAX.min(Duration::from_nanos(assignment.ttl_ns) / 16),
+            on_lost: assignment.on_lost,
         }
     }
 
@@ -164,7 +164,7 @@ mod tests {
 
     /// A TTL of 32 s that ends at 132 s: a margin of 1 s.
     fn termination(on_lost: OnLost) -> Termination {
-        Termination::of(&Lease {
+        Termination::of(&Assignment {
             store: String::new(),
             locks: Vec::new(),
             valid_until_ns: at(132).as_nanos(),
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn the_margin_is_a_sixteenth_of_the_ttl_but_no_more_than_a_second() {
         for (ttl_ms, margin_ms) in [(800, 50), (16_000, 1_000), (3_600_000, 1_000)] {
-            let lease = Lease {
+            let assignment = Assignment {
                 store: String::new(),
                 locks: Vec::new(),
                 valid_until_ns: 0,
@@ -282,7 +282,7 @@ mod tests {
                 grace_ns: 0,
                 on_lost: OnLost::Term,
             };
-            assert_eq!(Termination::of(&lease).margin, Duration::from_millis(margin_ms));
+            assert_eq!(Termination::of(&assignment).margin, Duration::from_millis(margin_ms));
         }
     }
 }

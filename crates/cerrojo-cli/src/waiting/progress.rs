@@ -10,7 +10,7 @@ use crate::{
     escape,
     output::{self, Output},
     process_tree,
-    standing::Standing,
+    standing::WaitStatus,
     stderr,
 };
 
@@ -30,7 +30,7 @@ const ERASE: &str = "\r\x1b[K";
 pub(super) async fn display(awaited: Awaited<'_>, output: Output) -> Infallible {
     let poller = Poller::new(awaited);
     clock::sleep(REPORT_DELAY).await;
-    // A status line needs the controlling terminal, to check for the foreground. A keeper has none.
+    // A status line needs the controlling terminal, to check for the foreground. A background holder has none.
     let is_ours = termios::tcgetpgrp(io::stderr()).is_ok();
     match is_ours && !output.is_json() {
         true => show(poller).await,
@@ -53,7 +53,7 @@ impl<'a> Poller<'a> {
     }
 
     /// `None`: nothing to report yet. The lock may be granted, or the store back, in a moment.
-    async fn next(&mut self) -> Option<Result<Standing, Error>> {
+    async fn next(&mut self) -> Option<Result<WaitStatus, Error>> {
         let standing = self.awaited.standing().await;
         self.failures = if standing.is_ok() { 0 } else { self.failures + 1 };
         let standing = standing.transpose()?;
@@ -64,7 +64,7 @@ impl<'a> Poller<'a> {
         is_news.then_some(standing)
     }
 
-    fn is_real_wait(&mut self, standing: &Standing) -> bool {
+    fn is_real_wait(&mut self, standing: &WaitStatus) -> bool {
         let now = Instant::now();
         self.granted_since = standing.may_be_granted.then(|| self.granted_since.unwrap_or(now));
         match self.granted_since {
@@ -81,7 +81,7 @@ impl<'a> Poller<'a> {
 
 /// The longer the wait, the less often it looks.
 async fn log(mut poller: Poller<'_>, output: Output) -> Infallible {
-    let mut told: Option<Option<Standing>> = None;
+    let mut told: Option<Option<WaitStatus>> = None;
     loop {
         match poller.next().await {
             Some(Ok(now)) if !matches!(&told, Some(Some(before)) if before.is_like(&now)) => {
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
     use crate::{names::Names, store};
 
-    async fn first_look(store: &AnyLocker, name: &str) -> Result<Option<Standing>> {
+    async fn first_look(store: &AnyLocker, name: &str) -> Result<Option<WaitStatus>> {
         let names = Names::of([name.parse()?].into_iter()).unwrap();
         let awaited = Awaited { store, names: &names, share: Share::Exclusive };
         Poller::new(awaited).next().await.transpose()

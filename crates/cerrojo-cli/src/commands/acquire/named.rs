@@ -7,12 +7,12 @@ use cerrojo::{
 };
 
 use crate::{
-    acquisition::{Acquisition, while_in_other_use},
     args::AcquireArgs,
-    deadlock::Around,
+    deadlock::OuterHolds,
     grant::Grant,
     names::Names,
     output::Output,
+    request::{LockRequest, retry_while_total_differs},
     signals::Signals,
     waiting::{self, Waited, unless_interrupted},
 };
@@ -30,10 +30,13 @@ pub(super) async fn acquire(
     let request = request.with_owner(owner).with_identity(store.identity().clone());
     let (lock_args, asking) = (&args.lock_args, Cell::new(false));
     let ask = async {
-        let around = Around::read(store, &names, share, lock_args).await?;
+        let outer_holds = OuterHolds::read(store, &names, share, lock_args).await?;
         // Beside the hold of an enclosing run, a request must not queue up.
-        let wait =
-            if around.shared_names().next().is_none() { lock_args.waiting() } else { Wait::No };
+        let wait = if outer_holds.shared_names().next().is_none() {
+            lock_args.waiting()
+        } else {
+            Wait::No
+        };
         let ask = || async {
             if request.is_cancelled() {
                 return Err(Error::new(ErrorKind::Contended, "a signal has ended the wait"));
@@ -44,10 +47,10 @@ pub(super) async fn acquire(
             asking.set(false);
             lease
         };
-        while_in_other_use(lock_args, ask).await.map_err(|error| around.explain(error))
+        retry_while_total_differs(lock_args, ask).await.map_err(|error| outer_holds.explain(error))
     };
     let awaited =
-        Acquisition { names: &names, share, ttl: args.ttl, lock_args, bound_to: BoundTo::Nothing };
+        LockRequest { names: &names, share, ttl: args.ttl, lock_args, bound_to: BoundTo::Nothing };
     let mut ask = pin!(waiting::with_progress(store, &awaited, output, ask));
     let lease = match unless_interrupted(signals, &mut ask).await {
         Waited::Ready(lease) => lease?,

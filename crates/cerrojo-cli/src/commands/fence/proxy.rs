@@ -14,7 +14,7 @@ use crate::{
     output::Output,
     signals::Signals,
     store,
-    waiting::stop_in_order,
+    waiting::serve_until_signal,
 };
 
 pub(super) async fn run(args: ProxyArgs, output: Output) -> Result<Exit, Failure> {
@@ -37,7 +37,7 @@ pub(super) async fn run(args: ProxyArgs, output: Output) -> Result<Exit, Failure
     let url = proxy.url();
     let sentence = || format!("listening on {url} with the fences in {state}");
     output.answer(sentence, || json!({"url": url, "state": state.to_string()}))?;
-    Ok(stop_in_order(&mut signals, |stop| proxy.run(stop)).await)
+    Ok(serve_until_signal(&mut signals, |stop| proxy.run(stop)).await)
 }
 
 pub(super) async fn reopen(args: ReopenArgs, output: Output) -> Result<(), Failure> {

@@ -6,10 +6,10 @@ use cerrojo::AnyGuard;
 use rustix::process::Pid;
 
 use crate::{
-    acquisition::Held,
     enclosing::Enclosing,
     guardian::Start,
     names::{NAMES_MAX, Names},
+    request::Held,
     store::{self, LOCK, LOCK_STORE},
 };
 

@@ -6,11 +6,11 @@ use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, LeaseState};
 
 use super::{job::is_loss, renewals};
 use crate::{
-    acquisition::{Acquisition, Held},
     args::RunArgs,
     exit::{Exit, Failure},
     names::Names,
     output::Output,
+    request::{Held, LockRequest},
     signals::Signals,
     store,
     waiting::{self, Waited, unless_interrupted},
@@ -48,7 +48,7 @@ async fn under_lock(
     output: Output,
 ) -> Result<Exit, Failure> {
     let (share, ttl, lock_args) = (args.share.get(), args.job.ttl, &args.lock_args);
-    let request = Acquisition { names, share, ttl, lock_args, bound_to: BoundTo::ThisProcess };
+    let request = LockRequest { names, share, ttl, lock_args, bound_to: BoundTo::ThisProcess };
     let acquire = waiting::acquire(store, &request, output);
     let held = match unless_interrupted(signals, acquire).await {
         Waited::Ready(held) => held?,

@@ -11,12 +11,12 @@ use super::{
     runner::{Ended, Runner},
 };
 use crate::{
-    acquisition::Held,
     args::{JobArgs, OnLost},
     exit::{Exit, Failure},
-    guardian::Lease,
+    guardian::Assignment,
     names::Names,
     output::Output,
+    request::Held,
     store,
 };
 
@@ -37,7 +37,7 @@ impl Job<'_> {
         let valid_until = held.valid_until().ok_or_else(|| lost_at_once(self.names, held))?;
         let nanos = |length: Duration| u64::try_from(length.as_nanos()).unwrap_or(u64::MAX);
         let lock = |guard: &AnyGuard| (guard.name().to_string(), *guard.owner().as_bytes());
-        let lease = Lease {
+        let assignment = Assignment {
             store: self.store.to_owned(),
             locks: held.iter().map(lock).collect(),
             valid_until_ns: valid_until.as_nanos(),
@@ -46,8 +46,9 @@ impl Job<'_> {
             on_lost: self.on_lost,
         };
         let environment = environment::of_command(held, self.names, self.store, runner.command());
-        let warnings = renewals::warn_of_failures(held, lease.left_at_termination(), self.output);
-        runner.start_command(lease, &environment)?;
+        let warnings =
+            renewals::warn_of_failures(held, assignment.left_at_termination(), self.output);
+        runner.start_command(assignment, &environment)?;
         tokio::select! {
             biased;
             never = warnings => match never {},
@@ -62,7 +63,7 @@ impl Job<'_> {
         runner: &Runner<'_>,
         outcome: &Result<Exit, Failure>,
     ) {
-        if !runner.has_given_up() {
+        if !runner.guardian_releases() {
             match store::try_close(store).await {
                 Err(error) if !is_loss(outcome) => self.output.warning(&error),
                 _ => {}
@@ -83,7 +84,7 @@ impl Job<'_> {
         let names = self.names;
         let lost = match released {
             Err(error) if error.kind() == ErrorKind::Lost => Some(error),
-            Err(_) if matches!(ended, Ok(Ended::ByUs)) => None,
+            Err(_) if matches!(ended, Ok(Ended::Terminated)) => None,
             Err(error) => {
                 self.output.warning(&error);
                 None
@@ -91,7 +92,7 @@ impl Job<'_> {
             Ok(()) => None,
         };
         match (ended?, lost) {
-            (Ended::ByUs, lost) => Err(ended_early(names, tokens, lost)),
+            (Ended::Terminated, lost) => Err(ended_early(names, tokens, lost)),
             (Ended::ByItself(_), Some(error)) => Err(lost_unnoticed(names, tokens, error)),
             (Ended::ByItself(status), None) => Ok(exit_of(status)),
             (Ended::ExecFailed(error), _) => Err(self.exec_error(error)),

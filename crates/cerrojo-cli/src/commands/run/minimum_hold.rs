@@ -13,10 +13,10 @@ use futures_util::future::join_all;
 
 use super::runner::{Ended, Runner};
 use crate::{
-    acquisition::Held,
     grant::Grant,
     names::Names,
     output::{Output, millis},
+    request::Held,
     store,
     waiting::Waited,
 };

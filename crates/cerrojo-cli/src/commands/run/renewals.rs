@@ -4,7 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use cerrojo::{AnyGuard, Error, ErrorKind, Instant, clock};
 
-use crate::{acquisition::Held, log, output::Output};
+use crate::{log, output::Output, request::Held};
 
 /// Warns whenever the validity has shrunk to `left`. An outage that is over by then is not worth a mail from cron.
 pub(super) async fn warn_of_failures(held: &Held, left: Duration, output: Output) -> Infallible {

@@ -6,12 +6,12 @@ use cerrojo::{BoundTo, Instant, JointSignal, clock};
 use rustix::process::{self, Pid, Signal};
 
 use crate::{
-    acquisition::Held,
     args::OnLost,
     exit::Failure,
-    guardian::{Guarded, Lease, Order, Report, Start},
+    guardian::{Assignment, GuardianHandle, Order, Report, Start},
+    request::Held,
     signals::{Children, Signals},
-    terminal::{self, Job, Terminal},
+    terminal::{self, Stop, Terminal},
     waiting::{Waited, interrupt, unless_interrupted},
 };
 
@@ -25,7 +25,7 @@ pub(crate) enum Ended {
     /// The command could not be started.
     ExecFailed(io::Error),
     /// The lease was running out.
-    ByUs,
+    Terminated,
     /// The guardian was killed, or did not answer.
     WithItsGuardian,
 }
@@ -45,13 +45,13 @@ enum Event {
 
 #[derive(Debug)]
 pub(crate) struct Runner<'a> {
-    guarded: &'a Guarded,
+    guardian: &'a GuardianHandle,
     group: Pid,
     signals: &'a mut Signals,
     children: &'a mut Children,
     terminal: Terminal,
     on_lost: OnLost,
-    /// Whether the gate has become the command, so that signals reach it.
+    /// Whether the launcher has become the command, so that signals reach it.
     runs: bool,
     /// The last signal that we forwarded.
     forwarded: Option<Signal>,
@@ -61,19 +61,19 @@ pub(crate) struct Runner<'a> {
     is_told_to_end: bool,
     /// Whether the leases pause while the machine is suspended.
     sleeps_along: bool,
-    has_given_up: bool,
+    guardian_releases: bool,
 }
 
 impl<'a> Runner<'a> {
     pub(crate) fn new(
-        guarded: &'a Guarded,
+        guardian: &'a GuardianHandle,
         group: Pid,
         signals: &'a mut Signals,
         children: &'a mut Children,
     ) -> Self {
         let terminal = Terminal::open();
         Self {
-            guarded,
+            guardian,
             group,
             signals,
             children,
@@ -84,28 +84,28 @@ impl<'a> Runner<'a> {
             typed: None,
             is_told_to_end: false,
             sleeps_along: false,
-            has_given_up: false,
+            guardian_releases: false,
         }
     }
 
-    /// The command's first process. It exists, as the gate, before the command starts.
+    /// The command's first process. It exists, as the launcher, before the command starts.
     pub(super) fn command(&self) -> Pid {
         self.group
     }
 
     /// Tells the guardian that there is nothing to release.
     pub(crate) fn settled(&self) {
-        self.guarded.settled();
+        self.guardian.settled();
     }
 
     /// Leaves the release to the guardian, if the guardian is alive and can outlive us.
-    pub(crate) fn give_up_on_store(&mut self) {
-        self.has_given_up = self.release_at(Instant::now());
+    pub(crate) fn leave_release_to_guardian(&mut self) {
+        self.guardian_releases = self.release_at(Instant::now());
     }
 
     /// Whether the runner has no more calls to make to the store.
-    pub(super) fn has_given_up(&self) -> bool {
-        self.has_given_up
+    pub(super) fn guardian_releases(&self) -> bool {
+        self.guardian_releases
     }
 
     /// Whether we got INT, TERM or QUIT, or the command was ended by a key or by another signal that we forwarded.
@@ -113,13 +113,13 @@ impl<'a> Runner<'a> {
         self.is_told_to_end
     }
 
-    /// As [`Guarded::release_at`].
+    /// As [`GuardianHandle::release_at`].
     pub(super) fn release_at(&self, at: Instant) -> bool {
-        self.guarded.release_at(at)
+        self.guardian.release_at(at)
     }
 
     pub(crate) fn bound_to(&self) -> BoundTo {
-        self.guarded.bound_to(self.group)
+        self.guardian.bound_to(self.group)
     }
 
     /// The result of `work`, unless a signal arrives first or the guardian is gone.
@@ -132,11 +132,11 @@ impl<'a> Runner<'a> {
             tokio::select! {
                 biased;
                 signal = interrupt(self.signals) => return Ok(Waited::Interrupted(signal)),
-                report = self.guarded.report() => match report {
+                report = self.guardian.report() => match report {
                     Some(Report::Stopped { .. }) => {}
                     _ => return Err(nothing_to_run_under()),
                 },
-                () = self.children.changed() => self.guarded.wake(),
+                () = self.children.changed() => self.guardian.wake(),
                 ready = &mut work => return Ok(Waited::Ready(ready)),
             }
         }
@@ -151,10 +151,14 @@ impl<'a> Runner<'a> {
     }
 
     /// Starts the command. The command gets the terminal before it can read.
-    pub(super) fn start_command(&mut self, lease: Lease, start: &Start) -> Result<(), Failure> {
-        self.on_lost = lease.on_lost;
+    pub(super) fn start_command(
+        &mut self,
+        assignment: Assignment,
+        start: &Start,
+    ) -> Result<(), Failure> {
+        self.on_lost = assignment.on_lost;
         self.terminal.lend_at_start(self.group);
-        self.guarded.start_command(lease, start)
+        self.guardian.start_command(assignment, start)
     }
 
     /// Ready when the command and its descendants are gone.
@@ -174,7 +178,7 @@ impl<'a> Runner<'a> {
                 Event::Report(None) | Event::Overdue => return self.without_guardian().await,
                 Event::Runs => self.runs = true,
                 Event::Signal(signal) => self.forward(signal),
-                Event::ChildChanged => self.guarded.wake(),
+                Event::ChildChanged => self.guardian.wake(),
                 Event::ValidUntil(valid_until) => {
                     known = valid_until;
                     end = valid_until.unwrap_or(end);
@@ -189,9 +193,9 @@ impl<'a> Runner<'a> {
         let is_terminating = known.is_none() && self.on_lost != OnLost::Ignore;
         tokio::select! {
             biased;
-            report = self.guarded.report() => Event::Report(report),
+            report = self.guardian.report() => Event::Report(report),
             valid_until = lost.valid_until_changes(known) => Event::ValidUntil(valid_until),
-            () = self.guarded.passed_gate(), if !self.runs => Event::Runs,
+            () = self.guardian.launched(), if !self.runs => Event::Runs,
             signal = self.signals.next(), if self.runs => Event::Signal(signal),
             () = self.children.changed() => Event::ChildChanged,
             () = clock::sleep_until(end + GUARDIAN_TIMEOUT), if is_terminating => Event::Overdue,
@@ -207,7 +211,7 @@ impl<'a> Runner<'a> {
             },
             None => Order::Lost,
         };
-        self.guarded.send(&order);
+        self.guardian.send(&order);
     }
 
     fn handle(&mut self, report: Report) -> Option<Ended> {
@@ -218,9 +222,9 @@ impl<'a> Runner<'a> {
                 None
             }
             Report::Ended { status } => Some(self.ended(ExitStatus::from_raw(status))),
-            Report::EndedByUs => {
+            Report::Terminated => {
                 self.terminal.take_back_and_reset();
-                Some(Ended::ByUs)
+                Some(Ended::Terminated)
             }
         }
     }
@@ -236,7 +240,7 @@ impl<'a> Runner<'a> {
             }
             None => self.terminal.take_back(),
         }
-        match self.guarded.exec_error() {
+        match self.guardian.exec_error() {
             Some(error) => Ended::ExecFailed(error),
             None => Ended::ByItself(status),
         }
@@ -258,7 +262,7 @@ impl<'a> Runner<'a> {
     }
 
     async fn without_guardian(&mut self) -> Ended {
-        self.guarded.end().await;
+        self.guardian.end().await;
         self.terminal.take_back_and_reset();
         Ended::WithItsGuardian
     }
@@ -268,7 +272,7 @@ impl<'a> Runner<'a> {
         self.forwarded = Some(signal);
         self.is_told_to_end |= matches!(signal, Signal::INT | Signal::TERM | Signal::QUIT);
         if signal != Signal::TSTP || terminal::has_job_control() {
-            self.guarded.send(&Order::Signal(signal.as_raw()));
+            self.guardian.send(&Order::Signal(signal.as_raw()));
         }
     }
 
@@ -278,25 +282,25 @@ impl<'a> Runner<'a> {
         let wants_terminal = matches!(signal, Some(Signal::TTIN | Signal::TTOU));
         let can_stop = terminal::has_job_control();
         if wants_terminal && !self.terminal.is_lent() && self.terminal.lend(self.group) {
-            self.guarded.send(&Order::Signal(Signal::CONT.as_raw()));
+            self.guardian.send(&Order::Signal(Signal::CONT.as_raw()));
         } else if can_stop
             && (self.terminal.is_lent() || wants_terminal || signal == Some(Signal::TSTP))
         {
             self.stop_with_command();
         } else if signal == Some(Signal::TSTP) {
-            self.guarded.send(&Order::Signal(Signal::CONT.as_raw()));
+            self.guardian.send(&Order::Signal(Signal::CONT.as_raw()));
         }
     }
 
     /// Stops and continues together with the command, as one job.
     fn stop_with_command(&mut self) {
-        let job = if self.terminal.is_lent() { Job::Whole } else { Job::Part };
+        let scope = if self.terminal.is_lent() { Stop::Group } else { Stop::Process };
         self.terminal.take_back_and_reset();
-        terminal::stop(job);
-        if job == Job::Whole {
+        terminal::stop(scope);
+        if scope == Stop::Group {
             self.terminal.lend(self.group);
         }
-        self.guarded.send(&Order::Signal(Signal::CONT.as_raw()));
+        self.guardian.send(&Order::Signal(Signal::CONT.as_raw()));
     }
 }
 

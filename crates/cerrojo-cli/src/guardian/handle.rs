@@ -18,11 +18,11 @@ use rustix::{
 };
 use tokio::{io::Interest, net::UnixStream};
 
-use super::message::{self, ExecFailed, Lease, Order, Report, Start};
+use super::message::{self, Assignment, ExecFailed, Order, Report, Start};
 use crate::{
-    background::this_program,
     exit::Failure,
     process_tree::{self, ProcessInfo},
+    reexec::this_program,
     signals::{Children, is_first_process},
 };
 
@@ -31,21 +31,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a guardian that has nothing left to do is waited for.
 const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A guardian and its gate, and from [`Guarded::start_command`] on a command. Dropping it ends all of them.
+/// A guardian and its launcher, and from [`GuardianHandle::start_command`] on a command. Dropping it ends all of them.
 #[derive(Debug)]
-pub(crate) struct Guarded {
+pub(crate) struct GuardianHandle {
     guardian: Pid,
     /// The guardian's start time, in clock ticks.
     since: u64,
     /// Packet sockets. `UnixStream` only registers them with the runtime.
     orders: UnixStream,
-    gate: UnixStream,
+    launcher: UnixStream,
     /// Whether the guardian outlives us.
     outlives_us: Cell<bool>,
 }
 
-impl Guarded {
-    /// Starts guardian and gate. SIGCHLD must be caught by now, or they could inherit it as ignored.
+impl GuardianHandle {
+    /// Starts guardian and launcher. SIGCHLD must be caught by now, or they could inherit it as ignored.
     pub(crate) fn start(name: &LockName, words: &[OsString]) -> Result<Self, Failure> {
         Self::try_start(name, words)
             .map_err(|error| Failure::system("cannot start the guardian", error))
@@ -54,19 +54,23 @@ impl Guarded {
     fn try_start(name: &LockName, words: &[OsString]) -> io::Result<Self> {
         // The orphans of a dead guardian become our children.
         process::set_child_subreaper(Some(process::getpid()))?;
-        let (orders, theirs) = message::sockets()?;
-        let (gate, its) = message::sockets()?;
+        let (orders, guardians_end) = message::sockets()?;
+        let (launcher, launchers_end) = message::sockets()?;
         let mut command = this_program(super::process::ARGUMENT)?;
-        command.arg(name.as_str()).args(words).stdin(Stdio::from(theirs)).stdout(Stdio::from(its));
+        command
+            .arg(name.as_str())
+            .args(words)
+            .stdin(Stdio::from(guardians_end))
+            .stdout(Stdio::from(launchers_end));
         // The guardian gets its own group, so that no keyboard signal reaches it.
         let guardian = Pid::from_child(&command.process_group(0).spawn()?);
         drop(command);
-        let (orders, gate) = (registered(orders)?, registered(gate)?);
+        let (orders, launcher) = (registered(orders)?, registered(launcher)?);
         let since = ProcessInfo::find(guardian).map_or(u64::MAX, |guardian| guardian.start);
-        Ok(Self { guardian, since, orders, gate, outlives_us: Cell::new(false) })
+        Ok(Self { guardian, since, orders, launcher, outlives_us: Cell::new(false) })
     }
 
-    /// Waits until the gate is running. Returns the command's process group.
+    /// Waits until the launcher is running. Returns the command's process group.
     pub(crate) async fn started(&self) -> Result<Pid, Failure> {
         let group = match self.report().await {
             Some(Report::Started { group }) => Pid::from_raw(group),
@@ -89,10 +93,14 @@ impl Guarded {
     }
 
     /// Starts the command, once the lock is held. From now on the guardian is responsible for terminating the command.
-    pub(crate) fn start_command(&self, lease: Lease, start: &Start) -> Result<(), Failure> {
+    pub(crate) fn start_command(
+        &self,
+        assignment: Assignment,
+        start: &Start,
+    ) -> Result<(), Failure> {
         let descriptors = [stdio::stdin(), stdio::stdout(), stdio::stderr()];
-        let sent = message::send(&self.orders, &Order::Guard(lease));
-        sent.and_then(|()| message::send_with(&self.gate, start, &descriptors))
+        let sent = message::send(&self.orders, &Order::Assign(assignment));
+        sent.and_then(|()| message::send_with(&self.launcher, start, &descriptors))
             .map_err(|error| Failure::system("cannot start the command", error))
     }
 
@@ -103,16 +111,16 @@ impl Guarded {
         report.ok().flatten()
     }
 
-    /// Errors are ignored: [`Guarded::report`] or a timeout detects a guardian that is gone or stuck.
+    /// Errors are ignored: [`GuardianHandle::report`] or a timeout detects a guardian that is gone or stuck.
     pub(crate) fn send(&self, order: &Order) {
         drop(message::send(&self.orders, order));
     }
 
-    /// Ready when the gate has executed the command, or failed to. Signals sent to the gate before that are lost.
+    /// Ready when the launcher has executed the command, or failed to. Signals sent to the launcher before that are lost.
     /// Cancel safe.
-    pub(crate) async fn passed_gate(&self) {
-        // The gate only sends errors. Executing the command closes its socket.
-        drop(self.gate.readable().await);
+    pub(crate) async fn launched(&self) {
+        // The launcher only sends errors. Executing the command closes its socket.
+        drop(self.launcher.readable().await);
     }
 
     /// Tells the guardian that the lease is released or detached.
@@ -133,7 +141,7 @@ impl Guarded {
 
     /// The error if the command could not be started. Call this only after the command's end.
     pub(crate) fn exec_error(&self) -> Option<io::Error> {
-        let exec_error: Option<ExecFailed> = message::receive(&self.gate).ok().flatten();
+        let exec_error: Option<ExecFailed> = message::receive(&self.launcher).ok().flatten();
         exec_error.map(|ExecFailed { errno }| io::Error::from_raw_os_error(errno))
     }
 
@@ -145,8 +153,8 @@ impl Guarded {
     /// Disconnects from an idle guardian and reaps it. In many containers pid 1 reaps nothing, and the guardian would
     /// stay a zombie.
     pub(crate) async fn close(self, children: &mut Children) {
-        let Self { guardian, orders, gate, outlives_us, .. } = self;
-        drop((orders, gate));
+        let Self { guardian, orders, launcher, outlives_us, .. } = self;
+        drop((orders, launcher));
         if outlives_us.get() {
             return;
         }

@@ -1,4 +1,4 @@
-//! Starts this program again as guardian, gate or keeper. Some of these processes outlive their parent.
+//! Starts this program again as guardian, launcher or background holder. Some of these processes outlive their parent.
 
 use std::{fs, io, os::unix::process::CommandExt, path::Path, process::Command};
 

@@ -1,4 +1,4 @@
-//! The channel between a keeper and its parent: one JSON value per line.
+//! The channel between a background holder and its parent: one JSON value per line.
 
 use std::{io, os::unix::net};
 

@@ -24,36 +24,36 @@ use rustix::{
 
 use super::message::{self, ExecFailed, Start};
 
-/// The first argument of the gate. The guardian's process id, the lock's name and the command's words follow.
+/// The first argument of the launcher. The guardian's process id, the lock's name and the command's words follow.
 pub(super) const ARGUMENT: &str = "--gate-of";
 
 /// Arguments: the guardian's process id, the lock's name, the command.
 pub(super) fn main(words: &[OsString]) -> ExitCode {
-    let Ok(gate) = stdin().as_fd().try_clone_to_owned() else {
+    let Ok(runner) = stdin().as_fd().try_clone_to_owned() else {
         return ExitCode::FAILURE;
     };
-    match pass(&gate, words) {
+    match launch(&runner, words) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let errno = error.raw_os_error().unwrap_or_default();
-            drop(message::send(&gate, &ExecFailed { errno }));
+            drop(message::send(&runner, &ExecFailed { errno }));
             ExitCode::FAILURE
         }
     }
 }
 
 /// Returns only if the command is not executed: with `Ok` if the runner is gone.
-fn pass(gate: &OwnedFd, words: &[OsString]) -> io::Result<()> {
+fn launch(runner: &OwnedFd, words: &[OsString]) -> io::Result<()> {
     let (guardian, words) = split(words)?;
     let (_name, words) = split(words)?;
     let (program, arguments) = split(words)?;
     // Nothing runs yet, so there is nothing for a signal to end.
     let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
     die_with(guardian.to_str().and_then(|id| id.parse().ok()))?;
-    let Some((Start { environment }, descriptors)) = message::receive_with(gate)? else {
+    let Some((Start { environment }, descriptors)) = message::receive_with(runner)? else {
         return Ok(());
     };
-    take(&descriptors)?;
+    adopt_streams(&descriptors)?;
     let typed = typed_signals()?;
     mask.thread_set_mask()?;
     for signal in typed {
@@ -87,7 +87,7 @@ fn die_with(guardian: Option<i32>) -> io::Result<()> {
 }
 
 /// The pending signals from the keyboard. They are meant for the command, which gets the terminal just before it
-/// starts. Other pending signals were meant for the gate and are dropped.
+/// starts. Other pending signals were meant for the launcher and are dropped.
 fn typed_signals() -> io::Result<Vec<NixSignal>> {
     let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
     let pending = SignalFd::with_flags(&SigSet::all(), flags)?;
@@ -101,7 +101,7 @@ fn typed_signals() -> io::Result<Vec<NixSignal>> {
     Ok(typed)
 }
 
-fn take(descriptors: &[OwnedFd]) -> io::Result<()> {
+fn adopt_streams(descriptors: &[OwnedFd]) -> io::Result<()> {
     let [stdin, stdout, stderr] = descriptors else {
         return Err(io::ErrorKind::InvalidData.into());
     };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Guards, Result, Share, Ttl, clock};
 
-use crate::{args::LockArgs, deadlock::Around, names::Names};
+use crate::{args::LockArgs, deadlock::OuterHolds, names::Names};
 
 /// Between the attempts of a request for permits, while the name is in use with another number of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) type Held = Guards<AnyGuard>;
 
 /// The parameters of an acquisition.
-pub(crate) struct Acquisition<'a> {
+pub(crate) struct LockRequest<'a> {
     pub(crate) names: &'a Names,
     pub(crate) share: Share,
     pub(crate) ttl: Ttl,
@@ -21,18 +21,19 @@ pub(crate) struct Acquisition<'a> {
     pub(crate) bound_to: BoundTo,
 }
 
-impl Acquisition<'_> {
+impl LockRequest<'_> {
     pub(crate) async fn acquire(&self, store: &AnyLocker) -> Result<Held> {
-        let around = Around::read(store, self.names, self.share, self.lock_args).await?;
-        let held = while_in_other_use(self.lock_args, || self.ask(store, &around)).await;
-        held.map_err(|error| around.explain(error))
+        let outer_holds = OuterHolds::read(store, self.names, self.share, self.lock_args).await?;
+        let held =
+            retry_while_total_differs(self.lock_args, || self.ask(store, &outer_holds)).await;
+        held.map_err(|error| outer_holds.explain(error))
     }
 
-    async fn ask(&self, store: &AnyLocker, around: &Around) -> Result<Held> {
+    async fn ask(&self, store: &AnyLocker, outer_holds: &OuterHolds) -> Result<Held> {
         let (wait, bound_to) = (self.lock_args.waiting(), self.bound_to.clone());
-        let names = self.names.iter().filter(|name| !around.blocks(name));
+        let names = self.names.iter().filter(|name| !outer_holds.blocks(name));
         if self.names.is_choice() {
-            let request = store.acquire_any(names).without_waiting_for(around.shared_names());
+            let request = store.acquire_any(names).without_waiting_for(outer_holds.shared_names());
             return request
                 .share(self.share)
                 .ttl(self.ttl)
@@ -41,13 +42,16 @@ impl Acquisition<'_> {
                 .await
                 .map(Held::from);
         }
-        let request = store.acquire_all(names).without_waiting_for(around.shared_names());
+        let request = store.acquire_all(names).without_waiting_for(outer_holds.shared_names());
         request.share(self.share).ttl(self.ttl).wait(wait).bound_to(bound_to).await
     }
 }
 
 /// With `--wait`, asks again while the name has another number of permits. Without it, that mistake would never be reported.
-pub(crate) async fn while_in_other_use<T, F>(lock_args: &LockArgs, ask: impl Fn() -> F) -> Result<T>
+pub(crate) async fn retry_while_total_differs<T, F>(
+    lock_args: &LockArgs,
+    ask: impl Fn() -> F,
+) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {

@@ -1,4 +1,4 @@
-//! The messages between a keeper and its parent.
+//! The messages between a background holder and its parent.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,9 +7,9 @@ use crate::{
     output::Output,
 };
 
-/// The lock that a keeper must acquire and keep.
+/// The lock that a background holder must acquire and keep.
 #[derive(Deserialize, Serialize)]
-pub(crate) struct KeeperOrder {
+pub(crate) struct HoldOrder {
     pub(super) store: String,
     pub(super) name: String,
     pub(super) share: String,
@@ -19,7 +19,7 @@ pub(crate) struct KeeperOrder {
     pub(super) output: Output,
 }
 
-/// The result of the keeper's acquisition.
+/// The result of the background holder's acquisition.
 #[derive(Deserialize, Serialize)]
 pub(crate) enum Answer {
     /// A line for stdout.
@@ -31,7 +31,7 @@ pub(crate) enum Answer {
     },
 }
 
-impl KeeperOrder {
+impl HoldOrder {
     pub(crate) fn new(args: AcquireArgs, pid: i32, store: &str, output: Output) -> Self {
         Self {
             store: store.to_owned(),

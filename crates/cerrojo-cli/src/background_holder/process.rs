@@ -1,4 +1,4 @@
-//! The keeper itself.
+//! The background holder itself.
 
 use std::{
     ffi::CStr,
@@ -13,31 +13,31 @@ use cerrojo::{AnyGuard, AnyLocker, BoundTo, Deadline, Instant, LockName, Ttl, cl
 use serde_json::Value;
 
 use super::{
-    Answer, KeeperOrder,
+    Answer, HoldOrder,
     channel::Channel,
     watch::{self, Watch},
 };
 use crate::{
-    acquisition::{self, Acquisition},
-    background::close_inherited,
     exit::{Exit, Failure},
     grant::Grant,
     names::Names,
+    reexec::close_inherited,
+    request::{self, LockRequest},
     stderr, store, waiting,
 };
 
-/// Differs from the program's name, so that keepers survive a kill of `cerrojo` by name.
+/// Differs from the program's name, so that background holders survive a kill of `cerrojo` by name.
 const NAME: &CStr = c"lock-keeper";
 /// How long to wait for stderr to be flushed.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
-/// For how long the keeper of a lost lease tries to release it.
+/// For how long the background holder of a lost lease tries to release it.
 const RELEASE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How often the keeper of a lost lease asks whether that has ended.
+/// How often the background holder of a lost lease asks whether that has ended.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Runs as a keeper, to the end of the program.
+/// Runs as a background holder, to the end of the program.
 pub(super) fn main() -> ExitCode {
     let outcome = daemonize().and_then(|()| {
         let runtime = crate::runtime::start()?;
@@ -59,7 +59,7 @@ fn daemonize() -> io::Result<()> {
 async fn serve() -> io::Result<()> {
     let mut channel = Channel::new(UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?))?;
     let mut watch = Watch::new(io::stdout().as_fd().try_clone_to_owned()?)?;
-    let Some(order) = channel.receive::<KeeperOrder>().await? else {
+    let Some(order) = channel.receive::<HoldOrder>().await? else {
         return Ok(());
     };
     // Connection attempts go on for as long as the wait for the lock may last.
@@ -84,13 +84,13 @@ async fn serve() -> io::Result<()> {
     }
 }
 
-async fn connect(order: &KeeperOrder) -> Result<AnyLocker, Failure> {
+async fn connect(order: &HoldOrder) -> Result<AnyLocker, Failure> {
     let pid = u32::try_from(order.pid).ok();
     store::connect_for(&order.store, &order.lock_args, pid, order.output).await
 }
 
 async fn acquire_and_keep(
-    order: &KeeperOrder,
+    order: &HoldOrder,
     store: &AnyLocker,
     channel: &mut Channel,
     watch: &mut Watch,
@@ -102,7 +102,7 @@ async fn acquire_and_keep(
         biased;
         () = watch.ended() => Err(watch::gone(order.pid)),
         () = channel.hung_up() => return Ok(()),
-        held = waiting::acquire(store, &request, order.output) => held.and_then(acquisition::only).map_err(Failure::from),
+        held = waiting::acquire(store, &request, order.output) => held.and_then(request::only).map_err(Failure::from),
     };
     match guard {
         Ok(guard) => hand_out_and_keep(order, (store, guard), channel, watch).await,
@@ -112,7 +112,7 @@ async fn acquire_and_keep(
 
 /// Keeps the lock only if the parent confirms the grant.
 async fn hand_out_and_keep(
-    order: &KeeperOrder,
+    order: &HoldOrder,
     (store, guard): (&AnyLocker, AnyGuard),
     channel: &mut Channel,
     watch: &mut Watch,
@@ -131,7 +131,7 @@ async fn hand_out_and_keep(
 }
 
 /// The script is not told of a loss, and relies on the validity that it was given. So a broken lock is released only when the script ends.
-/// The keeper stays until then, or until the store shows that the lease has ended.
+/// The background holder stays until then, or until the store shows that the lease has ended.
 async fn outlast(store: &AnyLocker, guard: AnyGuard, watch: &mut Watch) -> io::Result<()> {
     let (name, owner) = (guard.name().clone(), guard.owner());
     drop(guard);
@@ -154,14 +154,14 @@ async fn outlast(store: &AnyLocker, guard: AnyGuard, watch: &mut Watch) -> io::R
     Ok(())
 }
 
-/// Redirects stderr to /dev/null, so that a shell that reads it to the end does not wait for the keeper.
+/// Redirects stderr to /dev/null, so that a shell that reads it to the end does not wait for the background holder.
 async fn close_stderr() -> io::Result<()> {
     let _ = clock::within(FLUSH_LIMIT, stderr::flushed()).await;
     let null = File::options().write(true).open("/dev/null")?;
     Ok(rustix::stdio::dup2_stderr(&null)?)
 }
 
-impl KeeperOrder {
+impl HoldOrder {
     fn name(&self) -> io::Result<LockName> {
         self.name.as_str().try_into().map_err(io::Error::other)
     }
@@ -170,13 +170,13 @@ impl KeeperOrder {
         Ttl::millis(self.ttl_ms).map_err(io::Error::other)
     }
 
-    /// The lease is bound to both processes. If only the keeper dies, the lock stays held until its TTL ends.
-    fn request<'a>(&'a self, names: &'a Names) -> io::Result<Acquisition<'a>> {
+    /// The lease is bound to both processes. If only the background holder dies, the lock stays held until its TTL ends.
+    fn request<'a>(&'a self, names: &'a Names) -> io::Result<LockRequest<'a>> {
         let watched = u32::try_from(self.pid).map_err(io::Error::other)?;
         let processes = vec![watched, std::process::id()];
         let bound_to = BoundTo::All { processes, groups: Vec::new() };
         let share = self.share.parse().map_err(io::Error::other)?;
-        Ok(Acquisition { names, share, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
+        Ok(LockRequest { names, share, ttl: self.ttl()?, lock_args: &self.lock_args, bound_to })
     }
 
     fn grant(&self, guard: &AnyGuard) -> Answer {
