@@ -1,46 +1,49 @@
-//! The command line.
+//! The command line: its commands, the arguments of the small ones, and usage errors.
+//!
+//! The doc comments on arguments are the text of `--help`, which `tests/snapshots` pins.
 
-mod duration;
 pub(crate) mod examples;
 mod fence;
 mod job;
 mod lead;
 mod lock;
+#[cfg(feature = "serve")]
+mod proxy;
 mod run;
 mod scripts;
 #[cfg(feature = "serve")]
 mod serve;
-mod share;
-mod store;
-pub(crate) mod usage;
+mod values;
 
-use std::{ffi::OsString, str::FromStr};
+use std::{ffi::OsString, path::PathBuf, str::FromStr};
 
 use cerrojo::{LockName, OwnerId};
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, parser::ValueSource};
+use clap::{
+    ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand,
+    error::{ContextKind, ErrorKind},
+    parser::ValueSource,
+};
 
-#[cfg(feature = "object-store")]
-pub(crate) use self::fence::object::{DeleteArgs, ReadArgs};
-#[cfg(feature = "serve")]
-pub(crate) use self::fence::proxy::{ProxyArgs, ReopenArgs};
 #[cfg(feature = "postgres")]
-pub(crate) use self::fence::sql::SqlArgs;
-pub(crate) use self::fence::{
-    AdmitArgs, AdoptArgs, FenceCommand, FenceShowArgs, LowerArgs, RecordsArgs, ReplaceArgs,
-    WriteArgs,
-    grant::{FenceGrantArgs, FenceWaitArgs},
-};
-pub(crate) use self::job::JobArgs;
-pub(crate) use self::lead::{LeadArgs, PAUSE_MIN};
-pub(crate) use self::lock::LockArgs;
-pub(crate) use self::run::{OnLost, RunArgs};
-pub(crate) use self::scripts::{
-    AcquireArgs, CompletionsArgs, DowngradeArgs, ManArgs, ReleaseArgs, RenewArgs,
-};
+pub(crate) use self::fence::SqlArgs;
+#[cfg(feature = "object-store")]
+pub(crate) use self::fence::{DeleteArgs, ReadArgs};
+#[cfg(feature = "serve")]
+pub(crate) use self::proxy::{ProxyArgs, ReopenArgs};
 #[cfg(feature = "serve")]
 pub(crate) use self::serve::ServeArgs;
-pub(crate) use self::share::ShareArgs;
-pub(crate) use self::store::{InitArgs, StoreCommand};
+pub(crate) use self::{
+    fence::{
+        AdmitArgs, AdoptArgs, FenceCommand, FenceGrantArgs, FenceShareArgs, FenceShowArgs,
+        FenceWaitArgs, LowerArgs, RecordsArgs, ReplaceArgs, WriteArgs,
+    },
+    job::JobArgs,
+    lead::{LeadArgs, PAUSE_MIN},
+    lock::{LockArgs, ShareArgs},
+    run::{OnLost, RunArgs},
+    scripts::{AcquireArgs, DowngradeArgs, ReleaseArgs, RenewArgs},
+};
+use crate::exit;
 
 /// Distributed locks that say what they promise
 ///
@@ -126,7 +129,7 @@ pub(crate) struct ShowArgs {
     pub(crate) follow: bool,
 
     /// With --follow, ask the store this often [default: 100ms]
-    #[arg(long, value_name = "DURATION", value_parser = duration::duration, requires = "follow")]
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "follow")]
     pub(crate) every: Option<std::time::Duration>,
 }
 
@@ -154,6 +157,48 @@ pub(crate) struct BreakArgs {
     /// Free the lock at once, though the holder may still be working: then only a fence protects the resource
     #[arg(long)]
     pub(crate) now: bool,
+}
+
+/// Set up a store
+#[derive(Debug, Subcommand)]
+pub(crate) enum StoreCommand {
+    Init(InitArgs),
+}
+
+/// Create a store, or bring its tables up to date
+///
+/// For `postgres://`: the role in the URL creates the schema, its tables and functions in one transaction, and owns
+/// them. For `s3://`, `gs://`, `az://` and `file://`: tries conditional writes, refuses a server that ignores them, and
+/// writes the store's id. Other stores need no set-up: they are only opened, which creates the folder of `local:`.
+///
+/// This is safe to run again at any time, also while the store is in use.
+#[derive(Debug, clap::Args)]
+#[command(after_help = exit::table())]
+pub(crate) struct InitArgs {
+    /// Let this role use the locks, with the least privileges needed; may be repeated
+    #[arg(long, value_name = "ROLE")]
+    pub(crate) grant: Vec<String>,
+
+    /// Print the SQL instead of running it; no connection is made
+    #[arg(long)]
+    pub(crate) print: bool,
+}
+
+/// Print a completion script for a shell
+///
+/// For bash: source <(cerrojo completions bash)
+#[derive(Debug, clap::Args)]
+pub(crate) struct CompletionsArgs {
+    /// The shell
+    pub(crate) shell: clap_complete::Shell,
+}
+
+/// Print the man page, or write one for each command
+#[derive(Debug, clap::Args)]
+pub(crate) struct ManArgs {
+    /// Write the pages of all commands into this folder, which is created if missing
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
 }
 
 impl Args {
@@ -232,6 +277,41 @@ fn holder_id(text: &str) -> Result<String, &'static str> {
 /// Whether a command line that cannot be parsed wants its error as JSON.
 pub(crate) fn asks_for_json(mut words: impl Iterator<Item = OsString>) -> bool {
     words.by_ref().take_while(|word| word != "--").any(|word| word == "--json")
+}
+
+/// It always begins with `error: `, so it is printed with its line breaks.
+pub(crate) fn usage_text(error: &clap::Error) -> String {
+    let text = without_url(error);
+    match error.kind() {
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            format!("error: a command is missing\n\n{text}")
+        }
+        ErrorKind::UnknownArgument if is_command_without_dashes(error) => {
+            let command = if text.contains("Usage: cerrojo lead") { "lead" } else { "run" };
+            let tip =
+                format!("put `--` before the command, as in `cerrojo {command} NAME -- COMMAND`");
+            text.replacen("\nUsage:", &format!("\n  tip: {tip}\n\nUsage:"), 1)
+        }
+        _ => text,
+    }
+}
+
+/// A URL in the wrong place may have a password, so only its scheme is shown.
+fn without_url(error: &clap::Error) -> String {
+    let wrong =
+        [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand];
+    let words = wrong.into_iter().filter_map(|kind| error.get(kind)).map(ToString::to_string);
+    words.fold(error.render().to_string(), |text, word| match word.split_once("://") {
+        Some((scheme, _)) => text.replace(&word, &format!("{scheme}://...")),
+        None => text,
+    })
+}
+
+/// `flock` and `etcdctl lock` take their command without `--`.
+fn is_command_without_dashes(error: &clap::Error) -> bool {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    context(ContextKind::Usage).contains("<CMD>")
+        && !context(ContextKind::InvalidArg).starts_with('-')
 }
 
 #[cfg(test)]

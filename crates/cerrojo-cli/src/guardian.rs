@@ -15,7 +15,6 @@ mod handle;
 mod launcher;
 mod message;
 mod process;
-mod release;
 mod termination;
 mod timer;
 

@@ -1,20 +1,32 @@
-//! The log filter, from CERROJO_LOG.
+//! The log on stderr, filtered by CERROJO_LOG.
+//!
+//! It also remembers why the last renewal of each lock failed, for the runner's warning. The library reports that only in
+//! events, which the filter usually hides.
 
-mod failures;
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    sync::{Mutex, PoisonError},
+};
 
+use cerrojo::{Instant, LockName};
+use tracing::{
+    Event, Level, Subscriber,
+    field::{Field, Visit},
+};
 use tracing_subscriber::{
     EnvFilter, Layer, Registry,
-    filter::{Directive, LevelFilter},
+    filter::{Directive, LevelFilter, Targets},
     fmt::{
         self,
         format::{DefaultFields, Format},
     },
-    layer::SubscriberExt,
+    layer::{Context, SubscriberExt},
     registry,
+    registry::LookupSpan,
     util::SubscriberInitExt,
 };
 
-pub(crate) use self::failures::last_failure;
 use crate::{escape, exit::Failure, stderr};
 
 const VARIABLE: &str = "CERROJO_LOG";
@@ -27,7 +39,7 @@ const DRIVER: &str = "zookeeper_client";
 /// By default they lack the library's record of a break, which `cerrojo break` tells in its own words.
 pub(crate) fn start() -> Result<(), Failure> {
     let log = lines().without_time().with_filter(wanted("warn,cerrojo::locks::locker=error")?);
-    registry().with(log).with(failures::layer()).init();
+    registry().with(log).with(failures_layer()).init();
     Ok(())
 }
 
@@ -96,6 +108,54 @@ fn driver(text: &str) -> Directive {
     let wanted = text.split(',').find_map(by_name).or_else(for_all);
     let level = wanted.unwrap_or(LevelFilter::OFF).min(LevelFilter::INFO);
     format!("{DRIVER}={level}").parse().unwrap_or_else(|_| level.into())
+}
+
+/// The time and the error for each lock name. One command has at most [`NAMES_MAX`](crate::names::NAMES_MAX) names.
+static LAST: Mutex<BTreeMap<String, (Instant, String)>> = Mutex::new(BTreeMap::new());
+
+/// The last error for this lock, unless it is older than `since`.
+pub(crate) fn last_failure(name: &LockName, since: Instant) -> Option<String> {
+    let last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    last.get(name.as_str()).filter(|(at, _)| *at >= since).map(|(_, error)| error.clone())
+}
+
+/// Sees the keeper's events, whatever the log's filter says.
+fn failures_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
+    Failures.with_filter(Targets::new().with_target("cerrojo::keeper", Level::INFO))
+}
+
+struct Failures;
+
+impl<S: Subscriber> Layer<S> for Failures {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        if let Some((lock, error)) = fields.lock.zip(fields.error) {
+            let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+            last.insert(lock, (Instant::now(), error));
+        }
+    }
+}
+
+#[derive(Default)]
+struct Fields {
+    lock: Option<String>,
+    error: Option<String>,
+}
+
+impl Visit for Fields {
+    /// Without the quotes that `Debug` adds.
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.record_debug(field, &format_args!("{value}"));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        match field.name() {
+            "lock" => self.lock = Some(format!("{value:?}")),
+            "error" => self.error = Some(format!("{value:?}")),
+            _ => {}
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 mod args;
 mod background_holder;
 mod commands;
-mod deadlock;
 mod enclosing;
 mod escape;
 mod exit;
@@ -13,15 +12,15 @@ mod log;
 mod names;
 mod output;
 mod process_tree;
+mod progress;
 mod reexec;
 mod request;
+mod runner;
 mod runtime;
 mod signals;
-mod standing;
 mod stderr;
 mod store;
 mod terminal;
-mod waiting;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -109,7 +108,7 @@ async fn flush_stderr() {
     tokio::select! {
         biased;
         () = stderr::flushed() => {}
-        _ = waiting::interrupt(&mut signals) => {}
+        _ = signals::interrupt(&mut signals) => {}
     }
 }
 
@@ -150,7 +149,7 @@ async fn dispatch(args: Args, output: Output) -> Result<Exit, Failure> {
 /// Help and version are answers; everything else that clap reports is a usage error.
 fn misused(error: &clap::Error) -> Result<Exit, Failure> {
     if error.use_stderr() {
-        return Err(Failure::usage(args::usage::text(error)));
+        return Err(Failure::usage(args::usage_text(error)));
     }
     output::text(&error.render().to_string())?;
     Ok(Exit::Success)

@@ -18,7 +18,6 @@ use crate::{
     escape,
     exit::{Exit, Failure},
     names::Names,
-    standing::WaitStatus,
     stderr,
 };
 
@@ -150,23 +149,6 @@ impl Output {
         }
     }
 
-    /// Reports on stderr that we wait for a lock.
-    pub(crate) fn waiting(self, standing: &WaitStatus) {
-        let WaitStatus { name, holder, waiter, place, waiting, .. } = standing;
-        let (holder, waiter) = (holder.as_ref().map(holder_json), waiter.as_ref().map(waiter_json));
-        let json = json!({"name": name.as_str(), "holder": holder, "waiter": waiter, "place": place, "waiting": waiting});
-        let human = || {
-            let place =
-                standing.place().map(|place| format!("; {place} in the queue")).unwrap_or_default();
-            escape::line(&format!(
-                "cerrojo: waiting for {}, {}{place}",
-                standing.awaited(),
-                standing.reason()
-            ))
-        };
-        self.notice(human, || json!({"waiting": json}));
-    }
-
     /// Tells on stderr where the probes listen, since the user may have left the port to the system.
     #[cfg(feature = "serve")]
     pub(crate) fn probes(self, url: &str) {
@@ -183,7 +165,8 @@ impl Output {
         self.notice(|| waiting_for_store(error), || json!({"waiting": json()}));
     }
 
-    fn notice(self, human: impl FnOnce() -> String, machine: impl FnOnce() -> Value) {
+    /// Prints one line on stderr, in the selected format.
+    pub(crate) fn notice(self, human: impl FnOnce() -> String, machine: impl FnOnce() -> Value) {
         stderr::print(&if self.json { escape::json(&machine().to_string()) } else { human() });
     }
 

@@ -4,7 +4,13 @@ use std::time::Duration;
 
 use cerrojo::{AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Guards, Result, Share, Ttl, clock};
 
-use crate::{args::LockArgs, deadlock::OuterHolds, names::Names};
+use crate::{
+    args::LockArgs,
+    enclosing::OuterHolds,
+    names::Names,
+    output::Output,
+    progress::{Awaited, with_progress},
+};
 
 /// Between the attempts of a request for permits, while the name is in use with another number of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -22,11 +28,15 @@ pub(crate) struct LockRequest<'a> {
 }
 
 impl LockRequest<'_> {
-    pub(crate) async fn acquire(&self, store: &AnyLocker) -> Result<Held> {
-        let outer_holds = OuterHolds::read(store, self.names, self.share, self.lock_args).await?;
-        let held =
-            retry_while_total_differs(self.lock_args, || self.ask(store, &outer_holds)).await;
-        held.map_err(|error| outer_holds.explain(error))
+    /// Waits for the locks, and reports a long wait on stderr. Dropping the future leaves the store's queue.
+    pub(crate) async fn acquire(&self, store: &AnyLocker, output: Output) -> Result<Held> {
+        let Self { names, share, lock_args, .. } = *self;
+        let answer = async {
+            let outer_holds = OuterHolds::read(store, names, share, lock_args).await?;
+            let held = retry_while_total_differs(lock_args, || self.ask(store, &outer_holds)).await;
+            held.map_err(|error| outer_holds.explain(error))
+        };
+        with_progress(Awaited { store, names, share }, lock_args, output, answer).await
     }
 
     async fn ask(&self, store: &AnyLocker, outer_holds: &OuterHolds) -> Result<Held> {

@@ -1,11 +1,14 @@
-//! Catching signals, and exiting by a signal.
+//! Catches signals, lets them interrupt a wait, and ends the program by a signal.
 
 use std::{future::poll_fn, io, task::Poll};
 
 use rustix::process::{DumpableBehavior, Signal, set_dumpable_behavior};
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::exit::Failure;
+use crate::{
+    exit::Failure,
+    terminal::{self, Stop},
+};
 
 const CAUGHT: [Signal; 8] = [
     Signal::INT,
@@ -81,7 +84,7 @@ pub(crate) fn is_first_process() -> bool {
 }
 
 /// Whether the signal's default action ends a program.
-pub(crate) fn ends_a_wait(signal: Signal) -> bool {
+fn ends_a_wait(signal: Signal) -> bool {
     !matches!(signal, Signal::WINCH | Signal::TSTP)
 }
 
@@ -99,6 +102,53 @@ fn ignored() -> u64 {
 fn contains(mask: u64, signal: Signal) -> bool {
     let bit = signal.as_raw().checked_sub(1).and_then(|bit| u32::try_from(bit).ok());
     bit.and_then(|bit| mask.checked_shr(bit)).is_some_and(|rest| rest & 1 == 1)
+}
+
+/// The outcome of a wait.
+#[derive(Debug)]
+pub(crate) enum Waited<T> {
+    Ready(T),
+    Interrupted(Signal),
+}
+
+pub(crate) async fn unless_interrupted<T>(
+    signals: &mut Signals,
+    work: impl Future<Output = T>,
+) -> Waited<T> {
+    tokio::select! {
+        biased;
+        signal = interrupt(signals) => Waited::Interrupted(signal),
+        ready = work => Waited::Ready(ready),
+    }
+}
+
+/// The next signal that ends a wait. A stop is for us alone, since nothing runs yet. May be dropped at any time.
+pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
+    loop {
+        match signals.next().await {
+            signal if ends_a_wait(signal) => return signal,
+            Signal::TSTP if terminal::has_job_control() => terminal::stop(Stop::Process),
+            _ => {}
+        }
+    }
+}
+
+/// The first signal stops a server in order, and the second at once.
+#[cfg(feature = "serve")]
+pub(crate) async fn serve_until_signal<F: Future<Output = ()>>(
+    signals: &mut Signals,
+    run_until: impl FnOnce(std::pin::Pin<Box<dyn Future<Output = ()>>>) -> F,
+) -> crate::exit::Exit {
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let second_signal = async {
+        interrupt(signals).await;
+        drop(stop);
+        interrupt(signals).await
+    };
+    tokio::select! {
+        () = run_until(Box::pin(async { drop(stopped.await) })) => crate::exit::Exit::Success,
+        signal = second_signal => signal.into(),
+    }
 }
 
 #[cfg(test)]

@@ -1,13 +1,12 @@
-//! Chooses the store and connects to it.
+//! Chooses the store, checks the options against its URL, connects to it, and closes it.
 
 pub(crate) mod default_folder;
-mod history;
-pub(crate) mod limits;
 
-use std::{convert::Infallible, env, ffi::OsStr, time::Duration};
+use std::{convert::Infallible, env, ffi::OsStr, path::Path, sync::LazyLock, time::Duration};
 
 use cerrojo::{
-    AnyLocker, Deadline, Error, ErrorKind, Instant, LockName, Options, WaiterInfo, clock,
+    AnyLocker, Deadline, Error, ErrorKind, Instant, LockName, Options, Ttl, WaiterInfo, clock,
+    record::Recorder,
 };
 
 use crate::{args::LockArgs, exit::Failure, output::Output};
@@ -102,9 +101,53 @@ pub(crate) fn has_relative_paths(url: &str) -> bool {
     options.iter().any(|option| url.split(option).skip(1).any(is_here))
 }
 
+/// `--hold-at-least` needs a store that outlives this process, and in which the next run sees the end of the hold.
+pub(crate) fn check_minimum_hold(
+    url: &str,
+    hold: Ttl,
+    ttl: Ttl,
+    lock_args: &LockArgs,
+) -> cerrojo::Result<()> {
+    if url == "memory:" {
+        return refuse(
+            "--hold-at-least cannot work in `memory:`, whose locks end with this process: use `local:` or a server",
+        );
+    }
+    // Only a hold of less than one TTL is released. A longer one expires, which such a bucket shows only to a long waiter.
+    let waits_for_expiry =
+        !lock_args.nonblock && lock_args.wait.is_none_or(|wait| wait > hold.get());
+    if option(url, "clock_margin_ms") == Some("off") && hold > ttl && !waits_for_expiry {
+        return refuse(
+            "with `clock_margin_ms=off`, --hold-at-least would keep the lock for ever from runs that wait less than that: \
+             remove `clock_margin_ms=off` from the store's URL, or give a longer --wait",
+        );
+    }
+    Ok(())
+}
+
+/// On Redis and Redlock, the value of another library's lock has no room for a label.
+pub(crate) fn check_label(url: &str, label: Option<&str>) -> cerrojo::Result<()> {
+    let is_redis = url.starts_with("redis") || url.starts_with("redlock");
+    match option(url, "format") {
+        Some(format) if label.is_some() && is_redis && format != "cerrojo" => refuse(
+            "--label cannot be stored in another library's `format`, so nobody would see it: leave out --label",
+        ),
+        _ => Ok(()),
+    }
+}
+
+fn option<'a>(url: &'a str, name: &str) -> Option<&'a str> {
+    let (_, options) = url.rsplit_once('?')?;
+    options.split('&').find_map(|option| option.strip_prefix(name)?.strip_prefix('='))
+}
+
+fn refuse(message: &str) -> cerrojo::Result<()> {
+    Err(Error::new(ErrorKind::Invalid, message))
+}
+
 /// Opens the store that a URL names.
 pub(crate) async fn connect(url: &str) -> Result<AnyLocker, Failure> {
-    Ok(history::connect(url, Options::default()).await?)
+    Ok(open(url, Options::default()).await?)
 }
 
 /// Connects, runs `work`, which acquires nothing, and closes the store.
@@ -183,14 +226,14 @@ async fn connect_with_retries(
     lock_args: &LockArgs,
     output: Output,
 ) -> cerrojo::Result<AnyLocker> {
-    let error = match history::connect(url, options.clone()).await {
+    let error = match open(url, options.clone()).await {
         Err(error) if should_retry(url, &error) && !lock_args.connect_timeout().is_zero() => error,
         answer => return answer,
     };
     options.connect_patience = lock_args.connect_timeout();
     tokio::select! {
         biased;
-        answer = history::connect(url, options) => answer,
+        answer = open(url, options) => answer,
         never = report(&error, output), if !lock_args.quiet => match never {},
     }
 }
@@ -239,6 +282,32 @@ pub(crate) async fn close(store: &AnyLocker, output: Output) {
 /// As [`close`], but returns the error.
 pub(crate) async fn try_close(store: &AnyLocker) -> cerrojo::Result<()> {
     store.close(Deadline::after(CLOSE_LIMIT)).await
+}
+
+/// The variable that names the file.
+const HISTORY_FILE: &str = "CERROJO_HISTORY";
+/// The variable that names the client, of which each process is a part.
+const HISTORY_CLIENT: &str = "CERROJO_HISTORY_CLIENT";
+
+/// One for the whole process, since it numbers the calls.
+static RECORDER: LazyLock<Option<Result<Recorder, String>>> = LazyLock::new(|| {
+    let file = env::var_os(HISTORY_FILE).filter(|file| !file.is_empty())?;
+    let client = env::var_os(HISTORY_CLIENT).filter(|client| !client.is_empty());
+    let client = client.unwrap_or_else(|| "cerrojo".into());
+    let name = format!("{}/{}", client.display(), std::process::id());
+    Some(
+        Recorder::append_to(Path::new(&file), name)
+            .map_err(|error| format!("{HISTORY_FILE}: {error}")),
+    )
+});
+
+/// As [`cerrojo::connect`].
+async fn open(url: &str, options: Options) -> cerrojo::Result<AnyLocker> {
+    match &*RECORDER {
+        None => cerrojo::connect(url, options).await,
+        Some(Ok(recorder)) => recorder.connect(url, options).await,
+        Some(Err(why)) => Err(Error::new(ErrorKind::Invalid, why.clone())),
+    }
 }
 
 #[cfg(test)]

@@ -1,23 +1,14 @@
-//! The arguments of `cerrojo fence`.
+//! The arguments of `cerrojo fence`. Those of its proxy are in `proxy.rs`.
 
-pub(super) mod grant;
-#[cfg(feature = "object-store")]
-pub(super) mod object;
-mod path;
-#[cfg(feature = "serve")]
-pub(super) mod proxy;
-#[cfg(feature = "postgres")]
-pub(super) mod sql;
+use std::{path::PathBuf, time::Duration};
 
-use std::path::PathBuf;
-
-use cerrojo::{StoreId, fence::PresentedToken};
+use cerrojo::{
+    LockName, Share, StoreId,
+    fence::{PresentedToken, state::DEFAULT_WAIT},
+};
 use clap::Subcommand;
 
-use self::{
-    grant::{FenceGrantArgs, FenceShareArgs, FenceWaitArgs},
-    path::file,
-};
+use super::values::{duration, file};
 use crate::exit;
 
 /// Protect files, objects, tables, keys and services from stale holders by checking the fencing token
@@ -26,9 +17,9 @@ pub(crate) enum FenceCommand {
     Admit(AdmitArgs),
     Write(ReplaceArgs),
     #[cfg(feature = "object-store")]
-    Read(object::ReadArgs),
+    Read(ReadArgs),
     #[cfg(feature = "object-store")]
-    Delete(object::DeleteArgs),
+    Delete(DeleteArgs),
     /// Add stdin to a log as one record, if the token is admitted
     ///
     /// Under `cerrojo run` the token and the store id come from the environment. The record is durable when this command
@@ -40,15 +31,15 @@ pub(crate) enum FenceCommand {
     Adopt(AdoptArgs),
     Lower(LowerArgs),
     #[cfg(feature = "postgres")]
-    Sql(sql::SqlArgs),
+    Sql(SqlArgs),
     /// Print the Lua that fences a Redis script; its first lines say how to call it
     #[cfg(feature = "redis")]
     #[command(after_help = exit::table())]
     Lua,
     #[cfg(feature = "serve")]
-    Proxy(proxy::ProxyArgs),
+    Proxy(super::proxy::ProxyArgs),
     #[cfg(feature = "serve")]
-    Reopen(proxy::ReopenArgs),
+    Reopen(super::proxy::ReopenArgs),
 }
 
 /// Ask a fence to admit a token; exits with 73 if a greater token was already admitted
@@ -166,4 +157,116 @@ pub(crate) struct LowerArgs {
 
     #[command(flatten)]
     pub(crate) busy: FenceWaitArgs,
+}
+
+/// The grant that an access presents.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FenceGrantArgs {
+    /// The token
+    #[arg(long, env = "CERROJO_TOKEN", hide_env_values = true)]
+    pub(crate) token: Option<PresentedToken>,
+
+    /// The store that granted the token: tokens of other stores are refused
+    #[arg(long, value_name = "ID", env = "CERROJO_STORE_ID", hide_env_values = true)]
+    pub(crate) store_id: Option<StoreId>,
+
+    #[command(flatten)]
+    pub(crate) hold: FenceShareArgs,
+}
+
+/// Whose token it is: a reader's or a writer's, and of which lock.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FenceShareArgs {
+    /// How the token's lock is held: `shared` may only read; `exclusive` and permits such as `1/4` may write
+    /// [default: the hold's own share for a token of an enclosing run, otherwise exclusive]
+    #[arg(long)]
+    pub(crate) share: Option<Share>,
+
+    /// The token's lock, as in "$CERROJO_LOCK". The first writer that gives it binds the fence: it then refuses tokens
+    /// with another name or with none
+    #[arg(long, value_name = "NAME")]
+    pub(crate) lock: Option<LockName>,
+}
+
+/// How long an access may wait.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct FenceWaitArgs {
+    /// Wait at most this long while another process uses a file's fence, then exit with 75 [default: 10s]. For an
+    /// object, the time limit of all requests together [default: 60s]
+    #[arg(short, long, value_name = "DURATION", value_parser = duration)]
+    pub(crate) wait: Option<Duration>,
+}
+
+impl FenceWaitArgs {
+    pub(crate) fn for_file(&self) -> Duration {
+        self.wait.unwrap_or(DEFAULT_WAIT)
+    }
+}
+
+/// Print the data of a fenced object, if the token is admitted; exits with 1 if it has none
+///
+/// Under `cerrojo run` the token and the store id come from the environment. After this read, no older holder can
+/// change the data.
+#[cfg(feature = "object-store")]
+#[derive(Debug, clap::Args)]
+#[command(after_help = exit::table())]
+pub(crate) struct ReadArgs {
+    /// The object: s3://BUCKET/KEY, gs://BUCKET/KEY, az://CONTAINER/KEY or file:///PATH
+    pub(crate) url: String,
+
+    /// Read without a token, and leave the fence as it is
+    #[arg(long)]
+    pub(crate) peek: bool,
+
+    #[command(flatten)]
+    pub(crate) grant: FenceGrantArgs,
+
+    #[command(flatten)]
+    pub(crate) busy: FenceWaitArgs,
+}
+
+/// Delete the data of a fenced object, if the token is admitted; the fence stays
+#[cfg(feature = "object-store")]
+#[derive(Debug, clap::Args)]
+#[command(after_help = exit::table())]
+pub(crate) struct DeleteArgs {
+    /// The object: s3://BUCKET/KEY, gs://BUCKET/KEY, az://CONTAINER/KEY or file:///PATH
+    pub(crate) url: String,
+
+    #[command(flatten)]
+    pub(crate) grant: FenceGrantArgs,
+
+    #[command(flatten)]
+    pub(crate) busy: FenceWaitArgs,
+}
+
+/// Print the SQL of a trigger that refuses writes to a PostgreSQL table without a valid token
+///
+/// A program presents its token with `SET LOCAL cerrojo.token = TOKEN`, and its store with `cerrojo.store_id`. One that
+/// cannot be changed gets both from PGOPTIONS. A stale token fails with SQLSTATE CR002, and a missing one with CR007.
+///
+/// Apply the SQL as the table's owner. It is safe to repeat with the same options.
+/// `SELECT cerrojo.fence_unprotect('TABLE')` removes the trigger.
+#[cfg(feature = "postgres")]
+#[derive(Debug, clap::Args)]
+#[command(after_help = super::examples::help(super::examples::SQL))]
+pub(crate) struct SqlArgs {
+    /// The table, written as in SQL: account, shop.account or '"Account"'
+    pub(crate) table: String,
+
+    /// Keep one fence for each value of this column, and not one for the whole table
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) by: Option<String>,
+
+    /// The fence's name; tables with one name share a fence [default: SCHEMA.TABLE]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) resource: Option<String>,
+
+    /// Let this role raise the fence before a read, with cerrojo.fence_check; may be repeated
+    #[arg(long, value_name = "ROLE")]
+    pub(crate) grant: Vec<String>,
+
+    /// The schema for the fences and their functions
+    #[arg(long, value_name = "NAME", default_value = "cerrojo")]
+    pub(crate) schema: String,
 }

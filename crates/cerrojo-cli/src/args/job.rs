@@ -4,7 +4,7 @@ use std::{ffi::OsString, time::Duration};
 
 use cerrojo::Ttl;
 
-use super::duration::{duration, ttl};
+use super::values::{duration, ttl};
 use crate::exit::Failure;
 
 /// The upper bound of the default grace period.

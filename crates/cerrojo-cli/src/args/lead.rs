@@ -4,7 +4,7 @@ use std::{ffi::OsString, time::Duration};
 
 use cerrojo::{LockName, Options};
 
-use super::{JobArgs, LockArgs, duration::duration, examples, lock::label};
+use super::{JobArgs, LockArgs, examples, lock::label, values::duration};
 use crate::exit::Failure;
 
 /// The shortest pause between two terms, so that a command that fails at once does not spin.

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use cerrojo::{LockName, Ttl};
 use serde::{Deserialize, Serialize};
 
-use super::{JobArgs, LockArgs, ShareArgs, duration::duration, examples};
+use super::{JobArgs, LockArgs, ShareArgs, examples, values::duration};
 use crate::{
     exit::Failure,
     names::{NAMES_MAX, Names},

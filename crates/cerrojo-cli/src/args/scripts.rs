@@ -1,10 +1,10 @@
-//! The arguments of `acquire`, `renew`, `downgrade`, `release`, `completions` and `man`.
+//! The arguments of `acquire`, `renew`, `downgrade` and `release`.
 
-use std::{convert::Infallible, fmt, io::BufRead, path::PathBuf, str::FromStr};
+use std::{convert::Infallible, fmt, io::BufRead, str::FromStr};
 
 use cerrojo::{LockName, OwnerId, Ttl};
 
-use super::{LockArgs, ShareArgs, duration::ttl};
+use super::{LockArgs, ShareArgs, values::ttl};
 use crate::exit::{self, Failure};
 
 /// Longer than any owner id. The rest of a longer line is not read.
@@ -156,23 +156,6 @@ fn first_line(input: impl BufRead) -> Result<String, Failure> {
     let read = input.take(limit).read_until(b'\n', &mut line);
     read.map_err(|error| Failure::system("cannot read stdin", error))?;
     Ok(String::from_utf8_lossy(&line).into_owned())
-}
-
-/// Print a completion script for a shell
-///
-/// For bash: source <(cerrojo completions bash)
-#[derive(Debug, clap::Args)]
-pub(crate) struct CompletionsArgs {
-    /// The shell
-    pub(crate) shell: clap_complete::Shell,
-}
-
-/// Print the man page, or write one for each command
-#[derive(Debug, clap::Args)]
-pub(crate) struct ManArgs {
-    /// Write the pages of all commands into this folder, which is created if missing
-    #[arg(long, value_name = "DIR")]
-    pub(crate) out: Option<PathBuf>,
 }
 
 #[cfg(test)]

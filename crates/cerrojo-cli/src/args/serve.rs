@@ -9,7 +9,7 @@ use std::{
 
 use cerrojo_server::{Limits, Settings, StoreSource, TlsFiles};
 
-use super::{duration::duration, examples};
+use super::{examples, values::duration};
 
 /// Offer the store's locks over HTTP, to programs in any language, with a page that shows them
 ///

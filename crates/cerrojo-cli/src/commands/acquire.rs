@@ -1,22 +1,27 @@
 //! `cerrojo acquire`: a lock that stays held after the program has ended.
+//!
+//! With `--owner` the request may be repeated, by the rule of the server's `/v1/acquire`. With `--pid` a background holder
+//! takes the lock.
 
-mod named;
+use std::{cell::Cell, env, pin::pin, time::Duration};
 
-use std::time::Duration;
-
-use cerrojo::{AnyGuard, AnyLocker, BoundTo, ErrorKind, OwnerId, clock};
+use cerrojo::{
+    AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, OwnerId, OwnerOrigin, Result, Wait, clock,
+    spi::Request,
+};
 
 use crate::{
     args::AcquireArgs,
     background_holder::{Answer, BackgroundHolder, HoldOrder},
+    enclosing::OuterHolds,
     exit::{Exit, Failure},
     grant::Grant,
     names::Names,
     output::{self, Output},
-    request::{self, LockRequest},
-    signals::Signals,
+    progress::{Awaited, with_progress},
+    request::{self, LockRequest, retry_while_total_differs},
+    signals::{Signals, Waited, unless_interrupted},
     stderr, store,
-    waiting::{self, Waited, unless_interrupted},
 };
 
 /// How long the program waits at its end for a background holder to release its lock.
@@ -24,7 +29,7 @@ const DISMISS_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(args: AcquireArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     output.check_name(&args.name);
-    store::limits::check_label(store, args.lock_args.label.as_deref())?;
+    store::check_label(store, args.lock_args.label.as_deref())?;
     let owner = args.owner()?;
     let signals = Signals::catch()?;
     let code = args.lock_args.conflict_exit_code;
@@ -64,10 +69,62 @@ async fn for_named_owner(
     signals: &mut Signals,
     output: Output,
 ) -> Result<Exit, Failure> {
-    match named::acquire(args, owner, store, signals, output).await? {
+    match find_or_acquire(args, owner, store, signals, output).await? {
         Waited::Ready(grant) => deliver(&grant.json().to_string(), signals).await,
         Waited::Interrupted(signal) => Ok(signal.into()),
     }
+}
+
+/// Finds the owner's grant, or acquires the lock with that id. No failure releases it: an earlier call may have handed it out.
+async fn find_or_acquire(
+    args: &AcquireArgs,
+    owner: OwnerId,
+    store: &AnyLocker,
+    signals: &mut Signals,
+    output: Output,
+) -> Result<Waited<Grant>> {
+    let (names, share) = (Names::from(&args.name), args.share.get());
+    let request = Request::new(args.name.clone(), args.ttl).with_share(share);
+    let request = request.with_owner(owner).with_identity(store.identity().clone());
+    let (lock_args, asking) = (&args.lock_args, Cell::new(false));
+    let ask = async {
+        let outer_holds = OuterHolds::read(store, &names, share, lock_args).await?;
+        // Beside the hold of an enclosing run, a request must not queue up.
+        let wait = if outer_holds.shared_names().next().is_none() {
+            lock_args.waiting()
+        } else {
+            Wait::No
+        };
+        let ask = || async {
+            if request.is_cancelled() {
+                return Err(Error::new(ErrorKind::Contended, "a signal has ended the wait"));
+            }
+            asking.set(true);
+            let lease =
+                store.acquire_for(request.clone().with_wait(wait), OwnerOrigin::Named).await;
+            asking.set(false);
+            lease
+        };
+        retry_while_total_differs(lock_args, ask).await.map_err(|error| outer_holds.explain(error))
+    };
+    let awaited = Awaited { store, names: &names, share };
+    let mut ask = pin!(with_progress(awaited, lock_args, output, ask));
+    let lease = match unless_interrupted(signals, &mut ask).await {
+        Waited::Ready(lease) => lease?,
+        Waited::Interrupted(signal) => {
+            // Only a request that runs to its end leaves the store's queue.
+            request.cancel_handle().cancel();
+            if asking.get() {
+                drop(ask.await);
+            }
+            return Ok(Waited::Interrupted(signal));
+        }
+    };
+    let grant = Grant::delegated(&args.name, &lease);
+    if lease.is_in_session() {
+        lease.detach().await?;
+    }
+    Ok(Waited::Ready(grant))
 }
 
 /// Unless the grant is printed, the caller has no owner id to release with, so the lock is released here.
@@ -79,7 +136,7 @@ async fn for_new_owner(
 ) -> Result<Exit, Failure> {
     // Dropping the acquisition makes it leave the store's queue.
     let guard = match unless_interrupted(signals, acquire(args, store, output)).await {
-        Waited::Ready(guard) => guard.map_err(named::with_advice)?,
+        Waited::Ready(guard) => guard.map_err(with_advice)?,
         Waited::Interrupted(signal) => return Ok(signal.into()),
     };
     let grant = Grant::acquired(&guard);
@@ -97,15 +154,11 @@ async fn for_new_owner(
 }
 
 /// The lease is bound to no process, because the user has named none.
-async fn acquire(
-    args: &AcquireArgs,
-    store: &AnyLocker,
-    output: Output,
-) -> cerrojo::Result<AnyGuard> {
+async fn acquire(args: &AcquireArgs, store: &AnyLocker, output: Output) -> Result<AnyGuard> {
     let AcquireArgs { name, share, ttl, lock_args, .. } = args;
     let (names, share) = (&Names::from(name), share.get());
     let request = LockRequest { names, share, ttl: *ttl, lock_args, bound_to: BoundTo::Nothing };
-    request::only(waiting::acquire(store, &request, output).await?)
+    request::only(request.acquire(store, output).await?)
 }
 
 /// Succeeds when the answer is written. A signal ends the wait for a slow reader.
@@ -158,4 +211,18 @@ async fn conclude(
 /// Waits until the background holder has left the queue or released the lock. A slow background holder finishes in the background.
 async fn dismiss(holder: BackgroundHolder) {
     let _ = clock::within(DISMISS_LIMIT, holder.dismiss()).await;
+}
+
+/// Adds advice to a refusal by the owner in `CERROJO_OWNER`. The variable does not name the owner of a request: all
+/// children of a script inherit it, and each of them would get the same lock.
+fn with_advice(error: Error) -> Error {
+    let ours = env::var("CERROJO_OWNER").ok().and_then(|id| id.trim().parse::<OwnerId>().ok());
+    let own_hold =
+        error.holder().filter(|holder| ours.is_some_and(|ours| ours.short() == holder.owner));
+    let Some(holder) = own_hold else { return error };
+    let message = format!(
+        "`{}` is taken by the owner in CERROJO_OWNER (to get its grant again, pass the id with --owner)",
+        holder.name
+    );
+    Error::new(error.kind(), message).with_holder(Some(holder.clone()))
 }

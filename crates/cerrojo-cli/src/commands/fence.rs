@@ -1,15 +1,13 @@
 //! `cerrojo fence`: the resource's side.
 
+mod access;
 mod files;
-mod input;
-mod logs;
 #[cfg(feature = "object-store")]
 mod objects;
 #[cfg(feature = "serve")]
 mod proxy;
 #[cfg(any(feature = "postgres", feature = "redis"))]
 mod script;
-mod state;
 
 use std::path::Path;
 
@@ -36,8 +34,8 @@ pub(crate) async fn run(command: FenceCommand, output: Output) -> Result<Exit, F
         FenceCommand::Read(args) => return objects::read(&args, output).await,
         #[cfg(feature = "object-store")]
         FenceCommand::Delete(args) => objects::delete(&args, output).await,
-        FenceCommand::Append(args) => logs::append(&args, output).await,
-        FenceCommand::Records(args) => logs::records(&args, output).await,
+        FenceCommand::Append(args) => files::append(&args, output).await,
+        FenceCommand::Records(args) => files::records(&args, output).await,
         FenceCommand::Show(args) => files::show(&args, output).await,
         FenceCommand::Adopt(args) => files::adopt(&args, output).await,
         FenceCommand::Lower(args) => files::lower(&args, output).await,

@@ -1,15 +1,12 @@
-//! `cerrojo lead`: a command that runs wherever its candidate leads.
+//! `cerrojo lead`: runs a command on whichever candidate holds the lock.
 //!
-//! Each term is a run with a guardian of its own. The store and the signals stay from term to term.
-
-mod probes;
+//! Each term is a run with a new guardian and launcher. The connection to the store and the signal handlers stay, so no
+//! signal is lost between two terms.
 
 use std::time::Duration;
 
-use cerrojo::{AnyLocker, BoundTo, Result, Share, clock};
+use cerrojo::{AnyLocker, BoundTo, JointSignal, Result, Share, clock};
 
-use self::probes::Probes;
-use super::run::{Job, Runner, is_answered, tokens};
 use crate::{
     args::{LeadArgs, LockArgs, OnLost, PAUSE_MIN},
     exit::{Exit, Failure},
@@ -17,9 +14,9 @@ use crate::{
     names::Names,
     output::Output,
     request::{Held, LockRequest},
-    signals::{Children, Signals},
+    runner::{Job, Runner, is_answered, tokens},
+    signals::{Children, Signals, Waited, unless_interrupted},
     store,
-    waiting::{self, Waited, unless_interrupted},
 };
 
 /// Between two campaigns on a store that fails. Each has retried for 30 s by then.
@@ -42,7 +39,7 @@ enum Next {
 pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exit, Failure> {
     let words = args.checked_words()?;
     // The leader works all the same, so a service that has named a label keeps running.
-    if let Err(error) = store::limits::check_label(url, args.label.as_deref()) {
+    if let Err(error) = store::check_label(url, args.label.as_deref()) {
         output.warning(&error);
     }
     output.check_name(&args.name);
@@ -111,7 +108,7 @@ impl Candidate<'_> {
         match &next {
             // This process stays, and retries a release that has failed.
             Next::StandAfter(_) => runner.settled(),
-            Next::End(outcome) => self.job.close(self.store, &runner, outcome).await,
+            Next::End(outcome) => runner.close(self.store, outcome, self.job.output).await,
         }
         next
     }
@@ -122,7 +119,7 @@ impl Candidate<'_> {
         let (names, ttl) = (job.names, job.args.ttl);
         let request = LockRequest { names, share: Share::Exclusive, ttl, lock_args, bound_to };
         loop {
-            match waiting::acquire(store, &request, job.output).await {
+            match request.acquire(store, job.output).await {
                 Err(error) if store::is_outage(&error) => {
                     job.output.waiting_for_store(Some(names.first()), &error);
                     clock::sleep(OUTAGE_PAUSE).await;
@@ -135,7 +132,7 @@ impl Candidate<'_> {
 
     async fn term(&self, held: Held, runner: &mut Runner<'_>) -> Next {
         self.probes.set_term(Some(held.signal()));
-        let (ended, tokens) = (self.job.run(&held, runner).await, tokens(&held));
+        let (ended, tokens) = (runner.run(&self.job, &held).await, tokens(&held));
         self.probes.set_term(None);
         let released = held.release().await;
         let is_settled = is_answered(&released);
@@ -165,4 +162,42 @@ impl Candidate<'_> {
             (outcome, _) => Next::End(outcome),
         }
     }
+}
+
+/// The probes of `--probes`. A program without the feature `serve` has none.
+#[derive(Default)]
+struct Probes(#[cfg(feature = "serve")] Option<cerrojo_server::Probes>);
+
+#[cfg(feature = "serve")]
+impl Probes {
+    fn start(args: &LeadArgs, output: Output) -> Result<Self, Failure> {
+        let Some(address) = args.probes else { return Ok(Self::default()) };
+        let probes = cerrojo_server::Probes::start(address, args.name.clone())?;
+        if address.port() == 0 {
+            output.probes(&probes.url());
+        }
+        Ok(Self(Some(probes)))
+    }
+
+    fn set_store(&self, store: &AnyLocker) {
+        self.0.iter().for_each(|probes| probes.set_store(store));
+    }
+
+    fn set_term(&self, term: Option<JointSignal>) {
+        if let Some(probes) = &self.0 {
+            probes.set_term(term);
+        }
+    }
+}
+
+#[cfg(not(feature = "serve"))]
+#[allow(clippy::unused_self, clippy::unnecessary_wraps, reason = "as with the feature")]
+impl Probes {
+    fn start(_: &LeadArgs, _: Output) -> Result<Self, Failure> {
+        Ok(Self::default())
+    }
+
+    fn set_store(&self, _: &AnyLocker) {}
+
+    fn set_term(&self, _: Option<JointSignal>) {}
 }

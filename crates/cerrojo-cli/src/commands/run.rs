@@ -1,27 +1,24 @@
 //! `cerrojo run`: a command under one lock or several.
+//!
+//! [`Run`] lists the steps in their order. `request.rs` acquires the locks, and `runner.rs` runs the command under them.
 
-mod environment;
-mod exec_error;
-mod hold;
-mod job;
 mod minimum_hold;
-mod release;
-mod renewals;
-mod runner;
 
-use cerrojo::{AnyLocker, BoundTo, Instant};
+use std::time::Duration;
+
+use cerrojo::{AnyLocker, BoundTo, Error, ErrorKind, Instant, LeaseState};
 
 use self::minimum_hold::MinimumHold;
-pub(super) use self::{job::Job, release::is_answered, renewals::tokens, runner::Runner};
 use crate::{
     args::RunArgs,
     exit::{Exit, Failure},
     guardian::GuardianHandle,
+    names::Names,
     output::Output,
-    request::LockRequest,
-    signals::{Children, Signals},
+    request::{Held, LockRequest},
+    runner::{Job, Runner, is_loss, tokens, warn_of_failures},
+    signals::{Children, Signals, Waited, unless_interrupted},
     store,
-    waiting::{self, Waited, unless_interrupted},
 };
 
 /// A run that has a command.
@@ -34,16 +31,16 @@ pub(crate) async fn run(args: RunArgs, store: &str, output: Output) -> Result<Ex
     args.check()?;
     let names = &args.names()?;
     if let Some(hold) = args.hold_at_least {
-        store::limits::check_minimum_hold(store, hold, args.job.ttl, &args.lock_args)?;
+        store::check_minimum_hold(store, hold, args.job.ttl, &args.lock_args)?;
     }
-    store::limits::check_label(store, args.lock_args.label.as_deref())?;
+    store::check_label(store, args.lock_args.label.as_deref())?;
     names.iter().for_each(|name| output.check_name(name));
     let outcome = match &args.job.words() {
         Some(words) => {
             let job = Job { names, args: &args.job, words, on_lost: args.on_lost, store, output };
             Run { args: &args, job }.with_guardian().await
         }
-        None => hold::run(&args, names, store, output).await,
+        None => without_command(&args, names, store, output).await,
     };
     outcome.map_err(|failure| failure.with_conflict_code(args.lock_args.conflict_exit_code))
 }
@@ -74,7 +71,7 @@ impl Run<'_> {
         };
         let mut runner = Runner::new(guardian, group, &mut signals, children);
         let outcome = self.under_lock(&store, &mut runner).await;
-        self.job.close(&store, &runner, &outcome).await;
+        runner.close(&store, &outcome, self.job.output).await;
         outcome
     }
 
@@ -89,7 +86,7 @@ impl Run<'_> {
         let bound_to = args.hold_at_least.map_or(runner.bound_to(), |_| BoundTo::Nothing);
         let request = LockRequest { names, share, ttl, lock_args: &args.lock_args, bound_to };
         // When a signal comes first, dropping the acquisition makes it leave the store's queue.
-        let acquire = waiting::acquire(store, &request, job.output);
+        let acquire = request.acquire(store, job.output);
         let held = match runner.meanwhile(acquire).await? {
             Waited::Ready(held) => held?,
             Waited::Interrupted(signal) => return Ok(signal.into()),
@@ -107,12 +104,98 @@ impl Run<'_> {
                 Waited::Interrupted(signal) => return Ok(signal.into()),
             }
         }
-        let ended = job.run(&held, runner).await;
+        let ended = runner.run(&job, &held).await;
         // The command is gone by now, so the next holder may come.
         let released = match (hold, &ended) {
             (Some(hold), Ok(ended)) if hold.applies_after(ended) => hold.keep(held, runner).await,
-            _ => release::now(held, runner).await,
+            _ => runner.release(held).await,
         };
         job.conclude(ended, released, &tokens)
+    }
+}
+
+/// Holds the locks until a signal arrives. There is no command to terminate, so no guardian is needed.
+async fn without_command(
+    args: &RunArgs,
+    names: &Names,
+    store: &str,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let mut signals = Signals::catch()?;
+    let connect = store::connect_to_acquire(store, &args.lock_args, output);
+    let store = match unless_interrupted(&mut signals, connect).await {
+        Waited::Ready(store) => store?,
+        Waited::Interrupted(signal) => return Ok(signal.into()),
+    };
+    let outcome = hold_until_signal(args, names, &store, &mut signals, output).await;
+    match (outcome, store::try_close(&store).await) {
+        // The lock was held, and the release has failed.
+        (Ok(Exit::Success), Err(error)) => Err(error.into()),
+        (outcome, _) if is_loss(&outcome) => outcome,
+        (outcome, closed) => {
+            closed.err().iter().for_each(|error| output.warning(error));
+            outcome
+        }
+    }
+}
+
+async fn hold_until_signal(
+    args: &RunArgs,
+    names: &Names,
+    store: &AnyLocker,
+    signals: &mut Signals,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let (share, ttl, lock_args) = (args.share.get(), args.job.ttl, &args.lock_args);
+    let request = LockRequest { names, share, ttl, lock_args, bound_to: BoundTo::ThisProcess };
+    let acquire = request.acquire(store, output);
+    let held = match unless_interrupted(signals, acquire).await {
+        Waited::Ready(held) => held?,
+        Waited::Interrupted(signal) => return Ok(signal.into()),
+    };
+    let names = &names.held(&held);
+    if !lock_args.quiet {
+        output.only_holding(names);
+    }
+    // The reader may be slow. Meanwhile the lock is renewed and signals are handled.
+    let kept = tokio::select! {
+        biased;
+        Err(failure) = print(&held, names, output) => Err(failure),
+        never = warn_of_failures(&held, Duration::ZERO, output) => match never {},
+        kept = until_interrupted(names, &held, signals) => kept,
+    };
+    let released = held.release().await;
+    kept?;
+    match released {
+        Err(error) if error.kind() == ErrorKind::Lost => Err(error.into()),
+        // A release with an unknown outcome is retried until the store is closed. Closing reports the result.
+        _ => Ok(Exit::Success),
+    }
+}
+
+/// One line for each name, in the user's order.
+async fn print(held: &Held, names: &Names, output: Output) -> Result<(), Failure> {
+    for guard in names.iter().filter_map(|name| held.get(name)) {
+        output.held(guard).await?;
+    }
+    Ok(())
+}
+
+/// A signal is the normal way to end the hold, so it is no failure.
+async fn until_interrupted(
+    names: &Names,
+    held: &Held,
+    signals: &mut Signals,
+) -> Result<(), Failure> {
+    match unless_interrupted(signals, held.lost()).await {
+        Waited::Interrupted(_) => Ok(()),
+        Waited::Ready(()) => {
+            let lost = held.iter().find(|guard| guard.state() == LeaseState::Lost);
+            let name = lost.map_or(names.first(), |guard| guard.name());
+            let token = tokens(lost);
+            let message =
+                format!("the lease of `{name}` is lost{token}: someone else may hold the lock");
+            Err(Error::new(ErrorKind::Lost, message).into())
+        }
     }
 }

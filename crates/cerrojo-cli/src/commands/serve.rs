@@ -7,8 +7,7 @@ use crate::{
     args::ServeArgs,
     exit::{Exit, Failure},
     output::Output,
-    signals::Signals,
-    waiting::{Waited, serve_until_signal, unless_interrupted},
+    signals::{Signals, Waited, serve_until_signal, unless_interrupted},
 };
 
 /// `url` is awaited only without `--store-file`, since it may create the default store.

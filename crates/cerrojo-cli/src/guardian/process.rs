@@ -1,4 +1,6 @@
-//! The guardian's process: one thread that waits for the runner, the command and the clock, and for no store.
+//! The guardian's process. It starts the launcher, terminates the command on time, and releases the locks if the runner cannot.
+//!
+//! While the command runs, one thread waits for the runner, the command and the clock. It never waits for the store.
 
 use std::{
     ffi::{CStr, OsString},
@@ -12,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo::{Instant, clock};
+use cerrojo::{AnyLocker, ErrorKind, Instant, OwnerId, clock};
 use nix::sys::{
     signal::{SigSet, Signal as NixSignal},
     signalfd::{SfdFlags, SignalFd},
@@ -21,17 +23,21 @@ use rustix::{
     event::{PollFd, PollFlags, poll},
     io::{Errno, ioctl_fionbio},
     process::{self, Pid, Signal, WaitOptions},
-    stdio::{dup2_stdin, dup2_stdout},
+    stdio::{dup2_stderr, dup2_stdin, dup2_stdout},
     thread::set_name,
 };
 
 use super::{
-    message::{self, Assignment, Order, Report},
-    release,
+    message::{self, Assignment, Locks, Order, Report},
     termination::{Step, Termination},
     timer::Timer,
 };
-use crate::{process_tree, reexec::this_program};
+use crate::{
+    exit::Failure,
+    process_tree,
+    reexec::{close_inherited, this_program},
+    stderr, store,
+};
 
 /// The first argument of the guardian. The lock's name and the command's words follow.
 pub(super) const ARGUMENT: &str = "--guardian-of";
@@ -64,8 +70,8 @@ struct Guardian {
 pub(super) fn main(words: &[OsString]) -> ExitCode {
     match Guardian::start(words).and_then(Guardian::run) {
         Ok(None) => ExitCode::SUCCESS,
-        Ok(Some((assignment, at))) => release::run(&assignment, at),
-        Err(error) => release::print_error(&format!("the guardian cannot continue: {error}")),
+        Ok(Some((assignment, at))) => release_locks(&assignment, at),
+        Err(error) => print_error(&format!("the guardian cannot continue: {error}")),
     }
 }
 
@@ -157,7 +163,7 @@ impl Guardian {
             (Order::Signal(signal), _) => self.forward(signal),
             (Order::Settled, _) => self.assignment = None,
             (Order::Release { at_ns }, _) => {
-                release::close_stderr();
+                close_stderr();
                 self.release_at = Some(Instant::from_nanos(at_ns));
                 self.runner = None;
             }
@@ -306,4 +312,106 @@ fn start_launcher(words: &[OsString], launcher: OwnedFd) -> io::Result<Pid> {
     let mut command = this_program(super::launcher::ARGUMENT)?;
     command.arg(std::process::id().to_string()).args(words).stdin(Stdio::from(launcher));
     Ok(Pid::from_child(&command.process_group(0).spawn()?))
+}
+
+/// The first and the longest pause between retries.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+/// How long to wait for stderr to be flushed.
+const FLUSH_LIMIT: Duration = Duration::from_secs(1);
+
+/// Releases by owner id, since the guard died with the runner. Only this step of the guardian needs a runtime.
+fn release_locks(assignment: &Assignment, at: Option<Instant>) -> ExitCode {
+    let mut left = assignment.locks.clone();
+    let names = quoted(&left);
+    print_error(&format!("the runner of {names} is gone, and now its command is gone too"));
+    // The release goes ahead even if descriptors stay open.
+    drop(close_inherited());
+    match release(assignment, &mut left, at) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => print_error(&format!(
+            "{} could not be released, and expires with its TTL: {error}",
+            quoted(&left)
+        )),
+    }
+}
+
+fn quoted(locks: &Locks) -> String {
+    locks.iter().map(|(name, _)| format!("`{name}`")).collect::<Vec<_>>().join(", ")
+}
+
+fn release(assignment: &Assignment, left: &mut Locks, at: Option<Instant>) -> Result<(), Failure> {
+    let runtime =
+        crate::runtime::start().map_err(|error| Failure::system("cannot start", error))?;
+    let released = runtime.block_on(async {
+        if let Some(at) = at {
+            clock::sleep_until(at).await;
+        }
+        retry_until_expiry(assignment, left).await
+    });
+    runtime.shutdown_background();
+    released
+}
+
+/// Retries until the validity ends. Without a release the lock stays held for the rest of its TTL, which may be hours.
+async fn retry_until_expiry(assignment: &Assignment, left: &mut Locks) -> Result<(), Failure> {
+    let mut pause = PAUSE.0;
+    loop {
+        let error = match try_release(&assignment.store, left).await {
+            Err(error) if is_transient(&error) && Instant::now() < assignment.valid_until() => {
+                error
+            }
+            answer => return answer,
+        };
+        print_error(&format!(
+            "{} could not be released yet: retrying in the background until its TTL ends: {error}",
+            quoted(left)
+        ));
+        close_stderr();
+        clock::sleep(pause.min(assignment.valid_until().remaining())).await;
+        pause = (pause * 2).min(PAUSE.1);
+    }
+}
+
+/// Removes each lock from `left` once it is released. The last name goes first, as in the runner.
+async fn try_release(url: &str, left: &mut Locks) -> Result<(), Failure> {
+    if !cerrojo::store_exists(url)? {
+        // The store was removed, and the locks with it.
+        return Ok(());
+    }
+    let (store, mut outcome) = (store::connect(url).await?, Ok(()));
+    for lock in left.clone().iter().rev() {
+        match release_one(&store, &lock.0, OwnerId::from_bytes(lock.1)).await {
+            Ok(()) => left.retain(|other| other != lock),
+            // The other names may be on servers that answer.
+            Err(error) => outcome = outcome.and(Err(error.into())),
+        }
+    }
+    outcome
+}
+
+async fn release_one(store: &AnyLocker, name: &str, owner: OwnerId) -> cerrojo::Result<()> {
+    match store.release(&name.parse()?, owner).await {
+        // The lock was no longer held, so there is nothing to release.
+        Err(error) if error.kind() == ErrorKind::Lost => Ok(()),
+        released => released,
+    }
+}
+
+fn is_transient(failure: &Failure) -> bool {
+    failure.store_error().is_some_and(store::is_outage)
+}
+
+/// Redirects stderr to /dev/null. A reader of the command's output, such as cron or ssh, waits until all writers have
+/// closed it.
+fn close_stderr() {
+    stderr::flush_blocking(FLUSH_LIMIT);
+    if let Ok(null) = File::options().write(true).open("/dev/null") {
+        let _ = dup2_stderr(&null);
+    }
+}
+
+/// Does not block, because the lock must still be released.
+fn print_error(message: &str) -> ExitCode {
+    stderr::print(&format!("cerrojo: {message}"));
+    ExitCode::FAILURE
 }

@@ -1,18 +1,26 @@
-//! The commands of `cerrojo fence` for files and state files, and those that also take a log.
+//! The commands of `cerrojo fence` for files, logs and state files.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use cerrojo::fence::{
     FileError, PresentedToken,
     file::FencedFile,
+    log::FencedLog,
     state::{State, StateFile},
 };
+use serde_json::json;
 
-use super::{input, logs::Log, state::Shown};
+use super::access::{self, Shown};
 use crate::{
-    args::{AdmitArgs, AdoptArgs, FenceShowArgs, FenceWaitArgs, LowerArgs, ReplaceArgs},
+    args::{
+        AdmitArgs, AdoptArgs, FenceShowArgs, FenceWaitArgs, LowerArgs, RecordsArgs, ReplaceArgs,
+        WriteArgs,
+    },
     exit::Failure,
-    output::Output,
+    output::{self, Output},
 };
 
 pub(super) async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure> {
@@ -66,11 +74,45 @@ pub(super) async fn write(args: &ReplaceArgs, output: Output) -> Result<(), Fail
         ));
     }
     let args = &args.write;
-    let (grant, bytes) = (input::writers_grant(&args.grant)?, input::stdin()?);
+    let (grant, bytes) = (access::writers_grant(&args.grant)?, access::stdin()?);
     let length_bytes = bytes.len();
     let file = FencedFile::at(&args.file).wait(args.busy.for_file());
     args.grant.hold.named(file.under(grant)).update(|_| bytes).await?;
-    input::written(&format!("{} is written", args.file.display()), grant, length_bytes, output)
+    access::written(&format!("{} is written", args.file.display()), grant, length_bytes, output)
+}
+
+pub(super) async fn append(args: &WriteArgs, output: Output) -> Result<(), Failure> {
+    let (grant, bytes) = (access::writers_grant(&args.grant)?, access::stdin()?);
+    let length_bytes = bytes.len();
+    let log = Log::at(&args.file, &args.busy);
+    log.located(args.grant.hold.named(log.fenced.under(grant)).append(bytes).await).await?;
+    access::written(
+        &format!("{} has a new record", args.file.display()),
+        grant,
+        length_bytes,
+        output,
+    )
+}
+
+pub(super) async fn records(args: &RecordsArgs, output: Output) -> Result<(), Failure> {
+    if !args.log.exists() {
+        return Err(Failure::usage(format!("there is no log at {}", args.log.display())));
+    }
+    let log = Log::at(&args.log, &FenceWaitArgs::default());
+    for record in log.located(log.fenced.records().await).await? {
+        let record = record?;
+        let (token, store) = (record.token.to_string(), record.store.to_string());
+        let text = String::from_utf8_lossy(&record.bytes);
+        if output.is_json() {
+            output
+                .answer(String::new, || json!({"token": token, "store_id": store, "text": text}))?;
+        } else {
+            output::bytes(
+                &[record.bytes.strip_suffix(b"\n").unwrap_or(&record.bytes), b"\n"].concat(),
+            )?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn show(args: &FenceShowArgs, output: Output) -> Result<(), Failure> {
@@ -158,4 +200,25 @@ async fn has_files(fence: &StateFile) -> bool {
     fence.path().exists()
         || fence.state().await.is_ok_and(|state| state != State::default())
         || fence.lock_name().await.is_ok_and(|name| name.is_some())
+}
+
+struct Log {
+    path: PathBuf,
+    fenced: FencedLog,
+}
+
+impl Log {
+    fn at(path: &Path, busy: &FenceWaitArgs) -> Self {
+        Self { path: path.to_owned(), fenced: FencedLog::at(path).wait(busy.for_file()) }
+    }
+
+    /// Adds to damage where it is.
+    async fn located<T>(&self, done: Result<T, FileError>) -> Result<T, Failure> {
+        if matches!(done, Err(FileError::Damaged { .. }))
+            && let Ok(Some(damage)) = self.fenced.damage().await
+        {
+            return Err(Failure::damaged(format!("{} is damaged {damage}", self.path.display())));
+        }
+        Ok(done?)
+    }
 }

@@ -6,7 +6,7 @@ use cerrojo::{
 };
 use serde_json::{Value, json};
 
-use super::{input, state::Shown};
+use super::access::{self, Shown};
 use crate::{
     args::{DeleteArgs, FenceWaitArgs, ReadArgs, ReplaceArgs},
     exit::{Exit, Failure},
@@ -25,11 +25,11 @@ fn shown(url: &str) -> &str {
 }
 
 pub(super) async fn write(url: &str, args: &ReplaceArgs, output: Output) -> Result<(), Failure> {
-    let (grant, object) = (input::writers_grant(&args.write.grant)?, open(url, &args.write.busy)?);
-    let (object, bytes) = (if args.head { object.behind_head() } else { object }, input::stdin()?);
+    let (grant, object) = (access::writers_grant(&args.write.grant)?, open(url, &args.write.busy)?);
+    let (object, bytes) = (if args.head { object.behind_head() } else { object }, access::stdin()?);
     let length_bytes = bytes.len();
     args.write.grant.hold.named(object.under(grant)).write(bytes).await?;
-    input::written(&format!("{} is written", shown(url)), grant, length_bytes, output)
+    access::written(&format!("{} is written", shown(url)), grant, length_bytes, output)
 }
 
 pub(super) async fn read(args: &ReadArgs, output: Output) -> Result<Exit, Failure> {
@@ -37,7 +37,7 @@ pub(super) async fn read(args: &ReadArgs, output: Output) -> Result<Exit, Failur
     let data = match args.peek {
         true => object.peek().await?,
         false => {
-            let grant = input::grant(&args.grant, "nothing was read")?;
+            let grant = access::grant(&args.grant, "nothing was read")?;
             args.grant.hold.named(object.under(grant)).read().await?
         }
     };
@@ -53,9 +53,9 @@ pub(super) async fn read(args: &ReadArgs, output: Output) -> Result<Exit, Failur
 }
 
 pub(super) async fn delete(args: &DeleteArgs, output: Output) -> Result<(), Failure> {
-    let grant = input::writers_grant(&args.grant)?;
+    let grant = access::writers_grant(&args.grant)?;
     args.grant.hold.named(open(&args.url, &args.busy)?.under(grant)).delete().await?;
-    input::written(&format!("{} is deleted", shown(&args.url)), grant, 0, output)
+    access::written(&format!("{} is deleted", shown(&args.url)), grant, 0, output)
 }
 
 pub(super) async fn show(url: &str, output: Output) -> Result<(), Failure> {

@@ -1,8 +1,13 @@
 //! `cerrojo fence proxy` and `cerrojo fence reopen`.
+//!
+//! The state folder remembers `--segments`. With another value the same data would get new fences, which admit any token.
 
-mod segments;
-
-use std::path::PathBuf;
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    path::{Path, PathBuf},
+    process,
+};
 
 use cerrojo::fence::http::{FolderTurns, Turns, path_resource};
 use cerrojo_server::proxy::{Proxy, ProxySettings, Target};
@@ -12,9 +17,8 @@ use crate::{
     args::{ProxyArgs, ReopenArgs},
     exit::{Exit, Failure},
     output::Output,
-    signals::Signals,
+    signals::{Signals, serve_until_signal},
     store,
-    waiting::serve_until_signal,
 };
 
 pub(super) async fn run(args: ProxyArgs, output: Output) -> Result<Exit, Failure> {
@@ -26,7 +30,7 @@ pub(super) async fn run(args: ProxyArgs, output: Output) -> Result<Exit, Failure
     let turns = FolderTurns::open(&folder).await?;
     let (taken, state) = (turns.taken().await?.len(), folder.display());
     let proxy = Proxy::start(ProxySettings { listen: args.listen, fence: args.fence(turns), to })?;
-    segments::keep(&folder, args.segments)?;
+    pin_segments(&folder, args.segments)?;
     if taken > 0 {
         let message = format!(
             "resources that are closed by a request without an answer: {taken}. \
@@ -50,7 +54,7 @@ pub(super) async fn reopen(args: ReopenArgs, output: Output) -> Result<(), Failu
     let turns = FolderTurns::open(&folder).await?;
     let taken = turns.taken().await?;
     let resources = match &args.resource {
-        Some(name) => vec![resource_of(name, &taken, segments::kept(&folder)?)],
+        Some(name) => vec![resource_of(name, &taken, pinned_segments(&folder)?)],
         None => taken,
     };
     let only_lists = args.resource.is_none() && !args.all;
@@ -93,4 +97,60 @@ fn default_folder(to: &Target, output: Output) -> Result<PathBuf, Failure> {
 /// The exit code 69 is for stores.
 fn of_state(error: cerrojo::Error) -> Failure {
     Failure::system("nothing was reopened", std::io::Error::other(error))
+}
+
+/// No resource's file has such a name.
+const SEGMENTS_FILE: &str = "segments.txt";
+const WHOLE_PATH: &str = "all";
+
+/// Notes the value at the first start, and refuses another one afterwards.
+fn pin_segments(folder: &Path, segments: Option<usize>) -> Result<(), Failure> {
+    let path = folder.join(SEGMENTS_FILE);
+    if !path.exists() {
+        let text = segments.map_or_else(|| WHOLE_PATH.to_owned(), |count| count.to_string());
+        let unwritten =
+            |error| Failure::system(&format!("cannot create {}", path.display()), error);
+        create(&path, &text).map_err(unwritten)?;
+    }
+    let first = match pinned_segments(folder)? {
+        first if first == segments => return Ok(()),
+        Some(count) => format!("with --segments {count}"),
+        None => "without --segments".to_owned(),
+    };
+    Err(Failure::usage(format!(
+        "the fences in {} were made {first}, and other ones would admit any token. Start the proxy \
+         as before. Or stop all holders and proxies, and remove {}",
+        folder.display(),
+        path.display()
+    )))
+}
+
+/// `None` stands for the whole path, also in a folder without the file.
+fn pinned_segments(folder: &Path) -> Result<Option<usize>, Failure> {
+    let path = folder.join(SEGMENTS_FILE);
+    let bytes = match fs::read(&path) {
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => read
+            .map_err(|error| Failure::system(&format!("cannot read {}", path.display()), error))?,
+    };
+    match String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').trim() {
+        WHOLE_PATH => Ok(None),
+        count => count.parse().map(Some).map_err(|_| {
+            let path = path.display();
+            Failure::damaged(format!(
+                "{path} is damaged: write the proxy's --segments into it, or `{WHOLE_PATH}`"
+            ))
+        }),
+    }
+}
+
+/// The file appears whole, and only once. The first request's sync of the folder makes it durable.
+fn create(path: &Path, text: &str) -> io::Result<()> {
+    let draft = path.with_extension(format!("{}.cerrojo-draft", process::id()));
+    let mut file = File::create(&draft)?;
+    let linked = writeln!(file, "{text}")
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::hard_link(&draft, path));
+    drop(fs::remove_file(draft));
+    linked.or_else(|error| if path.exists() { Ok(()) } else { Err(error) })
 }

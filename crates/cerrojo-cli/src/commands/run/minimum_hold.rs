@@ -11,14 +11,14 @@ use cerrojo::{
 };
 use futures_util::future::join_all;
 
-use super::runner::{Ended, Runner};
 use crate::{
     grant::Grant,
     names::Names,
     output::{Output, millis},
     request::Held,
+    runner::{Ended, Runner},
+    signals::Waited,
     store,
-    waiting::Waited,
 };
 
 /// No process stays for a lease that outlasts the hold by less than this.

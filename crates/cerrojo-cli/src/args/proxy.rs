@@ -4,11 +4,12 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use cerrojo::fence::http::{FenceLayer, FolderTurns, path_resource};
 
-use super::path::file;
-use crate::{
-    args::{duration::duration, examples, serve::address},
-    exit,
+use super::{
+    examples,
+    serve::address,
+    values::{duration, file},
 };
+use crate::exit;
 
 /// Put a fence in front of an HTTP service that knows no tokens
 ///

@@ -1,8 +1,9 @@
-//! Parses durations and TTLs.
+//! Parsers for the values that several commands take: durations, TTLs and paths.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use cerrojo::Ttl;
+use clap::builder::{PathBufValueParser, TypedValueParser};
 
 pub(super) fn ttl(text: &str) -> Result<Ttl, String> {
     duration(text)?.try_into().map_err(|invalid: cerrojo::InvalidTtl| invalid.to_string())
@@ -10,6 +11,19 @@ pub(super) fn ttl(text: &str) -> Result<Ttl, String> {
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     cerrojo::parse_duration(text).map_err(|invalid| invalid.to_string())
+}
+
+/// Refuses a path that ends in CR or LF. A script with Windows line ends would otherwise name another file, with
+/// another fence.
+pub(super) fn file() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path: PathBuf| {
+        match path.as_os_str().as_encoded_bytes().last() {
+            Some(b'\r' | b'\n') => {
+                Err("the path ends with a line break: check the script for Windows line endings")
+            }
+            _ => Ok(path),
+        }
+    })
 }
 
 #[cfg(test)]

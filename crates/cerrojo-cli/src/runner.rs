@@ -1,0 +1,510 @@
+//! The runner: starts a command under held locks, watches it, releases the locks, and decides the exit code.
+//!
+//! `run` and `lead` share this file. The library's keeper renews the leases. The runner passes each new validity to the
+//! guardian, which terminates the command in time (see `guardian.rs`).
+//!
+//! The runner also owns the signals and the terminal. A forwarded signal is never followed by KILL: the leases are renewed
+//! for as long as the command takes to shut down.
+
+mod environment;
+mod exec_error;
+
+use std::{
+    convert::Infallible, ffi::OsString, io, os::unix::process::ExitStatusExt, process::ExitStatus,
+    time::Duration,
+};
+
+use cerrojo::{
+    AnyGuard, AnyLocker, BoundTo, Error, ErrorKind, Instant, JointSignal, Result, clock,
+};
+use rustix::process::{self, Pid, Signal};
+
+use crate::{
+    args::{JobArgs, OnLost},
+    exit::{Exit, Failure},
+    guardian::{Assignment, GuardianHandle, Order, Report},
+    log,
+    names::Names,
+    output::Output,
+    request::Held,
+    signals::{Children, Signals, Waited, interrupt, unless_interrupted},
+    store,
+    terminal::{self, Stop, Terminal},
+};
+
+/// How long after the end of the validity the guardian may take to report that the command is gone.
+const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A command, and the names that it runs under.
+pub(crate) struct Job<'a> {
+    pub(crate) names: &'a Names,
+    pub(crate) args: &'a JobArgs,
+    pub(crate) words: &'a [OsString],
+    pub(crate) on_lost: OnLost,
+    /// The store's URL.
+    pub(crate) store: &'a str,
+    pub(crate) output: Output,
+}
+
+/// How a command ended.
+#[derive(Debug)]
+pub(crate) enum Ended {
+    ByItself(ExitStatus),
+    /// The command could not be started.
+    ExecFailed(io::Error),
+    /// The lease was running out.
+    Terminated,
+    /// The guardian was killed, or did not answer.
+    WithItsGuardian,
+}
+
+#[derive(Debug)]
+enum Event {
+    /// None: the guardian is gone.
+    Report(Option<Report>),
+    Launched,
+    Signal(Signal),
+    ChildChanged,
+    /// None: the lease is lost.
+    ValidUntil(Option<Instant>),
+    /// The guardian should have reported by now.
+    Overdue,
+}
+
+/// The state of one run. Its methods stand in the order in which a run uses them.
+#[derive(Debug)]
+pub(crate) struct Runner<'a> {
+    guardian: &'a GuardianHandle,
+    /// The command's process group. This is also the process id of the launcher, and later of the command.
+    group: Pid,
+    signals: &'a mut Signals,
+    children: &'a mut Children,
+    terminal: Terminal,
+    on_lost: OnLost,
+    /// Whether the launcher has become the command, so that signals reach it.
+    is_launched: bool,
+    /// The last signal that we forwarded.
+    forwarded: Option<Signal>,
+    /// The signal from the keyboard that ended the command.
+    typed: Option<Signal>,
+    /// Whether a signal has asked us to end, rather than the command to reload or the like.
+    is_told_to_end: bool,
+    /// Whether the leases pause while the machine is suspended.
+    sleeps_along: bool,
+    /// Whether the guardian has taken over a release that the store did not answer.
+    guardian_releases: bool,
+}
+
+impl<'a> Runner<'a> {
+    pub(crate) fn new(
+        guardian: &'a GuardianHandle,
+        group: Pid,
+        signals: &'a mut Signals,
+        children: &'a mut Children,
+    ) -> Self {
+        let terminal = Terminal::open();
+        Self {
+            guardian,
+            group,
+            signals,
+            children,
+            terminal,
+            on_lost: OnLost::Term,
+            is_launched: false,
+            forwarded: None,
+            typed: None,
+            is_told_to_end: false,
+            sleeps_along: false,
+            guardian_releases: false,
+        }
+    }
+
+    /// The processes that must be gone before the local store frees the lock early.
+    pub(crate) fn bound_to(&self) -> BoundTo {
+        self.guardian.bound_to(self.group)
+    }
+
+    /// The result of `work`, unless a signal arrives first or the guardian is gone.
+    pub(crate) async fn meanwhile<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Result<Waited<T>, Failure> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            tokio::select! {
+                biased;
+                signal = interrupt(self.signals) => return Ok(Waited::Interrupted(signal)),
+                report = self.guardian.report() => match report {
+                    Some(Report::Stopped { .. }) => {}
+                    _ => return Err(guardian_gone_early()),
+                },
+                () = self.children.changed() => self.guardian.wake(),
+                ready = &mut work => return Ok(Waited::Ready(ready)),
+            }
+        }
+    }
+
+    /// Starts the command under these locks, and waits until it and its descendants are gone.
+    pub(crate) async fn run(&mut self, job: &Job<'_>, held: &Held) -> Result<Ended, Failure> {
+        let valid_until = held.valid_until().ok_or_else(|| lost_at_once(job.names, held))?;
+        let nanos = |length: Duration| u64::try_from(length.as_nanos()).unwrap_or(u64::MAX);
+        let lock = |guard: &AnyGuard| (guard.name().to_string(), *guard.owner().as_bytes());
+        let assignment = Assignment {
+            store: job.store.to_owned(),
+            locks: held.iter().map(lock).collect(),
+            valid_until_ns: valid_until.as_nanos(),
+            ttl_ns: nanos(job.args.ttl.get()),
+            grace_ns: nanos(job.args.grace()),
+            on_lost: job.on_lost,
+        };
+        let environment = environment::of_command(held, job.names, job.store, self.group);
+        let warnings = warn_of_failures(held, assignment.left_at_termination(), job.output);
+        self.on_lost = job.on_lost;
+        // The command gets the terminal before it can read.
+        self.terminal.lend_at_start(self.group);
+        self.guardian.start_command(assignment, &environment)?;
+        tokio::select! {
+            biased;
+            never = warnings => match never {},
+            ended = self.until_gone(held, valid_until) => Ok(ended),
+        }
+    }
+
+    /// The event loop: passes each new validity and each signal to the guardian, until it reports the end of the command.
+    async fn until_gone(&mut self, held: &Held, mut end: Instant) -> Ended {
+        let (lost, mut known) = (held.signal(), Some(end));
+        self.sleeps_along = held.iter().all(|guard| guard.signal().sleeps_along());
+        if self.sleeps_along {
+            self.send_validity(known);
+        }
+        loop {
+            match self.next(&lost, known, end).await {
+                Event::Report(Some(report)) => {
+                    if let Some(ended) = self.handle(report) {
+                        return ended;
+                    }
+                }
+                Event::Report(None) | Event::Overdue => return self.without_guardian().await,
+                Event::Launched => self.is_launched = true,
+                Event::Signal(signal) => self.forward(signal),
+                Event::ChildChanged => self.guardian.wake(),
+                Event::ValidUntil(valid_until) => {
+                    known = valid_until;
+                    end = valid_until.unwrap_or(end);
+                    self.send_validity(valid_until);
+                }
+            }
+        }
+    }
+
+    /// `known` is the validity last sent to the guardian. `end` is the last validity before any loss.
+    async fn next(&mut self, lost: &JointSignal, known: Option<Instant>, end: Instant) -> Event {
+        let is_terminating = known.is_none() && self.on_lost != OnLost::Ignore;
+        tokio::select! {
+            biased;
+            report = self.guardian.report() => Event::Report(report),
+            valid_until = lost.valid_until_changes(known) => Event::ValidUntil(valid_until),
+            () = self.guardian.launched(), if !self.is_launched => Event::Launched,
+            signal = self.signals.next(), if self.is_launched => Event::Signal(signal),
+            () = self.children.changed() => Event::ChildChanged,
+            () = clock::sleep_until(end + GUARDIAN_TIMEOUT), if is_terminating => Event::Overdue,
+        }
+    }
+
+    fn send_validity(&self, valid_until: Option<Instant>) {
+        let suspended = self.sleeps_along.then(clock::suspended);
+        let order = match valid_until {
+            Some(valid_until) => Order::Renewed {
+                valid_until_ns: valid_until.as_nanos(),
+                suspended_ns: suspended.and_then(|length| u64::try_from(length.as_nanos()).ok()),
+            },
+            None => Order::Lost,
+        };
+        self.guardian.send(&order);
+    }
+
+    fn handle(&mut self, report: Report) -> Option<Ended> {
+        match report {
+            Report::Started { .. } => None,
+            Report::Stopped { signal } => {
+                self.stopped(signal);
+                None
+            }
+            Report::Ended { status } => Some(self.ended(ExitStatus::from_raw(status))),
+            Report::Terminated => {
+                self.terminal.take_back_and_reset();
+                Some(Ended::Terminated)
+            }
+        }
+    }
+
+    /// After a normal exit the terminal modes stay, because the command may have set them on purpose, as `stty` does.
+    fn ended(&mut self, status: ExitStatus) -> Ended {
+        match status.signal() {
+            Some(signal) => {
+                self.typed = self.typed(signal);
+                let is_forwarded = self.forwarded.map(Signal::as_raw) == Some(signal);
+                self.is_told_to_end |= self.typed.is_some() || is_forwarded;
+                self.terminal.take_back_and_reset();
+            }
+            None => self.terminal.take_back(),
+        }
+        match self.guardian.exec_error() {
+            Some(error) => Ended::ExecFailed(error),
+            None => Ended::ByItself(status),
+        }
+    }
+
+    /// The signal, if it came from the keyboard. Only the foreground group gets such signals.
+    fn typed(&self, signal: i32) -> Option<Signal> {
+        let signal = Signal::from_named_raw(signal);
+        let is_key = matches!(signal, Some(Signal::INT | Signal::QUIT));
+        signal.filter(|_| is_key && self.terminal.is_lent() && self.forwarded != signal)
+    }
+
+    async fn without_guardian(&mut self) -> Ended {
+        self.guardian.end().await;
+        self.terminal.take_back_and_reset();
+        Ended::WithItsGuardian
+    }
+
+    /// Like the kernel, this drops a stop signal if no shell could continue the job.
+    fn forward(&mut self, signal: Signal) {
+        self.forwarded = Some(signal);
+        self.is_told_to_end |= matches!(signal, Signal::INT | Signal::TERM | Signal::QUIT);
+        if signal != Signal::TSTP || terminal::has_job_control() {
+            self.guardian.send(&Order::Signal(signal.as_raw()));
+        }
+    }
+
+    /// The command was stopped: from the keyboard, by using the terminal from the background, or by another process.
+    fn stopped(&mut self, signal: i32) {
+        let signal = Signal::from_named_raw(signal);
+        let wants_terminal = matches!(signal, Some(Signal::TTIN | Signal::TTOU));
+        let can_stop = terminal::has_job_control();
+        if wants_terminal && !self.terminal.is_lent() && self.terminal.lend(self.group) {
+            self.guardian.send(&Order::Signal(Signal::CONT.as_raw()));
+        } else if can_stop
+            && (self.terminal.is_lent() || wants_terminal || signal == Some(Signal::TSTP))
+        {
+            self.stop_with_command();
+        } else if signal == Some(Signal::TSTP) {
+            self.guardian.send(&Order::Signal(Signal::CONT.as_raw()));
+        }
+    }
+
+    /// Stops and continues together with the command, as one job.
+    fn stop_with_command(&mut self) {
+        let scope = if self.terminal.is_lent() { Stop::Group } else { Stop::Process };
+        self.terminal.take_back_and_reset();
+        terminal::stop(scope);
+        if scope == Stop::Group {
+            self.terminal.lend(self.group);
+        }
+        self.guardian.send(&Order::Signal(Signal::CONT.as_raw()));
+    }
+
+    /// Releases the locks after the command. If the store does not answer, the guardian retries in the background.
+    pub(crate) async fn release(&mut self, held: Held) -> Result<()> {
+        let released = held.release().await;
+        match is_answered(&released) {
+            true => self.settled(),
+            false => self.leave_release_to_guardian(),
+        }
+        released
+    }
+
+    /// Tells the guardian that there is nothing to release.
+    pub(crate) fn settled(&self) {
+        self.guardian.settled();
+    }
+
+    /// Leaves the release to the guardian, if the guardian is alive and can outlive us.
+    pub(crate) fn leave_release_to_guardian(&mut self) {
+        self.guardian_releases = self.release_at(Instant::now());
+    }
+
+    /// As [`GuardianHandle::release_at`].
+    pub(crate) fn release_at(&self, at: Instant) -> bool {
+        self.guardian.release_at(at)
+    }
+
+    /// The result of `work`, unless a signal arrives first. This is for the time after the command, when the guardian may be gone.
+    pub(crate) async fn unless_interrupted<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Waited<T> {
+        unless_interrupted(self.signals, work).await
+    }
+
+    /// Whether we got INT, TERM or QUIT, or the command was ended by a key or by another signal that we forwarded.
+    pub(crate) fn is_told_to_end(&self) -> bool {
+        self.is_told_to_end
+    }
+
+    /// Waits for pending releases before the program ends, unless the guardian has taken them over.
+    pub(crate) async fn close(
+        &self,
+        store: &AnyLocker,
+
+        outcome: &Result<Exit, Failure>,
+        output: Output,
+    ) {
+        if !self.guardian_releases {
+            match store::try_close(store).await {
+                Err(error) if !is_loss(outcome) => output.warning(&error),
+                _ => {}
+            }
+            self.settled();
+        }
+        self.signal_own_group();
+    }
+
+    /// Sends a keyboard signal to our own group, which missed it while the command had the terminal. This ends a
+    /// calling script, not just its current line.
+    fn signal_own_group(&self) {
+        if let Some(signal) = self.typed {
+            let _ = process::kill_current_process_group(signal);
+        }
+    }
+}
+
+fn guardian_gone_early() -> Failure {
+    Failure::system("the command cannot be run", io::Error::other("its guardian is gone"))
+}
+
+impl Job<'_> {
+    /// A lost lease overrides the command's exit status. A release with an unknown outcome is only a warning, and after a
+    /// loss not even that.
+    pub(crate) fn conclude(
+        &self,
+        ended: Result<Ended, Failure>,
+        released: Result<()>,
+        tokens: &str,
+    ) -> Result<Exit, Failure> {
+        let names = self.names;
+        let lost = match released {
+            Err(error) if error.kind() == ErrorKind::Lost => Some(error),
+            Err(_) if matches!(ended, Ok(Ended::Terminated)) => None,
+            Err(error) => {
+                self.output.warning(&error);
+                None
+            }
+            Ok(()) => None,
+        };
+        match (ended?, lost) {
+            (Ended::Terminated, lost) => Err(ended_early(names, tokens, lost)),
+            (Ended::ByItself(_), Some(error)) => Err(lost_unnoticed(names, tokens, error)),
+            (Ended::ByItself(status), None) => Ok(exit_of(status)),
+            (Ended::ExecFailed(error), _) => Err(self.exec_error(error)),
+            (Ended::WithItsGuardian, lost @ Some(_)) => Err(ended_early(names, tokens, lost)),
+            (Ended::WithItsGuardian, None) => Err(ended_with_its_guardian()),
+        }
+    }
+
+    fn exec_error(&self, error: io::Error) -> Failure {
+        let program = self.words.first().cloned().unwrap_or_default();
+        Failure::spawn(&program, exec_error::explained(&program, error))
+    }
+}
+
+/// Converts the command's exit status into ours.
+fn exit_of(status: ExitStatus) -> Exit {
+    match (status.code(), status.signal()) {
+        (Some(code), _) => Exit::Child(u8::try_from(code & 0xFF).unwrap_or(u8::MAX)),
+        (None, Some(signal)) => Exit::Signal(signal),
+        (None, None) => Exit::Child(u8::MAX),
+    }
+}
+
+fn lost(message: String) -> Error {
+    Error::new(ErrorKind::Lost, message)
+}
+
+/// After a loss, a release that fails is no news.
+pub(crate) fn is_loss(outcome: &Result<Exit, Failure>) -> bool {
+    outcome.as_ref().is_err_and(|failure| failure.exit() == Exit::LeaseLost)
+}
+
+fn lost_at_once(names: &Names, held: &Held) -> Failure {
+    let (name, tokens) = (names.joined("or"), tokens(held));
+    lost(format!("the lease of {name} was lost before the command could start{tokens}")).into()
+}
+
+/// Of several names, the error of the release tells which was lost.
+fn ended_early(names: &Names, tokens: &str, released: Option<Error>) -> Failure {
+    let name = names.joined("or");
+    let error =
+        lost(format!("the lease of {name} could not be kept, so the command was ended{tokens}"));
+    match released.filter(|_| names.are_several()) {
+        Some(which) => error.with_source(which).into(),
+        None => error.into(),
+    }
+}
+
+fn lost_unnoticed(names: &Names, tokens: &str, error: Error) -> Failure {
+    let name = names.joined("or");
+    let message = format!(
+        "the lease of {name} was lost before the command ended{tokens}: someone else may have held the lock at the same time"
+    );
+    lost(message).with_source(error).into()
+}
+
+fn ended_with_its_guardian() -> Failure {
+    Failure::system("the command was ended", io::Error::other("its guardian is gone"))
+}
+
+/// Whether the store has answered a release.
+pub(crate) fn is_answered(released: &Result<()>) -> bool {
+    released.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Lost)
+}
+
+/// Warns whenever the validity has shrunk to `left`. An outage that is over by then is not worth a mail from cron.
+pub(crate) async fn warn_of_failures(held: &Held, left: Duration, output: Output) -> Infallible {
+    let signal = held.signal();
+    while let Some(valid_until) = signal.valid_until() {
+        let (renewed, due) = (Instant::now(), valid_until - left);
+        let changed = || signal.valid_until_changes(Some(valid_until));
+        let _ = clock::until(due, changed()).await;
+        // A loss before that time is the store's decision, which the library logs.
+        if Instant::now() >= due {
+            let ending = held.iter().filter(|guard| guard.remaining() <= left);
+            ending.for_each(|guard| output.warning(&renewal_failure(guard, renewed)));
+            changed().await;
+        }
+    }
+    std::future::pending().await
+}
+
+fn renewal_failure(guard: &AnyGuard, renewed: Instant) -> Error {
+    let why = log::last_failure(guard.name(), renewed).unwrap_or_else(|| {
+        let silence = Instant::now().since(renewed).as_secs_f64();
+        format!(
+            "none has succeeded for {silence:.1} s; the store does not answer, or this process was stopped"
+        )
+    });
+    let message = format!("renewals of `{}` fail{}: {why}", guard.name(), tokens([guard]));
+    Error::new(ErrorKind::Unavailable, message)
+}
+
+/// The end of a message about these leases, as in ` (token 7)`. It is empty on an approximate store.
+pub(crate) fn tokens<'a>(guards: impl IntoIterator<Item = &'a AnyGuard>) -> String {
+    let tokens = guards.into_iter().filter_map(AnyGuard::token).map(|token| token.to_string());
+    match tokens.collect::<Vec<_>>().as_slice() {
+        [] => String::new(),
+        [token] => format!(" (token {token})"),
+        several => format!(" (tokens {})", several.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_end_is_passed_on_as_a_shell_would() {
+        assert_eq!(exit_of(ExitStatus::from_raw(7 << 8)), Exit::Child(7));
+        assert_eq!(exit_of(ExitStatus::from_raw(255 << 8)), Exit::Child(255));
+        assert_eq!(exit_of(ExitStatus::from_raw(9)), Exit::Signal(9));
+    }
+}
