@@ -230,7 +230,7 @@ impl Command {
         }
     }
 
-    /// Whether it is `serve`, which uses all cores and logs each change.
+    /// Whether the command is `serve` or `fence proxy`, which use all cores and log each change.
     pub(crate) fn is_server(&self) -> bool {
         match self {
             #[cfg(feature = "serve")]
@@ -279,7 +279,8 @@ pub(crate) fn asks_for_json(mut words: impl Iterator<Item = OsString>) -> bool {
     words.by_ref().take_while(|word| word != "--").any(|word| word == "--json")
 }
 
-/// It always begins with `error: `, so it is printed with its line breaks.
+/// The text of a usage error that clap has found. It always begins with `error: `, so that it is printed with its line
+/// breaks.
 pub(crate) fn usage_text(error: &clap::Error) -> String {
     let text = without_url(error);
     match error.kind() {

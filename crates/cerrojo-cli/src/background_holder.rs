@@ -109,10 +109,10 @@ const NAME: &CStr = c"lock-keeper";
 /// How long to wait for stderr to be flushed.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
-/// For how long the background holder of a lost lease tries to release it.
+/// After a loss, how long the release is retried.
 const RELEASE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How often the background holder of a lost lease asks whether that has ended.
+/// After a loss, how often the store is asked whether the lease has ended.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs as a background holder, to the end of the program.
@@ -208,8 +208,8 @@ async fn hand_out_and_keep(
     Ok(())
 }
 
-/// The script is not told of a loss, and relies on the validity that it was given. So a broken lock is released only when the script ends.
-/// The background holder stays until then, or until the store shows that the lease has ended.
+/// Runs after a loss. The script is not told of the loss, and relies on the validity that it was given. So a broken
+/// lock is released only when the script ends. This returns sooner if the store shows that the lease has ended.
 async fn outlast(store: &AnyLocker, guard: AnyGuard, watch: &mut Watch) -> io::Result<()> {
     let (name, owner) = (guard.name().clone(), guard.owner());
     drop(guard);
@@ -373,7 +373,7 @@ fn unwatchable(error: io::Error) -> Failure {
     Failure::system("cannot watch the process of --pid", error)
 }
 
-/// A process whose exit can be awaited. A thread polls the pidfd and ends with the process.
+/// The process of `--pid`, watched through a pidfd, which is safe from pid reuse. A thread polls the pidfd.
 struct Watch(sync::watch::Receiver<()>);
 
 impl Watch {

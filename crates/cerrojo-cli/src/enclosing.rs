@@ -14,7 +14,8 @@ use serde_json::Value;
 
 use crate::{args::LockArgs, names::Names, store};
 
-/// The first digits of all their owner ids, the innermost last. Earlier releases set only this.
+/// The first digits of the owner ids of all enclosing runs, the innermost last. Earlier releases set only this
+/// variable.
 const OWNERS: &str = "CERROJO_LOCK_HOLDERS";
 /// A JSON array of [`Hold`]s, the innermost last.
 const HOLDS: &str = "CERROJO_LOCK_HOLDS";
@@ -34,7 +35,7 @@ struct Hold {
 #[derive(Debug)]
 pub(crate) struct Enclosing {
     owners: Vec<String>,
-    /// It may lack some of the owners.
+    /// The holds that fitted into [`HOLDS`]. Some of `owners` may have no entry here.
     holds: Vec<Hold>,
 }
 
@@ -48,7 +49,7 @@ impl Enclosing {
         }
     }
 
-    /// The variables for a command under these guards too.
+    /// The variables for a command that runs under the enclosing holds and these guards.
     pub(crate) fn with<'a>(
         mut self,
         guards: impl Iterator<Item = &'a AnyGuard>,
@@ -71,7 +72,8 @@ impl Enclosing {
         [(OWNERS, Some(self.owners.join(" "))), (HOLDS, Some(holds))]
     }
 
-    /// Whether one of them may have this name. Only the store knows whether that is a lock of its own, and is still held.
+    /// Whether an enclosing run may hold this name. That hold may be in another store or have ended, so the store must
+    /// be asked.
     fn may_hold(&self, name: &LockName) -> bool {
         let name_of = |owner: &String| {
             self.holds.iter().find(|hold| hold.owner == *owner).map(|hold| &hold.name)
@@ -99,15 +101,16 @@ impl Enclosing {
 /// The holds of enclosing runs on the names of one request.
 #[derive(Debug, Default)]
 pub(crate) struct OuterHolds {
-    /// The request would wait for these. Only a choice of names goes on without them.
+    /// The holds that the request would wait for. With `--any` it skips their names; otherwise it fails.
     blocking: Vec<HolderInfo>,
-    /// The request fits beside these. It must not queue up for their names: whoever keeps it out may be waiting for them.
+    /// The holds that the request fits beside. It must not queue for their names, because an earlier waiter may be
+    /// waiting for the enclosing run.
     beside: Vec<HolderInfo>,
 }
 
 impl OuterHolds {
-    /// Refuses a request that would wait for an enclosing run. Without the store's answer the request is not made, so an outage is
-    /// waited for as long as one at the start.
+    /// Refuses a request that would wait for an enclosing run. This check is never skipped: an outage is retried for as
+    /// long as a connection at the start would be.
     pub(crate) async fn read(
         store: &AnyLocker,
         names: &Names,
@@ -149,7 +152,7 @@ impl OuterHolds {
         self.beside.iter().map(|outer| &outer.name)
     }
 
-    /// Says why a request has not waited, if it was refused such a name.
+    /// Explains why the request did not wait, if it was refused a name that it could only try.
     pub(crate) fn explain(&self, error: Error) -> Error {
         match self.beside.iter().find(|outer| error.name() == Some(&outer.name)) {
             Some(outer) => behind(outer.clone()).with_waiter(error.waiter().cloned()),

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_acts_is_written_as_its_number() {
+    fn control_characters_are_escaped() {
         let cases = [
             ("é 🔒 \"a\\b\"", "é 🔒 \"a\\b\""),
             ("\u{1b}[2J", "\\u{1b}[2J"),

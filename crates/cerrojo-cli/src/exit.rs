@@ -30,7 +30,7 @@ pub(crate) enum Exit {
     Output,
     /// Someone else holds the lock.
     NotAcquired,
-    /// The same, with a code that the user chose.
+    /// Someone else holds the lock, and the user has chosen this code with `-E`.
     NotAcquiredAs(u8),
     /// The token is from another store or lock than the fence's.
     OtherStore,
@@ -180,7 +180,7 @@ impl Failure {
         Self { exit, kind, message, source: Some(Box::new(error)) }
     }
 
-    /// The same failure with the exit code that the user chose for a lock that someone else holds.
+    /// Applies the exit code of `-E`, if this failure is a conflict.
     pub(crate) fn with_conflict_code(self, code: Option<u8>) -> Self {
         match (self.exit, code) {
             (Exit::NotAcquired, Some(code)) => Self { exit: Exit::NotAcquiredAs(code), ..self },

@@ -1,15 +1,24 @@
-//! A small process that outlives the runner for as long as it takes to end the command.
+//! The guardian: a small process that terminates the command on time, whatever happens to the runner.
 //!
-//! | process | started by | is |
+//! | process | started by | in the process list | file |
+//! |---|---|---|---|
+//! | runner | the user | `cerrojo run NAME ...` | `runner.rs`, which reaches the others through `handle.rs` |
+//! | guardian | the runner | `cerrojo --guardian-of NAME CMD...`, short name `lock-guardian` | `process.rs` |
+//! | launcher | the guardian | `cerrojo --gate-of PID NAME CMD...`, until it becomes the command | `launcher.rs` |
+//!
+//! Guardian and launcher are this same program, selected by a hidden first argument, without log or argument parser. They
+//! start before the request, so that the lease can be bound to the runner, the guardian and the command's group. The local
+//! store frees the lock early only when all three are gone. The runner has one socket to the guardian ([`Order`],
+//! [`Report`]) and one to the launcher ([`Start`]).
+//!
+//! | fault | the command | the lock |
 //! |---|---|---|
-//! | runner | the user | `cerrojo run`: holds and renews the lock, owns signals and terminal |
-//! | guardian | the runner | terminates the command on time whatever happens to the runner, and releases the lock if the runner does not |
-//! | launcher | the guardian | waits until the lock is held, and becomes the command |
-//!
-//! Guardian and launcher are this same program, selected by a hidden first argument, without runtime, log or argument
-//! parser. They start before the acquisition, so that the lease can be bound to the runner, the guardian and the
-//! command's group. The lock passes on early only when all three are gone. Messages are packets on two sockets: between
-//! runner and guardian ([`message::Order`], [`message::Report`]), and between runner and launcher ([`message::Start`]).
+//! | runner is killed | is terminated by the guardian | is released by the guardian |
+//! | runner stops or hangs | is terminated on time, unless the runner continues first | expires, or the runner releases it later |
+//! | guardian is killed | gets KILL with its descendants; exit code 71 | is released by the runner |
+//! | guardian stops | keeps running, because the runner wakes the guardian | is kept |
+//! | both stop | is terminated when one continues, perhaps too late | expires |
+//! | both are killed | gets KILL from the kernel, unless it is privileged; its descendants keep running | expires |
 
 mod handle;
 mod launcher;

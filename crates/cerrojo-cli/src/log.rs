@@ -36,15 +36,15 @@ const DRIVER: &str = "zookeeper_client";
 
 /// Logs go to stderr, so that stdout is the child's or the answer's alone.
 ///
-/// By default they lack the library's record of a break, which `cerrojo break` tells in its own words.
+/// The library's event for a break is hidden by default, because `cerrojo break` prints its own message.
 pub(crate) fn start() -> Result<(), Failure> {
     let log = lines().without_time().with_filter(wanted("warn,cerrojo::locks::locker=error")?);
     registry().with(log).with(failures_layer()).init();
     Ok(())
 }
 
-/// A server's lines have the time, and there is one for each request that may change something. That of a break says more than
-/// the library's record.
+/// Starts a server's log. Its lines have the time, and there is one for each request that may change something. The
+/// library's event for a break is hidden, because the server's own line says more.
 #[cfg(feature = "serve")]
 pub(crate) fn start_for_server(is_json: bool) -> Result<(), Failure> {
     let filter = wanted("warn,cerrojo_server=info,cerrojo::locks::locker=error")?;
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_driver_is_silent_unless_much_is_wanted_and_never_says_all() {
+    fn the_driver_logs_only_on_request_and_at_most_at_info() {
         for (text, wanted) in [
             ("", "off"),
             ("error", "off"),

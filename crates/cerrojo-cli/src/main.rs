@@ -63,7 +63,7 @@ fn execute(args: Args) -> Exit {
     let exit = runtime.block_on(async {
         let hides_conflict =
             args.command.lock_args().is_some_and(|lock_args| lock_args.hides_conflict(output));
-        // Nobody may be there to end a server a second time.
+        // A server waits only briefly for stderr, because nobody may be there to send it a second signal.
         let flush_limit = if args.command.is_server() { SERVER_FLUSH_LIMIT } else { Duration::MAX };
         let exit = dispatch(args, output).await.unwrap_or_else(|failure| {
             if !(hides_conflict && failure.is_conflict()) {

@@ -22,7 +22,7 @@ impl Names {
         Some(Self { first: names.next()?, more: names.collect(), is_choice: false })
     }
 
-    /// The same names, of which any one will do.
+    /// Makes the names a choice, of which any one will do.
     pub(crate) fn into_choice(self) -> Self {
         Self { is_choice: true, ..self }
     }
@@ -31,7 +31,7 @@ impl Names {
         self.is_choice
     }
 
-    /// The names that a request for these has got.
+    /// The names that were granted: all of a set, or one of a choice.
     pub(crate) fn held(&self, held: &Guards<AnyGuard>) -> Self {
         let mut names = self.iter().filter(|name| held.get(*name).is_some()).cloned();
         let first = names.next().unwrap_or_else(|| self.first.clone());

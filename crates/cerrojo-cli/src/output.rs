@@ -210,7 +210,7 @@ pub(crate) fn text(text: &str) -> Result<(), Failure> {
     bytes(text.as_bytes())
 }
 
-/// The same for data of any kind.
+/// Writes bytes to stdout, and ignores a reader that has gone away.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     ignore_broken_pipe(to_stdout(bytes))
 }

@@ -23,13 +23,13 @@ use crate::{
 
 /// A shorter wait is not reported.
 const REPORT_DELAY: Duration = Duration::from_millis(200);
-/// Between two looks at the store for a terminal, and at least for a log.
+/// How often the store is polled for a terminal. This is also the shortest interval for a log.
 const REFRESH: Duration = Duration::from_secs(1);
-/// The longest time between two looks for a log.
+/// The longest interval between two polls for a log.
 const LOG_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a lock with waiters may be free during a normal hand-over.
 const HANDOVER: Duration = Duration::from_secs(3);
-/// This many consecutive looks must fail before an outage is reported: a server may just be restarting.
+/// This many consecutive polls must fail before an outage is reported: a server may just be restarting.
 const FAILURES: u32 = 3;
 /// Back to the margin, and erase to the end of the line.
 const ERASE: &str = "\r\x1b[K";
@@ -70,7 +70,7 @@ struct Poller<'a> {
     since: Instant,
     /// Consecutive failures.
     failures: u32,
-    /// Since when every answered look has shown that the request may be granted.
+    /// Since when every successful poll has shown that the request may be granted.
     granted_since: Option<Instant>,
 }
 
@@ -106,7 +106,7 @@ impl<'a> Poller<'a> {
     }
 }
 
-/// The longer the wait, the less often it looks.
+/// Prints a line for each change. The longer the wait, the less often the store is polled.
 async fn log(mut poller: Poller<'_>, output: Output) -> Infallible {
     let mut told: Option<Option<WaitStatus>> = None;
     loop {
@@ -212,7 +212,7 @@ impl Drop for StatusLine {
     }
 }
 
-/// At how many names of a choice it looks.
+/// The most names of `--any` that are polled.
 const CHOICES_MAX: usize = 8;
 
 /// What a request waits for.
@@ -223,7 +223,8 @@ pub(super) struct Awaited<'a> {
 }
 
 impl Awaited<'_> {
-    /// Of a set, the first name that is not held yet counts. Of a choice, the one with the best place. `None` without names.
+    /// The status of the request. For `-a` that is at the first name that is not held yet, and for `--any` at the name
+    /// with the best place.
     async fn status(&self) -> Result<Option<WaitStatus>> {
         let names = self.names.distinct();
         let mut best: Option<WaitStatus> = None;
@@ -262,7 +263,7 @@ impl Awaited<'_> {
     }
 }
 
-/// The lower, the nearer to a grant.
+/// Orders the names of `--any`: a lower rank is nearer to a grant.
 fn rank(status: &WaitStatus) -> usize {
     if status.may_be_granted { 0 } else { status.place.unwrap_or(usize::MAX) }
 }
@@ -272,14 +273,14 @@ struct WaitStatus {
     name: LockName,
     /// How many other names would do too.
     alternatives: usize,
-    /// A holder has the request's identity, and no waiter has. So the answer may be on its way. But the request may also wait
-    /// outside the queue, behind another `acquire` of its shell: those have one identity.
+    /// Whether a holder has the request's identity, and no waiter has. The grant may then be on its way. But the holder
+    /// may also be an earlier `acquire` of the same shell, which has the same identity.
     may_be_granted: bool,
     /// The earliest holder.
     holder: Option<HolderInfo>,
     /// The earlier waiter that keeps the request out, if the holders would let it in.
     waiter: Option<WaiterInfo>,
-    /// From 1. Unknown if the store has no queue, or keeps no identity.
+    /// The place in the queue, from 1. Unknown if the store has no queue, or keeps no identity.
     place: Option<usize>,
     /// How many wait for the name.
     waiting: Option<usize>,
@@ -290,7 +291,7 @@ impl WaitStatus {
         self.holder.is_some() || self.waiter.is_some()
     }
 
-    /// Whether it tells the same, apart from the times and from those who wait behind.
+    /// Whether both have the same name, place and reason. Times and later waiters do not count.
     fn is_like(&self, other: &Self) -> bool {
         let reason = |status: &Self| match (&status.waiter, &status.holder) {
             (Some(waiter), _) => Some((waiter.id.clone(), None)),

@@ -12,13 +12,13 @@ use crate::{
     progress::{Awaited, with_progress},
 };
 
-/// Between the attempts of a request for permits, while the name is in use with another number of them.
+/// The pause of [`retry_while_total_differs`].
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The locks of one request.
 pub(crate) type Held = Guards<AnyGuard>;
 
-/// The parameters of an acquisition.
+/// What a command asks of the store.
 pub(crate) struct LockRequest<'a> {
     pub(crate) names: &'a Names,
     pub(crate) share: Share,
@@ -57,7 +57,8 @@ impl LockRequest<'_> {
     }
 }
 
-/// With `--wait`, asks again while the name has another number of permits. Without it, that mistake would never be reported.
+/// Retries a request for permits while the name is in use with another total: every 250 ms, until `--wait` ends.
+/// Without `--wait` there is no retry, because a mistaken total would then never be reported.
 pub(crate) async fn retry_while_total_differs<T, F>(
     lock_args: &LockArgs,
     ask: impl Fn() -> F,

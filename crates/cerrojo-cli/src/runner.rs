@@ -324,7 +324,7 @@ impl<'a> Runner<'a> {
         self.guardian_releases = self.release_at(Instant::now());
     }
 
-    /// As [`GuardianHandle::release_at`].
+    /// Asks the guardian to release the locks at this instant. False: the guardian is gone, or cannot outlive us.
     pub(crate) fn release_at(&self, at: Instant) -> bool {
         self.guardian.release_at(at)
     }
@@ -374,8 +374,8 @@ fn guardian_gone_early() -> Failure {
 }
 
 impl Job<'_> {
-    /// A lost lease overrides the command's exit status. A release with an unknown outcome is only a warning, and after a
-    /// loss not even that.
+    /// Decides how the run ends. A lost lease overrides the command's exit status. A release with an unknown outcome
+    /// gives a warning, unless the command was terminated because of the lease.
     pub(crate) fn conclude(
         &self,
         ended: Result<Ended, Failure>,
@@ -421,7 +421,7 @@ fn lost(message: String) -> Error {
     Error::new(ErrorKind::Lost, message)
 }
 
-/// After a loss, a release that fails is no news.
+/// Whether the run has lost its lease. A failed release then needs no warning.
 pub(crate) fn is_loss(outcome: &Result<Exit, Failure>) -> bool {
     outcome.as_ref().is_err_and(|failure| failure.exit() == Exit::LeaseLost)
 }
@@ -431,7 +431,7 @@ fn lost_at_once(names: &Names, held: &Held) -> Failure {
     lost(format!("the lease of {name} was lost before the command could start{tokens}")).into()
 }
 
-/// Of several names, the error of the release tells which was lost.
+/// The failure of a terminated command. With several names, the release's error says which one was lost.
 fn ended_early(names: &Names, tokens: &str, released: Option<Error>) -> Failure {
     let name = names.joined("or");
     let error =

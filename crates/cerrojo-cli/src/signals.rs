@@ -122,7 +122,7 @@ pub(crate) async fn unless_interrupted<T>(
     }
 }
 
-/// The next signal that ends a wait. A stop is for us alone, since nothing runs yet. May be dropped at any time.
+/// The next signal that ends a wait. TSTP stops only this process, since no command runs yet. Cancel safe.
 pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
     loop {
         match signals.next().await {
@@ -133,7 +133,7 @@ pub(crate) async fn interrupt(signals: &mut Signals) -> Signal {
     }
 }
 
-/// The first signal stops a server in order, and the second at once.
+/// Runs a server. The first signal stops it gracefully, and the second at once.
 #[cfg(feature = "serve")]
 pub(crate) async fn serve_until_signal<F: Future<Output = ()>>(
     signals: &mut Signals,

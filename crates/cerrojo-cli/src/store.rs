@@ -197,7 +197,7 @@ pub(crate) async fn connect_to_acquire(
     connect_for(url, lock_args, Some(std::process::id()), output).await
 }
 
-/// The same, with the process that others are shown as the holder.
+/// Opens a store for a command that acquires. Others see `pid` as the holder.
 pub(crate) async fn connect_for(
     url: &str,
     lock_args: &LockArgs,
@@ -248,7 +248,8 @@ pub(crate) fn is_outage(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate)
 }
 
-/// Repeats a call through an outage. No attempt but the first begins after `end`.
+/// Retries a call through an outage, with pauses that double from 50 ms to 1 s. No attempt but the first begins after
+/// `end`. For the check, renewal and release of `--hold-at-least`, `end` is at most the end of the lease.
 pub(crate) async fn retry_until<T>(
     end: Instant,
     mut call: impl AsyncFnMut() -> cerrojo::Result<T>,
@@ -284,12 +285,12 @@ pub(crate) async fn try_close(store: &AnyLocker) -> cerrojo::Result<()> {
     store.close(Deadline::after(CLOSE_LIMIT)).await
 }
 
-/// The variable that names the file.
+/// The variable that names a file in which all calls are recorded for the lab's judge.
 const HISTORY_FILE: &str = "CERROJO_HISTORY";
-/// The variable that names the client, of which each process is a part.
+/// The variable with the client's name in that history. Each process adds its id to the name.
 const HISTORY_CLIENT: &str = "CERROJO_HISTORY_CLIENT";
 
-/// One for the whole process, since it numbers the calls.
+/// The process has one recorder, because the recorder numbers the calls.
 static RECORDER: LazyLock<Option<Result<Recorder, String>>> = LazyLock::new(|| {
     let file = env::var_os(HISTORY_FILE).filter(|file| !file.is_empty())?;
     let client = env::var_os(HISTORY_CLIENT).filter(|client| !client.is_empty());
@@ -301,7 +302,7 @@ static RECORDER: LazyLock<Option<Result<Recorder, String>>> = LazyLock::new(|| {
     )
 });
 
-/// As [`cerrojo::connect`].
+/// Calls [`cerrojo::connect`], through the recorder if [`HISTORY_FILE`] is set.
 async fn open(url: &str, options: Options) -> cerrojo::Result<AnyLocker> {
     match &*RECORDER {
         None => cerrojo::connect(url, options).await,
@@ -315,7 +316,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_and_passwords_may_be_beside_whoever_connects() {
+    fn relative_paths_in_a_url_are_found() {
         for (url, is_here) in [
             ("local:/srv/locks", false),
             ("postgres://h/app?sslrootcert=/etc/ca.pem&sslkey=%2Fetc%2Fkey", false),

@@ -94,7 +94,7 @@ impl Drop for Terminal {
     }
 }
 
-/// Stops this process and returns when it is continued. `Group` stops its whole group, as Ctrl-Z would.
+/// Stops this process or its whole group, and returns when it is continued.
 pub(crate) fn stop(scope: Stop) {
     let _ = match scope {
         Stop::Group => process::kill_current_process_group(Signal::STOP),
@@ -105,9 +105,9 @@ pub(crate) fn stop(scope: Stop) {
 /// The processes to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
-    /// The rest of our group has not received the stop signal.
+    /// Our whole group, which missed the stop signal because the command had the terminal.
     Group,
-    /// The rest of our group has received it.
+    /// Only this process, because the rest of our group has received the stop signal.
     Process,
 }
 

@@ -63,7 +63,7 @@ impl LockArgs {
         }
     }
 
-    /// Counted from the program's start. After the deadline there is still one attempt.
+    /// How long to wait for the lock, counted from the program's start. After the deadline there is still one attempt.
     pub(crate) fn waiting(&self) -> Wait {
         match self.wait {
             _ if self.nonblock => Wait::No,

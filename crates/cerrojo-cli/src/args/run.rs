@@ -107,7 +107,7 @@ impl RunArgs {
     }
 }
 
-/// It has the range of a TTL, because the lease is renewed for that long.
+/// Parses `--hold-at-least`. It has the range of a TTL, because the lease is renewed for that long.
 fn minimum_hold(text: &str) -> Result<Ttl, String> {
     Ttl::try_from(duration(text)?)
         .map_err(|_| "--hold-at-least must be from 10 ms to 24 h".to_owned())
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_is_empty_is_asked_for_in_vain() {
+    fn an_empty_command_is_a_usage_error() {
         let check = |line: &str| {
             let words = line.split(' ').map(OsString::from);
             let run = parse(line);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_string_is_run_by_a_shell_and_nothing_is_nothing() {
+    fn the_command_comes_from_c_or_after_the_dashes() {
         assert_eq!(parse("cerrojo run x -c true").job.words().unwrap(), ["/bin/sh", "-c", "true"]);
         assert_eq!(parse("cerrojo run x -- a b").job.words().unwrap(), ["a", "b"]);
         assert_eq!(parse("cerrojo run x").job.words(), None);

@@ -125,7 +125,7 @@ impl LimitArgs {
     }
 }
 
-/// Of the addresses of a name such as `localhost`, one of IPv4 comes first.
+/// Resolves an address. For a name such as `localhost`, IPv4 is preferred.
 pub(super) fn address(text: &str) -> Result<SocketAddr, &'static str> {
     let found = text.to_socket_addrs().ok().and_then(|all| all.min_by_key(SocketAddr::is_ipv6));
     found.ok_or("write an address and a port, such as 127.0.0.1:7420, 0.0.0.0:7420 or [::1]:7420")

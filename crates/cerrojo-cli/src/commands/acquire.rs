@@ -175,7 +175,7 @@ fn parent() -> Option<u32> {
     u32::try_from(parent.as_raw_nonzero().get()).ok()
 }
 
-/// Has a process in the background acquire the lock and keep it.
+/// Starts a background holder for `--pid`, and prints its answer.
 async fn keep(order: HoldOrder, mut signals: Signals) -> Result<Exit, Failure> {
     let mut holder = BackgroundHolder::start(&order)?;
     match unless_interrupted(&mut signals, holder.acquire(&order)).await {
@@ -208,7 +208,7 @@ async fn conclude(
     }
 }
 
-/// Waits until the background holder has left the queue or released the lock. A slow background holder finishes in the background.
+/// Waits until the background holder has left the queue or released the lock. If it is slow, it finishes after we exit.
 async fn dismiss(holder: BackgroundHolder) {
     let _ = clock::within(DISMISS_LIMIT, holder.dismiss()).await;
 }

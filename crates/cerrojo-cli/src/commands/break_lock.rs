@@ -62,7 +62,8 @@ async fn remove_waiter(
     Ok(if removed.is_some() { Exit::Success } else { Exit::Free })
 }
 
-/// The store returns only the earliest holder. The others are those that stood behind it a moment before.
+/// Breaks all holders, and returns them. The store returns only the earliest, so the others are listed just before the
+/// break.
 async fn break_all(store: &AnyLocker, name: &LockName, when: Break) -> Result<Vec<HolderInfo>> {
     // A record that cannot be read may still be broken.
     let before = store.holders(name).await.unwrap_or_default();

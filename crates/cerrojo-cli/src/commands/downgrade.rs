@@ -1,4 +1,4 @@
-//! `cerrojo downgrade`: makes a reader of a writer from `acquire`.
+//! `cerrojo downgrade`: makes an exclusive lock from `acquire` a shared one.
 
 use cerrojo::Share;
 use serde_json::json;

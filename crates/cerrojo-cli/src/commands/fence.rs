@@ -65,7 +65,8 @@ fn path_of(command: &FenceCommand) -> Option<&Path> {
     }
 }
 
-/// A misspelt URL counts too, and gets an error. As a path it would be a file without a fence.
+/// The path as a URL, if it looks like one. A misspelt URL must give an error: as a path it would name a file without a
+/// fence.
 fn as_url(path: &Path) -> Option<&str> {
     let text = path.to_str()?;
     let (scheme, rest) = text.split_once(":/")?;

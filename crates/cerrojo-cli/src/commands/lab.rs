@@ -15,7 +15,7 @@ pub(crate) fn run() -> Failure {
     if words.next().is_none_or(|first| first != "lab") {
         return Failure::usage("the lab has its own options: write them after its command");
     }
-    // The one beside this program comes first, since they were installed together.
+    // A lab beside this program is preferred to one on the PATH, since the two were installed together.
     let beside = env::current_exe().map(|program| program.with_file_name(PROGRAM));
     let program = beside.ok().filter(|program| program.is_file()).unwrap_or_else(|| PROGRAM.into());
     let error = match Command::new(program).args(words).exec() {

@@ -19,7 +19,7 @@ use crate::{
     store,
 };
 
-/// Between two campaigns on a store that fails. Each has retried for 30 s by then.
+/// The pause before the next request to a failing store. The library has retried the last one for 30 s by then.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 
 struct Candidate<'a> {
@@ -38,7 +38,7 @@ enum Next {
 
 pub(crate) async fn run(args: LeadArgs, url: &str, output: Output) -> Result<Exit, Failure> {
     let words = args.checked_words()?;
-    // The leader works all the same, so a service that has named a label keeps running.
+    // A label that cannot be stored is only a warning, because leading does not depend on it.
     if let Err(error) = store::check_label(url, args.label.as_deref()) {
         output.warning(&error);
     }

@@ -46,7 +46,7 @@ fn print_text(
     Ok(())
 }
 
-/// One line for each holder, as programs count them. The first one also has the queue.
+/// Prints one line for each holder, because programs count the lines. The first line also has the queue.
 fn print_json(
     name: &LockName,
     holders: &[HolderInfo],
@@ -65,9 +65,9 @@ fn print_json(
     holders.iter().skip(1).try_for_each(|holder| output.holder(holder))
 }
 
-/// Between the looks for a store that is not created yet.
+/// How often `--follow` checks for a store that is not created yet.
 const CREATION_INTERVAL: Duration = Duration::from_millis(100);
-/// Between the questions to a store that fails.
+/// The pause before `--follow` asks a failing store again. There is no limit.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Prints who leads now, and then each change.

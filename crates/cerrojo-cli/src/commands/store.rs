@@ -21,7 +21,7 @@ pub(crate) async fn run(command: StoreCommand, url: &str, output: Output) -> Res
     .map(|()| Exit::Success)
 }
 
-/// Whoever sets up a store mostly means a server, and may have forgotten to export its URL.
+/// Warns that the default store is used. The user probably means a server, and has forgotten to export its URL.
 pub(crate) fn warn_of_default(url: &str, output: Output) {
     if url.starts_with("local:") {
         let message = format!(

@@ -1,4 +1,4 @@
-//! The runner's side: a command that a guardian watches.
+//! The runner's handle to its guardian and launcher: starts them, sends them messages, and cleans up after them.
 
 use std::{
     cell::Cell,

@@ -1,4 +1,8 @@
-//! Waits until the lock is held, and becomes the command.
+//! The launcher's process: waits until the lock is held, and then replaces itself with the command.
+//!
+//! The command inherits the runner's signal mask and ignored signals, with two exceptions. PIPE and CHLD have their default
+//! action. Signals 32 and 33, which the C library reserves, are ignored, as under `make`. The command gets the caller's
+//! descriptors and none of the runner's own. A closed standard stream becomes `/dev/null`.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -24,7 +28,7 @@ use rustix::{
 
 use super::message::{self, ExecFailed, Start};
 
-/// The first argument of the launcher. The guardian's process id, the lock's name and the command's words follow.
+/// The first argument of the launcher. It keeps its released spelling, in which "gate" means the launcher.
 pub(super) const ARGUMENT: &str = "--gate-of";
 
 /// Arguments: the guardian's process id, the lock's name, the command.

@@ -58,7 +58,8 @@ pub(crate) enum Report {
 /// Each lock's name and owner id, in the order in which they were taken.
 pub(super) type Locks = Vec<(String, [u8; 16])>;
 
-/// All that the guardian needs to terminate the command and to release its locks. The validity is the earliest of theirs.
+/// All that the guardian needs to terminate the command and to release its locks. With several locks, the earliest end
+/// of a validity counts.
 ///
 /// This is sent over the socket, because other processes can read a command line or an environment.
 #[derive(Debug, Serialize, Deserialize)]
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_word_of_one_that_has_left_something_unread_is_heard() {
+    fn a_peers_last_message_arrives_even_if_it_left_one_unread() {
         let (ours, theirs) = sockets().unwrap();
         send(&ours, &Order::Signal(15)).unwrap();
         send(&theirs, &Report::Ended { status: 15 }).unwrap();

@@ -105,8 +105,8 @@ impl Guardian {
         })
     }
 
-    /// Runs until the command is gone. If the guardian must release the lease, returns the lease and the instant for
-    /// that.
+    /// Runs until the command is gone. If the guardian must release the locks, returns them and the earliest instant
+    /// for the release.
     fn run(mut self) -> io::Result<Option<(Assignment, Option<Instant>)>> {
         loop {
             self.add_suspend_time();
@@ -319,7 +319,8 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_s
 /// How long to wait for stderr to be flushed.
 const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
-/// Releases by owner id, since the guard died with the runner. Only this step of the guardian needs a runtime.
+/// Releases the locks by their owner ids, after the runner and the command are gone. Only this step of the guardian
+/// needs a runtime.
 fn release_locks(assignment: &Assignment, at: Option<Instant>) -> ExitCode {
     let mut left = assignment.locks.clone();
     let names = quoted(&left);
@@ -352,7 +353,8 @@ fn release(assignment: &Assignment, left: &mut Locks, at: Option<Instant>) -> Re
     released
 }
 
-/// Retries until the validity ends. Without a release the lock stays held for the rest of its TTL, which may be hours.
+/// Retries the release through an outage, with pauses that double from 50 ms to 5 s, until the validity ends. Without a
+/// release the lock stays held for the rest of its TTL, which may be hours.
 async fn retry_until_expiry(assignment: &Assignment, left: &mut Locks) -> Result<(), Failure> {
     let mut pause = PAUSE.0;
     loop {
@@ -372,7 +374,8 @@ async fn retry_until_expiry(assignment: &Assignment, left: &mut Locks) -> Result
     }
 }
 
-/// Removes each lock from `left` once it is released. The last name goes first, as in the runner.
+/// Removes each lock from `left` once it is released. The last name goes first, so that the next holder of the first
+/// name finds the others free.
 async fn try_release(url: &str, left: &mut Locks) -> Result<(), Failure> {
     if !cerrojo::store_exists(url)? {
         // The store was removed, and the locks with it.

@@ -98,7 +98,7 @@ impl Termination {
         }
     }
 
-    /// The lease is lost, or the runner is gone, which comes to the same.
+    /// Begins the termination, because the lease is lost or the runner is gone.
     pub(super) fn begin(&mut self, now: Instant) -> Option<Step> {
         if self.is_under_way() || self.on_lost == OnLost::Ignore {
             return None;
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_got_kill_is_looked_after_until_it_is_gone() {
+    fn kill_is_repeated_until_all_processes_are_gone() {
         let mut termination = termination(OnLost::Kill);
         assert_eq!(termination.begin(at(100)), Some(Step::Kill));
         assert_eq!(termination.begin(at(100)), None);

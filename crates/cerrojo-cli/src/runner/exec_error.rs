@@ -11,7 +11,7 @@ use std::{
 /// The longest first line that Linux reads.
 const LINE_MAX_BYTES: u64 = 256;
 
-/// The same error, with its reason where it can be found.
+/// Replaces a "not found" error by its reason, if the program's file exists.
 pub(super) fn explained(program: &OsStr, error: io::Error) -> io::Error {
     if error.kind() != ErrorKind::NotFound {
         return error;
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_there_stays_as_the_system_says_it() {
+    fn a_missing_file_keeps_the_systems_error() {
         let error = explained(OsStr::new("./nowhere"), io::Error::from_raw_os_error(2));
         assert_eq!(error.raw_os_error(), Some(2));
     }

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_that_is_none_does_not_count_beside_a_place_for_state() {
+    fn an_unusable_home_is_ignored_if_xdg_state_home_is_set() {
         assert_eq!(folder(Some("/s"), Some("/dev/null")), Some("/s/cerrojo".into()));
         let home = Some("/dev/null/.local/state/cerrojo".into());
         assert_eq!(folder(None, Some("/dev/null")), home);

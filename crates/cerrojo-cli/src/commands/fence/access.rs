@@ -21,7 +21,7 @@ use crate::{
     output::{self, Output},
 };
 
-/// An error begins with `outcome`.
+/// The grant from the options or the environment. `outcome` is the start of the error message if it is missing.
 pub(super) fn grant(args: &FenceGrantArgs, outcome: &str) -> Result<PresentedGrant, Failure> {
     let (token, store) = args.token.zip(args.store_id).ok_or_else(|| {
         Failure::usage(format!(
@@ -61,7 +61,8 @@ impl FenceShareArgs {
     }
 }
 
-/// The innermost run's share says nothing about the token of another lock. Scripts set `CERROJO_TOKEN` themselves, so it proves nothing.
+/// The share of the innermost run, if the token belongs to that run. Only the numbered variables are compared, because
+/// scripts set `CERROJO_TOKEN` themselves.
 fn share_in_run(token: PresentedToken) -> Result<Option<Share>, Failure> {
     let tokens = (1..).map_while(|number| env::var(format!("CERROJO_TOKEN_{number}")).ok());
     let is_of_run = tokens

@@ -53,7 +53,7 @@ pub(super) async fn admit(args: AdmitArgs, output: Output) -> Result<(), Failure
     output.answer(|| format!("token {token} is admitted{purpose}"), || shown.json().into())
 }
 
-/// A read passes the log's whole fence, whose tokens always have a store.
+/// Admits a token at a log. Only a read of the log also checks the last record, and a read needs a store id.
 async fn admit_at_log(
     log: &Log,
     token: PresentedToken,
@@ -155,11 +155,11 @@ fn is_emptied(path: &Path) -> bool {
     Path::new(&lock).exists() && fs::read(path).is_ok_and(|left| left.iter().all(|byte| *byte == 0))
 }
 
-/// What a path names: a log, a fenced file, or the state of either or of a bare fence.
+/// The fence that a path names. The path may be a log, a fenced file, or a state file.
 struct Site<'a> {
     path: &'a Path,
     fence: StateFile,
-    /// Its last record is a part of its fence.
+    /// Set if the path names a log. A log's last record is a part of its fence.
     log: Option<Log>,
 }
 
@@ -195,7 +195,7 @@ impl<'a> Site<'a> {
     }
 }
 
-/// The files beside a state count after that was removed.
+/// Whether the fence exists. If the state file was removed, the files with its readers and its lock name still count.
 async fn has_files(fence: &StateFile) -> bool {
     fence.path().exists()
         || fence.state().await.is_ok_and(|state| state != State::default())
@@ -212,7 +212,7 @@ impl Log {
         Self { path: path.to_owned(), fenced: FencedLog::at(path).wait(busy.for_file()) }
     }
 
-    /// Adds to damage where it is.
+    /// Adds the position of the damage to an error about a damaged log.
     async fn located<T>(&self, done: Result<T, FileError>) -> Result<T, Failure> {
         if matches!(done, Err(FileError::Damaged { .. }))
             && let Ok(Some(damage)) = self.fenced.damage().await

@@ -15,11 +15,11 @@ use crate::{
 
 fn open(url: &str, busy: &FenceWaitArgs) -> Result<FencedObject, Failure> {
     let object = FencedObject::at(url).map_err(|error| Failure::usage(error.to_string()))?;
-    // An access has no turn to wait for, so without any time it could only fail.
+    // Here `--wait` limits the requests themselves. With zero they could only fail, so zero means the default.
     Ok(object.wait(busy.wait.filter(|wait| !wait.is_zero()).unwrap_or(FencedObject::DEFAULT_WAIT)))
 }
 
-/// Without its options.
+/// The URL without its options.
 fn shown(url: &str) -> &str {
     url.split_once('?').map_or(url, |(object, _)| object)
 }

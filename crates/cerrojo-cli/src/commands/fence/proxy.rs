@@ -73,7 +73,8 @@ pub(super) async fn reopen(args: ReopenArgs, output: Output) -> Result<(), Failu
     Ok(())
 }
 
-/// A name as it is listed, since a layer may name its resources in any way. Otherwise the resource of a path.
+/// The resource that the user means. A listed name is taken as it is, since a layer may name its resources in any way.
+/// Any other name is read as a request's path.
 fn resource_of(name: &str, taken: &[String], segments: Option<usize>) -> String {
     let is_around = |c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\u{feff}');
     let bare = name.trim_matches(is_around);
@@ -81,12 +82,12 @@ fn resource_of(name: &str, taken: &[String], segments: Option<usize>) -> String 
     listed.map_or_else(|| path_resource(bare, segments.unwrap_or(usize::MAX)), str::to_owned)
 }
 
-/// Not left to clap, which would show a password.
+/// Parses `--to`. Clap's own error would show a password in the URL.
 fn target(url: &str) -> Result<Target, Failure> {
     url.parse().map_err(|why| Failure::usage(format!("--to: {why}")))
 }
 
-/// Beside the default store.
+/// The default folder of a service's fences, beside the default store.
 fn default_folder(to: &Target, output: Output) -> Result<PathBuf, Failure> {
     let unknown = |_| Failure::usage("there is no home folder: name a folder with --state");
     let store = store::default_folder::find(output).map_err(unknown)?;
@@ -94,16 +95,16 @@ fn default_folder(to: &Target, output: Output) -> Result<PathBuf, Failure> {
     Ok(format!("{store}-fences/{host}_{}{path}", to.port()).into())
 }
 
-/// The exit code 69 is for stores.
+/// An error of the state folder. It exits with 71, because 69 is for lock stores.
 fn of_state(error: cerrojo::Error) -> Failure {
     Failure::system("nothing was reopened", std::io::Error::other(error))
 }
 
-/// No resource's file has such a name.
+/// The file that remembers `--segments`. No resource's file can have this name.
 const SEGMENTS_FILE: &str = "segments.txt";
 const WHOLE_PATH: &str = "all";
 
-/// Notes the value at the first start, and refuses another one afterwards.
+/// Stores `--segments` at the first start, and refuses another value afterwards.
 fn pin_segments(folder: &Path, segments: Option<usize>) -> Result<(), Failure> {
     let path = folder.join(SEGMENTS_FILE);
     if !path.exists() {
@@ -125,7 +126,7 @@ fn pin_segments(folder: &Path, segments: Option<usize>) -> Result<(), Failure> {
     )))
 }
 
-/// `None` stands for the whole path, also in a folder without the file.
+/// The stored `--segments`. `None` means the whole path, and is also returned if nothing is stored.
 fn pinned_segments(folder: &Path) -> Result<Option<usize>, Failure> {
     let path = folder.join(SEGMENTS_FILE);
     let bytes = match fs::read(&path) {

@@ -27,7 +27,7 @@ const SLACK: Duration = Duration::from_secs(1);
 /// How long the runner stays to tell others that the job has ended.
 const TELL_LIMIT: Duration = Duration::from_secs(2);
 
-/// Why the runner waits for the store. Each follows a lock's name.
+/// The reasons why the runner waits for the store. In a message, each follows the lock's name.
 const MUST_STAY_HELD: &str = "has to stay held for --hold-at-least";
 const MUST_BE_RELEASED: &str = "has to be released";
 
@@ -104,7 +104,8 @@ impl MinimumHold<'_> {
         if !guardian_releases {
             runner.settled();
         }
-        // Only these are renewed. One that is lost later may then stay in the store until the end of the hold.
+        // Only valid leases are renewed. One that is lost after its renewal may stay in the store until the hold ends,
+        // so it must be released.
         let valid = grants.iter().zip(&held).filter(|(_, guard)| guard.valid_until().is_some());
         let valid: Vec<_> = valid.map(|(grant, _)| grant).collect();
         let (outcomes, waited) = self.leave_in_store(held, runner).await;
@@ -135,7 +136,7 @@ impl MinimumHold<'_> {
         Ok(())
     }
 
-    /// Others see why the locks are held. That is only shown, so a failure changes nothing.
+    /// Records in the store that the job has ended. This is only shown to others, so a failure is ignored.
     async fn tell_of_end(&self, grants: &[&Grant]) {
         #[expect(clippy::disallowed_methods, reason = "the time is for people")]
         let end =
@@ -206,7 +207,8 @@ impl MinimumHold<'_> {
     ) -> Result<()> {
         let name = guard.name().clone();
         let outcome = match renewed {
-            // A broken lease cannot be renewed, but has protected the command. Only its release tells it from one that is gone.
+            // A broken lease cannot be renewed, but has protected the command. Unlike a lease that is gone, it can
+            // still be released.
             Err(error) if error.kind() == ErrorKind::Lost => {
                 if guard.release().await.is_ok() {
                     let message =
