@@ -1,4 +1,4 @@
-//! A lease that is lost takes the command with it, before anyone else can enter.
+//! A lost lease ends the command before anyone else can enter, and the run reports the loss.
 
 use std::os::unix::process::ExitStatusExt;
 
@@ -151,4 +151,31 @@ fn with_kill_there_is_no_time_to_clean_up() {
     world.run(&["break", "x", "--yes"]).assert_code(0);
     holder.finish().assert_code(79);
     assert!(!world.path("cleaned").exists());
+}
+
+/// The store's folder is deleted during a short job, as by a mirror with deletion. Only the release reveals that.
+#[track_caller]
+fn the_first_run_reports_a_loss(scheme: &str) {
+    let place = tempfile::tempdir().unwrap();
+    let folder = place.path().join("store");
+    let world = World::on(format!("{scheme}{}", folder.display()));
+    let first = world.enter("first", &["x", "--ttl", "10m"]);
+    std::fs::remove_dir_all(folder).unwrap();
+    let second = world.enter("second", &["x", "--ttl", "10m"]);
+    std::fs::remove_file(world.path("first")).unwrap();
+    let first = first.finish();
+    first.assert_code(79);
+    assert!(!first.stderr.contains("retried"), "{first:?}");
+    world.leave("second", second);
+}
+
+#[test]
+fn a_release_that_finds_the_local_store_replaced_is_a_loss() {
+    the_first_run_reports_a_loss("local:");
+}
+
+#[cfg(feature = "object-store")]
+#[test]
+fn a_release_that_finds_the_store_in_a_folder_replaced_is_a_loss() {
+    the_first_run_reports_a_loss("file://");
 }

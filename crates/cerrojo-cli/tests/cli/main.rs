@@ -12,8 +12,6 @@
 )]
 #![cfg(target_os = "linux")]
 
-mod child;
-mod choice;
 mod exit_codes;
 mod fence;
 mod fence_log;
@@ -24,7 +22,6 @@ mod lead;
 mod loss;
 mod machines;
 mod nested;
-mod replaced_store;
 mod run;
 mod scripts;
 mod several;
@@ -32,9 +29,7 @@ mod shares;
 mod signals;
 mod snapshots;
 mod store;
-mod store_limits;
 mod streams;
-mod terminal;
 mod waiting;
 #[allow(dead_code, reason = "each test target uses a part")]
 mod world;

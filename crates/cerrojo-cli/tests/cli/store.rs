@@ -1,4 +1,4 @@
-//! Which store is meant: never a second one beside the first.
+//! Which store a command uses, and the options that a store refuses.
 
 use std::{fs, path::Path, process::Command};
 
@@ -240,4 +240,28 @@ fn a_state_home_among_temporary_files_is_a_store_apart() {
     command.env("TMPDIR", world.path("tmp")).env("XDG_STATE_HOME", world.path("tmp/state"));
     Running::start(unset_store(command)).finish().assert_code(0);
     assert!(world.path("tmp/state/cerrojo").is_dir());
+}
+
+#[track_caller]
+fn assert_refused(world: &World, options: &[&str], advice: &str) {
+    let run = world.run_script(options, "touch ran");
+    run.assert_code(69);
+    assert!(run.stderr.contains("--hold-at-least") && run.stderr.contains(advice), "{run:?}");
+    assert!(!world.path("ran").exists());
+}
+
+#[test]
+fn a_minimum_hold_in_memory_is_refused_before_the_job() {
+    let world = World::on("memory:".to_owned());
+    assert_refused(&world, &["x", "-q", "--hold-at-least", "5m"], "`local:`");
+}
+
+#[test]
+#[cfg(feature = "object-store")]
+fn a_minimum_hold_that_would_never_end_is_refused_before_the_job() {
+    let folder = tempfile::tempdir().unwrap();
+    let world = World::on(format!("file://{}?clock_margin_ms=off", folder.path().display()));
+    assert_refused(&world, &["x", "-n", "--hold-at-least", "5m"], "clock_margin_ms");
+    assert_refused(&world, &["x", "-w", "1m", "--hold-at-least", "5m"], "clock_margin_ms");
+    world.run_script(&["x", "-w", "6m", "--hold-at-least", "5m"], "true").assert_code(0);
 }

@@ -1,4 +1,4 @@
-//! Output to absent readers, slow readers and terminals.
+//! The standard streams: absent readers, slow readers and terminals.
 
 use std::{
     fs::File,
@@ -197,4 +197,65 @@ fn too_few_files_are_an_error() {
         assert!([0, 69, 71].contains(&run.code()), "{files}: {run:?}");
         assert!(!run.stderr.contains("panicked"), "{files}: {run:?}");
     }
+}
+
+const CERROJO: &str = env!("CARGO_BIN_EXE_cerrojo");
+
+/// Runs `line` on a new terminal, and types what is written to its stdin. Not every Linux has `script`, so plain
+/// `cargo test` ignores the tests that use this.
+fn on_a_terminal(world: &World, line: &str) -> Running {
+    let mut command = world.prepare(Command::new("env"));
+    // However the tests were started: a shell cannot trap what was ignored when it began.
+    command.args(["--default-signal=INT,TERM,HUP,QUIT", "script", "--quiet", "--return"]);
+    command.args(["--command", line, "/dev/null"]).env("SHELL", "/bin/sh");
+    command.stdin(Stdio::piped());
+    Running::start(command)
+}
+
+#[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs `script`")]
+fn the_command_reads_the_terminal_and_gives_it_back() {
+    let world = World::new();
+    // The shell shares the runner's group: had the terminal not come back, its own reading would fail.
+    let line = format!(
+        "{CERROJO} run x -- sh -c 'read line; echo $line > first'; code=$?; read line; echo $line > second; exit $code"
+    );
+    let mut terminal = on_a_terminal(&world, &line);
+    terminal.write("one\n");
+    world.await_file("first");
+    terminal.write("two\n");
+    terminal.finish().assert_code(0);
+    assert_eq!((world.read("first").trim(), world.read("second").trim()), ("one", "two"));
+}
+
+#[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs `script`")]
+fn ctrl_c_reaches_the_command() {
+    let world = World::new();
+    let line = format!(
+        "exec {CERROJO} run x -- sh -c 'trap \"exit 6\" INT; touch ready; while [ -e ready ] && [ ! -e let-go ]; do sleep 0.05; done'"
+    );
+    let mut terminal = on_a_terminal(&world, &line);
+    world.await_file("ready");
+    terminal.write("\u{3}");
+    terminal.finish().assert_code(6);
+    world.run(&["show", "x"]).assert_code(1);
+}
+
+#[test]
+#[cfg_attr(not(feature = "all-tests"), ignore = "needs `script`")]
+fn a_wait_shows_its_place_and_its_time_on_one_line() {
+    let world = World::new();
+    let _holder = world.hold("x");
+    let terminal = on_a_terminal(&world, &format!("exec {CERROJO} run x -- true"));
+    eventually("it is redrawn", || {
+        terminal.told().matches("\r\x1b[Kcerrojo: waiting for `x` (").count() >= 2
+    });
+    assert!(
+        terminal.told().contains(" s, place 1 of 1), held by") && !terminal.told().contains('\n'),
+        "{:?}",
+        terminal.told()
+    );
+    world.let_go();
+    terminal.finish().assert_code(0);
 }

@@ -3,12 +3,10 @@
 mod fenced;
 mod loss;
 mod minimum_hold;
-mod probes;
 pub(crate) mod queue;
 mod scripts;
 mod secrets;
 mod sessions;
-mod shared;
 mod shares;
 mod waiting;
 
@@ -68,14 +66,12 @@ pub(crate) fn tests<S: Store + Default + 'static>(own: &[Tests<S>]) -> Vec<Trial
     let facts = servers.facts();
     let mut common = vec![
         scripts::TESTS,
-        shared::TESTS,
         shares::TESTS,
         loss::TESTS,
         minimum_hold::TESTS,
         secrets::TESTS,
         waiting::TESTS,
         queue::TESTS,
-        probes::TESTS,
     ];
     common.extend(facts.is_fenced.then_some(fenced::TESTS));
     common.extend(facts.has_sessions.then_some(sessions::TESTS));

@@ -1,25 +1,26 @@
-//! The server that tests share, those that they have for themselves, and a prefix for each.
+//! The command on etcd: a prefix for each test, and `cerrojo lead` through the death of a cluster's leader.
 
-mod leaders;
-
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
-use cerrojo_testbed::{EtcdServer, Shared};
+use cerrojo_testbed::{EtcdCluster, EtcdServer, Shared};
 use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
-    common::{self, Facts, Place, Store},
-    world::World,
+    common::{self, Facts, Place, Store, Tests},
+    world::{World, eventually},
 };
 
-/// A user with the needed permissions below [`TESTS`], and no others.
+/// A user with the needed permissions below [`PREFIX`], and no others.
 const USER: &str = "client";
 const PASSWORD: &str = "hush-hush";
-const TESTS: &str = "tests/";
+const PREFIX: &str = "tests/";
 
 /// The shared server, started on first use.
 #[derive(Default)]
@@ -35,14 +36,14 @@ pub(crate) struct Site {
 impl Site {
     fn on(server: Arc<EtcdServer>) -> Self {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
-        let prefix = format!("{TESTS}{}/", NUMBER.fetch_add(1, Ordering::Relaxed));
+        let prefix = format!("{PREFIX}{}/", NUMBER.fetch_add(1, Ordering::Relaxed));
         let url = format!("etcd://{USER}:{PASSWORD}@{}/{prefix}", server.address());
         Self { server, prefix, world: World::on(url) }
     }
 }
 
 fn start() -> EtcdServer {
-    EtcdServer::builder().fast().user(USER, PASSWORD, TESTS).start().unwrap()
+    EtcdServer::builder().fast().user(USER, PASSWORD, PREFIX).start().unwrap()
 }
 
 impl Store for Servers {
@@ -94,5 +95,50 @@ impl Place for Site {
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    common::tests::<Servers>(&[leaders::TESTS])
+    common::tests::<Servers>(&[TESTS])
+}
+
+const TESTS: Tests<Servers> =
+    &[("candidates_lead_in_turn_through_the_kill_of_the_servers_leader", lead_in_turn)];
+
+/// A term lasts until it takes the file `pass`. `sentinel` is locked until all its processes are gone.
+const TERM: &str = "exec 9> sentinel; flock -n 9 || touch overlap; echo $0 $CERROJO_TOKEN >> terms; \
+                    until rm pass 2> /dev/null || [ ! -e terms ]; do sleep 0.02; done";
+
+fn lead_in_turn(_: &Servers) {
+    let cluster = EtcdCluster::of(&EtcdServer::builder().fast()).unwrap();
+    let world = World::on(format!("etcd://{}", cluster.endpoints().join(",")));
+    let lead = ["lead", "x", "--ttl", "4s", "--again-after", "100ms", "--", "sh", "-c", TERM];
+    let candidates = ["a", "b", "c"].map(|name| world.start(&[&lead[..], &[name]].concat()));
+    each_leads(&world);
+    cluster.nodes()[cluster.leader().unwrap()].kill().unwrap();
+    each_leads(&world);
+    drop(candidates);
+    assert!(!world.path("overlap").exists(), "{}", world.read("terms"));
+    let tokens: Vec<u64> = terms(&world).into_iter().map(|(_, token)| token).collect();
+    assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
+}
+
+/// Ends one term after the other, until each candidate has begun a new one. The last term goes on.
+fn each_leads(world: &World) {
+    let before = terms(world).len();
+    loop {
+        let seen = terms(world);
+        if seen[before..].iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len() == 3 {
+            return;
+        }
+        assert!(seen.len() < before + 100, "a candidate never leads: {seen:?}");
+        if !seen.is_empty() {
+            world.touch("pass");
+        }
+        eventually("the next term", || terms(world).len() > seen.len());
+    }
+}
+
+/// The candidate and the token of each term.
+fn terms(world: &World) -> Vec<(String, u64)> {
+    let log = world.read("terms");
+    let lines =
+        log.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')?.split_once(' '));
+    lines.map(|(name, token)| (name.to_owned(), token.parse().unwrap())).collect()
 }

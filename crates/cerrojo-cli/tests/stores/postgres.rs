@@ -1,14 +1,14 @@
-//! The server that tests share, those that they have for themselves, and how each gets a store of its own there.
+//! The command on PostgreSQL: a schema for each test, and the tests that only this store has.
 
-mod busy_rows;
-mod connections;
 mod init;
-mod scripts;
-mod secrets;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    process::Command,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    thread,
 };
 
 use cerrojo_testbed::{PostgresBuilder, PostgresServer, Shared};
@@ -16,8 +16,8 @@ use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
-    common::{self, Facts, Place, Store},
-    world::World,
+    common::{self, Facts, Place, Store, Tests, traced},
+    world::{Running, World, answer, eventually},
 };
 
 /// May make a schema, and so a store.
@@ -150,11 +150,109 @@ impl Place for Site {
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    common::tests::<Servers>(&[
-        busy_rows::TESTS,
-        connections::TESTS,
-        init::TESTS,
-        scripts::TESTS,
-        secrets::TESTS,
-    ])
+    common::tests::<Servers>(&[TESTS, init::TESTS])
+}
+
+const TESTS: Tests<Servers> = &[
+    ("a_name_broken_just_after_its_minimum_hold_began_is_released", break_after_the_renewal),
+    ("more_jobs_than_there_are_connections_all_run", more_jobs_than_there_are_connections),
+    ("a_user_without_a_name_is_asked_for_one_in_the_url", user_without_a_name),
+    ("keywords_and_values_name_the_same_store", keywords_and_values_name_the_same_store),
+    ("prune_removes_free_rows_and_no_held_ones", prune_removes_free_rows_and_no_held_ones),
+    ("a_url_that_is_wrong_is_not_repeated", a_url_that_is_wrong_is_not_repeated),
+];
+
+/// Does `work` while another session holds the row of `name`. That blocks only the calls for this name, so a test
+/// can stop a run between two names.
+fn with_busy_row(site: &Site, name: &str, work: impl FnOnce()) {
+    let sleeps = format!("wait_event = 'PgSleep' AND application_name = '{}'", site.schema);
+    let hold = format!(
+        "SET application_name = '{0}'; BEGIN;
+         SELECT FROM {0}.lock WHERE name = '{name}' FOR UPDATE; SELECT pg_sleep(50)",
+        site.schema
+    );
+    thread::scope(|scope| {
+        scope.spawn(|| site.server.superuser_sql(&hold));
+        let count = format!("SELECT count(*) FROM pg_stat_activity WHERE {sleeps}");
+        eventually("the row is busy", || site.sql(&count) == "1");
+        work();
+        assert_eq!(site.server.terminate_backends(&sleeps).unwrap(), 1);
+    });
+}
+
+/// The store keeps a broken lease until its end, which the renewal has just moved by ten minutes.
+fn break_after_the_renewal(servers: &Servers) {
+    let site = servers.store();
+    let world = &site.world;
+    let runner = world.enter("in", &["x", "-a", "y", "--ttl", "15s", "--hold-at-least", "10m"]);
+    with_busy_row(&site, "y", || {
+        world.let_go();
+        let ends_in_ms = || answer(&world.run(&["show", "x", "--json"]))["ends_in_ms"].as_u64();
+        eventually("the hold of `x` begins", || ends_in_ms() > Some(300_000));
+        world.run(&["break", "x", "--yes"]).assert_code(0);
+        eventually("the runner notices the break", || runner.said().contains("lost"));
+    });
+    runner.finish().assert_code(79);
+    assert_eq!(["x", "y"].map(|name| world.attempt(&[name])), [0, 0]);
+}
+
+/// As in a container that runs with an arbitrary user id.
+fn user_without_a_name(servers: &Servers) {
+    let site = servers.bare();
+    let (_, server) = site.world.store().split_once('@').unwrap();
+    let mut command = site.world.prepare(Command::new("unshare"));
+    command.args(["--map-user=54321", env!("CARGO_BIN_EXE_cerrojo"), "ls"]);
+    command.env("CERROJO_STORE", format!("postgres://{server}"));
+    let run = Running::start(command).finish();
+    run.assert_code(69);
+    assert!(run.stderr.contains("the URL names no user"), "{run:?}");
+}
+
+fn more_jobs_than_there_are_connections(_: &Servers) {
+    let site = Site::cramped(20);
+    let job = |_| site.world.start_script(&["x", "-w", "50s"], "echo done >> log");
+    let jobs: Vec<Running> = (0..15).map(job).collect();
+    jobs.into_iter().for_each(|job| job.finish().assert_code(0));
+    assert_eq!(site.world.read("log").lines().count(), 15);
+}
+
+fn keywords_and_values_name_the_same_store(servers: &Servers) {
+    let site = servers.store();
+    let (port, password) = (site.server.port(), site.server.password());
+    let words = format!(
+        "postgres:host=127.0.0.1 port={port} user=client password={password} dbname=app schema={}",
+        site.schema
+    );
+    let by_words = World::on(words);
+    answer(&by_words.run(&["acquire", "x"]));
+    site.world.run(&["acquire", "x", "-n"]).assert_code(75);
+    let same = format!("postgresql{}", site.world.store().strip_prefix("postgres").unwrap());
+    World::on(same).run(&["show", "x"]).assert_code(0);
+}
+
+fn prune_removes_free_rows_and_no_held_ones(servers: &Servers) {
+    let site = servers.store();
+    for name in ["a", "b", "c"] {
+        site.world.run_script(&[name], "true").assert_code(0);
+    }
+    answer(&site.world.run(&["acquire", "held"]));
+    assert_eq!(answer(&site.world.run(&["prune", "--json"]))["pruned"], 3);
+    assert_eq!(answer(&site.world.run(&["prune", "--json"]))["pruned"], 0);
+    assert_eq!(site.sql("SELECT name FROM SCHEMA.lock"), "held");
+}
+
+fn a_url_that_is_wrong_is_not_repeated(_: &Servers) {
+    for store in [
+        "postgres://ann:hush-hush@h/app?pool=3",
+        "postgres://ann:hush-hush@h:port/app",
+        "postgres:host=h password='hush-hush",
+        "postgres:host=h password=hush-hush sslmode=perhaps",
+        "postgres:hush-hush",
+    ] {
+        for arguments in [&["ls"][..], &["store", "init"], &["store", "init", "--print"]] {
+            let run = traced(&World::on(store.to_owned()), arguments);
+            run.assert_code(69);
+            assert!(!run.stderr.contains("hush-hush"), "{run:?}");
+        }
+    }
 }

@@ -1,15 +1,15 @@
-//! A server for each test.
+//! The command on Redis: a server for each test, and the tests that only this store has.
 
 mod redlock;
-mod scripts;
 
 use cerrojo_testbed::RedisServer;
 use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
+use serde_json::Value;
 
 use crate::{
-    common::{self, Facts, Place, Store},
-    world::World,
+    common::{self, Facts, Place, Store, Tests, check_token},
+    world::{World, eventually},
 };
 
 /// The password of every server here.
@@ -80,5 +80,97 @@ impl Place for Site {
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    common::tests::<Servers>(&[redlock::TESTS, scripts::TESTS])
+    common::tests::<Servers>(&[redlock::TESTS, TESTS])
+}
+
+const TESTS: Tests<Servers> = &[
+    ("a_command_gets_no_token_and_no_store_id", a_command_gets_no_token_and_no_store_id),
+    ("holding_without_a_command_tells_no_token", holding_without_a_command_tells_no_token),
+    ("fenced_refuses_it", fenced_refuses_it),
+    ("there_is_nothing_to_make", there_is_nothing_to_make),
+    ("a_lock_without_an_end_is_freed_as_its_break_says", a_lock_without_an_end),
+    ("a_run_says_why_its_renewals_fail", a_run_says_why_its_renewals_fail),
+    ("a_nested_run_does_not_wait_for_its_outer_run_on_a_slow_store", nested_on_a_slow_store),
+];
+
+fn a_command_gets_no_token_and_no_store_id(servers: &Servers) {
+    let site = servers.store();
+    let script = "echo $CERROJO_LOCK ${CERROJO_TOKEN-none} ${CERROJO_STORE_ID-none}; exit 7";
+    let run = site.world.run_script(&["x"], script);
+    run.assert_code(7);
+    assert_eq!(run.stdout, "x none none\n");
+    site.world.run(&["show", "x"]).assert_code(1);
+}
+
+fn holding_without_a_command_tells_no_token(servers: &Servers) {
+    let site = servers.store();
+    let holder = site.world.start(&["run", "x", "--json"]);
+    eventually("it says that it holds", || holder.told().ends_with('\n'));
+    let held: Value = serde_json::from_str(&holder.told()).unwrap();
+    check_token(servers, &held);
+    holder.signal(rustix::process::Signal::TERM);
+    holder.finish().assert_code(0);
+}
+
+fn fenced_refuses_it(servers: &Servers) {
+    let site = servers.store();
+    let own = std::process::id().to_string();
+    let cases: &[&[&str]] = &[
+        &["run", "x", "--fenced", "--", "touch", "ran"],
+        &["acquire", "x", "--fenced"],
+        &["acquire", "x", "--fenced", "--pid", &own],
+    ];
+    for arguments in cases {
+        let run = site.world.run(arguments);
+        run.assert_code(69);
+        assert!(run.stderr.contains("no fencing token"), "{run:?}");
+    }
+    assert!(!site.world.path("ran").exists());
+    site.world.run(&["show", "x"]).assert_code(1);
+}
+
+fn there_is_nothing_to_make(servers: &Servers) {
+    let site = servers.store();
+    site.world.run(&["store", "init"]).assert_code(0);
+    site.world.run(&["store", "init", "--grant", "somebody"]).assert_code(69);
+}
+
+/// As redis-py makes it unless it is given a timeout.
+fn a_lock_without_an_end(servers: &Servers) {
+    let site = servers.store();
+    site.server.command(&["SET", "x", &"0f".repeat(16)]).unwrap();
+    let world = World::on(format!("{}?format=redis-py", site.world.store()));
+    let broken = world.run(&["break", "x", "--yes"]);
+    broken.assert_code(0);
+    assert!(broken.stdout.contains("only --now frees it"), "{broken:?}");
+    world.run(&["show", "x"]).assert_code(0);
+    world.run(&["break", "x", "--yes", "--now"]).assert_code(0);
+    world.run(&["show", "x"]).assert_code(1);
+}
+
+/// The store answers each renewal, but with an error.
+fn a_run_says_why_its_renewals_fail(servers: &Servers) {
+    let site = servers.store();
+    let holder = site.world.enter("in", &["x", "--ttl", "4s", "--json"]);
+    site.server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
+    let run = holder.finish();
+    run.assert_code(79);
+    let first = run.stderr.lines().find(|line| line.starts_with('{')).unwrap();
+    let first: Value = serde_json::from_str(first).unwrap();
+    let message = first["warning"]["message"].as_str().unwrap_or_default();
+    assert!(message.contains("renewals of `x` fail") && message.contains("replica"), "{run:?}");
+}
+
+// Proves: self-wait
+fn nested_on_a_slow_store(servers: &Servers) {
+    let site = servers.store();
+    let proxy = cerrojo_testbed::Proxy::start(site.server.port()).unwrap();
+    proxy
+        .delay(cerrojo_testbed::Direction::ToClient, std::time::Duration::from_millis(1_200))
+        .unwrap();
+    let slow = format!("redis://:{}@{}?call_limit_ms=5000", PASSWORD, proxy.address());
+    let inner =
+        [env!("CARGO_BIN_EXE_cerrojo"), "--store", &slow, "run", "x", "-w", "40s", "--", "true"];
+    let run = site.world.run(&[&["run", "x", "-s", "--"], &inner[..]].concat());
+    assert!(run.code() == 75 && run.stderr.contains("deadlock"), "{run:?}");
 }

@@ -1,14 +1,20 @@
-//! Several holders of one name, several names of one run, and leaders.
+//! Several holders of one name, several names of one run, and leaders with their probes.
+
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+};
 
 use rustix::process::Signal;
 
 use super::{Store, Tests, as_owner};
-use crate::world::{answer, eventually};
+use crate::world::{Running, World, answer, eventually, objects, stay};
 
 pub(crate) const TESTS: Tests = &[
     ("shares_are_taken_listed_and_broken", shares_are_taken_listed_and_broken),
     ("shares_and_names_are_given_back_by_the_guardian", a_killed_runner_of_several_names),
     ("a_candidate_outlasts_an_outage", a_candidate_outlasts_an_outage),
+    ("probes_tell_the_leader_the_standby_and_an_outage", probes_tell_the_role),
 ];
 
 fn shares_are_taken_listed_and_broken(store: &dyn Store) {
@@ -50,4 +56,61 @@ fn a_candidate_outlasts_an_outage(store: &dyn Store) {
     eventually("the term ends", || world.path("ended").exists());
     site.server().thaw().unwrap();
     candidate.finish().assert_code(7);
+}
+
+/// A candidate, and the address of its probes.
+fn candidate(world: &World, tag: &str) -> (Running, String) {
+    let running = world.start(&[
+        "lead",
+        "x",
+        "--json",
+        "--ttl",
+        "4s",
+        "--probes",
+        "127.0.0.1:0",
+        "-c",
+        &stay(tag),
+    ]);
+    eventually("it listens", || !objects(&running.said()).is_empty());
+    let url = objects(&running.said())[0]["probes"]["url"].as_str().unwrap().to_owned();
+    (running, url.replace("http://", ""))
+}
+
+/// The probes that answer 200. The others must answer 503.
+fn passing(address: &str) -> String {
+    let passes = |path: &&str| {
+        let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
+        write!(stream, "GET /{path} HTTP/1.1\r\nHost: pod\r\n\r\n").unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(
+            answer.starts_with("HTTP/1.1 200") || answer.starts_with("HTTP/1.1 503"),
+            "{answer}"
+        );
+        answer.starts_with("HTTP/1.1 200")
+    };
+    ["leader", "standby", "readyz", "healthz"]
+        .into_iter()
+        .filter(passes)
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+fn probes_tell_the_role(store: &dyn Store) {
+    let site = store.alone();
+    let world = site.world();
+    let (_one, one) = candidate(world, "one");
+    world.await_file("one");
+    let (_two, two) = candidate(world, "two");
+    assert_eq!(passing(&one), "leader readyz healthz");
+    eventually("it stands by", || passing(&two) == "standby readyz healthz");
+    site.server().freeze().unwrap();
+    for address in [&one, &two] {
+        eventually("it is cut off", || passing(address) == "healthz");
+    }
+    site.server().thaw().unwrap();
+    let roles = || [&one, &two].map(|address| passing(address));
+    eventually("one leads again", || {
+        roles().iter().all(|role| role.contains("readyz"))
+            && roles().concat().matches("leader").count() == 1
+    });
 }
