@@ -86,7 +86,7 @@ fn the_default_place_is_made() {
     assert!(world.path("deep/state/cerrojo").is_dir());
 }
 
-/// No command needs it for such a store.
+/// The local store needs no `store init`, but accepts it.
 #[test]
 fn init_makes_the_folder_and_has_no_sql_and_no_roles() {
     let world = World::new();

@@ -189,7 +189,7 @@ fn the_token_of_a_run_is_not_presented_under_another_name() {
 }
 
 #[test]
-fn who_reads_stdin_slowly_is_in_nobodys_way() {
+fn a_writer_with_a_slow_stdin_blocks_no_other() {
     let world = World::new();
     let mut command = granted(&world, 1, STORE, &["fence", "write", "FILE"]);
     command.stdin(Stdio::piped());
@@ -202,7 +202,7 @@ fn who_reads_stdin_slowly_is_in_nobodys_way() {
 }
 
 #[test]
-fn a_fence_at_which_somebody_stays_is_75_after_the_wait() {
+fn a_busy_fence_is_75_after_the_wait() {
     let world = World::new();
     write(&world, 1, STORE, "old").assert_code(0);
     let lock = File::open(world.path("FILE.fence.lock")).unwrap();

@@ -13,7 +13,7 @@ const STUBBORN: &str = "exec 9> sentinel; flock -n 9 || exit 9; echo $CERROJO_TO
 const STUBBORN_GRANDCHILD: &str = "exec 9> sentinel; flock -n 9 || exit 9; echo $CERROJO_TOKEN > token; \
                                    (trap '' TERM; touch ready; i=0; while [ $i -lt 600 ]; do sleep 0.05; \
                                    i=$((i + 1)); done) & wait";
-/// The same in a session of its own.
+/// A command that ignores TERM, for a session of its own.
 const STUBBORN_AWAY: &str = "exec 9> sentinel; flock -n 9 || exit 9; echo $CERROJO_TOKEN > token; trap : TERM; \
                              touch ready; i=0; while [ $i -lt 600 ]; do sleep 0.05; i=$((i + 1)); done";
 const NEXT: &str = "flock -n sentinel true || exit 8; echo $CERROJO_TOKEN";
@@ -106,7 +106,7 @@ fn a_command_that_ends_after_its_lock_was_taken_is_79_too() {
 #[track_caller]
 fn a_killed_runner_takes_it_along(script: &str) {
     let world = World::new();
-    // Nobody enters by the end of such a TTL.
+    // The TTL is so long that only a release lets the next run enter.
     let runner = world.start_script(&["x", "--ttl", "10m", "--grace", "1s"], script);
     world.await_file("ready");
     let next = world.start_script(&["x"], NEXT);

@@ -12,11 +12,11 @@
 )]
 #![cfg(target_os = "linux")]
 
+mod background_holder;
 mod exit_codes;
 mod fence;
 mod fence_log;
 mod inspect;
-mod kept;
 mod lab;
 mod lead;
 mod loss;

@@ -48,7 +48,7 @@ fn without_a_command_a_loss_is_79() {
     holder.finish().assert_code(79);
 }
 
-/// The whole group gets them: the shell writes the files itself, since a `touch` would die of the next signal.
+/// The whole group gets the signals. So the shell writes the files itself: a `touch` would die of the next signal.
 #[test]
 fn signals_that_end_nothing_reach_the_command_too() {
     let world = World::new();
@@ -97,7 +97,7 @@ fn the_guardian_is_gone_before_the_runner() {
 }
 
 #[test]
-fn what_guardian_and_gate_are_started_with_is_no_use_to_others() {
+fn hidden_arguments_fail_when_a_user_types_them() {
     let world = World::new();
     for hidden in [&["--guardian-of", "x", "true"][..], &["--gate-of", "1", "x", "true"]] {
         assert_ne!(world.run(hidden).code(), 0);

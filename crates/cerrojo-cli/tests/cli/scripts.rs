@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::{
-    kept::Keeper,
+    background_holder::BackgroundHolder,
     world::{Running, World, answer, as_owner, eventually},
 };
 
@@ -90,7 +90,7 @@ fn the_holder_that_is_shown_is_the_script() {
 }
 
 #[test]
-fn a_lock_that_stands_ends_by_its_ttl() {
+fn a_detached_lock_ends_by_its_ttl() {
     let world = World::new();
     let (first, owner) = acquire(&world, &["x", "--ttl", "300ms"]);
     let (second, _) = acquire(&world, &["x", "-w", "50s"]);
@@ -167,7 +167,7 @@ fn what_is_wrong_with_the_command_line_is_64() {
 }
 
 #[test]
-fn a_store_that_is_none_is_69() {
+fn an_unknown_store_is_69() {
     let world = World::new();
     let own = std::process::id().to_string();
     let owner = "0".repeat(32);
@@ -235,7 +235,7 @@ fn a_mistyped_owner_id_is_not_repeated() {
 }
 
 #[test]
-fn what_nobody_can_read_is_not_left_standing() {
+fn a_grant_that_cannot_be_printed_is_released() {
     let world = World::new();
     let own = std::process::id().to_string();
     for options in [&[][..], &["--pid", &own]] {
@@ -285,7 +285,7 @@ fn every_command_works_on_every_store() {
         for (arguments, code) in cases {
             let run = world.run(&[&["--store", store], *arguments].concat());
             run.assert_code(*code);
-            drop(Keeper::of(&serde_json::from_str(&run.stdout).unwrap_or_default()));
+            drop(BackgroundHolder::of(&serde_json::from_str(&run.stdout).unwrap_or_default()));
         }
     }
 }

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    kept::Keeper,
+    background_holder::BackgroundHolder,
     scripts::acquire,
     world::{World, as_owner, eventually},
 };
@@ -44,7 +44,7 @@ fn permits_are_counted_and_taken_all_at_once() {
 }
 
 #[test]
-fn acquire_takes_a_share_with_and_without_its_keeper() {
+fn acquire_takes_a_share_with_and_without_its_background_holder() {
     let world = World::new();
     let own = std::process::id().to_string();
     for (name, options, share) in
@@ -52,7 +52,7 @@ fn acquire_takes_a_share_with_and_without_its_keeper() {
     {
         let (plain, owner) = acquire(&world, &[&[name, "-n"], options].concat());
         let (kept, _) = acquire(&world, &[&[name, "-n", "--pid", &own], options].concat());
-        let _keeper = Keeper::of(&kept);
+        let _background_holder = BackgroundHolder::of(&kept);
         assert_eq!(field(&[plain, kept], "share"), [share, share]);
         let renewed = as_owner(&world, &owner, &["renew", name]);
         assert_eq!(crate::world::answer(&renewed)["share"], share);
@@ -73,7 +73,7 @@ fn a_downgrade_lets_readers_in_and_no_writer() {
     let world = World::new();
     let own = std::process::id().to_string();
     let (kept, owner) = acquire(&world, &["x", "--pid", &own]);
-    let _keeper = Keeper::of(&kept);
+    let _background_holder = BackgroundHolder::of(&kept);
     let reader = world.start_script(&["x", "-s"], "true").waiting();
     for _ in 0..2 {
         as_owner(&world, &owner, &["downgrade", "x"]).assert_code(0);

@@ -62,7 +62,7 @@ fn a_signal_ends_the_wait_and_leaves_the_queue() {
     for (name, signal) in SIGNALS {
         let waiter = fresh(&world, &["x", "--ttl", "10m"], "touch entered");
         eventually(name, || waiter.catches(signal));
-        // It may be anywhere on its way into the queue: both before and behind are right.
+        // The signal may arrive before or after the waiter joins the queue. Both must work.
         waiter.signal(signal);
         waiter.finish().assert_code(128 + signal.as_raw());
     }

@@ -5,7 +5,7 @@
 use std::{fmt::Write, fs, path::PathBuf};
 
 use crate::{
-    kept::Keeper,
+    background_holder::BackgroundHolder,
     scripts::acquire,
     world::{Finished, World, answer, as_owner},
 };
@@ -98,7 +98,7 @@ fn scripts() {
         &["--json", "acquire", "nightly-report", "-n", "-E", "9"],
     );
     let kept = world.run(&["acquire", "kept", "--pid", &own]);
-    let _keeper = Keeper::of(&answer(&kept));
+    let _background_holder = BackgroundHolder::of(&answer(&kept));
     show("acquired_for_pid", &format!("acquire kept --pid {own}"), &kept);
     check(&world, "acquire_contended_for_pid", &["acquire", "kept", "-n", "--pid", &own]);
     check(&world, "renew_not_held", &["renew", "nightly-report", "--owner", &owner]);

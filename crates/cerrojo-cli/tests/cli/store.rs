@@ -104,7 +104,7 @@ fn unset_store(mut command: Command) -> Command {
 }
 
 #[test]
-fn a_store_that_nobody_means_is_refused_and_not_made() {
+fn a_mistyped_store_is_refused_and_not_created() {
     let world = World::new();
     let here = world.path("locks").display().to_string();
     let behind = ["\r", "\n", "\r\n", " ", "\t", "\"", "\u{feff}", "\u{a0}"];
@@ -161,7 +161,7 @@ fn a_relative_folder_is_answered_by_the_whole_path() {
 }
 
 #[test]
-fn who_only_looks_makes_no_store_and_says_that_there_is_none() {
+fn commands_that_acquire_nothing_warn_of_a_missing_store() {
     let world = World::new();
     let owner = "0".repeat(32);
     let cases: &[(&[&str], i32)] = &[
@@ -230,7 +230,7 @@ fn two_stores_at_the_usual_places_are_named() {
     assert!(run.stderr.contains("home/.local/state/cerrojo"), "{run:?}");
 }
 
-/// Its store is gone with it: nobody else is led there.
+/// A temporary folder will be deleted, so no link may lead other processes to its store.
 #[test]
 fn a_state_home_among_temporary_files_is_a_store_apart() {
     let world = World::new();

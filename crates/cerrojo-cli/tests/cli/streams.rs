@@ -30,9 +30,9 @@ fn with_stderr(world: &World, arguments: &[&str], stderr: impl Into<Stdio>) -> R
     Running::start_as_it_is(command)
 }
 
-/// Without renewals it would be ended before.
+/// Without renewals, the command would be terminated before it is done.
 #[test]
-fn a_lock_is_renewed_and_given_back_while_nobody_reads_the_log() {
+fn a_lock_is_renewed_and_released_while_nobody_reads_the_log() {
     let world = World::new();
     let (reader, stderr) = full();
     let mut command = world.command();
@@ -40,7 +40,7 @@ fn a_lock_is_renewed_and_given_back_while_nobody_reads_the_log() {
     command.env("CERROJO_LOG", "trace").stderr(stderr);
     let mut run = Running::start_as_it_is(command);
     world.await_file("done");
-    eventually("given back", || world.run(&["show", "x"]).code() == 1);
+    eventually("released", || world.run(&["show", "x"]).code() == 1);
     assert!(run.is_running(), "it waits for its reader");
     assert!(read(reader).contains("acquired"));
     run.finish().assert_code(0);
@@ -52,7 +52,7 @@ fn a_waiter_enters_while_nobody_reads_for_whom_it_waits() {
     let holder = world.hold("x");
     let (reader, stderr) = full();
     let waiter = with_stderr(&world, &["run", "x", "--", "touch", "entered"], stderr);
-    // Long enough for it to say that it waits; should it not be, nothing is proved, and nothing fails.
+    // This gives the waiter time to report its wait.
     thread::sleep(Duration::from_millis(800));
     world.let_go();
     holder.finish().assert_code(0);
@@ -73,7 +73,7 @@ fn a_signal_ends_the_wait_for_a_reader() {
 }
 
 #[test]
-fn who_does_not_read_the_owner_id_has_no_lock() {
+fn a_signal_while_the_grant_is_printed_releases_the_lock() {
     let world = World::new();
     let (_reader, stdout) = full();
     let mut command = world.command();

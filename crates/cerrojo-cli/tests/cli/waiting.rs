@@ -5,12 +5,12 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::{
-    kept::Keeper,
+    background_holder::BackgroundHolder,
     world::{Running, World, answer, eventually},
 };
 
 #[test]
-fn a_conflict_that_is_no_failure_or_is_to_be_quiet_is_not_said() {
+fn quiet_and_exit_code_0_hide_a_conflict() {
     let world = World::new();
     let _holder = world.hold("x");
     let own = std::process::id().to_string();
@@ -36,7 +36,7 @@ fn a_conflict_that_is_no_failure_or_is_to_be_quiet_is_not_said() {
 }
 
 #[test]
-fn errors_are_said_quietly_too() {
+fn quiet_hides_no_error() {
     let world = World::new();
     for command in [&["run", "x", "-q", "-c", "true"][..], &["acquire", "x", "-q"]] {
         let run = world.run(&[&["--store", "pigeon:"], command].concat());
@@ -67,7 +67,7 @@ fn a_wait_outside_the_queue_behind_the_same_shell_is_reported() {
 }
 
 #[test]
-fn who_acquires_for_a_process_says_for_whom_it_waits() {
+fn acquire_with_pid_reports_its_wait() {
     let world = World::new();
     let holder = world.hold("x");
     let own = std::process::id().to_string();
@@ -80,7 +80,7 @@ fn who_acquires_for_a_process_says_for_whom_it_waits() {
     assert!(world.read("said").contains(&format!("pid {}", holder.id())));
     world.let_go();
     holder.finish().assert_code(0);
-    let _keeper = Keeper::of(&answer(&waiter.finish()));
+    let _background_holder = BackgroundHolder::of(&answer(&waiter.finish()));
     assert_eq!(world.read("said").lines().count(), 1);
 }
 
@@ -104,7 +104,7 @@ fn on_a_terminal_json_is_one_object_a_line() {
 }
 
 #[test]
-fn what_is_no_level_of_the_log_is_a_usage_error() {
+fn an_unknown_log_level_is_a_usage_error() {
     let world = World::new();
     let ls = |level: &str| {
         let mut command = world.command();

@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Nothing here takes nearly as long, unless it is broken.
+/// The time limit of each wait. Only a failing test comes near it.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// A folder with a store and whatever else a test needs; removed at the end.
@@ -140,7 +140,7 @@ impl World {
         self.start_script(options, &stay(tag))
     }
 
-    /// The same, and ready once the command runs.
+    /// Starts a run as [`World::queue`] does, and waits until its command runs.
     pub(crate) fn enter(&self, tag: &str, options: &[&str]) -> Running {
         let running = self.queue(tag, options);
         self.await_file(tag);
@@ -185,7 +185,7 @@ impl Running {
         Self { child: command.spawn().unwrap(), output }
     }
 
-    /// With streams that the command has already.
+    /// Starts the command with the streams that the caller has set.
     pub(crate) fn start_as_it_is(mut command: Command) -> Self {
         let output = tempfile::tempdir().unwrap();
         for stream in ["stdout", "stderr"] {
@@ -326,7 +326,7 @@ pub(crate) fn full() -> (UnixStream, OwnedFd) {
     (reader, writer.into())
 }
 
-/// Waits until it is so, and fails when that takes too long.
+/// Waits until the condition is true, and fails after [`LIMIT`].
 #[track_caller]
 pub(crate) fn eventually(what: &str, is_so: impl Fn() -> bool) {
     let start = Instant::now();

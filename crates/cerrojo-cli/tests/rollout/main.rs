@@ -35,10 +35,10 @@ use world::World;
 
 const RELEASED: &str = "CERROJO_TEST_RELEASED";
 
-/// From each of the two to the other.
+/// How often the lock must pass from each program to the other.
 const HAND_OFFS: usize = 100;
 
-/// A fleet that still works makes them long before.
+/// The time limit for the hand-offs. Only a failing test comes near it.
 const LIMIT: Duration = Duration::from_secs(300);
 
 /// One client: it counts up a number that only the lock protects, and notes who it was, by which token.
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
             let (url, _servers) = start(&old).unwrap();
             let world = if url.is_empty() { World::new() } else { World::on(url) };
             take_turns(&world, &old.program);
-            // The same test, so that no server is started twice.
+            // The shares are tested here too, so that no server is started twice.
             shares::beside(&world, &old, &name);
             Ok(())
         };
@@ -118,7 +118,7 @@ impl Release {
             has_server: run(&["serve", "--help"]).status.success(),
             program,
         };
-        // They came together. A probe that fails for another reason must not leave tests out.
+        // These features came in one release. A probe that fails for another reason must not leave tests out.
         assert_eq!(
             [release.has_buckets, release.has_server],
             [release.has_shares; 2],
@@ -165,32 +165,32 @@ fn take_turns(world: &World, old: &str) {
         let _: ExitStatus = client.wait().unwrap();
     }
 
-    let turns = turns(world);
+    let holds = holds(world);
     assert_eq!(world.read("failures"), "");
-    assert_eq!(world.read("count").trim(), turns.len().to_string(), "updates were lost");
-    let tokens: Vec<u64> = turns.iter().map(|(_, token)| *token).collect();
+    assert_eq!(world.read("count").trim(), holds.len().to_string(), "updates were lost");
+    let tokens: Vec<u64> = holds.iter().map(|(_, token)| *token).collect();
     assert!(tokens.iter().all(|token| *token == 0) || tokens.is_sorted_by(|one, next| one < next));
 }
 
-/// Whose turns there were, and by which tokens.
-fn turns(world: &World) -> Vec<(String, u64)> {
+/// The program and the token of each hold, in order.
+fn holds(world: &World) -> Vec<(String, u64)> {
     let log = world.read("log");
     // The last line may be half written.
     let lines = log.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
-    let turn = |line: &str| {
+    let hold = |line: &str| {
         let (who, token) = line.split_once(' ')?;
         Some((who.to_owned(), token.parse().ok()?))
     };
-    lines.filter_map(turn).collect()
+    lines.filter_map(hold).collect()
 }
 
 /// Waits until there were so many hand-offs in each direction.
 fn until(world: &World, hand_offs: usize) {
     let start = Instant::now();
     loop {
-        let turns = turns(world);
+        let holds = holds(world);
         let from = |who: &str| {
-            let pairs = turns.iter().zip(turns.iter().skip(1));
+            let pairs = holds.iter().zip(holds.iter().skip(1));
             pairs.filter(|(one, next)| one.0 == who && next.0 != who).count()
         };
         let (old, new) = (from("old"), from("new"));

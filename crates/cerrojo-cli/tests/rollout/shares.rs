@@ -68,7 +68,7 @@ impl Fleet<'_> {
         waiters.into_iter().for_each(|(tag, waiter)| world.leave(tag, waiter));
     }
 
-    /// Its `break` may miss a holder. But then that holder still keeps all others out.
+    /// The old program's `break` may miss a holder. That holder must then still keep all others out.
     fn its_other_commands_do_no_harm(&self, name: &str) {
         let Self { world, share, .. } = *self;
         let holders = [(); 2].map(|()| answer(&world.run(&["acquire", name, share, "-n"])));
@@ -88,7 +88,7 @@ impl Fleet<'_> {
         assert!(share == "--shared" || world.attempt(&[name, share]) == 75, "{name}");
         assert_eq!(self.old(&["break", name, "--yes", "--now"]), 0, "{name}");
         assert!(is_taken() || renewable() == 0, "{name}");
-        // On PostgreSQL its `init` has put the old functions back, which let waiters in one by one.
+        // On PostgreSQL the old program's `init` has restored the old functions, which let waiters in one by one.
         world.run(&["store", "init"]).assert_code(0);
     }
 

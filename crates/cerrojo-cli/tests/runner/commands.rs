@@ -1,4 +1,4 @@
-//! Commands that do not make it easy, and a store that goes away.
+//! Commands that resist their termination, and a store that goes away.
 
 use std::{
     fs::File,
@@ -43,8 +43,8 @@ fn world() -> World {
 fn held(world: &World, options: &[&str], script: &str) -> (Running, RunProcesses) {
     let runner = world.start_script(options, script);
     world.await_file("ready");
-    let cast = RunProcesses::of(&runner);
-    (runner, cast)
+    let processes = RunProcesses::of(&runner);
+    (runner, processes)
 }
 
 #[track_caller]
@@ -60,15 +60,15 @@ fn store_goes_away() {
     const TTL: Duration = Duration::from_secs(16);
     let world = world();
     let script = format!("{ALONE} trap 'touch told' TERM; touch ready; {FOREVER}");
-    let (runner, cast) = held(&world, &["x", "--ttl", "16s"], &script);
-    let turn = File::options().append(true).open(world.path("store/turn")).unwrap();
-    rustix::fs::flock(&turn, FlockOperation::LockExclusive).unwrap();
+    let (runner, processes) = held(&world, &["x", "--ttl", "16s"], &script);
+    let file_lock = File::options().append(true).open(world.path("store/turn")).unwrap();
+    rustix::fs::flock(&file_lock, FlockOperation::LockExclusive).unwrap();
     // No renewal is later than this.
     let away = Instant::now();
-    eventually("the end of the command", || !cast.command.is_alive());
+    eventually("the end of the command", || !processes.command.is_alive());
     assert!(away.elapsed() < TTL, "it outlived its lease");
     assert!(world.path("told").exists(), "it got no TERM");
-    rustix::fs::flock(&turn, FlockOperation::Unlock).unwrap();
+    rustix::fs::flock(&file_lock, FlockOperation::Unlock).unwrap();
     runner.finish().assert_code(79);
     enters_alone(&world, world.start_script(&["x"], NEXT));
 }
@@ -76,11 +76,11 @@ fn store_goes_away() {
 fn stubborn() {
     let world = world();
     let script = format!("{ALONE} trap '' TERM; touch ready; {FOREVER}");
-    let (runner, cast) = held(&world, &["x", "--ttl", "10m", "--grace", "1s"], &script);
+    let (runner, processes) = held(&world, &["x", "--ttl", "10m", "--grace", "1s"], &script);
     let next = world.start_script(&["x"], NEXT);
-    cast.runner.signal(Signal::KILL);
+    processes.runner.signal(Signal::KILL);
     enters_alone(&world, next);
-    assert!(!cast.command.is_alive());
+    assert!(!processes.command.is_alive());
     assert_eq!(runner.finish().status.code(), None);
 }
 
@@ -117,32 +117,32 @@ fn background_of_a_killed_runner() {
     let script = format!(
         "{ALONE} (trap '' TERM; {FOREVER}) & (trap '' TERM; {FOREVER}) & touch ready; wait"
     );
-    let (_runner, cast) = held(&world, &["x", "--ttl", "10m", "--grace", "1s"], &script);
+    let (_runner, processes) = held(&world, &["x", "--ttl", "10m", "--grace", "1s"], &script);
     let next = world.start_script(&["x"], NEXT);
-    cast.runner.signal(Signal::KILL);
+    processes.runner.signal(Signal::KILL);
     enters_alone(&world, next);
 }
 
 fn killed_runner_frees() {
     let world = world();
-    let (_runner, cast) =
+    let (_runner, processes) =
         held(&world, &["x", "--ttl", "10m"], &format!("{ALONE} touch ready; {FOREVER}"));
-    cast.runner.signal(Signal::KILL);
+    processes.runner.signal(Signal::KILL);
     enters_alone(&world, world.start_script(&["x", "-w", "60s"], NEXT));
-    assert!(!cast.command.is_alive());
+    assert!(!processes.command.is_alive());
 }
 
 /// The kernel ends the command's first process only. The store asks for the whole group.
 fn group_keeps_the_lock() {
     let world = world();
     let script = format!("{ALONE} ({FOREVER}) & touch ready; wait");
-    let (_runner, cast) = held(&world, &["x", "--ttl", "10m"], &script);
-    // So that it does not see its guardian go.
-    cast.runner.signal(Signal::STOP);
-    eventually("a runner that stands still", || cast.runner.is_stopped());
-    cast.guardian.signal(Signal::KILL);
-    cast.runner.signal(Signal::KILL);
-    eventually("the end of the command", || !cast.command.is_alive());
+    let (_runner, processes) = held(&world, &["x", "--ttl", "10m"], &script);
+    // The runner is stopped first, so that it does not notice the death of its guardian.
+    processes.runner.signal(Signal::STOP);
+    eventually("a runner that stands still", || processes.runner.is_stopped());
+    processes.guardian.signal(Signal::KILL);
+    processes.runner.signal(Signal::KILL);
+    eventually("the end of the command", || !processes.command.is_alive());
     let next = world.start_script(&["x"], NEXT);
     for _ in 0..3 {
         world.run_script(&["x", "-n"], "true").assert_code(75);

@@ -1,4 +1,4 @@
-//! The runner under everything that can befall it: real processes, real signals, real terminals.
+//! The runner under faults, with real processes, signals and terminals.
 //!
 //! Most of a test is waiting, so many run at once.
 #![allow(
@@ -16,9 +16,9 @@
 #![cfg(target_os = "linux")]
 
 mod commands;
-mod given_back;
 mod matrix;
 mod processes;
+mod release;
 mod start;
 mod streams;
 mod terminal;
@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use cerrojo_testbed::{need, need_namespaces};
 use libtest_mimic::{Arguments, Failed, Trial};
 
-/// A test's work: it panics when it proves wrong.
+/// A test's body, which panics if the test fails.
 type Proof = fn();
 
 const THREADS: usize = 12;
@@ -42,17 +42,17 @@ fn main() -> ExitCode {
     let plain = [commands::TESTS, start::TESTS, streams::TESTS].concat();
     let mut tests: Vec<_> = plain.into_iter().map(|(name, proof)| test(name, proof)).collect();
     let no_redis = need("redis-server").is_ignored();
-    let on_redis = given_back::TESTS.iter().map(|(name, proof)| test(name, *proof));
+    let on_redis = release::TESTS.iter().map(|(name, proof)| test(name, *proof));
     tests.extend(on_redis.map(|test| test.with_kind("redis").with_ignored_flag(no_redis)));
     let no_namespaces = need_namespaces().is_ignored();
     tests.extend([
         test("a_machine_without_proc_is_told_so", start::no_proc).with_ignored_flag(no_namespaces),
         // Proves: runner
-        test("the_first_process_of_a_container_gives_back_itself", given_back::first_process)
+        test("the_first_process_of_a_container_releases_itself", release::first_process)
             .with_ignored_flag(no_namespaces || no_redis),
         test(
             "the_first_process_of_a_container_ends_a_hold_that_is_shorter_than_the_ttl",
-            given_back::first_process_with_a_short_hold,
+            release::first_process_with_a_short_hold,
         )
         .with_ignored_flag(no_namespaces || no_redis),
     ]);

@@ -39,16 +39,16 @@ enum Shape {
 
 #[derive(Clone, Copy, Debug)]
 enum Then {
-    /// The runner ends so, and the lock is free long before its TTL has ended.
+    /// The runner ends with this code, and the lock is free long before its TTL has ended.
     Ends(Code, Grandchild),
     /// Nothing changes: all go on, past the TTL, and end well.
     GoesOn,
     /// The command is ended while the lease is still valid; the TTL frees the lock. When the runner goes on, it says 79.
     IsEndedInTime,
-    /// Nothing ends the command until they go on, which is after the end of its lease: only the token protects.
+    /// The command is ended only when runner and guardian continue, after the lease. Only the token protects.
     OutlivesItsLease,
-    /// Others do not wait for it for longer than its TTL; when it goes on, it takes its turn.
-    LosesItsTurn,
+    /// Others wait for the stopped waiter for at most its TTL. When it continues, it gets the lock after them.
+    LosesItsPlace,
 }
 
 /// How the runner ends.
@@ -82,7 +82,7 @@ use Grandchild::{Ended, LeftAlone};
 use Phase::{Holding, Waiting};
 use Shape::{Plain, WithGrandchild};
 use Target::{Command, Guardian, Runner, RunnerAndGuardian};
-use Then::{Ends, GoesOn, IsEndedInTime, LosesItsTurn, OutlivesItsLease};
+use Then::{Ends, GoesOn, IsEndedInTime, LosesItsPlace, OutlivesItsLease};
 
 const POLITE: &[Signal] = &[Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT];
 const KILL: &[Signal] = &[Signal::KILL];
@@ -94,7 +94,7 @@ const ANY: &[Shape] = &[Plain];
 const MATRIX: &[Rule] = &[
     Rule(Waiting, Runner, ANY, POLITE, Ends(Code::OfSignal, Ended)),
     Rule(Waiting, Runner, ANY, KILL, Ends(Code::OfSignal, Ended)),
-    Rule(Waiting, Runner, ANY, STOP, LosesItsTurn),
+    Rule(Waiting, Runner, ANY, STOP, LosesItsPlace),
     Rule(Waiting, Guardian, ANY, POLITE, GoesOn),
     Rule(Waiting, Guardian, ANY, KILL, Ends(Code::Is(71), Ended)),
     Rule(Waiting, Guardian, ANY, STOP, GoesOn),
@@ -115,7 +115,7 @@ const MATRIX: &[Rule] = &[
     Rule(Holding, RunnerAndGuardian, BOTH, STOP, OutlivesItsLease),
 ];
 
-/// A test each.
+/// One row for each test.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
     MATRIX.iter().flat_map(|Rule(phase, target, shapes, signals, then)| {
         shapes.iter().flat_map(move |shape| {
@@ -145,12 +145,12 @@ const NEXT: &str =
 const ONLY_THE_GRANDCHILD_IS_THERE: i32 = 7;
 const THE_COMMAND_IS_THERE: i32 = 8;
 
-/// So long that nobody enters by its end.
+/// A TTL that no test waits out.
 const LONG: &[&str] = &["x", "--ttl", "10m", "--grace", "1s"];
-/// So short that its end is seen, and long enough for a busy machine to renew.
+/// A TTL that a test can wait out, but that a busy machine can still renew.
 const SHORT: &[&str] = &["x", "--ttl", "4s"];
 const PAST_SHORT: Duration = Duration::from_secs(5);
-/// The last of the command is killed shortly before the end of its lease: a fourteenth of this.
+/// The shortest TTL with the full margin of 1 s between KILL and the end of the validity.
 const LONGER: &[&str] = &["x", "--ttl", "16s"];
 
 impl Row {
@@ -171,10 +171,10 @@ impl Row {
     fn prove_holding(&self, world: &World) {
         let runner = self.start(world);
         world.await_file("ready");
-        let cast = RunProcesses::of(&runner);
+        let processes = RunProcesses::of(&runner);
         let grandchild = self.has_grandchild().then(|| Process::written(world, "grandchild"));
         let next = world.start_script(LONG, NEXT);
-        self.send(&cast);
+        self.send(&processes);
         match self.then {
             Ends(code, fate) => {
                 self.assert_end(&runner.finish(), code);
@@ -183,35 +183,35 @@ impl Row {
             }
             GoesOn => {
                 std::thread::sleep(PAST_SHORT);
-                assert!(cast.command.is_alive(), "the command is gone");
-                self.wake(&cast);
+                assert!(processes.command.is_alive(), "the command is gone");
+                self.wake(&processes);
                 leave(world);
                 runner.finish().assert_code(0);
                 assert_next(world, &next.finish(), Ended, None);
             }
-            IsEndedInTime | LosesItsTurn => {
+            IsEndedInTime | LosesItsPlace => {
                 assert_next(world, &next.finish(), Ended, None);
-                self.wake(&cast);
+                self.wake(&processes);
                 runner.finish().assert_code(79);
             }
             OutlivesItsLease => {
                 next.finish().assert_code(THE_COMMAND_IS_THERE);
-                self.wake(&cast);
+                self.wake(&processes);
                 runner.finish().assert_code(79);
                 assert_next(world, &world.run_script(LONG, NEXT), Ended, None);
             }
         }
-        gone(&cast);
+        gone(&processes);
     }
 
     fn prove_waiting(&self, world: &World) {
         let holder = world.hold("x");
         let runner = self.start(world);
-        let cast = RunProcesses::of(&runner);
+        let processes = RunProcesses::of(&runner);
         eventually("it says that it waits", || !runner.said().is_empty());
-        eventually("the gate blocks signals", || cast.command.blocks(Signal::TERM));
+        eventually("the launcher blocks signals", || processes.command.blocks(Signal::TERM));
         let next = world.start_script(LONG, NEXT);
-        self.send(&cast);
+        self.send(&processes);
         match self.then {
             Ends(code, _) => {
                 self.assert_end(&runner.finish(), code);
@@ -220,25 +220,25 @@ impl Row {
                 assert!(!world.path("ready").exists(), "it ran");
             }
             GoesOn => {
-                self.wake(&cast);
+                self.wake(&processes);
                 world.let_go();
                 world.await_file("ready");
                 leave(world);
                 runner.finish().assert_code(0);
                 next.finish().assert_code(0);
             }
-            IsEndedInTime | LosesItsTurn | OutlivesItsLease => {
+            IsEndedInTime | LosesItsPlace | OutlivesItsLease => {
                 world.let_go();
                 next.finish().assert_code(0);
                 assert!(!world.path("ready").exists(), "it ran");
-                self.wake(&cast);
+                self.wake(&processes);
                 world.await_file("ready");
                 leave(world);
                 runner.finish().assert_code(0);
             }
         }
         holder.finish().assert_code(0);
-        gone(&cast);
+        gone(&processes);
     }
 
     /// However the tests were started, signals begin as they do in a terminal.
@@ -247,7 +247,7 @@ impl Row {
         let options = match self.then {
             Ends(..) => LONG,
             IsEndedInTime => LONGER,
-            GoesOn | LosesItsTurn | OutlivesItsLease => SHORT,
+            GoesOn | LosesItsPlace | OutlivesItsLease => SHORT,
         };
         let script = if self.has_grandchild() { WITH_GRANDCHILD } else { PLAIN };
         command.arg("run").args(options).args(["--", "sh", "-c", script]);
@@ -256,21 +256,21 @@ impl Row {
         Running::start(command)
     }
 
-    fn send(&self, cast: &RunProcesses) {
-        self.targets(cast).for_each(|process| process.signal(self.signal));
+    fn send(&self, processes: &RunProcesses) {
+        self.targets(processes).for_each(|process| process.signal(self.signal));
     }
 
     /// Continues the stopped processes.
-    fn wake(&self, cast: &RunProcesses) {
-        self.targets(cast).for_each(|process| process.signal(Signal::CONT));
+    fn wake(&self, processes: &RunProcesses) {
+        self.targets(processes).for_each(|process| process.signal(Signal::CONT));
     }
 
-    fn targets<'a>(&self, cast: &'a RunProcesses) -> impl Iterator<Item = &'a Process> {
+    fn targets<'a>(&self, processes: &'a RunProcesses) -> impl Iterator<Item = &'a Process> {
         let targets = match self.target {
-            Runner => [Some(&cast.runner), None],
-            Guardian => [Some(&cast.guardian), None],
-            Command => [Some(&cast.command), None],
-            RunnerAndGuardian => [Some(&cast.runner), Some(&cast.guardian)],
+            Runner => [Some(&processes.runner), None],
+            Guardian => [Some(&processes.guardian), None],
+            Command => [Some(&processes.command), None],
+            RunnerAndGuardian => [Some(&processes.runner), Some(&processes.guardian)],
         };
         targets.into_iter().flatten()
     }
@@ -305,10 +305,12 @@ fn assert_next(world: &World, next: &Finished, fate: Grandchild, grandchild: Opt
     assert!(token(&next.stdout) > token(&world.read("token")));
 }
 
-fn gone(cast: &RunProcesses) {
-    for (who, process) in
-        [("runner", &cast.runner), ("guardian", &cast.guardian), ("command", &cast.command)]
-    {
+fn gone(processes: &RunProcesses) {
+    for (who, process) in [
+        ("runner", &processes.runner),
+        ("guardian", &processes.guardian),
+        ("command", &processes.command),
+    ] {
         eventually(who, || !process.is_alive());
     }
 }

@@ -6,7 +6,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::world::{Running, World, eventually, is_in, stat};
 
-/// A process. One that has its number later is told from it by when it started.
+/// A process. Its start time distinguishes it from a later process with the same id.
 pub(crate) struct Process {
     pid: Pid,
     started: u64,
@@ -23,7 +23,7 @@ struct Stat {
 pub(crate) struct RunProcesses {
     pub(crate) runner: Process,
     pub(crate) guardian: Process,
-    /// The gate, and later the command.
+    /// The launcher, and later the command.
     pub(crate) command: Process,
 }
 
@@ -32,13 +32,13 @@ impl Process {
         Some(Self { pid: Pid::from_raw(pid)?, started: Stat::of(pid)?.started })
     }
 
-    /// The one whose number a script has written to a file.
+    /// The process whose id a script has written to a file.
     pub(crate) fn written(world: &World, file: &str) -> Self {
         let pid = world.read(file);
         Self::of(pid.trim().parse().unwrap()).unwrap()
     }
 
-    /// A zombie is not.
+    /// Whether the process exists and is no zombie.
     pub(crate) fn is_alive(&self) -> bool {
         self.stat().is_some_and(|stat| !matches!(stat.state, 'Z' | 'X'))
     }
@@ -56,7 +56,7 @@ impl Process {
         is_in("SigBlk:", self.raw().unsigned_abs(), signal)
     }
 
-    /// Whether a signal has come that it could not heed yet.
+    /// Whether this signal is pending.
     pub(crate) fn awaits(&self, signal: Signal) -> bool {
         is_in("ShdPnd:", self.raw().unsigned_abs(), signal)
     }
@@ -106,7 +106,7 @@ fn all() -> impl Iterator<Item = i32> {
 }
 
 impl RunProcesses {
-    /// Ready once the guardian has started the gate.
+    /// Ready once the guardian has started the launcher.
     pub(crate) fn of(running: &Running) -> Self {
         let runner = Process::of(i32::try_from(running.id()).unwrap()).unwrap();
         let both = || {

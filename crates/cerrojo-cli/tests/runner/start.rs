@@ -20,7 +20,7 @@ use crate::{
 
 pub(crate) const TESTS: &[(&str, Proof)] = &[
     // Proves: runner
-    ("a_signal_that_comes_while_the_command_is_started_reaches_it", signal_at_the_gate),
+    ("a_signal_that_comes_while_the_command_is_started_reaches_it", signal_at_the_launcher),
     // Proves: runner
     ("a_signal_ends_a_run_at_any_moment", signal_at_any_moment),
     ("a_command_that_is_not_there_is_a_usage_error", no_command),
@@ -43,24 +43,24 @@ fn assert_ended_by_term(run: &Finished) {
     assert_eq!(run.status.signal(), Some(Signal::TERM.as_raw()), "{run:?}");
 }
 
-/// The gate is stopped, so that the signal arrives before the command is executed.
-fn signal_at_the_gate() {
+/// The launcher is stopped, so that the signal arrives before the command is executed.
+fn signal_at_the_launcher() {
     let world = World::new();
     let holder = world.hold("x");
     let run = start(&world);
-    let cast = RunProcesses::of(&run);
+    let processes = RunProcesses::of(&run);
     eventually("it says that it waits", || !run.said().is_empty());
-    eventually("the gate blocks signals", || cast.command.blocks(Signal::TERM));
-    cast.command.signal(Signal::STOP);
-    eventually("a gate that stands still", || cast.command.is_stopped());
+    eventually("the launcher blocks signals", || processes.command.blocks(Signal::TERM));
+    processes.command.signal(Signal::STOP);
+    eventually("a launcher that stands still", || processes.command.is_stopped());
     world.let_go();
     holder.finish().assert_code(0);
     let pid = format!("pid {} ", run.id());
     eventually("it holds", || world.run(&["show", "x"]).stdout.contains(&pid));
     run.signal(Signal::TERM);
-    // In which it might be passed on too early.
+    // This gives the runner time to forward the signal too early.
     std::thread::sleep(Duration::from_millis(300));
-    cast.command.signal(Signal::CONT);
+    processes.command.signal(Signal::CONT);
     assert_ended_by_term(&run.finish());
 }
 
@@ -93,8 +93,8 @@ fn carriage_return() {
     run.assert_code(127);
     assert!(run.stderr.contains("carriage return"), "{run:?}");
     let (_, remedy) = run.stderr.trim().split_once("To remove Windows line endings: ").unwrap();
-    let mended = world.prepare(Command::new("sh")).args(["-c", remedy]).status().unwrap();
-    assert!(mended.success());
+    let fixed = world.prepare(Command::new("sh")).args(["-c", remedy]).status().unwrap();
+    assert!(fixed.success());
     world.run(&["run", "x", "--", JOB]).assert_code(0);
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn no_proc() {
     }
 }
 
-/// Also by a run further out, and not by one that is over.
+/// Every enclosing run counts, not only the innermost. A run that has ended does not count.
 fn held_around() {
     let world = World::new();
     let run = |script: &str| {
@@ -133,7 +133,7 @@ fn held_around() {
     run("\"$CERROJO\" run y -- true; \"$CERROJO\" run y -- true").assert_code(0);
 }
 
-/// By a shell that becomes the runner, as a service manager does.
+/// A shell sets the variables and then becomes the runner, as a service manager does.
 fn sockets() {
     let world = World::new();
     let socket = UnixListener::bind(world.path("socket")).unwrap();

@@ -51,7 +51,8 @@ fn lines() {
     assert!(world.read("copy") == text, "stdin differs");
 }
 
-/// Its own listing has one more open: the folder. Above 2 the command has what it would have without `cerrojo`.
+/// The command has the descriptors that it would have without `cerrojo`. Both listings include the folder that `ls`
+/// opens.
 fn descriptors() {
     const LISTING: &str = "ls /proc/self/fd";
     let world = World::new();

@@ -22,7 +22,7 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
     ("an_interactive_shell_works", interactive_shell),
     ("ctrl_c_ends_the_command_and_frees_the_lock", ctrl_c),
     ("ctrl_c_ends_the_wait", ctrl_c_while_waiting),
-    ("ctrl_c_ends_a_command_that_is_being_started", ctrl_c_at_the_gate),
+    ("ctrl_c_ends_a_command_that_is_being_started", ctrl_c_at_the_launcher),
     ("ctrl_c_ends_a_script_and_not_its_line_alone", ctrl_c_at_a_script),
     ("ctrl_c_at_a_wait_ends_the_script", ctrl_c_at_a_waiting_script),
     ("ctrl_c_ends_a_make", ctrl_c_at_a_make),
@@ -35,12 +35,12 @@ pub(crate) const TESTS: &[(&str, Proof)] = &[
 ];
 
 const LIMIT: Duration = Duration::from_secs(60);
-/// Without the blank behind it, which the screen does not show at the end of a line.
+/// The prompt without its trailing space, which the screen does not show at the end of a line.
 const PROMPT: &str = "ready>";
 const INNER_PROMPT: &str = "inner%";
 const CERROJO: &str = env!("CARGO_BIN_EXE_cerrojo");
 
-/// Whether the tests are left out, which is said; never where all is required.
+/// Whether the tests are ignored because tmux is missing. With `CERROJO_TEST_REQUIRE` they fail instead.
 pub(crate) fn is_missing() -> bool {
     if Command::new("tmux").arg("-V").output().is_ok() {
         return false;
@@ -49,10 +49,10 @@ pub(crate) fn is_missing() -> bool {
     std::env::var_os("CERROJO_TEST_REQUIRE").is_none()
 }
 
-/// A shell on a terminal of a server of its own, which ends with this.
+/// A shell in its own tmux server, which ends when this value is dropped.
 struct Terminal<'a> {
     world: &'a World,
-    /// The server of the one before may still be about to end.
+    /// Gives each server its own socket, because the previous server may still be ending.
     number: usize,
 }
 
@@ -151,7 +151,7 @@ fn pager() {
     is_free(&world);
 }
 
-/// It has to ask for the terminal, since others in the pipeline may need it first.
+/// The pager gets the terminal only at its first access, since others in the pipeline may need it first.
 fn pager_behind_a_pipe() {
     let world = World::new();
     let terminal = Terminal::new(&world);
@@ -226,24 +226,24 @@ fn ctrl_c_while_waiting() {
     assert!(!world.path("entered").exists());
 }
 
-/// The gate already has the terminal, and is stopped.
-fn ctrl_c_at_the_gate() {
+/// The launcher already has the terminal, and is stopped.
+fn ctrl_c_at_the_launcher() {
     let world = World::new();
     let holder = world.hold("x");
     let terminal = Terminal::new(&world);
     terminal.types("echo $$ > shell; $CERROJO run x -- touch entered");
     terminal.sees(&holder.id().to_string());
     let shell = Process::written(&world, "shell");
-    let gate = shell.child().and_then(|runner| runner.child()?.child()).unwrap();
-    eventually("the gate blocks signals", || gate.blocks(Signal::INT));
-    gate.signal(Signal::STOP);
-    eventually("a gate that stands still", || gate.is_stopped());
+    let launcher = shell.child().and_then(|runner| runner.child()?.child()).unwrap();
+    eventually("the launcher blocks signals", || launcher.blocks(Signal::INT));
+    launcher.signal(Signal::STOP);
+    eventually("a launcher that stands still", || launcher.is_stopped());
     world.let_go();
     holder.finish().assert_code(0);
-    eventually("it has the terminal", || gate.has_terminal());
+    eventually("it has the terminal", || launcher.has_terminal());
     terminal.presses("C-c");
-    eventually("it has the signal", || gate.awaits(Signal::INT));
-    gate.signal(Signal::CONT);
+    eventually("it has the signal", || launcher.awaits(Signal::INT));
+    launcher.signal(Signal::CONT);
     terminal.answers(130);
     is_free(&world);
     assert!(!world.path("entered").exists());
@@ -282,7 +282,7 @@ fn ctrl_c_at_a_waiting_script() {
     }
 }
 
-/// It says so itself, and ends with 2.
+/// `make -k` would go on after a failed rule, but must not after Ctrl-C.
 fn ctrl_c_at_a_make() {
     let world = World::new();
     let rules = format!(
@@ -374,14 +374,14 @@ fn ctrl_z_and_bg() {
 fn ctrl_z_too_long() {
     let world = World::new();
     let terminal = Terminal::new(&world);
-    // Reads itself: dash is not stopped while a program that it starts is stopped too early.
+    // The shell itself blocks in `read`. If Ctrl-Z hits a child that dash is just starting, dash does not stop.
     let sentinel = "sh -c 'exec 9> group; flock -n 9 || exit 9; touch ready; read line'";
     terminal.types(&format!("$CERROJO run x --ttl 4s -- {sentinel}"));
     world.await_file("ready");
     terminal.presses("C-z");
     terminal.sees("Stopped");
     terminal.prompts(PROMPT);
-    // It enters by the end of the TTL, and the command is gone by then.
+    // The next run enters when the TTL ends, and the command must be gone by then.
     world.run_script(&["x", "-w", "60s"], "flock -n group true").assert_code(0);
     terminal.types("clear");
     terminal.types("fg");

@@ -13,7 +13,7 @@ use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
-    common::{self, Facts, Place, Store, Tests},
+    suite::{self, Facts, Place, Store, Tests},
     world::{World, eventually},
 };
 
@@ -81,9 +81,9 @@ impl Place for Site {
         PASSWORD
     }
 
-    fn in_line(&self) -> String {
-        let line = format!("{}x/", self.prefix);
-        let keys = self.server.etcdctl(&["get", "--prefix", "--keys-only", &line]).unwrap();
+    fn queue_length(&self) -> String {
+        let queue = format!("{}x/", self.prefix);
+        let keys = self.server.etcdctl(&["get", "--prefix", "--keys-only", &queue]).unwrap();
         let entries = keys.lines().filter(|line| !line.is_empty()).count();
         entries.saturating_sub(1).to_string()
     }
@@ -95,7 +95,7 @@ impl Place for Site {
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    common::tests::<Servers>(&[TESTS])
+    suite::tests::<Servers>(&[TESTS])
 }
 
 const TESTS: Tests<Servers> =

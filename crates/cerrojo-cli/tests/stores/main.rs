@@ -1,4 +1,4 @@
-//! The real program on each store that has a server. The tests in `common` run on all of them.
+//! The real program on each store that has a server. The tests in `suite` run on all of them.
 #![allow(
     clippy::disallowed_methods,
     reason = "a test that watches other processes polls, and its own clock decides nothing"
@@ -12,10 +12,10 @@
 )]
 #![cfg(target_os = "linux")]
 
-mod common;
 mod etcd;
 mod postgres;
 mod redis;
+mod suite;
 #[path = "../cli/world.rs"]
 #[allow(dead_code, reason = "each test target uses a part")]
 mod world;
@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use libtest_mimic::{Arguments, Trial};
 
-use self::{common::queue, world::World};
+use self::{suite::queue, world::World};
 
 const THREADS: usize = 8;
 

@@ -16,7 +16,7 @@ use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
-    common::{self, Facts, Place, Store, Tests, traced},
+    suite::{self, Facts, Place, Store, Tests, traced},
     world::{Running, World, answer, eventually},
 };
 
@@ -44,7 +44,7 @@ impl Servers {
         Site::on(self.0.get_or_start(|| Ok(start(&builder()))).unwrap())
     }
 
-    /// The same with the tables there.
+    /// A store with its tables, on the shared server.
     pub(crate) fn store(&self) -> Site {
         self.bare().with_tables()
     }
@@ -74,7 +74,7 @@ impl Site {
         self
     }
 
-    /// The same store for another role.
+    /// The URL of this store for another role.
     pub(crate) fn url(&self, role: &str) -> String {
         url(&self.server, role, &self.schema)
     }
@@ -104,7 +104,7 @@ fn start(builder: &PostgresBuilder) -> PostgresServer {
     server
 }
 
-/// With time for a busy machine.
+/// The store's URL, with a call limit that suits a busy machine.
 fn url(server: &PostgresServer, role: &str, schema: &str) -> String {
     format!("{}?schema={schema}&call_limit_ms=10000", server.url(role, "app"))
 }
@@ -144,13 +144,13 @@ impl Place for Site {
         self.server.password()
     }
 
-    fn in_line(&self) -> String {
+    fn queue_length(&self) -> String {
         self.sql("SELECT count(*) FROM SCHEMA.lock_waiter")
     }
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    common::tests::<Servers>(&[TESTS, init::TESTS])
+    suite::tests::<Servers>(&[TESTS, init::TESTS])
 }
 
 const TESTS: Tests<Servers> = &[

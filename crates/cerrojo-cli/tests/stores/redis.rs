@@ -8,7 +8,7 @@ use libtest_mimic::Trial;
 use serde_json::Value;
 
 use crate::{
-    common::{self, Facts, Place, Store, Tests, check_token},
+    suite::{self, Facts, Place, Store, Tests, check_token},
     world::{World, eventually},
 };
 
@@ -74,13 +74,13 @@ impl Place for Site {
         PASSWORD
     }
 
-    fn in_line(&self) -> String {
+    fn queue_length(&self) -> String {
         self.server.command(&["ZCARD", "cerrojo:{x}:line"]).unwrap().to_string()
     }
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    common::tests::<Servers>(&[redlock::TESTS, TESTS])
+    suite::tests::<Servers>(&[redlock::TESTS, TESTS])
 }
 
 const TESTS: Tests<Servers> = &[
@@ -135,7 +135,7 @@ fn there_is_nothing_to_make(servers: &Servers) {
     site.world.run(&["store", "init", "--grant", "somebody"]).assert_code(69);
 }
 
-/// As redis-py makes it unless it is given a timeout.
+/// redis-py creates a lock without an expiry unless it is given a timeout.
 fn a_lock_without_an_end(servers: &Servers) {
     let site = servers.store();
     site.server.command(&["SET", "x", &"0f".repeat(16)]).unwrap();

@@ -10,7 +10,7 @@ use cerrojo_tests::faults::Breakable;
 use libtest_mimic::Trial;
 
 use crate::{
-    common::{self, Facts, Place, Store},
+    suite::{self, Facts, Place, Store},
     world::World,
 };
 
@@ -78,10 +78,10 @@ impl Place for Site {
         PASSWORD
     }
 
-    fn in_line(&self) -> String {
-        let line = format!("{}/x/", self.root);
+    fn queue_length(&self) -> String {
+        let queue = format!("{}/x/", self.root);
         let entries = self.server.ephemerals().unwrap();
-        let entries = entries.iter().filter(|(_, path)| path.starts_with(&line)).count();
+        let entries = entries.iter().filter(|(_, path)| path.starts_with(&queue)).count();
         entries.saturating_sub(1).to_string()
     }
 
@@ -93,7 +93,7 @@ impl Place for Site {
 }
 
 pub(crate) fn tests() -> Vec<Trial> {
-    common::tests::<Servers>(&[&[(
+    suite::tests::<Servers>(&[&[(
         "a_minimum_hold_above_the_longest_session_is_refused_before_the_job",
         minimum_hold_above_the_longest_session,
     )]])

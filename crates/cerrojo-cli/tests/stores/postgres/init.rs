@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::{CLIENT, STRANGER, Servers, builder};
 use crate::{
-    common::Tests,
+    suite::Tests,
     world::{Running, World, answer},
 };
 

@@ -4,7 +4,7 @@ use cerrojo_testbed::RedisServer;
 
 use super::{PASSWORD, Servers};
 use crate::{
-    common::{Tests, as_owner, queue},
+    suite::{Tests, as_owner, queue},
     world::{World, answer},
 };
 
@@ -51,7 +51,7 @@ fn on_three_nodes(proof: fn(&World)) {
     proof(&world);
 }
 
-/// Those of a single server, but for the one that is for replicas.
+/// The documented permissions for a single Redis server, without `+wait`, which is for replicas.
 fn rights() -> String {
     let page = include_str!("../../../../../docs/backends/redis.md");
     let (_, rule) = page.split_once("\nuser locker ").unwrap();

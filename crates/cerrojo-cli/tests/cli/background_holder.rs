@@ -42,11 +42,11 @@ impl Drop for Watched {
     }
 }
 
-/// A keeper, which has no parent that could clean up after it. Killed at the end.
-pub(crate) struct Keeper(u32);
+/// A background holder, which has no parent that could clean up after it. Killed at the end.
+pub(crate) struct BackgroundHolder(u32);
 
-impl Keeper {
-    /// The one that an answer names, if it does.
+impl BackgroundHolder {
+    /// The background holder that the output of `acquire` names, if any.
     pub(crate) fn of(answer: &Value) -> Option<Self> {
         let id = answer["keeper_pid"].as_u64()?;
         Some(Self(id.try_into().unwrap()))
@@ -60,28 +60,28 @@ impl Keeper {
     }
 
     fn await_end(&self) {
-        eventually("the keeper ends", || is_gone(self.0));
+        eventually("the background holder ends", || is_gone(self.0));
     }
 }
 
-impl Drop for Keeper {
+impl Drop for BackgroundHolder {
     fn drop(&mut self) {
         self.kill();
     }
 }
 
-/// A kept lock and its keeper.
+/// A kept lock and its background holder.
 struct Kept {
     answer: Value,
     owner: String,
-    keeper: Keeper,
+    background_holder: BackgroundHolder,
 }
 
 impl Kept {
     fn acquire(world: &World, watched: &Watched, options: &[&str]) -> Self {
         let (answer, owner) = acquire(world, &[&["x", "--pid", &watched.id()], options].concat());
-        let keeper = Keeper::of(&answer).unwrap();
-        Self { answer, owner, keeper }
+        let background_holder = BackgroundHolder::of(&answer).unwrap();
+        Self { answer, owner, background_holder }
     }
 }
 
@@ -93,8 +93,8 @@ fn command_line(id: u32) -> String {
     fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default()
 }
 
-/// The keeper that a process has started.
-fn keeper_of(parent: u32) -> Option<u32> {
+/// The background holder that a process has started.
+fn background_holder_of(parent: u32) -> Option<u32> {
     let ids = fs::read_dir("/proc").unwrap().flatten();
     let ids = ids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let is_child = |id: &u32| stat(*id).is_some_and(|stat| stat[1] == parent.to_string());
@@ -115,7 +115,7 @@ fn a_lock_is_kept_past_its_ttl_until_the_process_is_killed() {
     watched.kill();
     let (next, _) = acquire(&world, &["x", "-w", "50s"]);
     assert!(token(&next) > token(&kept.answer));
-    kept.keeper.await_end();
+    kept.background_holder.await_end();
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn the_end_of_the_process_frees_the_lock_long_before_its_ttl() {
     let kept = Kept::acquire(&world, &watched, &["--ttl", "24h"]);
     watched.kill();
     world.run(&["acquire", "x", "-w", "50s"]).assert_code(0);
-    kept.keeper.await_end();
+    kept.background_holder.await_end();
 }
 
 #[test]
@@ -146,17 +146,17 @@ fn a_process_that_ends_ends_the_wait() {
     let holder = world.hold("x");
     let mut watched = Watched::start();
     let waiter = world.start(&["acquire", "x", "--pid", &watched.id(), "--ttl", "10m"]);
-    eventually("a keeper", || keeper_of(waiter.id()).is_some());
+    eventually("a background holder", || background_holder_of(waiter.id()).is_some());
     watched.kill();
     let waiter = waiter.finish();
     waiter.assert_code(64);
     world.let_go();
     holder.finish().assert_code(0);
-    // It may be on its way out of the queue. Had it kept its place, the lock would be its own for 10 minutes.
+    // The waiter may still be leaving the queue. If it had kept its place, it would hold the lock for 10 minutes.
     world.run(&["acquire", "x", "-w", "30s"]).assert_code(0);
 }
 
-/// Also the wait for a store that may be away for long.
+/// The wait for an unreachable store may be long, so it must end too.
 #[test]
 fn a_process_or_a_caller_that_ends_ends_the_wait_for_the_store() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -165,26 +165,26 @@ fn a_process_or_a_caller_that_ends_ends_the_wait_for_the_store() {
     let start = || {
         let waiter = world.start(&["acquire", "x", "--pid", &watched.id(), "-w", "10m"]);
         eventually("it waits for the store", || waiter.said().contains("cannot be reached yet"));
-        let keeper = Keeper(keeper_of(waiter.id()).unwrap());
-        (waiter, keeper)
+        let background_holder = BackgroundHolder(background_holder_of(waiter.id()).unwrap());
+        (waiter, background_holder)
     };
-    let (waiter, keeper) = start();
+    let (waiter, background_holder) = start();
     waiter.signal(Signal::TERM);
     waiter.finish().assert_code(143);
-    keeper.await_end();
-    let (waiter, keeper) = start();
+    background_holder.await_end();
+    let (waiter, background_holder) = start();
     watched.kill();
     waiter.finish().assert_code(64);
-    keeper.await_end();
+    background_holder.await_end();
 }
 
 #[test]
-fn without_its_keeper_the_lock_ends_by_its_ttl_and_not_before() {
+fn without_its_background_holder_the_lock_ends_by_its_ttl_and_not_before() {
     let world = World::new();
     let watched = Watched::start();
     let before = Instant::now();
     let kept = Kept::acquire(&world, &watched, &["--ttl", "2s"]);
-    kept.keeper.kill();
+    kept.background_holder.kill();
     // The process runs on and may be at work.
     let (next, _) = acquire(&world, &["x", "-w", "50s"]);
     assert!(before.elapsed() >= Duration::from_secs(2));
@@ -193,11 +193,11 @@ fn without_its_keeper_the_lock_ends_by_its_ttl_and_not_before() {
 }
 
 #[test]
-fn without_its_keeper_the_process_alone_holds_the_lock() {
+fn without_its_background_holder_the_process_alone_holds_the_lock() {
     let world = World::new();
     let mut watched = Watched::start();
     let kept = Kept::acquire(&world, &watched, &["--ttl", "24h"]);
-    kept.keeper.kill();
+    kept.background_holder.kill();
     world.run(&["acquire", "x", "-w", "300ms"]).assert_code(75);
     watched.kill();
     // Now there is proof that all of the holder is gone.
@@ -205,7 +205,7 @@ fn without_its_keeper_the_process_alone_holds_the_lock() {
 }
 
 #[test]
-fn who_renews_changes_nothing_for_the_keeper() {
+fn a_renewal_by_owner_id_does_not_disturb_the_background_holder() {
     let world = World::new();
     let mut watched = Watched::start();
     let kept = Kept::acquire(&world, &watched, &["--ttl", "3s"]);
@@ -215,59 +215,59 @@ fn who_renews_changes_nothing_for_the_keeper() {
     }
     world.run(&["acquire", "x", "-w", "8s"]).assert_code(75);
     watched.kill();
-    kept.keeper.await_end();
+    kept.background_holder.await_end();
     world.run(&["acquire", "x", "-w", "50s"]).assert_code(0);
 }
 
 #[test]
-fn a_release_ends_the_keeping() {
+fn a_release_ends_the_background_holder() {
     let world = World::new();
     let watched = Watched::start();
     let kept = Kept::acquire(&world, &watched, &["--ttl", "1s"]);
     as_owner(&world, &kept.owner, &["release", "x"]).assert_code(0);
     let (_, next) = acquire(&world, &["x", "-n", "--ttl", "10m"]);
-    kept.keeper.await_end();
+    kept.background_holder.await_end();
     as_owner(&world, &next, &["release", "x"]).assert_code(0);
 }
 
 #[test]
-fn a_break_ends_the_keeping() {
+fn a_break_ends_the_background_holder() {
     let world = World::new();
     let watched = Watched::start();
     let kept = Kept::acquire(&world, &watched, &["--ttl", "1s"]);
     world.run(&["break", "x", "--yes"]).assert_code(0);
-    kept.keeper.await_end();
+    kept.background_holder.await_end();
     world.run(&["acquire", "x", "-w", "50s"]).assert_code(0);
 }
 
 #[test]
-fn a_caller_that_is_killed_takes_its_keeper_along() {
+fn a_caller_that_is_killed_takes_its_background_holder_along() {
     let world = World::new();
     let holder = world.hold("x");
     let watched = Watched::start();
     let waiter = world.start(&["acquire", "x", "--pid", &watched.id()]);
-    eventually("a keeper", || keeper_of(waiter.id()).is_some());
-    let keeper = keeper_of(waiter.id()).unwrap();
+    eventually("a background holder", || background_holder_of(waiter.id()).is_some());
+    let background_holder = background_holder_of(waiter.id()).unwrap();
     waiter.signal(Signal::KILL);
-    eventually("the keeper ends", || is_gone(keeper));
+    eventually("the background holder ends", || is_gone(background_holder));
     world.let_go();
     holder.finish().assert_code(0);
     world.run(&["acquire", "x", "-n"]).assert_code(0);
 }
 
 #[test]
-fn a_keeper_that_is_killed_while_it_waits_is_71() {
+fn a_background_holder_that_is_killed_while_it_waits_is_71() {
     let world = World::new();
     let _holder = world.hold("x");
     let watched = Watched::start();
     let waiter = world.start(&["acquire", "x", "--pid", &watched.id()]);
-    eventually("a keeper", || keeper_of(waiter.id()).is_some());
-    kill_process(pid(keeper_of(waiter.id()).unwrap()), Signal::KILL).unwrap();
+    eventually("a background holder", || background_holder_of(waiter.id()).is_some());
+    kill_process(pid(background_holder_of(waiter.id()).unwrap()), Signal::KILL).unwrap();
     waiter.finish().assert_code(71);
 }
 
 #[test]
-fn a_keeper_has_a_session_of_its_own_and_nothing_of_its_callers() {
+fn a_background_holder_has_a_session_of_its_own_and_nothing_of_its_callers() {
     let world = World::new();
     let watched = Watched::start();
     let script = format!("exec \"$0\" acquire x --pid {} --store \"$1\" 7> seven", watched.id());
@@ -275,24 +275,30 @@ fn a_keeper_has_a_session_of_its_own_and_nothing_of_its_callers() {
     command.args(["-c", &script, env!("CARGO_BIN_EXE_cerrojo"), world.store()]);
     let run = Running::start(world.prepare(command)).finish();
     let answer = crate::world::answer(&run);
-    let owned = Keeper::of(&answer).unwrap();
-    let keeper = owned.0;
-    assert_eq!(stat(keeper).unwrap()[3], keeper.to_string(), "its session");
-    assert!(!command_line(keeper).contains("local:"), "the store's URL may hold a password");
-    for descriptor in fs::read_dir(format!("/proc/{keeper}/fd")).unwrap() {
+    let owned = BackgroundHolder::of(&answer).unwrap();
+    let background_holder = owned.0;
+    assert_eq!(stat(background_holder).unwrap()[3], background_holder.to_string(), "its session");
+    assert!(
+        !command_line(background_holder).contains("local:"),
+        "the store's URL may hold a password"
+    );
+    for descriptor in fs::read_dir(format!("/proc/{background_holder}/fd")).unwrap() {
         let target = fs::read_link(descriptor.unwrap().path()).unwrap_or_default();
         assert!(!target.ends_with("seven"), "a descriptor of the caller's");
     }
-    // A reader that reads to the end would wait for the keeper.
-    let stderr = || fs::read_link(format!("/proc/{keeper}/fd/2")).unwrap_or_default();
+    // A reader that reads to the end would wait for the background holder.
+    let stderr = || fs::read_link(format!("/proc/{background_holder}/fd/2")).unwrap_or_default();
     eventually("it leaves stderr", || stderr() == std::path::Path::new("/dev/null"));
-    assert_eq!(fs::read_to_string(format!("/proc/{keeper}/comm")).unwrap(), "lock-keeper\n");
-    let folder = fs::read_link(format!("/proc/{keeper}/cwd")).unwrap();
+    assert_eq!(
+        fs::read_to_string(format!("/proc/{background_holder}/comm")).unwrap(),
+        "lock-keeper\n"
+    );
+    let folder = fs::read_link(format!("/proc/{background_holder}/cwd")).unwrap();
     assert_eq!(folder, std::path::Path::new("/"), "the caller's can be unmounted");
 }
 
 #[test]
-fn a_shell_does_not_wait_for_the_keeper() {
+fn a_shell_does_not_wait_for_the_background_holder() {
     let world = World::new();
     let watched = Watched::start();
     // Both streams are pipes here, which a reader reads to the end.
@@ -302,7 +308,7 @@ fn a_shell_does_not_wait_for_the_keeper() {
     command.args(["-c", &script, env!("CARGO_BIN_EXE_cerrojo")]);
     let run = Running::start(world.prepare(command)).finish();
     let answer = crate::world::answer(&run);
-    let _keeper = Keeper::of(&answer);
+    let _background_holder = BackgroundHolder::of(&answer);
     assert_eq!(answer["kept_until_pid"].to_string(), watched.id());
     world.run(&["show", "x"]).assert_code(0);
 }

@@ -1,5 +1,5 @@
-//! The lock is free when the command has ended, whatever happens to runner and guardian. On a store that sees no processes: all that frees a lock there
-//! is a word, or the end of a TTL that nobody waits for.
+//! The lock is released after the command, whatever happens to runner and guardian. The tests use Redis, which cannot
+//! see that a process has died. With a long TTL, only a release frees a lock there.
 
 use std::{
     process::{Command, Stdio},
@@ -17,19 +17,22 @@ use crate::{
 
 pub(crate) const TESTS: &[(&str, Proof)] = &[
     // Proves: runner
-    ("a_lock_whose_runner_dies_before_it_gives_back_is_free", runner_dies_behind_the_command),
+    ("a_lock_whose_runner_dies_before_it_releases_is_free", runner_dies_behind_the_command),
     // Proves: runner
     ("a_lock_whose_runner_and_command_are_killed_at_once_is_free", both_are_killed),
     // Proves: runner
     ("a_lock_that_the_store_did_not_take_back_is_free_when_it_is_there_again", store_is_away),
     // Proves: runner
     ("a_lock_whose_runner_is_killed_while_the_store_is_away_is_free_later", killed_while_away),
-    ("a_lock_stands_for_as_long_as_asked_after_a_success", stands_after_success),
-    ("a_lock_stands_for_longer_than_its_ttl_if_asked", stands_longer_than_its_ttl),
-    ("a_lock_stands_for_as_long_as_asked_after_a_job_of_some_length", stands_after_a_longer_job),
+    ("a_lock_stays_held_for_as_long_as_asked_after_a_success", stands_after_success),
+    ("a_lock_stays_held_for_longer_than_its_ttl_if_asked", stands_longer_than_its_ttl),
+    (
+        "a_lock_stays_held_for_as_long_as_asked_after_a_job_of_some_length",
+        stands_after_a_longer_job,
+    ),
     ("a_service_that_is_told_to_end_does_not_stay_for_its_hold", service_that_is_stopped),
     ("an_outage_at_the_end_of_the_job_does_not_lengthen_the_hold", outage_within_the_hold),
-    ("the_keeper_of_a_broken_lease_outlasts_an_outage", keeper_in_an_outage),
+    ("the_background_holder_of_a_broken_lease_outlasts_an_outage", background_holder_in_an_outage),
     ("a_service_ends_a_hold_that_is_shorter_than_the_ttl", service_with_a_short_hold),
     ("a_holder_whose_store_is_away_says_once_what_frees_the_lock", holder_without_store),
 ];
@@ -52,14 +55,14 @@ fn runner_dies_behind_the_command() {
     let (_server, world) = on_redis();
     let runner = world.start_script(LONG, STAYS);
     world.await_file("ready");
-    let cast = RunProcesses::of(&runner);
-    cast.runner.signal(Signal::STOP);
-    eventually("a runner that stands still", || cast.runner.is_stopped());
-    cast.command.signal(Signal::KILL);
-    eventually("a command that is gone", || cast.command.is_reaped());
-    // In which a guardian that has nothing more to do would be gone, too.
+    let processes = RunProcesses::of(&runner);
+    processes.runner.signal(Signal::STOP);
+    eventually("a runner that stands still", || processes.runner.is_stopped());
+    processes.command.signal(Signal::KILL);
+    eventually("a command that is gone", || processes.command.is_reaped());
+    // A guardian that wrongly exits with its command would be gone after this pause.
     std::thread::sleep(Duration::from_millis(300));
-    cast.runner.signal(Signal::KILL);
+    processes.runner.signal(Signal::KILL);
     is_free_soon(&world);
 }
 
@@ -68,9 +71,9 @@ fn both_are_killed() {
     for _ in 0..10 {
         let runner = world.start_script(LONG, STAYS);
         world.await_file("ready");
-        let cast = RunProcesses::of(&runner);
-        cast.command.signal(Signal::KILL);
-        cast.runner.signal(Signal::KILL);
+        let processes = RunProcesses::of(&runner);
+        processes.command.signal(Signal::KILL);
+        processes.runner.signal(Signal::KILL);
         is_free_soon(&world);
         std::fs::remove_file(world.path("ready")).unwrap();
     }
@@ -149,7 +152,7 @@ fn outage_within_the_hold() {
     let world = World::on(format!("redis://{}", path.address()));
     let runner = world.start_script(&["x", "--ttl", "1m", "--hold-at-least", "61s"], STAYS);
     world.await_file("ready");
-    let cast = RunProcesses::of(&runner);
+    let processes = RunProcesses::of(&runner);
     path.refuse().unwrap();
     path.reset().unwrap();
     world.touch("end");
@@ -157,14 +160,14 @@ fn outage_within_the_hold() {
     eventually("an outage of 3 s", || ends_in_ms() < Some(57_000));
     path.heal().unwrap();
     // On a slow machine, less than a TTL was left before the outage. The guardian then releases.
-    let guardian_stays = || !cast.runner.is_alive() && cast.guardian.is_alive();
+    let guardian_stays = || !processes.runner.is_alive() && processes.guardian.is_alive();
     eventually("somebody stays to release the lock", || {
         runner.said().contains("to release `x`") || guardian_stays()
     });
 }
 
 /// The script relies on the long renewal, so only its own end frees the lock.
-fn keeper_in_an_outage() {
+fn background_holder_in_an_outage() {
     let (server, direct) = on_redis();
     let path = Proxy::start(server.port()).unwrap();
     let world = World::on(format!("redis://{}", path.address()));
@@ -244,7 +247,7 @@ fn stands_after_a_longer_job() {
     assert!(start.elapsed() >= AT_LEAST, "free too early");
 }
 
-/// It has no guardian that could ask on.
+/// A run without a command has no guardian that could retry the release.
 fn holder_without_store() {
     let (server, world) = on_redis();
     let holder = world.start(&["run", "x", "--ttl", "10m", "--quiet"]);

@@ -1,4 +1,4 @@
-//! Stores whose locks hang from sessions: those of a program end with it.
+//! Stores with sessions: a program's sessions end with the program.
 
 use rustix::process::Signal;
 
@@ -35,7 +35,7 @@ fn nothing_is_left_when_a_program_has_ended(store: &dyn Store) {
 
 fn the_ttl_that_is_told(store: &dyn Store) {
     let site = store.site();
-    // A busy machine may lose such a short one before it has it.
+    // On a busy machine, such a short lease may be lost before the grant arrives.
     let mut tries = (0..20).map(|_| site.world().run(&["acquire", "x", "--ttl", "10ms"]));
     let told = answer(&tries.find(|run| run.code() == 0).unwrap());
     let ttl_ms = told["ttl_ms"].as_u64().unwrap();

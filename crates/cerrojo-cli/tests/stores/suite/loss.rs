@@ -8,8 +8,8 @@ use super::{Store, Tests};
 use crate::world::{Running, eventually, full};
 
 pub(crate) const TESTS: Tests = &[
-    ("a_killed_runners_lock_is_given_back_by_its_guardian", a_killed_runner),
-    ("a_killed_runners_lock_is_given_back_while_nobody_reads_about_it", a_killed_runner_unread),
+    ("a_killed_runners_lock_is_released_by_its_guardian", a_killed_runner),
+    ("a_killed_runners_lock_is_released_while_nobody_reads_about_it", a_killed_runner_unread),
     ("a_lock_broken_now_ends_the_command", a_lock_broken_now),
     ("a_command_is_ended_while_the_server_is_away", a_server_that_is_away),
     ("a_server_that_is_not_there_is_69", a_server_that_is_not_there),
@@ -18,7 +18,7 @@ pub(crate) const TESTS: Tests = &[
 /// A command that stays until it is told to end.
 pub(crate) const STAYS: &str = "touch ready; while [ ! -e end ]; do sleep 0.2; done";
 
-/// Nobody enters by the end of such a TTL.
+/// The TTL is so long that only a release lets the next run enter.
 fn a_killed_runner(store: &dyn Store) {
     let site = store.site();
     let world = site.world();
@@ -40,7 +40,7 @@ fn a_killed_runner_unread(store: &dyn Store) {
     world.await_file("ready");
     runner.signal(Signal::KILL);
     assert_eq!(runner.finish().status.signal(), Some(9));
-    eventually("given back", || world.run(&["show", "x"]).code() == 1);
+    eventually("released", || world.run(&["show", "x"]).code() == 1);
 }
 
 fn a_lock_broken_now(store: &dyn Store) {
@@ -69,7 +69,7 @@ fn a_server_that_is_away(store: &dyn Store) {
     let token = format!("(token {})", site.world().read("token"));
     assert!(lines.iter().all(|line| line.contains(&token) == store.facts().is_fenced), "{run:?}");
     site.server().thaw().unwrap();
-    // Given back by then, or ended by its TTL.
+    // The lock is released now, or expires.
     eventually("free", || site.world().run(&["show", "x"]).status.code() == Some(1));
 }
 

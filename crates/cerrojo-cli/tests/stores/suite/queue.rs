@@ -43,18 +43,19 @@ fn waiter(world: &World, (label, place): (&str, usize), options: &[&str]) -> Run
     running
 }
 
-/// Inside a transaction of `local`, it would block all others. So nobody gets that store's turn until it stands still.
+/// Stops a waiter. Inside a transaction of `local` it would block all others, so the test holds that store's file lock
+/// (the file `turn`) until the waiter has stopped.
 fn freeze(world: &World, waiter: &Running) {
     let folder = world.store().strip_prefix("local:");
-    let turn = folder.map(|folder| File::open(Path::new(folder).join("turn")).unwrap());
-    if let Some(turn) = &turn {
-        turn.lock().unwrap();
+    let file_lock = folder.map(|folder| File::open(Path::new(folder).join("turn")).unwrap());
+    if let Some(file_lock) = &file_lock {
+        file_lock.lock().unwrap();
     }
     waiter.signal(Signal::STOP);
     waitid(WaitId::Pid(waiter.pid()), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT).unwrap();
     // A child that another test is starting may have a copy of the descriptor.
-    if let Some(turn) = turn {
-        turn.unlock().unwrap();
+    if let Some(file_lock) = file_lock {
+        file_lock.unlock().unwrap();
     }
 }
 
@@ -73,7 +74,7 @@ pub(crate) fn dead_waiters_leave(world: &World) {
         ["killed", "stopped"].map(|name| world.start_script(&[name, "-s", "-w", WAIT], "true"));
     let readers = readers.map(Running::finish);
     stopped.signal(Signal::CONT);
-    // Nobody needs its place meanwhile. No list shows when `local` takes it.
+    // Nobody needs the place of `late` meanwhile, and no listing shows when `local` removes it. So the test sleeps.
     std::thread::sleep(PLACE_ENDED.saturating_sub(since.elapsed()));
     eventually("its place ends", || queue(world, "busy").len() == 1);
     late.signal(Signal::CONT);

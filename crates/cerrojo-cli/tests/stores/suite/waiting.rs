@@ -37,8 +37,8 @@ fn a_server_that_starts_late(store: &dyn Store) {
     }
     let kept = answer(&kept.finish());
     as_owner(world, &kept, &["release", "z"]).assert_code(0);
-    let keeper = kept["keeper_pid"].to_string().parse().unwrap();
-    eventually("the keeper ends", || is_gone(keeper));
+    let background_holder = kept["keeper_pid"].to_string().parse().unwrap();
+    eventually("the background holder ends", || is_gone(background_holder));
 }
 
 fn a_server_that_is_restarted(store: &dyn Store) {
@@ -48,7 +48,7 @@ fn a_server_that_is_restarted(store: &dyn Store) {
     eventually("it waits", || waiter.said().contains("waiting for"));
     site.server().kill().unwrap();
     site.server().restart().unwrap();
-    // Not every server remembers it.
+    // Not every server keeps the lock through a restart.
     let released = as_owner(site.world(), &holder, &["release", "x"]);
     assert!([0, 79].contains(&released.code()), "{released:?}");
     waiter.finish().assert_code(0);
@@ -70,7 +70,7 @@ fn runs_wait_in_the_order_in_which_they_came(store: &dyn Store) {
     let waiters: Vec<Running> = (1..=4)
         .map(|place| {
             let waiter = site.world().start_script(&["x"], &format!("echo {place} >> order"));
-            eventually("a place in the line", || site.in_line() == place.to_string());
+            eventually("a place in the queue", || site.queue_length() == place.to_string());
             waiter
         })
         .collect();
@@ -89,14 +89,14 @@ fn a_refusal_names_the_holder(store: &dyn Store) {
     assert!(refused.stderr.contains(&format!("pid {}", holder.id())), "{refused:?}");
 }
 
-/// By its deadline, and by a signal.
+/// One wait ends by its deadline, and one by a signal.
 fn a_wait_that_is_given_up_leaves_no_place(store: &dyn Store) {
     let site = store.site();
     let _holder = site.world().hold("x");
     site.world().run_script(&["x", "-w", "300ms"], "true").assert_code(75);
     let waiter = site.world().start_script(&["x"], "true");
-    eventually("a place in the line", || site.in_line() == "1");
+    eventually("a place in the queue", || site.queue_length() == "1");
     waiter.signal(rustix::process::Signal::TERM);
     waiter.finish().assert_code(143);
-    assert_eq!(site.in_line(), "0");
+    assert_eq!(site.queue_length(), "0");
 }

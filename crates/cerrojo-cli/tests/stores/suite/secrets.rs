@@ -68,7 +68,7 @@ fn no_output_shows_the_password(store: &dyn Store) {
     }
 }
 
-/// Not of the drivers either.
+/// The logs of the drivers count too.
 fn no_log_shows_an_owner_id(store: &dyn Store) {
     let site = store.site();
     let acquired = traced(site.world(), &["acquire", "x", "--ttl", "1m"]);
@@ -99,7 +99,7 @@ fn a_wrong_password_is_not_repeated(store: &dyn Store) {
     }
 }
 
-/// Of the runner, the guardian and the gate, while one waits and one holds, and of a keeper.
+/// Checks the runner, guardian and launcher of a waiting run, a run that holds, and a background holder.
 fn no_argument_of_ours_is_the_password(store: &dyn Store) {
     let site = store.site();
     let own = std::process::id().to_string();

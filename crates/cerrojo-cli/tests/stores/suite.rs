@@ -40,9 +40,9 @@ pub(crate) struct Facts {
 /// Gives each test a place of its own.
 pub(crate) trait Store: Send + Sync {
     fn facts(&self) -> Facts;
-    /// On a server that other tests may use too.
+    /// A place on a server that other tests may use too.
     fn site(&self) -> Box<dyn Place>;
-    /// On a server of its own, which may be broken.
+    /// A place on a server of its own, which the test may break.
     fn alone(&self) -> Box<dyn Place>;
 }
 
@@ -52,7 +52,7 @@ pub(crate) trait Place {
     fn server(&self) -> &dyn Breakable;
     fn password(&self) -> &str;
     /// How many wait for `x`.
-    fn in_line(&self) -> String;
+    fn queue_length(&self) -> String;
 
     /// How many sessions the server has, also of other clients.
     fn sessions(&self) -> usize {
@@ -104,12 +104,12 @@ pub(crate) fn check_token(store: &dyn Store, answer: &Value) {
     }
 }
 
-/// A subcommand by the owner of whom an answer told.
+/// Runs a subcommand with the owner id from the output of `acquire`.
 pub(crate) fn as_owner(world: &World, told: &Value, arguments: &[&str]) -> Finished {
     world::as_owner(world, told["owner"].as_str().unwrap(), arguments)
 }
 
-/// With everything logged.
+/// Runs a subcommand with the log level `trace`.
 pub(crate) fn traced(world: &World, arguments: &[&str]) -> Finished {
     let mut command = world.command();
     command.args(arguments).env("CERROJO_LOG", "trace");

@@ -12,7 +12,7 @@ use crate::world::{Running, World, answer, eventually, objects, stay};
 
 pub(crate) const TESTS: Tests = &[
     ("shares_are_taken_listed_and_broken", shares_are_taken_listed_and_broken),
-    ("shares_and_names_are_given_back_by_the_guardian", a_killed_runner_of_several_names),
+    ("shares_and_names_are_released_by_the_guardian", a_killed_runner_of_several_names),
     ("a_candidate_outlasts_an_outage", a_candidate_outlasts_an_outage),
     ("probes_tell_the_leader_the_standby_and_an_outage", probes_tell_the_role),
 ];
@@ -36,7 +36,7 @@ fn shares_are_taken_listed_and_broken(store: &dyn Store) {
     assert_eq!(world.attempt(&["x"]), 0);
 }
 
-/// Nobody enters by the end of such a TTL.
+/// The TTL is so long that only a release lets the next run enter.
 fn a_killed_runner_of_several_names(store: &dyn Store) {
     let site = store.site();
     let world = site.world();

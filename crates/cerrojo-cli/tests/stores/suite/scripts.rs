@@ -82,11 +82,11 @@ fn a_lock_is_kept_for_a_process(store: &dyn Store) {
     // It is renewed: nobody else enters for as long as two TTLs.
     world.run(&["acquire", "x", "-w", "7s"]).assert_code(75);
     as_owner(world, &kept, &["release", "x"]).assert_code(0);
-    let keeper = kept["keeper_pid"].to_string().parse().unwrap();
-    eventually("the keeper ends", || is_gone(keeper));
+    let background_holder = kept["keeper_pid"].to_string().parse().unwrap();
+    eventually("the background holder ends", || is_gone(background_holder));
 }
 
-/// The keeper sees the break at its next renewal, within 1 s, and its own validity ends 2 s later.
+/// The background holder sees the break at its next renewal, within 1 s, and its own validity ends 2 s later.
 fn a_break_leaves_the_validity(store: &dyn Store) {
     let site = store.site();
     let world = site.world();
@@ -95,7 +95,7 @@ fn a_break_leaves_the_validity(store: &dyn Store) {
     let pid = script.id().to_string();
     let kept = answer(&world.run(&["acquire", "x", "--pid", &pid, "--ttl", "3s"]));
     as_owner(world, &kept, &["renew", "x", "--ttl", "1m"]).assert_code(0);
-    // By then the keeper has renewed, and has seen the longer end.
+    // By then the background holder has renewed, and has seen the longer end.
     world.run(&["acquire", "x", "-w", "1500ms"]).assert_code(75);
     world.run(&["break", "x", "--yes"]).assert_code(0);
     world.run(&["acquire", "x", "-w", "4s"]).assert_code(75);
