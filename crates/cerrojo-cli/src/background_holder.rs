@@ -49,6 +49,17 @@ use crate::{
 /// The first argument of a background holder. The lock's name and the process id follow, for people who list processes.
 const ARGUMENT: &str = "--keeper-of";
 
+/// Differs from the program's name, so that background holders survive a kill of `cerrojo` by name.
+const NAME: &CStr = c"lock-keeper";
+/// How long to wait for stderr to be flushed.
+const FLUSH_LIMIT: Duration = Duration::from_secs(1);
+
+/// After a loss, how long the release is retried.
+const RELEASE_LIMIT: Duration = Duration::from_secs(5);
+
+/// After a loss, how often the store is asked whether the lease has ended.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
 /// Runs as a background holder if started as one.
 pub(crate) fn hidden() -> Option<ExitCode> {
     let first = std::env::args_os().nth(1)?;
@@ -70,7 +81,7 @@ impl BackgroundHolder {
         let process = this_program(ARGUMENT)
             .map_err(unstarted)?
             .args([&order.name, &order.pid.to_string()])
-            .stdin(Stdio::from(std::os::fd::OwnedFd::from(theirs)))
+            .stdin(Stdio::from(OwnedFd::from(theirs)))
             .stdout(Stdio::from(pidfd))
             .spawn()
             .map_err(unstarted)?;
@@ -103,17 +114,6 @@ fn unstarted(error: io::Error) -> Failure {
 fn ended(error: io::Error) -> Failure {
     Failure::system("the background process for --pid ended unexpectedly", error)
 }
-
-/// Differs from the program's name, so that background holders survive a kill of `cerrojo` by name.
-const NAME: &CStr = c"lock-keeper";
-/// How long to wait for stderr to be flushed.
-const FLUSH_LIMIT: Duration = Duration::from_secs(1);
-
-/// After a loss, how long the release is retried.
-const RELEASE_LIMIT: Duration = Duration::from_secs(5);
-
-/// After a loss, how often the store is asked whether the lease has ended.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs as a background holder, to the end of the program.
 fn main() -> ExitCode {
@@ -200,7 +200,7 @@ async fn hand_out_and_keep(
         close_stderr().await?;
         tokio::select! {
             () = watch.ended() => {}
-            () = guard.lost() => return outlast(store, guard, watch).await,
+            () = guard.lost() => return release_after_script(store, guard, watch).await,
         }
     }
     // The result cannot be reported any more. An unknown outcome is retried until the store is closed.
@@ -210,7 +210,11 @@ async fn hand_out_and_keep(
 
 /// Runs after a loss. The script is not told of the loss, and relies on the validity that it was given. So a broken
 /// lock is released only when the script ends. This returns sooner if the store shows that the lease has ended.
-async fn outlast(store: &AnyLocker, guard: AnyGuard, watch: &mut Watch) -> io::Result<()> {
+async fn release_after_script(
+    store: &AnyLocker,
+    guard: AnyGuard,
+    watch: &mut Watch,
+) -> io::Result<()> {
     let (name, owner) = (guard.name().clone(), guard.owner());
     drop(guard);
     let may_be_held = async || match store.holders(&name).await {

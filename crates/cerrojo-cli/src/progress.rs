@@ -34,6 +34,9 @@ const FAILURES: u32 = 3;
 /// Back to the margin, and erase to the end of the line.
 const ERASE: &str = "\r\x1b[K";
 
+/// The most names of `--any` that are polled.
+const CHOICES_MAX: usize = 8;
+
 /// Awaits the answer to a request, and meanwhile reports on stderr why the request waits.
 pub(crate) async fn with_progress<T>(
     awaited: Awaited<'_>,
@@ -211,9 +214,6 @@ impl Drop for StatusLine {
         }
     }
 }
-
-/// The most names of `--any` that are polled.
-const CHOICES_MAX: usize = 8;
 
 /// What a request waits for.
 pub(super) struct Awaited<'a> {

@@ -34,6 +34,11 @@ pub(crate) const LOCK_STORE: &str = "CERROJO_LOCK_STORE";
 /// The variable in which `cerrojo run` passes the lock's name.
 pub(crate) const LOCK: &str = "CERROJO_LOCK";
 
+/// The variable that names a file in which all calls are recorded for the lab's judge.
+const HISTORY_FILE: &str = "CERROJO_HISTORY";
+/// The variable with the client's name in that history. Each process adds its id to the name.
+const HISTORY_CLIENT: &str = "CERROJO_HISTORY_CLIENT";
+
 /// The store's URL. A named store comes first. Inside `cerrojo run` the enclosing lock's store is next, because a lock
 /// in another store would exclude nobody. Otherwise it is the default store, which is created here under a file lock,
 /// so that no other process creates one in the other default folder.
@@ -148,6 +153,27 @@ fn refuse(message: &str) -> cerrojo::Result<()> {
 /// Opens the store that a URL names.
 pub(crate) async fn connect(url: &str) -> Result<AnyLocker, Failure> {
     Ok(open(url, Options::default()).await?)
+}
+
+/// The process has one recorder, because the recorder numbers the calls.
+static RECORDER: LazyLock<Option<Result<Recorder, String>>> = LazyLock::new(|| {
+    let file = env::var_os(HISTORY_FILE).filter(|file| !file.is_empty())?;
+    let client = env::var_os(HISTORY_CLIENT).filter(|client| !client.is_empty());
+    let client = client.unwrap_or_else(|| "cerrojo".into());
+    let name = format!("{}/{}", client.display(), std::process::id());
+    Some(
+        Recorder::append_to(Path::new(&file), name)
+            .map_err(|error| format!("{HISTORY_FILE}: {error}")),
+    )
+});
+
+/// Calls [`cerrojo::connect`], through the recorder if [`HISTORY_FILE`] is set.
+async fn open(url: &str, options: Options) -> cerrojo::Result<AnyLocker> {
+    match &*RECORDER {
+        None => cerrojo::connect(url, options).await,
+        Some(Ok(recorder)) => recorder.connect(url, options).await,
+        Some(Err(why)) => Err(Error::new(ErrorKind::Invalid, why.clone())),
+    }
 }
 
 /// Connects, runs `work`, which acquires nothing, and closes the store.
@@ -283,32 +309,6 @@ pub(crate) async fn close(store: &AnyLocker, output: Output) {
 /// As [`close`], but returns the error.
 pub(crate) async fn try_close(store: &AnyLocker) -> cerrojo::Result<()> {
     store.close(Deadline::after(CLOSE_LIMIT)).await
-}
-
-/// The variable that names a file in which all calls are recorded for the lab's judge.
-const HISTORY_FILE: &str = "CERROJO_HISTORY";
-/// The variable with the client's name in that history. Each process adds its id to the name.
-const HISTORY_CLIENT: &str = "CERROJO_HISTORY_CLIENT";
-
-/// The process has one recorder, because the recorder numbers the calls.
-static RECORDER: LazyLock<Option<Result<Recorder, String>>> = LazyLock::new(|| {
-    let file = env::var_os(HISTORY_FILE).filter(|file| !file.is_empty())?;
-    let client = env::var_os(HISTORY_CLIENT).filter(|client| !client.is_empty());
-    let client = client.unwrap_or_else(|| "cerrojo".into());
-    let name = format!("{}/{}", client.display(), std::process::id());
-    Some(
-        Recorder::append_to(Path::new(&file), name)
-            .map_err(|error| format!("{HISTORY_FILE}: {error}")),
-    )
-});
-
-/// Calls [`cerrojo::connect`], through the recorder if [`HISTORY_FILE`] is set.
-async fn open(url: &str, options: Options) -> cerrojo::Result<AnyLocker> {
-    match &*RECORDER {
-        None => cerrojo::connect(url, options).await,
-        Some(Ok(recorder)) => recorder.connect(url, options).await,
-        Some(Err(why)) => Err(Error::new(ErrorKind::Invalid, why.clone())),
-    }
 }
 
 #[cfg(test)]

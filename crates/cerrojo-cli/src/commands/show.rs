@@ -14,6 +14,11 @@ use crate::{
     store,
 };
 
+/// How often `--follow` checks for a store that is not created yet.
+const CREATION_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause before `--follow` asks a failing store again. There is no limit.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
+
 pub(crate) async fn run(args: &ShowArgs, store: &str, output: Output) -> Result<Exit, Failure> {
     let name = &args.name;
     if args.follow {
@@ -64,11 +69,6 @@ fn print_json(
     output.answer(String::new, || first)?;
     holders.iter().skip(1).try_for_each(|holder| output.holder(holder))
 }
-
-/// How often `--follow` checks for a store that is not created yet.
-const CREATION_INTERVAL: Duration = Duration::from_millis(100);
-/// The pause before `--follow` asks a failing store again. There is no limit.
-const OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Prints who leads now, and then each change.
 async fn follow_leaders(

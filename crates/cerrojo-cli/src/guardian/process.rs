@@ -45,6 +45,11 @@ pub(super) const ARGUMENT: &str = "--guardian-of";
 /// command.
 const NAME: &CStr = c"lock-guardian";
 
+/// The first and the longest pause between retries.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+/// How long to wait for stderr to be flushed.
+const FLUSH_LIMIT: Duration = Duration::from_secs(1);
+
 struct Guardian {
     /// None: the runner is gone.
     runner: Option<OwnedFd>,
@@ -313,11 +318,6 @@ fn start_launcher(words: &[OsString], launcher: OwnedFd) -> io::Result<Pid> {
     command.arg(std::process::id().to_string()).args(words).stdin(Stdio::from(launcher));
     Ok(Pid::from_child(&command.process_group(0).spawn()?))
 }
-
-/// The first and the longest pause between retries.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
-/// How long to wait for stderr to be flushed.
-const FLUSH_LIMIT: Duration = Duration::from_secs(1);
 
 /// Releases the locks by their owner ids, after the runner and the command are gone. Only this step of the guardian
 /// needs a runtime.

@@ -21,6 +21,10 @@ use crate::{
     store,
 };
 
+/// The file that remembers `--segments`. No resource's file can have this name.
+const SEGMENTS_FILE: &str = "segments.txt";
+const WHOLE_PATH: &str = "all";
+
 pub(super) async fn run(args: ProxyArgs, output: Output) -> Result<Exit, Failure> {
     let to = target(&args.to)?;
     let to = if args.require_length { to.requiring_length() } else { to };
@@ -99,10 +103,6 @@ fn default_folder(to: &Target, output: Output) -> Result<PathBuf, Failure> {
 fn of_state(error: cerrojo::Error) -> Failure {
     Failure::system("nothing was reopened", std::io::Error::other(error))
 }
-
-/// The file that remembers `--segments`. No resource's file can have this name.
-const SEGMENTS_FILE: &str = "segments.txt";
-const WHOLE_PATH: &str = "all";
 
 /// Stores `--segments` at the first start, and refuses another value afterwards.
 fn pin_segments(folder: &Path, segments: Option<usize>) -> Result<(), Failure> {
