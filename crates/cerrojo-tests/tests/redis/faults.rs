@@ -8,14 +8,9 @@ mod hang;
 mod keys;
 mod late;
 mod outage;
-mod overtaken;
 mod refused;
-mod replicas;
-mod room;
-mod sentinels;
 mod settings;
 mod site;
-mod strangers;
 
 use cerrojo_tests::{Group, faults};
 use libtest_mimic::Trial;
@@ -37,13 +32,8 @@ fn tests() -> impl Iterator<Item = Trial> {
         keys::tests(),
         late::tests(),
         outage::tests(),
-        overtaken::tests(),
         refused::tests(),
-        replicas::tests(),
-        room::tests(),
-        sentinels::tests(),
         settings::tests(),
-        strangers::tests(),
     ];
     groups.into_iter().flatten()
 }

@@ -1,17 +1,12 @@
 //! The queue of waiters in the Redis server: order, dead waiters, lost messages, ends, costs, and other libraries' locks.
 //! Each test has a server of its own.
 
-mod costs;
-mod dead;
-mod ends;
+mod batches;
 mod foreign;
-mod notifications;
-mod order;
 mod scripts;
 mod shares;
 mod site;
-mod together;
-mod validity;
+mod waiters;
 
 use cerrojo_tests::{Group, named, queue::QueueSite, waiter_process};
 use libtest_mimic::Trial;
@@ -20,32 +15,32 @@ use self::site::test;
 
 fn all() -> Vec<Trial> {
     let mut all = named![|name, proof| test(name, proof);
-        dead::a_killed_head_delays_nobody,
-        dead::a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_turn,
-        dead::a_head_that_is_cut_off_delays_the_rest_by_two_seconds,
-        dead::two_stopped_heads_delay_the_rest_by_four_seconds,
-        validity::a_direct_grant_is_never_valid_beyond_the_servers_expiry,
-        validity::a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_expiry,
-        validity::a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant,
-        validity::a_late_push_is_never_valid_beyond_the_servers_expiry,
-        validity::a_push_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
-        order::ten_connections_enter_in_order_and_no_newcomer_overtakes,
-        order::a_newcomer_overtakes_only_if_it_may,
-        order::after_an_overtaker_crashed_the_line_goes_on_at_its_ttl,
-        notifications::a_lost_push_is_noticed_by_the_next_in_line_and_by_the_tick,
-        notifications::a_key_deleted_by_hand_is_noticed_by_the_tick,
-        notifications::the_next_enters_right_after_the_ttl_of_a_silent_holder,
-        notifications::holders_that_crash_one_after_another_cost_one_ttl_each,
-        notifications::who_moves_up_looks_after_the_holder,
-        notifications::waiters_that_are_cut_all_enter,
-        notifications::waiters_of_a_server_restarted_empty_all_enter,
-        ends::a_waiter_that_gives_up_leaves_nothing,
-        ends::a_wait_in_vain_names_who_has_the_lock_by_then,
-        ends::who_leaves_a_free_lock_passes_it_on,
-        ends::a_leave_that_is_lost_ends_by_its_lease,
-        ends::a_waiter_cancelled_at_the_hand_over_passes_the_lock_on,
-        costs::two_hundred_waiters_ask_seldom,
-        costs::a_thousand_waited_names_cost_no_connections,
+        waiters::a_killed_head_delays_nobody,
+        waiters::a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_turn,
+        waiters::a_head_that_is_cut_off_delays_the_rest_by_two_seconds,
+        waiters::two_stopped_heads_delay_the_rest_by_four_seconds,
+        waiters::a_direct_grant_is_never_valid_beyond_the_servers_expiry,
+        waiters::a_grant_handed_over_after_3_ttls_is_never_valid_beyond_the_servers_expiry,
+        waiters::a_guard_that_was_handed_over_has_the_validity_of_a_fresh_grant,
+        waiters::a_late_push_is_never_valid_beyond_the_servers_expiry,
+        waiters::a_push_held_for_2_ttls_gives_a_fresh_and_exclusive_guard,
+        waiters::ten_connections_enter_in_order_and_no_newcomer_overtakes,
+        waiters::a_newcomer_overtakes_only_if_it_may,
+        waiters::after_an_overtaker_crashed_the_line_goes_on_at_its_ttl,
+        waiters::a_lost_push_is_noticed_by_the_next_in_line_and_by_the_tick,
+        waiters::a_key_deleted_by_hand_is_noticed_by_the_tick,
+        waiters::the_next_enters_right_after_the_ttl_of_a_silent_holder,
+        waiters::holders_that_crash_one_after_another_cost_one_ttl_each,
+        waiters::who_moves_up_looks_after_the_holder,
+        waiters::waiters_that_are_cut_all_enter,
+        waiters::waiters_of_a_server_restarted_empty_all_enter,
+        waiters::a_waiter_that_gives_up_leaves_nothing,
+        waiters::a_wait_in_vain_names_who_has_the_lock_by_then,
+        waiters::who_leaves_a_free_lock_passes_it_on,
+        waiters::a_leave_that_is_lost_ends_by_its_lease,
+        waiters::a_waiter_cancelled_at_the_hand_over_passes_the_lock_on,
+        waiters::two_hundred_waiters_ask_seldom,
+        waiters::a_thousand_waited_names_cost_no_connections,
         scripts::acquire_is_idempotent_and_sets_the_ttl_anew,
         scripts::a_broken_lock_is_not_its_owners_any_more,
         scripts::a_break_at_expiry_keeps_the_ttl,
@@ -58,11 +53,11 @@ fn all() -> Vec<Trial> {
         shares::shares_that_are_evicted_let_nobody_in,
         shares::shares_do_not_wait_behind_a_writer_that_has_died,
         shares::shares_go_on_though_the_memory_is_full,
-        together::calls_of_the_same_moment_travel_together,
-        together::what_is_the_matter_with_one_is_nothing_to_the_others,
-        together::what_was_renewed_since_is_not_given_back_with_the_others,
-        together::who_is_dropped_takes_nobodys_answer_along,
-        together::releases_that_are_refused_together_each_hear_why,
+        batches::calls_of_the_same_moment_travel_together,
+        batches::what_is_the_matter_with_one_is_nothing_to_the_others,
+        batches::what_was_renewed_since_is_not_given_back_with_the_others,
+        batches::who_is_dropped_takes_nobodys_answer_along,
+        batches::releases_that_are_refused_together_each_hear_why,
         foreign::foreign_locks_are_listed_and_shown_without_their_secret,
         foreign::a_foreign_lock_is_broken_at_its_expiry,
     ];

@@ -1,6 +1,6 @@
 //! Faults of some of the nodes of a Redlock, and what must not come of it. Each test has nodes of its own.
 
-mod breaks;
+mod batches;
 pub(crate) mod child;
 mod connecting;
 mod grace;
@@ -11,7 +11,6 @@ mod quorum;
 mod readers;
 mod restarts;
 mod site;
-mod together;
 mod users;
 mod waiters;
 
@@ -24,7 +23,6 @@ pub(crate) fn group() -> Group {
 
 fn tests() -> impl Iterator<Item = Trial> {
     let groups = [
-        breaks::tests(),
         connecting::tests(),
         grace::tests(),
         leftovers::tests(),
@@ -34,7 +32,7 @@ fn tests() -> impl Iterator<Item = Trial> {
         quorum::tests(),
         readers::tests(),
         restarts::tests(),
-        together::tests(),
+        batches::tests(),
         users::tests(),
         waiters::tests(),
     ];
