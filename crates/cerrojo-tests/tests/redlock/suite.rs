@@ -20,7 +20,7 @@ struct SetUp {
     name: &'static str,
     nodes: usize,
     has_tls: bool,
-    /// Whose form keys and values have.
+    /// The format of keys and values.
     format: Option<&'static str>,
 }
 

@@ -1,4 +1,4 @@
-//! Other processes: this very program, started again as `--child ROLE URL ...`. They talk by lines.
+//! Child processes: this program, started again as `--child ROLE URL ...`. They read and print lines of text.
 
 use std::{collections::HashMap, io, time::Duration};
 
@@ -82,7 +82,7 @@ async fn churn(locks: &Locks) -> Result<()> {
     Ok(())
 }
 
-/// What fails is tried again: there are faults on purpose.
+/// Failed calls are retried, because the test causes faults.
 async fn churn_one(locks: Locks, task: usize) {
     for round in task.. {
         let name = format!("n{}", round % 6);
@@ -108,7 +108,7 @@ async fn serve_fleet(locks: &Locks, number: usize, ttl: Ttl) -> Result<()> {
         let _ = ended.send(());
     });
     while end.try_recv().is_err() {
-        // Some stand in the queue, others come by.
+        // Some members wait in the queue, and the others only try.
         let wait = if number.is_multiple_of(2) { millis(500) } else { Duration::ZERO };
         match locks.acquire("job").ttl(ttl).wait(wait).await {
             Ok(guard) => stay(guard, ttl.get() * 3 / 2).await,

@@ -78,7 +78,7 @@ async fn killed_node() -> Outcome {
     works(&locks, &doomed).await
 }
 
-/// A client that connects then has all locks but its own.
+/// A client that connects while a node hangs can use the locks of all other nodes.
 async fn hung_node() -> Outcome {
     let cluster = RedisCluster::start()?;
     let ((doomed, others), node) = (names(&cluster)?, cluster.node_of(LOCK)?);
@@ -91,7 +91,7 @@ async fn hung_node() -> Outcome {
     works(&locks, &doomed).await
 }
 
-/// What the slot of `a` is chosen by.
+/// The key that decides the slot of the lock `a`.
 const LOCK: &str = "cerrojo:{a}";
 
 async fn moving_slot() -> Outcome {
@@ -106,7 +106,7 @@ async fn moving_slot() -> Outcome {
     assert!(other.holder(held.name()).await?.is_some(), "it has no holder");
     assert_eq!(kind(other.try_acquire("a").await), Some(ErrorKind::Contended));
     held.release().await?;
-    // Nothing is anywhere.
+    // Neither node has a key of the lock.
     works(&other, "a").await?;
     let held = locks.acquire("a").await?;
     // A refused client is told the expiry.
@@ -193,7 +193,7 @@ async fn one_node() -> Outcome {
     let address = first.address();
     let refused = Redis::connect(&format!("redis://{address}")).await.unwrap_err();
     check_error(&refused, &[ErrorKind::Invalid], &[&format!("redis+cluster://{address}")])?;
-    // One that has all slots has all locks.
+    // A node that has all slots has all locks.
     let alone = RedisServer::builder().clustered().start()?;
     alone.add_slots(0..=16_383)?;
     eventually("a cluster of one", || {

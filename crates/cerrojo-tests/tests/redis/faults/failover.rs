@@ -47,14 +47,14 @@ async fn replicated() -> Outcome {
     works(&others, "a").await
 }
 
-/// Two at once are possible then; the first is told at its next renewal, and the second goes on.
+/// A lost grant allows two holders. The first sees the loss at its next renewal, and the second goes on.
 async fn unreplicated() -> Outcome {
     let (site, replica) = (Site::start()?, RedisServer::start()?);
-    let line = Proxy::start(site.server.port())?;
-    replica.command(&["REPLICAOF", "127.0.0.1", &line.port().to_string()])?;
+    let proxy = Proxy::start(site.server.port())?;
+    replica.command(&["REPLICAOF", "127.0.0.1", &proxy.port().to_string()])?;
     replica.await_sync(&site.server)?;
     let (locks, others) = (site.locks().await?, site.locks().await?);
-    line.hold(Direction::ToClient)?;
+    proxy.hold(Direction::ToClient)?;
     let guard = locks.acquire("a").ttl(ttl(9_000)).await?;
     let until = guard.valid_until().ok_or("lost at once")?;
     site.server.kill()?;
@@ -97,7 +97,7 @@ fn sentinel_url(all: &Sentinels, master: &str, call_limit_ms: u32) -> String {
     format!("redis+sentinel://{}/{master}?call_limit_ms={call_limit_ms}", addresses.join(","))
 }
 
-/// The first of them, and then the master: the others make another one.
+/// The first Sentinel hangs, and then the master. The other Sentinels promote a replica.
 async fn hung() -> Outcome {
     let all = Sentinels::start()?;
     let ([master, replica], [first, second, _]) = (all.servers(), all.sentinels());
@@ -186,7 +186,7 @@ async fn acknowledged() -> Outcome {
     works(&locks, "a").await
 }
 
-/// Its requests go on other connections than the one on which it listens.
+/// With `replicas`, a waiter sends its requests on other connections than the one on which it listens.
 async fn cut_waiter() -> Outcome {
     let pair = Pair::start()?;
     let (holds, waits, server) = (pair.locks().await?, pair.locks().await?, &pair.site.server);

@@ -1,4 +1,4 @@
-//! Servers that do not answer, or too late: every call ends in time, and all works again afterwards on the same value.
+//! Servers that answer late or never. Every call ends in time, and the same store works again afterwards.
 
 use cerrojo::{
     ErrorKind,
@@ -42,7 +42,7 @@ async fn far_server() -> Outcome {
 async fn just_in_time() -> Outcome {
     let site = Site::start()?;
     let locks = connect(&site.url("call_limit_ms=1000")).await?;
-    // The server knows all scripts by then: to be told that it does not would take as long again.
+    // Loads all scripts first: a NOSCRIPT answer would double the time of a call.
     works(&locks, "a").await?;
     site.proxy.delay(Direction::ToClient, millis(400))?;
     let guard = locks.acquire("a").ttl(ttl(6_000)).await?;
@@ -71,7 +71,7 @@ async fn late_renewal() -> Outcome {
     let locks = connect(&site.url("call_limit_ms=4500")).await?;
     let guard = locks.acquire("a").ttl(ttl(600_000)).await?;
     let renew = || locks.renew(guard.name(), guard.owner(), ttl(12_000));
-    // The first one also sends the script.
+    // The first renewal also sends the script.
     renew().await?;
     site.proxy.delay(Direction::ToClient, millis(2_200))?;
     renew().await?;
@@ -125,14 +125,14 @@ async fn constant_connections() -> Outcome {
     works(&locks, "a").await?;
     let counts = site.proxy.counts()?;
     assert_eq!(counts.connections_open, 1);
-    // One that hangs is given up, and so is one that was made while the next fault began.
+    // A connection that hangs is replaced, and so is one that was made while the next fault began.
     assert!(counts.connections_seen <= 3 * faults + 1, "{counts:?} after {faults} faults");
     drop(locks);
     site.proxy.await_counts(LONG, |counts| counts.connections_open == 0)?;
     Ok(())
 }
 
-/// The server hangs for several limits while ten wait; each gets its turn.
+/// The server hangs for several time limits while ten clients wait. Each gets the lock afterwards.
 async fn hung_waiters() -> Outcome {
     let site = Site::start()?;
     let locks = locks_of(&site).await?;
@@ -145,7 +145,7 @@ async fn hung_waiters() -> Outcome {
             guard.release().await
         });
     }
-    eventually("ten in line", || Ok(site.server.command(&["ZCARD", "cerrojo:{a}:line"])? == "10"))
+    eventually("ten waiters", || Ok(site.server.command(&["ZCARD", "cerrojo:{a}:line"])? == "10"))
         .await?;
     site.server.freeze()?;
     clock::sleep(LIMIT * 4).await;
@@ -157,7 +157,7 @@ async fn hung_waiters() -> Outcome {
     Ok(())
 }
 
-/// What dials belongs to a runtime, and may go with it.
+/// The task that connects belongs to a runtime, and may end with it.
 fn dead_runtime() -> Outcome {
     let site = Site::start()?;
     let first = runtime();

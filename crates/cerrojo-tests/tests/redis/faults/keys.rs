@@ -40,7 +40,7 @@ const ETERNAL: &str = "local eternal = {} \
     end \
     return eternal";
 
-/// Looks again and again until told to stop; how often it has looked.
+/// Checks the keys until it is told to stop, and counts its checks.
 struct Watcher {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<std::io::Result<u64>>,
@@ -210,7 +210,7 @@ fn check_overlaps(stays: &[Stay], ttl: std::time::Duration) {
         by_renewal += u32::from(first.to < until);
     }
     assert!(overlaps > 0, "nobody entered beside a holder: {stays:?}");
-    // The end of validity is there for those who cannot ask.
+    // A holder that cannot reach the server relies on the end of its validity.
     assert!(by_renewal * 2 > overlaps, "{by_renewal} of {overlaps} were told by a renewal");
 }
 

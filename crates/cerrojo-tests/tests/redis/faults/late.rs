@@ -28,17 +28,17 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_request_that_is_repeated_after_a_batch_takes_nothing_late", after_a_batch),
         // Proves: unknown-outcome
         test("a_client_stopped_before_it_reads_is_never_handed_what_has_expired", stopped_client),
-        test("a_stopped_client_that_waits_enters_in_its_turn", stopped_waiter),
+        test("a_stopped_client_that_waits_enters_when_the_lock_is_free", stopped_waiter),
         // Proves: unknown-outcome
         test("a_grant_that_is_asked_for_late_shortens_nothing", grant),
         test("a_grant_that_comes_after_its_break_deceives_no_broken_holder", regrant),
-        test("who_leaves_the_line_late_takes_nothing_from_the_next_holder", leave),
+        test("a_waiter_that_leaves_the_queue_late_takes_nothing_from_the_next_holder", leave),
         // Proves: unknown-outcome
-        test("a_keeper_that_was_frozen_past_its_validity_gives_nothing_back", frozen_keeper),
+        test("a_holder_that_was_frozen_past_its_validity_releases_nothing", frozen_holder),
     ]
 }
 
-/// A server that knows the script of acquire: that it does not know another one must not matter.
+/// Loads only the acquire script. It must not matter that the server lacks the others.
 async fn warm() -> Result<(Site, Locks, Locks), Failed> {
     let site = Site::start()?;
     let (locks, others) = (connect(&site.url("call_limit_ms=500")).await?, site.locks().await?);
@@ -84,7 +84,7 @@ async fn after_a_batch() -> Outcome {
     Ok(())
 }
 
-/// Request and giving back arrive in order.
+/// The request and its release arrive in order.
 async fn late_request() -> Outcome {
     let (site, locks, others) = warm().await?;
     site.proxy.hold(Direction::ToServer)?;
@@ -98,7 +98,7 @@ async fn late_request() -> Outcome {
 /// A child that is stopped after its request has been granted, and before the answer reaches it.
 async fn stopped_with_a_grant(site: &Site, request: &str) -> Result<Process, Failed> {
     let mut child = child::talker(&site.url("call_limit_ms=20000"))?;
-    // The server knows the script then: that it does not would be an answer too.
+    // Loads the script first, so that the delayed answer is a grant and not NOSCRIPT.
     assert_eq!(child.ask("acquire other 1500 0", LONG)?, "granted");
     site.proxy.hold(Direction::ToClient)?;
     child.say(request)?;
@@ -122,7 +122,7 @@ async fn stopped_client() -> Outcome {
     Ok(())
 }
 
-/// Also when nobody else has it by then.
+/// The expired grant is not used, even if nobody else holds the lock by then.
 async fn stopped_waiter() -> Outcome {
     let site = Site::start()?;
     let mut child = stopped_with_a_grant(&site, "acquire a 1500 60000").await?;
@@ -183,13 +183,14 @@ async fn leave() -> Outcome {
     holder.release().await?;
     let next = two.others.acquire("a").ttl(ttl(3_000)).wait(LONG).await?;
     two.site.proxy.heal()?;
-    eventually("the end of the line", || two.site.has_key(QUEUE).map(|is_there| !is_there)).await?;
+    eventually("the end of the queue", || two.site.has_key(QUEUE).map(|is_there| !is_there))
+        .await?;
     goes_on(&next).await?;
     Ok(next.release().await?)
 }
 
-/// Somebody else has taken the lease up in time, and relies on it.
-async fn frozen_keeper() -> Outcome {
+/// Another process has resumed the lease in time, and relies on it.
+async fn frozen_holder() -> Outcome {
     let two = Two::meet(Site::start()?).await?;
     let mut child = child::talker(&two.site.url(""))?;
     assert_eq!(child.ask("acquire a 4000 0", LONG)?, "granted");
@@ -203,7 +204,7 @@ async fn frozen_keeper() -> Outcome {
     child.thaw()?;
     assert_eq!(child.ask("left a", LONG)?, "0");
     clock::sleep(millis(200)).await;
-    // On the same connection, and so after whatever it had to say of its loss.
+    // This call uses the holder's connection, so it follows any release that the loss has caused.
     assert_eq!(child.ask("acquire b 4000 0", LONG)?, "granted");
     assert!(two.site.left().await?[0] > millis(30_000), "given back by who had lost it");
     assert_eq!(taken.state(), LeaseState::Held);

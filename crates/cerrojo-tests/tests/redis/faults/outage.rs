@@ -127,7 +127,7 @@ const JUMP_NANOS: i64 = 3_600_000_000_000;
 async fn clock_jumps() -> Outcome {
     let site = Site::of(&RedisServer::builder().clock_skew())?;
     let locks = site.locks().await?;
-    // Each with a connection of its own: those of one locker wait in a queue before the server's.
+    // Each waiter has its own locker, because the tasks of one locker queue inside the process.
     let waiter = |others: Locks| {
         tokio::spawn(async move { others.acquire("a").ttl(ttl(3_000)).wait(LONG).await })
     };

@@ -1,4 +1,4 @@
-//! Servers that do not let us in, and what is no server of ours: a clear error, in time, that never shows a password.
+//! Servers that deny access, or are not Redis. The error is clear, comes in time, and never shows a password.
 
 use std::net::{TcpListener, TcpStream};
 
@@ -117,7 +117,7 @@ async fn one_way() -> Outcome {
             check_error(&error, &[ErrorKind::Invalid], &words)?;
         }
         assert_eq!(server.command(&["EXISTS", "cerrojo:{free}"])?, "0");
-        // The right is looked for anew.
+        // The permission is checked again.
         server.command(&["ACL", "SETUSER", command, &format!("+{command}")])?;
         locks.acquire("free").await?.release().await?;
     }
@@ -161,7 +161,7 @@ async fn replica() -> Outcome {
     check_error(&error, &[ErrorKind::Unavailable], &words)?;
     site.server.promote()?;
     works(&locks, "new").await?;
-    // The replica had nothing of it.
+    // Nothing was written to the replica.
     assert_eq!(kind(held.release().await), Some(ErrorKind::Lost));
     Ok(())
 }
@@ -181,7 +181,7 @@ async fn not_redis() -> Outcome {
 }
 
 async fn silence() -> Outcome {
-    // Its queue takes connections that nobody accepts.
+    // The listener's backlog takes connections that nobody accepts.
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?.to_string();
     let words = [address.as_str(), "the server may be stopped or slow"];

@@ -28,7 +28,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_lock_that_is_evicted_is_lost_with_a_clear_error", evicted),
         test("full_memory_is_told_while_what_is_held_goes_on", full),
         // Proves: short-outage
-        test("who_stands_in_line_enters_though_the_memory_is_full", waiting),
+        test("a_queued_waiter_enters_though_the_memory_is_full", waiting),
         // Proves: short-outage
         test("a_lock_is_broken_though_the_memory_is_full", breaking),
     ]
@@ -63,7 +63,7 @@ async fn unsaved() -> Outcome {
     let site = Site::of(&RedisServer::builder().option("save", "900 1"))?;
     let locks = site.locks().await?;
     let held = locks.acquire("held").ttl(ttl(15_000)).await?;
-    // Its file cannot be put where a folder is.
+    // Saving fails, because a folder has the name of the server's file.
     let folder = site.server.socket().with_file_name("data").join("dump.rdb");
     fs::create_dir(&folder)?;
     save(&site, "err").await?;
@@ -164,7 +164,7 @@ async fn full() -> Outcome {
     works(&locks, "new").await
 }
 
-/// It asks by itself while another one holds the lock, and again when that one's lease has ended. Nobody asks again for it here.
+/// The waiter polls while the lock is held, and again when the lease has ended. No keeper retries for it here.
 async fn waiting() -> Outcome {
     let site = Site::start()?;
     site.server.command(&["SET", "cerrojo:{a}", "somebody", "PX", "6000"])?;

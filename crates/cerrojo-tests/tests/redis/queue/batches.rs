@@ -1,4 +1,4 @@
-//! Calls of the same moment, which travel together: each has its own answer.
+//! Concurrent calls are batched, and each gets its own answer.
 
 use cerrojo::{
     ErrorKind, LockName, Result,
@@ -11,7 +11,7 @@ use tokio::{runtime::Builder, task::spawn_blocking};
 
 use super::site::Site;
 
-/// More than one script serves.
+/// More names than fit into one batch.
 const NAMES: usize = 300;
 
 fn names() -> Vec<LockName> {
@@ -43,7 +43,7 @@ fn scripts(site: &Site) -> Outcome<usize> {
 }
 
 /// It runs on one thread. A second one would send the first calls while the others are still being made.
-pub(crate) async fn calls_of_the_same_moment_travel_together(site: Site) -> Outcome {
+pub(crate) async fn concurrent_calls_are_batched(site: Site) -> Outcome {
     let on_one_thread =
         || Builder::new_current_thread().enable_all().build()?.block_on(need_few_scripts(site));
     spawn_blocking(on_one_thread).await?
@@ -70,7 +70,7 @@ async fn need_few_scripts(site: Site) -> Outcome {
     Ok(())
 }
 
-pub(crate) async fn what_is_the_matter_with_one_is_nothing_to_the_others(site: Site) -> Outcome {
+pub(crate) async fn a_failed_call_does_not_affect_the_rest_of_its_batch(site: Site) -> Outcome {
     let (store, names) = (warm(&site, "").await?, names());
     let [held, odd, waited] = [7, 77, 277];
     site.ask(&["SET", &format!("cerrojo:{{job/{held}}}"), "another", "PX", "60000"])?;
@@ -90,10 +90,8 @@ pub(crate) async fn what_is_the_matter_with_one_is_nothing_to_the_others(site: S
     Ok(())
 }
 
-/// And who has never had the lock, or has given it back already, hears so.
-pub(crate) async fn what_was_renewed_since_is_not_given_back_with_the_others(
-    site: Site,
-) -> Outcome {
+/// An owner that has never held the lock, or has released it already, gets that answer too.
+pub(crate) async fn a_batch_does_not_release_a_lease_that_was_renewed_since(site: Site) -> Outcome {
     let (store, others, names) = (warm(&site, "").await?, warm(&site, "").await?, names());
     let leases = join_all(names.iter().map(|name| ask(&store, name))).await;
     let mut leases: Vec<_> = leases.into_iter().filter_map(granted).collect();
@@ -116,7 +114,7 @@ pub(crate) async fn what_was_renewed_since_is_not_given_back_with_the_others(
     Ok(())
 }
 
-pub(crate) async fn who_is_dropped_takes_nobodys_answer_along(site: Site) -> Outcome {
+pub(crate) async fn a_dropped_caller_does_not_affect_the_rest_of_its_batch(site: Site) -> Outcome {
     let store = warm(&site, "").await?;
     let start = |name: LockName| {
         let store = store.clone();

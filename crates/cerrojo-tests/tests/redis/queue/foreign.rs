@@ -75,7 +75,7 @@ impl Form {
         format!("{}{name}", self.key_prefix)
     }
 
-    fn line(&self) -> String {
+    fn queue(&self) -> String {
         format!("cerrojo:{{{}}}:line", self.key())
     }
 
@@ -96,7 +96,7 @@ impl Form {
 
     async fn waiter(&self, site: &Site, count: i64) -> Outcome<Waiter<NoToken>> {
         let waiter = Waiter::start(&self.locks(site).await?, ttl(30_000));
-        site.until_waiting_in(&self.line(), count).await?;
+        site.until_waiting_in(&self.queue(), count).await?;
         Ok(waiter)
     }
 }
@@ -162,7 +162,7 @@ async fn shares(site: Site, form: Form) -> Outcome {
     for count in 1..=2 {
         let locks = locks.clone();
         waiters.push(tokio::spawn(async move { locks.acquire(NAME).shared().await }));
-        site.until_waiting_in(&form.line(), count).await?;
+        site.until_waiting_in(&form.queue(), count).await?;
     }
     site.ask(&["DEL", &key])?;
     let mut readers = Vec::new();
@@ -191,7 +191,7 @@ async fn renewed(site: Site, form: Form) -> Outcome {
     let guard = locks.acquire(NAME).ttl(ttl(1_500)).await?;
     eventually("a renewal", || Ok(guard.renewals() > 0)).await?;
     let waiter = Waiter::start(&form.locks(&site).await?, ttl(1_500));
-    site.until_waiting_in(&form.line(), 1).await?;
+    site.until_waiting_in(&form.queue(), 1).await?;
     guard.release().await?;
     let (guard, _) = waiter.entered().await?;
     eventually("a renewal", || Ok(guard.renewals() > 0)).await?;
@@ -253,7 +253,7 @@ async fn stopped(site: Site, form: Form) -> Outcome {
     let guard = form.locks(&site).await?.acquire(NAME).await?;
     let mut child = Child::open(&form.url(&site))?;
     child.wait_for_lock(30_000)?;
-    site.until_waiting_in(&form.line(), 1).await?;
+    site.until_waiting_in(&form.queue(), 1).await?;
     let second = form.waiter(&site, 2).await?;
     child.0.freeze()?;
     let start = Instant::now();
@@ -267,7 +267,7 @@ async fn stopped(site: Site, form: Form) -> Outcome {
     let delay = entered.since(start);
     assert!(delay < PROVISIONAL + Duration::from_secs(3), "{delay:?}");
     child.0.thaw()?;
-    site.until_waiting_in(&form.line(), 1).await?;
+    site.until_waiting_in(&form.queue(), 1).await?;
     guard.release().await?;
     child.granted()?;
     child.release()
@@ -279,10 +279,10 @@ async fn moves_up(site: Site, form: Form) -> Outcome {
     let first = form.waiter(&site, 1).await?;
     let mut child = Child::open(&form.url(&site))?;
     child.wait_for_lock(30_000)?;
-    site.until_waiting_in(&form.line(), 2).await?;
+    site.until_waiting_in(&form.queue(), 2).await?;
     let third = form.waiter(&site, 3).await?;
     first.abort();
-    site.until_waiting_in(&form.line(), 2).await?;
+    site.until_waiting_in(&form.queue(), 2).await?;
     child.0.freeze()?;
     clock::sleep(PROVISIONAL).await;
     let start = Instant::now();
@@ -329,7 +329,7 @@ pub(crate) async fn a_foreign_lock_is_broken_at_its_expiry(site: Site) -> Outcom
     assert_eq!(guard.state(), LeaseState::Lost);
     drop(guard);
     locks.acquire(NAME).await?.release().await?;
-    // One of somebody else's: its library compares the value, which is another one now.
+    // Another library's lock: that library compares the value, which the break has changed.
     form.take(&site, &["PX", "30000"])?;
     locks.break_lock(&name, Break::AtExpiry).await?.ok_or("nobody held it")?;
     assert!(value(&site, &form.key())?.0 != form.stranger);

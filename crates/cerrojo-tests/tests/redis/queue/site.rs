@@ -51,9 +51,9 @@ impl Site {
         }
     }
 
-    pub(crate) async fn until_waiting_in(&self, line: &str, count: i64) -> Outcome {
+    pub(crate) async fn until_waiting_in(&self, queue: &str, count: i64) -> Outcome {
         let what = format!("{count} in the queue");
-        eventually(&what, || Ok(self.number(&["ZCARD", line])? == count)).await
+        eventually(&what, || Ok(self.number(&["ZCARD", queue])? == count)).await
     }
 }
 

@@ -13,7 +13,7 @@ pub(crate) use cerrojo_tests::queue::{
     ends::who_leaves_a_free_lock_passes_it_on,
     notifications::{
         holders_that_crash_one_after_another_cost_one_ttl_each,
-        lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_push_is_noticed_by_the_next_in_line_and_by_the_tick,
+        lost_news_are_noticed_by_the_next_in_line_and_by_the_tick as a_lost_push_is_noticed_by_the_next_waiter_and_by_the_tick,
         the_next_enters_right_after_the_ttl_of_a_silent_holder,
         what_is_freed_by_hand_is_noticed_by_the_tick as a_key_deleted_by_hand_is_noticed_by_the_tick,
     },
@@ -56,7 +56,7 @@ pub(crate) async fn a_newcomer_overtakes_only_if_it_may(site: Site) -> Outcome {
     let waiter = free_but_waited_for(&site).await?;
     let answer = site.locks().await?.try_acquire(NAME).await;
     assert_eq!(kind_of(&answer), Some(ErrorKind::Contended), "{answer:?}");
-    // Its try was what told the waiter.
+    // The newcomer's try has handed the lock to the waiter.
     waiter.entered().await?.0.release().await?;
 
     let waiter = free_but_waited_for(&site).await?;
@@ -67,7 +67,7 @@ pub(crate) async fn a_newcomer_overtakes_only_if_it_may(site: Site) -> Outcome {
     Ok(waiter.entered().await?.0.release().await?)
 }
 
-pub(crate) async fn after_an_overtaker_crashed_the_line_goes_on_at_its_ttl(site: Site) -> Outcome {
+pub(crate) async fn after_an_overtaker_crashed_the_queue_goes_on_at_its_ttl(site: Site) -> Outcome {
     let waiter = free_but_waited_for(&site).await?;
     let overtaker = site.locks_with("overtake=yes").await?;
     let guard = overtaker.try_acquire(NAME).ttl(ttl(500)).await?;
@@ -79,13 +79,13 @@ pub(crate) async fn after_an_overtaker_crashed_the_line_goes_on_at_its_ttl(site:
 }
 
 /// The first ones leave, and with them all who knew when the holder's TTL ends.
-pub(crate) async fn who_moves_up_looks_after_the_holder(site: Site) -> Outcome {
+pub(crate) async fn a_waiter_that_moves_up_watches_for_the_end_of_the_lease(site: Site) -> Outcome {
     let lockers = site.lockers(6).await?;
     site.hold_silently(600_000).await?;
     let mut waiters = queued(&site, &lockers, 30_000).await?;
     let last = waiters.pop().ok_or("nobody waits")?;
     let owner = site.ask(&["ZRANGE", QUEUE, "-1", "-1"])?.to_string();
-    // A want begins with the end of its place, and the time of its next look.
+    // A waiter's record begins with the end of its place, and the time of its next request.
     let put_off = "local want = string.gsub(redis.call('HGET', KEYS[1], ARGV[1]), ' ', ' 1', 1) \
         return redis.call('HSET', KEYS[1], ARGV[1], want)";
     site.ask(&["EVAL", put_off, "1", WANTS, &owner])?;
@@ -203,7 +203,7 @@ pub(crate) async fn a_leave_that_is_lost_ends_by_its_lease(site: Site) -> Outcom
     Ok(())
 }
 
-/// At moments of the first 2 ms.
+/// The waiter is cancelled at several moments within 2 ms of the release.
 // Proves: clean-up
 pub(crate) async fn a_waiter_cancelled_at_the_hand_over_passes_the_lock_on(site: Site) -> Outcome {
     cancelled_at_the_hand_over(&site, 200, Duration::from_micros(10)).await?;
@@ -212,11 +212,11 @@ pub(crate) async fn a_waiter_cancelled_at_the_hand_over_passes_the_lock_on(site:
     Ok(())
 }
 
-/// How long is counted.
+/// For how long requests are counted.
 const COUNTED: Duration = Duration::from_secs(5);
-/// A waiter asks after so long at the earliest.
+/// The shortest pause between two requests of a waiter.
 const BETWEEN: Duration = Duration::from_secs(TICK.as_secs() * 5 / 6);
-/// Those at the front, who look after the holder, and the renewals of the holder.
+/// An allowance for the first waiters, which watch for the end of the lease, and for the holder's renewals.
 const OTHERS_MAX: i64 = 10;
 
 struct Counts {
@@ -231,7 +231,7 @@ fn counts(site: &Site) -> Outcome<Counts> {
     Ok(Counts { scripts, connections: site.server.info("connected_clients")? })
 }
 
-/// So many wait in queues, and ask no more than they may.
+/// Checks that the queued waiters send no more requests than allowed.
 async fn check_request_rate(site: &Site, waiters: i64) -> Outcome {
     // A new waiter asks once more soon.
     clock::sleep(Duration::from_secs(3)).await;

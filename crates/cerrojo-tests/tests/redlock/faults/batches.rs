@@ -1,4 +1,4 @@
-//! Calls of the same moment, which travel together to each node: each has its own answer.
+//! Concurrent calls are batched, and each gets its own answer.
 
 use cerrojo::{
     ErrorKind, LockName,

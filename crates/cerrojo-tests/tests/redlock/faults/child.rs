@@ -1,4 +1,4 @@
-//! Other processes: this very program, started again as `--child ROLE URL ...`. They talk by lines.
+//! Child processes: this program, started again as `--child ROLE URL ...`. They read and print lines of text.
 
 use std::{fs, io};
 

@@ -1,4 +1,4 @@
-//! Which nodes are taken, and what is said of those that are not.
+//! Which servers are accepted as nodes, and the errors for the others.
 
 use std::{
     io::{Read, Write},
@@ -18,8 +18,8 @@ use super::site::{self, Fleet, Locks, key};
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
         // Proves: safe-setup
-        test("the_same_server_by_two_names_is_refused", twins),
-        test("a_node_that_becomes_the_same_server_later_has_no_vote", later_twin),
+        test("the_same_server_by_two_names_is_refused", duplicates),
+        test("a_node_that_becomes_the_same_server_later_has_no_vote", later_duplicate),
         // Proves: safe-setup
         test("a_replica_is_refused", replica),
         // Proves: safe-setup
@@ -54,7 +54,7 @@ async fn refused(hosts: &[String], words: &[&str]) -> Outcome {
     check_error(&error, &[ErrorKind::Invalid], words)
 }
 
-/// One that is well, and this one: both are heard, since only both are a majority.
+/// Connects to a healthy node and the given one. Both are heard, since only both are a majority.
 async fn refused_beside_another(bad: &str, words: &[&str]) -> Outcome {
     let other = RedisServer::start()?;
     let good = other.address();
@@ -64,14 +64,14 @@ async fn refused_beside_another(bad: &str, words: &[&str]) -> Outcome {
     Ok(())
 }
 
-async fn twins() -> Outcome {
+async fn duplicates() -> Outcome {
     let server = RedisServer::start()?;
     let port = server.port().to_string();
-    let twins = [server.address(), format!("localhost:{port}")];
-    refused(&twins, &["the same server as", "localhost", &port]).await
+    let duplicates = [server.address(), format!("localhost:{port}")];
+    refused(&duplicates, &["the same server as", "localhost", &port]).await
 }
 
-async fn later_twin() -> Outcome {
+async fn later_duplicate() -> Outcome {
     let fleet = Fleet::start(3)?;
     let locks = fleet.locks().await?;
     fleet.nodes[2].proxy.lead_to(fleet.nodes[1].server.port())?;
@@ -199,7 +199,7 @@ fn clocks_apart() -> Outcome {
     Ok(())
 }
 
-/// What is certain is bounded by the round trip.
+/// The round trip limits how exactly the clocks can be compared.
 fn clocks_together() -> Outcome {
     let heard = warnings(|_| async {
         let fleet = Fleet::start(3)?;
@@ -211,7 +211,7 @@ fn clocks_together() -> Outcome {
     Ok(())
 }
 
-/// As those of clouds that set up the servers by themselves.
+/// Managed cloud servers have no CONFIG command.
 async fn without_config() -> Outcome {
     let fleet = Fleet::of(3, &RedisServer::builder().option("rename-command", "CONFIG \"\""))?;
     works(&fleet.locks().await?, "a").await

@@ -106,7 +106,7 @@ async fn two_holders() -> Outcome {
 async fn seen_restart() -> Outcome {
     let fleet = aged(RedisServer::builder()).await?;
     let (guard, others) = forgotten(&fleet, GRACE).await?;
-    // It has to count by its own clock: this one says an hour again.
+    // The client must count on its own clock, because the node reports an hour of uptime again.
     let error = others.acquire("a").wait(millis(2_000)).await.err().ok_or("two holders")?;
     // One vote does not show a holder.
     assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -129,12 +129,12 @@ async fn unseen_restart() -> Outcome {
     Ok(())
 }
 
-/// What syncs every write.
+/// The settings with which a node syncs every write.
 fn syncing() -> RedisBuilder {
     RedisServer::builder().option("appendonly", "yes").option("appendfsync", "always")
 }
 
-/// Of a restart they have forgotten nothing.
+/// Nodes that sync forget nothing in a restart.
 async fn synced() -> Outcome {
     let fleet = aged(syncing()).await?;
     let (locks, others) = (connect(&fleet.url(GRACE)).await?, connect(&fleet.url(GRACE)).await?);
@@ -177,7 +177,7 @@ async fn has_no_vote(fleet: &Fleet, guard: &ApproximateGuard) -> Outcome {
     Ok(())
 }
 
-/// What stands in its configuration from now on.
+/// Changes the node's configuration file.
 fn configure(node: &Node, settings: &[(&str, &str)]) -> Outcome {
     for (name, value) in settings {
         node.server.command(&["CONFIG", "SET", name, value])?;
@@ -195,7 +195,7 @@ async fn synced_too_late() -> Outcome {
     has_no_vote(&fleet, &guard.await?).await
 }
 
-/// By its file it syncs; it did not when it granted.
+/// The node syncs according to its configuration file, but did not when it granted the lock.
 async fn tail_lost() -> Outcome {
     let fleet = aged(syncing().power_loss()).await?;
     for node in &fleet.nodes {
@@ -208,7 +208,7 @@ async fn tail_lost() -> Outcome {
     has_no_vote(&fleet, &guard.await?).await
 }
 
-/// Each key takes it a second, so that it is still at it when the lock is granted.
+/// The rewrite takes a second for each key, so it still runs when the lock is granted.
 async fn hole_in_rewrite() -> Outcome {
     let builder = syncing().option("no-appendfsync-on-rewrite", "yes").power_loss();
     let fleet = aged(builder).await?;
@@ -227,7 +227,7 @@ async fn hole_in_rewrite() -> Outcome {
     has_no_vote(&fleet, &guard.await?).await
 }
 
-/// Its files are put back as they were before it granted the lock. A client that knows more than they say sees it.
+/// The node's files are restored to their state before the grant. A client that has seen a later mark notices that.
 async fn older_state() -> Outcome {
     let fleet = aged(syncing()).await?;
     let node = &fleet.nodes[1].server;
@@ -254,7 +254,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) -> Outcome {
     Ok(())
 }
 
-/// B's own would have passed.
+/// B's own grace period would have passed, but the longest one applies.
 async fn longest_grace() -> Outcome {
     let fleet = aged(RedisServer::builder()).await?;
     let short = "ttl_max_ms=1500";
@@ -294,7 +294,7 @@ async fn abstains(fleet: &Fleet, locks: &Locks) -> Outcome {
     check_quarantine(&summary, &fleet.nodes[1])
 }
 
-/// It keeps its run id.
+/// A promoted node keeps its run id.
 async fn promoted_meanwhile() -> Outcome {
     let builder = RedisServer::builder().option("appendonly", "yes");
     let fleet = aged(builder.option("appendfsync", "always")).await?;
@@ -308,7 +308,7 @@ async fn promoted_meanwhile() -> Outcome {
     abstains(&fleet, &locks).await
 }
 
-/// Its history says for good that it was promoted; the mark says when.
+/// INFO shows that the node was promoted, but only the mark says when.
 async fn promoted_long_ago() -> Outcome {
     let short = "restart_grace_ms=4000&ttl_max_ms=4000";
     let fleet = aged(RedisServer::builder()).await?;
@@ -325,7 +325,7 @@ async fn flushed() -> Outcome {
     let locks = connect(&fleet.url(GRACE)).await?;
     locks.acquire("b").wait(LONG).await?.release().await?;
     fleet.nodes[1].server.command(&["FLUSHALL"])?;
-    // It is looked at with the next connection.
+    // The mark is checked on the next connection.
     fleet.nodes[1].proxy.cut()?;
     locks.acquire("b").wait(LONG).await?.release().await?;
     abstains(&fleet, &locks).await
@@ -347,7 +347,7 @@ fn is_marked(node: &Node) -> bool {
     node.has_key("cerrojo:kept").unwrap_or(false)
 }
 
-/// As by a program with a lock once a month.
+/// No client asks the nodes for a long time, as when a program takes a lock once a month.
 async fn unasked() -> Outcome {
     const MONTH_NANOS: i64 = 31 * 24 * AGE_NANOS;
     let fleet = aged(RedisServer::builder()).await?;
@@ -355,7 +355,7 @@ async fn unasked() -> Outcome {
     locks.acquire("b").wait(LONG).await?.release().await?;
     for node in &fleet.nodes {
         node.server.set_clock_nanos(AGE_NANOS + MONTH_NANOS)?;
-        // It is looked at with the next connection.
+        // The mark is checked on the next connection.
         node.proxy.cut()?;
     }
     Ok(locks.acquire("b").wait(LONG).await?.release().await?)
@@ -412,7 +412,7 @@ async fn failed_over() -> Outcome {
     let summary = super::site::summary(&error)?;
     let ends: Vec<_> = summary.failures.iter().filter_map(|one| one.quarantined_until).collect();
     assert_eq!((summary.acquired, ends.len()), (1, 1), "{summary}");
-    // It counts from the failover, not from when the servers were started.
+    // The grace period counts from the failover, not from the start of the servers.
     assert!(ends[0] > before + millis(60_000), "{summary}");
     Ok(())
 }
@@ -431,12 +431,12 @@ async fn put_back() -> Outcome {
     let summary = refused(&locks, "b", Status::NoQuorum).await?;
     check_quarantine(&summary, &fleet.nodes[1])?;
     guard.release().await?;
-    // Only the one that is down may have it yet.
+    // Only the node that is down may still have the lock.
     assert!(!fleet.nodes[..2].iter().any(|node| node.has_key(&key("a")).unwrap()));
     Ok(())
 }
 
-/// The end of the grace wakes it, and nobody enters before.
+/// A waiter wakes at the end of the grace period, and nobody enters before.
 async fn cold() -> Outcome {
     let before = Instant::now();
     let fleet = Fleet::start(3)?;
@@ -445,7 +445,7 @@ async fn cold() -> Outcome {
     let waiting = locks.acquire("a").ttl(ttl(1_000)).wait(LONG).await?;
     let waited = Instant::now().since(before);
     assert!(waited >= millis(3_000), "{waited:?}");
-    // Nobody can be so slow that it had passed by then, unless it had.
+    // On a very slow machine, the grace period may have passed by now.
     if let Err(error) = refusal {
         assert_eq!(super::site::summary(&error)?.status, Status::NoQuorum);
     }

@@ -1,4 +1,4 @@
-//! What a round that came to nothing, or came late, leaves behind: nothing.
+//! A round that fails or arrives late leaves no key behind.
 
 use cerrojo::{ErrorKind, OwnerOrigin, backend::redlock::Status, clock, spi::Request};
 use cerrojo_testbed::{Direction, Proxy};
@@ -46,7 +46,7 @@ async fn contended() -> Outcome {
         node.proxy.delay(Direction::ToClient, millis(200))?;
     }
     loop {
-        // Those two are dialed again after a rest.
+        // The client reconnects to the two nodes after a pause.
         let summary = refused(&others, "a", Status::Conflicted).await?;
         assert_eq!(summary.conflicted, 3, "{summary}");
         if summary.acquired == 2 {
@@ -60,7 +60,7 @@ async fn contended() -> Outcome {
     fleet.held_nowhere("a").await
 }
 
-/// All who were refused are told so when none of theirs is left, at the nodes that voted.
+/// A refusal is returned only after its keys are gone from the nodes that voted.
 async fn crowd() -> Outcome {
     let fleet = Fleet::start(3)?;
     for _ in 0..20 {
@@ -154,7 +154,7 @@ async fn late_grant_of_a_failed_round() -> Outcome {
     stays_free(&fleet).await
 }
 
-/// What could still come has come by then; the TTL ends later than that is waited for.
+/// Waits long enough for any late request to arrive, but less than the TTL.
 async fn stays_free(fleet: &Fleet) -> Outcome {
     clock::sleep(millis(1_500)).await;
     fleet.held_nowhere("a").await
@@ -212,7 +212,7 @@ async fn refused_in_time() -> Outcome {
         let error = locks.acquire("a").wait(millis(wait)).await.err().ok_or("granted")?;
         let took = cerrojo::Instant::now().since(start);
         check_error(&error, &[ErrorKind::Unavailable], &["no quorum", "cannot connect"])?;
-        // By one call, and what is given back after it.
+        // The wait may pass its deadline by one call, and by the release that follows it.
         assert!(millis(wait) <= took && took < millis(wait + 4_000), "{took:?}");
     }
     Ok(())
@@ -226,8 +226,8 @@ async fn cancelled() -> Outcome {
         let waiting = others.acquire("a").wait(LONG).into_future();
         drop(clock::within(millis(100), waiting).await);
     }
-    let lines = || fleet.nodes.iter().filter(|node| node.has_key("cerrojo:{a}:line").unwrap());
-    eventually("no line", || Ok(lines().count() == 0)).await?;
+    let queues = || fleet.nodes.iter().filter(|node| node.has_key("cerrojo:{a}:line").unwrap());
+    eventually("no queue", || Ok(queues().count() == 0)).await?;
     guard.release().await?;
     fleet.held_nowhere("a").await?;
     assert_eq!(kind(others.try_acquire("a").await.map(drop)), None);

@@ -139,16 +139,16 @@ async fn nothing_is_left(fleet: &Fleet, tasks: usize, took: Duration) -> Outcome
     }
     let bad = &fleet.nodes[4];
     let counts = bad.proxy.counts()?;
-    // One that is of no use is replaced, at most once in the time that a call is given.
+    // A useless connection is replaced at most once per time limit.
     let replaced = took.as_millis() / LIMIT.as_millis() + 10;
     assert!(u128::from(counts.connections_seen) <= replaced, "{counts:?} in {took:?}");
-    // Those that were given up are seen to have gone once the node, or the way to it, is well.
+    // The node notices the closed connections only when it is reachable again.
     bad.server.thaw()?;
     bad.proxy.heal()?;
     eventually("one connection", || Ok(bad.proxy.counts()?.connections_open <= 1)).await
 }
 
-/// Without having to be told, and also to the leases that are held.
+/// The node is used again automatically, and gets the leases that are held.
 async fn comes_back() -> Outcome {
     let (fleet, locks) = warm().await?;
     fleet.nodes[4].server.freeze()?;

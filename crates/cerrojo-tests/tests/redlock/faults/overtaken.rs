@@ -28,7 +28,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         // Proves: breaking
         test("a_break_takes_nothing_from_who_enters_before_a_slow_node_has_answered", slow_break),
         // Proves: unknown-outcome
-        test("a_keeper_that_was_frozen_past_its_validity_gives_nothing_back", frozen_keeper),
+        test("a_holder_that_was_frozen_past_its_validity_releases_nothing", frozen_holder),
         // Proves: breaking
         test("renewals_do_not_outrun_a_slow_break", || outrun(Share::Exclusive, Break::Now)),
         test("renewals_do_not_outrun_a_slow_break_of_a_reader", || {
@@ -72,7 +72,7 @@ async fn after_renewal() -> Outcome {
     two.overtake(owner).await
 }
 
-/// It has seen the holder, who gives the lock back; then it takes it away.
+/// The break reads the holder, the holder releases, and only then the break arrives.
 async fn slow_break() -> Outcome {
     let two = Two::meet(Fleet::start(3)?).await?;
     let (name, owner) = two.standing().await?;
@@ -88,8 +88,8 @@ async fn slow_break() -> Outcome {
     Ok(next.release().await?)
 }
 
-/// Somebody else has taken the lease up in time, and relies on it.
-async fn frozen_keeper() -> Outcome {
+/// Another process has resumed the lease in time, and relies on it.
+async fn frozen_holder() -> Outcome {
     let two = Two::meet(Fleet::start(3)?).await?;
     let mut child = child::talker(&two.site.url(""))?;
     assert_eq!(child.ask("acquire a 4000", LONG)?, "granted");

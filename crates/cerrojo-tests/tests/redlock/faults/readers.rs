@@ -87,8 +87,8 @@ async fn writer_between() -> Outcome {
     let (name, owner) = (writer.name().clone(), writer.owner());
     writer.detach().await?;
     locks.release(&name, owner).await?;
-    let line = format!("{}:line", key("a"));
-    let has_none = |node: &Node| node.has_key(&line).is_ok_and(|is_there| !is_there);
+    let queue = format!("{}:line", key("a"));
+    let has_none = |node: &Node| node.has_key(&queue).is_ok_and(|is_there| !is_there);
     assert!(fleet.nodes.iter().filter(|node| has_none(node)).count() >= 2);
     Ok(locks.acquire("a").shared().wait(LONG).await?.release().await?)
 }

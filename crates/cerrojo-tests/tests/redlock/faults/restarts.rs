@@ -1,4 +1,4 @@
-//! Nodes that lose what they have granted, with no grace for them: what a holder keeps, and what it is told.
+//! Nodes that lose their data, without a grace period: when a holder keeps its lock, and when it sees the loss.
 
 use cerrojo::{ApproximateGuard, ErrorKind, Instant, LeaseState, backend::redlock::Status, clock};
 use cerrojo_tests::{LONG, Outcome, eventually, goes_on, is_lost, kind, millis, test, ttl, works};
@@ -29,7 +29,7 @@ pub(crate) fn tests() -> Vec<Trial> {
     ]
 }
 
-/// Each of them twice, so that no node has it from the beginning.
+/// Each node restarts twice, so that none has the lock from the beginning.
 async fn one_after_another() -> Outcome {
     let fleet = Fleet::start(3)?;
     let (locks, others) = (fleet.locks().await?, fleet.locks().await?);
@@ -76,7 +76,7 @@ async fn decay_after_renewal() -> Outcome {
     let (fleet, others, guard) = three_of_five(3_000).await?;
     fleet.held_everywhere("a", &guard).await?;
     fleet.nodes[2].server.command(&["FLUSHALL"])?;
-    // Those two are dialed again after a rest.
+    // The client reconnects to the two nodes after a pause.
     while refused(&others, "a", Status::Conflicted).await?.conflicted < 3 {
         clock::sleep(millis(50)).await;
     }
@@ -84,7 +84,7 @@ async fn decay_after_renewal() -> Outcome {
     Ok(guard.release().await?)
 }
 
-/// There is no way for anybody to see it earlier; with a grace a restarted node does not take part in it.
+/// No client can see this loss earlier. A grace period would keep the restarted node from voting.
 async fn decay_before_renewal() -> Outcome {
     let (fleet, others, guard) = three_of_five(15_000).await?;
     fleet.nodes[2].server.command(&["FLUSHALL"])?;
@@ -157,7 +157,7 @@ async fn releases() -> Outcome {
     assert_eq!(kind(gone.release().await), Some(ErrorKind::Lost));
     fleet.nodes[1].go_down()?;
     assert_eq!(kind(unknown.release().await), Some(ErrorKind::Indeterminate));
-    // It is asked on.
+    // The release is retried.
     fleet.nodes[..2].iter().try_for_each(|node| node.proxy.accept())?;
     fleet.held_nowhere("c").await
 }

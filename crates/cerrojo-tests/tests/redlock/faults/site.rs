@@ -66,7 +66,7 @@ impl Fleet {
         Ok(Self { nodes: nodes? })
     }
 
-    /// All nodes, with these options; others that a test is not about suit servers started a moment ago on a busy machine.
+    /// The URL of all nodes, with these options. The defaults suit servers that have just started on a busy machine.
     pub(crate) fn url(&self, options: &str) -> String {
         let hosts: Vec<_> = self.nodes.iter().map(|node| node.proxy.address()).collect();
         let mut url = format!("redlock://{}?{options}", hosts.join(","));
@@ -121,7 +121,7 @@ impl FaultSite for Fleet {
     type Shared = ();
 
     const ANSWERS_BEFORE_RELEASE: usize = 0;
-    /// It asks who has a majority, and then each node.
+    /// A break first asks who has a majority, and then asks each node.
     const ANSWERS_BEFORE_BREAK: usize = 2;
 
     fn test<W: Future<Output = Outcome>>(

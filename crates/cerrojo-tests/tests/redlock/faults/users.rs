@@ -1,4 +1,4 @@
-//! What users of RedLock.NET rely on, and what it keeps of that: here it is kept.
+//! The behaviour that users of RedLock.NET rely on.
 
 use cerrojo::{ApproximateGuard, ErrorKind, Instant, LeaseState, clock};
 use cerrojo_testbed::RedisServer;
@@ -9,7 +9,7 @@ use super::site::{Fleet, Locks, Node, connect};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![
-        test("two_who_wait_get_their_turn_one_after_the_other", in_turn),
+        test("two_waiters_get_the_lock_one_after_the_other", two_waiters),
         test("a_lock_is_held_for_ten_ttls_and_the_guard_counts_its_renewals", ten_ttls),
         test("a_release_during_a_renewal_leaves_nothing", renew_and_release),
         test("of_three_who_race_exactly_one_wins", race),
@@ -22,7 +22,7 @@ pub(crate) fn tests() -> Vec<Trial> {
 }
 
 /// Each holds for two TTLs.
-async fn in_turn() -> Outcome {
+async fn two_waiters() -> Outcome {
     let fleet = Fleet::start(3)?;
     let mut all = tokio::task::JoinSet::new();
     for _ in 0..2 {
@@ -59,13 +59,13 @@ async fn ten_ttls() -> Outcome {
     Ok(others.acquire("a").await?.release().await?)
 }
 
-/// At any moment of it: nothing is given back to the nodes afterwards.
+/// A release may come at any moment of a renewal. The lease is never put back on a node afterwards.
 async fn renew_and_release() -> Outcome {
     let fleet = Fleet::start(3)?;
     let locks = fleet.locks().await?;
     for round in 0..40 {
         let guard = locks.acquire("a").ttl(ttl(3_000)).wait(LONG).await?;
-        // One node lacks it, so that a renewal gives it back.
+        // One node lacks the lease, so that a renewal puts it back.
         fleet.nodes[round % 3].server.command(&["DEL", "cerrojo:{a}"])?;
         let due = guard.valid_until().ok_or("lost at once")? - millis(2_006);
         clock::sleep_until(due + millis(u64::try_from(round)?)).await;
@@ -75,7 +75,7 @@ async fn renew_and_release() -> Outcome {
     Ok(())
 }
 
-/// By connections of their own. They may also split the votes until all give up; then they ask again.
+/// Each client has its own connections. They may split the votes until all give up; then they ask again.
 async fn race() -> Outcome {
     let fleet = Fleet::start(3)?;
     let all = [fleet.locks().await?, fleet.locks().await?, fleet.locks().await?];
@@ -90,7 +90,7 @@ async fn race() -> Outcome {
     Ok(())
 }
 
-/// Those who got it. It is given back when all have been answered.
+/// The clients that got the lock. It is released when all have their answers.
 async fn at_once(all: &[Locks], name: &str) -> Result<Vec<ApproximateGuard>, Failed> {
     let mut asking = tokio::task::JoinSet::new();
     for locks in all {
@@ -117,12 +117,12 @@ async fn cancel() -> Outcome {
         let others = others.clone();
         async move { others.acquire("a").await }
     });
-    let has_line = || Ok(fleet.nodes.iter().any(|node| node.has_key("cerrojo:{a}:line").unwrap()));
-    eventually("a waiter", has_line).await?;
+    let has_queue = || Ok(fleet.nodes.iter().any(|node| node.has_key("cerrojo:{a}:line").unwrap()));
+    eventually("a waiter", has_queue).await?;
     waiting.abort();
     assert!(waiting.await.is_err());
     let next = tokio::spawn(async move { others.acquire("a").wait(LONG).await });
-    eventually("a waiter", has_line).await?;
+    eventually("a waiter", has_queue).await?;
     guard.release().await?;
     Ok(next.await??.release().await?)
 }
@@ -146,7 +146,7 @@ async fn crash() -> Outcome {
     Ok(next.release().await?)
 }
 
-/// By one call at most.
+/// A wait passes its deadline by one call at most.
 async fn deadline() -> Outcome {
     let fleet = Fleet::start(3)?;
     let (locks, others) = (fleet.locks().await?, fleet.locks().await?);

@@ -33,7 +33,7 @@ pub(crate) fn tests() -> Vec<Trial> {
         test("a_stopped_waiter_keeps_nobody_up", stopped_waiter),
         // Proves: progress
         test("a_stopped_holder_keeps_others_up_for_its_ttl", stopped_holder),
-        test("who_stands_in_line_enters_though_all_memory_is_full", full),
+        test("a_queued_waiter_enters_though_all_memory_is_full", full),
         test("a_wait_in_vain_names_who_has_the_lock_by_then", in_vain),
         // Proves: progress
         test("waiters_outlive_a_node_that_hangs", hung_node),
@@ -77,9 +77,9 @@ async fn processes() -> Outcome {
 
 /// Waits until somebody stands in the queue on each node.
 async fn waits_everywhere(fleet: &Fleet, name: &str) -> Outcome {
-    let line = format!("{}:line", key(name));
+    let queue = format!("{}:line", key(name));
     eventually("a waiter on each node", || {
-        let there = fleet.nodes.iter().map(|node| node.has_key(&line));
+        let there = fleet.nodes.iter().map(|node| node.has_key(&queue));
         Ok(there.collect::<Result<Vec<_>, _>>()?.iter().all(|is_there| *is_there))
     })
     .await
@@ -122,12 +122,12 @@ async fn in_vain() -> Outcome {
     Err("the machine is too slow".into())
 }
 
-/// Four, with connections of their own.
+/// Four clients contend, each with its own connections.
 async fn take_turns(nodes: usize) -> Outcome {
     contend(&Fleet::start(nodes)?).await
 }
 
-/// The next nodes of each waiter are the far ones of another.
+/// The near nodes of each waiter are the far nodes of another.
 async fn distances() -> Outcome {
     let fleet = Fleet::start(3)?;
     for (node, delay) in fleet.nodes.iter().zip([0, 2, 5]) {
@@ -189,10 +189,10 @@ async fn stopped_waiter() -> Outcome {
     let guard = locks.acquire("a").ttl(ttl(60_000)).await?;
     let mut child = child::talker(&fleet.url(""))?;
     child.say("acquire a 60000")?;
-    in_line(&fleet, 1).await?;
+    until_queued(&fleet, 1).await?;
     child.freeze()?;
     let next = tokio::spawn(async move { others.acquire("a").ttl(ttl(60_000)).wait(LONG).await });
-    in_line(&fleet, 2).await?;
+    until_queued(&fleet, 2).await?;
     let start = Instant::now();
     guard.release().await?;
     let guard = next.await??;
@@ -205,8 +205,8 @@ async fn stopped_waiter() -> Outcome {
     Ok(())
 }
 
-/// So many wait at each node.
-async fn in_line(fleet: &Fleet, waiters: u32) -> Outcome {
+/// Waits until each node's queue has so many waiters.
+async fn until_queued(fleet: &Fleet, waiters: u32) -> Outcome {
     let waiters = waiters.to_string();
     let counts = |node: &Node| node.server.command(&["ZCARD", "cerrojo:{a}:line"]);
     let has_them = |node: &Node| counts(node).is_ok_and(|there| there == waiters.as_str());
@@ -225,7 +225,7 @@ async fn stopped_holder() -> Outcome {
     assert!(took < millis(2_000) + SOON, "after {took:?}");
     child.thaw()?;
     clock::sleep(millis(300)).await;
-    // It has read lost by now, and has not released ours.
+    // The stopped holder has seen its loss by now, and has not released our lock.
     assert!(fleet.held_at("a", guard.owner()) >= 2);
     Ok(guard.release().await?)
 }
@@ -241,7 +241,7 @@ async fn hung_node() -> Outcome {
             others.acquire("a").ttl(ttl(60_000)).wait(LONG).await?.release().await
         });
     }
-    in_line(&fleet, 5).await?;
+    until_queued(&fleet, 5).await?;
     fleet.nodes[0].server.freeze()?;
     guard.release().await?;
     for released in waiting.join_all().await {
@@ -250,8 +250,8 @@ async fn hung_node() -> Outcome {
     Ok(())
 }
 
-/// Those who split the votes of the two others wait for it, and keep the lock from all: not each time, or hardly anybody
-/// would ever enter. The node's limit here is a second.
+/// Clients that split the votes of two nodes wait for the hanging third, and block the lock meanwhile. If they waited each time,
+/// hardly anybody would enter. The node's limit here is a second.
 async fn hung_for_long() -> Outcome {
     let fleet = Fleet::start(3)?;
     let all = four(&fleet).await?;
