@@ -1,6 +1,6 @@
 // Takes turns with Curator's InterProcessMutex, as it comes. With `--shared` it is the read lock of InterProcessReadWriteLock.
 //
-// The protocol is that of `cerrojo_bench::fleet`: `ready` is printed, a line on standard input starts the turns, they end
+// The protocol is that of `cerrojo_bench::fleet`: `ready` is printed, a line on standard input starts the cycles, they end
 // with the standard input or after `--rounds`, and then all of them are printed as one line of JSON.
 
 import java.io.BufferedReader;
@@ -58,7 +58,7 @@ public final class Curator {
     Thread ear = new Thread(() -> awaitEnd(input));
     ear.setDaemon(true);
     ear.start();
-    System.out.println(turns());
+    System.out.println(cycles());
     client.close();
   }
 
@@ -71,18 +71,18 @@ public final class Curator {
     over.countDown();
   }
 
-  /** All turns of all tasks; a task that fails ends the program. */
-  private String turns() throws Exception {
+  /** All cycles of all tasks; a task that fails ends the program. */
+  private String cycles() throws Exception {
     ExecutorService threads = Executors.newCachedThreadPool();
     List<Future<List<String>>> tasks = new ArrayList<>();
     for (int task = 0; task < number("--tasks"); task++) {
       tasks.add(threads.submit(takeTurns(task)));
     }
-    List<String> turns = new ArrayList<>();
+    List<String> cycles = new ArrayList<>();
     for (Future<List<String>> task : tasks) {
-      turns.addAll(task.get());
+      cycles.addAll(task.get());
     }
-    return turns.toString();
+    return cycles.toString();
   }
 
   private Callable<List<String>> takeTurns(int task) {
@@ -92,18 +92,18 @@ public final class Curator {
             ? new InterProcessReadWriteLock(client, "/" + name).readLock()
             : new InterProcessMutex(client, "/" + name);
     return () -> {
-      List<String> turns = new ArrayList<>();
-      while (over.getCount() > 0 && turns.size() < number("--rounds")) {
+      List<String> cycles = new ArrayList<>();
+      while (over.getCount() > 0 && cycles.size() < number("--rounds")) {
         long asked = System.nanoTime();
         lock.acquire();
         long acquired = System.nanoTime();
         work();
-        turns.add("[" + task + "," + asked + "," + acquired + "," + System.nanoTime() + "]");
+        cycles.add("[" + task + "," + asked + "," + acquired + "," + System.nanoTime() + "]");
         lock.release();
         // An end of the pause before its time is meant.
         over.await(number("--between"), TimeUnit.MILLISECONDS);
       }
-      return turns;
+      return cycles;
     };
   }
 

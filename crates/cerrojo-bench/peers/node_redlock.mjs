@@ -3,7 +3,7 @@
 // Of several servers each call tries once, and the pauses between, as long as the library's own, are made here: a call that
 // tries again keeps what the try before has taken, and would find itself in the way until the TTL.
 //
-// The protocol is that of `cerrojo_bench::fleet`: `ready` is printed, a line on standard input starts the turns, they end
+// The protocol is that of `cerrojo_bench::fleet`: `ready` is printed, a line on standard input starts the cycles, they end
 // with the standard input or after `--rounds`, and then all of them are printed as one line of JSON.
 
 import { createRequire } from "node:module";
@@ -32,9 +32,9 @@ console.log("ready");
 await new Promise((start) => input.once("line", start).once("close", start));
 input.once("close", stop);
 const tasks = Array.from({ length: job.tasks }, (_, task) => takeTurns(task));
-const turns = await Promise.all(tasks);
+const cycles = await Promise.all(tasks);
 // What a pipe has not taken yet is lost at an exit.
-await new Promise((written) => process.stdout.write(`${JSON.stringify(turns.flat())}\n`, written));
+await new Promise((written) => process.stdout.write(`${JSON.stringify(cycles.flat())}\n`, written));
 input.removeListener("close", stop);
 input.close();
 // A server that hangs is not waited for.
@@ -65,24 +65,24 @@ function stop() {
 
 async function takeTurns(task) {
   const name = job["own-names"] ? `${job.name}/${task}` : job.name;
-  const turns = [];
-  while (!over && turns.length < job.rounds) {
+  const cycles = [];
+  while (!over && cycles.length < job.rounds) {
     const asked = now();
     const lock = await take(name);
     if (!lock) {
-      turns.push([task, asked, 0, now()]);
+      cycles.push([task, asked, 0, now()]);
       continue;
     }
     const acquired = now();
     await work();
-    turns.push([task, asked, acquired, now()]);
+    cycles.push([task, asked, acquired, now()]);
     await lock.release();
     if (job.between) {
       // An end of the pause before its time is meant.
       await sleep(job.between, null, { signal: stopped.signal }).catch(() => {});
     }
   }
-  return turns;
+  return cycles;
 }
 
 // Null: a try that was refused.

@@ -1,6 +1,6 @@
 """What the workers of Python libraries share: the line protocol, and what is done inside the lock.
 
-The protocol is that of `cerrojo_bench::fleet`: `ready` is printed, a line on standard input starts the turns, they end
+The protocol is that of `cerrojo_bench::fleet`: `ready` is printed, a line on standard input starts the cycles, they end
 with the standard input or after `--rounds`, and then all of them are printed as one line of JSON.
 """
 
@@ -26,8 +26,8 @@ def run(take, connect=redis_client):
     sys.stdin.readline()
     over = threading.Event()
     threading.Thread(target=tell_end, args=(over,), daemon=True).start()
-    turns = in_threads(job, lambda task: take_turns(client, counter, take, job, task, over))
-    print(json.dumps(turns), flush=True)
+    cycles = in_threads(job, lambda task: run_cycles(client, counter, take, job, task, over))
+    print(json.dumps(cycles), flush=True)
 
 
 def parsed():
@@ -57,12 +57,12 @@ def tell_end(over):
 
 
 def in_threads(job, work):
-    """All turns of all tasks; a task that fails ends the program."""
-    turns, failures = [], []
+    """All cycles of all tasks; a task that fails ends the program."""
+    cycles, failures = [], []
 
     def guarded(task):
         try:
-            turns.extend(work(task))
+            cycles.extend(work(task))
         except Exception as failure:
             failures.append(failure)
 
@@ -73,22 +73,22 @@ def in_threads(job, work):
         thread.join()
     if failures:
         raise failures[0]
-    return turns
+    return cycles
 
 
-def take_turns(client, counter, take, job, task, over):
+def run_cycles(client, counter, take, job, task, over):
     name = f"{job.name}/{task}" if job.own_names else job.name
-    turns = []
-    while not over.is_set() and len(turns) < job.rounds:
+    cycles = []
+    while not over.is_set() and len(cycles) < job.rounds:
         asked = time.monotonic_ns()
         release = take(client, name, job.ttl)
         acquired = time.monotonic_ns()
         work(counter, job)
-        turns.append([task, asked, acquired, time.monotonic_ns()])
+        cycles.append([task, asked, acquired, time.monotonic_ns()])
         release()
         if job.between:
             over.wait(job.between / 1000)
-    return turns
+    return cycles
 
 
 def work(counter, job):

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Parser, Subcommand};
 
-use crate::{fleet_turns, load};
+use crate::{fleet_worker, load};
 
 /// Measures Cerrojo beside other systems, in interleaved rounds of one run.
 #[derive(Debug, Parser)]
@@ -44,7 +44,7 @@ pub(crate) struct Args {
 pub(crate) enum Role {
     /// Takes turns until standard input ends, and prints each hold.
     #[command(hide = true)]
-    TakeTurns(Contest),
+    Contend(Contest),
     /// Waits for a held lock until standard input ends.
     #[command(hide = true)]
     Wait(Contest),
@@ -59,7 +59,7 @@ pub(crate) enum Role {
     Load(load::Job),
     /// Takes turns on a lock, by the protocol of [`cerrojo_bench::fleet`].
     #[command(hide = true)]
-    FleetTurns(fleet_turns::Job),
+    FleetWorker(fleet_worker::Job),
     /// Adds one to the number in a file, without synchronisation.
     #[command(hide = true)]
     AddOne {

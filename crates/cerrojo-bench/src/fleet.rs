@@ -1,8 +1,8 @@
 //! Several processes that take turns on locks of one store.
 //!
 //! The protocol is the same in every language. A worker prints `ready` when it is connected. A line on standard input
-//! starts its turns. They stop at the end of standard input, or after the requested number of rounds. Then the worker
-//! prints all turns as one line of JSON. A turn is its task and three times: of the request, of the grant, and just
+//! starts its cycles. They stop at the end of standard input, or after the requested number of rounds. Then the worker
+//! prints all cycles as one line of JSON. A cycle is its task and three times: of the request, of the grant, and just
 //! before the release. Times are nanoseconds of a clock that all processes of that library share. For a refused attempt
 //! the second time is 0, and the third is the time of the refusal.
 
@@ -34,17 +34,17 @@ pub struct Job {
     pub shared: bool,
     /// How many tasks or threads each process has.
     pub tasks: u32,
-    /// How many turns each task takes at most.
+    /// How many cycles each task takes at most.
     pub rounds: u32,
     /// How long a lock is held.
     pub hold_ms: u32,
-    /// How long a task pauses after a turn.
+    /// How long a task pauses after a cycle.
     pub between_ms: u32,
     /// The locks' TTL.
     pub ttl_ms: u32,
-    /// Each turn is one attempt, without waiting.
+    /// Each cycle is one attempt, without waiting.
     pub tries: bool,
-    /// A counter that each turn increments without synchronisation.
+    /// A counter that each cycle increments without synchronisation.
     pub counter: Option<Counter>,
     /// The format of keys and values that Cerrojo uses.
     pub format: Option<String>,
@@ -74,9 +74,9 @@ pub struct Counter {
     pub key: String,
 }
 
-/// One turn of one task.
+/// One acquire and its release, or one refused attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct Cycle {
     /// Which process of the fleet.
     pub process: usize,
     /// Which task of that process.
@@ -102,7 +102,7 @@ struct Member {
     output: Receiver<OutputLine>,
 }
 
-impl Turn {
+impl Cycle {
     fn from_numbers(process: usize, [task, asked, acquired, released]: [u64; 4]) -> Self {
         Self { process, task, asked, acquired, released }
     }
@@ -115,31 +115,31 @@ impl Turn {
 }
 
 impl Job {
-    /// Turns without an end, a pause, or anything to do, with a TTL of 30 s, on the Redis servers of those ports.
+    /// Cycles without an end, a pause, or anything to do, with a TTL of 30 s, on the Redis servers of those ports.
     #[must_use]
     pub fn new(nodes: &[u16], name: &str) -> Self {
         Self::on(Servers::Redis(nodes.to_vec()), name)
     }
 
-    /// The same in a database of PostgreSQL.
+    /// Like [`Job::new`], in a database of PostgreSQL.
     #[must_use]
     pub fn in_database(url: &str, name: &str) -> Self {
         Self::on(Servers::Postgres(url.to_owned()), name)
     }
 
-    /// The same in etcd.
+    /// Like [`Job::new`], in etcd.
     #[must_use]
     pub fn in_etcd(url: &str, name: &str) -> Self {
         Self::on(Servers::Etcd(url.to_owned()), name)
     }
 
-    /// The same in ZooKeeper.
+    /// Like [`Job::new`], in ZooKeeper.
     #[must_use]
     pub fn in_zookeeper(url: &str, name: &str) -> Self {
         Self::on(Servers::ZooKeeper(url.to_owned()), name)
     }
 
-    /// The same without a server; see [`Servers::Embedded`].
+    /// Like [`Job::new`], without a server; see [`Servers::Embedded`].
     #[must_use]
     pub fn embedded(url: &str, name: &str) -> Self {
         Self::on(Servers::Embedded(url.to_owned()), name)
@@ -219,7 +219,7 @@ impl Fleet {
         Ok(Self { members })
     }
 
-    /// Starts the turns of all workers.
+    /// Starts the cycles of all workers.
     ///
     /// # Errors
     ///
@@ -243,24 +243,24 @@ impl Fleet {
         self.members.iter().map(|member| member.worker.pid()).collect()
     }
 
-    /// Waits until all workers have taken the requested number of turns.
+    /// Waits until all workers have taken the requested number of cycles.
     ///
     /// # Errors
     ///
     /// If a worker fails or does not end in time.
-    pub fn turns(self) -> Result<Vec<Turn>> {
-        let turns = self.members.iter().enumerate().map(|(at, member)| member.turns(at));
-        Ok(turns.collect::<Result<Vec<_>>>()?.concat())
+    pub fn cycles(self) -> Result<Vec<Cycle>> {
+        let cycles = self.members.iter().enumerate().map(|(at, member)| member.cycles(at));
+        Ok(cycles.collect::<Result<Vec<_>>>()?.concat())
     }
 
-    /// Stops each worker after its current turn, and returns all turns.
+    /// Stops each worker after its current cycle, and returns all cycles.
     ///
     /// # Errors
     ///
-    /// As [`Fleet::turns`].
-    pub fn finish(mut self) -> Result<Vec<Turn>> {
+    /// As [`Fleet::cycles`].
+    pub fn finish(mut self) -> Result<Vec<Cycle>> {
         self.members.iter_mut().for_each(|member| member.worker.finish());
-        self.turns()
+        self.cycles()
     }
 }
 
@@ -286,9 +286,9 @@ impl Member {
         }
     }
 
-    fn turns(&self, process: usize) -> Result<Vec<Turn>> {
-        let turns: Vec<_> = serde_json::from_str(&self.line()?)?;
-        Ok(turns.into_iter().map(|numbers| Turn::from_numbers(process, numbers)).collect())
+    fn cycles(&self, process: usize) -> Result<Vec<Cycle>> {
+        let cycles: Vec<_> = serde_json::from_str(&self.line()?)?;
+        Ok(cycles.into_iter().map(|numbers| Cycle::from_numbers(process, numbers)).collect())
     }
 
     fn line(&self) -> Result<String> {

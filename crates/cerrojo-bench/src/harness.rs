@@ -80,14 +80,14 @@ impl Question {
         })
     }
 
-    /// The same question with its baseline and its number of rounds.
+    /// Sets the baseline and the number of rounds.
     pub(crate) fn compared_with(mut self, baseline: &str, rounds: u32) -> Self {
         baseline.clone_into(&mut self.baseline);
         self.rounds = rounds;
         self
     }
 
-    /// The same question with the aim that our figure is so many times the baseline's.
+    /// Adds the aim that our figure is so many times the baseline's.
     pub(crate) fn aiming_at(mut self, figure: &'static str, times: f64) -> Self {
         let aim = Aim::new(figure, Peer::Ours.name(), Bound::AtLeast(times));
         self.aims.push(aim.by(&self.baseline));

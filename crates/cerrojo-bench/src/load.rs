@@ -33,7 +33,7 @@ pub(crate) struct Job {
 enum Load {
     /// Holds locks, and drops them all at once.
     Held,
-    /// The same, and makes other calls while they are renewed.
+    /// Holds locks, and makes other calls while they are renewed.
     HeldAndCalled,
     /// One waiter for each of `count` names.
     Names,

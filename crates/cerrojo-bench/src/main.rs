@@ -5,8 +5,9 @@
 
 mod aim;
 mod args;
-mod fleet_turns;
+mod fleet_worker;
 mod harness;
+mod holds;
 mod load;
 mod machine;
 mod questions;
@@ -15,7 +16,6 @@ mod row;
 mod stats;
 mod stdio;
 mod store;
-mod turns;
 mod worker;
 
 use std::{error::Error, process::ExitCode};

@@ -36,7 +36,7 @@ pub enum Peer {
     DistributedLock,
     /// The Lock RPC of etcd, on one connection and with a lease for each task.
     LockRpc,
-    /// `etcdctl lock`, a process for each turn.
+    /// `etcdctl lock`, a process for each cycle.
     Etcdctl,
     /// The InterProcessMutex of Curator, in ZooKeeper.
     Curator,
@@ -141,7 +141,7 @@ impl Peer {
         match self.program() {
             Program::Own(kind) => {
                 let mut command = Command::new(own);
-                command.arg("fleet-turns").arg(kind);
+                command.arg("fleet-worker").arg(kind);
                 command
             }
             Program::Python(file, _) => {

@@ -17,25 +17,26 @@ use tokio::task::JoinSet;
 use crate::{
     Result,
     args::{Many, Role},
-    fleet_turns, load, process,
+    fleet_worker,
+    holds::Target,
+    load, process,
     stdio::{at_end_of_input, print_line},
     store,
-    turns::Target,
 };
 
 pub(crate) fn run(role: &Role) -> Result<()> {
     match role {
-        Role::TakeTurns(contest) => store::one_thread()?.block_on(take_turns(&contest.target)),
+        Role::Contend(contest) => store::one_thread()?.block_on(run_cycles(&contest.target)),
         Role::Wait(contest) => store::one_thread()?.block_on(wait(&contest.target)),
         Role::HoldMany(many) => store::two_workers()?.block_on(hold_many(many)),
         Role::WaitMany(many) => store::two_workers()?.block_on(wait_many(many)),
         Role::Load(job) => load::run(job),
-        Role::FleetTurns(job) => fleet_turns::run(job),
+        Role::FleetWorker(job) => fleet_worker::run(job),
         Role::AddOne { count, tokens } => add_one(count, tokens),
     }
 }
 
-async fn take_turns(target: &str) -> Result<()> {
+async fn run_cycles(target: &str) -> Result<()> {
     let target = Target::open(target).await?;
     let over = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&over);

@@ -147,8 +147,8 @@ fn start(peers: &[Peer], job: &Job) -> Result<Fleet, Failed> {
 fn without_a_lock() -> Result<(), Failed> {
     let stage = Stage::new(1)?;
     let job = Job { rounds: 50, ..stage.job() };
-    let turns = start(&[Peer::NoLock; 4], &job)?.turns()?;
-    assert_eq!(turns.len(), 200);
+    let cycles = start(&[Peer::NoLock; 4], &job)?.cycles()?;
+    assert_eq!(cycles.len(), 200);
     assert!(stage.counted()? < 200);
     Ok(())
 }
@@ -156,8 +156,8 @@ fn without_a_lock() -> Result<(), Failed> {
 fn alone(peer: Peer) -> Result<(), Failed> {
     let stage = Stage::new(1)?;
     let job = Job { rounds: 25, between_ms: 3, ..stage.job() };
-    let turns = start(&[peer; 4], &job)?.turns()?;
-    assert_eq!((turns.len(), stage.counted()?), (100, 100));
+    let cycles = start(&[peer; 4], &job)?.cycles()?;
+    assert_eq!((cycles.len(), stage.counted()?), (100, 100));
     Ok(())
 }
 
@@ -167,8 +167,8 @@ fn in_postgres(peer: Peer) -> Result<(), Failed> {
     server.superuser_sql(LEASE_TABLE)?;
     server.superuser_sql(&Postgres::builder(&url).init_sql()?)?;
     let job = Job { servers: Servers::Postgres(url), rounds: 25, ..stage.job() };
-    let turns = start(&[peer; 4], &job)?.turns()?;
-    assert_eq!((turns.len(), stage.counted()?), (100, 100));
+    let cycles = start(&[peer; 4], &job)?.cycles()?;
+    assert_eq!((cycles.len(), stage.counted()?), (100, 100));
     Ok(())
 }
 
@@ -177,8 +177,8 @@ fn in_zookeeper(peer: Peer) -> Result<(), Failed> {
     let ensemble = ZooKeeperEnsemble::of(&ZooKeeperServer::builder().fast())?;
     let url = format!("zookeeper://{}", ensemble.endpoints().join(","));
     let job = Job { servers: Servers::ZooKeeper(url), rounds: 25, ..stage.job() };
-    let turns = start(&[peer; 4], &job)?.turns()?;
-    assert_eq!((turns.len(), stage.counted()?), (100, 100));
+    let cycles = start(&[peer; 4], &job)?.cycles()?;
+    assert_eq!((cycles.len(), stage.counted()?), (100, 100));
     Ok(())
 }
 
@@ -200,8 +200,8 @@ fn mixed_on(stage: &Stage, peer: Peer, job: Job) -> Result<(), Failed> {
     let job = Job { between_ms: 10, format, ..job };
     let fleet = start(&[&[Peer::Ours; 2][..], &[peer; 4]].concat(), &job)?;
     await_hand_offs(stage, peer)?;
-    let turns = fleet.finish()?.len();
-    assert_eq!((stage.order()?.len(), stage.counted()?), (turns, turns));
+    let cycles = fleet.finish()?.len();
+    assert_eq!((stage.order()?.len(), stage.counted()?), (cycles, cycles));
     Ok(())
 }
 
@@ -212,7 +212,7 @@ fn await_hand_offs(stage: &Stage, peer: Peer) -> Result<(), Failed> {
         let pairs = [(Peer::Ours, peer), (peer, Peer::Ours)];
         let [to, from] = pairs.map(|(from, to)| hand_offs(&order, from, to));
         if to.min(from) >= HAND_OFFS {
-            eprintln!("ours to {peer}: {to}, back: {from}, of {} turns", order.len());
+            eprintln!("ours to {peer}: {to}, back: {from}, of {} cycles", order.len());
             return Ok(());
         }
         if end.has_passed() {

@@ -1,4 +1,5 @@
-//! What the clients of two lock servers notice when one of them fails.
+//! What the clients of two lock servers notice when one server fails. Each holder has one lock and must keep it. After the fault,
+//! new clients connect and take a free lock, and their delay is measured.
 
 use std::{path::Path, process::Command, time::Duration};
 
@@ -23,7 +24,7 @@ const LENGTH_MS: u64 = 40_000;
 enum Fault {
     Frozen,
     Killed,
-    /// Nothing passes between it and the store.
+    /// The server is cut off from the store.
     CutOff,
 }
 
@@ -105,7 +106,7 @@ async fn delay_of_newcomer(url: &str, number: u32, comes_after: Duration) -> Res
     clock::sleep(comes_after).await;
     let start = Instant::now();
     let mut options = Options::default();
-    // As the command has it.
+    // The command `cerrojo` connects in the same way.
     options.connect_patience = Duration::from_secs(30);
     let _guard = cerrojo::connect(url, options).await?.acquire(format!("new/{number}")).await?;
     Ok(Instant::now().since(start).as_secs_f64())

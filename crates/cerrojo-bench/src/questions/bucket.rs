@@ -34,9 +34,9 @@ struct Site {
     bare: Client<HttpConnector, Full<Bytes>>,
     /// With the signature of the bare client.
     headers: Vec<(String, String)>,
-    /// Of the object that the bare client writes.
+    /// The version of the object that the bare client writes.
     version: Option<HeaderValue>,
-    turn: usize,
+    calls: usize,
     lockers: Vec<Locker<Bucket>>,
     object: FencedObject,
 }
@@ -78,7 +78,7 @@ impl Site {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
         let bare = Client::builder(TokioExecutor::new()).build(tcp);
-        Ok(Self { server, bare, headers: Vec::new(), version: None, turn: 0, lockers, object })
+        Ok(Self { server, bare, headers: Vec::new(), version: None, calls: 0, lockers, object })
     }
 
     async fn measure(&mut self, contestant: &str, length: Duration) -> Result<Measurement> {
@@ -88,8 +88,8 @@ impl Site {
         self.headers = self.server.authorized(cerrojo_testbed::Request::new("PUT", PATH)).headers;
         let (end, mut took) = (Instant::now() + length, Vec::new());
         while Instant::now() < end {
-            self.turn += 1;
-            let other = self.lockers.get(self.turn % 2).ok_or("no locker")?;
+            self.calls += 1;
+            let other = self.lockers.get(self.calls % 2).ok_or("no locker")?;
             let begun = Instant::now();
             match contestant {
                 BARE => self.put().await?,
@@ -115,7 +115,8 @@ impl Site {
             self.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         let request =
             self.version.iter().fold(request, |request, old| request.header(condition, old));
-        let answer = self.bare.request(request.body(format!("{:0300}", self.turn).into())?).await?;
+        let answer =
+            self.bare.request(request.body(format!("{:0300}", self.calls).into())?).await?;
         self.version =
             Some(answer.headers().get(version).ok_or("the bare write was refused")?.clone());
         Ok(answer.into_body().collect().await.map(drop)?)

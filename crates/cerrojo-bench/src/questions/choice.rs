@@ -1,9 +1,9 @@
-//! Every kind of lock in one run, all by the same worker: the table of `docs/choosing.md`.
+//! Every kind of lock in one run, all measured by the same worker.
 
 use std::{rc::Rc, time::Duration};
 
 use cerrojo_bench::{
-    fleet::{Fleet, Job, Turn},
+    fleet::{Cycle, Fleet, Job},
     peer::Peer,
 };
 
@@ -18,7 +18,7 @@ use crate::{
     harness::{Measurement, Question},
 };
 
-const ASKS: &str = "cycles of 1 client, then turns and hand-offs of 4 clients on one name. PostgreSQL, etcd and \
+const ASKS: &str = "cycles of 1 client, then cycles and hand-offs of 4 clients on one name. PostgreSQL, etcd and \
     ZooKeeper are one server each and sync their logs; Redis has no persistence; Redlock has 3 nodes";
 const CLIENTS: u32 = 4;
 const ROUNDS: u32 = 5;
@@ -59,36 +59,36 @@ pub(super) fn question(args: &Args) -> Result<Question> {
             if let Some(warm_up) = warm_up.take() {
                 contend(peer, place, &places, warm_up)?;
             }
-            let alone = take_turns(&[peer], &places.job(place)?, length)?;
+            let alone = run_cycles(&[peer], &places.job(place)?, length)?;
             Ok(figures(&alone, contend(peer, place, &places, length)?, length))
         });
     }
     Ok(question)
 }
 
-/// Each turn is recorded, and the quickest locks have millions a second.
+/// Each cycle is recorded, and the quickest locks have millions a second.
 fn length_ms(place: Place) -> u64 {
     if matches!(place, Place::Process | Place::File) { LENGTH_MS / 4 } else { LENGTH_MS }
 }
 
 /// The clients are processes, unless the lock works in one process only.
-fn contend(peer: Peer, place: Place, places: &Places, length: Duration) -> Result<Vec<Turn>> {
+fn contend(peer: Peer, place: Place, places: &Places, length: Duration) -> Result<Vec<Cycle>> {
     let job = places.job(place)?;
     match place {
-        Place::Process => take_turns(&[peer], &Job { tasks: CLIENTS, ..job }, length),
-        _ => take_turns(&[peer; CLIENTS as usize], &job, length),
+        Place::Process => run_cycles(&[peer], &Job { tasks: CLIENTS, ..job }, length),
+        _ => run_cycles(&[peer; CLIENTS as usize], &job, length),
     }
 }
 
-fn take_turns(peers: &[Peer], job: &Job, length: Duration) -> Result<Vec<Turn>> {
+fn run_cycles(peers: &[Peer], job: &Job, length: Duration) -> Result<Vec<Cycle>> {
     let mut fleet = Fleet::start(&std::env::current_exe()?, peers, job)?;
     fleet.go()?;
     pause(length);
     fleet.finish()
 }
 
-fn figures(alone: &[Turn], mut contended: Vec<Turn>, length: Duration) -> Measurement {
-    contended.sort_by_key(|turn| turn.acquired);
+fn figures(alone: &[Cycle], mut contended: Vec<Cycle>, length: Duration) -> Measurement {
+    contended.sort_by_key(|cycle| cycle.acquired);
     let violations = contended.iter().zip(contended.iter().skip(1)).filter_map(overlap).collect();
     let window = length / 10..length;
     let steady = within(contended, &window);
@@ -96,7 +96,7 @@ fn figures(alone: &[Turn], mut contended: Vec<Turn>, length: Duration) -> Measur
     let per_second = |count| vec![count as f64 / window.end.abs_diff(window.start).as_secs_f64()];
     Measurement::default()
         .figure("Cycles", "1/s", vec![rate(alone)])
-        .figure("Turns", "1/s", per_second(steady.len()))
+        .figure("Contended cycles", "1/s", per_second(steady.len()))
         .figure("Hand-offs", "1/s", per_second(passed_on(&steady).count()))
         .violations(violations)
 }

@@ -1,4 +1,5 @@
-//! For how long a waiting writer that is killed or stopped keeps others out.
+//! For how long a waiting writer that is killed or stopped keeps others out. A reader holds the lock, a waiting writer gets the
+//! signal, and a second reader asks at that moment. The figure is the second reader's delay.
 
 use std::{
     path::Path,

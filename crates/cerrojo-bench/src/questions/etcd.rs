@@ -11,7 +11,7 @@ use crate::{
     harness::Question,
 };
 
-/// `etcdctl` is a process for each turn: the question `run` has it.
+/// `etcdctl` is a process for each cycle: the question `run` has it.
 const CYCLING: [Peer; 2] = [Peer::LockRpc, Peer::Ours];
 const CONTENDING: [Peer; 3] = [Peer::LockRpc, Peer::Ours, Peer::Etcdctl];
 

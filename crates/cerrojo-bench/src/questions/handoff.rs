@@ -16,9 +16,9 @@ use crate::{
     Result,
     args::Args,
     harness::{Measurement, Question},
+    holds::{self, Hold, Target},
     process::{self, OutputLine, Worker},
     store,
-    turns::{self, Hold, Target},
 };
 
 const WAITERS: u32 = 16;
@@ -50,14 +50,14 @@ fn targets(folder: &tempfile::TempDir) -> [String; 2] {
 }
 
 fn of_processes(target: &str, wanted: usize) -> Result<Measurement> {
-    let (mut workers, output) = start("take-turns", target)?;
+    let (mut workers, output) = start("contend", target)?;
     let mut holds = Vec::new();
     while holds.len() < wanted {
         holds.push(parse_hold(&output.recv_timeout(TIMEOUT)?)?);
     }
     workers.iter_mut().for_each(Worker::finish);
     drain(&output)?;
-    Ok(turns::measurement(holds, WARM_UP))
+    Ok(holds::measurement(holds, WARM_UP))
 }
 
 fn start(role: &str, target: &str) -> Result<(Vec<Worker>, Receiver<OutputLine>)> {
@@ -87,17 +87,17 @@ fn of_tasks(url: &str, wanted: usize) -> Result<Measurement> {
         let count = Arc::new(AtomicUsize::new(0));
         let mut tasks = JoinSet::new();
         for task in 0..WAITERS {
-            tasks.spawn(take_turns(task, locks.clone(), Arc::clone(&count), wanted));
+            tasks.spawn(run_cycles(task, locks.clone(), Arc::clone(&count), wanted));
         }
         let mut holds = Vec::new();
         while let Some(own) = tasks.join_next().await {
             holds.extend(own??);
         }
-        Ok(turns::measurement(holds, WARM_UP))
+        Ok(holds::measurement(holds, WARM_UP))
     })
 }
 
-async fn take_turns(
+async fn run_cycles(
     task: u32,
     locks: FencedLocker,
     count: Arc<AtomicUsize>,
@@ -105,7 +105,7 @@ async fn take_turns(
 ) -> Result<Vec<(u32, Hold)>> {
     let mut holds = Vec::new();
     while count.fetch_add(1, Ordering::Relaxed) < wanted {
-        holds.push((task, turns::hold_lock(&locks).await?));
+        holds.push((task, holds::hold_lock(&locks).await?));
     }
     Ok(holds)
 }
@@ -129,7 +129,7 @@ fn idle(target: &str, length: Duration) -> Result<Measurement> {
                 idle_meanwhile(target, length).await
             }
             Target::Lock(locks) => {
-                let guard = locks.acquire(turns::NAME).await?;
+                let guard = locks.acquire(holds::NAME).await?;
                 let measurement = idle_meanwhile(target, length).await?;
                 guard.release().await?;
                 Ok(measurement)

@@ -70,7 +70,7 @@ async fn measure(
     Ok(Measurement::default().figure("requests", "1/s", vec![per_second]))
 }
 
-/// As a lock server asks: the tasks of one locker would be one waiter.
+/// Waits as a lock server does, because the tasks of one locker would count as one waiter.
 async fn wait(locker: AnyLocker, name: LockName) {
     let request = Request::new(name, Ttl::default()).with_wait(Wait::Forever);
     drop(locker.acquire_for(request, OwnerOrigin::New).await);

@@ -47,7 +47,7 @@ impl Places {
         Self { folder: folder.to_owned(), ..Self::default() }
     }
 
-    /// Endless turns on an unused lock name.
+    /// Endless cycles on an unused lock name.
     pub(super) fn job(&self, place: Place) -> Result<Job> {
         let name = &new_name();
         Ok(match place {

@@ -3,7 +3,7 @@
 use std::{ops::Range, rc::Rc, time::Duration};
 
 use cerrojo_bench::{
-    fleet::{Fleet, Job, Turn},
+    fleet::{Cycle, Fleet, Job},
     peer::Peer,
 };
 
@@ -79,7 +79,7 @@ pub(super) fn question(args: &Args) -> Result<Question> {
 }
 
 fn window(args: &Args, peer: Peer, place: Place) -> Range<Duration> {
-    // Each turn is recorded, and `memory` has very many.
+    // Each cycle is recorded, and `memory` has very many.
     let length_ms = if place == Place::Process { LENGTH_MS / 4 } else { LENGTH_MS };
     let warm_up_ms = if peer == Peer::Curator { JAVA_WARM_UP_MS } else { length_ms / 4 };
     length(args, warm_up_ms)..length(args, warm_up_ms + length_ms)
@@ -88,7 +88,7 @@ fn window(args: &Args, peer: Peer, place: Place) -> Range<Duration> {
 impl Lock {
     fn measure(&self, warm_up: Option<Duration>) -> Result<Measurement> {
         if let Some(warm_up) = warm_up {
-            self.take_turns(&Job { tasks: 16, shared: true, ..self.job()? }, warm_up)?;
+            self.run_cycles(&Job { tasks: 16, shared: true, ..self.job()? }, warm_up)?;
         }
         let mut measurement = Measurement::default();
         for (tasks, [of_readers, of_exclusive, of_both]) in FIGURES {
@@ -98,9 +98,9 @@ impl Lock {
                 readers = Some(self.rate(self.run(&Job { shared: true, ..job()? })?));
             }
             if self.peer != Peer::Curator {
-                let turns = self.run(&job()?)?;
-                measurement = measurement.violations(overlaps(&turns));
-                exclusive = Some(self.rate(turns));
+                let cycles = self.run(&job()?)?;
+                measurement = measurement.violations(overlaps(&cycles));
+                exclusive = Some(self.rate(cycles));
             }
             let ratio = readers.zip(exclusive).map(|(readers, exclusive)| readers / exclusive);
             measurement = measurement
@@ -116,26 +116,26 @@ impl Lock {
     }
 
     /// A little longer than the window, which counts from the first request.
-    fn run(&self, job: &Job) -> Result<Vec<Turn>> {
-        self.take_turns(job, self.window.end + self.window.end / 20)
+    fn run(&self, job: &Job) -> Result<Vec<Cycle>> {
+        self.run_cycles(job, self.window.end + self.window.end / 20)
     }
 
-    /// The turns, by the time of their grants.
-    fn take_turns(&self, job: &Job, length: Duration) -> Result<Vec<Turn>> {
+    /// The cycles, by the time of their grants.
+    fn run_cycles(&self, job: &Job, length: Duration) -> Result<Vec<Cycle>> {
         let mut fleet = Fleet::start(&std::env::current_exe()?, &[self.peer], job)?;
         fleet.go()?;
         pause(length);
-        let mut turns = fleet.finish()?;
-        turns.sort_by_key(|turn| turn.acquired);
-        Ok(turns)
+        let mut cycles = fleet.finish()?;
+        cycles.sort_by_key(|cycle| cycle.acquired);
+        Ok(cycles)
     }
 
-    fn rate(&self, turns: Vec<Turn>) -> f64 {
+    fn rate(&self, cycles: Vec<Cycle>) -> f64 {
         let length = self.window.end.abs_diff(self.window.start);
-        within(turns, &self.window).len() as f64 / length.as_secs_f64()
+        within(cycles, &self.window).len() as f64 / length.as_secs_f64()
     }
 }
 
-fn overlaps(turns: &[Turn]) -> Vec<String> {
-    turns.iter().zip(turns.iter().skip(1)).filter_map(overlap).collect()
+fn overlaps(cycles: &[Cycle]) -> Vec<String> {
+    cycles.iter().zip(cycles.iter().skip(1)).filter_map(overlap).collect()
 }

@@ -105,10 +105,11 @@ fn measure(
     run_all(size, command)?;
     let took = Instant::now().since(start).as_secs_f64();
     let count: u64 = fs::read_to_string(files.count())?.trim().parse()?;
-    let lost = (count != size.turns()).then(|| format!("{count} after {} additions", size.turns()));
+    let lost =
+        (count != size.cycles()).then(|| format!("{count} after {} additions", size.cycles()));
     Ok(Measurement::default()
-        .figure("all turns", "s", vec![took])
-        .figure("one turn", "ms", vec![took * 1e3 / size.turns() as f64])
+        .figure("all cycles", "s", vec![took])
+        .figure("one cycle", "ms", vec![took * 1e3 / size.cycles() as f64])
         .violations(lost.into_iter().collect()))
 }
 
@@ -131,7 +132,7 @@ fn unsafe_tokens(tokens: &str, size: Size) -> Result<Vec<String>> {
     let tokens = tokens.lines().map(str::parse::<u64>).collect::<Result<Vec<_>, _>>()?;
     let count = u64::try_from(tokens.len())?;
     let missing =
-        (count != size.turns()).then(|| format!("{count} tokens in {} turns", size.turns()));
+        (count != size.cycles()).then(|| format!("{count} tokens in {} cycles", size.cycles()));
     let pairs = tokens.iter().zip(tokens.iter().skip(1));
     let fallen = pairs.filter(|(token, next)| next <= token);
     let fallen = fallen.map(|(token, next)| format!("token {next} after token {token}"));
@@ -139,7 +140,7 @@ fn unsafe_tokens(tokens: &str, size: Size) -> Result<Vec<String>> {
 }
 
 impl Size {
-    fn turns(self) -> u64 {
+    fn cycles(self) -> u64 {
         u64::from(self.processes) * u64::from(self.rounds)
     }
 }

@@ -62,7 +62,7 @@ pub(super) fn names(args: &Args) -> Result<Question> {
 }
 
 pub(super) fn waiters(args: &Args) -> Result<Question> {
-    let asks = "many waiters for one name, 10 on each locker, which have one turn each";
+    let asks = "many waiters for one name, 10 on each locker, which have one cycle each";
     let mut question = Question::new(args, "scale-waiters", asks)?;
     add_stores(&mut question, args, "waiters", 100);
     add_stores(&mut question, args, "waiters", 1_000);

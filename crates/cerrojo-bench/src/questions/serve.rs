@@ -24,7 +24,7 @@ use crate::{
 const ROUNDS: u32 = 4;
 const LENGTH_MS: u64 = 1_500;
 /// Over all rounds, and without their warm-up, these make the thousand samples that a 99th percentile needs.
-const TURNS_MIN: usize = 320;
+const CYCLES_MIN: usize = 320;
 
 const GATEWAY: &str = "etcd's gateway, lease reused";
 const ON_LOCAL: &str = "cerrojo serve, local";
@@ -69,8 +69,8 @@ fn question(
     names: Names,
 ) -> Result<Question> {
     let mut question = Question::new(args, name, asks)?.compared_with(GATEWAY, ROUNDS);
-    let turns_min = if args.quick { 0 } else { TURNS_MIN };
-    let crowd = Crowd { clients, names, length: length(args, LENGTH_MS), turns_min };
+    let cycles_min = if args.quick { 0 } else { CYCLES_MIN };
+    let crowd = Crowd { clients, names, length: length(args, LENGTH_MS), cycles_min };
     let site = Rc::new(RefCell::new(Site::new(args.cerrojo()?, question.folder.path())));
     for (contestant, service, protocol) in CONTESTANTS {
         let site = Rc::clone(&site);

@@ -7,7 +7,7 @@ mod server;
 use std::{rc::Rc, time::Duration};
 
 use cerrojo_bench::{
-    fleet::{Fleet, Job, Turn},
+    fleet::{Cycle, Fleet, Job},
     peer::Peer,
 };
 
@@ -54,12 +54,12 @@ pub(super) fn new_name() -> String {
     cerrojo::OwnerId::random().to_hex()
 }
 
-/// Measures a fleet's turns and their cost, after a warm-up.
+/// Measures a fleet's cycles and their cost, after a warm-up.
 fn measure<S: Store>(
     server: &S,
     (peers, job): (&[Peer], &Job),
     length: Duration,
-    measurement: impl FnOnce(Vec<Turn>) -> Measurement,
+    measurement: impl FnOnce(Vec<Cycle>) -> Measurement,
 ) -> Result<Measurement> {
     let mut fleet = Fleet::start(&std::env::current_exe()?, peers, job)?;
     // The JIT compilers of sixteen JVMs need a long warm-up.
@@ -69,7 +69,7 @@ fn measure<S: Store>(
     let before = Work::of(server, &fleet)?;
     pause(length);
     let after = Work::of(server, &fleet)?;
-    let turns = without_start(fleet.finish()?, warm_up);
-    let count = turns.len();
-    Ok(after.of_a_turn(&before, measurement(turns), count))
+    let cycles = without_start(fleet.finish()?, warm_up);
+    let count = cycles.len();
+    Ok(after.of_a_cycle(&before, measurement(cycles), count))
 }

@@ -62,15 +62,15 @@ mod tests {
         let mut question = Question::new(&args, "q", "?").unwrap().compared_with("b", 2);
         let cycles = |rate| Measurement::default().figure("Cycles", "1/s", vec![rate]);
         question.add("a", move || Ok(cycles(6.0)));
-        question.add("b", move || Ok(cycles(2.0).figure("Turns", "1/s", vec![5.0])));
+        question.add("b", move || Ok(cycles(2.0).figure("Hand-offs", "1/s", vec![5.0])));
         let expected = [
-            "| Lock | Cycles | Spread | Ratio to b | Turns |",
+            "| Lock | Cycles | Spread | Ratio to b | Hand-offs |",
             "|---|--:|--:|--:|--:|",
             "| a | 6 | 6 .. 6 | 3 |  |",
             "| b | 2 | 2 .. 2 | 1 | 5 |",
         ];
         assert_eq!(
-            table(&ask(question, &args).unwrap(), &["Cycles", "Turns"]),
+            table(&ask(question, &args).unwrap(), &["Cycles", "Hand-offs"]),
             expected.join("\n")
         );
     }

@@ -30,7 +30,7 @@ use crate::job::Job;
 type Result<T, E = Box<dyn Error + Send + Sync>> = std::result::Result<T, E>;
 
 /// Task, asked, acquired, released.
-type Turn = [u64; 4];
+type Cycle = [u64; 4];
 
 fn main() -> ExitCode {
     match Job::from_args(std::env::args()).and_then(run) {
@@ -62,17 +62,17 @@ async fn serve(job: Arc<Job>) -> Result<()> {
     let mut tasks = JoinSet::new();
     for task in 0..job.tasks {
         let lock = locks.create_lock(&job.name_of(task));
-        tasks.spawn(take_turns(lock, Arc::clone(&job), task, Arc::clone(&over)));
+        tasks.spawn(run_cycles(lock, Arc::clone(&job), task, Arc::clone(&over)));
     }
-    let mut turns = Vec::new();
+    let mut cycles = Vec::new();
     while let Some(own) = tasks.join_next().await {
-        turns.extend(own??);
+        cycles.extend(own??);
     }
-    println!("{turns:?}");
+    println!("{cycles:?}");
     Ok(())
 }
 
-/// All connections are made before the first turn.
+/// All connections are made before the first cycle.
 async fn connect(job: &Job) -> Result<PgPool> {
     let options = PgPoolOptions::new().min_connections(job.tasks).max_connections(job.tasks);
     let pool = options.connect(&job.url).await?;
@@ -94,23 +94,23 @@ fn at_end_of_input() -> Arc<AtomicBool> {
     over
 }
 
-async fn take_turns<L: DistributedLock>(
+async fn run_cycles<L: DistributedLock>(
     lock: L,
     job: Arc<Job>,
     task: u32,
     over: Arc<AtomicBool>,
-) -> Result<Vec<Turn>> {
-    let mut turns = Vec::new();
-    while turns.len() < job.rounds && !over.load(Ordering::Relaxed) {
+) -> Result<Vec<Cycle>> {
+    let mut cycles = Vec::new();
+    while cycles.len() < job.rounds && !over.load(Ordering::Relaxed) {
         let asked = now();
         let held = lock.acquire(None).await?;
         let acquired = now();
         pause(job.hold).await;
-        turns.push([task.into(), asked, acquired, now()]);
+        cycles.push([task.into(), asked, acquired, now()]);
         held.release().await?;
         pause(job.between).await;
     }
-    Ok(turns)
+    Ok(cycles)
 }
 
 async fn pause(length: Duration) {

@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use zookeeper_client::{Acls, CreateMode};
 
 use super::{BARE, Pending, Site, VALUE, grant, question};
-use crate::{Result, args::Args, fleet_turns::etcd::put, harness::Question};
+use crate::{Result, args::Args, fleet_worker::etcd::put, harness::Question};
 
 const KEY: &str = "/value";
 const TABLE: &str = "FenceTable";

@@ -49,7 +49,7 @@ fn cycling(
     wanted: f64,
 ) -> Result<Question> {
     let (server, length) = (Rc::default(), length(args, LENGTH_MS));
-    let run_once = move |peer, database: &_| cycles(peer, tasks, database, length);
+    let run_once = move |peer, database: &_| measure_cycles(peer, tasks, database, length);
     let mut question =
         question(args, what, (&server, &PEERS), run_once)?.compared_with(pgbench::UPSERT, ROUNDS);
     for (name, script) in pgbench::SCRIPTS {
@@ -59,7 +59,12 @@ fn cycling(
     Ok(question.aiming_at("cycles", wanted))
 }
 
-fn cycles(peer: Peer, tasks: u32, database: &Database, length: Duration) -> Result<Measurement> {
+fn measure_cycles(
+    peer: Peer,
+    tasks: u32,
+    database: &Database,
+    length: Duration,
+) -> Result<Measurement> {
     let job = Job { tasks, own_names: true, ..Job::in_database(&database.url(), "bench") };
     let mut fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     fleet.go()?;

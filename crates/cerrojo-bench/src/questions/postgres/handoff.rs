@@ -22,7 +22,7 @@ const PEERS: [Peer; 4] = [Peer::Ours, Peer::Upsert, Peer::SessionAdvisory, Peer:
 /// Long enough for a thousand hand-offs in four rounds, as a 99th percentile needs.
 const LENGTH_MS: u64 = 1_400;
 
-/// The same for a polled lock, which has fewer hand-offs.
+/// The length for a polled lock, which has fewer hand-offs.
 const POLLED_MS: u64 = 4_500;
 const POLLED_HELD_MS: u64 = 2_000;
 

@@ -60,19 +60,20 @@ fn cycling(
 ) -> Result<Question> {
     let length = length(args, LENGTH_MS);
     let peers: &[Peer] = if cores == Cores::Apart { &[Peer::Ours, Peer::Rslock] } else { &PEERS };
-    let question = question(args, what, peers, move |peer| cycles(peer, tasks, cores, length))?;
+    let question =
+        question(args, what, peers, move |peer| measure_cycles(peer, tasks, cores, length))?;
     Ok(question.compared_with(Peer::Rslock.name(), ROUNDS))
 }
 
-fn cycles(peer: Peer, tasks: u32, cores: Cores, length: Duration) -> Result<Measurement> {
+fn measure_cycles(peer: Peer, tasks: u32, cores: Cores, length: Duration) -> Result<Measurement> {
     let redis = server::start(1)?;
     let job = Job { tasks, own_names: true, ..Job::new(&server::ports(&redis), "bench") };
     let fleet = Fleet::start(&std::env::current_exe()?, &[peer], &job)?;
     server::pin(&redis, &fleet, cores)?;
     server::reset(&redis)?;
-    let (turns, measurement) = server::measure(&redis, fleet, length)?;
-    let measurement = measurement.figure("cycles", "1/s", vec![rate(&turns)]);
-    if tasks == 1 { with_requests(measurement, &redis, turns.len()) } else { Ok(measurement) }
+    let (cycles, measurement) = server::measure(&redis, fleet, length)?;
+    let measurement = measurement.figure("cycles", "1/s", vec![rate(&cycles)]);
+    if tasks == 1 { with_requests(measurement, &redis, cycles.len()) } else { Ok(measurement) }
 }
 
 fn with_requests(

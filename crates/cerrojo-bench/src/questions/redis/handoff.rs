@@ -71,7 +71,7 @@ fn contest(args: &Args, what: (&'static str, &'static str), contest: Contest) ->
 }
 
 impl Contest {
-    /// The same on so many servers.
+    /// Measures the contest on so many servers.
     pub(in super::super) fn on(self, nodes: usize) -> Self {
         Self { nodes, ..self }
     }
@@ -86,10 +86,10 @@ pub(in super::super) fn contend(peer: Peer, contest: Contest) -> Result<Measurem
     server::reset(&redis)?;
     fleet.go()?;
     pause(contest.length);
-    let turns = fleet.finish()?;
-    let commands = server::work(&redis)?.commands / turns.len().max(1) as f64;
-    Ok(figures::of_contest(turns, WAITERS).figure(
-        "commands of a turn, in scripts too",
+    let cycles = fleet.finish()?;
+    let commands = server::work(&redis)?.commands / cycles.len().max(1) as f64;
+    Ok(figures::of_contest(cycles, WAITERS).figure(
+        "commands of a cycle, in scripts too",
         "",
         vec![commands],
     ))

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use cerrojo_bench::fleet::{Fleet, Turn};
+use cerrojo_bench::fleet::{Cycle, Fleet};
 use cerrojo_testbed::RedisServer;
 
 use super::pause;
@@ -88,22 +88,22 @@ pub(super) fn cpu_seconds(servers: &[RedisServer], fleet: &Fleet) -> Result<[f64
     Ok([servers.sum::<Result<f64>>()?, all.sum::<Result<f64>>()?])
 }
 
-/// Runs the fleet for `length`. Returns its turns and the cost of one turn.
+/// Runs the fleet for `length`. Returns its cycles and the cost of one cycle.
 pub(in super::super) fn measure(
     servers: &[RedisServer],
     mut fleet: Fleet,
     length: Duration,
-) -> Result<(Vec<Turn>, Measurement)> {
+) -> Result<(Vec<Cycle>, Measurement)> {
     let [servers_before, clients_before] = cpu_seconds(servers, &fleet)?;
     fleet.go()?;
     pause(length);
     let [by_servers, by_clients] = cpu_seconds(servers, &fleet)?;
-    let turns = fleet.finish()?;
-    let us = |seconds: f64| vec![seconds * 1e6 / turns.len().max(1) as f64];
+    let cycles = fleet.finish()?;
+    let us = |seconds: f64| vec![seconds * 1e6 / cycles.len().max(1) as f64];
     let measurement = Measurement::default()
-        .figure("CPU of a turn, server", "us", us(by_servers - servers_before))
-        .figure("CPU of a turn, clients", "us", us(by_clients - clients_before));
-    Ok((turns, measurement))
+        .figure("CPU of a cycle, server", "us", us(by_servers - servers_before))
+        .figure("CPU of a cycle, clients", "us", us(by_clients - clients_before));
+    Ok((cycles, measurement))
 }
 
 /// Where clients and servers run.

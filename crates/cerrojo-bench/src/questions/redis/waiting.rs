@@ -22,8 +22,8 @@ const TTL_MS: u32 = 600_000;
 /// Longer than a measurement.
 const HOLD_MS: u32 = 120_000;
 
-/// The warm-up and the measurement, in milliseconds. Our waiters send their first heartbeat after 2 s, and then one
-/// every 5 to 10 s. Shorter times would count the first heartbeat, or miss one.
+/// The warm-up and the measurement, in milliseconds. Our waiters send their first heartbeat after 2 s, and then one every 2.5 to
+/// 3 s. The warm-up leaves out the first one.
 const SETTLING_MS: u64 = 10_000;
 const LENGTH_MS: u64 = 7_500;
 

@@ -60,12 +60,12 @@ fn cycling(args: &Args, what: (&'static str, &'static str), tasks: u32) -> Resul
 fn in_all_states(peer: Peer, Cycling { tasks, well, stopped }: Cycling) -> Result<Measurement> {
     let mut measurement = Measurement::default();
     for (nodes, [when_well, when_stopped, by_well]) in FIGURES {
-        let (well, cost) = cycles(peer, tasks, &server::start(nodes)?, None, well)?;
+        let (well, cost) = measure_cycles(peer, tasks, &server::start(nodes)?, None, well)?;
         if when_well == OF_3_NODES {
             measurement = cost;
         }
         let servers = server::start(nodes)?;
-        let (stopped, _) = cycles(peer, tasks, &servers, servers.last(), stopped)?;
+        let (stopped, _) = measure_cycles(peer, tasks, &servers, servers.last(), stopped)?;
         measurement = measurement
             .figure(when_well, "1/s", vec![well])
             .figure(when_stopped, "1/s", vec![stopped])
@@ -75,7 +75,7 @@ fn in_all_states(peer: Peer, Cycling { tasks, well, stopped }: Cycling) -> Resul
 }
 
 /// The server is frozen just before the first cycle, when all clients are connected.
-fn cycles(
+fn measure_cycles(
     peer: Peer,
     tasks: u32,
     servers: &[RedisServer],
@@ -88,6 +88,6 @@ fn cycles(
         server::pin(servers, &fleet, server::Cores::One)?;
     }
     frozen.map_or(Ok(()), RedisServer::freeze)?;
-    let (turns, cost) = server::measure(servers, fleet, length)?;
-    Ok((rate(&turns), cost))
+    let (cycles, cost) = server::measure(servers, fleet, length)?;
+    Ok((rate(&cycles), cost))
 }

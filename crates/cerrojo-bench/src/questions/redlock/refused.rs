@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cerrojo_bench::{
-    fleet::{Fleet, Job, Turn},
+    fleet::{Cycle, Fleet, Job},
     peer::Peer,
 };
 use cerrojo_testbed::RedisServer;
@@ -83,11 +83,11 @@ fn race(
     servers.iter().take(state.stopped).try_for_each(RedisServer::freeze)?;
     fleet.go()?;
     pause(length);
-    let turns = fleet.finish()?;
+    let cycles = fleet.finish()?;
     servers.iter().take(state.stopped).try_for_each(RedisServer::thaw)?;
     pause(ARRIVAL);
     let left = keys(&servers)?;
-    Ok(tried(measurement, turns, length, state).figure(state.left, "", vec![left]))
+    Ok(tried(measurement, cycles, length, state).figure(state.left, "", vec![left]))
 }
 
 /// Counts the keys that remain after the last release.
@@ -101,14 +101,14 @@ fn keys(servers: &[RedisServer]) -> Result<f64> {
 
 fn tried(
     measurement: Measurement,
-    turns: Vec<Turn>,
+    cycles: Vec<Cycle>,
     length: Duration,
     state: &State,
 ) -> Measurement {
-    let (refused, mut granted): (Vec<_>, Vec<_>) = turns.into_iter().partition(Turn::was_refused);
-    granted.sort_by_key(|turn| turn.acquired);
+    let (refused, mut granted): (Vec<_>, Vec<_>) = cycles.into_iter().partition(Cycle::was_refused);
+    granted.sort_by_key(|cycle| cycle.acquired);
     let violations = granted.iter().zip(granted.iter().skip(1)).filter_map(overlap).collect();
-    let rate = |turns: &[Turn]| vec![turns.len() as f64 / length.as_secs_f64()];
+    let rate = |cycles: &[Cycle]| vec![cycles.len() as f64 / length.as_secs_f64()];
     measurement
         .figure(state.refused, "1/s", rate(&refused))
         .figure(state.granted, "1/s", rate(&granted))

@@ -22,12 +22,17 @@ pub(in super::super) fn cycling<S: Store>(
     tasks: u32,
 ) -> Result<Question> {
     let length = length(args, LENGTH_MS);
-    question(args, what, peers, move |peer, server: &S| cycles(peer, server, tasks, length))
+    question(args, what, peers, move |peer, server: &S| measure_cycles(peer, server, tasks, length))
 }
 
-fn cycles<S: Store>(peer: Peer, server: &S, tasks: u32, length: Duration) -> Result<Measurement> {
+fn measure_cycles<S: Store>(
+    peer: Peer,
+    server: &S,
+    tasks: u32,
+    length: Duration,
+) -> Result<Measurement> {
     let job = Job { tasks, own_names: true, ..server.job(&new_name()) };
     let rate_of =
-        |turns: Vec<_>| Measurement::default().figure("cycles", "1/s", vec![rate(&turns)]);
+        |cycles: Vec<_>| Measurement::default().figure("cycles", "1/s", vec![rate(&cycles)]);
     measure(server, (&[peer], &job), length, rate_of)
 }

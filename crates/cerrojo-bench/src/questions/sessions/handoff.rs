@@ -33,5 +33,5 @@ fn contend<S: Store>(
     length: Duration,
 ) -> Result<Measurement> {
     let (peers, job) = (vec![peer; processes], server.job(&new_name()));
-    measure(server, (&peers, &job), length, |turns| of_contest(turns, processes))
+    measure(server, (&peers, &job), length, |cycles| of_contest(cycles, processes))
 }

@@ -1,4 +1,4 @@
-//! The server of a question, and the cost of a turn for server and clients.
+//! The server of a question, and the cost of a cycle for server and clients.
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -14,7 +14,7 @@ pub(in super::super) trait Store: Sized + 'static {
     /// Starts one server, which syncs as in production.
     fn start() -> Result<Self>;
 
-    /// Endless turns on a lock of this name.
+    /// Endless cycles on a lock of this name.
     fn job(&self, name: &str) -> Job;
 
     /// The server's counters since its start.
@@ -72,20 +72,20 @@ impl Work {
         })
     }
 
-    /// Adds the cost per turn since `before`.
-    pub(super) fn of_a_turn(
+    /// Adds the cost per cycle since `before`.
+    pub(super) fn of_a_cycle(
         &self,
         before: &Self,
         measurement: Measurement,
-        turns: usize,
+        cycles: usize,
     ) -> Measurement {
-        let of_one = |after: f64, before: f64| vec![(after - before) / turns.max(1) as f64];
+        let of_one = |after: f64, before: f64| vec![(after - before) / cycles.max(1) as f64];
         let us = |after: f64, before: f64| of_one(after * 1e6, before * 1e6);
         let (now, then) = (self.counters, before.counters);
         measurement
-            .figure("requests of a turn", "", of_one(now.requests, then.requests))
-            .figure("syncs of a turn", "", of_one(now.syncs, then.syncs))
-            .figure("CPU of a turn, server", "us", us(self.server_s, before.server_s))
-            .figure("CPU of a turn, clients", "us", us(self.clients_s, before.clients_s))
+            .figure("requests of a cycle", "", of_one(now.requests, then.requests))
+            .figure("syncs of a cycle", "", of_one(now.syncs, then.syncs))
+            .figure("CPU of a cycle, server", "us", us(self.server_s, before.server_s))
+            .figure("CPU of a cycle, clients", "us", us(self.clients_s, before.clients_s))
     }
 }

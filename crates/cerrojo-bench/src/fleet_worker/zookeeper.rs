@@ -29,7 +29,7 @@ impl Recipe {
         Ok(self.client.delete(path, None).await?)
     }
 
-    /// The name of the new node. The first turn also creates its parent.
+    /// The name of the new node. The first cycle also creates its parent.
     async fn enqueue(&self, lock: &str) -> Result<String> {
         let [parent, entry] = [CreateMode::Persistent, CreateMode::EphemeralSequential]
             .map(|mode| mode.with_acls(Acls::anyone_all()));

@@ -33,7 +33,7 @@ struct Counter {
 }
 
 /// Task, asked, acquired, released.
-type Turn = [u64; 4];
+type Cycle = [u64; 4];
 
 pub(crate) fn run(job: &Job) -> Result<()> {
     let runtime = if job.tasks == 1 { store::one_thread() } else { store::two_workers() };
@@ -50,37 +50,37 @@ async fn serve(job: &Job) -> Result<()> {
     stdio::at_end_of_input(move || flag.store(true, Ordering::Relaxed));
     let mut tasks = JoinSet::new();
     for (task, locks) in (0..).zip(locks) {
-        tasks.spawn(take_turns(locks, counter.clone(), job.clone(), task, Arc::clone(&over)));
+        tasks.spawn(run_cycles(locks, counter.clone(), job.clone(), task, Arc::clone(&over)));
     }
-    let mut turns = Vec::new();
+    let mut cycles = Vec::new();
     while let Some(own) = tasks.join_next().await {
-        turns.extend(own??);
+        cycles.extend(own??);
     }
-    stdio::print_line(&serde_json::to_string(&turns)?)
+    stdio::print_line(&serde_json::to_string(&cycles)?)
 }
 
-async fn take_turns(
+async fn run_cycles(
     locks: Locks,
     counter: Option<Counter>,
     job: Job,
     task: u32,
     over: Arc<AtomicBool>,
-) -> Result<Vec<Turn>> {
+) -> Result<Vec<Cycle>> {
     let name = if job.own_names { format!("{}/{task}", job.name) } else { job.name.clone() };
-    let mut turns = Vec::new();
-    while turns.len() < job.rounds && !over.load(Ordering::Relaxed) {
+    let mut cycles = Vec::new();
+    while cycles.len() < job.rounds && !over.load(Ordering::Relaxed) {
         let asked = now();
         let Some(held) = take(&locks, &job, &name).await? else {
-            turns.push([task.into(), asked, 0, now()]);
+            cycles.push([task.into(), asked, 0, now()]);
             continue;
         };
         let acquired = now();
         work(counter.clone(), job.hold).await?;
-        turns.push([task.into(), asked, acquired, now()]);
+        cycles.push([task.into(), asked, acquired, now()]);
         locks.release(held).await?;
         pause(job.between).await;
     }
-    Ok(turns)
+    Ok(cycles)
 }
 
 async fn take(locks: &Locks, job: &Job, name: &str) -> Result<Option<Held>> {

@@ -22,7 +22,7 @@ pub(super) struct LockRpc {
     lease: i64,
 }
 
-/// `etcdctl lock`: a process for each turn.
+/// `etcdctl lock`: a process for each cycle.
 #[derive(Clone)]
 pub(super) struct Etcdctl {
     endpoint: String,

@@ -88,7 +88,7 @@ impl Sql {
         if released { Ok(()) } else { Err("not held any more".into()) }
     }
 
-    /// Only a row that exists can be locked, so the first turn creates it.
+    /// Only a row that exists can be locked, so the first cycle creates it.
     async fn lock_row(&self, take: &Statement, name: &str) -> Result<()> {
         self.client.batch_execute("BEGIN").await?;
         while self.client.query_opt(take, &[&name]).await?.is_none() {

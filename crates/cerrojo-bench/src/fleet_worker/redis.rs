@@ -32,7 +32,7 @@ pub(super) async fn rslock(job: &Job) -> Result<LockManager> {
     if job.tries {
         locks.set_retry(1, std::time::Duration::from_millis(1));
     }
-    // rslock connects on first use, which must not count as part of a turn.
+    // rslock connects on first use, which must not count as part of a cycle.
     locks.query_redis_for_key_value(b"none").await?;
     Ok(locks)
 }
