@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::{row::Row, stats::Spread};
+use crate::stats::{Row, Spread};
 
 /// A bound for one figure of one contestant.
 #[derive(Clone, Debug)]

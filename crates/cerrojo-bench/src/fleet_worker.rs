@@ -3,7 +3,6 @@
 pub(crate) mod etcd;
 mod job;
 mod locks;
-mod ours;
 mod redis;
 mod sql;
 mod zookeeper;

@@ -1,5 +1,7 @@
 //! Interleaved rounds: in each, every contestant of a question is measured once, so that noise hits all alike.
 
+use std::time::Duration;
+
 use cerrojo_bench::peer::Peer;
 use serde::Serialize;
 use tempfile::TempDir;
@@ -8,8 +10,7 @@ use crate::{
     Result,
     aim::{Aim, AimResult, Bound},
     args::Args,
-    row::{Figure, Row},
-    stats::Spread,
+    stats::{Figure, Row, Spread},
     stdio,
 };
 
@@ -213,6 +214,19 @@ pub(crate) fn ask(mut question: Question, args: &Args) -> Result<Outcome> {
     }
     outcome.compare(&question.aims);
     Ok(outcome)
+}
+
+/// How long something is measured, in milliseconds; a quarter of it with `--quick`.
+pub(crate) fn length(args: &Args, ms: u64) -> Duration {
+    Duration::from_millis(if args.quick { ms / 4 } else { ms })
+}
+
+#[allow(
+    clippy::disallowed_methods,
+    reason = "no executor runs here; what is measured runs elsewhere"
+)]
+pub(crate) fn pause(length: Duration) {
+    std::thread::sleep(length);
 }
 
 #[cfg(test)]

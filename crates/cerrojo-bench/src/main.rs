@@ -12,7 +12,6 @@ mod load;
 mod machine;
 mod questions;
 mod report;
-mod row;
 mod stats;
 mod stdio;
 mod store;

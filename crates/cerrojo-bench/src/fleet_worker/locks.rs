@@ -11,7 +11,6 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::{
     Job,
     etcd::{Etcdctl, LockRpc},
-    ours,
     redis::{self, Raw},
     sql::Sql,
     zookeeper::Recipe,
@@ -53,7 +52,7 @@ impl Locks {
     pub(super) async fn open(job: &Job) -> Result<Vec<Self>> {
         match (job.peer, &job.url) {
             (Peer::Ours, _) if job.shared => {
-                Ok(vec![Self::OurReader(ours::connect(job).await?); job.tasks as usize])
+                Ok(vec![Self::OurReader(connect_ours(job).await?); job.tasks as usize])
             }
             (other, _) if job.shared => Err(format!("{other} has no readers here").into()),
             (Peer::Ours | Peer::Etcdctl | Peer::Mutex, _) | (_, None) => {
@@ -84,7 +83,7 @@ impl Locks {
 
     async fn of_all(job: &Job) -> Result<Self> {
         match job.peer {
-            Peer::Ours => Ok(Self::Ours(ours::connect(job).await?)),
+            Peer::Ours => Ok(Self::Ours(connect_ours(job).await?)),
             Peer::Raw => Ok(Self::Raw(Raw::connect(job.one_node()?).await?)),
             Peer::Rslock => Ok(Self::Rslock(redis::rslock(job).await?)),
             Peer::Etcdctl => Ok(Self::Etcdctl(Etcdctl::of(job)?)),
@@ -152,5 +151,30 @@ impl Locks {
             _ => {}
         }
         Ok(())
+    }
+}
+
+pub(super) async fn connect_ours(job: &Job) -> Result<AnyLocker> {
+    let url = match &job.url {
+        Some(url) if job.format.is_none() => url.clone(),
+        Some(url) => format!("{url}?{}", format_option(job)),
+        None => redis_url(job),
+    };
+    Ok(AnyLocker::connect(&url).await?)
+}
+
+fn format_option(job: &Job) -> String {
+    job.format.as_ref().map(|format| format!("format={format}")).unwrap_or_default()
+}
+
+/// Nodes that have just been started for this job have forgotten nothing: they vote at once.
+fn redis_url(job: &Job) -> String {
+    let format = format_option(job);
+    match job.nodes.as_slice() {
+        [one] => format!("{}?{format}", redis::url(*one)),
+        nodes => {
+            let hosts: Vec<_> = nodes.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+            format!("redlock://{}?restart_grace_ms=0&{format}", hosts.join(","))
+        }
     }
 }

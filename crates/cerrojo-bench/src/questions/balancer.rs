@@ -7,11 +7,11 @@ use cerrojo::{AnyLocker, Instant, LeaseState, Options, clock};
 use cerrojo_testbed::{Direction, Nginx, PostgresServer, Proxy};
 use futures_util::future::try_join_all;
 
-use super::{redis::length, serve::Server};
+use super::serve::Server;
 use crate::{
     Result,
     args::Args,
-    harness::{Measurement, Question},
+    harness::{Measurement, Question, length},
     store,
 };
 

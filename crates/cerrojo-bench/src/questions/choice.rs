@@ -10,12 +10,11 @@ use cerrojo_bench::{
 use super::{
     figures::{overlap, passed_on, rate, within},
     places::{Place, Places},
-    redis::{length, pause},
 };
 use crate::{
     Result,
     args::Args,
-    harness::{Measurement, Question},
+    harness::{Measurement, Question, length, pause},
 };
 
 const ASKS: &str = "cycles of 1 client, then cycles and hand-offs of 4 clients on one name. PostgreSQL, etcd and \

@@ -14,12 +14,11 @@ pub(super) use self::{
     http::{empty_service, syncing_service},
     servers::{etcd, postgres, redis, syncing_redis, zookeeper},
 };
-use super::redis::length;
 use crate::{
     Result,
     aim::{Aim, Bound},
     args::Args,
-    harness::{Measurement, Question},
+    harness::{Measurement, Question, length},
     store,
 };
 

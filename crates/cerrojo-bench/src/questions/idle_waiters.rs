@@ -5,14 +5,11 @@ use std::time::Duration;
 use cerrojo::{AnyLocker, LockName, Options, OwnerOrigin, Ttl, Wait, clock, spi::Request};
 use cerrojo_testbed::{EtcdServer, PostgresServer, RedisServer, ZooKeeperServer};
 
-use super::{
-    redis::{length, server as redis},
-    sessions::Store,
-};
+use super::{redis::server as redis, sessions::Store};
 use crate::{
     Result,
     args::Args,
-    harness::{Measurement, Question},
+    harness::{Measurement, Question, length},
     store,
 };
 

@@ -10,13 +10,12 @@ use cerrojo_bench::{
 use super::{
     figures::{overlap, within},
     places::{Place, Places},
-    redis::{length, pause},
 };
 use crate::{
     Result,
     aim::{Aim, Bound},
     args::Args,
-    harness::{Measurement, Question},
+    harness::{Measurement, Question, length, pause},
 };
 
 const ASKS: &str = "acquire and release of one name by the tasks of one process, as readers and with the exclusive lock. \

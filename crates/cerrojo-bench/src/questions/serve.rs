@@ -1,7 +1,6 @@
 //! `cerrojo serve`, compared with the HTTP gateway of etcd. One and the same HTTP client asks both.
 
 mod client;
-mod connection;
 mod crowd;
 mod site;
 
@@ -13,12 +12,11 @@ use self::{
     crowd::{Crowd, Names},
     site::{Service, Site},
 };
-use super::redis::length;
 use crate::{
     Result,
     aim::{Aim, Bound},
     args::Args,
-    harness::Question,
+    harness::{Question, length},
 };
 
 const ROUNDS: u32 = 4;

@@ -5,12 +5,12 @@ use std::{rc::Rc, time::Duration};
 use cerrojo::{Instant, Locker, backend::postgres::Postgres};
 use tokio_postgres::{Client, GenericClient, NoTls, Statement};
 
-use super::{Database, Server, length};
+use super::{Database, Server};
 use crate::{
     Result,
     aim::{Aim, Bound},
     args::Args,
-    harness::{Measurement, Question},
+    harness::{Measurement, Question, length},
     store,
 };
 

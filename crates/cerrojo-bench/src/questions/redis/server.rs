@@ -8,8 +8,11 @@ use std::{
 use cerrojo_bench::fleet::{Cycle, Fleet};
 use cerrojo_testbed::RedisServer;
 
-use super::pause;
-use crate::{Result, harness::Measurement, process};
+use crate::{
+    Result,
+    harness::{Measurement, pause},
+    process,
+};
 
 /// The harness's own commands, which are not counted.
 const OURS: [&str; 3] = ["cmdstat_info:", "cmdstat_config|resetstat:", "cmdstat_auth:"];

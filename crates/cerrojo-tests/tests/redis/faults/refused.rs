@@ -161,7 +161,7 @@ async fn replica() -> Outcome {
     check_error(&error, &[ErrorKind::Unavailable], &words)?;
     site.server.promote()?;
     works(&locks, "new").await?;
-    // Nothing was written to the replica.
+    // The server lost the lock when it became a replica.
     assert_eq!(kind(held.release().await), Some(ErrorKind::Lost));
     Ok(())
 }

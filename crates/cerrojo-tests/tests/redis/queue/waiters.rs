@@ -30,7 +30,7 @@ use cerrojo_tests::{
     Outcome, eventually, kind_of,
     queue::{
         PROVISIONAL, QueueSite, SLACK,
-        dead::{hand_over, queued, same},
+        dead::{self, hand_over, same},
         ends::cancelled_at_the_hand_over,
         queued,
     },
@@ -127,7 +127,7 @@ pub(crate) async fn waiters_of_a_server_restarted_empty_all_enter(site: Site) ->
 
 // Proves: progress
 pub(crate) async fn a_killed_head_delays_nobody(site: Site) -> Outcome {
-    let (guard, mut children) = queued(&site, &same(&site, 3)).await?;
+    let (guard, mut children) = dead::queued(&site, &same(&site, 3)).await?;
     children[0].0.kill()?;
     eventually("the server notices", || {
         Ok(site.ask(&["PUBSUB", "CHANNELS"])?.to_string().split(' ').count() == 3)
