@@ -2,7 +2,7 @@
 
 use cerrojo::{
     Break, ErrorKind, LeaseState, LockName, Locker, OwnerId, Share, clock,
-    spi::{Break, Request},
+    spi::Request,
 };
 use cerrojo_tests::{
     LONG, Outcome, eventually,
