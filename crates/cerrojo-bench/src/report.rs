@@ -2,14 +2,11 @@
 
 use std::{fs, io::Write, path::Path};
 
-use clap::Parser;
 use serde::Serialize;
 
-use super::*;
 use crate::{
     Result,
-    args::Args,
-    harness::{Measurement, Outcome, Question, ask},
+    harness::Outcome,
     machine::Machine,
     stats::{Row, Spread},
 };
@@ -162,6 +159,13 @@ fn rounded(value: f64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::{
+        args::Args,
+        harness::{Measurement, Question, ask},
+    };
 
     #[test]
     fn numbers_have_the_digits_that_count() {
