@@ -14,21 +14,16 @@
 
 mod backend;
 mod ballot;
-mod builder;
 mod client;
 mod config;
-mod holders;
 mod inspect;
-mod lease;
-mod mark;
 mod node;
 mod quarantine;
 mod round;
 mod script;
 mod summary;
-mod version;
 
 pub use backend::Redlock;
-pub use builder::Builder;
-pub use lease::RedlockLease;
+pub use client::RedlockLease;
+pub use config::Builder;
 pub use summary::{Failure, Status, Summary};

@@ -1,23 +1,24 @@
-//! Redis as a backend.
+//! Redis as a backend: opening the store, acquiring and waiting, its leases, and listing and breaking locks.
 
 use std::sync::Arc;
 
 use super::{
-    answer::{self, Answer, Stamp},
+    answer::{self, Answer, Released, Stamp},
     client::RedisClient,
-    config::Config,
-    error::RedisError,
-    format::{self, Keys},
-    lease::RedisLease,
+    config::{Builder, Config, check},
+    error::{CallError, RedisError},
+    format::{self, Keys, LockState},
+    inspect::{self, Breaking},
+    script,
     timing::millis,
 };
 use crate::{
-    Activity, LockName, OwnerId, Result, Share, Ttl,
+    Activity, HolderInfo, LockName, NoToken, OwnerId, Result, Share, Ttl, WaiterInfo,
     clock::Instant,
     net::error::{At, StoreError},
     spi::{
-        Acquired, Backend, Refusal, Request, other_total,
-        terms::{Terms, lost_unless},
+        Acquired, Backend, Break, Inspect, Lease, Refusal, Request, other_total,
+        terms::{Terms, lost_unless, methods_from_terms},
         waiters::HandOver,
     },
 };
@@ -25,11 +26,41 @@ use crate::{
 /// Locks on one logical Redis server. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Redis {
-    pub(super) inner: Arc<RedisClient>,
+    inner: Arc<RedisClient>,
 }
 
 impl Redis {
-    pub(super) async fn open(config: Config) -> Result<Self> {
+    /// Connects to the server that a URL names.
+    ///
+    /// * `redis://[user:password@]host[:port][/database]`, `rediss://...` with TLS;
+    /// * `redis+unix:///path/to/socket`;
+    /// * `redis+sentinel://[user:password@]host:port,host:port/MASTER[/database]`;
+    /// * `redis+cluster://[user:password@]host:port,host:port`;
+    ///
+    /// each with options after a question mark, which [`Redis::builder`] has too: `prefix`, `format`, `overtake=yes`,
+    /// `replicas`, `call_limit_ms`; with TLS `ca`, `cert`, `key`; for Sentinel `sentinel_user`, `sentinel_password`.
+    /// Percent-encode the characters that are reserved in URLs.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a permanent error: a wrong URL, a server that denies
+    /// access, is not Redis, or is a replica. [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when it cannot
+    /// be reached now.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(url: &str) -> Result<Self> {
+        Self::builder(url).connect().await
+    }
+
+    /// For settings beyond the URL.
+    #[must_use]
+    pub fn builder(url: &str) -> Builder {
+        Builder::new(url)
+    }
+
+    async fn open(config: Config) -> Result<Self> {
         let inner = RedisClient::new(config).map_err(RedisError::plain)?;
         inner.link.connection().await.map_err(|error| error.at_first(&inner.endpoint))?;
         inner.check_it_has_all_slots().await.map_err(|error| error.at_first(&inner.endpoint))?;
@@ -131,6 +162,22 @@ impl Redis {
     }
 }
 
+impl Builder {
+    /// Connects, and checks that the server is Redis and grants access.
+    ///
+    /// # Errors
+    ///
+    /// As [`Redis::connect`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(self) -> Result<Redis> {
+        let invalid = |why| RedisError::from(CallError::Config(why)).plain();
+        Redis::open(self.0.and_then(check).map_err(invalid)?).await
+    }
+}
+
 impl Backend for Redis {
     type Lease = RedisLease;
 
@@ -204,4 +251,133 @@ impl Backend for Redis {
 fn stamp_of(hand_over: HandOver) -> Stamp {
     let ends = hand_over.number.unwrap_or(0);
     Stamp { ends, since: ends.saturating_sub(millis(hand_over.ttl)) }
+}
+
+/// Two reads of the same end differ by less. It is half of `RISE` in value.lua.
+const SAME_END_MS: u64 = 5;
+
+/// A lease of a [`Redis`] store.
+#[derive(Debug)]
+pub struct RedisLease {
+    store: Arc<RedisClient>,
+    terms: Terms,
+    /// From the server's last answer. Another end means that another process has renewed the lease.
+    stamp: Stamp,
+}
+
+impl Lease for RedisLease {
+    type Token = NoToken;
+
+    methods_from_terms!();
+
+    fn grant(&self) {}
+
+    fn version(&self) -> Option<u64> {
+        Some(self.stamp.ends).filter(|ends| *ends > 0)
+    }
+
+    async fn renew(&mut self) -> Result<()> {
+        let (counted_from, limit) = (Instant::now(), self.store.renewal_limit(self.terms.ttl));
+        (self.stamp.ends, self.terms.share) =
+            self.store.renew(&self.terms, self.stamp.since, limit).await?;
+        self.terms.renewed(counted_from);
+        Ok(())
+    }
+
+    async fn release(&mut self) -> Result<()> {
+        self.store.release(&self.terms.name, self.terms.owner, &mut self.stamp.ends).await
+    }
+
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        let keys = self.store.keys(&self.terms.name)?;
+        // No lease ends at 0, so this only reads the real end.
+        let answer = self.store.release_once(&keys, self.terms.owner, 0).await;
+        Ok(match answer.at(&self.store.endpoint)? {
+            Released::Ends(ends) => ends.abs_diff(self.stamp.ends) < SAME_END_MS,
+            Released::Done | Released::NotHeld => false,
+        })
+    }
+
+    async fn abandon(&mut self) -> Result<()> {
+        let Terms { ref name, owner, .. } = self.terms;
+        let keys = self.store.keys(name)?;
+        let answer = self.store.release_once(&keys, owner, self.stamp.ends).await;
+        lost_unless(answer.at(&self.store.endpoint)? == Released::Done, name)
+    }
+}
+
+impl RedisClient {
+    /// Breaks the lease of `holder`, or all leases. Returns the earliest of them.
+    async fn break_leases(
+        &self,
+        name: &LockName,
+        holder: Option<&str>,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        let (keys, format) = (self.keys(name)?, self.config.format);
+        let read_holders = self.call_to_read(&keys, Share::HOLDERS_MAX);
+        let take = self.call(&script::BREAK, &keys.all(), b"");
+        let breaking = Breaking::new(read_holders, (&script::BREAK, take), format, when);
+        let is_meant = |seen: &LockState| {
+            holder.is_none_or(|holder| format::shown(seen.owner(format.owner_len())) == holder)
+        };
+        let were = self.seen(name, breaking.of(&self.link, self.link.limit(), &is_meant).await)?;
+        Ok(were.into_iter().next().map(|holder| HolderInfo { broken: true, ..holder }))
+    }
+}
+
+impl Inspect for Redis {
+    /// Walks through all keys of the database: a store of locks alone is quick to list.
+    async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
+        let RedisClient { link, config: Config { format, space, .. }, endpoint, .. } = &*self.inner;
+        let pattern = format::pattern(*format, space);
+        let keys = inspect::keys(link, &pattern).await.at(endpoint)?;
+        let names = keys.iter().filter_map(|key| format::name_of(*format, space, key)).collect();
+        inspect::holders(self, names, after, limit).await
+    }
+
+    async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
+        self.inner.holder(name).await
+    }
+
+    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
+        self.inner.holders(name, Share::HOLDERS_MAX).await
+    }
+
+    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
+        let mut call = self.inner.call(&script::WAITERS, &self.inner.keys(name)?.all(), b"");
+        let answer = self.inner.link.run(&script::WAITERS, call.arg(WaiterInfo::LISTED_MAX)).await;
+        answer.and_then(answer::of_waiters).at(&self.inner.endpoint)
+    }
+
+    async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
+        self.inner.break_leases(name, None, when).await
+    }
+
+    async fn break_holder(
+        &self,
+        name: &LockName,
+        holder: &str,
+        when: Break,
+    ) -> Result<Option<HolderInfo>> {
+        self.inner.break_leases(name, Some(holder), when).await
+    }
+
+    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
+        let Some(found) = self.waiters(name).await?.into_iter().find(|found| found.id == waiter)
+        else {
+            return Ok(None);
+        };
+        let mut call = self.inner.call(&script::REMOVE_WAITER, &self.inner.keys(name)?.all(), b"");
+        let answer = self.inner.link.run(&script::REMOVE_WAITER, call.arg(waiter)).await;
+        Ok(answer
+            .and_then(|answer| answer::of_change(&answer))
+            .at(&self.inner.endpoint)?
+            .then_some(found))
+    }
+
+    /// There is never anything to remove: all that a lock leaves has an expiry.
+    async fn prune(&self) -> Result<u64> {
+        Ok(0)
+    }
 }

@@ -1,9 +1,11 @@
-//! The store's settings, and how they are read from a URL.
+//! The store's settings: how they are read from a URL, and the builder that changes them.
 
 use std::{path::PathBuf, time::Duration};
 
 use super::Format;
-use crate::net::url::{Address, Login, Parsed, Tls, Url, UrlOptions, choose, decoded};
+use crate::net::url::{
+    Address, Login, Parsed, Tls, Url, UrlOptions, checked_limit, checked_password, choose, decoded,
+};
 
 /// The port of a Redis server that names none.
 const PORT: u16 = 6379;
@@ -183,6 +185,66 @@ pub(super) fn check(config: Config) -> Parsed<Config> {
         return Ok(config);
     };
     Err(why.to_owned())
+}
+
+/// Opens a [`Redis`](super::Redis) store.
+#[derive(Clone, Debug)]
+pub struct Builder(pub(super) Parsed<Config>);
+
+impl Builder {
+    pub(crate) fn new(url: &str) -> Self {
+        Self(parse(url))
+    }
+
+    /// The format of keys and values.
+    #[must_use]
+    pub fn format(self, format: Format) -> Self {
+        self.set(|config| config.format = format)
+    }
+
+    /// The prefix of all keys and channels, `cerrojo` by default: visible ASCII without braces, colon or space.
+    #[must_use]
+    pub fn prefix(self, prefix: impl Into<String>) -> Self {
+        Self(
+            self.0.and_then(|config| Ok(Config { space: checked_space(prefix.into())?, ..config })),
+        )
+    }
+
+    /// The user and the password. Prefer this to a password in the URL, which may end up in logs.
+    #[must_use]
+    pub fn login(self, user: Option<&str>, password: &str) -> Self {
+        let password = checked_password(password).map(str::to_owned);
+        Self(self.0.and_then(|config| {
+            let login = Some(Login { user: user.map(str::to_owned), password: password? });
+            Ok(Config { login, ..config })
+        }))
+    }
+
+    /// A request takes a free lock though others wait for it: faster, and unfair.
+    #[must_use]
+    pub fn overtake(self) -> Self {
+        self.set(|config| config.overtakes = true)
+    }
+
+    /// A grant counts once that many replicas have acknowledged it, by WAIT. That makes a failover less likely to give two
+    /// holders; it does not exclude it.
+    #[must_use]
+    pub fn replicas(self, replicas: usize) -> Self {
+        self.set(|config| config.replicas = replicas)
+    }
+
+    /// How long a call may take before its outcome is unknown, 2 s by default; from 10 ms to 1 minute.
+    #[must_use]
+    pub fn call_limit(self, limit: Duration) -> Self {
+        Self(self.0.and_then(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config })))
+    }
+
+    fn set(self, change: impl FnOnce(&mut Config)) -> Self {
+        Self(self.0.map(|mut config| {
+            change(&mut config);
+            config
+        }))
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Making connections, whichever way the servers are reached.
+//! Makes connections to a server, a Sentinel's master or a cluster, and passes their push messages to the waiters.
 
 use std::{
     convert::Infallible,
@@ -23,14 +23,16 @@ use super::{
     cluster::{Cluster, Nodes, masters},
     config::{Config, Servers},
     error::RedisError,
-    listener::Listener,
     script::Script,
     sentinels::Sentinels,
     server::{Connector, Location, Server, keepalive, without_timeouts},
 };
-use crate::net::{
-    tls::Unreadable,
-    url::{Address, Login, Tls},
+use crate::{
+    net::{
+        tls::Unreadable,
+        url::{Address, Login, Tls},
+    },
+    spi::waiters::Waiters,
 };
 
 /// One connection. Clones share it.
@@ -319,3 +321,24 @@ fn certificates(tls: &Tls) -> Result<TlsCertificates, RedisError> {
 fn read(path: &Path) -> Result<Vec<u8>, RedisError> {
     std::fs::read(path).map_err(|error| Unreadable::io(path, error).into())
 }
+
+pub(crate) fn listener(waiters: &Arc<Waiters>) -> Listener {
+    let waiters = Arc::downgrade(waiters);
+    Arc::new(move |info| {
+        if let Some(waiters) = waiters.upgrade() {
+            receive(&waiters, &info);
+        }
+    })
+}
+
+fn receive(waiters: &Waiters, info: &PushInfo) {
+    match (&info.kind, info.data.as_slice()) {
+        // Notifications may have been lost.
+        (PushKind::Disconnection, _) => waiters.wake_all(),
+        (PushKind::Message, [_channel, Value::BulkString(message)]) => waiters.dispatch(message),
+        _ => {}
+    }
+}
+
+/// Handles the server's push messages. Must not block.
+pub(crate) type Listener = Arc<dyn Fn(PushInfo) + Send + Sync>;

@@ -6,12 +6,11 @@ use futures_util::future::join_all;
 use redis::{Cmd, RedisResult, ServerErrorKind, Value};
 
 use super::{
-    deadline::Deadlines,
-    dial::{Connection, Dial},
+    dial::{Connection, Dial, Listener},
     error::{RedisError, refuses},
     info::Info,
-    listener::Listener,
     script::Script,
+    timing::Deadlines,
 };
 use crate::clock;
 

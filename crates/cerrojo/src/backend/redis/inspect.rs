@@ -1,92 +1,150 @@
-//! Listing and breaking locks.
+//! The steps of listing and breaking locks that Redis and Redlock share.
+//!
+//! A listing scans all keys of a server, or of each master of a cluster. A break takes two round trips: it reads the holders, and
+//! then breaks only those grants. A single script would hit whoever holds the lock when it arrives.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use redis::{Cmd, FromRedisValue};
 
 use super::{
-    answer,
-    backend::Redis,
-    breaking::Breaking,
-    client::RedisClient,
-    config::Config,
-    format::{self, LockState},
-    scan, script,
+    answer::{self, Taken},
+    cluster::masters,
+    error::{CallError, RedisError},
+    format::{Format, LockState},
+    link::{Link, Numbered},
+    script::{self, Script},
 };
-use crate::{
-    HolderInfo, LockName, Result, Share, WaiterInfo,
-    net::error::At,
-    spi::{Break, Inspect},
-};
+use crate::{Break, HolderInfo, LockName, spi::Inspect};
 
-impl RedisClient {
-    /// Breaks the lease of `holder`, or all leases. Returns the earliest of them.
-    async fn break_leases(
-        &self,
-        name: &LockName,
-        holder: Option<&str>,
-        when: Break,
-    ) -> Result<Option<HolderInfo>> {
-        let (keys, format) = (self.keys(name)?, self.config.format);
-        let read_holders = self.call_to_read(&keys, Share::HOLDERS_MAX);
-        let take = self.call(&script::BREAK, &keys.all(), b"");
-        let breaking = Breaking::new(read_holders, (&script::BREAK, take), format, when);
-        let is_meant = |seen: &LockState| {
-            holder.is_none_or(|holder| format::shown(seen.owner(format.owner_len())) == holder)
-        };
-        let were = self.seen(name, breaking.of(&self.link, self.link.limit(), &is_meant).await)?;
-        Ok(were.into_iter().next().map(|holder| HolderInfo { broken: true, ..holder }))
+/// How many keys the server looks at in one step.
+const STEP: u32 = 1_000;
+
+/// The keys that match `pattern`, in no order; those that come or go meanwhile may be missing or there.
+pub(crate) async fn keys(link: &Arc<Link>, pattern: &str) -> Result<Vec<String>, RedisError> {
+    if !link.is_cluster() {
+        let mut on = link.connection_within(link.limit()).await?;
+        return keys_on(link, &mut on, pattern).await;
+    }
+    let mut command = redis::cmd("CLUSTER");
+    let masters = masters(&link.ask(command.arg("SLOTS")).await?, "");
+    let mut keys = Vec::new();
+    for master in masters {
+        let named = |error: RedisError| error.elsewhere("the cluster's master", &master);
+        let mut on = link.connection_to(&master).await.map_err(named)?;
+        keys.extend(keys_on(link, &mut on, pattern).await.map_err(named)?);
+    }
+    Ok(keys)
+}
+
+/// Those of one server.
+async fn keys_on(link: &Link, on: &mut Numbered, pattern: &str) -> Result<Vec<String>, RedisError> {
+    let (mut keys, mut cursor) = (Vec::new(), 0);
+    loop {
+        let answer = link.ask_on(on, link.limit(), &step(cursor, pattern)).await?;
+        let (next, found): (u64, Vec<Vec<u8>>) =
+            FromRedisValue::from_redis_value(answer).map_err(odd)?;
+        // The key of a lock is always UTF-8.
+        keys.extend(found.into_iter().filter_map(|key| String::from_utf8(key).ok()));
+        cursor = next;
+        if cursor == 0 {
+            return Ok(keys);
+        }
     }
 }
 
-impl Inspect for Redis {
-    /// Walks through all keys of the database: a store of locks alone is quick to list.
-    async fn list(&self, after: Option<&LockName>, limit: usize) -> Result<Vec<HolderInfo>> {
-        let RedisClient { link, config: Config { format, space, .. }, endpoint, .. } = &*self.inner;
-        let pattern = format::pattern(*format, space);
-        let keys = scan::keys(link, &pattern).await.at(endpoint)?;
-        let names = keys.iter().filter_map(|key| format::name_of(*format, space, key)).collect();
-        scan::holders(self, names, after, limit).await
-    }
+fn odd(error: impl std::fmt::Display) -> RedisError {
+    CallError::Answer(error.to_string()).into()
+}
 
-    async fn holder(&self, name: &LockName) -> Result<Option<HolderInfo>> {
-        self.inner.holder(name).await
-    }
+fn step(cursor: u64, pattern: &str) -> Cmd {
+    let mut scan = redis::cmd("SCAN");
+    scan.arg(cursor).arg("MATCH").arg(pattern).arg("COUNT").arg(STEP).arg("TYPE").arg("string");
+    scan
+}
 
-    async fn holders(&self, name: &LockName) -> Result<Vec<HolderInfo>> {
-        self.inner.holders(name, Share::HOLDERS_MAX).await
+/// The holders of up to `limit` of these locks, from the first name after `after`.
+pub(crate) async fn holders(
+    store: &impl Inspect,
+    names: BTreeSet<LockName>,
+    after: Option<&LockName>,
+    limit: usize,
+) -> crate::Result<Vec<HolderInfo>> {
+    let mut holders = Vec::new();
+    for name in names.iter().filter(|name| after.is_none_or(|after| *name > after)) {
+        if holders.len() >= limit {
+            break;
+        }
+        holders.extend(store.holder(name).await?);
     }
+    Ok(holders)
+}
 
-    async fn waiters(&self, name: &LockName) -> Result<Vec<WaiterInfo>> {
-        let mut call = self.inner.call(&script::WAITERS, &self.inner.keys(name)?.all(), b"");
-        let answer = self.inner.link.run(&script::WAITERS, call.arg(WaiterInfo::LISTED_MAX)).await;
-        answer.and_then(answer::of_waiters).at(&self.inner.endpoint)
-    }
+/// How often a release or break is tried while the lease keeps being renewed.
+pub(crate) const TRIES: u32 = 16;
 
-    async fn break_lock(&self, name: &LockName, when: Break) -> Result<Option<HolderInfo>> {
-        self.inner.break_leases(name, None, when).await
-    }
+/// The calls of a break, for one server or several.
+#[derive(Debug)]
+pub(crate) struct Breaking {
+    /// A call of [`script::HOLDER`] for all holders.
+    read_holders: Cmd,
+    /// The store's script with `break.lua`.
+    script: &'static Script,
+    /// A call of it, still without the states that were read.
+    take: Cmd,
+    owner_len: usize,
+}
 
-    async fn break_holder(
-        &self,
-        name: &LockName,
-        holder: &str,
+impl Breaking {
+    pub(crate) fn new(
+        read_holders: Cmd,
+        (script, mut take): (&'static Script, Cmd),
+        format: Format,
         when: Break,
-    ) -> Result<Option<HolderInfo>> {
-        self.inner.break_leases(name, Some(holder), when).await
+    ) -> Self {
+        let owner_len = format.owner_len();
+        take.arg(owner_len).arg(if when == Break::Now { "now" } else { "at expiry" });
+        Self { read_holders, script, take, owner_len }
     }
 
-    async fn break_waiter(&self, name: &LockName, waiter: &str) -> Result<Option<WaiterInfo>> {
-        let Some(found) = self.waiters(name).await?.into_iter().find(|found| found.id == waiter)
-        else {
-            return Ok(None);
-        };
-        let mut call = self.inner.call(&script::REMOVE_WAITER, &self.inner.keys(name)?.all(), b"");
-        let answer = self.inner.link.run(&script::REMOVE_WAITER, call.arg(waiter)).await;
-        Ok(answer
-            .and_then(|answer| answer::of_change(&answer))
-            .at(&self.inner.endpoint)?
-            .then_some(found))
+    /// Returns the broken grants, the earliest first: those that `is_meant` accepts and that were not released meanwhile.
+    pub(crate) async fn of(
+        &self,
+        link: &Arc<Link>,
+        limit: Duration,
+        is_meant: &(dyn Fn(&LockState) -> bool + Sync),
+    ) -> Result<Vec<LockState>, RedisError> {
+        let answer = link.run_within(limit, &script::HOLDER, &self.read_holders).await?;
+        let seen = answer::of_holders(answer)?.into_iter().filter(is_meant);
+        let mut open: Vec<_> = seen.enumerate().collect();
+        let mut broken = vec![None; open.len()];
+        for _ in 0..TRIES {
+            if open.is_empty() {
+                break;
+            }
+            let answer = link.run_within(limit, self.script, &self.call_for(&open)).await?;
+            let answers = std::mem::take(&mut open).into_iter().zip(answer::of_break(answer)?);
+            for ((rank, meant), taken) in answers {
+                match (taken, broken.get_mut(rank)) {
+                    (Taken::Done, Some(place)) => *place = Some(meant),
+                    (Taken::Changed(now), _) if now.is_grant_of(&meant, self.owner_len) => {
+                        open.push((rank, now));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        match open.is_empty() {
+            true => Ok(broken.into_iter().flatten().collect()),
+            false => Err(RedisError::KeptChanging(TRIES)),
+        }
     }
 
-    /// There is never anything to remove: all that a lock leaves has an expiry.
-    async fn prune(&self) -> Result<u64> {
-        Ok(0)
+    fn call_for(&self, seen: &[(usize, LockState)]) -> Cmd {
+        let mut take = self.take.clone();
+        for (_, meant) in seen {
+            take.arg(&meant.value).arg(meant.ends());
+        }
+        take
     }
 }

@@ -13,11 +13,11 @@ use tokio::sync::watch;
 
 use super::{
     batch::{BatchCall, InFlight},
-    deadline::{Deadlines, SENDS_MAX},
     dial::{Connection, Dial},
     error::{CallError, RedisError},
     handshake::Handshake,
     script::{self, Script},
+    timing::{Deadlines, SENDS_MAX},
 };
 use crate::{
     clock::{self, Instant},

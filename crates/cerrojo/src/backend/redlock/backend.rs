@@ -4,12 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     ballot::{Late, Tally},
-    client::{QueueAction, RedlockClient, Release},
-    config::Settings,
-    lease::RedlockLease,
+    client::{QueueAction, RedlockClient, RedlockLease, Release},
+    config::{self, Builder, Settings, check, parse},
+    node::{Version, VersionMatch},
     round::{QueueEntry, next_owner},
     summary::{Status, Summary},
-    version::{Version, VersionMatch},
 };
 use crate::{
     Activity, Error, ErrorKind, HolderInfo, LockName, OwnerId, Result, Share, Ttl,
@@ -29,7 +28,34 @@ pub struct Redlock {
 }
 
 impl Redlock {
-    pub(super) async fn open(configs: Vec<Config>, settings: Settings) -> Result<Self> {
+    /// Connects to the nodes that a URL names: `redlock://[user:password@]host:port,host:port,...[/database]`, with TLS
+    /// `redlocks://`.
+    ///
+    /// Options after a question mark: `ttl_max_ms`, `restart_grace_ms`, `clock_deviation_ms`, `operation_time_ms`,
+    /// `node_limit_ms`, as in [`Redlock::builder`]; `nodes`, more nodes as URLs of any kind with spaces between them;
+    /// and those of a [single server](crate::backend::redis::Redis::connect) for each node: `prefix`, `format`,
+    /// `call_limit_ms`, `ca`, `cert`, `key`. Percent-encode the characters that are reserved in URLs.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`] for a permanent error: a wrong URL, no nodes, a node that is a replica, part of a
+    /// cluster, or the same server as another. [`ErrorKind::Unavailable`] when no majority can be reached; a minority
+    /// that is down is no error.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(url: &str) -> Result<Self> {
+        Builder(parse(url).map_err(|why| invalid(&why))?).connect().await
+    }
+
+    /// For nodes by their URLs, each as [`Redis::connect`](crate::backend::redis::Redis::connect) takes them, and for settings.
+    #[must_use]
+    pub fn builder(nodes: impl IntoIterator<Item = impl AsRef<str>>) -> Builder {
+        Builder(config::Config::of_nodes(nodes))
+    }
+
+    async fn open(configs: Vec<Config>, settings: Settings) -> Result<Self> {
         let inner = Arc::new(RedlockClient::new(configs, settings).map_err(RedisError::plain)?);
         inner.check_nodes().await?;
         Ok(Self { inner })
@@ -173,6 +199,26 @@ fn unconfirmed(request: &Request, error: Error) -> Error {
 fn unavailable(name: &LockName, why: &str, summary: Summary) -> Error {
     let message = format!("redlock: `{name}` could not be acquired: {why}{summary}");
     Error::new(ErrorKind::Unavailable, message).with_source(summary)
+}
+
+impl Builder {
+    /// Connects to all nodes, and checks that each is suitable for Redlock.
+    ///
+    /// # Errors
+    ///
+    /// As [`Redlock::connect`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(self) -> Result<Redlock> {
+        let nodes = self.0.nodes.and_then(check).map_err(|why| invalid(&why))?;
+        Redlock::open(nodes, self.0.settings).await
+    }
+}
+
+fn invalid(why: &str) -> Error {
+    Error::new(ErrorKind::Invalid, format!("redlock: {why}"))
 }
 
 impl Backend for Redlock {

@@ -1,4 +1,4 @@
-//! The store's settings, and how they are read from a URL.
+//! The store's settings: how they are read from a URL, and the builder that changes them.
 
 use std::time::Duration;
 
@@ -150,6 +150,51 @@ fn checked_limit(limit: Duration) -> Parsed<Duration> {
     match limit.is_zero() {
         true => Err("`node_limit_ms` must be 1 or more".to_owned()),
         false => Ok(limit),
+    }
+}
+
+/// Opens a [`Redlock`](super::Redlock) store.
+#[derive(Clone, Debug)]
+pub struct Builder(pub(super) Config);
+
+impl Builder {
+    /// The longest TTL that a request may ask for, 60 s by default. A greater value keeps a restarted node from voting
+    /// for longer.
+    #[must_use]
+    pub fn ttl_max(mut self, ttl_max: Ttl) -> Self {
+        self.0.settings.ttl_max = ttl_max;
+        self
+    }
+
+    /// How long a node that may have been restarted has no vote, the longest TTL by default. Zero gives all a vote at
+    /// once: then a restart can give a lock to two holders.
+    #[must_use]
+    pub fn restart_grace(mut self, grace: Duration) -> Self {
+        self.0.settings.restart_grace = Some(grace);
+        self
+    }
+
+    /// How far apart the nodes' clocks may be, 10 ms by default. A new grant must have twice that much validity left.
+    #[must_use]
+    pub fn clock_deviation(mut self, deviation: Duration) -> Self {
+        self.0.settings.clock_deviation = deviation;
+        self
+    }
+
+    /// How long the work under the lock takes, if known. A new grant must have that much more validity left.
+    #[must_use]
+    pub fn operation_time(mut self, time: Duration) -> Self {
+        self.0.settings.operation_time = time;
+        self
+    }
+
+    /// How long a node is given to answer, 1 ms or more: a twentieth of the TTL by default, but at least 50 ms.
+    ///
+    /// After an unanswered call, a node gets at most 50 ms to vote until it answers again.
+    #[must_use]
+    pub fn node_limit(mut self, limit: Duration) -> Self {
+        self.0.settings.node_limit = Some(limit.max(Duration::from_millis(1)));
+        self
     }
 }
 

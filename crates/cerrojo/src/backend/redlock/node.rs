@@ -1,4 +1,4 @@
-//! One node: a server of the `redis` backend, asked for its vote alone.
+//! The calls to one node: vote, renew, restore and release. Each renewal gives the lease a new version, which a release names.
 
 use std::{
     sync::{
@@ -10,21 +10,16 @@ use std::{
 
 use redis::{Cmd, Value};
 
-use super::{
-    quarantine::Quarantine,
-    script,
-    version::{Version, VersionMatch},
-};
+use super::{quarantine::Quarantine, script};
 use crate::{
-    Share, WaiterInfo,
+    OwnerId, Share, WaiterInfo,
     backend::redis::{
         answer::{self, Answer, Denial, Downgraded, Released, Renewed},
         batch::{BatchCall, Operation},
-        breaking::TRIES,
         error::{CallError, RedisError},
         format::{Keys, LockState},
+        inspect::{self, TRIES},
         link::{Exchange, Link, Numbered},
-        scan,
         script::{self as single, Script},
         timing::{QUEUE_TTL, millis},
     },
@@ -349,7 +344,7 @@ impl Node {
     }
 
     pub(super) async fn names(&self, pattern: &str) -> Result<Vec<String>, RedisError> {
-        scan::keys(&self.link, pattern).await
+        inspect::keys(&self.link, pattern).await
     }
 
     /// The node's wall clock, and between which instants of ours it was read.
@@ -378,4 +373,48 @@ async fn release_by_itself(
         }
     }
     Err(RedisError::KeptChanging(TRIES))
+}
+
+/// The id of the latest renewal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Version(Arc<[u8]>);
+
+/// The version that a release applies to.
+#[derive(Clone, Debug)]
+pub(super) enum VersionMatch {
+    /// Any version: no other process knows the owner.
+    Any,
+    /// The current version, starting from the last known one. A late request does nothing to a newer version.
+    Latest(Version),
+    /// Only this version.
+    LockState(Version),
+}
+
+impl Version {
+    /// The grant itself.
+    pub(super) fn first() -> Self {
+        Self(Arc::from(*b"-"))
+    }
+
+    /// The next renewal, on all nodes.
+    pub(super) fn next() -> Self {
+        Self(Arc::from(OwnerId::random().to_hex().into_bytes()))
+    }
+
+    pub(super) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl VersionMatch {
+    pub(super) fn version(&self) -> &[u8] {
+        match self {
+            Self::Any => b"",
+            Self::Latest(version) | Self::LockState(version) => version.as_bytes(),
+        }
+    }
+
+    pub(super) fn is_latest(&self) -> bool {
+        matches!(self, Self::Latest(_))
+    }
 }

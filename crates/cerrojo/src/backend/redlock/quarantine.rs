@@ -1,19 +1,35 @@
-//! Which nodes may vote: a node that may have forgotten what it granted waits until all of that has ended.
+//! The grace period: a node that may have forgotten grants is in quarantine, and has no vote until they have all ended.
 //!
-//! The Redis documentation asks operators to delay a node's restart by the longest TTL. This module does it for them. A
-//! [mark](super::mark) in the node's data records since when it has lost nothing. If that is less than the grace, the
-//! node has no vote. It still takes renewals and restored leases.
+//! Such a node still takes renewals, restored leases and releases. A *mark* in the node's data (`lua/mark.lua`) records since when
+//! the node has lost nothing. A client checks the mark before the first vote on each connection, and every 20 s while it uses the
+//! node.
+//!
+//! | The mark | The data is complete since |
+//! |---|---|
+//! | is from this run (`run_id`), with no promotion since (`master_replid2`) | the time in the mark |
+//! | is from an earlier run, was checked in the last minute, and the node syncs then and now | the time in the mark |
+//! | is from any other earlier run or history | now; for a new client, the server's start, unless it was promoted |
+//! | was seen before, and is gone | now |
+//! | is missing, and another node's mark is over a minute old | now: the node was emptied or replaced |
+//! | is missing otherwise | the server's start; now, if it was promoted |
+//!
+//! A syncing node's mark must be fresh, because yesterday's backup has a mark too. A client that saw a gap counts on its own clock,
+//! so a jump of the node's clock cannot shorten the grace period. A jump back by more than the age of the data starts one. On a node
+//! that refuses to store the mark, every restart starts one.
+//!
+//! The mark also records each client's grace period, for that period plus a minute after the client's last check.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use redis::{Cmd, Value};
 
-use super::mark::{self, Graces, MarkQuery};
+use super::script;
 use crate::{
     backend::redis::{
-        error::RedisError,
+        error::{CallError, RedisError},
         handshake::{InfoCheck, Probe},
         info::Info,
+        timing::millis,
     },
     clock::Instant,
     runtime::mutex::Mutex,
@@ -238,7 +254,7 @@ impl Quarantine {
         info: &Info,
         answer: Option<&Value>,
     ) -> Result<(), RedisError> {
-        let report = answer.map(mark::parse).transpose()?;
+        let report = answer.map(parse_mark).transpose()?;
         let (mut known, incarnation) = (self.known.lock(), Incarnation::of(info));
         if let Some(report) = &report {
             known.graces.learn(report);
@@ -269,6 +285,99 @@ impl Probe for MarkProbe {
 
     fn receive(&self, info: &Info, answer: Option<&Value>) -> Result<(), RedisError> {
         self.quarantine.receive(self.number, info, answer)
+    }
+}
+
+/// How much longer than its own length a grace is recorded. A node in use is checked again before that.
+const RECHECKED_WITHIN: Duration = Duration::from_secs(60);
+
+/// The client's knowledge of the node.
+#[derive(Debug)]
+struct MarkQuery<'a> {
+    incarnation: &'a str,
+    former: Option<&'a str>,
+    syncs: bool,
+    /// For how long the node has kept everything if the mark does not tell.
+    kept_for: Duration,
+    /// The last known check of the node, by its own clock.
+    seen: u64,
+}
+
+/// The content of the mark.
+#[derive(Debug)]
+struct Mark {
+    kept_for: Duration,
+    seen: u64,
+    /// For how long there has been a mark.
+    marked_for: Duration,
+    graces: Vec<(u64, u64)>,
+}
+
+/// The restart graces of all recent clients. The longest applies, because leases may be that long.
+#[derive(Debug)]
+struct Graces {
+    own_ms: u64,
+    /// Those of others, in ms, and until when they count.
+    others: BTreeMap<u64, Instant>,
+}
+
+impl Graces {
+    fn new(own: Duration) -> Self {
+        Self { own_ms: millis(own), others: BTreeMap::new() }
+    }
+
+    /// The end of a quarantine, given its end for each grace. Another client's grace counts only while its leases can
+    /// last.
+    fn over_at(&self, after: impl Fn(Duration) -> Instant) -> Instant {
+        let of = |(grace, ends): (&u64, &Instant)| after(Duration::from_millis(*grace)).min(*ends);
+        self.others.iter().map(of).fold(after(Duration::from_millis(self.own_ms)), Instant::max)
+    }
+
+    /// Adds the graces from a mark.
+    fn learn(&mut self, report: &Mark) {
+        let now = Instant::now();
+        self.others.retain(|_, ends| *ends > now);
+        for (grace, rest) in &report.graces {
+            let ends = now + Duration::from_millis(*rest);
+            let known = self.others.entry(*grace).or_insert(ends);
+            *known = ends.max(*known);
+        }
+    }
+
+    /// The graces to send, so that a node that has lost them learns them again.
+    fn report(&self) -> impl Iterator<Item = (u64, u64)> {
+        let own = Duration::from_millis(self.own_ms) + RECHECKED_WITHIN;
+        let others = self.others.iter().map(|(grace, ends)| (*grace, millis(ends.remaining())));
+        others.chain((self.own_ms > 0).then(|| (self.own_ms, millis(own))))
+    }
+}
+
+impl MarkQuery<'_> {
+    fn call(&self, key: &str, graces: &Graces) -> Cmd {
+        let mut call = script::MARK.call(&[key]);
+        call.arg(self.incarnation)
+            .arg(self.former.unwrap_or("-"))
+            .arg(u8::from(self.syncs))
+            .arg(millis(self.kept_for))
+            .arg(self.seen);
+        for (grace, rest) in graces.report() {
+            call.arg(grace).arg(rest);
+        }
+        script::MARK.with_text(&call)
+    }
+}
+
+fn parse_mark(answer: &Value) -> Result<Mark, RedisError> {
+    let wrong = || CallError::Answer(format!("{answer:?}"));
+    let numbers: Result<Vec<u64>, _> = redis::FromRedisValue::from_redis_value(answer.clone());
+    match numbers.map_err(|_| wrong())?.as_slice() {
+        [kept_for, seen, marked_for, graces @ ..] => Ok(Mark {
+            kept_for: Duration::from_millis(*kept_for),
+            seen: *seen,
+            marked_for: Duration::from_millis(*marked_for),
+            graces: graces.as_chunks().0.iter().map(|[grace, rest]| (*grace, *rest)).collect(),
+        }),
+        _ => Err(wrong().into()),
     }
 }
 

@@ -4,9 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     ballot::{Late, Tally, finish_in_background, until_decided},
-    client::{QueueAction, RedlockClient, Release},
-    lease::RedlockLease,
-    version::{Version, VersionMatch},
+    client::{QueueAction, RedlockClient, RedlockLease, Release},
+    node::{Version, VersionMatch},
 };
 use crate::{
     Drift, OwnerId, Result, Ttl,
