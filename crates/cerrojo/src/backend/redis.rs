@@ -13,6 +13,39 @@
 //!
 //! The lock is from the Redis documentation (SET with NX and PX, and a release that compares). The queue with its
 //! provisional hand-over is our own.
+//!
+//! # Keys
+//!
+//! | Key | Content | Expiry |
+//! |---|---|---|
+//! | `PREFIX:{NAME}` | `OWNER SINCE DETAILS`; `OWNER!...` once broken | the TTL |
+//! | `PREFIX:{NAME}:line` | the queue, a sorted set of waiters | 6 s after the last heartbeat |
+//! | `PREFIX:{NAME}:wants` | a hash of each waiter's request and channel | with the queue |
+//! | `PREFIX:{NAME}:shares` | a hash of the readers or permits, and their sum | with the longest share |
+//! | `PREFIX:{NAME}:ends` | the shares by their end, and in order of entry | with the longest share |
+//!
+//! The braces put a lock's keys into one cluster slot. Each open store listens on a channel `PREFIX:waiter:RANDOM`. The shares are
+//! not stored under the lock's key, because the `GET` of an older client would fail on a hash.
+//!
+//! # Hand-over
+//!
+//! A hand-over lasts 2 s at most, and the waiter renews before it returns the guard. A notification can be minutes late, so the
+//! validity counts from that renewal. A waiter without a subscriber is skipped at once, except on a cluster, where each node counts
+//! only its own subscribers.
+//!
+//! Another library's [`Format`] has no hand-over, because its clients poll with `SET NX` and would never find the lock free. There
+//! a release deletes the key and notifies the first waiter.
+//!
+//! # Late requests
+//!
+//! A request can arrive after its own retry, or after another process has renewed the lease. An acquire therefore carries a
+//! deadline, and a renewal never shortens a lease. Each renewal raises the lease's end, and a release or break acts only on the end
+//! that it has seen. The scripts compute that end from `TIME` and `PTTL`, because existing ACL rules lack `PEXPIRETIME`.
+//!
+//! # TLS
+//!
+//! TLS uses the program's rustls crypto provider, or `ring` if there is none. Only `rediss+cluster://` installs a provider for the
+//! whole process, so install your own before you connect.
 
 pub(super) mod answer;
 mod backend;

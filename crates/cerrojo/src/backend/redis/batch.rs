@@ -50,11 +50,11 @@ pub(crate) enum Operation {
     Renew,
 }
 
-/// One name's part of a batch. `lua/together.lua` explains the arguments.
+/// One name's part of a batch. `lua/batch.lua` explains the arguments.
 #[derive(Debug)]
 pub(crate) struct BatchCall {
     operation: Operation,
-    /// LOCK LINE OWNER MARK MORE.
+    /// LOCK QUEUE OWNER MARK MORE.
     words: Cmd,
     /// By the server's clock. Only an acquisition needs one.
     pub(super) deadline_ms: u64,
@@ -139,7 +139,8 @@ impl Batcher {
         async move { answer.await.map_err(ended)?.0 }
     }
 
-    /// Half of all calls go ahead, so that the server works on these while the others are made ready. Renewals are in no hurry.
+    /// Queues a call. Half of the calls in flight are sent early, so that the server works on one batch while the client prepares
+    /// the other. Renewals do not start an early batch.
     fn add(self: &Arc<Self>, server: &Server, script: &'static Script, call: Queued) {
         let half = (self.in_flight.load(Ordering::Relaxed) / 2).clamp(EARLY_MIN, NAMES_MAX);
         let is_urgent = call.batch_call.operation != Operation::Renew;
@@ -282,7 +283,7 @@ fn number(answer: Option<&Value>) -> RedisResult<u64> {
     }
 }
 
-/// As `lua/many.lua` reads it.
+/// The call for a batch, as `lua/batch_steps.lua` reads it.
 fn call(script: &Script, queued: &[Queued]) -> Cmd {
     let bytes: usize = queued.iter().flat_map(|it| it.batch_call.words()).map(<[u8]>::len).sum();
     let mut call = script.call_for(2 * queued.len(), (5 * queued.len() + 7, bytes + 80));

@@ -382,7 +382,8 @@ impl RedisClient {
         self.seen(name, answer.and_then(answer::of_holders))
     }
 
-    /// The shares are found by the lock's key. That of a foreign format lacks the prefix, which the queue's key has.
+    /// A call that reads the first `count` holders. The script derives the shares' keys from the lock's key. In a foreign format
+    /// that key lacks our prefix, so the call names the queue's key too.
     pub(super) fn call_to_read(&self, keys: &Keys, count: u32) -> Cmd {
         let mut call = match self.config.format.is_foreign() {
             true => self.call(&script::HOLDER, &keys.all(), b""),
@@ -411,7 +412,7 @@ fn check_info(endpoint: String, is_named: bool, is_shard: Arc<AtomicBool>) -> In
     })
 }
 
-/// The flags for `lua/line.lua`.
+/// The flags for `lua/queue.lua`.
 fn flags(config: &Config, is_cluster: bool) -> String {
     let flags = [('f', config.format.is_foreign()), ('o', config.overtakes), ('c', is_cluster)];
     flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).collect()

@@ -56,7 +56,7 @@ impl Nodes {
 }
 
 impl Cluster {
-    /// Of a driver that lives on this runtime, and ends with it.
+    /// Wraps a driver that lives on this runtime. `ended` is set when the runtime ends.
     pub(super) fn new(driver: ClusterConnection, nodes: Nodes, ended: &Arc<AtomicBool>) -> Self {
         let (in_use, gone) = oneshot::channel();
         let ended = Arc::clone(ended);
@@ -68,7 +68,8 @@ impl Cluster {
         Self { driver, nodes: Arc::new(nodes), _in_use: Arc::new(in_use) }
     }
 
-    /// Calls the node that has the command's key. A redirect means that nothing was done, so the call is retried.
+    /// Calls the node that has the command's key. A redirect means that nothing was done, so the call is retried up to 5 times,
+    /// after pauses of 2 to 80 ms, within the caller's time limit.
     pub(super) async fn ask(&mut self, command: &Cmd) -> RedisResult<Value> {
         for pause in PAUSES {
             match self.ask_once(command).await {

@@ -7,9 +7,9 @@ use crate::net::url::{
     Address, Login, Parsed, Tls, Url, UrlOptions, checked_limit, checked_password, choose, decoded,
 };
 
-/// The port of a Redis server that names none.
+/// The default port of a Redis server.
 const PORT: u16 = 6379;
-/// The same of a Sentinel.
+/// The default port of a Sentinel.
 const SENTINEL_PORT: u16 = 26_379;
 
 const CALL_LIMIT: Duration = Duration::from_secs(2);

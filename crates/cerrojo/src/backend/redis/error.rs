@@ -20,7 +20,7 @@ pub(crate) enum RedisError {
     Tls(#[source] rustls::Error),
     #[error("cannot connect")]
     Dial(#[source] redis::RedisError),
-    /// Of a server that the URL does not name, or is not the only one that it names.
+    /// An error of a server that the URL does not name, or of one among several.
     #[error("{what} {endpoint}: {error}")]
     Elsewhere {
         what: &'static str,
@@ -55,7 +55,7 @@ pub(crate) enum RedisError {
     #[error("the server is a node of a cluster: Redlock needs independent servers")]
     Shard,
     #[error("this is the same server as {0}: Redlock needs different servers")]
-    Twin(String),
+    Duplicate(String),
     #[error(
         "the server does not report its identity, so a restart would not be noticed: allow the user to run INFO"
     )]
@@ -63,7 +63,7 @@ pub(crate) enum RedisError {
 }
 
 impl RedisError {
-    /// The same error, of a server that another one has named.
+    /// Adds the address of a server that a Sentinel or a cluster has named.
     pub(super) fn elsewhere(self, what: &'static str, address: &Address) -> Self {
         Self::Elsewhere { what, endpoint: address.without_brackets(), error: Box::new(self) }
     }
@@ -95,7 +95,7 @@ impl StoreError for RedisError {
             | Self::Tls(_)
             | Self::Braces(_)
             | Self::Shard
-            | Self::Twin(_)
+            | Self::Duplicate(_)
             | Self::Anonymous => ErrorKind::Invalid,
             Self::Dial(error) => kind_of_dial(error),
             Self::BackingOff(error) => error.kind(),
@@ -229,7 +229,7 @@ fn io_error(error: &redis::RedisError) -> Option<&io::Error> {
     error.source()?.downcast_ref::<Shared>()?.downcast_ref()
 }
 
-/// How servers say it of a command inside of a script, which they deny without a code: up to Redis 7.0, and since 7.2 and in Valkey.
+/// The texts with which servers deny a command inside a script, without an error code: up to Redis 7.0, and since then.
 const DENIED_IN_SCRIPT: [&str; 2] = ["The user executing the script", "ACL failure in script"];
 
 fn lacks_rights(error: &redis::RedisError) -> bool {
@@ -237,13 +237,13 @@ fn lacks_rights(error: &redis::RedisError) -> bool {
     code(error) == "NOPERM" || DENIED_IN_SCRIPT.iter().any(|denied| text.contains(denied))
 }
 
-/// Renamed or removed, where it is not for the user's rights.
+/// Whether the server's configuration has renamed or removed EVAL or EVALSHA.
 fn lacks_scripts(error: &redis::RedisError) -> bool {
     let text = described(error);
     text.contains("unknown command") && text.contains("EVAL")
 }
 
-/// In one line.
+/// The error's text on one line.
 fn described(error: &redis::RedisError) -> String {
     error.to_string().lines().map(str::trim).collect::<Vec<_>>().join(" ")
 }

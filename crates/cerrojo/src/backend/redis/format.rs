@@ -9,7 +9,7 @@ use crate::{Activity, HolderInfo, Identity, LockName, OwnerId, Share, spi::note}
 /// The format of a lock's key and value, so that fleets can be mixed.
 ///
 /// Another library's format does not name the holder. Its clients poll, so waiting costs more and is less fair.
-/// docs/operations/redis.md names the version of each library.
+/// docs/guides/from-redlock.md names the version of each library.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Format {

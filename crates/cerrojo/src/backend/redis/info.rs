@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use redis::{FromRedisValue, Value};
 
-/// Some lines of INFO, and whether all that it acknowledges is on its disk.
+/// The text of INFO, and whether the server syncs every write.
 #[derive(Debug, Default)]
 pub(crate) struct Info {
     text: String,
@@ -35,12 +35,12 @@ impl Info {
         Self { syncs, ..self }
     }
 
-    /// Whether it forgets nothing that it acknowledges from now on.
+    /// Whether the server syncs every write before it acknowledges it.
     pub(crate) fn syncs(&self) -> bool {
         self.syncs.unwrap_or(false)
     }
 
-    /// Another one after each restart.
+    /// The server's run id, which changes with each restart.
     pub(crate) fn run_id(&self) -> Option<&str> {
         self.get("run_id")
     }

@@ -37,7 +37,7 @@ pub(crate) async fn keys(link: &Arc<Link>, pattern: &str) -> Result<Vec<String>,
     Ok(keys)
 }
 
-/// Those of one server.
+/// The keys of one server that match `pattern`.
 async fn keys_on(link: &Link, on: &mut Numbered, pattern: &str) -> Result<Vec<String>, RedisError> {
     let (mut keys, mut cursor) = (Vec::new(), 0);
     loop {
@@ -80,7 +80,7 @@ pub(crate) async fn holders(
     Ok(holders)
 }
 
-/// How often a release or break is tried while the lease keeps being renewed.
+/// How often a release or break is tried, without a pause, while the lease keeps being renewed.
 pub(crate) const TRIES: u32 = 16;
 
 /// The calls of a break, for one server or several.

@@ -1,4 +1,7 @@
 //! The connection that all locks of a store share. It is replaced when it breaks, and every call has a time limit.
+//!
+//! The driver's connection manager is not used. It delays calls for seconds during an outage, keeps half-open connections, and does
+//! not report a disconnect to the waiters.
 
 use std::{
     sync::{
@@ -91,7 +94,7 @@ async fn run(connection: &mut Connection, script: &Script, call: &Cmd) -> RedisR
     }
 }
 
-/// The same by the text at once.
+/// Runs a script by its text, without trying its hash first.
 async fn run_text(connection: &mut Connection, script: &Script, call: &Cmd) -> RedisResult<Value> {
     match connection.ask(&script.with_text(call)).await {
         // A slot of a cluster moves: its keys may be on two nodes.
@@ -140,7 +143,8 @@ impl Exchange<'_> {
         Box::pin(self.link.bounded_on(&mut self.on, self.limit, work)).await
     }
 
-    /// Runs a script that acquires, with the end of the time limit as its deadline.
+    /// Runs a script that acquires, with the end of the time limit as its deadline. If the server takes the request for late, it
+    /// is sent again at once with a corrected deadline, 3 times in all.
     pub(crate) async fn run_in_time(
         &mut self,
         script: &Script,
@@ -201,7 +205,7 @@ impl Link {
         self.bounded(limit, async |connection| run(connection, script, call).await).await
     }
 
-    /// The same with the script's text: a stalled server cannot report that it does not know the hash.
+    /// Runs a script by its text, because a stalled server cannot report that it does not know the hash.
     pub(super) async fn run_at_once(
         self: &Arc<Self>,
         script: &Script,
@@ -220,7 +224,7 @@ impl Link {
         Ok(self.exchange_on(on, (limit, end)))
     }
 
-    /// The same on this connection and no other.
+    /// Begins an exchange on the given connection, without reconnecting.
     pub(crate) fn exchange_on(&self, on: Numbered, limit: (Duration, Instant)) -> Exchange<'_> {
         let in_flight = on.0.begin_call();
         Exchange { link: self, on, limit, in_flight }
@@ -238,7 +242,7 @@ impl Link {
         self.bounded(limit, async |connection| connection.ask(command).await).await
     }
 
-    /// The same on this connection and no other.
+    /// Sends a command on the given connection, without reconnecting.
     pub(crate) async fn ask_on(
         &self,
         on: &mut Numbered,

@@ -50,10 +50,10 @@ impl Replicas {
         is_grant: impl Fn(&Value) -> bool,
         deadline: &mut Instant,
     ) -> Result<Value, RedisError> {
-        let turn = self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
-        let link = self.links.iter().cycle().nth(turn).ok_or(RedisError::Busy(self.limit))?;
-        let turn = clock::within(self.limit, link.lock()).await;
-        let link = turn.map_err(|_| RedisError::Busy(self.limit))?;
+        let next = self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
+        let link = self.links.iter().cycle().nth(next).ok_or(RedisError::Busy(self.limit))?;
+        let locked = clock::within(self.limit, link.lock()).await;
+        let link = locked.map_err(|_| RedisError::Busy(self.limit))?;
         let mut exchange = link.exchange(self.limit).await?;
         *deadline = exchange.deadline();
         let answer = exchange.run_in_time(script, call).await?;

@@ -20,32 +20,32 @@ script!(
     "rights",
     "acquire_quickly",
     "value",
-    "line",
+    "queue",
     "shares",
     "hand_over",
     "acquire"
 );
-script!(ACQUIRE_SHARE, "deadline", "rights", "value", "line", "shares", "hand_over", "acquire");
+script!(ACQUIRE_SHARE, "deadline", "rights", "value", "queue", "shares", "hand_over", "acquire");
 script!(RENEW, "value", "renew");
-script!(RENEW_SHARE, "value", "line", "shares", "hand_over", "renew_share");
-script!(RELEASE, "release_quickly", "value", "line", "shares", "hand_over", "release");
-script!(DOWNGRADE, "value", "line", "shares", "hand_over", "downgrade");
-script!(BREAK, "value", "line", "shares", "hand_over", "break");
-script!(REMOVE_WAITER, "value", "line", "shares", "hand_over", "remove_waiter");
-script!(DETAILS, "value", "line", "shares", "details");
-script!(WAITERS, "value", "line", "waiters");
-script!(HOLDER, "value", "line", "shares", "holder");
+script!(RENEW_SHARE, "value", "queue", "shares", "hand_over", "renew_share");
+script!(RELEASE, "release_quickly", "value", "queue", "shares", "hand_over", "release");
+script!(DOWNGRADE, "value", "queue", "shares", "hand_over", "downgrade");
+script!(BREAK, "value", "queue", "shares", "hand_over", "break");
+script!(REMOVE_WAITER, "value", "queue", "shares", "hand_over", "remove_waiter");
+script!(DETAILS, "value", "queue", "shares", "details");
+script!(WAITERS, "value", "queue", "waiters");
+script!(HOLDER, "value", "queue", "shares", "holder");
 pub(super) static BATCH: LazyLock<Script> =
-    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/together.lua")));
+    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/batch.lua")));
 
 /// A batch script, which includes the release script as a function.
 pub(crate) fn batch_script(release: &Script, text: &str) -> Script {
-    let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/many.lua"));
+    let (value, many) = (include_str!("lua/value.lua"), include_str!("lua/batch_steps.lua"));
     let release = &release.text;
     Script::new(&format!("local function release(KEYS, ARGV)\n{release}end\n{value}{many}{text}"))
 }
 
-/// The same call with the lock's key only, while the queue's keys may be on another node.
+/// Copies a call with the lock's key only, for the time when the queue's keys may be on another node.
 pub(super) fn with_lock_alone(call: &Cmd) -> Cmd {
     let words: Vec<_> = call.args_iter().collect();
     let (head, rest) = words.split_at(words.len().min(2));
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_call_for_the_lock_alone_names_no_other_key() {
-        let mut call = RELEASE.call(&["lock", "line", "wants"]);
+        let mut call = RELEASE.call(&["lock", "queue", "wants"]);
         call.arg("owner").arg(7);
         let mut expected = RELEASE.call(&["lock"]);
         expected.arg("owner").arg(7);

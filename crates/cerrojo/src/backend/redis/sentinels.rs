@@ -93,7 +93,7 @@ impl Sentinels {
         })
     }
 
-    /// Whether more than half of all name one of these masters.
+    /// Whether a majority of the Sentinels names one of these masters.
     fn is_settled(&self, named: &[Address], masters: &[(Address, Server)]) -> bool {
         masters.iter().any(|(master, _)| votes(named, master) > self.addresses.len() / 2)
     }
@@ -126,7 +126,7 @@ fn note(why: &mut Option<(Rank, RedisError)>, rank: Rank, error: RedisError) {
     }
 }
 
-/// How many Sentinels name it.
+/// How many Sentinels name this master.
 fn votes(named: &[Address], master: &Address) -> usize {
     named.iter().filter(|named| *named == master).count()
 }
@@ -135,7 +135,7 @@ fn of_master(master: &Address, error: RedisError) -> RedisError {
     error.elsewhere("the master that Sentinel names", master)
 }
 
-/// One that has become a replica is named until the Sentinels agree on another.
+/// Connects to a master and checks its role. Sentinels may still name a master that has become a replica.
 async fn try_master(
     connector: &Connector,
     master: Address,

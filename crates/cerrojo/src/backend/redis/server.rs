@@ -128,7 +128,7 @@ impl Connector {
         Ok(Box::new(tls.connect(name, stream).await?))
     }
 
-    /// To the quickest of the host's addresses. A peer that is gone is noticed within the limit, also when nothing is being asked.
+    /// Connects to the quickest of the host's addresses. Keepalive finds a dead peer even while the connection is idle.
     async fn tcp(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let addresses = lookup_host((host, port)).await?;
         let tries: Vec<_> =

@@ -61,7 +61,9 @@ impl Redlock {
         Ok(Self { inner })
     }
 
-    /// Runs rounds until the lock is granted or the request ends.
+    /// Runs rounds until the lock is granted or the request ends. A round that no client has won is repeated after a pause that
+    /// doubles from one round trip to 250 ms, or to 1 s for slow rounds. That goes on until the deadline, and for one call's
+    /// limit after it.
     async fn rounds(&self, request: &Request) -> Result<Acquired<RedlockLease>> {
         let inner = &self.inner;
         let mut owner = inner.owner_of_round(request);

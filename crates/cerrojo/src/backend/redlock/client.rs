@@ -318,7 +318,8 @@ impl RedlockClient {
         lost_unless(self.answer("describe the holder of", name, &poll)?, name)
     }
 
-    /// Which nodes have made the change. It gives all of them a moment, since a read may take any node's word.
+    /// Runs a script on all nodes, and counts those that made the change. It briefly waits for slow nodes too, because a later
+    /// read may use any node's answer.
     pub(super) async fn change(&self, script: &'static Script, call: Cmd) -> YesOrNo {
         let (limit, call) = (self.limit(self.settings.ttl_max), Arc::new(call));
         let mut asked = self.ask_all(|node| {
@@ -371,7 +372,7 @@ pub struct RedlockLease {
     pub(super) store: Arc<RedlockClient>,
     pub(super) terms: Terms,
     pub(super) identity: Arc<Identity>,
-    /// As it was seen last.
+    /// The lease's version, as last seen.
     pub(super) version: Version,
     /// Its id in the nodes' queues, if it waited.
     pub(super) queue_id: Option<Vec<u8>>,
@@ -412,6 +413,6 @@ impl Lease for RedlockLease {
     }
 
     async fn abandon(&mut self) -> Result<()> {
-        self.give_back(VersionMatch::LockState(self.version.clone())).await
+        self.give_back(VersionMatch::Only(self.version.clone())).await
     }
 }

@@ -84,7 +84,7 @@ pub(super) enum Vote {
     Found(Share),
     /// The earliest holder. Its value is empty if the lock is free, and a reader stands behind a writer.
     Conflicted(LockState),
-    /// The same for a reader behind a writer, whose place in the queue ends so soon unless the writer asks again.
+    /// A refusal of a reader behind a waiting writer: the holder, and the time until that writer's place ends.
     BehindWriter(LockState, Duration),
     Failed(Reason),
 }
@@ -296,7 +296,7 @@ impl Node {
     ) -> Result<bool, RedisError> {
         let mut exchange = self.link.exchange(limit).await?;
         let batch_call = || node_release.batch_call(which.version());
-        // The script for many always calls the first waiter.
+        // The batch script always notifies the first waiter.
         if node_release.then == "call"
             && exchange.ask_in_batch(&script::BATCH, batch_call).await? == Some(1)
         {
@@ -387,7 +387,7 @@ pub(super) enum VersionMatch {
     /// The current version, starting from the last known one. A late request does nothing to a newer version.
     Latest(Version),
     /// Only this version.
-    LockState(Version),
+    Only(Version),
 }
 
 impl Version {
@@ -410,7 +410,7 @@ impl VersionMatch {
     pub(super) fn version(&self) -> &[u8] {
         match self {
             Self::Any => b"",
-            Self::Latest(version) | Self::LockState(version) => version.as_bytes(),
+            Self::Latest(version) | Self::Only(version) => version.as_bytes(),
         }
     }
 

@@ -120,7 +120,7 @@ impl Incarnation {
         Self { run_id, former_history: info.former_history().map(str::to_owned) }
     }
 
-    /// That a history is forgotten is no promotion.
+    /// Whether the node was neither restarted nor promoted. Forgetting its former history is no promotion.
     fn continues_in(&self, later: &Self) -> bool {
         let is_promoted =
             later.former_history.is_some() && later.former_history != self.former_history;
@@ -216,8 +216,10 @@ impl Quarantine {
         };
         let mut known = self.known.lock();
         let mut others = known.nodes.iter().enumerate().filter(|(other, _)| *other != number);
-        if let Some((_, twin)) = others.find(|(_, known)| known.run_id.as_deref() == Some(run_id)) {
-            return Err(RedisError::Twin(twin.endpoint.clone()));
+        if let Some((_, duplicate)) =
+            others.find(|(_, known)| known.run_id.as_deref() == Some(run_id))
+        {
+            return Err(RedisError::Duplicate(duplicate.endpoint.clone()));
         }
         if let Some(known) = known.nodes.get_mut(number) {
             // Warn once for each start of the node.
@@ -414,7 +416,7 @@ mod tests {
         check_age(quarantine, number, (kept_for, kept_for), graces);
     }
 
-    /// The same where the mark is of another age.
+    /// Checks a node whose data and mark have these ages in seconds.
     fn check_age(
         quarantine: &Arc<Quarantine>,
         number: usize,
@@ -531,13 +533,13 @@ mod tests {
     fn an_unsuitable_server_is_refused() {
         let quarantine = quarantine();
         quarantine.check_info(0)(&info("x", 100, "")).unwrap();
-        for (twin, wanted) in [
+        for (duplicate, wanted) in [
             (info("x", 100, ""), "same server"),
             (info("y", 100, "role:slave\r\n"), "replica"),
             (info("y", 100, "cluster_enabled:1\r\n"), "cluster"),
             (Info::default(), "INFO"),
         ] {
-            let why = quarantine.check_info(1)(&twin).unwrap_err().to_string();
+            let why = quarantine.check_info(1)(&duplicate).unwrap_err().to_string();
             assert!(why.contains(wanted), "{why}");
         }
     }

@@ -106,7 +106,7 @@ impl RedlockClient {
         let (name, ttl) = (request.name(), request.ttl());
         // Another process's grant to a shared owner has been renewed, and stays.
         let which = match request.is_owner_shared() {
-            true => VersionMatch::LockState(Version::first()),
+            true => VersionMatch::Only(Version::first()),
             false => VersionMatch::Any,
         };
         let release = Release { which, name, owner, ttl, then: QueueAction::Stay, late };

@@ -1,4 +1,4 @@
-//! The scripts that are other than a single server's.
+//! Redlock's scripts. They share most of their parts with those of a single server.
 
 use std::sync::LazyLock;
 
@@ -25,7 +25,7 @@ macro_rules! script {
                 include_str!("../redis/lua/value.lua"),
                 include_str!("lua/version.lua"),
                 $(include_str!($before),)*
-                include_str!("../redis/lua/line.lua"),
+                include_str!("../redis/lua/queue.lua"),
                 include_str!("../redis/lua/shares.lua"),
                 include_str!("lua/calling.lua"),
                 $(include_str!($file),)+
@@ -63,7 +63,7 @@ pub(super) static RENEW: LazyLock<Script> = LazyLock::new(|| {
 });
 
 pub(super) static BATCH: LazyLock<Script> =
-    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/together.lua")));
+    LazyLock::new(|| batch_script(&RELEASE, include_str!("lua/batch.lua")));
 
 pub(super) static MARK: LazyLock<Script> =
     LazyLock::new(|| Script::new(include_str!("lua/mark.lua")));

@@ -11,11 +11,10 @@ use crate::clock::Instant;
 /// ```no_run
 /// use std::error::Error;
 ///
-/// use cerrojo::{Locker, backend::redlock::{Redlock, Summary}};
+/// use cerrojo::{AnyLocker, backend::redlock::Summary};
 ///
 /// # async fn example() -> cerrojo::Result<()> {
-/// let nodes = ["redis://a.example", "redis://b.example", "redis://c.example"];
-/// let locks = Locker::new(Redlock::builder(nodes).connect().await?);
+/// let locks = AnyLocker::connect("redlock://a.example,b.example,c.example").await?;
 /// if let Err(error) = locks.try_acquire("nightly-report").await {
 ///     let summary = error.source().and_then(|source| source.downcast_ref::<Summary>());
 ///     if let Some(Summary { status, acquired, conflicted, failures, .. }) = summary {

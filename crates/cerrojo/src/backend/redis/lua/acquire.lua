@@ -1,12 +1,12 @@
 -- Grants the lock, or reports the holder and joins the queue.
 --
 -- ARGV[4]  the TTL in ms
--- ARGV[5]  what is shown of the holder, empty in a foreign format; before that the share, unless it is exclusive
--- ARGV[6]  the channel on which the asker hears, empty when it does not wait
+-- ARGV[5]  the holder's details, empty in a foreign format; before that the share, unless it is exclusive
+-- ARGV[6]  the channel on which the caller listens, empty when it does not wait
 -- ARGV[7]  the waiter's lease in ms
 -- ARGV[8]  after how many ms a waiter asks again by itself, at the latest
--- ARGV[9]  the same for the first in line of a foreign format, where nobody tells of a release
--- ARGV[10] the asker's own time
+-- ARGV[9]  the shorter interval for the first waiter in a foreign format, where a release notifies nobody
+-- ARGV[10] the caller's own time
 -- ARGV[11] as rights.lua says; behind all, as deadline.lua says
 --
 -- Answers {1, since when it is held}; the quick part the second alone. Or as `prolong_lease` does, if the owner holds it already.
@@ -17,7 +17,7 @@ local lease, tick, poll = tonumber(ARGV[7]), tonumber(ARGV[8]), tonumber(ARGV[9]
 local taken, total = share_in(details)
 
 -- Newcomers do not overtake: a lock that is free is the first waiter's.
-local function is_our_turn(at)
+local function may_take(at)
   local want = first(at)
   while want and want.owner ~= owner and not overtakes do
     local reached
@@ -40,7 +40,7 @@ local function take(at)
   return {1, at}
 end
 
--- Enters beside the holders, unless it does not fit or a waiter is before it. A dead waiter is none.
+-- Adds the caller to the group, unless its share does not fit or a live waiter is before it.
 local function has_entered(group, at, want)
   while want and want.owner ~= owner do
     if not fits(group, taken, total) or is_there(want, at) then return false end
@@ -52,10 +52,10 @@ local function has_entered(group, at, want)
   return true
 end
 
--- The name's number of permits, if it is not the asker's. All who hold or wait have the same, so one of them tells it.
+-- The name's number of permits, if it is not the caller's. All who hold or wait have the same, so one of them tells it.
 local function other_total(group, at)
   if group and group.total > 0 then return group.total ~= total and group.total end
-  if line and has_place(owner, at) then return false end
+  if queue and has_place(owner, at) then return false end
   local other
   local found = find_waiter(at, function(want)
     other = select(2, share_in(want.details)) or 0
@@ -65,7 +65,7 @@ local function other_total(group, at)
 end
 
 local function ask_again_in(at, is_new, pttl)
-  local rank = redis.call('ZRANK', line, owner)
+  local rank = redis.call('ZRANK', queue, owner)
   -- Nobody else notices that a waiter has fallen silent.
   local again = math.min(tick, place_before_ends_in(rank, at) + 1)
   if is_new then again = math.min(again, provisional) end
@@ -75,8 +75,8 @@ local function ask_again_in(at, is_new, pttl)
   return again
 end
 
-local function wait_in_line(at, pttl)
-  if not line then return math.min(tick, provisional) end
+local function wait_in_queue(at, pttl)
+  if not queue then return math.min(tick, provisional) end
   -- Dead waiters must not count among those who look after the holder.
   first(at)
   local again = ask_again_in(at, join(owner, at), pttl)
@@ -94,8 +94,8 @@ if own and not is_broken(own.value, owner) then
   return found
 end
 -- A queued waiter is served also when the server's memory is full.
-if line and redis.call('ZSCORE', line, owner) then need_no_room() end
-local is_ours = not held and is_our_turn(at)
+if queue and redis.call('ZSCORE', queue, owner) then need_no_room() end
+local is_ours = not held and may_take(at)
 if not held and not is_ours then held, group = look(at) end
 local first_waiter = group and let_in(group, at, owner)
 local other = taken and total > 0 and other_total(group, at)
@@ -107,5 +107,5 @@ if is_ours then return take(at) end
 if group and not own and has_entered(group, at, first_waiter) then return {1, at} end
 local seen = holders(held, group, at, 1)[1] or {-2, false, at}
 local again = 0
-if channel ~= '' then again = wait_in_line(at, group and math.max(next_end() - at, 1) or seen[1]) end
+if channel ~= '' then again = wait_in_queue(at, group and math.max(next_end() - at, 1) or seen[1]) end
 return {0, again, unpack(seen)}

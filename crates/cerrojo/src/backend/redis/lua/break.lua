@@ -1,4 +1,4 @@
--- Takes the lock from the holders that the asker has seen, and from no other.
+-- Takes the lock from the holders that the caller has seen, and from no other.
 --
 -- ARGV[1]: empty. ARGV[4]: the length of an owner in bytes. ARGV[5]: `now`, or `at expiry`: no renewal is taken any more.
 -- Then two words for each holder: its value as it was seen, and when it ended then.

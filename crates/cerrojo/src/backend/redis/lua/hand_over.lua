@@ -6,19 +6,19 @@ local function move_up(group, at)
   warn(at, (group and next_end() - at or redis.call('PTTL', lock)) + 1, LOOKOUTS + 1)
 end
 
--- Takes the waiter out of the queue. Answers for how long the lock is its own, if it has heard that. One that has been silent for
--- long gets less, so that it delays the others little beyond the end of its place.
+-- Takes the waiter out of the queue and notifies it. If it listens, answers the provisional TTL. A waiter that has long been
+-- silent gets less, so that it delays the others little beyond the end of its place.
 local function grant(want, at)
   leave(want.owner)
   local ms = math.min(want.ttl, provisional, math.max(want.lease_end - at, provisional / 2))
   return tell(want, 'granted', ms, whole(at + ms) .. ' ') and ms
 end
 
--- Hands shares to the first waiters, as far as they fit. It stops at `asker`, who gets its answer directly, and at a waiter whose broken
+-- Hands shares to the first waiters, as far as they fit. It stops at `caller`, who gets its answer directly, and at a waiter whose broken
 -- share has yet to end. Answers the first waiter that is left.
-local function let_in(group, at, asker)
+local function let_in(group, at, caller)
   local want, has_moved = first(at), false
-  while want and want.owner ~= asker and fits(group, share_in(want.details)) and not redis.call('ZSCORE', order, want.owner) do
+  while want and want.owner ~= caller and fits(group, share_in(want.details)) and not redis.call('ZSCORE', order, want.owner) do
     local ms = grant(want, at)
     if ms then enter(group, new_lease(want.owner, want.details, at, ms), at) end
     want, has_moved = first(at), true
@@ -27,15 +27,15 @@ local function let_in(group, at, asker)
   return want
 end
 
--- Makes the first waiter before `asker` that can be reached the owner. Answers whether there was one.
-local function hand_over(at, asker)
+-- Makes the first waiter before `caller` that can be reached the owner. Answers whether there was one.
+local function hand_over(at, caller)
   local want = first(at)
-  while want and want.owner ~= asker do
+  while want and want.owner ~= caller do
     local ms = grant(want, at)
     if ms then
       redis.call('SET', lock, value_of(want.owner, want.details, at), 'PX', whole(ms))
       local group = share_in(want.details) and open(new_lease(want.owner, want.details, at, ms), at)
-      if group then let_in(group, at, asker) end
+      if group then let_in(group, at, caller) end
       warn(at, ms, LOOKOUTS)
       return true
     end

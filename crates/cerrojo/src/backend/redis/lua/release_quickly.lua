@@ -1,4 +1,4 @@
--- A lock for which nobody waits, as far as one can see: the common case, before anything else is even defined.
+-- The fast path: a lock without waiters. It runs before the functions for the queue are defined.
 if not KEYS[2] or redis.call('EXISTS', KEYS[2]) == 0 then
   local held, seen, later = redis.call('GET', KEYS[1]), ARGV[4], 0
   if held and string.sub(held, 1, #ARGV[1]) == ARGV[1] then

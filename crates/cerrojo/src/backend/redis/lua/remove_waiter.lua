@@ -2,7 +2,7 @@
 --
 -- ARGV[1]: empty. ARGV[4]: the waiter, as it is shown. Answers 1, or 0: there is none.
 
-if not line then return redis.error_reply('TRYAGAIN the queue is moving to another node') end
+if not queue then return redis.error_reply('TRYAGAIN the queue is moving to another node') end
 local at = now()
 local want = find_waiter(at, function(want) return shown(want.owner) == ARGV[4] end)
 if not want then return 0 end

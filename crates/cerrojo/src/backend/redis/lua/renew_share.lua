@@ -8,6 +8,6 @@ if not own or is_broken(own.value, owner) then return 0 end
 local said, known = since(own.value, owner), tonumber(ARGV[5])
 if said ~= known and said ~= 0 and known ~= 0 then return 0 end
 local found = prolong_lease(group, own, tonumber(ARGV[4]), at)
--- An earlier release may have handed the lock to this owner alone.
+-- An older client may have handed the lock to this owner alone.
 if group then let_in(group, at) end
 return found

@@ -10,7 +10,7 @@
 -- A lease is a table of `owner` and `value`, as value.lua reads it. In a group it also has `ends` and `version`.
 
 local READERS_MAX, FIRST_ENTRY = 10000, -1e13
-local base = line and string.sub(line, 1, -6) or not is_foreign and lock
+local base = queue and string.sub(queue, 1, -6) or not is_foreign and lock
 local shares, order = base and base .. ':shares', base and base .. ':ends'
 
 -- TAKEN and TOTAL; nothing for an exclusive request.
@@ -48,7 +48,7 @@ local function broken(value, length)
   return string.sub(value, 1, length) .. '!' .. string.sub(value, length + 2)
 end
 
--- Earlier releases break the group's value, and with it each share.
+-- Older clients break the group's value, and with it each share.
 local function lease_of(held, group, who)
   if not group then return is_of(held, who) and {owner = who, value = held} or nil end
   local name, rest = string.match(redis.call('HGET', shares, who) or '', '^([^ !]+)(.*)$')
@@ -86,7 +86,8 @@ local function enter(group, lease, at)
   put(group, lease, at, whole(FIRST_ENTRY + group.count), '<' .. lease.owner)
 end
 
--- Makes a group of the lease that has the lock's key. Nothing where no key can be made, as while a slot moves away: it holds alone then.
+-- Makes a group of the lease that has the lock's key. Answers nil if no key can be created, as while a slot moves away. The lease
+-- then holds the lock alone.
 local function open(lease, at)
   if not base or type(redis.pcall('DEL', shares)) ~= 'number' then return nil end
   redis.call('DEL', order)
@@ -100,7 +101,7 @@ local function open(lease, at)
   return group
 end
 
--- An earlier release hands the lock's key itself to a waiter, whatever its share.
+-- An older client hands the lock's key itself to a waiter, whatever its share.
 local function adopt(held, at)
   local who, details = string.match(held or '', '^(%x+)[ !]%d+ ([%w/]+ )')
   if who and share_in(details) then return open({owner = who, value = held, ends = ends()}, at) end

@@ -2,11 +2,11 @@
 --
 -- KEYS[1]  the lock: `OWNER SINCE DETAILS`, or in a foreign format `OWNER` alone; `OWNER!...` once it is broken
 --
--- The end of a lease only rises, and with each renewal. So it tells what is asked of the lease as it is from what comes late.
+-- Each renewal raises the end of a lease. So the end serves as a version, which tells a current request from a late one.
 
--- By so many ms a renewal moves the end at least; the same end reads alike within half of that.
+-- A renewal moves the end by at least so many ms. Two readings of the same end differ by less than half of that.
 local RISE = 10
--- Where the key has no expiry.
+-- The end of a lease whose key has no expiry.
 local NEVER = 9007199254740991
 -- How the value of a group begins (shares.lua). It is no owner's in any format, and yet looks like one to other clients.
 local GROUP = 'FFFFFFFFFFFFFFFFFFFF'
@@ -36,7 +36,7 @@ local function ends()
   return now() + left
 end
 
--- Whether the lock, or a share with this end, still ends when the asker has seen it end. Empty: whenever that is.
+-- Whether the lock, or a share with this end, still ends when the caller has seen it end. Empty: whenever that is.
 local function ends_as(seen, share_ends)
   return seen == '' or math.abs((share_ends or ends()) - seen) < RISE / 2
 end

@@ -1,13 +1,13 @@
 -- Asks for one node's vote. A refused client learns the holder, and may join the queue.
 --
--- A free lock goes to the first client that asks: that many nodes call their first waiters, and not always the same, must not
--- split the votes for ever. Only a reader stands back, behind a writer that waits.
+-- A free lock goes to the first client that asks. The nodes' queues can differ, so granting in their order could split the votes
+-- forever. Only a reader stands back, behind a writer that waits.
 --
 -- KEYS and ARGV[1..3] as the scripts of a single server have them; flags: f, since a release here deletes the key and calls.
 -- ARGV[4]  the TTL in ms
--- ARGV[5]  what is shown of the holder, empty in a foreign format; a reader has `shared ` before it
+-- ARGV[5]  the holder's details, empty in a foreign format; a reader has `shared ` before it
 -- ARGV[6]  the place in the queue: the same for all rounds of one wait, while each round has an owner of its own
--- ARGV[7]  the channel on which the asker hears, empty when it does not wait
+-- ARGV[7]  the channel on which the caller listens, empty when it does not wait
 -- ARGV[8]  how long the place is kept, in ms
 -- ARGV[9]  as rights.lua says; or `back`: a reader's lease is put back, whoever waits. Behind it, as deadline.lua says
 --
@@ -34,12 +34,12 @@ local function read(is_queued)
   if group then enter(group, lease, at) else redis.call('SET', lock, owner, 'PX', ARGV[4]) end
   -- So the queue does not grow with the readers that hold.
   if is_queued then leave(place) end
-  -- An earlier release calls only the first waiter.
+  -- An older client calls only the first waiter.
   if not group and open(lease, at) and is_queued then call_readers(at) end
   return {1}
 end
 
-local own, is_queued = lease_of(held, group, owner), redis.call('ZSCORE', line, place)
+local own, is_queued = lease_of(held, group, owner), redis.call('ZSCORE', queue, place)
 -- A queued waiter is served also when the server's memory is full.
 if is_queued then need_no_room() end
 if own and not is_broken(own.value, owner) then

@@ -1,4 +1,4 @@
--- A node hands nothing over. It calls the waiters that may enter, and they ask all nodes.
+-- A node hands nothing over. It calls (notifies) the waiters that may enter, and they ask all nodes.
 
 -- How far into the queue a holder's entry is looked for. It was called as the first, or it did not wait.
 local NEAR = 128
@@ -35,7 +35,7 @@ end
 -- Answers whether there was one.
 local function leave_as(who)
   local id, has_left = shown(who), false
-  for _, place in ipairs(redis.call('ZRANGE', line, 0, NEAR - 1)) do
+  for _, place in ipairs(redis.call('ZRANGE', queue, 0, NEAR - 1)) do
     local want = is_of(place, id) and want_of(place)
     if want then
       -- Another process may still wait with this owner.
@@ -66,7 +66,7 @@ local function downgrade(lease, at)
   return group
 end
 
--- `prolong_lease`, by the renewal of this name.
+-- Like `prolong_lease`, and sets the lease's version to `name`.
 local function renew_lease(group, lease, name, ttl, at)
   if not group then return {1, 0, prolong_as(owner, name, ttl), 'exclusive'} end
   lease.version = name

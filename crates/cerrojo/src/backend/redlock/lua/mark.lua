@@ -6,7 +6,7 @@
 -- ARGV[2]  FORMER, what history it had before it was promoted, or -
 -- ARGV[3]  SYNCS, 1 when all that it acknowledges is on its disk at once
 -- ARGV[4]  for how long it has kept everything if the mark does not tell, in ms
--- ARGV[5]  the latest SEEN that the asker has heard from this node
+-- ARGV[5]  the latest SEEN that the caller has heard from this node
 -- ARGV[6]  and so on: a grace, and for how long it counts, both in ms
 --
 -- SINCE, SEEN (the last look), MADE (the first one) and ENDS are in ms of the server's clock.
@@ -14,7 +14,7 @@
 
 -- A restarted node has its latest state if it synced and its last look is not older than this: an older state has an older mark.
 local FRESH = 60 * 1000
--- Longer than a client that has seen it may be idle: for that client a mark that has gone is a gap.
+-- The mark's expiry. It must outlast any idle client, which would take a missing mark for a data loss.
 local KEPT = 400 * 24 * 3600 * 1000
 
 local function whole(number)
@@ -31,10 +31,10 @@ local function has_latest_state()
   return syncs == '1' and ARGV[3] == '1' and 0 <= age and age <= FRESH and tonumber(seen) >= tonumber(ARGV[5])
 end
 
--- Clients of earlier versions write none: then the mark is as old as the data.
+-- Older clients do not write MADE. The mark then counts as being as old as the data.
 local made = math.min(string.match(graces or '', 'made:(%d+)') or since or at, at)
 
--- A promotion may have brought the state of another server. That a history is forgotten is none.
+-- A promotion may have brought another server's state. A server that only forgets its former history was not promoted again.
 local is_whole = life and (ARGV[2] == former or ARGV[2] == '-') and (ARGV[1] == life or has_latest_state())
 if not is_whole then since = at - ARGV[4] end
 since = math.min(since, at)

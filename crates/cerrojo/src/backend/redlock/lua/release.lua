@@ -1,6 +1,6 @@
 -- Takes back one node's vote.
 --
--- ARGV[4]: the place to be left, empty to keep it. ARGV[5]: `call` the first waiter, or `hush`: the asker itself tries again.
+-- ARGV[4]: the place to be left, empty to keep it. ARGV[5]: `call` the first waiter, or `hush`: the caller itself tries again.
 -- ARGV[6]: the version of the lease that is meant, empty for any. Answers 1, or 0: the owner did not hold the lock here. Or the
 -- version, if that is another one: it was renewed since, and stands.
 

@@ -1,6 +1,6 @@
 -- Lengthens the lease if it is still the owner's: it ends after the TTL, or later if that was promised before.
 --
--- ARGV[1]: the owner. ARGV[4]: the TTL in ms. ARGV[5]: what this renewal is called. Answers when the lease ends, or 0: it is not
+-- ARGV[1]: the owner. ARGV[4]: the TTL in ms. ARGV[5]: this renewal's version. Answers when the lease ends, or 0: it is not
 -- the owner's. Or -1: the lock is shared, so ask renew_share.lua.
 
 local held = redis.call('GET', KEYS[1])

@@ -1,4 +1,4 @@
--- Each renewal is a new version of the lease: by that a request which comes late is told from one that means the lease as it is.
+-- Each renewal gives the lease a new version, which tells a current request from a late one.
 --
 -- The name of the latest renewal stands in a key of its own as `OWNER VERSION`, for as long as the lease; without one it is -.
 -- A grant writes none, since a vote is a plain SET.

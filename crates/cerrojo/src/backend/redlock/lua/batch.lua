@@ -1,4 +1,5 @@
--- MARK of a lock that is given back: the version that is meant, empty for any; MORE: the place to be left. Of one that is renewed: what this renewal is called.
+-- The batch script of a node; batch_steps.lua has the arguments. In a release, MARK is the version to release, or empty for any,
+-- and MORE is the queue entry to remove. In a renewal, MARK is the new version.
 
 -- As in version.lua, for each of many.
 local function version_key(i)
@@ -12,7 +13,7 @@ local versions = {}
 for i = taken + 1, given do versions[i - taken] = version_key(i) end
 local none_is_renewed = given > taken and try('EXISTS', unpack(versions)) == 0
 for i = taken + 1, given do
-  if none_is_renewed and ARGV[3 * i + 2] == '-' and is_without_line(i) and is_of(value_of(i), ARGV[3 * i + 1]) then note_plain(i) end
+  if none_is_renewed and ARGV[3 * i + 2] == '-' and has_no_queue(i) and is_of(value_of(i), ARGV[3 * i + 1]) then note_plain(i) end
 end
 delete_plain()
 for i = taken + 1, given do

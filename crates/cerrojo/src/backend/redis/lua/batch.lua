@@ -1,14 +1,14 @@
--- MARK of a lock that is given back: when its lease ends by what the owner has last seen; MORE: the flags. Of one that is renewed the owner has a space behind it,
--- and since when it is held, if that is known.
+-- The batch script of one server; batch_steps.lua has the arguments. In a release, MARK is the end that the owner last saw, and
+-- MORE has the flags. In a renewal, OWNER is followed by a space, and by the grant's start if that is known.
 
--- First, since a server whose memory is full refuses them only as long as nothing was written.
+-- Acquires come first, because a full server refuses them only until the script's first write.
 for i = 1, taken do
-  if is_without_line(i) then take(i) end
+  if has_no_queue(i) then take(i) end
 end
 
 if all == taken then return answers end
 for i = taken + 1, given do
-  if is_without_line(i) and is_of(value_of(i), ARGV[3 * i + 1]) then
+  if has_no_queue(i) and is_of(value_of(i), ARGV[3 * i + 1]) then
     local later = at + redis.call('PTTL', KEYS[i]) - ARGV[3 * i + 2]
     if later > -RISE / 2 and later < RISE / 2 then note_plain(i) end
   end
@@ -21,7 +21,7 @@ end
 
 for i = given + 1, all do
   local held = value_of(i)
-  -- As in renew.lua: an earlier release hands the lock's key itself to a share.
+  -- As in renew.lua: an older client hands the lock's key itself to a share.
   if held and is_of(held .. ' ', ARGV[3 * i + 1]) and not string.find(held, '^%x+ %d+ [%w/]+ ') then lengthen(i) end
 end
 return answers

@@ -1,14 +1,15 @@
--- The shared part of batch scripts. Each lock is served as if it were alone. Of acquisitions and renewals only the common case is: whatever else may be
--- the matter with one, its own script finds out.
+-- The steps that the batch scripts of Redis and Redlock share. Each lock is served as if it were alone. Acquires and renewals are
+-- served only in the common case; otherwise the client repeats them with the script for one lock.
 --
--- KEYS      the locks: first those to be taken, then those to be given back, then those to be renewed; behind them their lines, in the same order
--- ARGV[1]   how many are to be taken; [2] given back; [3] as ARGV[2] in line.lua
--- and three words for each, OWNER MARK MORE: how the lock's value begins; what its script says of the others. MORE is the TTL in ms, where there is one
+-- KEYS      the locks: first those to be taken, then those to be released, then those to be renewed; behind them their queues, in the same order
+-- ARGV[1]   how many are to be taken; [2] released; [3] as ARGV[2] in queue.lua
+-- and three words for each, OWNER MARK MORE: OWNER is how the lock's value begins. MORE is the TTL in ms, except in a release.
+--           `take` and each store's batch.lua explain the rest
 -- and last  the earliest deadline of the acquisitions, as in deadline.lua
 --
--- Answers a number for each: since when it is held; 1, it was given back; when it ends now. Or 0: ask alone. Or -1: a release has failed halfway.
+-- Answers a number for each: since when it is held; 1, it was released; when it ends now. Or 0: ask alone. Or -1: a release has failed halfway.
 
--- A look at the clock counts for so many ms: less than what tells a renewed lease from the same one.
+-- A reading of the clock is used for so many ms. That is too short to mistake a renewed lease for an unchanged one.
 local STALE = 3
 
 local KEYS, ARGV, try = KEYS, ARGV, redis.pcall
@@ -16,7 +17,7 @@ local taken, given, all = tonumber(ARGV[1]), ARGV[1] + ARGV[2], #KEYS / 2
 local at, answers, nobody_waits = now(), {}, nil
 for i = 1, all do answers[i] = 0 end
 
-local function is_without_line(i)
+local function has_no_queue(i)
   if nobody_waits == nil then nobody_waits = try('EXISTS', unpack(KEYS, all + 1, all + given)) == 0 end
   return nobody_waits or try('EXISTS', KEYS[all + i]) == 0
 end
@@ -27,7 +28,7 @@ local function value_of(i)
   return type(held) == 'string' and held
 end
 
--- MARK is what is shown of the holder, empty in a foreign format. The end is the one that the answer tells, however long the script takes.
+-- MARK is the holder's details, empty in a foreign format. The end is the one that the answer tells, however long the script takes.
 local is_late, stamp, ttl, till = at > ARGV[#ARGV] + 0
 local function take(i)
   if is_late then return end
@@ -50,19 +51,20 @@ local function lengthen(i)
   if is_done and looked_at - before < STALE then answers[i] = looked_at + left end
 end
 
--- A release is done whole, with its line: its caller may never ask again. `release` is the script for one lock, and these are its words from the third on.
+-- A release also serves the queue, because its caller may never send a second call. `release` is the script for one lock, and
+-- `...` are its arguments from the third on.
 local function release_whole(i, ...)
-  local line = KEYS[all + i]
-  local wants = string.sub(line, 1, -5) .. 'wants'
+  local queue = KEYS[all + i]
+  local wants = string.sub(queue, 1, -5) .. 'wants'
   -- Some servers refuse a key that the call has not named.
   if type(try('EXISTS', wants)) ~= 'number' then return end
-  local has_run, answer = pcall(release, {KEYS[i], line, wants}, {ARGV[3 * i + 1], ARGV[3], ...})
+  local has_run, answer = pcall(release, {KEYS[i], queue, wants}, {ARGV[3 * i + 1], ARGV[3], ...})
   if has_run and answer == 1 then answers[i] = 1 end
   -- Where the lease still stands, its own script tells why.
   if not has_run and not is_of(value_of(i), ARGV[3 * i + 1]) then answers[i] = -1 end
 end
 
--- The releases that are the common case end by one command. Of two for one lock the second finds nothing.
+-- One DEL ends all releases without waiters. Of two releases of one lock, the second finds nothing.
 local plain, keys = {}, {}
 local function note_plain(i)
   if plain[KEYS[i]] then return end
