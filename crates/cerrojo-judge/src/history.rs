@@ -3,15 +3,12 @@
 //! `docs/lab/history.md` describes the file.
 
 mod event;
-mod note;
 mod parsed;
-mod read;
 mod write;
 
 pub use event::{
-    Answer, Ask, Died, Done, Event, Fault, Kept, Nanos, Op, Outcome, Start, Step, Sure, Value,
+    Answer, Ask, Bounds, Delay, Died, Done, Event, Fault, Kept, Nanos, Note, Op, Outcome, Seen,
+    Setback, Start, Step, Sure, Told, Value,
 };
-pub use note::{Bounds, Delay, Note, Seen, Setback, Told};
-pub use parsed::{Call, History, Transcript};
-pub use read::BadHistory;
+pub use parsed::{BadHistory, Call, History, Transcript};
 pub use write::HistoryFile;

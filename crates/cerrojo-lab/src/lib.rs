@@ -7,7 +7,6 @@ mod blocking;
 mod client;
 #[doc(hidden)]
 pub mod commands;
-mod evidence;
 mod interrupt;
 pub mod models;
 pub mod report;

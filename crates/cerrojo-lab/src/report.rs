@@ -2,27 +2,17 @@
 //!
 //! Every text of a history is untrusted. It reaches markup only through `text::escape`.
 
-mod arrows;
-mod axis;
-mod bands;
-mod bars;
 mod calls;
 mod drawing;
 mod excerpt;
-mod html;
 mod lanes;
-mod legend;
+mod layout;
 mod page;
 mod picture;
-mod rows;
 mod run;
-mod scale;
+mod spans;
 mod svg;
-mod table;
 mod text;
-mod verdicts;
-mod window;
-mod words;
 
 pub use page::page;
 pub use picture::picture;

@@ -1,27 +1,61 @@
-//! The real servers of each kind of store, and the faults that the lab can force on them.
+//! Starts the real servers of each kind of store, and forces faults on them.
 
 mod bucket;
-mod client;
 mod control;
 mod etcd;
 mod kind;
-mod latest;
-mod launch;
 mod local;
-mod logs;
-mod members;
 mod nginx;
 mod postgres;
-mod programs;
 mod redis;
-mod redlock;
 mod zookeeper;
+
+use std::{io, time::Duration};
 
 pub(crate) use bucket::Bucket;
 pub use control::{Ability, Servers, Way};
-pub use kind::Kind;
-pub use launch::start;
-pub(crate) use launch::start_without_restores;
+use etcd::Etcd;
+pub(crate) use kind::find_command;
+pub use kind::{Kind, missing, missing_programs};
+use local::Local;
 pub(crate) use nginx::BehindNginx;
-pub(crate) use programs::find_command;
-pub use programs::{missing, missing_programs};
+use postgres::Postgres;
+use redis::Redis;
+use zookeeper::ZooKeeper;
+
+/// Starts the servers of a store, and waits until a lock can be had.
+///
+/// The store grants each TTL from 1 s to `ttl_max` as it is. etcd rounds up to whole seconds. Redlock refuses a longer TTL,
+/// and its start takes that long: new nodes wait for a grace period.
+///
+/// From here on no server, child or folder of the testbed outlives this process, however it ends.
+///
+/// # Errors
+///
+/// [`io::ErrorKind::NotFound`] with the text of [`missing`]; any other when a server does not start.
+pub fn start(kind: Kind, ttl_max: Duration) -> io::Result<Box<dyn Servers>> {
+    launch(kind, ttl_max, ttl_max)
+}
+
+/// The same for servers that never lose data. Redlock then needs no grace period, however long its TTLs are.
+pub(crate) fn start_without_restores(
+    kind: Kind,
+    ttl_max: Duration,
+) -> io::Result<Box<dyn Servers>> {
+    launch(kind, ttl_max, Duration::ZERO)
+}
+
+fn launch(kind: Kind, ttl_max: Duration, grace: Duration) -> io::Result<Box<dyn Servers>> {
+    if let Some(advice) = missing(kind) {
+        return Err(io::Error::new(io::ErrorKind::NotFound, advice));
+    }
+    cerrojo_testbed::sweep_at_exit()?;
+    Ok(match kind {
+        Kind::Local => Box::new(Local::start()?),
+        Kind::Postgres => Box::new(Postgres::start()?),
+        Kind::Etcd => Box::new(Etcd::start()?),
+        Kind::ZooKeeper => Box::new(ZooKeeper::start(ttl_max)?),
+        Kind::Redis => Box::new(Redis::single()?),
+        Kind::Redlock => Box::new(redis::start_redlock(ttl_max, grace)?),
+    })
+}

@@ -1,10 +1,11 @@
-//! A throw-away certificate authority.
-
-mod manual;
+//! Throw-away certificates, made by `rcgen` or by the `openssl` commands of "Secure TCP/IP Connections with SSL" in the manual
+//! of PostgreSQL.
 
 use std::{
     fs, io,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
+    process::Command,
     sync::Arc,
 };
 
@@ -15,8 +16,6 @@ use rcgen::{
 use tempfile::TempDir;
 
 use crate::sweeper::temporary_folder;
-
-pub use manual::Recipe;
 
 /// An authority of its own, and what it signed: a certificate for a server named `localhost` or 127.0.0.1, and
 /// one for a client. PEM files in a temporary folder that goes with the last copy of this.
@@ -54,7 +53,7 @@ impl Certificates {
     pub fn by_manual(recipe: Recipe) -> io::Result<Self> {
         let folder = temporary_folder("testbed-certificates-")?;
         let made = Self { folder: Arc::new(folder) };
-        manual::make(made.folder.path(), recipe)?;
+        follow_recipe(made.folder.path(), recipe)?;
         Ok(made)
     }
 
@@ -151,4 +150,95 @@ fn params(name: &str, names: &[String]) -> Result<CertificateParams, rcgen::Erro
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)
+}
+
+/// The issuer of the server's certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipe {
+    /// The server itself: its certificate is the one to trust.
+    SelfSigned,
+    /// An authority.
+    Authority,
+    /// Another authority between the two, whose certificate the server shows.
+    Intermediate,
+    /// Not from the manual: the one between the two was certified by the authority, but not as another.
+    Impostor,
+}
+
+/// The section of that name in the configuration of `openssl`, whose place differs from system to system.
+const EXTENSIONS: &str = "[v3_ca]\nsubjectKeyIdentifier=hash\nauthorityKeyIdentifier=keyid:always,issuer\nbasicConstraints=critical,CA:true\n";
+
+const BY_ITSELF: &str = "req -new -x509 -days 365 -nodes -out server.pem -keyout server.key -subj /CN=localhost -config request.cnf -extensions v3_ca";
+
+fn follow_recipe(folder: &Path, recipe: Recipe) -> io::Result<()> {
+    fs::write(folder.join("v3_ca.cnf"), EXTENSIONS)?;
+    let request = format!("[req]\ndistinguished_name=name\n[name]\n{EXTENSIONS}");
+    fs::write(folder.join("request.cnf"), request)?;
+    match recipe {
+        Recipe::SelfSigned => {
+            openssl(folder, BY_ITSELF)?;
+            fs::copy(folder.join("server.pem"), folder.join("authority.pem"))?;
+            fs::copy(folder.join("server.key"), folder.join("authority.key"))?;
+        }
+        Recipe::Authority => {
+            openssl_authority(folder, "authority", "-signkey authority.key")?;
+            certify(folder, "server", "localhost", "authority")?;
+        }
+        Recipe::Intermediate | Recipe::Impostor => {
+            openssl_authority(folder, "authority", "-signkey authority.key")?;
+            let by = "-CA authority.pem -CAkey authority.key -CAcreateserial";
+            match recipe {
+                Recipe::Impostor => certify(folder, "between", "between", "authority")?,
+                _ => openssl_authority(folder, "between", by)?,
+            }
+            certify(folder, "server", "localhost", "between")?;
+            let shown = fs::read_to_string(folder.join("server.pem"))?
+                + &fs::read_to_string(folder.join("between.pem"))?;
+            fs::write(folder.join("server.pem"), shown)?;
+        }
+    }
+    certify(folder, "client", "client", "authority")?;
+    // Clients of libpq take no key that others may read.
+    fs::set_permissions(folder.join("client.key"), PermissionsExt::from_mode(0o600))
+}
+
+fn openssl_authority(folder: &Path, name: &str, by: &str) -> io::Result<()> {
+    request(folder, name, name)?;
+    openssl(
+        folder,
+        &format!(
+            "x509 -req -in {name}.csr -days 3650 -extfile v3_ca.cnf -extensions v3_ca {by} -out {name}.pem"
+        ),
+    )
+}
+
+fn certify(folder: &Path, name: &str, common_name: &str, by: &str) -> io::Result<()> {
+    request(folder, name, common_name)?;
+    openssl(
+        folder,
+        &format!(
+            "x509 -req -in {name}.csr -days 365 -CA {by}.pem -CAkey {by}.key -CAcreateserial -out {name}.pem"
+        ),
+    )
+}
+
+fn request(folder: &Path, name: &str, common_name: &str) -> io::Result<()> {
+    openssl(
+        folder,
+        &format!(
+            "req -new -nodes -out {name}.csr -keyout {name}.key -subj /CN={common_name} -config request.cnf"
+        ),
+    )
+}
+
+fn openssl(folder: &Path, arguments: &str) -> io::Result<()> {
+    let output =
+        Command::new("openssl").current_dir(folder).args(arguments.split_whitespace()).output()?;
+    match output.status.success() {
+        true => Ok(()),
+        false => {
+            let said = String::from_utf8_lossy(&output.stderr);
+            Err(io::Error::other(format!("openssl {arguments}: {said}")))
+        }
+    }
 }

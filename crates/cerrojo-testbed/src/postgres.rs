@@ -4,8 +4,6 @@ mod account;
 mod backup;
 mod bouncer;
 mod builder;
-mod login;
-mod medium;
 mod postmaster;
 mod psql;
 mod server;

@@ -1,8 +1,6 @@
 //! A TCP proxy that breaks the network on purpose.
 
 mod connection;
-mod counts;
-mod lobby;
 mod pipe;
 mod pump;
 
@@ -20,11 +18,10 @@ use std::{
 
 use rustix::event::{EventfdFlags, eventfd};
 
+pub(crate) use self::connection::Reception;
+pub use self::pipe::{Bytes, Counts, Direction};
 use self::pump::{Order, Pump};
 use crate::port::Port;
-
-pub use self::counts::{Bytes, Counts, Direction};
-pub(crate) use self::lobby::Reception;
 
 /// A TCP proxy in front of a port of 127.0.0.1, on a port of its own.
 ///

@@ -3,7 +3,6 @@
 mod builder;
 mod client;
 mod cluster;
-mod login;
 mod sentinel;
 mod server;
 

@@ -2,9 +2,6 @@
 
 mod builder;
 mod ensemble;
-mod files;
-mod java;
-mod peers;
 mod server;
 mod session;
 

@@ -4,10 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 
 use super::{
     Finding, Rule, Span, Verdict,
-    clients::wholes,
-    locks::Lock,
-    permits::{self, Taken},
-    shares::{Kind, Part},
+    locks::{Lock, wholes},
+    shares::{self, Kind, Part, Taken},
 };
 use crate::history::{History, Nanos, Op, Sure};
 
@@ -215,5 +213,5 @@ fn too_many(name: &str, beliefs: &[Belief<'_>], end: fn(&Belief<'_>) -> Nanos) -
             line: None,
         })
     });
-    permits::excesses(name, Rule::TooManySure, taken)
+    shares::excess_permits(name, Rule::TooManySure, taken)
 }

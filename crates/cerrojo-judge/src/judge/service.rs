@@ -1,23 +1,19 @@
-//! The verdict on the lock service: no unexpired grants that exclude each other, rising tokens, no success for a stale owner.
+//! The verdict on the lock service: no unexpired grants exclude each other, tokens rise, and an ended lease is never renewed.
 //!
-//! What a few grants show by themselves is found first, since it is easy to explain. Then each grant must find room after those
-//! before it. Tokens give that order; without them it is searched for.
+//! Violations among a few grants are found first, since they are easy to explain. Then each grant must find room after the
+//! grants before it. Tokens give that order. Without tokens the judge tries the order of the answers, and then searches.
 
 use std::collections::BTreeMap;
 
 use super::{
     Finding, Rule, Verdict,
-    grant::{Grant, Success, finding},
-    grants::grants,
-    locks::Lock,
-    permits::{self, Taken},
-    revivals::revivals,
-    room::{first_misfit, search_order},
+    grant::{Grant, Success, finding, grants},
+    locks::{Lock, broken, by_start},
+    order::{self, NotDecided, first_misfit, search_order},
     search::Searched,
-    shares::{Kind, Latest},
-    tokens::{self, NotDecided},
+    shares::{self, Kind, Latest, Taken},
 };
-use crate::history::{Nanos, Op};
+use crate::history::{Call, Nanos, Op, Outcome};
 
 pub(super) fn judge(lock: &Lock<'_>, limit: u64) -> Verdict {
     let all = grants(lock);
@@ -39,7 +35,7 @@ fn judge_store(name: &str, mut grants: Vec<&Grant<'_>>, limit: u64) -> Verdict {
     by_token.sort_by_key(|grant| grant.token());
     let mut findings = overlaps(&grants);
     findings.extend(too_many_permits(name, &grants));
-    findings.extend(tokens::falling(&by_token));
+    findings.extend(order::falling_tokens(&by_token));
     findings.extend(grants.iter().filter_map(|grant| renewed_after_release(grant)));
     let judged = grants.iter().filter(|grant| !grant.is_sequel).count();
     let mut verdict = Verdict { judged, findings, ..Verdict::default() };
@@ -65,7 +61,7 @@ fn check_order<'a>(
     if let Searched::Stuck(place) = searched {
         return Ok(grants.get(place).copied().map(no_room));
     }
-    match early_token.map_or(Ok(None), |misfit| tokens::search_turns(by_token, misfit, limit))? {
+    match early_token.map_or(Ok(None), |misfit| order::search_turns(by_token, misfit, limit))? {
         None if searched == Searched::NotDecided => Err(NotDecided),
         finding => Ok(finding),
     }
@@ -132,7 +128,7 @@ fn too_many_permits(name: &str, grants: &[&Grant<'_>]) -> Vec<Finding> {
         let (client, line) = (grant.client(), Some(grant.first.call.line));
         Some(Taken { key, permits, at_ns, until_ns, client, line })
     });
-    permits::excesses(name, Rule::TooManyPermits, taken)
+    shares::excess_permits(name, Rule::TooManyPermits, taken)
 }
 
 fn renewed_after_release(grant: &Grant<'_>) -> Option<Finding> {
@@ -153,4 +149,76 @@ fn no_room(grant: &Grant<'_>) -> Finding {
     let text =
         format!("{client} was granted the lock{share}, but in no order of the grants was {room}");
     finding(Rule::TwoGrants, &[grant], text)
+}
+
+/// What the calls so far show of one lease.
+struct Lease<'a> {
+    asked_ns: Nanos,
+    /// By when it had begun. An earlier call may have come before the grant.
+    granted_ns: Nanos,
+    /// The refusal or break that was answered first.
+    end: Option<(&'a Call, Nanos)>,
+}
+
+/// One finding for each lease that came back. A fault that loses leases may also bring one back.
+fn revivals(lock: &Lock<'_>) -> Vec<Finding> {
+    let (mut leases, mut findings) = (BTreeMap::<_, Lease<'_>>::new(), Vec::new());
+    for call in lock.calls {
+        let (asked_ns, answered_ns) = lock.deaths.window(call);
+        let new = || Lease { asked_ns, granted_ns: answered_ns, end: None };
+        let owner = call.owner().unwrap_or_default();
+        let ended = match (call.ask.op, call.outcome()) {
+            (Op::Acquire, Outcome::Ok) => leases.insert(owner, new()).and(None),
+            // It may make a new lease at any later time.
+            (Op::Acquire, Outcome::Unknown) => leases.remove(owner).and(None),
+            (Op::Renew | Op::Resume, Outcome::Ok) => {
+                let lease = leases.entry(owner).or_insert_with(new);
+                let is_excused = lock.endings.losses.first_start(lease.asked_ns) <= answered_ns;
+                let end = lease.end.take_if(|(_, at_ns)| *at_ns < asked_ns).map(|(end, _)| end);
+                let end = end.filter(|end| !is_excused && !is_forgotten(lock, end, answered_ns));
+                findings.extend(end.map(|end| revival(end, call, answered_ns)));
+                None
+            }
+            (Op::Renew | Op::Resume | Op::Release, Outcome::Refused) => Some(owner),
+            (op, Outcome::Ok) if BREAKS.contains(&op) => {
+                by_start(&leases, broken(call)).map(|(owner, _)| owner)
+            }
+            _ => None,
+        };
+        if let Some(lease) = ended.and_then(|owner| leases.get_mut(owner))
+            && lease.granted_ns < asked_ns
+            && lease.end.is_none_or(|(_, at_ns)| answered_ns < at_ns)
+        {
+            lease.end = Some((call, answered_ns));
+        }
+    }
+    findings
+}
+
+pub(super) const BREAKS: [Op; 4] =
+    [Op::Break, Op::BreakAtExpiry, Op::BreakHolder, Op::BreakHolderAtExpiry];
+
+/// A server that crashes may forget a break. It may also forget a release that was sent twice, and refused the second time.
+fn is_forgotten(lock: &Lock<'_>, end: &Call, by_ns: Nanos) -> bool {
+    !matches!(end.ask.op, Op::Renew | Op::Resume) && lock.forgotten_ns(end) < by_ns
+}
+
+fn revival(end: &Call, renewal: &Call, until_ns: Nanos) -> Finding {
+    let (first, second) = (&end.ask, &renewal.ask);
+    let (what, how) = match end.outcome() {
+        Outcome::Ok => ("was broken", "had succeeded"),
+        _ => ("had ended", "was refused"),
+    };
+    Finding {
+        rule: Rule::StaleSuccess,
+        name: second.name.clone(),
+        at_ns: second.at_ns,
+        until_ns,
+        clients: vec![first.client.clone(), second.client.clone()],
+        lines: vec![end.line, renewal.line],
+        text: format!(
+            "the {} by {} succeeded, but that lease {what}: the {} by {} {how}",
+            second.op, second.client, first.op, first.client
+        ),
+    }
 }

@@ -1,7 +1,8 @@
-//! What the judge says of a history.
+//! What the judge returns: the verdicts with their findings, and leases and beliefs as spans of time.
 
 use std::fmt;
 
+use cerrojo::Share;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -31,7 +32,7 @@ impl Judgement {
         Value::Object(self.fields()).to_string()
     }
 
-    pub(super) fn fields(&self) -> Map<String, Value> {
+    fn fields(&self) -> Map<String, Value> {
         let mut json = Map::from_iter([("ruling".to_owned(), json!(self.ruling()))]);
         for (name, verdict) in self.verdicts() {
             let Verdict { judged, findings, undecided, explained } = verdict;
@@ -157,4 +158,131 @@ pub struct Finding {
     pub lines: Vec<usize>,
     /// One sentence, without the time and the lines. It may contain any text of the history.
     pub text: String,
+}
+
+/// The verdict on progress, over all locks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Progress {
+    /// How many acquires, setbacks and looks at a lease were judged.
+    pub judged: usize,
+    /// The violations, by time.
+    pub findings: Vec<Lapse>,
+}
+
+impl Progress {
+    /// Its result. It needs no search, so it is never [`Ruling::NotDecided`].
+    #[must_use]
+    pub fn ruling(&self) -> Ruling {
+        match self {
+            Self { findings, .. } if !findings.is_empty() => Ruling::Violated,
+            Self { judged: 0, .. } => Ruling::NothingToJudge,
+            _ => Ruling::Holds,
+        }
+    }
+}
+
+/// The rule that a [`Lapse`] breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ProgressRule {
+    /// A lock was refused, but nobody can have held it or waited for it.
+    NeedlessRefusal,
+    /// A lease was lost, but nobody had ended it, and no fault was long enough.
+    NeedlessLoss,
+    /// A call failed, but no fault was long enough.
+    NeedlessError,
+    /// A waiter did not get a lock that was free for longer than a hand-off takes.
+    NeedlessWait,
+    /// A new holder was given much less validity than its TTL.
+    ShortValidity,
+    /// The store said that a lease ends sooner than its holder had been promised.
+    ShortenedLease,
+    /// The store showed a lease that must have ended.
+    LeftTaken,
+    /// A lease was renewed long after its TTL.
+    LateRenewal,
+}
+
+/// One violation of progress. Its fields are those of a [`Finding`].
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Lapse {
+    /// Which rule is broken.
+    pub rule: ProgressRule,
+    /// The lock, or the first of a set.
+    pub name: String,
+    /// When it began.
+    pub at_ns: Nanos,
+    /// When it ended.
+    pub until_ns: Nanos,
+    /// The clients that took part.
+    pub clients: Vec<String>,
+    /// The lines of the history that show it.
+    pub lines: Vec<usize>,
+    /// One sentence, without the time and the lines. It may contain any text of the history.
+    pub text: String,
+}
+
+/// All four verdicts on one history.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Verdicts {
+    /// Nothing happened that must not.
+    pub safety: Judgement,
+    /// Each loss, refusal and error has a reason.
+    pub progress: Progress,
+}
+
+impl Verdicts {
+    /// The worst of the four results.
+    #[must_use]
+    pub fn ruling(&self) -> Ruling {
+        self.safety.ruling().max(self.progress.ruling())
+    }
+
+    /// As [`Judgement::to_json`], with the field `progress`.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let Progress { judged, findings } = &self.progress;
+        let ruling = self.progress.ruling();
+        let mut json = self.safety.fields();
+        json.insert("ruling".to_owned(), json!(self.ruling()));
+        json.insert(
+            "progress".to_owned(),
+            json!({ "ruling": ruling, "judged": judged, "findings": findings }),
+        );
+        Value::Object(json).to_string()
+    }
+}
+
+/// One owner's time with one lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Span {
+    /// The lock.
+    pub name: String,
+    /// The client that acquired the lease, or that is sure.
+    pub client: String,
+    /// The acquisition.
+    pub owner: String,
+    /// What it takes of the lock.
+    pub share: Share,
+    /// The token of the grant, if it has one.
+    pub token: Option<u64>,
+    /// When it begins.
+    pub at_ns: Nanos,
+    /// When it ends. [`Nanos::MAX`]: never.
+    pub until_ns: Nanos,
+}
+
+impl Span {
+    /// The time as it was granted, and the time as a reader.
+    pub(super) fn downgraded_at(self, at_ns: Nanos) -> Vec<Self> {
+        if at_ns >= self.until_ns {
+            return vec![self];
+        }
+        let reading = Self { share: Share::Shared, at_ns: at_ns.max(self.at_ns), ..self.clone() };
+        let writing = (self.at_ns < at_ns).then_some(Self { until_ns: at_ns, ..self });
+        writing.into_iter().chain([reading]).collect()
+    }
 }

@@ -1,7 +1,10 @@
-//! What the lab and a client say to each other. `node_redlock.mjs` reads and writes the same lines.
+//! The orders and replies between the lab and a client, and the trait by which each lock library carries them out.
+//!
+//! `node_redlock.mjs` reads and writes the same JSON lines.
 
-use std::{path::PathBuf, time::Duration};
+use std::{io, path::PathBuf, time::Duration};
 
+use cerrojo::Wait;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::Counter;
@@ -135,4 +138,33 @@ pub(crate) struct Status {
     pub(crate) turns: u64,
     /// Turns whose validity ended between the last check and the answer to the write.
     pub(crate) late_writes: u64,
+}
+
+/// One lock name in one store. Every call blocks.
+pub(super) trait Lock {
+    fn acquire(&mut self, wait: Wait) -> io::Result<Reply>;
+
+    fn token(&self) -> Option<u64> {
+        None
+    }
+
+    /// Checks that the lock is held, and only then does the work.
+    fn run(&self, work: &mut dyn FnMut()) {
+        if self.status().is_sure {
+            work();
+        }
+    }
+
+    fn status(&self) -> Status;
+
+    /// The history has the store's answer.
+    fn release(&mut self) -> io::Result<()>;
+
+    fn take_turns(&mut self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn rest(&mut self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }

@@ -1,20 +1,29 @@
-//! Cerrojo's lock, with a recorder.
+//! Cerrojo's lock with a recorder, and a background load that takes the lock and adds one to the counter in a loop.
 
-use std::{error::Error as _, io};
+use std::{
+    error::Error as _,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    thread::{self, JoinHandle},
+    time::Duration,
+};
 
 use cerrojo::{
     AnyGuard, AnyLocker, Error, ErrorKind, FencingToken, Options, Wait,
     backend::redlock::{self, Summary},
+    clock,
     record::Recorder,
 };
-use tokio::runtime::{Builder, Runtime};
-
-use super::{
-    lock::Lock,
-    messages::{Executor, Refusal, Reply, Setup, Status},
-    turns::Turns,
+use tokio::{
+    runtime::{Builder, Handle, Runtime},
+    sync::Notify,
 };
-use crate::stage::PATIENCE;
+
+use super::messages::{Executor, Lock, Refusal, Reply, Setup, Status};
+use crate::{stage::PATIENCE, storage::Link};
 
 pub(super) struct Ours {
     guard: Option<AnyGuard>,
@@ -102,5 +111,77 @@ fn refusal(error: &Error) -> Option<Refusal> {
         redlock::Status::Expired => Some(Refusal::Expired),
         redlock::Status::Conflicted => Some(Refusal::Split),
         _ => has_grace.then_some(Refusal::Grace),
+    }
+}
+
+/// The time between a read and its write, in which a second holder would do harm. Also the time between two turns.
+const WORK: Duration = Duration::from_millis(30);
+
+#[derive(Default)]
+struct Turns {
+    shared: Arc<Shared>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    turns: AtomicU64,
+    late_writes: AtomicU64,
+    end: Notify,
+}
+
+impl Turns {
+    /// The thread is its own, since the link to the storage blocks.
+    fn begin(&mut self, runtime: &Handle, locks: &AnyLocker, setup: &Setup) -> io::Result<()> {
+        let (runtime, locks, setup) = (runtime.clone(), locks.clone(), setup.clone());
+        let shared = Arc::clone(&self.shared);
+        let work = move || runtime.block_on(shared.take_turns(&locks, &setup));
+        self.thread = Some(thread::Builder::new().name("turns".to_owned()).spawn(work)?);
+        Ok(())
+    }
+
+    /// A turn that has the lock is finished first.
+    fn end(&mut self) -> io::Result<()> {
+        let Some(thread) = self.thread.take() else { return Ok(()) };
+        self.shared.end.notify_one();
+        thread.join().map_err(|_| io::Error::other("a turn panicked"))
+    }
+
+    fn status(&self) -> Status {
+        let Shared { turns, late_writes, .. } = &*self.shared;
+        let (turns, late_writes) = (turns.load(Relaxed), late_writes.load(Relaxed));
+        Status { turns, late_writes, ..Status::default() }
+    }
+}
+
+impl Shared {
+    async fn take_turns(&self, locks: &AnyLocker, setup: &Setup) {
+        let mut link = Link::new(&setup.client, setup.storage_port, PATIENCE);
+        loop {
+            let acquired = tokio::select! {
+                biased;
+                () = self.end.notified() => return,
+                acquired = locks.acquire(setup.lock.as_str()).ttl(setup.ttl()) => acquired,
+            };
+            // Failures are in the history, and the next turn tries again.
+            if let Ok(guard) = acquired {
+                self.add_one(&guard, &mut link, setup).await;
+                drop(guard.release().await);
+            }
+            clock::sleep(WORK).await;
+        }
+    }
+
+    async fn add_one(&self, guard: &AnyGuard, link: &mut Link, setup: &Setup) {
+        let (counter, mut is_written) =
+            (setup.counter(guard.token().map(FencingToken::get)), false);
+        let work = async {
+            let Ok(Some(read)) = link.read(&counter) else { return };
+            clock::sleep(WORK).await;
+            is_written = matches!(link.write_next(&counter, read), Ok(Some(_)));
+        };
+        let is_late = guard.run(work).await.is_err();
+        self.turns.fetch_add(is_written.into(), Relaxed);
+        self.late_writes.fetch_add((is_written && is_late).into(), Relaxed);
     }
 }

@@ -9,7 +9,7 @@ use super::{
     exit::{Exit, Failure},
 };
 use crate::{
-    evidence, interrupt,
+    interrupt,
     judge::Ruling,
     report::{self, Run},
     servers::{Bucket, Kind},
@@ -18,6 +18,7 @@ use crate::{
         self, Busy, FAULTS_MIN, JOBS_MIN, Jobs, Judged, Plan, STALLED_PERCENT_MAX, Sharing, Store,
         TURNS_MIN, Tortured,
     },
+    verdicts,
 };
 
 /// The judge keeps the whole history in memory.
@@ -154,7 +155,7 @@ fn print_part(
             "{BAD}What led to the first violation of {}:{BAD:#}",
             verdict.name
         ));
-        evidence::lines(&run.history, first).iter().for_each(|line| terminal::line(Plain(line)));
+        verdicts::evidence(&run.history, first).iter().for_each(|line| terminal::line(Plain(line)));
     }
     if let Some(torture::Failure::Client(why) | torture::Failure::Lab(why)) = failure {
         terminal::line(format_args!("{BAD}The run ended early:{BAD:#}"));

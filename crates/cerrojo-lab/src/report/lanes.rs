@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     excerpt::Excerpt,
-    rows::{Extent, Rows},
+    layout::{Extent, Rows},
     svg::{self, Canvas, LINE},
     text::{bold_width, clip, width},
 };

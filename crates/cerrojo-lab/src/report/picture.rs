@@ -1,14 +1,12 @@
 //! A picture that stands alone.
 
 use super::{
-    drawing::Drawing,
+    drawing::{self, Drawing, SAMPLE_HEIGHT, SAMPLE_WIDTH},
     excerpt::Excerpt,
-    legend::{self, SAMPLE_HEIGHT, SAMPLE_WIDTH},
-    rows::Extent,
-    run::Run,
+    layout::Extent,
+    run::{Run, summary},
     svg::{self, LINE},
     text::{clip, escape, width, wrap},
-    verdicts,
 };
 use crate::history::Step;
 
@@ -29,7 +27,7 @@ pub fn picture(run: &Run) -> String {
     sheet.legend(&excerpt);
     sheet.lines("soft", 4, &wrap(&drawing.notes.join(" "), sheet.width - 4));
     sheet.steps(&excerpt.steps);
-    sheet.bold(&verdicts::summary(run));
+    sheet.bold(&summary(run));
     let (width, height) = (sheet.width + 2 * MARGIN, sheet.y + 2 * MARGIN);
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"lab\" role=\"img\" width=\"{width}\" \
@@ -46,7 +44,7 @@ pub fn picture(run: &Run) -> String {
 fn description(run: &Run) -> String {
     let about = run.history.start.iter().flat_map(|start| start.about.first());
     let about: String = about.map(|about| clip(about, SENTENCE_CHARS_MAX) + " ").collect();
-    format!("A timeline of lock servers, clients and storage. {about}{}", verdicts::summary(run))
+    format!("A timeline of lock servers, clients and storage. {about}{}", summary(run))
 }
 
 /// Is filled from top to bottom.
@@ -69,7 +67,7 @@ impl Sheet {
 
     fn legend(&mut self, excerpt: &Excerpt) {
         let mut x = 4;
-        for (sample, meaning) in legend::entries(excerpt) {
+        for (sample, meaning) in drawing::legend_entries(excerpt) {
             let needed = SAMPLE_WIDTH + 5 + width(meaning);
             if x + needed > self.width {
                 (x, self.y) = (4, self.y + SAMPLE_HEIGHT + 4);

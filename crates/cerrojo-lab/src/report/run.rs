@@ -54,3 +54,16 @@ impl Run {
         findings
     }
 }
+
+/// The verdicts and the conclusion as plain text.
+pub(super) fn summary(run: &Run) -> String {
+    let rulings =
+        run.verdicts().into_iter().map(|it| format!("{}: {}.", capital(it.name), it.ruling));
+    let conclusion = run.conclusion.as_deref().map(|conclusion| clip(conclusion, 200));
+    rulings.chain(conclusion).collect::<Vec<_>>().join(" ")
+}
+
+pub(super) fn capital(name: &str) -> String {
+    let mut signs = name.chars();
+    signs.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(signs).collect()
+}

@@ -1,7 +1,7 @@
 //! The shapes of a picture.
 
 use super::{
-    rows::Extent,
+    layout::Extent,
     text::{self, escape},
 };
 

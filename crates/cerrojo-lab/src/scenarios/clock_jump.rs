@@ -5,9 +5,9 @@ use std::{io, time::Duration};
 use cerrojo::Instant;
 use cerrojo_testbed::RedisServer;
 
-use super::kit::{
+use super::harness::{
     Actor, Attempt, Case, Cast, Expected, LONG_TTL, NO_GRACE, Nodes, Part, Play, SHORT_TTL,
-    Scenario, Scene, contest, missed, nanos, seconds, watching,
+    Scenario, Scene, actor, missed, nanos, seconds, watching,
 };
 use crate::{interrupt, servers::Kind, stage::OpenFault};
 

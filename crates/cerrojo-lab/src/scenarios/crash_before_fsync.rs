@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use cerrojo_testbed::{RedisBuilder, RedisServer};
 
-use super::kit::{
+use super::harness::{
     Actor, Attempt, Case, Cast, Expected, LONG_TTL, NO_GRACE, Nodes, Play, Scenario, Scene,
     challenge, hand_over, missed, nanos, watching,
 };

@@ -4,9 +4,9 @@ use std::{io, time::Duration};
 
 use cerrojo_testbed::EtcdServer;
 
-use super::kit::{
-    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Part, Play, Scenario, Scene, comes_about,
-    contest, missed,
+use super::harness::{
+    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Part, Play, Scenario, Scene, actor,
+    comes_about, missed,
 };
 use crate::{client::Order, servers::Kind};
 

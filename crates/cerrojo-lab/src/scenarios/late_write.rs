@@ -3,7 +3,7 @@
 use cerrojo::Instant;
 use cerrojo_testbed::{Direction, Proxy};
 
-use super::kit::{Attempt, Case, Expected, Part, Play, SHORT_TTL, Scenario, millis, seconds};
+use super::harness::{Attempt, Case, Expected, Part, Play, SHORT_TTL, Scenario, millis, seconds};
 use crate::{client::Order, servers::Kind};
 
 pub(super) const SCENARIO: Scenario = Scenario {

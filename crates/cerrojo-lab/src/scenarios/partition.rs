@@ -5,7 +5,7 @@ use std::io;
 use cerrojo_testbed::Direction::{self, ToClient, ToServer};
 
 use super::{
-    kit::{
+    harness::{
         Actor, Attempt, Case, Expected, Network, Play, SHORT_TTL, Scenario, Scene, listed, missed,
     },
     split_brain,

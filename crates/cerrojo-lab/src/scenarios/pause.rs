@@ -1,6 +1,6 @@
 //! `pause`: the first example of Kleppmann's article.
 
-use super::kit::{Attempt, Case, Expected, Part, Play, SHORT_TTL, Scenario};
+use super::harness::{Attempt, Case, Expected, Part, Play, SHORT_TTL, Scenario};
 use crate::{
     client::{Executor, Order},
     servers::Kind,

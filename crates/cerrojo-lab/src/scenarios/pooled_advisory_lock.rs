@@ -2,9 +2,8 @@
 
 use cerrojo_testbed::{PgBouncer, PostgresServer};
 
-use super::kit::{
-    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Play, Scenario, contest, init_store,
-    postgres_url,
+use super::harness::{
+    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Play, Scenario, actor, init_store, postgres_url,
 };
 use crate::servers::Kind;
 

@@ -5,12 +5,12 @@ use std::{io, time::Duration};
 use cerrojo::AnyLocker;
 use cerrojo_testbed::{Direction, RedisServer};
 
-use super::kit::{
+use super::harness::{
     Actor, Attempt, Case, Expected, LONG_TTL, Lock, NO_GRACE, Network, Nodes, Part, Play,
     SHORT_TTL, Scenario, Scene, comes_about, hand_over, missed, watching,
 };
-use crate::blocking::block_on;
 use crate::{
+    blocking::block_on,
     client::{Order, Refusal, node_redlock},
     servers::Kind,
 };

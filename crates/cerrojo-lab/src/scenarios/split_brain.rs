@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use cerrojo_testbed::{Direction, Proxy, RedisServer, Sentinels};
 
-use super::kit::{Actor, Attempt, Play, Scene, missed, replicate_by_proxy};
+use super::harness::{Actor, Attempt, Play, Scene, missed, replicate_by_proxy};
 
 /// The holders renew every 2 s, and a stall of twice that does no harm.
 pub(super) const TTL: Duration = Duration::from_secs(6);

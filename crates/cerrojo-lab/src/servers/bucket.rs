@@ -9,10 +9,7 @@ use std::{
 
 use cerrojo_testbed::{BucketServer, Cloud, Direction, Proxy};
 
-use super::{
-    control::{Ability, Servers, Way},
-    members::unable,
-};
+use super::control::{Ability, Servers, Way, unable};
 
 /// The server's clock can only be set ahead. So it starts this much ahead, and can be set back by as much.
 const AHEAD_NS: i64 = 60_000_000_000;

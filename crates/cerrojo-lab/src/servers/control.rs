@@ -1,6 +1,15 @@
-//! What the lab can do to the servers of any store.
+//! The trait by which the lab controls the servers of any store, and what its implementations share.
 
-use std::{fmt::Debug, io, path::Path, time::Duration};
+use std::{
+    fmt::Debug,
+    fs, io,
+    iter::zip,
+    path::Path,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use cerrojo_testbed::Traffic;
 
 /// Which traffic between one server and its peers is held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,4 +99,68 @@ pub trait Servers: Debug + Send + Sync {
 
     /// Writes each server's log to a file in `folder`.
     fn keep_logs(&self, folder: &Path) -> io::Result<()>;
+}
+
+/// The server at this place.
+pub(super) fn member<T>(all: &[T], server: usize) -> io::Result<&T> {
+    all.get(server).ok_or_else(|| no_member(server))
+}
+
+pub(super) fn no_member(server: usize) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, format!("the store has no server {server}"))
+}
+
+pub(super) fn unable(ability: Ability) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, format!("the store lacks the ability {ability:?}"))
+}
+
+/// The testbed's word for it.
+pub(super) fn traffic(way: Way) -> Traffic {
+    match way {
+        Way::Out => Traffic::Sent,
+        Way::In => Traffic::Received,
+        Way::Both => Traffic::Both,
+    }
+}
+
+/// Names of the form `etcd-1`.
+pub(super) fn numbered(stem: &str, count: usize) -> Vec<String> {
+    (1..=count).map(|number| format!("{stem}-{number}")).collect()
+}
+
+/// The hosts of a URL.
+pub(super) fn hosts(ports: &[u16]) -> String {
+    ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
+}
+
+#[derive(Debug)]
+pub(super) struct Latest<T>(Mutex<Option<T>>);
+
+impl<T> Latest<T> {
+    pub(super) fn none() -> Self {
+        Self(Mutex::new(None))
+    }
+
+    /// Makes a new copy. If that fails, the one before stays.
+    pub(super) fn renew(&self, copy: impl FnOnce() -> io::Result<T>) -> io::Result<()> {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(copy()?);
+        Ok(())
+    }
+
+    /// The copy stays for the next restore.
+    pub(super) fn restore(&self, by: impl FnOnce(&T) -> io::Result<()>) -> io::Result<()> {
+        let copy = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let none = || io::Error::new(io::ErrorKind::NotFound, "the store was never backed up");
+        by(copy.as_ref().ok_or_else(none)?)
+    }
+}
+
+/// Writes each log to `NAME.log` in `folder`.
+pub(super) fn write_logs(
+    folder: &Path,
+    names: Vec<String>,
+    logs: impl IntoIterator<Item = io::Result<String>>,
+) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    zip(names, logs).try_for_each(|(name, log)| fs::write(folder.join(name + ".log"), log?))
 }

@@ -4,11 +4,8 @@ use std::{io, path::Path, time::Duration};
 
 use cerrojo_testbed::{Backup, EtcdCluster, EtcdServer};
 
-use super::{
-    control::{Ability, Servers, Way},
-    latest::Latest,
-    logs,
-    members::{hosts, member, numbered, traffic, unable},
+use super::control::{
+    self, Ability, Latest, Servers, Way, hosts, member, numbered, traffic, unable,
 };
 
 /// A restore sets tokens back. Without this key, the next client makes a new store id.
@@ -98,6 +95,6 @@ impl Servers for Etcd {
     }
 
     fn keep_logs(&self, folder: &Path) -> io::Result<()> {
-        logs::keep(folder, self.names(), self.cluster.nodes().iter().map(EtcdServer::log))
+        control::write_logs(folder, self.names(), self.cluster.nodes().iter().map(EtcdServer::log))
     }
 }

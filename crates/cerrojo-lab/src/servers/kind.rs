@@ -1,6 +1,12 @@
-//! The kinds of store that the lab can start.
+//! The kinds of store that the lab can start, and the programs that must be installed for them.
 
-use std::fmt;
+use std::{
+    env, fmt,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use cerrojo_testbed::{Need, need};
 
 /// A kind of store. `memory` is none: processes cannot share it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, clap::ValueEnum)]
@@ -54,5 +60,56 @@ impl fmt::Display for Kind {
             Self::Redis => "redis",
             Self::Redlock => "redlock",
         })
+    }
+}
+
+/// What to install before this kind of store can start; `None` if all is there.
+#[must_use]
+pub fn missing(kind: Kind) -> Option<String> {
+    missing_programs(kind.programs())
+}
+
+/// As [`missing`], for any programs, each with its Debian package.
+#[must_use]
+pub fn missing_programs(programs: &[(&str, &str)]) -> Option<String> {
+    let absent = programs.iter().filter(|(program, _)| need(program) != Need::There);
+    let (programs, mut packages): (Vec<_>, Vec<_>) = absent.copied().unzip();
+    packages.dedup();
+    let verb = match programs.len() {
+        0 => return None,
+        1 => "is",
+        _ => "are",
+    };
+    let (programs, packages) = (programs.join(" and "), packages.join(" "));
+    Some(format!("{programs} {verb} not installed: sudo apt install {packages}"))
+}
+
+/// The program `cerrojo` beside this one, or else on the PATH, if it writes a history.
+pub(crate) fn find_command(folder: &Path) -> Option<PathBuf> {
+    let beside = env::current_exe().map(|program| program.with_file_name("cerrojo"));
+    let program =
+        beside.ok().filter(|program| program.is_file()).unwrap_or_else(|| "cerrojo".into());
+    let history = tempfile::NamedTempFile::new_in(folder).ok()?;
+    let mut command = Command::new(&program);
+    command.args(["run", "--store", "memory:", "--quiet", "probe", "--", "true"]);
+    command.env("CERROJO_HISTORY", history.path()).output().ok()?;
+    (history.as_file().metadata().ok()?.len() > 0).then_some(program)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_missing_programs_are_named_with_their_packages() {
+        assert_eq!(missing(Kind::Local), None);
+        assert_eq!(
+            missing_programs(&[("sh", "dash"), ("no-such", "one")]).unwrap(),
+            "no-such is not installed: sudo apt install one"
+        );
+        assert_eq!(
+            missing_programs(&[("no-such", "one"), ("no-other", "two")]).unwrap(),
+            "no-such and no-other are not installed: sudo apt install one two"
+        );
     }
 }

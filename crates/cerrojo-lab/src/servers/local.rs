@@ -12,13 +12,8 @@ use cerrojo::Deadline;
 use cerrojo_testbed::temporary_folder;
 use tempfile::TempDir;
 
-use super::{
-    client,
-    control::{Ability, Servers, Way},
-    latest::Latest,
-    members::{no_member, unable},
-};
-use crate::interrupt;
+use super::control::{Ability, Latest, Servers, Way, no_member, unable};
+use crate::{blocking, interrupt};
 
 const DATABASE: &str = "locks.db";
 const LOG: &str = "locks.db-wal";
@@ -36,7 +31,7 @@ impl Local {
     pub(super) fn start() -> io::Result<Self> {
         let store = Self { folder: temporary_folder("lab-local-")?, copy: Latest::none() };
         // So that each copy has the store id.
-        client::init(&store.url(&[]))?;
+        blocking::init(&store.url(&[]))?;
         Ok(store)
     }
 
@@ -114,7 +109,7 @@ impl Servers for Local {
             copy_database(copy.path(), &self.store())
         })?;
         // The first grant raises the tokens to its client's clock, so that clock must be right.
-        client::await_grant(&self.url(&[]), Duration::ZERO)
+        blocking::await_grant(&self.url(&[]), Duration::ZERO)
     }
 
     fn keep_logs(&self, _: &Path) -> io::Result<()> {

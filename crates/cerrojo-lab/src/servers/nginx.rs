@@ -16,12 +16,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
-    control::{Ability, Servers, Way},
-    kind::Kind,
-    logs,
-    members::{hosts, member, numbered, unable},
+    control::{self, Ability, Servers, Way, hosts, member, numbered, unable},
+    kind::{Kind, find_command, missing_programs},
     postgres::Postgres,
-    programs::{find_command, missing_programs},
 };
 use crate::interrupt;
 
@@ -157,9 +154,17 @@ impl Servers for BehindNginx {
     }
 
     fn keep_logs(&self, folder: &Path) -> io::Result<()> {
-        logs::keep(folder, names(), self.servers.iter().map(|it| fs::read_to_string(&it.log)))?;
+        control::write_logs(
+            folder,
+            names(),
+            self.servers.iter().map(|it| fs::read_to_string(&it.log)),
+        )?;
         let of_nginx = ["nginx-errors", "nginx-requests"].map(String::from).into();
-        logs::keep(folder, of_nginx, [Ok(self.nginx.errors()), Ok(self.nginx.requests())])?;
+        control::write_logs(
+            folder,
+            of_nginx,
+            [Ok(self.nginx.errors()), Ok(self.nginx.requests())],
+        )?;
         self.store.keep_logs(folder)
     }
 }

@@ -4,13 +4,8 @@ use std::{io, path::Path, slice, time::Duration};
 
 use cerrojo_testbed::{PostgresBackup, PostgresServer};
 
-use super::{
-    client,
-    control::{Ability, Servers, Way},
-    latest::Latest,
-    logs,
-    members::{hosts, member, unable},
-};
+use super::control::{self, Ability, Latest, Servers, Way, hosts, member, unable};
+use crate::blocking;
 
 #[derive(Debug)]
 pub(super) struct Postgres {
@@ -24,7 +19,7 @@ impl Postgres {
         // Each backup copies the WAL. This keeps it small.
         let server = server.option("wal_recycle", "off").option("wal_init_zero", "off");
         let store = Self { server: server.start()?, copy: Latest::none() };
-        client::init(&store.url(&store.ports()))?;
+        blocking::init(&store.url(&store.ports()))?;
         Ok(store)
     }
 
@@ -100,6 +95,6 @@ impl Servers for Postgres {
     }
 
     fn keep_logs(&self, folder: &Path) -> io::Result<()> {
-        logs::keep(folder, self.names(), [self.server.log()])
+        control::write_logs(folder, self.names(), [self.server.log()])
     }
 }

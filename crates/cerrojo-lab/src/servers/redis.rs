@@ -1,15 +1,11 @@
-//! Redis servers that know nothing of each other: one, or the nodes of Redlock.
+//! Redis servers that know nothing of each other: a single one, or the five nodes of Redlock.
 
 use std::{io, iter::zip, path::Path, time::Duration};
 
 use cerrojo_testbed::{Backup, RedisServer};
 
-use super::{
-    control::{Ability, Servers, Way},
-    latest::Latest,
-    logs,
-    members::{hosts, member, unable},
-};
+use super::control::{self, Ability, Latest, Servers, Way, hosts, member, unable};
+use crate::blocking;
 
 #[derive(Debug)]
 pub(super) struct Redis {
@@ -110,6 +106,18 @@ impl Servers for Redis {
     }
 
     fn keep_logs(&self, folder: &Path) -> io::Result<()> {
-        logs::keep(folder, self.names(), self.nodes.iter().map(RedisServer::log))
+        control::write_logs(folder, self.names(), self.nodes.iter().map(RedisServer::log))
     }
+}
+
+/// As in Kleppmann's article.
+const REDLOCK_NAMES: [&str; 5] = ["A", "B", "C", "D", "E"];
+
+/// Returns once the new nodes' grace period is over.
+pub(super) fn start_redlock(ttl_max: Duration, grace: Duration) -> io::Result<Redis> {
+    let (ttl_max_ms, grace_ms) = (ttl_max.as_millis(), grace.as_millis());
+    let options = format!("?ttl_max_ms={ttl_max_ms}&restart_grace_ms={grace_ms}");
+    let nodes = Redis::start(&REDLOCK_NAMES, "redlock", options)?;
+    blocking::await_grant(&nodes.url(&nodes.ports()), grace)?;
+    Ok(nodes)
 }

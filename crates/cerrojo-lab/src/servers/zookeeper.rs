@@ -8,12 +8,7 @@ use std::{
 
 use cerrojo_testbed::{Backup, ZooKeeperEnsemble, ZooKeeperServer};
 
-use super::{
-    control::{Ability, Servers, Way},
-    latest::Latest,
-    logs,
-    members::{hosts, member, numbered, traffic},
-};
+use super::control::{self, Ability, Latest, Servers, Way, hosts, member, numbered, traffic};
 use crate::interrupt;
 
 /// Beside the testbed's, whose ticks of 200 ms permit a TTL of 1 s.
@@ -133,7 +128,11 @@ impl Servers for ZooKeeper {
     }
 
     fn keep_logs(&self, folder: &Path) -> io::Result<()> {
-        logs::keep(folder, self.names(), self.ensemble.nodes().iter().map(ZooKeeperServer::log))
+        control::write_logs(
+            folder,
+            self.names(),
+            self.ensemble.nodes().iter().map(ZooKeeperServer::log),
+        )
     }
 }
 

@@ -1,4 +1,4 @@
-//! The store under torture: servers of the lab's own, or somebody's URL.
+//! The store under torture, on the lab's own servers or at a user's URL, and the bounds by which its progress is judged.
 
 use std::{fmt, io, ops::Range, time::Duration};
 
@@ -6,7 +6,6 @@ use cerrojo::{AnyLocker, Deadline, OwnerId};
 use cerrojo_testbed::{Cloud, Process};
 
 use super::{
-    bounds,
     messages::{TTL_MAX, TTLS, Workload},
     schedule::{ClientFault, FaultKind, ServerFault},
 };
@@ -107,7 +106,7 @@ impl Site {
 
     pub(super) fn bounds(&self) -> Bounds {
         let mut bounds =
-            if self.is_nginx() { bounds::of_lock_servers() } else { bounds::of(&self.plain_url()) };
+            if self.is_nginx() { bounds_of_lock_servers() } else { bounds_of(&self.plain_url()) };
         if self.servers().is_none() || self.is_embedded() {
             return bounds;
         }
@@ -275,6 +274,58 @@ fn with_ports(url: &str, ports: &[u16]) -> String {
         changed.replace_range(place, &port.to_string());
     }
     changed
+}
+
+/// For a URL with default options. `docs/lab.md` says where each number comes from.
+fn bounds_of(url: &str) -> Bounds {
+    let usual = Bounds {
+        at_ns: 0,
+        call_limit_ms: 2000,
+        recovery_ms: 2000,
+        hand_off_ms: 3000,
+        late_end_ms: 1000,
+        silent_waiter_ms: 7000,
+        validity_percent: 99,
+        sends_copies: false,
+    };
+    let is = |schemes: &[&str]| schemes.iter().any(|scheme| url.starts_with(scheme));
+    if is(&["local:"]) {
+        Bounds { call_limit_ms: 5000, silent_waiter_ms: 2500, ..usual }
+    } else if is(&["postgres", "redis"]) {
+        usual
+    } else if is(&["redlock"]) {
+        Bounds { call_limit_ms: 50, ..usual }
+    } else if is(&["etcd"]) {
+        Bounds { call_limit_ms: 1000, recovery_ms: 3000, ..usual }
+    } else if is(&["zookeeper"]) {
+        let sessions = Bounds { recovery_ms: 3000, silent_waiter_ms: 8000, ..usual };
+        Bounds { late_end_ms: 2000, validity_percent: 66, ..sessions }
+    } else if is(&["s3:", "gs:", "az:", "file:"]) {
+        Bounds {
+            call_limit_ms: 5000,
+            hand_off_ms: 7000,
+            late_end_ms: 12_000,
+            silent_waiter_ms: 0,
+            ..usual
+        }
+    } else {
+        // A lock server may have any of these stores.
+        Bounds {
+            call_limit_ms: 50,
+            recovery_ms: 3000,
+            hand_off_ms: 7000,
+            late_end_ms: 12_000,
+            silent_waiter_ms: 8000,
+            validity_percent: 66,
+            sends_copies: true,
+            ..usual
+        }
+    }
+}
+
+/// For the lab's own lock servers. They add the call's limit and the copies of `http://` to the bounds of their store, and nothing else.
+fn bounds_of_lock_servers() -> Bounds {
+    Bounds { call_limit_ms: 4000, sends_copies: true, ..of("postgres:") }
 }
 
 #[cfg(test)]

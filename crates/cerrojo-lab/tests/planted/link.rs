@@ -12,10 +12,7 @@ use cerrojo::{
     spi::{Acquired, Backend, Break, Inspect, Lease, Refusal, Request, not_held},
 };
 
-use crate::{
-    fault::Fault,
-    store::{Caller, NODES, Store},
-};
+use crate::store::{Caller, Fault, NODES, Store};
 
 /// The usual time for one way. Without it all events of a script would have the same time.
 pub(crate) const HOP: Duration = Duration::from_millis(1);

@@ -6,8 +6,8 @@ use cerrojo_lab::judge::Rule::{
 };
 
 use crate::{
-    fault::Fault,
     link::Network,
+    store::Fault,
     world::{TTL, World, finds, lock, ttl},
 };
 

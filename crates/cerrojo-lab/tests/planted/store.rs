@@ -1,10 +1,10 @@
-//! One lock on three nodes in memory. Each method is one atomic step on the nodes that a client reaches.
+//! The faulty system: one lock on three nodes in memory, a counter behind a fence, and the faults that can be switched on.
+//!
+//! Each method of the store is one atomic step on the nodes that a client reaches.
 
 use std::{num::NonZeroU64, ops::Range};
 
-use cerrojo::{FencedGrant, Instant, OwnerId, StoreId, Ttl};
-
-use crate::fault::Fault;
+use cerrojo::{FencedGrant, FencingToken, Instant, OwnerId, StoreId, Ttl, fence::Fence};
 
 pub(crate) const NODES: usize = 3;
 
@@ -134,5 +134,53 @@ impl Store {
 
     fn live(&self, node: usize) -> Option<Row> {
         self.nodes[node].filter(|row| Instant::now() < row.ends_at)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    ReleaseWithoutOwnerCheck,
+    RenewalWithoutOwnerCheck,
+    RenewalRecreates,
+    RenewalShortens,
+    /// A release does not name the state of the lease that it has seen.
+    LateReleaseUndoesRenewal,
+    /// The store's clock runs 5 % fast. The drift allows for 1 %.
+    LeaseEndsEarly,
+    QuorumOffByOne,
+    /// The token counter is not on disk when the grant is answered.
+    TokenNotSaved,
+    /// The token is drawn when the request leaves, and not where grants are ordered.
+    TokenDrawnEarly,
+    ValidityFromReply,
+    /// The reply to an attempt that was given up is taken for the reply to the next one.
+    LateGrantKept,
+    FenceRaisedOnlyByWrites,
+}
+
+pub(crate) struct Counter {
+    fault: Option<Fault>,
+    fence: Fence,
+    value: u64,
+}
+
+impl Counter {
+    pub(crate) fn new(fault: Option<Fault>) -> Self {
+        Self { fault, fence: Fence::default(), value: 0 }
+    }
+
+    pub(crate) fn read(&mut self, token: FencingToken) -> Option<u64> {
+        let before = self.fence;
+        self.fence.admit(token).ok()?;
+        if self.fault == Some(Fault::FenceRaisedOnlyByWrites) {
+            self.fence = before;
+        }
+        Some(self.value)
+    }
+
+    pub(crate) fn write(&mut self, token: FencingToken, value: u64) -> Option<()> {
+        self.fence.admit(token).ok()?;
+        self.value = value;
+        Some(())
     }
 }

@@ -17,10 +17,8 @@ use cerrojo_lab::{
 };
 
 use crate::{
-    counter::Counter,
-    fault::Fault,
     link::{HOP, Link},
-    store::Store,
+    store::{Counter, Fault, Store},
 };
 
 pub(crate) const TTL: Duration = Duration::from_secs(2);

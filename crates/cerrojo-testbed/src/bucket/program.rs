@@ -10,10 +10,7 @@ use data_encoding::BASE64;
 use ring::hmac;
 use tempfile::TempDir;
 
-use super::{
-    cloud::{ACCESS_KEY, AZURE_ACCOUNT, BUCKET, Cloud, PYTHON_PACKAGES, SECRET},
-    signature::signed,
-};
+use super::cloud::{ACCESS_KEY, AZURE_ACCOUNT, BUCKET, Cloud, PYTHON_PACKAGES, SECRET, signed};
 use crate::{
     daemon::Daemon, http::Request, port::Port, shim::ClockSkew, sweeper::temporary_folder,
 };

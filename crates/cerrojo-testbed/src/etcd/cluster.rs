@@ -1,16 +1,15 @@
-//! Three servers that agree.
+//! A cluster of three etcd servers, whose members can be isolated, and restored from a snapshot.
 
-use std::{io, process::Command, time::Duration};
+use std::{fs, io, path::PathBuf, process::Command, time::Duration};
 
 use super::{
-    builder::EtcdBuilder,
     ctl,
-    server::{EtcdServer, Ports, Route, Status, socket_name, spelled},
-    snapshot,
+    server::{EtcdBuilder, EtcdServer, Ports, Route, Status, socket_name, spelled},
 };
 use crate::{
     backup::Backup,
     links::{Links, Traffic, pairs},
+    need::find,
     proxy::{Proxy, Reception},
     time::await_that,
 };
@@ -182,7 +181,7 @@ impl EtcdCluster {
     pub fn restore(&self, backup: &Backup) -> io::Result<()> {
         self.nodes.iter().try_for_each(EtcdServer::kill)?;
         self.links.clear()?;
-        self.nodes.iter().try_for_each(|node| snapshot::restore(node, backup))?;
+        self.nodes.iter().try_for_each(|node| restore_snapshot(node, backup))?;
         self.nodes.iter().try_for_each(enter)?;
         self.await_complete()
     }
@@ -215,4 +214,27 @@ fn link(nodes: &[EtcdServer]) -> io::Result<Links> {
 fn enter(node: &EtcdServer) -> io::Result<()> {
     node.spawn()?;
     node.await_peer()
+}
+
+/// The flags of a member that its restored data must agree with.
+const IDENTITY: [&str; 3] = ["--name=", "--initial-cluster=", "--initial-advertise-peer-urls="];
+
+/// Replaces the data of a member that does not run.
+fn restore_snapshot(node: &EtcdServer, backup: &Backup) -> io::Result<()> {
+    let data = node.folder().join("data");
+    if data.exists() {
+        fs::remove_dir_all(&data)?;
+    }
+    let mut command = match etcdutl() {
+        Some(program) => Command::new(program),
+        None => node.etcdctl_command(&[])?,
+    };
+    command.args(["snapshot", "restore"]).arg(backup.data()).arg("--data-dir").arg(data);
+    let is_identity = |flag: &&String| IDENTITY.iter().any(|name| flag.starts_with(name));
+    ctl::run(command.args(node.arguments().iter().filter(is_identity))).map(drop)
+}
+
+/// It came with 3.5, and from 3.6 on `etcdctl` restores no more. Only the one beside `etcd` is surely of its version.
+fn etcdutl() -> Option<PathBuf> {
+    Some(find("etcd")?.with_file_name("etcdutl")).filter(|program| program.is_file())
 }

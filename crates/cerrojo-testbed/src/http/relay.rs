@@ -6,10 +6,7 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    message::{Request, Response},
-    server::HttpServer,
-};
+use super::server::{HttpServer, Request, Response};
 
 /// What happens to one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,13 +1,15 @@
-//! Answers requests by a function, with one thread for each connection.
+//! A small HTTP/1.1 server with one thread for each connection, and its requests and responses.
+//!
+//! The length of a request must be in `Content-Length`.
 
 use std::{
-    io::{self, BufReader, Write},
+    io::{self, BufRead, BufReader, Read, Write},
     net::{Ipv4Addr, TcpListener, TcpStream},
     sync::{Arc, Weak},
     thread,
 };
 
-use super::message::{Request, Response};
+use crate::daemon::LIMIT;
 
 /// `None` closes the connection without an answer.
 type Handler = dyn Fn(Request) -> Option<Response> + Send + Sync;
@@ -74,5 +76,150 @@ impl Drop for HttpServer {
 impl std::fmt::Debug for HttpServer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("HttpServer").field(&self.port).finish()
+    }
+}
+
+/// A request to an [`HttpServer`].
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// Such as `PUT`.
+    pub method: String,
+    /// The path and the query, as they were sent.
+    pub target: String,
+    /// With names in lower case.
+    pub headers: Vec<(String, String)>,
+    /// Empty if there is none.
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    /// One without a body, for 127.0.0.1.
+    #[must_use]
+    pub fn new(method: &str, target: &str) -> Self {
+        let request = Self {
+            method: method.into(),
+            target: target.into(),
+            headers: Vec::new(),
+            body: Vec::new(),
+        };
+        request.with_header("host", "127.0.0.1")
+    }
+
+    /// With one more header, whose name is in lower case.
+    #[must_use]
+    pub fn with_header(mut self, name: &str, value: &str) -> Self {
+        self.headers.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// The value of the header with this name in lower case.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn read(from: &mut impl BufRead) -> io::Result<Self> {
+        let mut lines = from.by_ref().lines();
+        let first = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
+        let mut words = first.split(' ');
+        let (method, target) = words.next().zip(words.next()).ok_or(io::ErrorKind::InvalidData)?;
+        let mut request = Self { headers: Vec::new(), ..Self::new(method, target) };
+        while let Some((name, value)) =
+            lines.next().ok_or(io::ErrorKind::UnexpectedEof)??.split_once(':')
+        {
+            request = request.with_header(&name.to_ascii_lowercase(), value.trim());
+        }
+        let length = request.header("content-length").map_or(Ok(0), str::parse);
+        request.body = vec![0; length.map_err(io::Error::other)?];
+        from.read_exact(&mut request.body).map(|()| request)
+    }
+
+    /// Sends it to this port of 127.0.0.1, on a connection of its own.
+    ///
+    /// # Errors
+    ///
+    /// When no whole answer comes.
+    pub fn send(&self, port: u16) -> io::Result<Response> {
+        let mut head = format!("{} {} HTTP/1.1\r\nconnection: close\r\n", self.method, self.target);
+        let own = ["connection", "content-length"];
+        for (name, value) in self.headers.iter().filter(|(name, _)| !own.contains(&name.as_str())) {
+            head += &format!("{name}: {value}\r\n");
+        }
+        head += &format!("content-length: {}\r\n\r\n", self.body.len());
+        let (mut stream, mut bytes) =
+            (TcpStream::connect((Ipv4Addr::LOCALHOST, port))?, Vec::new());
+        stream.set_read_timeout(Some(LIMIT))?;
+        stream.write_all(&[head.as_bytes(), &self.body].concat())?;
+        // SeaweedFS does not always close the connection after its answer.
+        let mut buffer = [0; 16 << 10];
+        while !is_whole(&bytes) {
+            match stream.read(&mut buffer) {
+                Ok(0) => break,
+                Ok(count) => bytes.extend(buffer.iter().take(count)),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Response { bytes, is_last: true })
+    }
+}
+
+/// Whether these bytes are a response that shows its own end.
+fn is_whole(bytes: &[u8]) -> bool {
+    let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else { return false };
+    let (head, body) = bytes.split_at(end + 4);
+    let head = String::from_utf8_lossy(head).to_ascii_lowercase();
+    let header = |name| head.lines().find_map(|line| Some(line.strip_prefix(name)?.trim()));
+    match (header("content-length:"), header("transfer-encoding:")) {
+        (_, Some(_)) => bytes.ends_with(b"\r\n0\r\n\r\n"),
+        (Some(length), _) => length.parse() == Ok(body.len()),
+        _ => head.starts_with("http/1.1 204"),
+    }
+}
+
+/// A whole response, as it is sent.
+#[derive(Clone, Debug)]
+pub struct Response {
+    pub(super) bytes: Vec<u8>,
+    /// It says that its connection is closed.
+    is_last: bool,
+}
+
+impl Response {
+    /// One with these headers, and its length.
+    #[must_use]
+    pub fn new(status: u16, headers: &[(&str, String)], body: impl AsRef<[u8]>) -> Self {
+        let lines: String =
+            headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let head =
+            format!("HTTP/1.1 {status} \r\n{lines}content-length: {}\r\n\r\n", body.as_ref().len());
+        Self { bytes: [head.as_bytes(), body.as_ref()].concat(), is_last: false }
+    }
+
+    /// An error as object stores send it.
+    #[must_use]
+    pub fn error(status: u16, code: &str) -> Self {
+        Self::new(status, &[], format!("<Error><Code>{code}</Code></Error>"))
+    }
+
+    fn closing(mut self) -> Self {
+        let after_status =
+            self.bytes.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+        self.bytes.splice(after_status..after_status, *b"connection: close\r\n");
+        Self { is_last: true, ..self }
+    }
+
+    /// What follows the headers.
+    #[must_use]
+    pub fn body(&self) -> &[u8] {
+        let end = self.bytes.windows(4).position(|four| four == b"\r\n\r\n");
+        end.and_then(|end| self.bytes.get(end + 4..)).unwrap_or_default()
+    }
+
+    /// Its status code, or 0 if it has none.
+    #[must_use]
+    pub fn status(&self) -> u16 {
+        let digits = self.bytes.get(9..12).and_then(|digits| str::from_utf8(digits).ok());
+        digits.and_then(|digits| digits.parse().ok()).unwrap_or(0)
     }
 }

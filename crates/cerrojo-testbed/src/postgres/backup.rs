@@ -10,11 +10,9 @@ use tempfile::TempDir;
 
 use super::{
     account,
-    login::{APP, TESTBED},
-    medium::Medium,
-    psql::Psql,
+    psql::{APP, Psql, TESTBED},
     server::PostgresServer,
-    template::run,
+    template::{Medium, run},
 };
 
 /// A backup has all the WAL that it needs, so nothing comes from an archive.

@@ -10,7 +10,12 @@ use std::{
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::{account, login::url, medium::Medium, psql::Psql, server::PostgresServer};
+use super::{
+    account,
+    psql::{Psql, url},
+    server::PostgresServer,
+    template::Medium,
+};
 use crate::{daemon::Daemon, need::find, port::Port};
 
 /// The database by which it speaks of itself.

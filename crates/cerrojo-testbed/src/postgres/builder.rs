@@ -8,10 +8,9 @@ use std::{
 use super::{
     account,
     backup::{PostgresBackup, Primary, Restore},
-    login::TESTBED,
-    medium::Medium,
+    psql::TESTBED,
     server::{Location, PostgresServer},
-    template::Template,
+    template::{Medium, Template},
 };
 use crate::{certificates::Certificates, disk::Disk, port::Port, shim::ClockSkew};
 

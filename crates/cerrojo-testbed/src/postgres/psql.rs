@@ -1,4 +1,4 @@
-//! SQL through `psql`.
+//! How the testbed logs in to its servers, and runs SQL through `psql`.
 
 use std::{
     io::{self, Write},
@@ -54,4 +54,15 @@ fn rows(output: &Output) -> io::Result<String> {
     }
     let said = String::from_utf8_lossy(&output.stderr);
     Err(io::Error::other(format!("psql: {}: {}", output.status, said.trim_end())))
+}
+
+/// The superuser by which the testbed speaks to its servers and they to each other, through the unix socket: so that
+/// a test may demand of everyone else whatever it likes.
+pub(super) const TESTBED: &str = "testbed";
+
+/// The database that every server has.
+pub(super) const APP: &str = "app";
+
+pub(super) fn url(user: &str, password: &str, address: &str, database: &str) -> String {
+    format!("postgres://{user}:{password}@{address}/{database}")
 }

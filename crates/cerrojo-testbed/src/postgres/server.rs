@@ -14,9 +14,8 @@ use tempfile::TempDir;
 
 use super::{
     account,
-    login::{APP, TESTBED, url},
     postmaster::Postmaster,
-    psql::Psql,
+    psql::{APP, Psql, TESTBED, url},
 };
 use crate::{port::Port, shim::ClockSkew, time::await_that};
 

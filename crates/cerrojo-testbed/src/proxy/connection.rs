@@ -1,8 +1,12 @@
-//! One client's connection and the one to the server that belongs to it.
+//! A client's connection with the matching one to the server, and the lobby in which clients wait for the latter.
+//!
+//! A proxy accepts every client, which a network does not. Between the members of a cluster that matters, so they need the
+//! lobby: a server would wait for the first bytes of a peer that is cut off, and a client would not retry a server that is
+//! about to listen.
 
 use std::{
     io,
-    net::{Ipv4Addr, Shutdown, SocketAddrV4, TcpStream},
+    net::{Ipv4Addr, Shutdown, SocketAddr, SocketAddrV4, TcpStream},
     os::fd::AsFd,
     time::{Duration, Instant},
 };
@@ -43,7 +47,7 @@ impl Connection {
         Self::between(client, start_connecting(port)?)
     }
 
-    pub(super) fn between(client: TcpStream, server: TcpStream) -> io::Result<Self> {
+    fn between(client: TcpStream, server: TcpStream) -> io::Result<Self> {
         client.set_nonblocking(true)?;
         // A client at a unix socket has no such option, and needs none.
         drop(client.set_nodelay(true));
@@ -53,7 +57,7 @@ impl Connection {
     }
 
     /// Sends the server these bytes before those of the client.
-    pub(super) fn greet(&mut self, greeting: &[u8], now: Instant) {
+    fn greet(&mut self, greeting: &[u8], now: Instant) {
         if !greeting.is_empty() {
             self.to_server.keep(greeting, now);
         }
@@ -135,5 +139,62 @@ fn start_connecting(port: u16) -> io::Result<TcpStream> {
     match connect(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)) {
         Ok(()) | Err(Errno::INPROGRESS) => Ok(TcpStream::from(socket)),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// How often a server that does not listen is tried.
+const RETRY: Duration = Duration::from_millis(20);
+
+/// How a proxy between two members treats new connections.
+#[derive(Debug, Default)]
+pub(crate) struct Reception {
+    /// What the server gets before the client's first byte.
+    pub(crate) greeting: Vec<u8>,
+    /// For how long a server that does not listen is tried again.
+    pub(crate) patience: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Lobby {
+    reception: Reception,
+    /// Each with the instant at which it is given up.
+    waiting: Vec<(TcpStream, Instant)>,
+}
+
+impl Lobby {
+    pub(super) fn new(reception: Reception) -> Self {
+        Self { reception, waiting: Vec::new() }
+    }
+
+    pub(super) fn enter(&mut self, client: TcpStream, now: Instant) {
+        self.waiting.push((client, now + self.reception.patience));
+    }
+
+    /// When to try again.
+    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+        (!self.waiting.is_empty()).then(|| now + RETRY)
+    }
+
+    /// Connects those for whom the server listens, and hangs up on those who have waited too long.
+    pub(super) fn admit(&mut self, port: u16, now: Instant) -> Vec<Connection> {
+        let (address, mut admitted) = (SocketAddr::from((Ipv4Addr::LOCALHOST, port)), Vec::new());
+        for (client, end) in std::mem::take(&mut self.waiting) {
+            match TcpStream::connect_timeout(&address, RETRY) {
+                Ok(server) => admitted.extend(self.join(client, server, now)),
+                Err(_) if now < end => self.waiting.push((client, end)),
+                Err(_) => {}
+            }
+        }
+        admitted
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.waiting.clear();
+    }
+
+    fn join(&self, client: TcpStream, server: TcpStream, now: Instant) -> Option<Connection> {
+        let mut connection = Connection::between(client, server).ok()?;
+        connection.greet(&self.reception.greeting, now);
+        Some(connection)
     }
 }

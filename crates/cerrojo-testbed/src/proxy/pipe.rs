@@ -1,4 +1,4 @@
-//! One direction of one connection.
+//! One direction of one connection, and the counts of the traffic that a proxy has seen.
 
 use std::{
     collections::VecDeque,
@@ -6,8 +6,6 @@ use std::{
     net::{Shutdown, TcpStream},
     time::{Duration, Instant},
 };
-
-use super::counts::Bytes;
 
 /// How much is kept for a pipe before its sender has to wait.
 const KEPT_BYTES_MAX: usize = 1 << 20;
@@ -179,4 +177,35 @@ fn as_count(length: usize) -> u64 {
 
 fn as_length(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
+}
+
+/// Which way bytes go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    /// From the client to the server: requests.
+    ToServer,
+    /// From the server to the client: replies.
+    ToClient,
+}
+
+/// The traffic in one direction so far, over all connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Bytes {
+    /// Bytes that reached the proxy.
+    pub arrived: u64,
+    /// Bytes that it passed on.
+    pub passed: u64,
+}
+
+/// A proxy's connections and traffic so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Connections that clients made.
+    pub connections_seen: u64,
+    /// Those that are open now.
+    pub connections_open: u64,
+    /// Requests.
+    pub to_server: Bytes,
+    /// Replies.
+    pub to_client: Bytes,
 }

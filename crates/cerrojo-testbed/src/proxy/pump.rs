@@ -18,10 +18,8 @@ use rustix::{
 };
 
 use super::{
-    connection::{Connection, Rules},
-    counts::{Counts, Direction},
-    lobby::{Lobby, Reception},
-    pipe::Rule,
+    connection::{Connection, Lobby, Reception, Rules},
+    pipe::{Counts, Direction, Rule},
 };
 use crate::{port::Port, time::now};
 

@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path};
 
 use super::{
-    login::TESTBED,
+    client::TESTBED,
     server::{RedisServer, Role},
 };
 use crate::{

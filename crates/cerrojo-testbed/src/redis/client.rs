@@ -1,4 +1,4 @@
-//! Just enough of Redis' protocol to tell a server what to do.
+//! Just enough of Redis' protocol to log in to a server and send it commands.
 
 use std::{
     fmt,
@@ -127,3 +127,7 @@ fn number(text: &str) -> io::Result<i64> {
 fn no_reply(line: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("no reply of Redis: {line:?}"))
 }
+
+/// The user by which the testbed speaks to its servers and they to each other, and its password: so that a test may
+/// give the default user any password or none.
+pub(super) const TESTBED: (&str, &str) = ("testbed", "testbed");

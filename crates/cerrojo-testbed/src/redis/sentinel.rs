@@ -89,7 +89,7 @@ impl Sentinels {
 
 fn sentinel(master: &RedisServer) -> io::Result<RedisServer> {
     let name = Sentinels::NAME;
-    let (user, password) = super::login::TESTBED;
+    let (user, password) = super::client::TESTBED;
     let sentinel = RedisServer::builder()
         .sentinel()
         .option("sentinel monitor", &format!("{name} 127.0.0.1 {} 2", master.port()))

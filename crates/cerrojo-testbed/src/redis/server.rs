@@ -10,10 +10,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{
-    client::{RedisClient, Reply},
-    login::TESTBED,
-};
+use super::client::{RedisClient, Reply, TESTBED};
 use crate::{
     backup::Backup,
     certificates::Certificates,

@@ -1,17 +1,22 @@
-//! Servers that agree by majority.
+//! An ensemble of three ZooKeeper servers: how its members reach each other, and how they are backed up and restored.
 
-use std::{io, iter::zip, path::PathBuf};
+use std::{
+    fs, io,
+    iter::zip,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use super::{
     builder::ZooKeeperBuilder,
-    files,
-    peers::{self, Peer},
     server::{Role, ZooKeeperServer},
 };
 use crate::{
     backup::Backup,
     daemon::LIMIT,
-    links::{Links, Traffic},
+    links::{Links, Traffic, pairs},
+    port::Port,
+    proxy::{Proxy, Reception},
     time::await_that,
 };
 
@@ -41,7 +46,7 @@ impl ZooKeeperEnsemble {
     /// As [`start`](Self::start).
     pub fn of(member: &ZooKeeperBuilder) -> io::Result<Self> {
         let peers = [Peer::reserve()?, Peer::reserve()?, Peer::reserve()?];
-        let members = peers.each_ref().map(|_| peers::introduce(member, &peers));
+        let members = peers.each_ref().map(|_| introduce(member, &peers));
         Self::started(&members, peers, Links::default())
     }
 
@@ -52,8 +57,8 @@ impl ZooKeeperEnsemble {
     /// As [`start`](Self::start).
     pub fn with_proxies(member: &ZooKeeperBuilder) -> io::Result<Self> {
         let peers = [Peer::reserve()?, Peer::reserve()?, Peer::reserve()?];
-        let mut members = peers.each_ref().map(|_| peers::introduce(member, &peers));
-        let links = peers::link(&mut members, &peers)?;
+        let mut members = peers.each_ref().map(|_| introduce(member, &peers));
+        let links = link(&mut members, &peers)?;
         Self::started(&members, peers, links)
     }
 
@@ -62,7 +67,7 @@ impl ZooKeeperEnsemble {
         peers: [Peer; 3],
         links: Links,
     ) -> io::Result<Self> {
-        let prepare = |member: &ZooKeeperBuilder, at| member.prepare(Role::Member(peers::id(at)));
+        let prepare = |member: &ZooKeeperBuilder, at| member.prepare(Role::Member(member_id(at)));
         let [first, second, third] = members;
         let nodes = [prepare(first, 0)?, prepare(second, 1)?, prepare(third, 2)?];
         let ensemble = Self { nodes, links, _peers: peers };
@@ -159,7 +164,7 @@ impl ZooKeeperEnsemble {
         let (backup, leader) = (Backup::new()?, self.nodes.get(self.leader()?));
         let leader = leader.ok_or(io::ErrorKind::NotFound)?;
         leader.freeze()?;
-        let copied = files::replace(&backup.data(), &leader.data());
+        let copied = replace_folder(&backup.data(), &leader.data());
         leader.thaw()?;
         copied.map(|()| backup)
     }
@@ -176,12 +181,11 @@ impl ZooKeeperEnsemble {
         self.nodes.iter().try_for_each(ZooKeeperServer::kill)?;
         self.links.clear()?;
         let folders = self.nodes.each_ref().map(ZooKeeperServer::data);
-        let greater =
-            |most: u64, data: &PathBuf| files::accepted_epoch(data).map(|it| most.max(it));
+        let greater = |most: u64, data: &PathBuf| accepted_epoch(data).map(|it| most.max(it));
         let epoch = epoch(folders.iter().try_fold(0, greater)?);
         for data in &folders {
-            files::replace(data, &backup.data())?;
-            files::set_accepted_epoch(data, epoch)?;
+            replace_folder(data, &backup.data())?;
+            set_accepted_epoch(data, epoch)?;
         }
         self.start_all()
     }
@@ -203,4 +207,84 @@ impl ZooKeeperEnsemble {
     fn epoch(&self, at: usize) -> Option<u64> {
         self.nodes.get(at)?.epoch().ok()
     }
+}
+
+/// A follower may call before its new leader listens. It would retry a refusal, but not a connection that a proxy has taken.
+const LEADER_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The ports at which a member listens to the others.
+#[derive(Debug)]
+struct Peer {
+    quorum: Port,
+    election: Port,
+}
+
+impl Peer {
+    fn reserve() -> io::Result<Self> {
+        Ok(Self { quorum: Port::reserve()?, election: Port::reserve()? })
+    }
+}
+
+/// A member's id, by its place.
+fn member_id(at: usize) -> usize {
+    at + 1
+}
+
+/// Tells a member where all members listen.
+fn introduce(member: &ZooKeeperBuilder, peers: &[Peer]) -> ZooKeeperBuilder {
+    peers.iter().enumerate().fold(member.clone(), |member, (at, peer)| {
+        pointed(member, at, peer.quorum.number(), peer.election.number())
+    })
+}
+
+/// Starts proxies between all members, and points each member to its own.
+fn link(members: &mut [ZooKeeperBuilder], peers: &[Peer]) -> io::Result<Links> {
+    let mut links = Links::default();
+    for ((from, _), (to, peer)) in pairs(peers) {
+        let patient = Reception { patience: LEADER_PATIENCE, ..Reception::default() };
+        let quorum = Proxy::between_members(peer.quorum.number(), patient)?;
+        let election = Proxy::between_members(peer.election.number(), at_election(from, to))?;
+        if let Some(member) = members.get_mut(from) {
+            *member = pointed(member.clone(), to, quorum.port(), election.port());
+        }
+        links.add(from, to, quorum);
+        links.add(from, to, election);
+    }
+    Ok(links)
+}
+
+/// A member hangs up on a smaller id and calls back at the address that the caller names, which would pass by the proxies.
+/// So the proxy speaks first, in the old protocol: the caller's id, and no address.
+fn at_election(from: usize, to: usize) -> Reception {
+    let caller = u64::try_from(member_id(from)).ok().filter(|_| from < to);
+    let greeting = caller.map(|id| id.to_be_bytes().to_vec()).unwrap_or_default();
+    Reception { greeting, ..Reception::default() }
+}
+
+fn pointed(member: ZooKeeperBuilder, at: usize, quorum: u16, election: u16) -> ZooKeeperBuilder {
+    member.option(&format!("server.{}", member_id(at)), &format!("127.0.0.1:{quorum}:{election}"))
+}
+
+/// Holds the latest epoch for which a member has promised to follow. The next leader takes a greater one.
+const ACCEPTED_EPOCH: &str = "acceptedEpoch";
+
+/// Makes `to` a copy of `from`, which has no folders in it.
+fn replace_folder(to: &Path, from: &Path) -> io::Result<()> {
+    if to.exists() {
+        fs::remove_dir_all(to)?;
+    }
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        fs::copy(entry.path(), to.join(entry.file_name()))?;
+    }
+    Ok(())
+}
+
+fn accepted_epoch(data: &Path) -> io::Result<u64> {
+    fs::read_to_string(data.join(ACCEPTED_EPOCH))?.trim().parse().map_err(io::Error::other)
+}
+
+fn set_accepted_epoch(data: &Path, epoch: u64) -> io::Result<()> {
+    fs::write(data.join(ACCEPTED_EPOCH), format!("{epoch}\n"))
 }

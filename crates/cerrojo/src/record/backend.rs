@@ -1,14 +1,12 @@
-//! A store whose calls are recorded.
+//! Wrappers around a backend and its leases, which record each call and its answer.
 
 use std::{sync::Arc, time::Duration};
 
-use super::{
-    file::{Fields, HistoryFile, OpenCall, start_of, unless_exclusive},
-    lease::{RecordedLease, nothing, promise},
-};
+use super::file::{Fields, HistoryFile, OpenCall, half, start_of, unless_exclusive};
 use crate::{
-    Activity, Break, HolderInfo, LockName, OwnerId, Result, Share, Ttl, WaiterInfo,
-    spi::{Acquired, Backend, Inspect, Request},
+    Activity, Break, HolderInfo, LockName, OwnerId, Result, Share, Token, Ttl, WaiterInfo,
+    clock::Instant,
+    spi::{Acquired, Backend, Inspect, Lease, Request},
 };
 
 /// A store whose calls go into a history. [`Recorder::locker`](super::Recorder::locker) makes one.
@@ -183,4 +181,110 @@ fn end_break(mut call: OpenCall, broken: Result<Option<HolderInfo>>) -> Result<O
         owner: holder.as_ref().map(|holder| holder.owner.clone()),
         ..Fields::default()
     })
+}
+
+/// The lease of a [`Recorded`] store.
+#[derive(Debug)]
+pub struct RecordedLease<L> {
+    pub(super) lease: L,
+    pub(super) name: LockName,
+    pub(super) file: Arc<HistoryFile>,
+}
+
+impl<L: Lease> RecordedLease<L> {
+    fn ask(&self, op: &'static str) -> OpenCall {
+        self.file.ask(op, Fields::of(&self.name, self.lease.owner()))
+    }
+}
+
+/// What the store has promised for `lease`.
+fn promise<L: Lease>(lease: &L) -> Fields {
+    let grant = lease.grant();
+    Fields {
+        owner: Some(half(lease.owner())),
+        share: unless_exclusive(lease.share()),
+        token: L::Token::number(&grant).map(|token| token.to_string()),
+        store: L::Token::store(&grant).map(|store| store.to_string()),
+        ttl_ms: Some(lease.certain_for().as_millis()),
+        from_ns: Some(lease.counted_from().as_nanos()),
+        ..Fields::default()
+    }
+}
+
+fn nothing(_: &()) -> Fields {
+    Fields::default()
+}
+
+impl<L: Lease> Lease for RecordedLease<L> {
+    type Token = L::Token;
+
+    fn owner(&self) -> OwnerId {
+        self.lease.owner()
+    }
+
+    fn grant(&self) -> <Self::Token as Token>::Grant {
+        self.lease.grant()
+    }
+
+    fn counted_from(&self) -> Instant {
+        self.lease.counted_from()
+    }
+
+    fn ttl(&self) -> Ttl {
+        self.lease.ttl()
+    }
+
+    fn is_provisional(&self) -> bool {
+        self.lease.is_provisional()
+    }
+
+    fn share(&self) -> crate::Share {
+        self.lease.share()
+    }
+
+    fn ends_by_itself(&self) -> bool {
+        self.lease.ends_by_itself()
+    }
+
+    fn version(&self) -> Option<u64> {
+        self.lease.version()
+    }
+
+    fn suspended(&self) -> Option<Duration> {
+        self.lease.suspended()
+    }
+
+    fn certain_for(&self) -> Duration {
+        self.lease.certain_for()
+    }
+
+    async fn renew(&mut self) -> Result<()> {
+        let call = self.ask("renew");
+        let renewed = self.lease.renew().await;
+        call.end(renewed, |()| promise(&self.lease))
+    }
+
+    async fn release(&mut self) -> Result<()> {
+        self.ask("release").end(self.lease.release().await, nothing)
+    }
+
+    async fn abandon(&mut self) -> Result<()> {
+        self.ask("abandon").end(self.lease.abandon().await, nothing)
+    }
+
+    async fn is_unchanged(&mut self) -> Result<bool> {
+        self.lease.is_unchanged().await
+    }
+
+    async fn detach(&mut self) -> Result<()> {
+        self.ask("detach").end(self.lease.detach().await, nothing)
+    }
+
+    fn ended(&mut self) -> impl Future<Output = ()> + Send {
+        self.lease.ended()
+    }
+
+    fn may_end(&mut self) -> bool {
+        self.lease.may_end()
+    }
 }

@@ -2,18 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    intervals::{Interval, Intervals},
-    troubles::{Troubles, nanos},
-};
+use super::troubles::{Troubles, nanos};
 use crate::{
     history::{Bounds, Call, Nanos, Op, Outcome, Seen, Setback},
     judge::{
-        clients::is_part_of,
-        endings::{broken, by_start},
         grant::less_drift,
-        locks::Lock,
-        revivals::BREAKS,
+        intervals::{Interval, Intervals},
+        locks::{Lock, broken, by_start, is_part_of},
+        service::BREAKS,
     },
 };
 

@@ -6,15 +6,12 @@ use std::collections::BTreeMap;
 
 use cerrojo::Share;
 
-use super::{
-    intervals::Interval,
-    troubles::{Troubles, nanos},
-};
+use super::troubles::{Troubles, nanos};
 use crate::{
     history::{Call, Nanos, Op, Outcome},
     judge::{
-        endings::by_start,
-        locks::{Lock, STORED_WITHIN_NS},
+        intervals::Interval,
+        locks::{Lock, STORED_WITHIN_NS, by_start},
     },
 };
 

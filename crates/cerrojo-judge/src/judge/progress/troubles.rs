@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::intervals::{Interval, Intervals};
 use crate::{
     history::{Bounds, Call, Nanos, Outcome, Transcript},
-    judge::{clients::wholes, grant::NANOS_PER_MS},
+    judge::{
+        grant::NANOS_PER_MS,
+        intervals::{Interval, Intervals},
+        locks::wholes,
+    },
 };
 
 /// The round trips of a call on an open connection, and of one that must first connect and log in.

@@ -1,11 +1,11 @@
 //! Searches for an order of accesses that overlap, or whose outcomes are unknown.
+//!
+//! The search does not copy or compare text. A value matters only as the prefix of a text that some access expects, and all
+//! other values count as equal. So the search need not try each order of appends that nobody reads.
 
 use std::marker::PhantomData;
 
-use super::{
-    access::{Access, Effect},
-    texts::{Prefix, Texts},
-};
+use super::access::{Access, Effect};
 use crate::judge::search::{Model, Searched, Timed, search};
 
 /// A place in the result is one in `accesses`.
@@ -87,5 +87,41 @@ impl<'a> Model for Resource<'a> {
             (Change::Deny(_), value) => value,
         };
         Some(Self { greatest, written, value, steps: PhantomData })
+    }
+}
+
+/// The texts that accesses expect, sorted.
+struct Texts<'a>(Vec<&'a [u8]>);
+
+/// A value, named by the texts that start with it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Prefix {
+    first: usize,
+    count: usize,
+    bytes: usize,
+}
+
+impl<'a> Texts<'a> {
+    fn of(expected: impl Iterator<Item = &'a str>) -> Self {
+        let mut texts: Vec<_> = expected.map(str::as_bytes).collect();
+        texts.sort_unstable();
+        texts.dedup();
+        Self(texts)
+    }
+
+    /// An expected text shares its name with no other value.
+    fn name(&self, value: &str) -> Prefix {
+        self.append(Prefix { first: 0, count: self.0.len(), bytes: 0 }, value)
+    }
+
+    fn append(&self, Prefix { first, count, bytes }: Prefix, text: &str) -> Prefix {
+        let rest = |whole: &&'a [u8]| whole.get(bytes..).unwrap_or_default();
+        let texts = self.0.get(first..first + count).unwrap_or_default();
+        let before = texts.partition_point(|whole| rest(whole) < text.as_bytes());
+        let from_there = texts.split_at(before).1;
+        match from_there.partition_point(|whole| rest(whole).starts_with(text.as_bytes())) {
+            0 => Prefix::default(),
+            count => Prefix { first: first + before, count, bytes: bytes + text.len() },
+        }
     }
 }

@@ -19,14 +19,13 @@ use serde::Deserialize;
 
 use super::{
     acts::{Act, Fate, Lease, Order, Request, Setup, Tool, Work},
-    let_go::LetGo,
     world::World,
 };
 use crate::{
     history::{Died, Event, Sure, Told},
     interrupt,
     stage::{Child, PATIENCE},
-    torture::notes::{Notes, Wish},
+    torture::notes::{LetGo, Notes, Wish},
 };
 
 /// The work of `run` and `lead`: it answers each line with the process id of its guardian, and exits with its argument.

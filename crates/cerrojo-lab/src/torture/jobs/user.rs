@@ -17,8 +17,7 @@ use cerrojo::Instant;
 use super::{
     acts::{Act, Lease, Order, Setup, Tool, half},
     draw::{Fault, Step, TICK, User},
-    let_go::LetGo,
-    library::Library,
+    program::Library,
     script::Script,
     world::World,
 };
@@ -26,7 +25,10 @@ use crate::{
     history::{Done, Event, Sure},
     interrupt::sleep,
     stage::OpenFault,
-    torture::{links::Links, notes::Notes},
+    torture::{
+        links::Links,
+        notes::{LetGo, Notes},
+    },
 };
 
 /// What the users of one job know.
