@@ -1,6 +1,6 @@
 //! A history: what was asked, answered and believed, and which faults were forced.
 //!
-//! `docs/lab/history.md` describes the file.
+//! [The crate page](crate#the-file) describes the file. A call takes two lines, because a killed process writes no answer.
 
 mod event;
 mod parsed;

@@ -25,7 +25,11 @@
 //! # }
 //! ```
 //!
-//! `docs/lab/history.md` describes the file. An owner id appears there only by its first half.
+//! The crate `cerrojo-judge` describes the file. The file has only the first half of each owner id, which gives nobody the right
+//! to renew or release.
+//!
+//! Calls are recorded at the backend, and beliefs in the keeper. A belief that was computed from the answers would test that
+//! computation, and not the guard.
 
 mod backend;
 mod file;

@@ -268,7 +268,7 @@ fn is_note(text: &str) -> bool {
 
 fn object<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     if !text.starts_with('{') {
-        return Err("a history has one JSON object on each line; see docs/lab/history.md".into());
+        return Err("a history has one JSON object on each line; see docs/lab.md#histories".into());
     }
     serde_json::from_str(text).map_err(|error| {
         if error.is_eof() {

@@ -41,7 +41,7 @@ fn the_exit_code_is_the_verdict() {
 #[test]
 fn the_example_of_the_manual_gives_the_output_that_it_shows() {
     let page =
-        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/lab/history.md"))
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../cerrojo-judge/README.md"))
             .unwrap();
     let block = |kind: &str| {
         page.split_once(&format!("```{kind}\n")).unwrap().1.split_once("```").unwrap().0

@@ -1,4 +1,4 @@
-//! The rules of `docs/lab/history.md`, each with a history on either side of it.
+//! The rules of the judge's README, each with a history on either side of it.
 
 use cerrojo_lab::{
     history::{Op, Outcome},
