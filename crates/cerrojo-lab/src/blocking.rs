@@ -4,7 +4,7 @@ use std::{io, time::Duration};
 
 use cerrojo::{AnyLocker, Deadline, ErrorKind, clock};
 
-/// A wrong URL or setting is [`io::ErrorKind::InvalidInput`].
+/// Runs a call to its end. A wrong URL or setting gives [`io::ErrorKind::InvalidInput`].
 pub(crate) fn block_on<T>(call: impl Future<Output = cerrojo::Result<T>>) -> io::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(call).map_err(|error| match error.kind() {

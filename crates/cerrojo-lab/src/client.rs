@@ -22,7 +22,7 @@ use third_party::{Advisory, EtcdLockApi};
 /// The hidden command that calls [`obey`].
 pub(crate) const ROLE: &str = "scenario-client";
 
-/// Does the lab's orders until the lab goes.
+/// Carries out the lab's orders until the lab ends.
 pub(crate) fn obey() -> io::Result<()> {
     // A client that is stopped or waits for a lock would not see the end of its input.
     set_parent_process_death_signal(Some(Signal::KILL))?;
@@ -95,7 +95,7 @@ impl Client {
     }
 }
 
-/// It never yields, so no check of the guard can come between it and the write.
+/// Blocks until the lab's next order. It never yields, so no check of the guard can come between the pause and the write.
 fn pause() -> io::Result<()> {
     say(&Reply::Checked)?;
     hear::<Order>()?.map(drop).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())

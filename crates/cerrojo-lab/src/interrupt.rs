@@ -63,7 +63,7 @@ pub(crate) fn sleep_until(end: Instant) -> io::Result<()> {
     check()
 }
 
-/// Looks every few milliseconds at something that cannot call us, until `look` finds it.
+/// Calls `look` every few milliseconds until it finds something, for at most `limit`.
 pub(crate) fn await_that<T>(
     what: &str,
     limit: Duration,

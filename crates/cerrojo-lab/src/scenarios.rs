@@ -33,7 +33,7 @@ pub(crate) static SCENARIOS: [Scenario; 10] = [
     pooled_advisory_lock::SCENARIO,
 ];
 
-/// `None` takes all.
+/// Which cases the command line asks for. A field that is `None` accepts all cases.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter {
     pub(crate) lock: Option<Lock>,
@@ -44,7 +44,7 @@ pub(crate) struct Filter {
 type Entry = (&'static Scenario, Case);
 
 impl Filter {
-    /// At least one case. The error says what would apply.
+    /// The matching cases. If there are none, the error says which options would apply.
     pub(crate) fn select(&self, scenarios: &'static [Scenario]) -> Result<Vec<Entry>, String> {
         let entries = |scenario: &'static Scenario| {
             (scenario.cases)().into_iter().map(move |case| (scenario, case))

@@ -37,7 +37,7 @@ pub fn start(kind: Kind, ttl_max: Duration) -> io::Result<Box<dyn Servers>> {
     launch(kind, ttl_max, ttl_max)
 }
 
-/// The same for servers that never lose data. Redlock then needs no grace period, however long its TTLs are.
+/// As [`start`], for servers that never lose data. Redlock then needs no grace period, however long its TTLs are.
 pub(crate) fn start_without_restores(
     kind: Kind,
     ttl_max: Duration,

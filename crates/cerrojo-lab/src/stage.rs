@@ -23,11 +23,11 @@ use crate::{
     terminal,
 };
 
-/// The starts of the names of a run's folder, and of one that is kept.
+/// The prefixes of a run's folder: while the run lasts, and once it is kept.
 const RUNNING: &str = "lab-run-";
 const KEPT: &str = "cerrojo-lab-";
 
-/// A run. Its folder goes with it, unless it is kept.
+/// A run. Dropping it removes its folder, unless the folder is kept.
 #[derive(Debug)]
 pub(crate) struct Stage {
     storage: Storage,
@@ -47,7 +47,7 @@ impl Stage {
         Ok(Self { storage: Storage::start(history.clone())?, history, began, folder })
     }
 
-    /// It has the history and the children's logs.
+    /// The folder with the history and the children's logs.
     pub(crate) fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -99,7 +99,7 @@ impl Stage {
         Ok(self.transcript()?.history)
     }
 
-    /// The same with its notes.
+    /// The history so far, with its notes.
     pub(crate) fn transcript(&self) -> io::Result<Transcript> {
         Transcript::read(self.history.path()).map_err(io::Error::other)
     }
@@ -124,7 +124,7 @@ pub(crate) struct OpenFault {
 #[derive(Clone, Copy, Debug)]
 enum Effect {
     Breaks,
-    /// It loses nothing. A round trip takes so much longer, or else until its end.
+    /// Nothing is lost. Each round trip takes this much longer; with `None`, nothing passes until the fault ends.
     Delays(Option<Duration>),
 }
 
@@ -147,7 +147,7 @@ impl OpenFault {
         self
     }
 
-    /// Tells the judge that this fault acts for at least so long.
+    /// Tells the judge that this fault acts for at least `length`.
     pub(crate) fn lasting(mut self, length: Duration) -> Self {
         let until_ns = (Instant::now() + length).as_nanos();
         self.fault.iter_mut().for_each(|fault| fault.until_ns = until_ns);
@@ -197,7 +197,7 @@ impl Child {
         Ok(Self { name: name.to_owned(), process: Process::spawn(command)?, history })
     }
 
-    /// Names it as one process of its client, as the program `cerrojo` names itself.
+    /// Appends the process id to the child's name, as the program `cerrojo` does in a history.
     pub(crate) fn numbered(mut self) -> Self {
         self.name = format!("{}/{}", self.name, self.process.id());
         self
@@ -211,13 +211,13 @@ impl Child {
         self.process.say(&serde_json::to_string(message)?).map_err(|error| self.failed(&error))
     }
 
-    /// Its next message.
+    /// Waits for the child's next message.
     pub(crate) fn hear<T: DeserializeOwned>(&self) -> io::Result<T> {
         let next = || self.hear_within(interrupt::LOOK_EVERY);
         interrupt::await_that(&format!("an answer of {}", self.name), PATIENCE, next)
     }
 
-    /// Its next message, if one comes within `limit`.
+    /// The child's next message, if one comes within `limit`.
     pub(crate) fn hear_within<T: DeserializeOwned>(
         &self,
         limit: Duration,
@@ -229,17 +229,17 @@ impl Child {
         }
     }
 
-    /// Ends its input.
+    /// Closes the child's input.
     pub(crate) fn hang_up(&mut self) {
         self.process.hang_up();
     }
 
-    /// SIGTERM.
+    /// Sends SIGTERM.
     pub(crate) fn terminate(&self) -> io::Result<()> {
         self.process.terminate().map_err(|error| self.failed(&error))
     }
 
-    /// How it has ended, if it does so within `limit`.
+    /// The child's exit status, if it ends within `limit`.
     pub(crate) fn end_within(&mut self, limit: Duration) -> io::Result<Option<ExitStatus>> {
         match self.process.wait(limit) {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(None),
@@ -247,13 +247,13 @@ impl Child {
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the child to end.
     pub(crate) fn end(&mut self, limit: Duration) -> io::Result<ExitStatus> {
         let what = format!("the end of {}", self.name);
         interrupt::await_that(&what, limit, || self.end_within(interrupt::LOOK_EVERY))
     }
 
-    /// SIGSTOP. It returns once the child stands still.
+    /// Sends SIGSTOP, and returns once the child stands still.
     pub(crate) fn freeze(&self) -> io::Result<()> {
         self.process.freeze().map_err(|error| self.failed(&error))
     }
@@ -262,7 +262,8 @@ impl Child {
         self.process.thaw().map_err(|error| self.failed(&error))
     }
 
-    /// SIGKILL. The child is stopped first, so that it does nothing between the recorded death and the real one.
+    /// Sends SIGKILL. The child is stopped first, so that its recorded death lies after its last action, and before the
+    /// embedded store may free its locks.
     pub(crate) fn kill(&mut self) -> io::Result<()> {
         self.freeze()?;
         let at_ns = Instant::now().as_nanos();

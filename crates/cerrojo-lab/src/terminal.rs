@@ -19,7 +19,7 @@ pub(crate) const OPEN: Style = AnsiColor::Yellow.on_default().bold();
 /// How many findings of one verdict are printed.
 const FINDINGS_MAX: usize = 5;
 
-/// A reader that has gone, such as `head`, does not end the run: the exit code still tells the result.
+/// Prints a line. A reader that has gone, such as `head`, does not end the run: the exit code still tells the result.
 pub(crate) fn line(text: impl fmt::Display) {
     drop(writeln!(anstream::stdout(), "{text}"));
 }

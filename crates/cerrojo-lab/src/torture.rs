@@ -35,7 +35,7 @@ pub(crate) use part::{Failure, Judged, Plan};
 pub(crate) use site::{Store, init_store};
 pub(crate) use worker::work;
 
-/// A stall of the machine excuses errors and losses. With more of them, a run without a finding is "not decided".
+/// A stall excuses errors and losses. If the jobs stall for more of the time, a run without a finding is "not decided".
 pub(crate) const STALLED_PERCENT_MAX: u64 = 50;
 
 #[derive(Debug)]

@@ -28,7 +28,7 @@ pub(crate) struct Ruled<'a> {
     pub(crate) explained: usize,
 }
 
-/// Who has broken a rule, or has suffered from that.
+/// The lanes on which a violation is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
     Service,
@@ -50,7 +50,7 @@ pub(crate) struct Violation<'a> {
     pub(crate) text: &'a str,
 }
 
-/// Progress is among them only if the history lets it be judged.
+/// All verdicts of a run. Progress is among them only if the history lets it be judged.
 pub(crate) fn all<'a>(safety: &'a Judgement, progress: &'a Progress) -> Vec<Ruled<'a>> {
     let of_safety = safety.verdicts().into_iter().zip(SUBJECTS);
     let of_safety = of_safety.map(|((name, verdict), (question, nouns))| Ruled {
@@ -116,7 +116,7 @@ impl<'a> From<&'a Lapse> for Violation<'a> {
 const CALLS_MAX: usize = 8;
 const FAULTS_MAX: usize = 4;
 
-/// The calls that the violation cites, the last others on its lock, and the faults and deaths among them. They are by time.
+/// The calls that the violation cites, the last other calls on its lock, and the faults and deaths among them, sorted by time.
 pub(crate) fn evidence(history: &History, violation: &Violation<'_>) -> Vec<String> {
     let calls = calls(history, violation);
     let first_ns = calls.iter().map(|call| call.ask.at_ns).fold(violation.at_ns, Nanos::min);

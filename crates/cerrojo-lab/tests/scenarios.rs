@@ -125,7 +125,7 @@ fn is_ignored(programs: &[&str]) -> bool {
         || lacks_packages && env::var_os("CERROJO_TEST_REQUIRE").is_none()
 }
 
-/// Where `cargo xtask test` installs them.
+/// `cargo xtask test` installs the npm packages here.
 fn node_packages() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/peers/node/node_modules")
 }

@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 fn main() -> ExitCode {
     let mut arguments = Arguments::from_args();
-    // Each needs up to one core.
+    // Each torture needs up to one core.
     arguments.test_threads.get_or_insert(2);
     // Proves: one-holder, loss-on-time, short-outage, owner-only, detached-lease, rising-tokens, unknown-outcome, progress, clean-up, breaking, runner
     let name = "a_seeded_round_breaks_no_promise";

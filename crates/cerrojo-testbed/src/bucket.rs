@@ -32,7 +32,7 @@ enum Running {
 }
 
 impl BucketServer {
-    /// Starts one, and waits until it answers.
+    /// Starts a server, and waits until it answers.
     ///
     /// # Errors
     ///
@@ -44,7 +44,7 @@ impl BucketServer {
         }
     }
 
-    /// Google's, with its limit of one write a second to an object.
+    /// Starts a server for Google, with Google's limit of one write a second to an object.
     ///
     /// # Errors
     ///
@@ -55,7 +55,7 @@ impl BucketServer {
         Self::own(google)
     }
 
-    /// Google's, but it lists folder by folder, as SeaweedFS and Azure's hierarchical namespace do.
+    /// Starts a server for Google that lists folder by folder, as SeaweedFS and Azure's hierarchical namespace do.
     ///
     /// # Errors
     ///
@@ -73,13 +73,13 @@ impl BucketServer {
         Ok(Self { cloud: Cloud::Google, running: Running::Own(server, google) })
     }
 
-    /// Its kind.
+    /// The server's kind.
     #[must_use]
     pub fn cloud(&self) -> Cloud {
         self.cloud
     }
 
-    /// Its port.
+    /// The server's port.
     #[must_use]
     pub fn port(&self) -> u16 {
         match &self.running {
@@ -94,11 +94,11 @@ impl BucketServer {
         self.cloud.url(self.port(), path)
     }
 
-    /// Sets its wall clock so much ahead of the right time.
+    /// Sets the server's wall clock so much ahead of the right time.
     ///
     /// # Errors
     ///
-    /// When it has [no such clock](Cloud::has_settable_clock), or the clock's file cannot be written.
+    /// When the server has [no such clock](Cloud::has_settable_clock), or the clock's file cannot be written.
     pub fn set_clock(&self, ahead: Duration) -> io::Result<()> {
         match &self.running {
             Running::Program(program) => {
@@ -159,44 +159,44 @@ impl BucketServer {
         tags.into_iter().map(variable).chain([no_machine]).collect()
     }
 
-    /// Stops it with SIGSTOP.
+    /// Stops the server with SIGSTOP.
     ///
     /// # Errors
     ///
-    /// When it is no process, or does not run.
+    /// When the server has no process of its own, or does not run.
     pub fn freeze(&self) -> io::Result<()> {
         self.program()?.daemon.freeze()
     }
 
-    /// Lets it run on.
+    /// Lets the server run on.
     ///
     /// # Errors
     ///
-    /// When it is no process, or does not run.
+    /// When the server has no process of its own, or does not run.
     pub fn thaw(&self) -> io::Result<()> {
         self.program()?.daemon.thaw()
     }
 
-    /// Kills it with SIGKILL. Only MinIO and SeaweedFS keep their objects.
+    /// Kills the server with SIGKILL. Only MinIO and SeaweedFS keep their objects.
     ///
     /// # Errors
     ///
-    /// When it is no process.
+    /// When the server has no process of its own.
     pub fn kill(&self) -> io::Result<()> {
         self.program()?.daemon.kill()
     }
 
-    /// Kills it if it runs, starts it on the same port, and waits until it answers.
+    /// Kills the server if it runs, starts it on the same port, and waits until it answers.
     ///
     /// # Errors
     ///
-    /// When it is no process; else as [`BucketServer::start`].
+    /// When the server has no process of its own; else as [`BucketServer::start`].
     pub fn restart(&self) -> io::Result<()> {
         self.kill()?;
         self.program()?.run()
     }
 
-    /// What it has logged.
+    /// What the server has logged.
     #[must_use]
     pub fn log(&self) -> String {
         self.program().and_then(|program| fs::read_to_string(program.log())).unwrap_or_default()

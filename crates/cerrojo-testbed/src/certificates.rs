@@ -17,15 +17,15 @@ use tempfile::TempDir;
 
 use crate::sweeper::temporary_folder;
 
-/// An authority of its own, and what it signed: a certificate for a server named `localhost` or 127.0.0.1, and
-/// one for a client. PEM files in a temporary folder that goes with the last copy of this.
+/// A private authority, and two certificates that it signed: one for a server named `localhost` or 127.0.0.1, and one for a
+/// client. They are PEM files in a temporary folder, which is removed with the last clone.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     folder: Arc<TempDir>,
 }
 
 impl Certificates {
-    /// Makes all of them anew.
+    /// Makes a new authority and its certificates.
     ///
     /// # Errors
     ///
@@ -44,8 +44,8 @@ impl Certificates {
         Ok(made)
     }
 
-    /// Makes them by the recipes of PostgreSQL's manual, with the program `openssl`: of X.509 version 1 or as an authority's, and with the host `localhost` in
-    /// no place but the common name.
+    /// Makes the certificates with `openssl`, by the recipes of PostgreSQL's manual. They have X.509 version 1 or are marked as
+    /// an authority's, and they name the host `localhost` only in the common name.
     ///
     /// # Errors
     ///
@@ -63,13 +63,13 @@ impl Certificates {
         self.path("authority.pem")
     }
 
-    /// The authority's certificate before this one, for the same key: it has expired. Of those that [`Certificates::new`] makes.
+    /// An expired certificate for the authority's key. Only [`Certificates::new`] makes it.
     #[must_use]
     pub fn expired_authority(&self) -> PathBuf {
         self.path("expired.pem")
     }
 
-    /// The authority's certificate from another authority, for the same key. Of those that [`Certificates::new`] makes.
+    /// A certificate for the authority's key, signed by another authority. Only [`Certificates::new`] makes it.
     #[must_use]
     pub fn subordinate_authority(&self) -> PathBuf {
         self.path("subordinate.pem")
@@ -125,7 +125,7 @@ fn authority_params(name: &str) -> Result<CertificateParams, rcgen::Error> {
     Ok(wanted)
 }
 
-/// Other certificates for its key: one that ended long ago, and one from another authority.
+/// Two more certificates for the authority's key: one that expired long ago, and one from another authority.
 fn certified_again(authority: &Authority) -> Result<(String, String), rcgen::Error> {
     let above = authority_params("testbed authority of authorities")?;
     let above = CertifiedIssuer::self_signed(above, KeyPair::generate()?)?;
@@ -135,7 +135,8 @@ fn certified_again(authority: &Authority) -> Result<(String, String), rcgen::Err
     Ok((wanted.self_signed(authority.key())?.pem(), subordinate.pem()))
 }
 
-/// Certificate and key. Good for both sides of a connection, since a replica shows its server's.
+/// A certificate and its key. It is good for both sides of a connection, since a replica presents its server certificate as a
+/// client.
 fn signed(by: &Authority, name: &str, names: &[String]) -> Result<(String, String), rcgen::Error> {
     let mut wanted = params(name, names)?;
     wanted.use_authority_key_identifier_extension = true;
@@ -159,13 +160,13 @@ pub enum Recipe {
     SelfSigned,
     /// An authority.
     Authority,
-    /// Another authority between the two, whose certificate the server shows.
+    /// An intermediate authority, whose certificate the server presents too.
     Intermediate,
-    /// Not from the manual: the one between the two was certified by the authority, but not as another.
+    /// An intermediate whose certificate is not marked as an authority's. This recipe is not from the manual.
     Impostor,
 }
 
-/// The section of that name in the configuration of `openssl`, whose place differs from system to system.
+/// A copy of the section `v3_ca` of `openssl`'s configuration, whose path differs from system to system.
 const EXTENSIONS: &str = "[v3_ca]\nsubjectKeyIdentifier=hash\nauthorityKeyIdentifier=keyid:always,issuer\nbasicConstraints=critical,CA:true\n";
 
 const BY_ITSELF: &str = "req -new -x509 -days 365 -nodes -out server.pem -keyout server.key -subj /CN=localhost -config request.cnf -extensions v3_ca";

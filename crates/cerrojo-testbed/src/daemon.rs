@@ -1,4 +1,4 @@
-//! The one process of a server, which may be away.
+//! The one process of a server, which may be stopped and started again.
 
 use std::{
     io,
@@ -9,19 +9,19 @@ use std::{
 
 use crate::{process::Process, sweeper::shield, time::await_that};
 
-/// How long it may take to start or to end.
+/// How long a server may take to start or to end.
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Daemon(Mutex<Option<Process>>);
 
 impl Daemon {
-    /// Its process id, if it runs.
+    /// The process's process id, if it runs.
     pub(crate) fn id(&self) -> Option<u32> {
         self.process().as_ref().map(Process::id)
     }
 
-    /// Starts it, and waits until it answers. An error of `answers` is no answer yet.
+    /// Starts the process, and waits until it answers. An error of `answers` counts as no answer yet.
     pub(crate) fn start(
         &self,
         command: &mut Command,
@@ -31,13 +31,13 @@ impl Daemon {
         self.await_answer("an answer of a new server", answers).inspect_err(|_| drop(self.kill()))
     }
 
-    /// Starts it, and waits for nothing.
+    /// Starts the process, and waits for nothing.
     pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<()> {
         *self.process() = Some(Process::spawn(shield(command))?);
         Ok(())
     }
 
-    /// Waits until it answers, while it runs.
+    /// Waits until the process answers, and fails if it ends first.
     pub(crate) fn await_answer(
         &self,
         what: &str,
@@ -55,22 +55,22 @@ impl Daemon {
         self.process().as_ref().map_or(Ok(true), |process| process.ends_within(Duration::ZERO))
     }
 
-    /// Stops it with SIGSTOP; returns once it stands still.
+    /// Stops the process with SIGSTOP; returns once it stands still.
     pub(crate) fn freeze(&self) -> io::Result<()> {
         self.process().as_ref().ok_or_else(not_running)?.freeze()
     }
 
-    /// Lets it run on.
+    /// Lets the process run on.
     pub(crate) fn thaw(&self) -> io::Result<()> {
         self.process().as_ref().ok_or_else(not_running)?.thaw()
     }
 
-    /// Kills it with SIGKILL, also when it is frozen.
+    /// Kills the process with SIGKILL, also when it is frozen.
     pub(crate) fn kill(&self) -> io::Result<()> {
         self.process().take().map_or(Ok(()), |mut process| process.kill().map(drop))
     }
 
-    /// Has it end as `ask` does, if it runs, and waits until it has.
+    /// If the process runs, asks it to end with `ask`, and waits until it has.
     pub(crate) fn end(&self, ask: impl FnOnce(&Process) -> io::Result<()>) -> io::Result<()> {
         let Some(mut process) = self.process().take() else { return Ok(()) };
         process.thaw()?;

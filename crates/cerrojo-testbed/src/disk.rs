@@ -39,13 +39,13 @@ impl Disk {
         Ok(Self { folder })
     }
 
-    /// Where it is mounted.
+    /// Where the disk is mounted.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Gives it another size.
+    /// Gives the disk another size.
     ///
     /// # Errors
     ///
@@ -54,17 +54,18 @@ impl Disk {
         self.remount(MountFlags::empty(), &format!("size={size_bytes}"))
     }
 
-    /// Makes it read-only, as soon as no file on it is open for writing: each child that is being started has our own files for a moment.
+    /// Makes the disk read-only, as soon as no file on it is open for writing. A child that is being started shares our open
+    /// files for a moment.
     ///
     /// # Errors
     ///
-    /// When one is still open after a minute.
+    /// When a file is still open after a minute.
     pub fn set_read_only(&self) -> io::Result<()> {
         let remount = || self.remount(MountFlags::RDONLY, "").map(Some);
         await_that("no file open for writing", LIMIT, remount)
     }
 
-    /// Makes it writable again.
+    /// Makes the disk writable again.
     ///
     /// # Errors
     ///
@@ -82,7 +83,7 @@ impl Disk {
         self.fill_except(0)
     }
 
-    /// The same, but leaves `room_bytes` free, rounded down to whole pages.
+    /// As [`Disk::fill`], but leaves `room_bytes` free, rounded down to whole pages.
     ///
     /// # Errors
     ///
@@ -116,7 +117,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Detached, so that a file still open does not keep the folder; an error has nobody to go to.
+        // Detaches the mount, so that an open file does not keep the folder. A drop cannot report an error.
         let _ = rustix::mount::unmount(self.path(), UnmountFlags::DETACH);
     }
 }

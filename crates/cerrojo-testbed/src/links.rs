@@ -7,9 +7,9 @@ use crate::proxy::{Direction, Proxy};
 /// Which traffic between a member and its peers is held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Traffic {
-    /// What it sends.
+    /// What the member sends.
     Sent,
-    /// What it receives.
+    /// What the member receives.
     Received,
     /// Both.
     Both,

@@ -13,11 +13,11 @@ use crate::Cloud;
 /// Whether tests that need a program can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// It is there.
+    /// The program is installed.
     There,
-    /// It is missing: the tests are shown as ignored.
+    /// The program is missing: the tests are shown as ignored.
     Ignore,
-    /// It is missing and `CERROJO_TEST_REQUIRE` is set: the tests run, and fail.
+    /// The program is missing and `CERROJO_TEST_REQUIRE` is set: the tests run, and fail.
     Fail,
 }
 
@@ -35,9 +35,10 @@ const POSTGRESQL: &str = "/usr/lib/postgresql";
 /// Where Debian has servers: on the `PATH` of root only, or on nobody's.
 const SERVERS: [&str; 2] = ["/usr/sbin", "/usr/share/zookeeper/bin"];
 
-/// Looks for `program` on the `PATH`, and where Debian has servers that are on nobody's.
+/// Looks for `program` on the `PATH`, and in Debian's folders for servers.
 ///
-/// MinIO and SeaweedFS need `micromamba`, which a user may lack. They are never required here: the gate checks for MinIO itself.
+/// MinIO and SeaweedFS need `micromamba`, which a user may lack. They are never required here: the CI check looks for MinIO
+/// itself.
 #[must_use]
 pub fn need(program: &str) -> Need {
     let is_from_conda = [Cloud::S3, Cloud::SeaweedFs].map(Cloud::program).contains(&program);
@@ -61,7 +62,7 @@ pub(crate) fn timeout() -> Command {
     Command::new(find("timeout").unwrap_or_else(|| "timeout".into()))
 }
 
-/// Where `program` is: of several the first on the `PATH`, or else of the newest version.
+/// The path of `program`: the first one on the `PATH`, or else the newest version in Debian's folders.
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
     on(&env::var_os("PATH").unwrap_or_default(), program).or_else(|| off_path(program))
 }

@@ -19,7 +19,7 @@ http {
 /// A private nginx, killed when dropped.
 #[derive(Debug)]
 pub struct Nginx {
-    /// Before the folder that it works in: fields are dropped in order.
+    /// Declared before the folder, so that the process is killed before its folder is removed.
     daemon: Daemon,
     folder: TempDir,
     port: Port,
@@ -50,7 +50,7 @@ impl Nginx {
         })
     }
 
-    /// Starts one whose block `http` has what `site` returns for the address to listen on.
+    /// Starts a proxy whose block `http` has what `site` returns for the address to listen on.
     ///
     /// # Errors
     ///
@@ -70,31 +70,31 @@ impl Nginx {
         }
     }
 
-    /// Its port on 127.0.0.1.
+    /// The proxy's port on 127.0.0.1.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
     }
 
-    /// Its address, of the form `127.0.0.1:8080`.
+    /// The proxy's address, of the form `127.0.0.1:8080`.
     #[must_use]
     pub fn address(&self) -> String {
         self.port.address()
     }
 
-    /// Its URL, of the form `http://127.0.0.1:8080`.
+    /// The proxy's URL, of the form `http://127.0.0.1:8080`.
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", self.address())
     }
 
-    /// Its error log, which has a line for each failure of a server.
+    /// The proxy's error log, which has a line for each failure of a server.
     #[must_use]
     pub fn errors(&self) -> String {
         fs::read_to_string(self.folder.path().join("errors")).unwrap_or_default()
     }
 
-    /// Its access log, with a line for each request that has ended.
+    /// The proxy's access log, with a line for each request that has ended.
     #[must_use]
     pub fn requests(&self) -> String {
         fs::read_to_string(self.folder.path().join("requests")).unwrap_or_default()

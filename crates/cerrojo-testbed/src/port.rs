@@ -31,7 +31,7 @@ impl Port {
 
     /// Two free ports, the second so much above the first.
     pub(crate) fn reserve_two(apart: u16) -> io::Result<(Self, Self)> {
-        // Unsuitable ports stay reserved until then, or the kernel could offer them again.
+        // Unsuitable ports stay reserved until a pair is found, or the kernel could offer them again.
         let mut others = vec![];
         loop {
             let port = Self::reserve()?;
@@ -44,24 +44,24 @@ impl Port {
         }
     }
 
-    /// 0: any that is free.
+    /// Reserves this port, or with 0 any free one.
     fn bound_to(number: u16) -> io::Result<Self> {
         let flags = SocketFlags::CLOEXEC;
         let socket = socket_with(AddressFamily::INET, SocketType::STREAM, flags, None)?;
         bind(&socket, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, number))?;
-        // Not before it is bound: two sockets that share could be given the same port.
+        // Set only after the bind: two sockets with this option could be given the same port.
         rustix::net::sockopt::set_socket_reuseaddr(&socket, true)?;
         let address = SocketAddr::try_from(getsockname(&socket)?)?;
         Ok(Self { number: address.port(), _socket: socket })
     }
 
-    /// Its number.
+    /// The port's number.
     #[must_use]
     pub fn number(&self) -> u16 {
         self.number
     }
 
-    /// Its address, of the form `127.0.0.1:6379`.
+    /// The port's address, of the form `127.0.0.1:6379`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{}:{}", Ipv4Addr::LOCALHOST, self.number)

@@ -21,7 +21,7 @@ const KILL_LIMIT: Duration = Duration::from_secs(10);
 
 /// A child process that is spoken to by lines, killed and reaped when dropped.
 ///
-/// It is signalled through a pidfd, so never a stranger who got its number. All waits are bounded.
+/// Signals go through a pidfd, so they never reach another process that has reused the id. All waits are bounded.
 #[derive(Debug)]
 pub struct Process {
     child: Child,
@@ -35,7 +35,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// When it cannot be started.
+    /// When the child cannot be started.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         sweeper::note_process(child.id());
@@ -52,22 +52,22 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// When it cannot be started.
+    /// When the child cannot be started.
     pub fn again<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> io::Result<Self> {
         Self::spawn(Command::new(std::env::current_exe()?).args(arguments))
     }
 
-    /// Its process id.
+    /// The child's process id.
     #[must_use]
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Sends it a line.
+    /// Sends the child a line.
     ///
     /// # Errors
     ///
-    /// When it no longer reads, or its input was closed.
+    /// When the child no longer reads, or its input was closed.
     pub fn say(&mut self, line: &str) -> io::Result<()> {
         let closed = || io::Error::from(io::ErrorKind::BrokenPipe);
         let stdin = self.stdin.as_mut().ok_or_else(closed)?;
@@ -75,12 +75,12 @@ impl Process {
         stdin.flush()
     }
 
-    /// Ends its input.
+    /// Ends the child's input.
     pub fn hang_up(&mut self) {
         self.stdin = None;
     }
 
-    /// The next line that it says, without its end.
+    /// The next line of the child's output, without its newline.
     ///
     /// # Errors
     ///
@@ -94,7 +94,7 @@ impl Process {
         }
     }
 
-    /// Sends it a line and hears the next one.
+    /// Sends the child a line and hears the next one.
     ///
     /// # Errors
     ///
@@ -104,11 +104,11 @@ impl Process {
         self.line(limit)
     }
 
-    /// All that it still says until it ends its output; `limit` is for each line.
+    /// The remaining lines of the child's output. `limit` applies to each line.
     ///
     /// # Errors
     ///
-    /// As [`Process::line`], but the end is none.
+    /// As [`Process::line`], but the end of the output is no error.
     pub fn rest(&self, limit: Duration) -> io::Result<Vec<String>> {
         let mut said = Vec::new();
         loop {
@@ -120,11 +120,11 @@ impl Process {
         }
     }
 
-    /// Stops it with SIGSTOP; returns once it stands still.
+    /// Stops the child with SIGSTOP; returns once it stands still.
     ///
     /// # Errors
     ///
-    /// When it has ended.
+    /// When the child has ended.
     pub fn freeze(&self) -> io::Result<()> {
         self.signal(Signal::STOP)?;
         let stopped = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
@@ -135,25 +135,25 @@ impl Process {
         }
     }
 
-    /// Lets it run on with SIGCONT.
+    /// Lets the child run on with SIGCONT.
     ///
     /// # Errors
     ///
-    /// When it has been reaped.
+    /// When the child has been reaped.
     pub fn thaw(&self) -> io::Result<()> {
         self.signal(Signal::CONT)
     }
 
-    /// Asks it to end, with SIGTERM.
+    /// Asks the child to end, with SIGTERM.
     ///
     /// # Errors
     ///
-    /// When it has been reaped.
+    /// When the child has been reaped.
     pub fn terminate(&self) -> io::Result<()> {
         self.signal(Signal::TERM)
     }
 
-    /// Waits until it ends, and reaps it.
+    /// Waits until the child ends, and reaps it.
     ///
     /// # Errors
     ///
@@ -166,17 +166,17 @@ impl Process {
         }
     }
 
-    /// Kills it with SIGKILL and reaps it, also when it is frozen. What it said can still be heard.
+    /// Kills the child with SIGKILL and reaps it, also when it is frozen. What it said can still be heard.
     ///
     /// # Errors
     ///
-    /// When it cannot be signalled or does not go.
+    /// When the child cannot be signalled or does not end.
     pub fn kill(&mut self) -> io::Result<ExitStatus> {
         self.child.kill()?;
         self.wait(KILL_LIMIT)
     }
 
-    /// Kills it after `delay`, unless it ended before.
+    /// Kills the child after `delay`, unless it ended before.
     ///
     /// # Errors
     ///
@@ -197,7 +197,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Without effect on one that was reaped; an error has nobody to go to.
+        // This does nothing to a child that was reaped. A drop cannot report an error.
         drop(self.child.kill());
         drop(self.wait(KILL_LIMIT));
     }

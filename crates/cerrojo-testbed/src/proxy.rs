@@ -37,7 +37,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts one in front of `port`, where a server need not listen yet.
+    /// Starts a proxy in front of `port`, where a server need not listen yet.
     ///
     /// # Errors
     ///
@@ -55,7 +55,7 @@ impl Proxy {
         Ok(Self { port: own, orders, bell, thread: Some(thread) })
     }
 
-    /// One between two members of a cluster: while it holds anything back, new connections do not reach the server.
+    /// Starts a proxy between two members of a cluster. While it holds anything back, new connections do not reach the server.
     pub(crate) fn between_members(port: u16, reception: Reception) -> io::Result<Self> {
         let proxy = Self::start(port)?;
         proxy.tell(|pump| pump.receive(reception))?;
@@ -67,13 +67,13 @@ impl Proxy {
         self.tell(move |pump| pump.listen_at(&socket))?
     }
 
-    /// Its own port on 127.0.0.1, the same until it is dropped.
+    /// The proxy's own port on 127.0.0.1, the same until it is dropped.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Its own address, of the form `127.0.0.1:6379`.
+    /// The proxy's own address, of the form `127.0.0.1:6379`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
@@ -126,8 +126,8 @@ impl Proxy {
         self.tell(move |pump| pump.rule(direction).flow = pipe::Flow::Open)
     }
 
-    /// Ends the connection that passes the last of that many more bytes in this direction; with 0, the one whose
-    /// byte is next, before that byte. Once: later connections live.
+    /// Lets `bytes` more bytes pass in this direction, and then ends the connection that carried the last of them. With 0, it
+    /// ends the connection whose byte is next, before that byte. This happens once.
     ///
     /// With 0 towards the client, the server does what is asked next and the client never hears.
     ///
@@ -236,7 +236,7 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        // An error means that it has ended already.
+        // An error means that the thread has ended already.
         drop(self.tell(Pump::end));
         if let Some(thread) = self.thread.take() {
             drop(thread.join());

@@ -5,17 +5,16 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// A thing that tests share: started by the first that asks for it, and dropped with the last that has it or may yet
-/// ask.
+/// A value that tests share. The first test that asks starts it, and it is dropped when no test has it or can still ask.
 #[derive(Debug)]
 pub struct Shared<T>(Mutex<Option<Arc<T>>>);
 
 impl<T> Shared<T> {
-    /// The thing itself; where there is none yet it is what `start` answers. All others who ask wait meanwhile.
+    /// The shared value. If there is none yet, `start` makes it, and all other callers wait meanwhile.
     ///
     /// # Errors
     ///
-    /// Those of `start`: then the next who asks starts it.
+    /// When `start` fails. The next caller then tries again.
     pub fn get_or_start(&self, start: impl FnOnce() -> io::Result<T>) -> io::Result<Arc<T>> {
         let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(thing) = &*shared {

@@ -43,7 +43,7 @@ impl Shim {
         self.path("shim.so")
     }
 
-    /// Preloads it, beside another one that is preloaded already.
+    /// Preloads the shim, beside another one that is preloaded already.
     fn preload<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let library = self.library().into_os_string();
         let earlier = command.get_envs().find(|(name, _)| *name == "LD_PRELOAD");
@@ -57,9 +57,9 @@ impl Shim {
 
 /// Shows what a power loss leaves of a folder.
 ///
-/// A child that runs [under it](PowerLoss::apply) has a whole copy kept of each regular file in the folder as of
-/// each fsync and fdatasync of that file; a rename lasts from the sync of its folder on. Kill the child with
-/// SIGKILL, then [`restore`](PowerLoss::restore).
+/// For a child that runs [under the shim](PowerLoss::apply), each fsync and fdatasync of a regular file in the folder saves a
+/// copy of that file. A rename is durable once its folder is synced. Kill the child with SIGKILL, then call
+/// [`restore`](PowerLoss::restore).
 ///
 /// What is modelled, and what not, stands at the head of `shims/power_loss.c`. All processes
 /// that write to the folder must run under the shim.
@@ -117,9 +117,8 @@ impl PowerLoss {
         self.restore_except(|_| false)
     }
 
-    /// As [`restore`](PowerLoss::restore), but the files for which `written_back` says so had reached the disk in
-    /// time although nobody synced them: a power loss may leave those too. It is asked with paths relative
-    /// to the folder.
+    /// As [`restore`](PowerLoss::restore), but keeps the files that `written_back` selects, as if the kernel had written them
+    /// without a sync. `written_back` gets paths relative to the folder.
     ///
     /// # Errors
     ///
@@ -137,7 +136,7 @@ impl PowerLoss {
         for name in files_under(&copies)? {
             put(&copies.join(&name), &self.target.join(&name))?;
         }
-        // A rename whose folder was not synced has never been.
+        // A rename whose folder was not synced is lost.
         self.forget_copies(Self::RENAMED)
     }
 
@@ -232,7 +231,7 @@ pub struct OldKernel {
 }
 
 impl OldKernel {
-    /// Compiles it.
+    /// Compiles the shim.
     ///
     /// # Errors
     ///
@@ -254,11 +253,11 @@ pub struct Fork {
 }
 
 impl Fork {
-    /// The folder that a program under the shim makes to be forked: [`std::fs::create_dir`] returns twice. Only the thread that calls it is in the
-    /// second process.
+    /// A program under the shim forks when it creates this folder: [`std::fs::create_dir`] returns twice. Only the calling
+    /// thread exists in the second process.
     pub const AT: &str = "fork-here";
 
-    /// Compiles it.
+    /// Compiles the shim.
     ///
     /// # Errors
     ///

@@ -46,7 +46,7 @@ pub fn temporary_folder(prefix: &str) -> io::Result<TempDir> {
 pub(crate) fn temporary_folder_in(place: &Path, prefix: &str) -> io::Result<TempDir> {
     let folder = tempfile::Builder::new().prefix(prefix).tempdir_in(place)?;
     let path = folder.path().as_os_str().as_bytes();
-    // Its first line would name another folder.
+    // The sweeper reads lines, so the first line of such a path would name another folder.
     if !path.contains(&b'\n') {
         tell(|| Some([b"folder ", path, b"\n"].concat()));
     }

@@ -143,7 +143,7 @@ fn dropped() -> Result<(), Failed> {
     Ok(())
 }
 
-/// What a lease of a second is granted as.
+/// The TTL that etcd grants when asked for one second.
 fn granted(server: &EtcdServer) -> Result<String, Failed> {
     let said = server.etcdctl(&["lease", "grant", "1"])?;
     Ok(said.split_once("granted with ").unwrap().1.to_owned())
@@ -156,7 +156,7 @@ fn shortest_lease() -> Result<(), Failed> {
     Ok(())
 }
 
-/// What a client without a password gets for `a` that comes by `scheme` to the port for clients.
+/// What a client without a password gets when it reads `a` at the port for clients, by `scheme`.
 fn get(
     server: &EtcdServer,
     scheme: &str,

@@ -19,10 +19,10 @@ use rustls::{
 
 type Proof = fn() -> Result<(), Failed>;
 
-/// ZooKeeper's number for what one may not do.
+/// ZooKeeper's error code for a missing permission.
 const NO_AUTH: i32 = -102;
 
-/// Its number for a node that is not there.
+/// ZooKeeper's error code for a missing node.
 const NO_NODE: i32 = -101;
 
 fn main() -> ExitCode {
@@ -79,7 +79,7 @@ impl<S: Read + Write> Client<S> {
             &timeout_ms.to_be_bytes(),
             &[0; 8],
             &text(zeros),
-            // Not one that only reads.
+            // The session is not read-only.
             &[0],
         ];
         self.send(&request.concat())?;
@@ -94,14 +94,14 @@ impl<S: Read + Write> Client<S> {
         Ok(self.ask(1, 1, &request)?.0)
     }
 
-    /// A node for all that goes with its session.
+    /// Creates an ephemeral node that everybody may use.
     fn create_ephemeral(&mut self, path: &str) -> io::Result<i32> {
         let (one, all) = (1_i32.to_be_bytes(), 31_i32.to_be_bytes());
         let acl = [&one[..], &all, &text(ANYONE.0), &text(ANYONE.1)].concat();
         Ok(self.ask(1, 1, &[text(path), text(""), acl, one.to_vec()].concat())?.0)
     }
 
-    /// Its data, or ZooKeeper's number for why there is none.
+    /// The node's data, or ZooKeeper's error code.
     fn get(&mut self, path: &str) -> io::Result<Result<String, i32>> {
         let (error, answer) = self.ask(1, 4, &[text(path), vec![0]].concat())?;
         if error != 0 {
@@ -360,7 +360,7 @@ fn leader_frozen() -> Result<(), Failed> {
     let second = ensemble.await_leader_other_than(first)?;
     write(&member(&ensemble, second).address(), "kept")?;
     former.thaw()?;
-    // It may still take itself for the leader: nobody else does.
+    // The former leader may still take itself for the leader, but no other member does.
     assert_eq!(ensemble.leader()?, second);
     ensemble.await_complete()?;
     assert_eq!(former.mode()?, "follower");

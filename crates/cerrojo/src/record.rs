@@ -132,7 +132,7 @@ impl Access {
         Self { op: "append", ..Self::write(resource, text) }
     }
 
-    /// The token that it presents.
+    /// Sets the token that the access presents.
     pub fn token(mut self, token: impl Into<PresentedToken>) -> Self {
         self.fields.token = Some(token.into().to_string());
         self
@@ -166,7 +166,7 @@ impl OpenAccess {
         self.0.answer("conflict", Fields::default());
     }
 
-    /// The resource refused it, and nothing changed.
+    /// The resource refused the access, and nothing changed.
     pub fn refused(mut self) {
         self.0.answer("refused", Fields::default());
     }

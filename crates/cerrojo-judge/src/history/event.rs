@@ -67,11 +67,11 @@ pub enum Op {
     Abandon,
     /// The end of the leases of all holders, at once.
     Break,
-    /// The same when their TTLs end.
+    /// The end of the leases of all holders, when their TTLs end.
     BreakAtExpiry,
-    /// The end of one lease, at once. `owner` is its owner, or the start of that.
+    /// The end of one lease, at once. `owner` is its owner id, or a prefix of the id.
     BreakHolder,
-    /// The same when its TTL ends.
+    /// The end of one lease, when its TTL ends. `owner` is its owner id, or a prefix of the id.
     BreakHolderAtExpiry,
     /// The value of a resource.
     Read,
@@ -127,7 +127,7 @@ pub struct Ask {
     /// The value from which the written one was computed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<Value>,
-    /// Where the resource records an access itself: when the client sent it. Only pictures use it.
+    /// When the client sent an access that the resource records itself. Only pictures use it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent_ns: Option<Nanos>,
 }
@@ -165,7 +165,7 @@ pub struct Answer {
     pub id: u64,
     /// What came back.
     pub outcome: Outcome,
-    /// The owner of a grant, if it is not the one that asked. For a break, the start of the owner that lost the lock.
+    /// The owner of a grant, if it is not the one that asked. For a break, a prefix of the owner that lost the lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
     /// The share of the lease. Default: the one asked for.
@@ -195,7 +195,7 @@ pub struct Answer {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sure {
-    /// From when.
+    /// When the belief began.
     pub at_ns: Nanos,
     /// Who is sure.
     pub client: String,
@@ -212,7 +212,7 @@ pub struct Sure {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Done {
-    /// When.
+    /// When the belief ended.
     pub at_ns: Nanos,
     /// Who was sure.
     pub client: String,
@@ -226,12 +226,12 @@ pub struct Done {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Died {
-    /// When.
+    /// When the process was stopped or killed.
     pub at_ns: Nanos,
-    /// If it was stopped at `at_ns` and killed later: when it had gone.
+    /// When the process was gone, if it was stopped at `at_ns` and killed later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ns: Option<Nanos>,
-    /// Whose.
+    /// The client that died.
     pub client: String,
 }
 
@@ -258,13 +258,13 @@ pub struct Fault {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kept {
-    /// From when.
+    /// When the lease was first seen.
     pub at_ns: Nanos,
-    /// Until when.
+    /// When the lease was seen to be gone.
     pub until_ns: Nanos,
     /// One of [`Start::servers`].
     pub server: String,
-    /// For whom.
+    /// The client that held the lease.
     pub client: String,
 }
 
@@ -272,9 +272,9 @@ pub struct Kept {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Step {
-    /// When.
+    /// When the step happens.
     pub at_ns: Nanos,
-    /// What.
+    /// The sentence.
     pub text: String,
 }
 
@@ -329,7 +329,7 @@ pub(super) mod share {
     }
 }
 
-/// One such line. An unknown field is an error.
+/// A line that only the verdict on progress reads. An unknown field is an error.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -399,7 +399,7 @@ pub struct Seen {
     pub client: String,
     /// The lock.
     pub name: String,
-    /// The owner of the lease, or the start of that.
+    /// The owner id of the lease, or a prefix of the id.
     pub owner: String,
 }
 

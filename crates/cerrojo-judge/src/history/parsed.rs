@@ -16,7 +16,7 @@ use super::{
 pub struct Transcript {
     /// All events.
     pub history: History,
-    /// Without them, progress is not judged.
+    /// The bounds for progress. Without them, progress is not judged.
     pub bounds: Option<Bounds>,
     /// The faults that only delay, by time.
     pub delays: Vec<Delay>,
@@ -35,9 +35,9 @@ pub struct History {
     pub calls: Vec<Call>,
     /// When clients became sure, or sure for longer.
     pub sure: Vec<Sure>,
-    /// When they stopped being sure.
+    /// When clients stopped being sure.
     pub done: Vec<Done>,
-    /// The ends of clients.
+    /// The deaths of clients.
     pub died: Vec<Died>,
     /// The forced faults.
     pub faults: Vec<Fault>,
@@ -86,7 +86,7 @@ impl Call {
         self.answer.as_ref().and_then(|answer| answer.share).or(self.ask.share)
     }
 
-    /// Whether it speaks of a reader or of permits.
+    /// Whether the call is about a reader or permits.
     #[must_use]
     pub fn shares(&self) -> bool {
         self.ask.op == Op::Downgrade || self.share().is_some_and(|share| !share.is_exclusive())
@@ -201,7 +201,7 @@ impl Transcript {
     ///
     /// As [`History::parse`].
     pub fn parse(text: &str) -> Result<Self, BadHistory> {
-        // Files that were joined have a mark at the start of each part.
+        // Files that were concatenated have a byte-order mark at the start of each part.
         let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
         let (mut transcript, mut events) = (Self::default(), Vec::new());
         for (line, text) in (1..).zip(lines).filter(|(_, text)| !text.is_empty()) {

@@ -29,7 +29,7 @@ impl HistoryFile {
         Ok(Self { file: Arc::new(file), path: path.to_owned() })
     }
 
-    /// Where it is.
+    /// The path of the file.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path

@@ -9,14 +9,15 @@ use super::{
 };
 use crate::history::{History, Nanos, Op, Sure};
 
-/// How many beliefs that overlap are compared with the next one. It bounds the time on a history in which all do.
+/// How many overlapping beliefs are compared with the next one. This bounds the time for a history in which all beliefs
+/// overlap.
 const COMPARED_MAX: usize = 64;
 
 /// One `sure`, up to the next event of its client and owner.
 #[derive(Clone, Copy, Debug)]
 struct Belief<'a> {
     sure: &'a Sure,
-    /// That of its owner's lease.
+    /// What the owner's lease takes of the lock.
     part: Part,
     until_ns: Nanos,
     /// Up to here the store owes the lock to this belief. Later, a release, a break or a fault may have taken it.
@@ -24,7 +25,7 @@ struct Belief<'a> {
 }
 
 impl Belief<'_> {
-    /// Whether `earlier` leaves no room for it as it begins. Later on, a downgrade can only make room.
+    /// Whether `earlier` leaves no room for this belief as it begins. Later on, a downgrade can only make room.
     fn is_excluded_by(&self, earlier: &Self) -> bool {
         let at_ns = self.sure.at_ns;
         earlier.sure.owner != self.sure.owner
@@ -92,7 +93,7 @@ impl<'a> Beliefs<'a> {
         spans.into_iter().flat_map(|(span, part)| span.downgraded_at(part.downgraded_ns)).collect()
     }
 
-    /// By holder, and then by time.
+    /// The beliefs in this lock, sorted by holder and then by time.
     fn of_lock(&self, lock: &Lock<'a>) -> Vec<Belief<'a>> {
         let (promises, mut beliefs) = (promises(lock), Vec::new());
         for (holder, all) in self.sure.get(lock.name).into_iter().flatten() {
@@ -146,7 +147,7 @@ fn promises<'a>(lock: &Lock<'a>) -> HashMap<Holder<'a>, Vec<(Nanos, Nanos)>> {
     promises
 }
 
-/// When the call was asked on which a belief rests: the last one that was answered before it.
+/// When the call that a belief rests on was asked. That call is the last one answered before `at_ns`.
 fn asked_before(promises: &[(Nanos, Nanos)], at_ns: Nanos) -> Nanos {
     let answered = promises.partition_point(|(answered_ns, _)| *answered_ns <= at_ns);
     let last = answered.checked_sub(1).and_then(|last| promises.get(last));
@@ -175,7 +176,7 @@ fn overlaps<'a>(beliefs: &[Belief<'a>]) -> BTreeMap<[&'a str; 2], Option<Finding
     pairs
 }
 
-/// From when both may be readers.
+/// The time from which both believers may be readers.
 fn both_read_ns(one: &Belief<'_>, other: &Belief<'_>) -> Nanos {
     let reads_ns = |part: Part| if part.kind == Kind::Reader { 0 } else { part.downgraded_ns };
     reads_ns(one.part).max(reads_ns(other.part))
@@ -199,7 +200,8 @@ fn both_sure(first: &Belief<'_>, second: &Belief<'_>) -> Finding {
     }
 }
 
-/// The clients that keep one lease together have its permits once. `beliefs` are by time.
+/// Finds owners that were sure of too many permits. Clients that keep one lease together count once. `beliefs` are sorted by
+/// time.
 fn too_many(name: &str, beliefs: &[Belief<'_>], end: fn(&Belief<'_>) -> Nanos) -> Vec<Finding> {
     let taken = beliefs.iter().filter_map(|belief| {
         let Kind::Permits(permits) = belief.part.kind else { return None };

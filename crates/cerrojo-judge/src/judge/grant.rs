@@ -12,11 +12,11 @@ pub(super) const NANOS_PER_MS: Nanos = 1_000_000;
 pub(super) struct Grant<'a> {
     lock: &'a Lock<'a>,
     pub(super) owner: &'a str,
-    /// The first call that shows it: the acquire, or another one if no acquire has answered so.
+    /// The first call that shows the grant: the acquire, or a later call if no acquire has reported success.
     pub(super) first: Success<'a>,
-    /// It began no earlier than this, and no later than the answer to `first`.
+    /// The grant began no earlier than this, and no later than the answer to `first`.
     pub(super) asked_ns: Nanos,
-    /// It may be the owner's former grant going on, or that one come back. So it has no token of its own.
+    /// Whether this may be the owner's former grant, continued or restored. Such a sequel has no token of its own.
     pub(super) is_sequel: bool,
     pub(super) part: Part,
     known_token: Option<u64>,
@@ -25,11 +25,11 @@ pub(super) struct Grant<'a> {
     ttl_ms: Option<u64>,
     /// The renewals, downgrades and releases, by the time of asking.
     later: Vec<Success<'a>>,
-    /// The clients that keep it, and since when. A store may free a dead keeper's lock.
+    /// The clients that hold the lease, and since when. A store may free a dead holder's lock.
     keepers: HashMap<&'a str, Nanos>,
     /// From when the owner's next grant may have taken its place.
     replaced_ns: Nanos,
-    /// Until when the renewals and releases show it to last. [`Grant::settle`] sets it.
+    /// Until when the renewals and releases show that the grant lasted. [`Grant::settle`] sets it.
     lasts_ns: Nanos,
 }
 
@@ -105,7 +105,7 @@ impl<'a> Grant<'a> {
         self.later.push(success);
     }
 
-    /// All calls are known.
+    /// Computes `lasts_ns`. Call it after the last call was added.
     fn settle(&mut self) {
         self.lasts_ns = self.lasts(&self.later, less_drift);
     }
@@ -122,7 +122,7 @@ impl<'a> Grant<'a> {
         self.first.answer.at_ns
     }
 
-    /// The earliest time at which it can have ended, if it began at `began_ns`. A later beginning gives no earlier end.
+    /// The earliest time at which the grant can have ended, if it began at `began_ns`. A later beginning gives no earlier end.
     pub(super) fn end(&self, began_ns: Nanos) -> Nanos {
         self.promised(&self.first, began_ns, less_drift).max(self.lasts_ns)
     }
@@ -209,7 +209,7 @@ pub(super) fn grants<'a>(lock: &'a Lock<'a>) -> Vec<Grant<'a>> {
     let mut grants =
         Grants { lock, all: Vec::new(), latest: HashMap::new(), unheard: HashMap::new() };
     lock.calls.iter().for_each(|call| grants.add(call));
-    // A release does not name its store. It is that of the grant before.
+    // A release does not name its store, so it takes the store of the previous grant.
     let mut store = grants.all.iter().find_map(|grant| grant.store);
     for grant in &mut grants.all {
         grant.store = grant.store.or(store.filter(|_| grant.first.call.ask.op != Op::Acquire));

@@ -10,7 +10,7 @@ pub(super) type Interval = (Nanos, Nanos);
 /// Things that each last for an interval.
 #[derive(Debug)]
 pub(super) struct Intervals<T>(
-    /// By their starts. Each has the latest end of itself and all earlier ones.
+    /// Sorted by start. Each entry also has the latest end among itself and all earlier entries.
     Vec<(Interval, Nanos, T)>,
 );
 
@@ -28,7 +28,7 @@ impl<T> FromIterator<(Interval, T)> for Intervals<T> {
 }
 
 impl<T> Intervals<T> {
-    /// Those that overlap this interval, the latest first.
+    /// The entries that overlap this interval, the latest first.
     pub(super) fn meeting(&self, (from, to): Interval) -> impl Iterator<Item = (Interval, &T)> {
         self.begun_by(to)
             .iter()
@@ -38,7 +38,7 @@ impl<T> Intervals<T> {
             .map(|(interval, _, it)| (*interval, it))
     }
 
-    /// The parts of this interval that none of those overlaps which `counts` picks, by time.
+    /// The parts of this interval that no entry overlaps, sorted by time. Only entries that `counts` accepts are considered.
     pub(super) fn gaps(&self, (from, to): Interval, counts: impl Fn(&T) -> bool) -> Vec<Interval> {
         let met = self.meeting((from, to)).filter(|(_, it)| counts(it));
         let met = Vec::from_iter(met.map(|(interval, _)| interval));
@@ -59,7 +59,7 @@ impl<T> Intervals<T> {
 /// Calls or faults that may each take effect between two times.
 #[derive(Debug, Default)]
 pub(super) struct Windows(
-    /// By their ends. Each has the earliest start of itself and all later ones.
+    /// Sorted by end. Each entry has the earliest start among itself and all later entries.
     Vec<(Nanos, Nanos)>,
 );
 
@@ -78,7 +78,7 @@ impl Windows {
         Self::new(faults.map(|fault| (fault.at_ns, fault.until_ns)).collect())
     }
 
-    /// The earliest start of those that were not over at `since`; [`Nanos::MAX`] if there is none.
+    /// The earliest start of the windows that were not over at `since`; [`Nanos::MAX`] if there is none.
     pub(super) fn first_start(&self, since: Nanos) -> Nanos {
         let over = self.0.partition_point(|(_, end)| *end < since);
         self.0.get(over).map_or(Nanos::MAX, |(start, _)| *start)

@@ -24,11 +24,11 @@ pub(super) struct Locks<'a> {
     server_faults: Windows,
 }
 
-/// What it says of one.
+/// What a history says of one lock.
 #[derive(Debug)]
 pub(super) struct Lock<'a> {
     pub(super) name: &'a str,
-    /// By the time of asking.
+    /// Sorted by the time of asking.
     pub(super) calls: &'a [&'a Call],
     pub(super) shares: Shares<'a>,
     pub(super) endings: Endings<'a>,
@@ -102,7 +102,7 @@ impl<'a> Deaths<'a> {
         self.0.get(client).map_or(Nanos::MAX, |deaths| deaths.first_start(since))
     }
 
-    /// A call without an answer ends with its client, whose death may have begun before the call.
+    /// When a call began and ended. A call without an answer ends with its client, whose death may have begun before the call.
     pub(super) fn window(&self, Call { ask, answer, .. }: &Call) -> (Nanos, Nanos) {
         let answered_ns = answer.as_ref().map(|answer| answer.at_ns);
         (ask.at_ns, answered_ns.unwrap_or_else(|| self.of(&ask.client, ask.at_ns).max(ask.at_ns)))
@@ -117,18 +117,18 @@ impl<'a> Deaths<'a> {
 #[derive(Debug)]
 pub(super) struct Endings<'a> {
     pub(super) losses: &'a Windows,
-    /// By owner.
+    /// The releases, by owner.
     releases: BTreeMap<&'a str, Windows>,
-    /// The same by owner and client.
+    /// The releases, by owner and client.
     releases_by: BTreeMap<(&'a str, &'a str), Windows>,
-    /// By owner and client.
+    /// The clean-ups, by owner and client.
     clean_ups: BTreeMap<(&'a str, &'a str), Windows>,
-    /// By the start of the owner that was broken. A break that names nobody has the empty start.
+    /// The breaks, by the prefix of the owner that they name. A break that names nobody has the empty prefix.
     breaks: BTreeMap<&'a str, Windows>,
     start_lengths: BTreeSet<usize>,
-    /// The breaks of all holders that may have met several. Such a break names only one of them.
+    /// The breaks of a whole lock that may have hit several holders. Such a break names only one of them.
     of_sharers: Windows,
-    /// The owners that those breaks cannot have met.
+    /// The owners that the breaks in `of_sharers` cannot have hit.
     writers: BTreeSet<&'a str>,
 }
 
@@ -173,7 +173,7 @@ impl<'a> Endings<'a> {
         self.first_with(owner, since, self.releases.get(owner).into_iter().chain(own))
     }
 
-    /// The same without the releases and clean-ups of that client. It takes longer where many clients share the owner.
+    /// As [`Self::first`], but ignores the releases and clean-ups of `client`. It is slower where many clients share the owner.
     pub(super) fn first_by_others(&self, owner: &str, since: Nanos, client: &str) -> Nanos {
         let releases =
             self.releases_by.range((owner, "")..).take_while(|((of, _), _)| *of == owner);
@@ -195,7 +195,7 @@ impl<'a> Endings<'a> {
     }
 }
 
-/// The start of the owner that a break names.
+/// The prefix of the owner that a break names.
 pub(super) fn broken(call: &Call) -> &str {
     let answered = call.success().and_then(|answer| answer.owner.as_deref());
     let is_of_one = matches!(call.ask.op, Op::BreakHolder | Op::BreakHolderAtExpiry);
@@ -203,7 +203,7 @@ pub(super) fn broken(call: &Call) -> &str {
     answered.or(asked).unwrap_or_default()
 }
 
-/// The entry of the one owner that has this start.
+/// The entry of the only owner whose id begins with `start`.
 pub(super) fn by_start<'a, 'b, T>(
     owners: &'b BTreeMap<&'a str, T>,
     start: &str,
@@ -214,7 +214,7 @@ pub(super) fn by_start<'a, 'b, T>(
     (*owner == start || all.next().is_none()).then_some((owner, found))
 }
 
-/// The client itself, and each one that it is a part of.
+/// The client itself, and each client that it is a part of: `web/17` is a part of `web`.
 pub(super) fn wholes(client: &str) -> impl Iterator<Item = &str> {
     iter::successors(Some(client), |part| Some(part.rsplit_once('/')?.0))
 }

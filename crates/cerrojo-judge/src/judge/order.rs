@@ -44,16 +44,16 @@ struct Room<'a> {
     /// No further grant begins before this: the last one has begun, and no writer is left.
     open_ns: Nanos,
     readers_ns: Nanos,
-    /// Of all holds, whatever they take.
+    /// The last end of all holds, whatever their shares.
     free_ns: Nanos,
-    /// By their ends. All have the same N.
+    /// The holds of permits, sorted by end. All have the same total N.
     permits: Vec<(Nanos, Permits)>,
     grants: usize,
     steps: PhantomData<&'a ()>,
 }
 
 impl Room<'_> {
-    /// False: it cannot begin before its answer.
+    /// Lets the grant begin as early as possible. Returns false if that is after its answer.
     fn enter(&mut self, grant: &Grant<'_>) -> bool {
         let began_ns = self.first_room(grant.part.kind).max(self.open_ns).max(grant.asked_ns);
         let end_ns = grant.end(began_ns);
@@ -86,7 +86,7 @@ impl Room<'_> {
         }
     }
 
-    /// The end of the last hold that must go.
+    /// The earliest time at which enough holds have ended to make room for `asked`.
     fn first_room_among_permits(&self, asked: Permits) -> Nanos {
         let mut sum = asked.taken();
         let in_the_way = self.permits.iter().rev().find(|(_, held)| {

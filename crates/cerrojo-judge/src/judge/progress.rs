@@ -51,7 +51,7 @@ pub(super) fn judge(transcript: &Transcript) -> Progress {
     }
 }
 
-/// By client and owner.
+/// The first belief of each client and owner.
 type FirstBeliefs<'a> = HashMap<(&'a str, &'a str), &'a Sure>;
 
 fn first_beliefs(history: &History) -> FirstBeliefs<'_> {

@@ -46,7 +46,7 @@ fn by_pass(accesses: &[Access<'_>]) -> Verdict {
 fn by_search(name: &str, mut accesses: Vec<Access<'_>>, limit: u64) -> Verdict {
     let findings = fallen_in_real_time(&accesses);
     if !findings.is_empty() {
-        // The search would stop at the first of these. Without tokens it can still judge the values.
+        // The search would stop at the first fallen token. Without tokens it can still judge the values.
         accesses.iter_mut().for_each(|access| access.token = None);
     }
     let mut verdict = Verdict { findings, ..Verdict::default() };
@@ -64,7 +64,7 @@ fn no_order(access: &Access<'_>) -> Finding {
     access.finding(Rule::NoOrder, None, text)
 }
 
-/// For accesses that came one after the other.
+/// Finds the accesses that a fence would have refused, among accesses that came one after the other.
 fn fallen_in_sequence(accesses: &[Access<'_>]) -> Vec<Finding> {
     let mut greatest = Greatest::default();
     let check = |access| {
@@ -75,7 +75,8 @@ fn fallen_in_sequence(accesses: &[Access<'_>]) -> Vec<Finding> {
     accesses.iter().filter_map(check).collect()
 }
 
-/// For accesses that overlap: each is compared with those that were answered before it was asked.
+/// Finds the accesses that a fence would have refused, among accesses that overlap. Each is compared with those that were
+/// answered before it was asked.
 fn fallen_in_real_time(accesses: &[Access<'_>]) -> Vec<Finding> {
     let known = || accesses.iter().filter(|access| access.until_ns.is_some());
     let mut by_end: Vec<_> = known().collect();
@@ -95,7 +96,7 @@ fn fallen_in_real_time(accesses: &[Access<'_>]) -> Vec<Finding> {
 #[derive(Default)]
 struct Greatest<'a> {
     of_all: Option<(u64, &'a Access<'a>)>,
-    /// Without the reads that need no order among themselves.
+    /// Leaves out the reads that need no order among themselves.
     of_writes: Option<(u64, &'a Access<'a>)>,
 }
 
@@ -118,7 +119,7 @@ impl<'a> Greatest<'a> {
     }
 }
 
-/// Whether all outcomes are known and no two accesses overlap. Of two that take no time, the order of the file counts.
+/// Whether all outcomes are known and no two accesses overlap. Accesses that take no time keep the order of the file.
 fn is_sequence(accesses: &[Access<'_>]) -> bool {
     let is_instant = |access: &Access<'_>| access.until_ns == Some(access.asked_ns());
     let follows = |first: &Access<'_>, next: &Access<'_>| {
@@ -140,7 +141,7 @@ fn lost_updates(accesses: &[Access<'_>]) -> Vec<Finding> {
 /// The value, once an access has shown it.
 struct Current<'a> {
     value: String,
-    /// The access that made it, or first read it.
+    /// The access that wrote the value, or first read it.
     source: &'a Access<'a>,
 }
 

@@ -19,7 +19,7 @@ pub(super) trait Model: Clone + Eq + Hash {
     /// The state after `step`; `None` if it cannot have had its answer in this state.
     fn after(&self, step: &Self::Step) -> Option<Self>;
 
-    /// How many numbers it keeps beyond a fixed few.
+    /// How many numbers the state keeps on the heap. They count against the search's limit.
     fn numbers(&self) -> usize {
         0
     }
@@ -39,7 +39,7 @@ pub(super) struct Timed<S> {
 pub(super) enum Searched {
     /// There is an order.
     Found,
-    /// There is none. No order gets past the end of the step at this place.
+    /// There is no order. None gets past the end of the step with this index.
     Stuck(usize),
     /// The limit was reached.
     NotDecided,
@@ -57,7 +57,7 @@ pub(super) fn search<M: Model>(start: M, steps: &[Timed<M::Step>], limit: u64) -
 
 /// A step whose outcome is known.
 struct Known<'a, S> {
-    /// Its place in the caller's list.
+    /// The step's index in the caller's list.
     index: usize,
     from_ns: Nanos,
     until_ns: Nanos,
@@ -68,9 +68,9 @@ struct Known<'a, S> {
 
 /// The steps, in the orders in which the search needs them.
 struct Schedule<'a, S> {
-    /// By their ends.
+    /// Sorted by end.
     known: Vec<Known<'a, S>>,
-    /// By their beginnings.
+    /// Sorted by beginning.
     unknown: Vec<&'a Timed<S>>,
 }
 
@@ -112,7 +112,7 @@ fn link_earlier<S>(known: &mut [Known<'_, S>]) {
     }
 }
 
-/// Sorted places of steps. Clones share them.
+/// Sorted indexes of steps. Clones share them.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct Set(Rc<[usize]>);
 
@@ -138,9 +138,9 @@ impl Set {
 /// Which known steps have taken effect, and with what result.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Place<M> {
-    /// The first known step that has not.
+    /// The first known step that has not taken effect.
     due: usize,
-    /// The later ones that have.
+    /// The steps after `due` that have taken effect.
     early: Set,
     state: M,
 }
@@ -166,7 +166,7 @@ struct Node<M> {
 enum Todo<M> {
     /// Try the step that is due.
     Due(Node<M>),
-    /// That led nowhere: try each step that may come before it.
+    /// The due step led nowhere: try each step that may come before it.
     Others(Node<M>),
 }
 
@@ -248,7 +248,8 @@ impl<M: Model> Search<'_, M> {
         Ok(node.place.state.after(step))
     }
 
-    /// An unknown step need never take effect. So a way that has spent more of them to reach a place can do nothing new.
+    /// Queues a node, unless its place was already reached with a subset of its unknown steps. An unknown step need never take
+    /// effect, so spending more of them allows nothing new.
     fn visit(&mut self, node: Node<M>) -> Result<(), LimitReached> {
         self.budget.pay(node.place.early.weight())?;
         let ways = self.seen.entry(node.place.clone()).or_default();

@@ -67,7 +67,7 @@ fn check_order<'a>(
     }
 }
 
-/// A grant takes at least so much, at least so long.
+/// The least share that a grant takes, and the earliest end of that share.
 #[derive(Clone, Copy)]
 struct Hold<'a> {
     grant: &'a Grant<'a>,
@@ -160,7 +160,8 @@ struct Lease<'a> {
     end: Option<(&'a Call, Nanos)>,
 }
 
-/// One finding for each lease that came back. A fault that loses leases may also bring one back.
+/// One finding for each lease that was renewed after a break or a refusal. A fault that loses leases may bring one back, and
+/// excuses that.
 fn revivals(lock: &Lock<'_>) -> Vec<Finding> {
     let (mut leases, mut findings) = (BTreeMap::<_, Lease<'_>>::new(), Vec::new());
     for call in lock.calls {
@@ -169,7 +170,7 @@ fn revivals(lock: &Lock<'_>) -> Vec<Finding> {
         let owner = call.owner().unwrap_or_default();
         let ended = match (call.ask.op, call.outcome()) {
             (Op::Acquire, Outcome::Ok) => leases.insert(owner, new()).and(None),
-            // It may make a new lease at any later time.
+            // This acquire may make a new lease at any later time.
             (Op::Acquire, Outcome::Unknown) => leases.remove(owner).and(None),
             (Op::Renew | Op::Resume, Outcome::Ok) => {
                 let lease = leases.entry(owner).or_insert_with(new);

@@ -18,7 +18,7 @@ pub(super) enum Kind {
     Writer,
     Reader,
     Permits(Permits),
-    /// Its acquire is not in the history, and others share the lock. Only a writer certainly excludes it.
+    /// The hold's acquire is not in the history, and others share the lock. Only a writer certainly excludes it.
     Unknown,
 }
 
@@ -72,19 +72,19 @@ impl Kind {
 /// What one lease takes in the course of time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Part {
-    /// As it was granted.
+    /// The share that was granted.
     pub(super) kind: Kind,
     /// From when a writer may be a reader; [`Nanos::MAX`] for never.
     pub(super) downgraded_ns: Nanos,
 }
 
 impl Part {
-    /// The least that it takes at that time.
+    /// The least share that the lease takes at `at_ns`.
     pub(super) fn at(self, at_ns: Nanos) -> Kind {
         if self.is_downgraded() && at_ns >= self.downgraded_ns { Kind::Reader } else { self.kind }
     }
 
-    /// The same for a lease that goes on from `at_ns`, without a new grant.
+    /// What the lease takes if it continues from `at_ns` without a new grant.
     pub(super) fn continued_at(self, at_ns: Nanos) -> Self {
         match self.at(at_ns) {
             kind if kind == self.kind => self,
@@ -149,7 +149,7 @@ impl<'a> Shares<'a> {
         self.kinds.keys().copied().filter(|owner| self.is_writer(owner))
     }
 
-    /// Whether the owner with this start may have had others beside it.
+    /// Whether the owner with the prefix `start` may have shared the lock with others.
     pub(super) fn may_be_a_sharer(&self, start: &str) -> bool {
         let from_there = self.kinds.range(start..).map(|(owner, _)| *owner);
         let mut owners = from_there.take_while(|owner| owner.starts_with(start)).peekable();
@@ -198,7 +198,7 @@ const CITED_MAX: usize = 8;
 /// A time in which somebody certainly has permits.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Taken<'a, K> {
-    /// Those with the same key count once.
+    /// Entries with the same key count once.
     pub(super) key: K,
     pub(super) permits: Permits,
     pub(super) at_ns: Nanos,
@@ -228,7 +228,7 @@ struct Tally<'a, K> {
 }
 
 impl<'a, K: Copy + Ord> Tally<'a, K> {
-    /// False: its holder was counted already, and only stays longer.
+    /// Counts these permits. Returns false if their holder was counted already, and only stays longer.
     fn add(&mut self, taken: Taken<'a, K>) -> bool {
         let former_ns = self.remove(taken.key).filter(|until_ns| *until_ns >= taken.at_ns);
         while let Some(&(_, key)) = self.ends.first().filter(|(end_ns, _)| *end_ns <= taken.at_ns) {
@@ -241,7 +241,7 @@ impl<'a, K: Copy + Ord> Tally<'a, K> {
         former_ns.is_none()
     }
 
-    /// Returns the end that it had.
+    /// Removes a holder, and returns the time at which its hold ends.
     fn remove(&mut self, key: K) -> Option<Nanos> {
         let gone = self.holders.remove(&key)?;
         self.ends.remove(&(gone.until_ns, key));

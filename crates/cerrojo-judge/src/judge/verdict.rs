@@ -94,7 +94,7 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Its result.
+    /// The result of this verdict.
     #[must_use]
     pub fn ruling(&self) -> Ruling {
         match self {
@@ -228,7 +228,7 @@ pub struct Lapse {
 /// All four verdicts on one history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Verdicts {
-    /// Nothing happened that must not.
+    /// The three verdicts on safety.
     pub safety: Judgement,
     /// Each loss, refusal and error has a reason.
     pub progress: Progress,
@@ -276,7 +276,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// The time as it was granted, and the time as a reader.
+    /// Splits the span at a downgrade: the time with the granted share, and the time as a reader.
     pub(super) fn downgraded_at(self, at_ns: Nanos) -> Vec<Self> {
         if at_ns >= self.until_ns {
             return vec![self];

@@ -64,11 +64,11 @@ pub(crate) enum Order {
     Acquire,
     TryAcquire,
     Read,
-    /// Writes one more than it has read, and waits so long for the answer.
+    /// Writes the value that was read plus one, and waits up to `limit_ms` for the answer.
     Write {
         limit_ms: u64,
     },
-    /// The same, but after its last check it says [`Reply::Checked`] and blocks until [`Order::Proceed`].
+    /// Writes too, but after its last check the client says [`Reply::Checked`] and blocks until [`Order::Proceed`].
     WriteAfterPause,
     Proceed,
     Look,
@@ -120,7 +120,7 @@ pub(crate) enum Refusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Access {
-    /// With the counter's value after it.
+    /// The access was admitted, and the counter now has this value.
     Admitted(u64),
     /// The fence refused the token.
     Stale,
@@ -157,7 +157,7 @@ pub(super) trait Lock {
 
     fn status(&self) -> Status;
 
-    /// The history has the store's answer.
+    /// Releases the lock. The store's answer goes only into the history.
     fn release(&mut self) -> io::Result<()>;
 
     fn take_turns(&mut self) -> io::Result<()> {

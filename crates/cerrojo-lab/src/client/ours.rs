@@ -131,7 +131,7 @@ struct Shared {
 }
 
 impl Turns {
-    /// The thread is its own, since the link to the storage blocks.
+    /// Starts the cycles on a thread of their own, since the link to the storage blocks.
     fn begin(&mut self, runtime: &Handle, locks: &AnyLocker, setup: &Setup) -> io::Result<()> {
         let (runtime, locks, setup) = (runtime.clone(), locks.clone(), setup.clone());
         let shared = Arc::clone(&self.shared);

@@ -61,7 +61,8 @@ impl Lock for Advisory {
 }
 
 impl Session {
-    /// False only if the function returns that. A simple query needs no prepared statement, which a pooler may lose.
+    /// Calls an advisory lock function, and returns false only if the function does. A simple query needs no prepared
+    /// statement, which a pooler may lose.
     fn call(&self, function: &str) -> io::Result<bool> {
         let query = format!("SELECT {function}(hashtext('{}'))", self.lock.replace('\'', "''"));
         let answer = self.runtime.block_on(self.client.simple_query(&query));
@@ -88,7 +89,7 @@ impl EtcdLockApi {
 }
 
 impl Lock for EtcdLockApi {
-    /// The API can only wait.
+    /// Always waits, since etcd's API cannot try.
     fn acquire(&mut self, _: Wait) -> io::Result<Reply> {
         self.journal.acquire(|| match lock(&self.setup) {
             Ok(key) => {
@@ -122,7 +123,7 @@ fn lock(setup: &Setup) -> io::Result<Value> {
     answer.get("key").cloned().ok_or_else(|| io::Error::other(format!("no key in {answer}")))
 }
 
-/// Calls a method such as `lease/grant`, and waits for as long as that takes. A failure has the server's message.
+/// Calls a method of etcd's JSON gateway, such as `lease/grant`, without a time limit. A failure has the server's message.
 fn call_gateway(address: &str, method: &str, request: &Value) -> io::Result<Value> {
     let (mut stream, body) = (TcpStream::connect(address)?, request.to_string());
     let head = format!("POST /v3/{method} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len());
@@ -183,7 +184,7 @@ impl Journal {
         Ok(reply)
     }
 
-    /// `op` says whether the store's answer tells that the lock was held.
+    /// Records a release. `op` is `Release` if the store's answer tells whether the lock was held, and `Abandon` otherwise.
     fn release(&mut self, op: Op, call: impl FnOnce() -> io::Result<Outcome>) -> io::Result<()> {
         let Some(owner) = self.owner.take() else { return Ok(()) };
         let (client, name) = (self.client.clone(), self.name.clone());

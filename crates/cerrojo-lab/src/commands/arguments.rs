@@ -70,7 +70,7 @@ impl Output {
         Ok(Self { path: path.to_owned(), draft })
     }
 
-    /// Whether writing it would replace `other`.
+    /// Whether writing this file would replace `other`.
     pub(super) fn is(&self, other: &Path) -> bool {
         let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
         self.path == other

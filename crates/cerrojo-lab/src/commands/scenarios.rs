@@ -102,7 +102,7 @@ struct Cases {
     /// Only cases in which the storage checks tokens
     #[arg(long, conflicts_with = "no_fence")]
     fence: bool,
-    /// Only cases in which it does not
+    /// Only cases in which the storage does not check tokens
     #[arg(long)]
     no_fence: bool,
     /// From 1s to 30s [default: short where a lease must end, 30s where it must last]
@@ -167,7 +167,7 @@ impl Cases {
         )))
     }
 
-    /// Somebody who names a lock wants that one, so its absence is an error.
+    /// Fails if `--lock` names a lock whose programs are missing.
     fn check_programs(&self, selected: &Selected) -> Result<(), Failure> {
         let missing = selected.iter().map(|(scenario, case)| scenario.missing(case));
         let advice = missing.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().next());
@@ -177,7 +177,7 @@ impl Cases {
         }
     }
 
-    /// The page, the picture and the history.
+    /// Opens the files for the page, the picture and the history.
     fn open(&self) -> Result<[Option<Output>; 3], Failure> {
         let [html, svg, history] = [&self.html, &self.svg, &self.history].map(Option::as_deref);
         let files = [Output::open(html)?, Output::open(svg)?, Output::open(history)?];
@@ -211,7 +211,7 @@ fn save(files: [Option<Output>; 3], played: Vec<Played>) -> io::Result<()> {
     history.map_or(Ok(()), |file| file.save_and_tell(lines))
 }
 
-/// A case that went wrong counts for more than one that could not run.
+/// The exit code for all cases. A case that went wrong outranks one that could not run.
 fn exit(endings: impl Iterator<Item = Ending>) -> Exit {
     let ranked = |ending| match ending {
         Ending::AsExpected => (0, Exit::Good),

@@ -46,7 +46,7 @@ pub(super) struct Torture {
     /// Keep the histories and the logs, also when nothing is found
     #[arg(long)]
     keep: bool,
-    /// Taken here, since the usual error would repeat a URL with its password.
+    /// Catches stray arguments, since clap's own error would repeat a URL with its password.
     #[arg(hide = true)]
     stray: Vec<String>,
 }
@@ -94,7 +94,7 @@ fn minutes(text: &str) -> Result<f64, String> {
     minutes.ok_or_else(|| format!("give a number from 0 to {MINUTES_MAX}, such as 10 or 0.5"))
 }
 
-/// The errors do not repeat the text: it may have a password.
+/// Reads `--store`. The errors do not repeat the text, since it may have a password.
 fn store(text: &str) -> Result<Store, Failure> {
     let text = text.trim().trim_matches(['"', '\'']);
     if let Ok(kind) = Kind::from_str(text.strip_suffix(':').unwrap_or(text), true) {

@@ -32,9 +32,9 @@ pub(super) enum Bucket {
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct State {
     now: u8,
-    /// Each version is named by the place of its write here.
+    /// All writes. Each version is named by the index of its write.
     writes: Vec<Write>,
-    /// `None`: the free object at the start.
+    /// The current version. `None`: the free object at the start.
     current: Option<usize>,
     clients: [Client; CLIENTS],
 }

@@ -30,7 +30,7 @@ pub(super) trait Rules: Clone + Send + Sync + 'static {
     fn tell(&self, before: &Self::State, step: &Self::Step) -> String;
     /// What is wrong in this state, as a sentence.
     fn violation(state: &Self::State) -> Option<String>;
-    /// `sometimes` properties. A model in which nothing happens would hold too.
+    /// The situations that some state must reach. Without them, a model in which nothing happens would hold too.
     fn cases(&self) -> Vec<Property<Question<Self>>>;
 }
 
@@ -41,7 +41,8 @@ pub(super) enum Expected {
     Fails,
 }
 
-/// The two are asked in separate runs. While any property is open, stateright replaces a way with each longer one that it finds.
+/// Safety and coverage are checked in separate runs. While any property is open, stateright replaces a counterexample with each
+/// longer one that it finds.
 pub(super) enum Question<R> {
     IsSafe(R),
     MeetsCases(R),

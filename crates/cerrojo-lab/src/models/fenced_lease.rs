@@ -12,9 +12,9 @@ const CLIENTS: usize = 5;
 /// How the storage treats tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fence {
-    /// Reads and writes are checked, and both raise it.
+    /// Reads and writes are checked, and both raise the fence.
     Whole,
-    /// Both are checked, but only writes raise it.
+    /// Reads and writes are checked, but only writes raise the fence.
     RaisedByWrites,
     Missing,
 }
@@ -32,7 +32,7 @@ pub(super) struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
 enum Turn {
     Granted,
-    /// It has read the counter, and writes this value next.
+    /// The client has read the counter, and writes this value next.
     Writing(usize),
     Written,
     ReadRefused,
@@ -42,7 +42,7 @@ enum Turn {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Step {
     Grant,
-    /// By release or by expiry.
+    /// The lease ends, by release or by expiry.
     End,
     Read {
         token: usize,

@@ -37,7 +37,7 @@ struct Lease {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
 struct Client {
     phase: Phase,
-    /// The ticks since it asked, up to the TTL.
+    /// The ticks since the client asked, up to the TTL.
     age: u8,
     is_paused: bool,
 }
@@ -51,9 +51,9 @@ enum Phase {
         grants: usize,
     },
     Holding,
-    /// It has checked the validity, and will write whatever happens.
+    /// The client has checked the validity, and will write whatever happens.
     Checked,
-    /// It had a majority, but no validity left.
+    /// The client had a majority, but no validity left.
     TooLate,
 }
 

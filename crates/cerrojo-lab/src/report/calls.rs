@@ -143,7 +143,7 @@ fn question(call: &Call, tokens: Tokens) -> Vec<String> {
         .collect()
 }
 
-/// Success needs no word, except for a grant.
+/// The lines that show a call's answer. A success has none, unless it is a grant.
 fn answer(call: &Call, tokens: Tokens) -> Vec<String> {
     let word = text::outcome(call).to_owned();
     match call.success() {
@@ -198,7 +198,7 @@ const SPREAD: i32 = 4;
 /// An arrow that slants by no more than this passes through its label without a bend.
 const STRAIGHT_MAX: i32 = 40;
 
-/// A call that has its place.
+/// The arrows and labels of a call, with their positions.
 pub(super) struct Arrows<'a> {
     of: &'a Labelled<'a>,
     client: usize,

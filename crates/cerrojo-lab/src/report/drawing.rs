@@ -76,7 +76,7 @@ impl<'a> Parts<'a> {
         if names_width + scale.right <= ONE_ROW_WIDTH_MAX { scale } else { with_rows(2) }
     }
 
-    /// Also returns the lower edge of the lanes.
+    /// Draws all parts, and returns the canvas and the lower edge of the lanes.
     fn draw(&self, scale: &Scale, lanes: &mut Lanes) -> (Canvas, i32) {
         let calls: Vec<_> =
             self.calls.iter().filter_map(|call| Arrows::place(call, scale, lanes)).collect();

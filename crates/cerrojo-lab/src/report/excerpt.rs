@@ -17,7 +17,7 @@ use crate::{
 
 const ROUTINE_MAX: usize = 120;
 const BARS_MAX: usize = 60;
-/// Of the readers and permits that make no call in the window.
+/// How many holders with a share are shown although they make no call in the window.
 const BYSTANDERS_MAX: usize = 4;
 const MARKS_MAX: usize = 24;
 const FINDINGS_MAX: usize = 6;
@@ -35,7 +35,7 @@ pub(super) struct Excerpt<'a> {
     pub(super) kept: Vec<&'a Kept>,
     pub(super) faults: Vec<&'a Fault>,
     pub(super) died: Vec<&'a Died>,
-    /// Each with its number.
+    /// The steps, each with its number.
     pub(super) steps: Vec<(usize, &'a Step)>,
     pub(super) findings: Vec<Violation<'a>>,
     /// How many events inside the window are beyond the bounds.
@@ -116,9 +116,9 @@ impl<'a> Excerpt<'a> {
 
 /// Whom the picture is about. A crowd of other readers must not push their bars out.
 struct Cast<'a> {
-    /// Of the calls that are shown, or that the first finding cites.
+    /// The owners of the calls that are shown, or that the first finding cites.
     owners: BTreeSet<&'a str>,
-    /// Of the first finding.
+    /// The clients of the first finding.
     clients: &'a [String],
 }
 
@@ -183,13 +183,13 @@ fn split_routine<'a>(
 
 /// A history with no more calls than this, routine aside, is shown whole.
 const WHOLE_CALLS_MAX: usize = 28;
-/// Of a longer one, so many are shown.
+/// How many calls of a longer history are shown.
 const WINDOW_CALLS: usize = 16;
 
 /// The times and names that are shown.
 pub(super) struct Window<'a> {
     pub(super) times: RangeInclusive<Nanos>,
-    /// None: all.
+    /// The locks and resources that are shown. `None`: all.
     pub(super) names: Option<BTreeSet<&'a str>>,
     /// Where the window lies, if it is not the whole history.
     pub(super) place: Option<&'static str>,

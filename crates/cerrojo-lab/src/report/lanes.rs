@@ -16,13 +16,13 @@ pub(super) const TAG_HEIGHT: i32 = 18;
 const TAG_PITCH: i32 = TAG_HEIGHT + 2;
 /// Between a row of labels and a lane: room for the head of an arrow.
 const CLEARANCE: i32 = 20;
-/// Of each kind.
+/// The most lanes of each kind.
 const LANES_MAX: usize = 32;
 const NAME_CHARS_MAX: usize = 18;
 /// The classes of the clients' colours.
 const COLOURS: [&str; 4] = ["c1", "c2", "c3", "c4"];
 
-/// From top to bottom.
+/// The kinds of lane, from top to bottom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Server,
@@ -126,7 +126,7 @@ impl<'a> Lane<'a> {
 
 pub(super) struct Lanes<'a> {
     pub(super) all: Vec<Lane<'a>>,
-    /// How many have no room.
+    /// How many lanes were left out for lack of room.
     pub(super) left_out: usize,
 }
 

@@ -129,7 +129,7 @@ impl Extent {
         Self::at(self.left.min(right - 1 - self.width()).max(1), self.width())
     }
 
-    /// The first place of this width inside that meets no obstacle.
+    /// The first place of this width within the extent that meets no obstacle.
     pub(super) fn free_place(self, width: i32, obstacles: &[Self]) -> Option<Self> {
         let mut places = (self.left..=self.right - width).map(|left| Self::at(left, width));
         places.find(|place| !obstacles.iter().any(|obstacle| obstacle.meets(*place)))

@@ -64,7 +64,7 @@ fn contents(runs: &[Run]) -> String {
     element("nav id=\"contents\" aria-label=\"Runs\"", &table)
 }
 
-/// `level` is that of its heading.
+/// One run's part of the page. `level` is the level of its heading.
 fn article(run: &Run, number: usize, level: u8) -> String {
     let excerpt = Excerpt::of(run);
     let heading = |text| text_element(&format!("h{} class=\"part\"", level + 1), text);
@@ -123,7 +123,7 @@ fn legend(excerpt: &Excerpt) -> String {
     element("ul class=\"legend\"", &entries)
 }
 
-/// All steps, or if they are many those of the picture.
+/// The list of steps. If there are many, it has only the steps that the picture shows.
 fn steps(excerpt: &Excerpt) -> Option<String> {
     let all: Vec<_> = (1..).zip(&excerpt.history.steps).collect();
     let shown = if all.len() <= STEPS_MAX { &all } else { &excerpt.steps };
@@ -328,7 +328,7 @@ impl Rows {
     }
 }
 
-/// With the share, unless that is all of the lock.
+/// The lock's name, with the share unless the hold is exclusive.
 fn lock(span: &Span) -> String {
     field(&span.name) + &text::share(span.share).map(|it| format!(" ({it})")).unwrap_or_default()
 }

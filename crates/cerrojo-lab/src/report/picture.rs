@@ -47,7 +47,7 @@ fn description(run: &Run) -> String {
     format!("A timeline of lock servers, clients and storage. {about}{}", summary(run))
 }
 
-/// Is filled from top to bottom.
+/// A picture that is being filled from top to bottom.
 struct Sheet {
     markup: String,
     width: i32,
@@ -81,7 +81,7 @@ impl Sheet {
         self.y += SAMPLE_HEIGHT + 4;
     }
 
-    /// In two columns, unless they are few.
+    /// Lists the steps, in two columns unless they are few.
     fn steps(&mut self, steps: &[(usize, &Step)]) {
         let (left, right) = steps.split_at(steps.len().div_ceil(2).max(4).min(steps.len()));
         let (top, width) = (self.y + 8, if right.is_empty() { self.width } else { self.width / 2 });

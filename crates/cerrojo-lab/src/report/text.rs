@@ -153,7 +153,7 @@ pub(super) fn verb(op: Op) -> String {
     }
 }
 
-/// An exclusive hold needs no word.
+/// The share in words. `None` for an exclusive hold.
 pub(super) fn share(share: Share) -> Option<String> {
     match share {
         Share::Exclusive => None,

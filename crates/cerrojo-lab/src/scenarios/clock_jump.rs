@@ -103,7 +103,7 @@ struct Jump {
     fault: OpenFault,
 }
 
-/// Whether the store keeps a jump back from lengthening a lease by as much.
+/// Whether this is a jump back on a store that does not lengthen its leases by the jump.
 fn is_bounded(scene: &Scene<'_>) -> bool {
     scene.case.is(BACK) && scene.case.lock.kind() == Kind::Postgres
 }

@@ -24,7 +24,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     play,
 };
 
-/// The shortest that etcd grants with its default settings.
+/// The shortest TTL that etcd grants with its default settings.
 const TTL: Duration = Duration::from_secs(2);
 
 /// How long a waiter may take to join the queue.

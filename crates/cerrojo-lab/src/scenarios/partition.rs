@@ -1,4 +1,4 @@
-//! `partition`: clients take turns at the counter while the network is cut.
+//! `partition`: clients compete for the counter's lock while the network is cut.
 
 use std::io;
 
@@ -164,7 +164,7 @@ fn finish(scene: &Scene<'_>, mut clients: Vec<Actor<'_>>) -> Play {
         late_writes += client.status()?.late_writes;
     }
     drop(clients);
-    // That is the scenario `pause`, and only a fence would make it safe.
+    // A late write belongs to the scenario `pause`, and only a fence would make it safe.
     if late_writes > 0 && !scene.case.has_fence && has_only_lost_updates(scene)? {
         return missed("a client stood still between its last check and its write");
     }

@@ -25,7 +25,7 @@ fn play(attempt: &Attempt<'_>) -> Play {
     let server = PostgresServer::builder().fast().start()?;
     let server = attempt.own("postgres", server, PostgresServer::log);
     init_store(&server)?;
-    // With one session in the pool, both clients are sure to get the same.
+    // With one session in the pool, both clients are sure to share it.
     let pooler = PgBouncer::builder(&server).pool_size(1).start()?;
     let pooler = attempt.own("pgbouncer", pooler, PgBouncer::log);
     let is_ours = attempt.case.lock != Lock::PgAdvisory;

@@ -34,9 +34,9 @@ pub(crate) struct Played {
     pub(crate) scenario: &'static Scenario,
     pub(crate) case: Case,
     pub(crate) ending: Ending,
-    /// Only of a case that reached its last step.
+    /// Set only if the case reached its last step.
     pub(crate) run: Option<Run>,
-    /// The lines of that run's history.
+    /// The history file of `run`.
     pub(crate) history: Vec<u8>,
     took: Duration,
 }
@@ -55,7 +55,7 @@ impl Runner {
         Self { ttl, seed, pool: Pool::default(), attempts: 0 }
     }
 
-    /// Tells the terminal all about the case. It fails only at an interrupt.
+    /// Runs a case and prints its course. It fails only at an interrupt.
     pub(crate) fn play(&mut self, scenario: &'static Scenario, case: Case) -> io::Result<Played> {
         let (began, plan) = (Instant::now(), self.plan(scenario, case));
         let (ending, took) = (Ending::NotRun, Duration::ZERO);

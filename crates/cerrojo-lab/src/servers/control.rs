@@ -14,9 +14,9 @@ use cerrojo_testbed::Traffic;
 /// Which traffic between one server and its peers is held back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// What it sends.
+    /// What the server sends.
     Out,
-    /// What it receives.
+    /// What the server receives.
     In,
     /// Both.
     Both,
@@ -58,7 +58,8 @@ pub trait Servers: Debug + Send + Sync {
         Ok(())
     }
 
-    /// Whether a server has logged since the last call that it makes a request wait for seconds, for a reason on the store's page.
+    /// Whether a server has logged, since the last call, that it delays a request for seconds. The store's page gives the
+    /// reason.
     fn has_stalled(&self) -> bool {
         false
     }
@@ -69,7 +70,7 @@ pub trait Servers: Debug + Send + Sync {
     /// Stops a server with SIGSTOP.
     fn freeze(&self, server: usize) -> io::Result<()>;
 
-    /// Lets it run on.
+    /// Lets a frozen server run on.
     fn thaw(&self, server: usize) -> io::Result<()>;
 
     /// Kills a server with SIGKILL. It keeps all that it has acknowledged.
@@ -92,7 +93,7 @@ pub trait Servers: Debug + Send + Sync {
     /// number of restores.
     fn back_up(&self) -> io::Result<()>;
 
-    /// Puts the whole store back to the copy, by the steps of its page in `docs/operations`, and waits until it serves.
+    /// Puts the whole store back to the copy, by the steps of its page in `docs/backends`, and waits until it serves.
     ///
     /// The caller keeps clients away meanwhile. `ttl_max` is the longest TTL in use.
     fn restore(&self, ttl_max: Duration) -> io::Result<()>;
@@ -114,7 +115,7 @@ pub(super) fn unable(ability: Ability) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, format!("the store lacks the ability {ability:?}"))
 }
 
-/// The testbed's word for it.
+/// The testbed's name for this direction.
 pub(super) fn traffic(way: Way) -> Traffic {
     match way {
         Way::Out => Traffic::Sent,
@@ -133,6 +134,7 @@ pub(super) fn hosts(ports: &[u16]) -> String {
     ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",")
 }
 
+/// The latest backup of a store's data.
 #[derive(Debug)]
 pub(super) struct Latest<T>(Mutex<Option<T>>);
 
@@ -147,7 +149,7 @@ impl<T> Latest<T> {
         Ok(())
     }
 
-    /// The copy stays for the next restore.
+    /// Restores the store with `by`. The copy stays for the next restore.
     pub(super) fn restore(&self, by: impl FnOnce(&T) -> io::Result<()>) -> io::Result<()> {
         let copy = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let none = || io::Error::new(io::ErrorKind::NotFound, "the store was never backed up");

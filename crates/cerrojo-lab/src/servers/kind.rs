@@ -8,7 +8,7 @@ use std::{
 
 use cerrojo_testbed::{Need, need};
 
-/// A kind of store. `memory` is none: processes cannot share it.
+/// A kind of store. `memory` is left out, since processes cannot share it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, clap::ValueEnum)]
 #[value(rename_all = "lower")]
 pub enum Kind {

@@ -30,7 +30,7 @@ pub(super) struct Local {
 impl Local {
     pub(super) fn start() -> io::Result<Self> {
         let store = Self { folder: temporary_folder("lab-local-")?, copy: Latest::none() };
-        // So that each copy has the store id.
+        // Creates the store now, so that each backup has the store id.
         blocking::init(&store.url(&[]))?;
         Ok(store)
     }
@@ -102,7 +102,8 @@ impl Servers for Local {
     }
 
     fn restore(&self, _: Duration) -> io::Result<()> {
-        // The page also waits for a minute, since tokens can be that far ahead of the clock. They are so only after a reboot.
+        // The store's page also waits for a minute, since tokens can be that far ahead of the clock. That happens only after a
+        // reboot.
         self.copy.restore(|copy| {
             fs::remove_dir_all(self.store())?;
             DirBuilder::new().mode(0o700).create(self.store())?;
@@ -117,7 +118,8 @@ impl Servers for Local {
     }
 }
 
-/// No client writes until the file is dropped. One that is frozen in its own turn keeps us out.
+/// Takes the store's file lock, whose file is named `turn`. No client writes until the file is dropped. A client that is frozen
+/// while it has the file lock keeps us out.
 fn take_turn(store: &Path) -> io::Result<File> {
     let (turn, deadline) = (File::open(store.join("turn"))?, Deadline::after(TURN_LIMIT));
     while !deadline.has_passed() {

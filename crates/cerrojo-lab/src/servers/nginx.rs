@@ -34,7 +34,7 @@ pub(crate) struct BehindNginx {
     nginx: Nginx,
     servers: Vec<LockServer>,
     store: Postgres,
-    /// It has the logs of the lock servers.
+    /// Holds the logs of the lock servers.
     _folder: TempDir,
 }
 
@@ -43,7 +43,7 @@ struct LockServer {
     process: Mutex<Option<Process>>,
     program: PathBuf,
     port: Port,
-    /// Its own way to the store, on which it is cut off.
+    /// The server's own path to the store, on which it is cut off.
     to_store: Proxy,
     store_url: String,
     log: PathBuf,
@@ -96,7 +96,7 @@ impl Servers for BehindNginx {
         })
     }
 
-    /// nginx takes a server that has refused a connection out for 10 s.
+    /// After a server has refused a connection, nginx does not use it for 10 s.
     fn await_in_use(&self) -> io::Result<()> {
         self.servers.iter().try_for_each(|server| {
             let name = server_at(&server.port.address())?;
@@ -178,7 +178,7 @@ impl LockServer {
         server.restart().map(|()| server)
     }
 
-    /// Returns once it listens.
+    /// Restarts the server, and returns once it listens.
     fn restart(&self) -> io::Result<()> {
         let mut process = self.process();
         if let Some(mut running) = process.take() {

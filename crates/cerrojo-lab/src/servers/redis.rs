@@ -113,7 +113,7 @@ impl Servers for Redis {
 /// As in Kleppmann's article.
 const REDLOCK_NAMES: [&str; 5] = ["A", "B", "C", "D", "E"];
 
-/// Returns once the new nodes' grace period is over.
+/// Starts the five nodes of Redlock, and returns once their grace period is over.
 pub(super) fn start_redlock(ttl_max: Duration, grace: Duration) -> io::Result<Redis> {
     let (ttl_max_ms, grace_ms) = (ttl_max.as_millis(), grace.as_millis());
     let options = format!("?ttl_max_ms={ttl_max_ms}&restart_grace_ms={grace_ms}");

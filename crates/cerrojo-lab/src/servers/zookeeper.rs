@@ -11,7 +11,7 @@ use cerrojo_testbed::{Backup, ZooKeeperEnsemble, ZooKeeperServer};
 use super::control::{self, Ability, Latest, Servers, Way, hosts, member, numbered, traffic};
 use crate::interrupt;
 
-/// Beside the testbed's, whose ticks of 200 ms permit a TTL of 1 s.
+/// Options in addition to the testbed's, whose ticks of 200 ms permit a TTL of 1 s.
 const OPTIONS: [(&str, &str); 5] = [
     // In 3.8.0 elections can fail repeatedly, each for `initLimit` (ZOOKEEPER-4685).
     ("forceSnapshotSync", "true"),
@@ -44,7 +44,7 @@ impl ZooKeeper {
         Ok(Self { ensemble: ZooKeeperEnsemble::with_proxies(&member)?, copy: Latest::none() })
     }
 
-    /// Waits until all serve; whether the leader then confirms a write.
+    /// Waits until all members serve, and returns whether the leader then confirms a write.
     fn confirms_write(&self) -> io::Result<bool> {
         self.ensemble.await_complete()?;
         Ok(self.node(self.ensemble.leader()?)?.confirm_write(WRITE_LIMIT).is_ok())
@@ -136,7 +136,7 @@ impl Servers for ZooKeeper {
     }
 }
 
-/// The hours since 1970; or, after another restore within the hour, a number above the noted one.
+/// The epoch after a restore: the hours since 1970, or `noted + 1` after another restore within the hour.
 #[allow(
     clippy::disallowed_methods,
     reason = "the page's step reads the wall clock; the noted number decides"

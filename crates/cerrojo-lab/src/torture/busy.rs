@@ -1,4 +1,7 @@
-//! The part with busy locks: the workers, the lanes of faults beside each other, and what they have shown.
+//! The part with busy locks: its workers, its faults, and what they have shown.
+//!
+//! Three lanes of faults run side by side: two for clients and one for servers. A seed repeats each lane's faults, but not how
+//! the lanes interleave.
 
 use std::{
     collections::BTreeMap,
@@ -38,7 +41,7 @@ const WORKERS_PER_LANE: usize = 2;
 
 #[derive(Debug)]
 pub(crate) struct Busy {
-    /// Without the accesses to the unguarded counters.
+    /// The history and its verdicts, without the accesses to the unguarded counters.
     pub(crate) judged: Judged,
     /// How often a holder wrote its counters.
     pub(crate) turns: usize,
@@ -54,7 +57,7 @@ pub(crate) struct Busy {
 /// How often each kind of fault was forced; `None` for one that this store cannot have.
 type Counts = BTreeMap<FaultKind, Option<usize>>;
 
-/// How often the store granted these.
+/// How many shares of each kind the store granted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sharing {
     pub(crate) readers: usize,
@@ -137,7 +140,7 @@ struct Lanes<'a> {
     seed: u64,
     end: Deadline,
     counts: Mutex<Counts>,
-    /// The first one ends all lanes.
+    /// The first failure ends all lanes.
     failure: OnceLock<Failure>,
 }
 
@@ -165,7 +168,7 @@ impl<'a> Lanes<'a> {
         if self.failure.get().is_none() {
             let recovered = self.all_recover();
             if recovered.is_err() {
-                // No worker is to blame if somebody's own server has gone.
+                // No worker is to blame if the user's own server has gone.
                 self.note(self.site.answers(), Failure::Lab);
             }
             self.note(recovered, Failure::Client);

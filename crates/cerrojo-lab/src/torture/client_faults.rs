@@ -1,4 +1,6 @@
 //! Forces one fault on one worker.
+//!
+//! Each fault is aimed at a step: the worker goes there, says so, and waits until the fault is in force.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -13,7 +15,7 @@ use crate::{interrupt::sleep, stage::Stage};
 /// A worker may not reach its step, as while a server is down. After this time the fault comes wherever the worker is.
 const AIM_LIMIT: Duration = Duration::from_secs(5);
 
-/// A packet is held for long enough that its sender can give up, and another keeper can renew.
+/// A packet is held for long enough that its sender can give up, and another holder of the lease can renew.
 const HELD_MIN: Duration = Duration::from_millis(1300);
 
 type Fault = Drawn<ClientFault>;
@@ -105,7 +107,7 @@ fn move_away(worker: &mut Worker, fault: &Fault) -> io::Result<()> {
     worker.go()?;
     sleep(fault.length)?;
     worker.links.heal()?;
-    // What is on its way still takes its time.
+    // Bytes that are already on their way are still delayed.
     sleep(farthest(worker, fault))
 }
 
@@ -113,7 +115,7 @@ fn farthest(worker: &Worker, fault: &Fault) -> Duration {
     round_trips(fault).take(worker.links.ports().len()).max().unwrap_or_default()
 }
 
-/// One for each link. The first is never zero.
+/// A round trip for each link. The first is never zero.
 fn round_trips(fault: &Fault) -> impl Iterator<Item = Duration> {
     let (first, step) = (1 + fault.form(ROUND_TRIPS_MS.len() - 1), 1 + fault.form(3));
     ROUND_TRIPS_MS.into_iter().cycle().skip(first).step_by(step).map(Duration::from_millis)

@@ -20,7 +20,8 @@ use crate::{
     stage::{Child, Stage},
 };
 
-/// The embedded store's tokens follow its clients' wall clock. After a restore, the right time must first pass the greatest token.
+/// How far ahead a client of the embedded store may set its clock. Tokens there follow the clients' wall clock, so a restore
+/// must wait until the right time has passed the greatest token.
 pub(super) const EMBEDDED_AHEAD_NS_MAX: i64 = 1_000_000_000;
 
 /// S3 refuses a signature whose time is 15 minutes off.
@@ -39,7 +40,7 @@ pub(super) struct Worker {
     number: usize,
     lives: u64,
     cues: u64,
-    /// One for each server, and the last one for the storage.
+    /// A link for each server, and a last one for the storage.
     pub(super) links: Arc<Links>,
     clock: ClockSkew,
     variables: Variables,
@@ -61,7 +62,7 @@ impl Crew {
         Ok(Self { workers: workers.collect::<io::Result<_>>()?, locks: terms.locks.len() })
     }
 
-    /// Waits until no other fault has any of them.
+    /// Locks all workers, waiting until no other fault has any of them.
     pub(super) fn all(&self) -> Vec<MutexGuard<'_, Worker>> {
         self.workers.iter().map(take).collect()
     }
@@ -102,7 +103,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Sends the worker to the step of `turn`. False: it is not there within `limit`. Either way, [`go`](Self::go) must follow.
+    /// Sends the worker to the step of `cycle`, and returns whether it got there within `limit`. Either way, [`go`](Self::go)
+    /// must follow.
     pub(super) fn lead_to(&mut self, turn: Turn, lock: usize, limit: Duration) -> io::Result<bool> {
         self.cues += 1;
         self.child.tell(&Order::Cue(Cue { number: self.cues, turn, lock }))?;
@@ -120,7 +122,7 @@ impl Worker {
         self.child.tell(&Order::Go)
     }
 
-    /// It stays so, also for the processes that follow.
+    /// Moves the worker's clock. The offset stays, also for the processes that replace this one.
     pub(super) fn move_clock(&self, ahead_ns: i64) -> io::Result<()> {
         let ahead_ns_max = if self.is_embedded { EMBEDDED_AHEAD_NS_MAX } else { i64::MAX };
         let away_ns_max = if self.setup.url.starts_with("s3:") { SIGNING_NS_MAX } else { i64::MAX };

@@ -38,25 +38,26 @@ pub(crate) use program::run_program;
 use user::Board;
 use world::World;
 
-/// With fewer, a run without a finding is "not decided".
+/// With fewer jobs, a run without a finding is "not decided".
 pub(crate) const JOBS_MIN: usize = 100;
 
 /// How many jobs run at a time. They mostly wait.
 const LANES: u64 = 12;
-/// There, two writes that meet in one job count as a stall of all jobs. With more lanes, that covers half of the run.
+/// On SeaweedFS, two writes that collide in one job count as a stall of all jobs. With more lanes, stalls cover half of the
+/// run.
 const LANES_ON_SEAWEEDFS: u64 = 6;
 
 /// The lanes of the busy locks have the numbers before this one.
 const FIRST_LANE: u64 = 16;
 
-/// Those that lose no lease.
+/// The faults of servers that lose no lease.
 const SERVER_FAULTS: [ServerFault; 4] =
     [ServerFault::Stop, ServerFault::Kill, ServerFault::Restart, ServerFault::Isolate];
 
-/// The calm between two of them is so many times as long as for the busy locks.
+/// The pause between two faults of servers is this many times as long as for the busy locks.
 const CALM: u32 = 20;
 
-/// A job may go on with one of so many before it.
+/// A job may continue one of this many jobs before it.
 const SEQUELS_MAX: usize = 4;
 
 #[derive(Debug)]
@@ -65,7 +66,7 @@ pub(crate) struct Jobs {
     pub(crate) done: usize,
     /// The steps that programs took.
     pub(crate) by_library: usize,
-    /// Those of scripts. `None`: the program `cerrojo` is missing.
+    /// The steps that scripts took. `None`: the program `cerrojo` is missing.
     pub(crate) by_command: Option<usize>,
 }
 
@@ -97,7 +98,7 @@ pub(super) fn run(plan: &Plan, is_over: &AtomicBool) -> io::Result<Jobs> {
     let is_seaweedfs = matches!(plan.store, Store::Bucket(_, Cloud::SeaweedFs));
     let count = if is_seaweedfs { LANES_ON_SEAWEEDFS } else { LANES };
     stalls::watched(stage.history(), site.servers(), || lanes.run(count));
-    // This fails if it has crashed.
+    // The kill fails if the auditor has crashed.
     lanes.note(auditor.kill(), Failure::Client);
     stage.step("all jobs have ended; judging")?;
     let mut jobs = Jobs {
@@ -114,7 +115,7 @@ struct Lanes<'a> {
     world: &'a World<'a>,
     seed: u64,
     done: AtomicUsize,
-    /// The first one ends all lanes.
+    /// The first failure ends all lanes.
     failure: OnceLock<Failure>,
 }
 

@@ -16,7 +16,7 @@ pub(super) const ROUND_TRIPS_MS: [u64; 5] = [0, 30, 100, 300, 800];
 
 #[derive(Debug)]
 pub(super) struct Links {
-    /// Each with its round trip, which outlasts all faults.
+    /// Each proxy with its usual round trip, which applies again after a fault.
     proxies: Vec<(Proxy, Duration)>,
 }
 
@@ -28,7 +28,7 @@ pub(super) enum Ending {
 }
 
 impl Links {
-    /// One to each port, each with the next of `round_trips`.
+    /// Starts a link to each port, each with the next of `round_trips`.
     pub(super) fn new(
         ports: &[u16],
         round_trips: impl Iterator<Item = Duration>,

@@ -6,7 +6,7 @@ use cerrojo::Share;
 use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 use serde::{Deserialize, Serialize};
 
-/// The workers use unlike TTLs, since one owner may be renewed with both.
+/// The workers use two different TTLs, since one owner may be renewed with both.
 pub(super) const TTLS: [Duration; 2] = [Duration::from_secs(1), TTL_MAX];
 pub(super) const TTL_MAX: Duration = Duration::from_secs(2);
 
@@ -54,7 +54,7 @@ impl Workload {
 /// All later messages to a worker. It answers a cue with its number, when it stands at that step.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Order {
-    /// Take such turns until one reaches its step, and wait there.
+    /// Run cycles of this kind until one reaches its step, and wait there.
     Cue(Cue),
     /// Go on, whether or not the step was reached.
     Go,
@@ -68,7 +68,7 @@ pub(super) struct Cue {
     pub(super) lock: usize,
 }
 
-/// The ways to take a turn. Each is named after the step at which a fault may be aimed.
+/// The kinds of lock cycle. Each is named after the step at which a fault may be aimed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Turn {
     Acquire,

@@ -29,7 +29,7 @@ pub(super) struct Wish {
 }
 
 impl Wish {
-    /// From now on.
+    /// A wish that begins now.
     pub(super) fn new(names: &[impl ToString], share: Share) -> Self {
         Self {
             since: Instant::now(),
@@ -71,7 +71,7 @@ impl Notes {
         }))
     }
 
-    /// The store has just answered that this owner's lease ends in so long.
+    /// Records the store's answer that this owner's lease ends in `ends_in`.
     pub(super) fn seen(&self, wish: &Wish, owner: &str, ends_in: Duration) -> io::Result<()> {
         self.history.note(Note::Seen(Seen {
             at_ns: wish.since.as_nanos(),
@@ -112,12 +112,13 @@ impl Notes {
     }
 }
 
-/// A lease whose guard, keeper or runner was told to end.
+/// A lease whose guard, background holder or runner was told to end. The judge sees only the calls that were made, so the
+/// torture itself checks that a release was sent.
 pub(super) struct LetGo {
     pub(super) name: String,
-    /// As the history has it.
+    /// The half of the owner id that the history has.
     pub(super) owner: String,
-    /// When it was asked for, and how long the history was then.
+    /// When the lease was asked for, and how long the history was then.
     pub(super) asked: (Instant, u64),
     pub(super) at: Instant,
 }

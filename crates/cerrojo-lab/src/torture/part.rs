@@ -18,7 +18,7 @@ pub(crate) struct Plan {
     /// The run goes on after this time until the busy locks have had one round of faults.
     pub(crate) length: Duration,
     pub(crate) seed: u64,
-    /// Whether readers and permits take turns at the busy locks too.
+    /// Whether the busy locks also get readers and permits.
     pub(crate) has_shares: bool,
     pub(crate) command: String,
     /// Whether to keep the histories and the logs of a run that finds nothing.
@@ -26,7 +26,7 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The first line of a part's history, but for its servers.
+    /// The first line of a part's history, without its servers.
     pub(super) fn start(&self, part: &str, about: &str) -> Start {
         Start {
             title: format!("Torture of {}: {part}", self.store),

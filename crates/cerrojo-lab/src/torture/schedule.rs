@@ -83,7 +83,7 @@ impl fmt::Display for FaultKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Drawn<K> {
     pub(super) kind: K,
-    /// The calm before it.
+    /// The pause before the fault.
     pub(super) rest: Duration,
     /// From shorter than a renewal's period to longer than both TTLs and a call's time limit.
     pub(super) length: Duration,
@@ -95,24 +95,25 @@ pub(super) struct Drawn<K> {
 }
 
 impl<K> Drawn<K> {
-    /// Which of so many workers or servers.
+    /// Which of `count` workers or servers is hit.
     pub(super) fn target(&self, count: usize) -> usize {
         pick(self.picks[0], count)
     }
 
-    /// Which of so many locks.
+    /// Which of `count` locks is hit.
     pub(super) fn lock(&self, count: usize) -> usize {
         pick(self.picks[1], count)
     }
 
-    /// Which of so many forms of the fault.
+    /// Which of `count` forms the fault takes.
     pub(super) fn form(&self, count: usize) -> usize {
         pick(self.picks[2], count)
     }
 }
 
 impl Drawn<ClientFault> {
-    /// The step at which it is aimed: any step, or more often one at which this fault has broken locks before.
+    /// The step at which the fault is aimed. Half of the draws are any step, and half a step at which this fault is most
+    /// dangerous.
     pub(super) fn turn(&self) -> Turn {
         let favourites: &[_] = match self.kind {
             ClientFault::Kill => &[Turn::SharedHold, Turn::Resume, Turn::HandOver],
@@ -133,7 +134,7 @@ fn pick(number: u32, count: usize) -> usize {
     (number as usize).checked_rem(count).unwrap_or_default()
 }
 
-/// Each lane has its own, so that no lane's course changes what another one draws.
+/// A lane's random generator. Each lane has its own, so that no lane's course changes what another one draws.
 pub(super) fn generator(seed: u64, lane: u64) -> Xoshiro256PlusPlus {
     Xoshiro256PlusPlus::seed_from_u64(seed ^ lane.rotate_right(8))
 }

@@ -1,4 +1,4 @@
-//! Forces one fault on the lab's own servers. Each ends with all of them serving.
+//! Forces one fault on the lab's own servers. When a fault ends, all servers serve again.
 
 use std::{io, time::Duration};
 
@@ -14,7 +14,8 @@ use crate::{
     stage::{OpenFault, Stage},
 };
 
-/// Longer than any TTL. On Redis, a jump back makes a dead holder's lease last that much longer.
+/// The largest jump of a server's clock, which is longer than any TTL. After a much larger jump back, a dead holder would block
+/// a lock on Redis for the rest of the run.
 const JUMP_NS_MAX: i64 = 4_000_000_000;
 
 type Fault = Drawn<ServerFault>;
@@ -101,7 +102,7 @@ fn move_clock(stage: &Stage, site: &Site, server: usize, fault: &Fault) -> io::R
     Ok(())
 }
 
-/// Grants go on after the copy. Then all follow the steps on the store's page.
+/// Makes a backup, lets grants go on, and then restores the store by the steps on its page.
 pub(super) fn restore(
     stage: &Stage,
     servers: &dyn Servers,

@@ -19,7 +19,8 @@ use crate::{
 /// The longest TTL of a job on the lab's servers.
 const JOB_TTL_MAX: Duration = Duration::from_secs(2 * 60 * 60);
 
-/// The same on somebody's store, which must not be left with locks for hours. The first that it grants counts.
+/// The longest TTL of a job on a user's store, which must not be left with locks for hours. The first of these that the store
+/// grants is used.
 const THEIR_TTL_MAX_SECS: [u64; 3] = [20, 4, 2];
 
 /// How long an impatient client waits for an answer, and how long the others wait for a node of Redlock.
@@ -33,7 +34,7 @@ pub(super) type Variables = Vec<(&'static str, &'static str)>;
 #[derive(Clone)]
 pub(crate) enum Store {
     Kind(Kind),
-    /// With its name, of [`Bucket::NAMES`].
+    /// A bucket, with its name from [`Bucket::NAMES`].
     Bucket(&'static str, Cloud),
     Nginx,
     Url(String),
@@ -63,7 +64,7 @@ pub(super) enum Part {
 pub(super) struct Site {
     place: Place,
     part: Part,
-    /// The start of all lock names. In somebody's store, no other program or run uses it.
+    /// The prefix of all lock names. In a user's store, no other program or run uses it.
     prefix: String,
     pub(super) ttl_max: Duration,
 }
@@ -126,7 +127,7 @@ impl Site {
         format!("{}-{name}", self.prefix)
     }
 
-    /// Fails if somebody's own store grants no lock now.
+    /// Fails if this is a user's store, and it grants no lock now.
     pub(super) fn answers(&self) -> io::Result<()> {
         match &self.place {
             Place::Own(_) => Ok(()),
@@ -235,7 +236,7 @@ fn start_bucket(cloud: Cloud) -> io::Result<Bucket> {
     is_made.then_some(bucket).ok_or_else(|| io::Error::other("the bucket's store was not made"))
 }
 
-/// That child: it makes the store whose URL it hears.
+/// The child of [`start_bucket`]: it reads a URL, and creates that store.
 pub(crate) fn init_store() -> io::Result<()> {
     let Some(url) = stage::hear::<String>()? else { return Ok(()) };
     block_on(cerrojo::init_store(&url, &[])).map(drop)
@@ -276,7 +277,7 @@ fn with_ports(url: &str, ports: &[u16]) -> String {
     changed
 }
 
-/// For a URL with default options. `docs/lab.md` says where each number comes from.
+/// The bounds of a store with default options: the limits on its page in `docs/backends`, rounded up.
 fn bounds_of(url: &str) -> Bounds {
     let usual = Bounds {
         at_ns: 0,
@@ -323,7 +324,8 @@ fn bounds_of(url: &str) -> Bounds {
     }
 }
 
-/// For the lab's own lock servers. They add the call's limit and the copies of `http://` to the bounds of their store, and nothing else.
+/// The bounds of the lab's own lock servers. They add the call's limit and the copies of `http://` to the bounds of their
+/// store, and nothing else.
 fn bounds_of_lock_servers() -> Bounds {
     Bounds { call_limit_ms: 4000, sends_copies: true, ..of("postgres:") }
 }

@@ -22,11 +22,11 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// A thread that wakes this late shows a stall.
 const LATE_MIN: Duration = Duration::from_millis(40);
 
-/// A thread that only sleeps wakes in time even on an overloaded machine. So this one also works now and then.
+/// A thread that only sleeps wakes in time even on an overloaded machine. So the watching thread also works now and then.
 const WORK: Duration = Duration::from_millis(6);
 const WORK_EVERY: Duration = Duration::from_millis(250);
 
-/// If that takes so many times as long as it should, a call may miss its limit.
+/// If that work is slowed down by this factor, a call may miss its limit.
 const SLOWDOWN_MAX: u32 = 5;
 
 /// A longer time between two readings of the clock was spent without a core.

@@ -36,7 +36,7 @@ struct Worker {
     runtime: tokio::runtime::Runtime,
 }
 
-/// Works until the torture goes, or a thread fails.
+/// Works until the torture ends, or a thread fails.
 pub(crate) fn work() -> io::Result<()> {
     let Some(setup) = stage::hear::<Setup>()? else { return Ok(()) };
     stage::abort_at_panic();
@@ -141,6 +141,7 @@ fn any_turn(rng: &mut Xoshiro256PlusPlus) -> Turn {
 
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// A worker's locker, which is opened again when the store has been replaced.
 struct Locker {
     recorder: Recorder,
     client: String,
@@ -179,7 +180,7 @@ impl Locker {
         }
     }
 
-    /// Only `Corrupt` asks for a new locker. From all else the old one must recover by itself.
+    /// Handles an error. Only `Corrupt` asks for a new locker; from all other errors the old one must recover by itself.
     async fn failed(&self, error: &Error) {
         if matches!(error.kind(), ErrorKind::Contended | ErrorKind::Lost) {
             return;

@@ -7,7 +7,7 @@ use cerrojo_lab::{
 
 pub(crate) const MS: u64 = 1_000_000;
 
-/// Every TTL.
+/// The TTL of every lease.
 pub(crate) const TTL_MS: u64 = 1000;
 
 #[derive(Clone, Default)]
@@ -99,7 +99,7 @@ impl Script {
         judge(&History::from_events(self.0.clone()).unwrap(), limit)
     }
 
-    /// The rules that it breaks.
+    /// The rules that the history breaks.
     pub(crate) fn broken(&self) -> Vec<Rule> {
         let Judgement { service, belief, .. } = self.judged(LIMIT);
         assert!(service.undecided.is_empty() && service.judged + belief.judged > 0);

@@ -135,7 +135,7 @@ impl Backend for Link {
     }
 }
 
-/// No script inspects.
+/// No script inspects the store.
 impl Inspect for Link {
     async fn list(&self, _: Option<&LockName>, _: usize) -> Result<Vec<HolderInfo>> {
         Ok(Vec::new())

@@ -97,7 +97,7 @@ impl Client {
     }
 
     pub(crate) async fn read(&self, guard: &FencedGuard) -> Option<u64> {
-        // The paused clock would give it the time at which the access before ended.
+        // On the paused clock, this access would otherwise begin at the instant at which the previous one ended.
         clock::sleep(HOP).await;
         let access = self.recorder.begin(Access::read("counter").token(guard.token()));
         clock::sleep(HOP).await;
@@ -111,7 +111,7 @@ impl Client {
 
     pub(crate) async fn write_after(&self, guard: &FencedGuard, seen: u64) {
         let write = Access::write("counter", seen + 1).replaces(seen).token(guard.token());
-        // The paused clock would give it the time at which the access before ended.
+        // On the paused clock, this access would otherwise begin at the instant at which the previous one ended.
         clock::sleep(HOP).await;
         let access = self.recorder.begin(write);
         clock::sleep(HOP).await;

@@ -39,7 +39,7 @@ pub(crate) struct Browser {
     messages: Receiver<Value>,
     session: Option<Value>,
     last_id: u64,
-    /// Since the last page was opened.
+    /// The events since the last page was opened.
     events: Vec<Value>,
     _profile: TempDir,
 }

@@ -13,7 +13,7 @@ use cerrojo_lab::{
 /// Tokens of PostgreSQL are this long.
 pub(crate) const TOKEN: u64 = 1_798_236_169_000_033;
 
-/// Markup, quotes, what XML forbids, and a turn of direction.
+/// Markup, quotes, what XML forbids, and a change of the text's direction.
 pub(crate) const NASTY: &str =
     "</svg></style><i id=\"x\" a='b'>&amp;]]><!--\0\u{1b}\u{ffff}\u{202e}";
 
@@ -26,7 +26,7 @@ struct Story {
     now_ns: Nanos,
     lock: String,
     resource: String,
-    /// Of the next acquires.
+    /// The share of the next acquires.
     share: Option<Share>,
 }
 
@@ -248,7 +248,7 @@ pub(crate) fn crowd() -> Run {
     story.run(None)
 }
 
-/// Six clients take turns at two locks. The turn `faulty` loses an update.
+/// Six clients use two locks, one after the other. The cycle `faulty` loses an update.
 pub(crate) fn long(turns: u64, faulty: Option<u64>) -> Run {
     let mut story = Story::new("torture", &["redis"]);
     for number in 0..turns {

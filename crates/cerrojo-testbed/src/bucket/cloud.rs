@@ -48,7 +48,8 @@ impl Cloud {
     /// The further servers for S3, which only `cargo xtask long` runs.
     pub const LONG: [Self; 2] = [Self::SeaweedFs, Self::Moto];
 
-    /// What its server needs, for [`need`](crate::need). `cargo xtask test` installs it, but SeaweedFS only `cargo xtask long`.
+    /// The program that this server needs, for [`need`](crate::need). `cargo xtask test` installs all but SeaweedFS, which
+    /// `cargo xtask long` installs.
     #[must_use]
     pub fn program(self) -> &'static str {
         match self {
@@ -70,7 +71,8 @@ impl Cloud {
         }
     }
 
-    /// Whether [`BucketServer::set_clock`](super::BucketServer::set_clock) works. A program in Go reads the clock past the C library.
+    /// Whether [`BucketServer::set_clock`](super::BucketServer::set_clock) works. A Go program reads the clock without the C
+    /// library.
     #[must_use]
     pub fn has_settable_clock(self) -> bool {
         !matches!(self, Self::S3 | Self::SeaweedFs)
@@ -118,7 +120,8 @@ const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
 const REPLACED: [&str; 4] =
     ["authorization", "x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
 
-/// The signature covers no condition, and for `s3` no body. The target must be percent-encoded as S3 does it.
+/// Signs a request with the testbed's key, by AWS Signature Version 4. The signature covers no condition, and for `s3` no body.
+/// The target must be percent-encoded as S3 does it.
 pub(super) fn signed(mut request: Request, service: &str) -> Request {
     #[expect(clippy::disallowed_methods, reason = "a signature has the date")]
     let now = DateTime::<Utc>::from(SystemTime::now());

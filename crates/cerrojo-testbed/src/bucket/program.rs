@@ -99,7 +99,7 @@ impl Program {
             signed(Request { body: body.into(), ..request }, "s3")
         };
         let create = if self.cloud == Cloud::Azure { create_container()? } else { put("", "") };
-        // 409: an earlier try has made it.
+        // 409 means that an earlier try has made the bucket.
         let has_bucket = [200, 201, 409].contains(&status(create)?);
         // SeaweedFS answers before it has a volume for data.
         Ok(has_bucket && (self.cloud != Cloud::SeaweedFs || status(put("/ready", "yes"))? == 200))
@@ -118,7 +118,7 @@ impl Drop for Program {
     }
 }
 
-/// It takes no settings from this machine.
+/// A command that takes no settings from this machine.
 fn isolated(cloud: Cloud, home: &Path) -> Command {
     let mut command = Command::new(cloud.program());
     command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", home);
@@ -194,7 +194,7 @@ fn azurite(port: u16) -> Command {
     command
 }
 
-/// Signed with the account's key. Azurite takes any date.
+/// The request that creates Azure's container, signed with the account's key. Azurite takes any date.
 fn create_container() -> io::Result<Request> {
     let (date, version) = ("Thu, 01 Jan 2026 00:00:00 GMT", "2021-08-06");
     let path = format!("/{AZURE_ACCOUNT}/{BUCKET}");

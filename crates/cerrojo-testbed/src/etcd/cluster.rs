@@ -27,7 +27,7 @@ pub struct EtcdCluster {
 }
 
 impl EtcdCluster {
-    /// Starts it, and waits until all nodes answer.
+    /// Starts the cluster, and waits until all nodes answer.
     ///
     /// # Errors
     ///
@@ -71,7 +71,7 @@ impl EtcdCluster {
         Ok(cluster)
     }
 
-    /// Its nodes, to be frozen, killed, stopped and restarted.
+    /// The cluster's nodes, to be frozen, killed, stopped and restarted.
     #[must_use]
     pub fn nodes(&self) -> &[EtcdServer; 3] {
         &self.nodes
@@ -186,8 +186,8 @@ impl EtcdCluster {
         self.await_complete()
     }
 
-    /// The leader of the newest term, if it and a majority of all nodes know it. A former leader that has heard of
-    /// nothing is of an older term.
+    /// The leader of the newest term, if a majority that includes the leader agrees on it. A former leader that has not noticed
+    /// its replacement has an older term.
     fn agreed(&self) -> Option<usize> {
         let said = self.nodes.each_ref().map(|node| node.status().ok());
         let term = said.iter().flatten().map(|it| it.term).max()?;
@@ -210,7 +210,8 @@ fn link(nodes: &[EtcdServer]) -> io::Result<Links> {
     Ok(links)
 }
 
-/// One after the other: one that finds its peers listening but not yet answering waits for a second for each.
+/// Starts a node, and waits until it answers its peers. Nodes start one after the other, since a node waits a second for each
+/// peer that listens but does not answer yet.
 fn enter(node: &EtcdServer) -> io::Result<()> {
     node.spawn()?;
     node.await_peer()
@@ -234,7 +235,8 @@ fn restore_snapshot(node: &EtcdServer, backup: &Backup) -> io::Result<()> {
     ctl::run(command.args(node.arguments().iter().filter(is_identity))).map(drop)
 }
 
-/// It came with 3.5, and from 3.6 on `etcdctl` restores no more. Only the one beside `etcd` is surely of its version.
+/// The program `etcdutl`, which came with 3.5. From 3.6 on, `etcdctl` cannot restore. Only the one beside `etcd` surely has the
+/// server's version.
 fn etcdutl() -> Option<PathBuf> {
     Some(find("etcd")?.with_file_name("etcdutl")).filter(|program| program.is_file())
 }

@@ -35,12 +35,12 @@ impl Access {
         self.users.push(User { name, password, prefix });
     }
 
-    /// Makes the users and demands them; nothing if nobody need be one.
+    /// Creates the users and turns authentication on, if it is demanded.
     pub(super) fn demand(&self, run: &Run<'_>) -> io::Result<()> {
         if !self.is_demanded {
             return Ok(());
         }
-        // `root` may not yet be demanded of whoever makes it.
+        // These commands log in as nobody, since `root` does not exist yet.
         let run = |words: &[&str]| run(&[&["--user", ""], words].concat());
         run(&["user", "add", &format!("root:{ROOT_PASSWORD}")])?;
         run(&["user", "grant-role", "root", "root"])?;
@@ -50,7 +50,7 @@ impl Access {
 }
 
 impl User {
-    /// With a role of the same name.
+    /// Creates the user, and a role of the same name.
     fn make(&self, run: &Run<'_>) -> io::Result<()> {
         let Self { name, password, prefix } = self;
         run(&["role", "add", name])?;
@@ -66,7 +66,7 @@ pub(super) fn command(endpoints: &str, access: &Access, words: &[&str]) -> io::R
     let missing = || io::Error::new(io::ErrorKind::NotFound, "etcdctl is not installed");
     let mut command = Command::new(find("etcdctl").ok_or_else(missing)?);
     command.env_clear().env("ETCDCTL_API", "3");
-    // Of endpoints that are said twice it would take all.
+    // If `--endpoints` is given twice, `etcdctl` uses both.
     if !words.contains(&"--endpoints") {
         command.args(["--endpoints", endpoints]);
     }
@@ -77,7 +77,7 @@ pub(super) fn command(endpoints: &str, access: &Access, words: &[&str]) -> io::R
     Ok(command)
 }
 
-/// Runs it to its end, within a minute; what it says, without its last line's end.
+/// Runs the command for at most a minute, and returns its output without the last newline.
 pub(super) fn run(command: &Command) -> io::Result<String> {
     let mut limited = timeout();
     limited.arg(LIMIT_S).arg(command.get_program()).args(command.get_args());

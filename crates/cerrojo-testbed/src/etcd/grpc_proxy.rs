@@ -15,14 +15,14 @@ use crate::{daemon::Daemon, need::find, port::Port, sweeper::temporary_folder};
 /// A private `etcd grpc-proxy`, killed when dropped.
 #[derive(Debug)]
 pub struct EtcdGrpcProxy {
-    /// Before the folder that it works in: fields are dropped in order.
+    /// Declared before the folder, so that the process is killed before its folder is removed.
     daemon: Daemon,
     folder: TempDir,
     port: Port,
 }
 
 impl EtcdGrpcProxy {
-    /// Starts one in front of a server without TLS, and waits until it answers.
+    /// Starts a proxy in front of a server without TLS, and waits until it answers.
     ///
     /// # Errors
     ///
@@ -39,13 +39,13 @@ impl EtcdGrpcProxy {
         Ok(proxy)
     }
 
-    /// Its port on 127.0.0.1.
+    /// The proxy's port on 127.0.0.1.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
     }
 
-    /// Its address, of the form `127.0.0.1:23790`.
+    /// The proxy's address, of the form `127.0.0.1:23790`.
     #[must_use]
     pub fn address(&self) -> String {
         self.port.address()
@@ -58,7 +58,7 @@ impl EtcdGrpcProxy {
         command.env_clear().stdout(log.try_clone()?).stderr(log).current_dir(self.folder.path());
         command.args(["grpc-proxy", "start", "--endpoints", &server.address()]);
         command.args(["--listen-addr", &self.address(), "--data-dir", "data"]);
-        // By that newer ones ask themselves how they are.
+        // Newer versions check their own health at this address.
         command.args(["--advertise-client-url", &self.address()]);
         Ok(command)
     }

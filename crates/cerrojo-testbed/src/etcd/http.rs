@@ -6,15 +6,15 @@ use std::{
     time::Duration,
 };
 
-/// How long one that runs may take; only a frozen one takes longer, and it is asked again.
+/// How long a running server may take to answer. Only a frozen one takes longer, and it is asked again.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// The body of its answer, whatever the status.
+/// Sends a GET request, and returns the body of the answer, whatever the status.
 pub(super) fn get(address: &str, path: &str) -> io::Result<String> {
     ask(address, &format!("GET {path} HTTP/1.0\r\n\r\n"))
 }
 
-/// The same for a request of the JSON gateway that says nothing but its name.
+/// Sends an empty request to the JSON gateway, and returns the body of the answer.
 pub(super) fn post(address: &str, path: &str) -> io::Result<String> {
     ask(address, &format!("POST {path} HTTP/1.0\r\nContent-Length: 2\r\n\r\n{{}}"))
 }
@@ -27,7 +27,8 @@ fn ask(address: &str, request: &str) -> io::Result<String> {
     body(&mut BufReader::new(stream))
 }
 
-/// As long as the headers say, since the server may close the connection seconds later; where they say nothing it closes at once.
+/// Reads a body of the length that the headers give, since the server may close the connection seconds later. Without a length,
+/// the server closes at once.
 fn body(answer: &mut impl BufRead) -> io::Result<String> {
     let mut length = None;
     loop {

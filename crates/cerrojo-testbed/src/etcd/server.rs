@@ -25,18 +25,18 @@ use crate::{
 /// 128 MB of room on the disk from the start, most of it never written.
 #[derive(Debug)]
 pub struct EtcdServer {
-    /// Before the folder that it works in: fields are dropped in order.
+    /// Declared before the folder, so that the process is killed before its folder is removed.
     daemon: Daemon,
     folder: TempDir,
     ports: Ports,
     arguments: Vec<String>,
     access: Access,
-    /// They live as long as it may be started again.
+    /// Keeps the certificate files for as long as the server may be restarted.
     _certificates: Option<Certificates>,
 }
 
 impl EtcdServer {
-    /// Starts one without further options.
+    /// Starts a server without further options.
     ///
     /// # Errors
     ///
@@ -45,7 +45,7 @@ impl EtcdServer {
         Self::builder().start()
     }
 
-    /// For one with options.
+    /// A builder for setting options before the start.
     #[must_use]
     pub fn builder() -> EtcdBuilder {
         EtcdBuilder::default()
@@ -65,31 +65,31 @@ impl EtcdServer {
         Ok(Self { daemon, folder, ports, arguments, access, _certificates: certificates })
     }
 
-    /// Its port on 127.0.0.1 for clients, the same over restarts.
+    /// The server's port on 127.0.0.1 for clients, the same over restarts.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.ports.client.number()
     }
 
-    /// Its address for clients, of the form `127.0.0.1:2379`.
+    /// The server's address for clients, of the form `127.0.0.1:2379`.
     #[must_use]
     pub fn address(&self) -> String {
         self.ports.client.address()
     }
 
-    /// Its folder, with its log and its data.
+    /// The server's folder, with its log and its data.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Its process id, if it runs.
+    /// The server's process id, if it runs.
     #[must_use]
     pub fn id(&self) -> Option<u32> {
         self.daemon.id()
     }
 
-    /// All that it has logged so far.
+    /// All that the server has logged so far.
     ///
     /// # Errors
     ///
@@ -98,28 +98,28 @@ impl EtcdServer {
         Ok(String::from_utf8_lossy(&fs::read(self.log_path())?).into_owned())
     }
 
-    /// One of the whole numbers that it publishes for Prometheus, by its name there; of one that it has for several things the sum.
+    /// The value of a Prometheus metric, as a whole number, summed over its labels.
     ///
     /// # Errors
     ///
-    /// When it does not answer, or has no such number.
+    /// When the server does not answer, or has no such number.
     pub fn metric(&self, name: &str) -> io::Result<u64> {
         let said = http::get(&self.testbed_address(), "/metrics")?;
         metric(&said, name).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, name.to_owned()))
     }
 
-    /// Runs `etcdctl` with these arguments at this server, as `root` where users are demanded; what it says.
+    /// Runs `etcdctl` with these arguments at this server, and returns its output. It runs as `root` where users are demanded.
     ///
-    /// `--endpoints` and `--user` as arguments of their own take the place of that; an empty user is nobody.
+    /// The separate arguments `--endpoints` and `--user` override the server and the user. An empty user does not log in.
     ///
     /// # Errors
     ///
-    /// When it fails, with what it says of that; most commands do when there is no answer for 5 s, all after 60 s.
+    /// When `etcdctl` fails, with its message. Most commands fail after 5 s without an answer, and all after 60 s.
     pub fn etcdctl(&self, words: &[&str]) -> io::Result<String> {
         ctl::run(&self.etcdctl_command(words)?)
     }
 
-    /// The same as a command not run yet, for one that goes on such as `lock` or `watch`.
+    /// As [`etcdctl`](Self::etcdctl), but returns the command without running it, for long commands such as `lock` or `watch`.
     ///
     /// # Errors
     ///
@@ -128,48 +128,48 @@ impl EtcdServer {
         ctl::command(&self.testbed_address(), &self.access, words)
     }
 
-    /// Stops it with SIGSTOP; returns once it stands still.
+    /// Stops the server with SIGSTOP; returns once it stands still.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn freeze(&self) -> io::Result<()> {
         self.daemon.freeze()
     }
 
-    /// Lets it run on.
+    /// Lets the server run on.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn thaw(&self) -> io::Result<()> {
         self.daemon.thaw()
     }
 
-    /// Kills it with SIGKILL, also when it is frozen.
+    /// Kills the server with SIGKILL, also when it is frozen.
     ///
     /// # Errors
     ///
-    /// When it does not go.
+    /// When the server does not end.
     pub fn kill(&self) -> io::Result<()> {
         self.daemon.kill()
     }
 
-    /// Ends it in order: a leader hands over to another first.
+    /// Ends the server in order: a leader hands over to another first.
     ///
     /// # Errors
     ///
-    /// When it does not end.
+    /// When the server does not end.
     pub fn stop(&self) -> io::Result<()> {
         self.daemon.end(|process| process.signal(Signal::TERM))
     }
 
-    /// Starts it again on the same ports with its data; one that runs is [stopped](Self::stop) first. Returns once it
+    /// Starts the server again on the same ports with its data. If it runs, it is [stopped](Self::stop) first. Returns once it
     /// serves clients, for which a majority of its cluster must run.
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`EtcdBuilder::start`](crate::EtcdBuilder::start).
+    /// When the server does not end, or as [`EtcdBuilder::start`](crate::EtcdBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.spawn()?;
@@ -199,7 +199,7 @@ impl EtcdServer {
         self.daemon.spawn(&mut self.invocation()?)
     }
 
-    /// Waits until it serves clients: it knows a leader, and all that the others have agreed on.
+    /// Waits until the server serves clients: it knows a leader, and all that the others have agreed on.
     pub(super) fn await_health(&self) -> io::Result<()> {
         self.await_answer("a healthy etcd", || {
             let said = http::get(&self.testbed_address(), "/health")?;
@@ -207,7 +207,7 @@ impl EtcdServer {
         })
     }
 
-    /// Waits until it serves the other members.
+    /// Waits until the server serves the other members.
     pub(super) fn await_peer(&self) -> io::Result<()> {
         self.await_answer("an etcd that serves its peers", || {
             let said = http::get(&self.ports.peer.address(), "/version")?;
@@ -227,7 +227,7 @@ impl EtcdServer {
         let missing = || io::Error::new(io::ErrorKind::NotFound, "etcd is not installed");
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let mut command = Command::new(find("etcd").ok_or_else(missing)?);
-        // It would take every ETCD_* for an option.
+        // etcd would take every variable ETCD_* for an option.
         command.env_clear().stderr(log).current_dir(self.folder());
         command.args(["--data-dir", "data"]).args(&self.arguments);
         Ok(command)
@@ -246,7 +246,7 @@ impl EtcdServer {
     }
 }
 
-/// Where one listens.
+/// Where a member listens.
 #[derive(Debug)]
 pub(super) struct Ports {
     client: Port,
@@ -255,7 +255,7 @@ pub(super) struct Ports {
     route: Route,
 }
 
-/// How the other members reach one.
+/// How the members reach each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
     Direct,
@@ -270,7 +270,7 @@ impl Ports {
         Ok(Self { client, peer, testbed: Port::reserve()?, route })
     }
 
-    /// Its entry in the list of all members.
+    /// The member's entry in the list of all members.
     pub(super) fn member(&self, index: usize) -> String {
         format!("{}={}", name(index), self.advertised(index))
     }
@@ -338,7 +338,7 @@ pub(super) fn spelled(path: &Path) -> String {
     path.display().to_string()
 }
 
-/// As in the field, but shorter, so that a test need not wait for an election.
+/// Shorter times than in production, so that a test need not wait for an election.
 const DEFAULTS: [(&str, &str); 6] = [
     ("heartbeat-interval", "50"),
     ("election-timeout", "500"),
@@ -349,7 +349,7 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("initial-cluster-state", "new"),
 ];
 
-/// The options of a server that is not started yet. A copy starts another one like it.
+/// The options of a server that is not started yet. They can start any number of equal ones.
 #[derive(Clone, Debug, Default)]
 pub struct EtcdBuilder {
     options: Vec<(String, String)>,
@@ -358,15 +358,15 @@ pub struct EtcdBuilder {
 }
 
 impl EtcdBuilder {
-    /// Sets a flag of the command line, such as `auth-token-ttl`. Of two for one name the later wins.
+    /// Sets a flag of the command line, such as `auth-token-ttl`. If a name is set twice, the later value wins.
     #[must_use]
     pub fn option(mut self, name: &str, value: &str) -> Self {
         self.options.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// How often a leader sends a heartbeat, and how long the others wait for one, at least 5 times as long;
-    /// whole milliseconds. 50 ms and 500 ms unless said otherwise; etcd's own are 100 ms and 1 s.
+    /// Sets how often a leader sends a heartbeat, and how long the others wait for one, in whole milliseconds. The wait must be
+    /// at least 5 heartbeats. The defaults here are 50 ms and 500 ms; etcd's own are 100 ms and 1 s.
     ///
     /// No lease is granted for less than one and a half election timeouts, rounded up to a second.
     #[must_use]
@@ -414,7 +414,7 @@ impl EtcdBuilder {
         self.auth()
     }
 
-    /// Starts one of its own, and waits until it answers.
+    /// Starts a single server, and waits until it answers.
     ///
     /// # Errors
     ///
@@ -429,7 +429,7 @@ impl EtcdBuilder {
         Ok(server)
     }
 
-    /// One of `members`, a list as `--initial-cluster` has it; not started yet.
+    /// Prepares one member without starting it. `members` is the value of `--initial-cluster`.
     pub(super) fn member(
         &self,
         index: usize,

@@ -11,24 +11,24 @@ use super::server::{HttpServer, Request, Response};
 /// What happens to one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// It is passed on, and so is its answer.
+    /// The request is passed on, and so is its answer.
     None,
-    /// It is answered with this status, and not passed on.
+    /// The request is answered with this status, and not passed on.
     Refused(u16),
-    /// It is answered with this status and this body, and not passed on. A body that begins with `<html>` gets a web page's headers,
-    /// and one that begins with `file:` those of a text file.
+    /// The request is answered with this status and this body, and not passed on. A body that begins with `<html>` gets a web
+    /// page's headers, and one that begins with `file:` those of a text file.
     Answered(u16, &'static str),
-    /// It is passed on, but answered with this status.
+    /// The request is passed on, but answered with this status.
     Disowned(u16),
-    /// It is passed on, and its connection is closed without an answer.
+    /// The request is passed on, and its connection is closed without an answer.
     ReplyLost,
-    /// It is passed on, and its answer comes so much later.
+    /// The request is passed on, and its answer comes so much later.
     ReplyLate(Duration),
-    /// It is passed on twice, and gets the second answer.
+    /// The request is passed on twice, and gets the second answer.
     Twice,
-    /// Its connection is closed. It is passed on by [`Relay::deliver_withheld`].
+    /// The request's connection is closed. It is passed on by [`Relay::deliver_withheld`].
     Withheld,
-    /// It is passed on without its conditions. On S3 that needs a [gateway](crate::BucketServer::gateway).
+    /// The request is passed on without its conditions. On S3 that needs a [gateway](crate::BucketServer::gateway).
     Unconditional,
 }
 
@@ -48,7 +48,7 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Starts one in front of this port, without faults.
+    /// Starts a relay in front of this port, without faults.
     ///
     /// # Errors
     ///
@@ -65,7 +65,7 @@ impl Relay {
         })
     }
 
-    /// Its own port.
+    /// The relay's own port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.server.port()

@@ -41,7 +41,7 @@ impl HttpServer {
         Ok(Self { port, handler: Some(handler) })
     }
 
-    /// Its port.
+    /// The server's port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
@@ -93,7 +93,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// One without a body, for 127.0.0.1.
+    /// A request without a body, for 127.0.0.1.
     #[must_use]
     pub fn new(method: &str, target: &str) -> Self {
         let request = Self {
@@ -134,7 +134,7 @@ impl Request {
         from.read_exact(&mut request.body).map(|()| request)
     }
 
-    /// Sends it to this port of 127.0.0.1, on a connection of its own.
+    /// Sends the request to this port of 127.0.0.1, on a connection of its own.
     ///
     /// # Errors
     ///
@@ -181,12 +181,12 @@ fn is_whole(bytes: &[u8]) -> bool {
 #[derive(Clone, Debug)]
 pub struct Response {
     pub(super) bytes: Vec<u8>,
-    /// It says that its connection is closed.
+    /// Whether the connection is closed after this response.
     is_last: bool,
 }
 
 impl Response {
-    /// One with these headers, and its length.
+    /// A response with these headers, and with `Content-Length`.
     #[must_use]
     pub fn new(status: u16, headers: &[(&str, String)], body: impl AsRef<[u8]>) -> Self {
         let lines: String =
@@ -216,7 +216,7 @@ impl Response {
         end.and_then(|end| self.bytes.get(end + 4..)).unwrap_or_default()
     }
 
-    /// Its status code, or 0 if it has none.
+    /// The response's status code, or 0 if it has none.
     #[must_use]
     pub fn status(&self) -> u16 {
         let digits = self.bytes.get(9..12).and_then(|digits| str::from_utf8(digits).ok());

@@ -34,28 +34,29 @@ pub(super) fn own(path: &Path) -> io::Result<()> {
     chown(path, Some(account.user), Some(account.group))
 }
 
-/// Writes a file that only they can read.
+/// Writes a file that only the servers' user can read.
 pub(super) fn write(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
     fs::write(path, contents)?;
     fs::set_permissions(path, PermissionsExt::from_mode(0o600))?;
     own(path)
 }
 
-/// A temporary folder of theirs.
+/// A temporary folder that belongs to the servers' user.
 pub(super) fn folder(place: &Path, prefix: &str) -> io::Result<TempDir> {
     let folder = temporary_folder_in(place, prefix)?;
     own(folder.path())?;
     Ok(folder)
 }
 
-/// A program of the installation whose `postgres` is found first. One that it does not have, as `psql` where only the server was installed, is any other's.
+/// A program of the installation whose `postgres` is found first. If that installation lacks it, as it may lack `psql`, the
+/// program comes from any other.
 pub(super) fn program(name: &str) -> io::Result<PathBuf> {
     let missing = || io::Error::new(io::ErrorKind::NotFound, "postgres is not installed");
     let beside = find("postgres").ok_or_else(missing)?.canonicalize()?.with_file_name(name);
     Ok(if beside.is_file() { beside } else { find(name).unwrap_or(beside) })
 }
 
-/// Nobody, if we are not root: then programs run as ourselves.
+/// The user for servers. `None` if we are not root: then programs run as ourselves.
 fn account() -> io::Result<Option<Account>> {
     if !rustix::process::geteuid().is_root() {
         return Ok(None);

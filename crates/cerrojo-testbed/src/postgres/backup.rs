@@ -41,7 +41,7 @@ pub(super) struct Primary {
     password: String,
 }
 
-/// A backup, and up to where its server's changes are made again.
+/// A backup, and the point up to which its server's WAL is replayed.
 #[derive(Clone, Debug)]
 pub(super) struct Restore {
     data: PathBuf,
@@ -51,20 +51,20 @@ pub(super) struct Restore {
 }
 
 impl PostgresServer {
-    /// Copies its files as they are now, to restore them to a later point in time:
+    /// Copies the server's files as they are now, to restore them to a later point in time:
     /// [`PostgresBuilder::restored`](crate::PostgresBuilder::restored).
     ///
     /// # Errors
     ///
-    /// When it does not run, or has no room.
+    /// When the server does not run, or has no room.
     pub fn back_up(&self) -> io::Result<PostgresBackup> {
         PostgresBackup::of(self, self.data().join("pg_wal"))
     }
 
-    /// Kills it, and restores it on the same port to the point in time at which its own `backup` ended. Returns once it
+    /// Kills the server, and restores it on the same port to the point in time at which its own `backup` ended. Returns once it
     /// takes writes.
     ///
-    /// It knows all timelines that it ever had, as with a shared WAL archive. So each restore starts a later one.
+    /// The server remembers all its timelines, as with a shared WAL archive. So each restore starts a later one.
     ///
     /// # Errors
     ///
@@ -100,7 +100,7 @@ impl Primary {
         Self { data, socket_dir, port: server.port(), password: server.password().to_owned() }
     }
 
-    /// Copies it to `data`, with a note that it is a standby; its password.
+    /// Copies the primary to `data`, marks the copy as a standby, and returns the password.
     pub(super) fn copy(&self, data: &Path) -> io::Result<&str> {
         self.copy_files(data)?;
         account::write(&data.join("standby.signal"), "")?;
@@ -113,7 +113,8 @@ impl Primary {
         ("primary_conninfo".to_owned(), format!("host={host} port={port} user={TESTBED}"))
     }
 
-    /// As PostgreSQL's manual has it for copies by hand: `pg_basebackup` copies from no newer server than itself.
+    /// Copies the files by the low-level procedure of PostgreSQL's manual, since `pg_basebackup` refuses a server that is newer
+    /// than itself.
     fn copy_files(&self, data: &Path) -> io::Result<()> {
         let (folder, port, user, database) = (&self.socket_dir, self.port, TESTBED, APP);
         let psql = Psql { folder, port, user, password: "", database };
@@ -142,7 +143,7 @@ impl Primary {
 }
 
 impl Restore {
-    /// Copies the backup to `data`, with a note that it is to be restored; its server's password.
+    /// Copies the backup to `data`, marks it for recovery, and returns its server's password.
     pub(super) fn copy(&self, data: &Path) -> io::Result<&str> {
         prepare_recovery(&self.data, data)?;
         Ok(&self.password)

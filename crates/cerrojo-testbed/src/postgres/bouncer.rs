@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{daemon::Daemon, need::find, port::Port};
 
-/// The database by which it speaks of itself.
+/// The database of PgBouncer's admin console.
 const ADMIN: &str = "pgbouncer";
 
 const DEFAULTS: [(&str, &str); 8] = [
@@ -32,7 +32,7 @@ const DEFAULTS: [(&str, &str); 8] = [
     ("ignore_startup_parameters", "extra_float_digits"),
 ];
 
-/// The options of a PgBouncer that is not started yet. A copy starts another one like it.
+/// The options of a PgBouncer that is not started yet. They can start any number of equal ones.
 #[derive(Clone, Debug)]
 pub struct PgBouncerBuilder {
     options: Vec<(String, String)>,
@@ -42,7 +42,7 @@ pub struct PgBouncerBuilder {
 }
 
 impl PgBouncerBuilder {
-    /// Sets a parameter, such as `server_idle_timeout`. Of two for one name the later wins.
+    /// Sets a parameter, such as `server_idle_timeout`. If a name is set twice, the later value wins.
     #[must_use]
     pub fn option(mut self, name: &str, value: &str) -> Self {
         self.options.push((name.to_owned(), value.to_owned()));
@@ -75,7 +75,7 @@ impl PgBouncerBuilder {
         self
     }
 
-    /// Starts it, and waits until it answers. It need not reach its server for that.
+    /// Starts the pooler, and waits until it answers. It need not reach its server for that.
     ///
     /// # Errors
     ///
@@ -120,7 +120,7 @@ pub struct PgBouncer {
 }
 
 impl PgBouncer {
-    /// Starts one without further options.
+    /// Starts a pooler without further options.
     ///
     /// # Errors
     ///
@@ -129,7 +129,7 @@ impl PgBouncer {
         Self::builder(server).start()
     }
 
-    /// For one with options.
+    /// A builder for setting options before the start.
     #[must_use]
     pub fn builder(server: &PostgresServer) -> PgBouncerBuilder {
         PgBouncerBuilder {
@@ -140,13 +140,13 @@ impl PgBouncer {
         }
     }
 
-    /// Its port on 127.0.0.1, the same over restarts.
+    /// The pooler's port on 127.0.0.1, the same over restarts.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
     }
 
-    /// Its address, of the form `127.0.0.1:6432`.
+    /// The pooler's address, of the form `127.0.0.1:6432`.
     #[must_use]
     pub fn address(&self) -> String {
         self.port.address()
@@ -158,13 +158,13 @@ impl PgBouncer {
         url(user, &self.password, &self.address(), database)
     }
 
-    /// Its process id, if it runs.
+    /// The pooler's process id, if it runs.
     #[must_use]
     pub fn id(&self) -> Option<u32> {
         self.daemon.id()
     }
 
-    /// All that it has logged so far.
+    /// All that the pooler has logged so far.
     ///
     /// # Errors
     ///
@@ -173,57 +173,57 @@ impl PgBouncer {
         Ok(String::from_utf8_lossy(&fs::read(self.log_path())?).into_owned())
     }
 
-    /// Asks it about itself, such as `SHOW POOLS`, or tells it what to do, such as `RECONNECT`; answers as
+    /// Runs a command of the admin console, such as `SHOW POOLS` or `RECONNECT`. The answer has the form of
     /// [`PostgresServer::superuser_sql`].
     ///
     /// # Errors
     ///
-    /// When it does not run, or refuses.
+    /// When the pooler does not run, or refuses.
     pub fn admin(&self, command: &str) -> io::Result<String> {
         self.psql("postgres", ADMIN).run(command)
     }
 
-    /// Stops it with SIGSTOP; returns once it stands still.
+    /// Stops the pooler with SIGSTOP; returns once it stands still.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the pooler does not run.
     pub fn freeze(&self) -> io::Result<()> {
         self.daemon.freeze()
     }
 
-    /// Lets it run on.
+    /// Lets the pooler run on.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the pooler does not run.
     pub fn thaw(&self) -> io::Result<()> {
         self.daemon.thaw()
     }
 
-    /// Kills it with SIGKILL, also when it is frozen.
+    /// Kills the pooler with SIGKILL, also when it is frozen.
     ///
     /// # Errors
     ///
-    /// When it does not go.
+    /// When the pooler does not end.
     pub fn kill(&self) -> io::Result<()> {
         self.daemon.kill()
     }
 
-    /// Ends it at once, by its own means.
+    /// Ends PgBouncer with SIGTERM.
     ///
     /// # Errors
     ///
-    /// When it does not end.
+    /// When the pooler does not end.
     pub fn stop(&self) -> io::Result<()> {
         self.daemon.end(|process| process.signal(Signal::TERM))
     }
 
-    /// Starts it again on the same port; one that runs is [stopped](Self::stop) first.
+    /// Starts the pooler again on the same port. If it runs, it is [stopped](Self::stop) first.
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`PgBouncerBuilder::start`].
+    /// When the pooler does not end, or as [`PgBouncerBuilder::start`].
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.start_process()

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{certificates::Certificates, disk::Disk, port::Port, shim::ClockSkew};
 
-/// Of an option that stands twice the later one counts, so the options of the builder come after these.
+/// If an option is set twice, the later value wins, so the options of the builder come after these.
 const DEFAULTS: [(&str, &str); 8] = [
     // As from PostgreSQL 14 on.
     ("password_encryption", "scram-sha-256"),
@@ -37,7 +37,7 @@ enum Proof {
     Certificate,
 }
 
-/// The options of a server that is not started yet. A copy starts another one like it.
+/// The options of a server that is not started yet. They can start any number of equal ones.
 #[derive(Clone, Debug, Default)]
 pub struct PostgresBuilder {
     options: Vec<(String, String)>,
@@ -60,7 +60,7 @@ enum Origin {
 }
 
 impl PostgresServer {
-    /// Starts one without further options.
+    /// Starts a server without further options.
     ///
     /// # Errors
     ///
@@ -69,7 +69,7 @@ impl PostgresServer {
         Self::builder().start()
     }
 
-    /// For one with options.
+    /// A builder for setting options before the start.
     #[must_use]
     pub fn builder() -> PostgresBuilder {
         PostgresBuilder::default()
@@ -86,7 +86,7 @@ impl PostgresServer {
 }
 
 impl PostgresBuilder {
-    /// Sets a parameter, such as `max_connections`; the value is quoted for you. Of two for one name the later wins.
+    /// Sets a parameter, such as `max_connections`; the value is quoted for you. If a name is set twice, the later value wins.
     #[must_use]
     pub fn option(mut self, name: &str, value: &str) -> Self {
         self.options.push((name.to_owned(), value.to_owned()));
@@ -126,22 +126,22 @@ impl PostgresBuilder {
         self.tls(certificates)
     }
 
-    /// Has its wall clock under control: [`PostgresServer::set_clock_nanos`].
+    /// Lets the test set the server's wall clock with [`PostgresServer::set_clock_nanos`].
     #[must_use]
     pub fn clock_skew(mut self) -> Self {
         self.has_clock_skew = true;
         self
     }
 
-    /// Keeps its data there, so that the disk can be filled; its log and its socket stay elsewhere. It takes about
-    /// 48 MB at first, then 16 MB at a time for its WAL. The disk must outlive it.
+    /// Keeps the server's data there, so that the disk can be filled; its log and its socket stay elsewhere. It takes about 48
+    /// MB at first, then 16 MB at a time for its WAL. The disk must outlive it.
     #[must_use]
     pub fn on_disk(mut self, disk: &Disk) -> Self {
         self.disk = Some(disk.path().to_owned());
         self
     }
 
-    /// Makes it a read-only streaming replica of `primary`, with a copy of its data. It needs a `max_connections` no
+    /// Makes the server a read-only streaming replica of `primary`, with a copy of its data. It needs a `max_connections` no
     /// smaller than that of `primary`, which must run when it is started.
     #[must_use]
     pub fn standby_of(mut self, primary: &PostgresServer) -> Self {
@@ -151,9 +151,9 @@ impl PostgresBuilder {
         self
     }
 
-    /// Makes it what the server of `backup` was at `point`, which is a name that was given to
-    /// `pg_create_restore_point` after the backup; from there on it is a primary on a timeline of its own. The server need not run when it is
-    /// started, but its WAL is read from its own folder, so it must not have been dropped.
+    /// Restores `backup` up to `point`, a name that was given to `pg_create_restore_point` after the backup. The new server is
+    /// a primary on a timeline of its own. The original server need not run, but it must not have been dropped, since the WAL
+    /// is read from its folder.
     #[must_use]
     pub fn restored(mut self, backup: &PostgresBackup, point: &str) -> Self {
         let restore = backup.up_to(point);
@@ -162,7 +162,7 @@ impl PostgresBuilder {
         self
     }
 
-    /// Starts it, and waits until it answers.
+    /// Starts the server, and waits until it answers.
     ///
     /// # Errors
     ///

@@ -43,12 +43,12 @@ impl Postmaster {
         self.process.ends_within(Duration::ZERO)
     }
 
-    /// Whether it takes connections.
+    /// Whether the server takes connections.
     pub(super) fn is_ready(&self) -> io::Result<bool> {
         Ok(self.status()?.get(7).is_some_and(|state| state == "ready"))
     }
 
-    /// Stops all processes; returns once they stand still. The first goes first: then no more come.
+    /// Stops all processes, and returns once they stand still. The postmaster is stopped first, so that it starts no more.
     pub(super) fn freeze(&self) -> io::Result<()> {
         self.process.freeze()?;
         let mut frozen = HashSet::new();
@@ -68,7 +68,7 @@ impl Postmaster {
         self.process.thaw()
     }
 
-    /// Has it end in order, and waits until it has.
+    /// Ends the server with this signal, and waits until it has ended.
     pub(super) fn end(&mut self, by: Signal) -> io::Result<()> {
         self.thaw()?;
         self.process.signal(by)?;
@@ -78,10 +78,10 @@ impl Postmaster {
     /// Kills all processes with SIGKILL, and waits until they are gone.
     pub(super) fn kill(&mut self) -> io::Result<()> {
         if self.process.freeze().is_err() {
-            // It has ended, and so have those that it made.
+            // The postmaster has ended, and so have its children.
             return self.process.kill().map(drop);
         }
-        // One that stands still reaps nobody: so no number of a child is given to a stranger meanwhile.
+        // A stopped postmaster reaps no child, so no child's process id is reused meanwhile.
         let children = self.children()?.into_iter();
         let children: Vec<_> = children.map(open).collect::<Result<_, _>>()?;
         children.iter().try_for_each(|child| pidfd_send_signal(child, Signal::KILL))?;
@@ -90,7 +90,7 @@ impl Postmaster {
         self.remove_shared_memory()
     }
 
-    /// What a killed server leaves in the kernel. The next start would remove it, but there may be none.
+    /// Removes the shared memory that a killed server leaves. The next start would remove it, but there may be no next start.
     fn remove_shared_memory(&self) -> io::Result<()> {
         let lines = self.status()?;
         let Some(segment) = lines.get(6).and_then(|line| line.split_whitespace().nth(1)) else {
@@ -99,8 +99,7 @@ impl Postmaster {
         Command::new("ipcrm").args(["--shmem-id", segment]).status().map(drop)
     }
 
-    /// The lines of its lock file, of which the first is its id: until it writes them there are none, or those of
-    /// one before it.
+    /// The lines of `postmaster.pid`. The list is empty while the file is still that of an earlier process.
     fn status(&self) -> io::Result<Vec<String>> {
         let text = fs::read_to_string(self.data.join("postmaster.pid"))?;
         let lines: Vec<_> = text.lines().map(|line| line.trim().to_owned()).collect();
@@ -118,7 +117,7 @@ impl Postmaster {
 
 impl Drop for Postmaster {
     fn drop(&mut self) {
-        // An error has nobody to go to.
+        // A drop cannot report an error.
         drop(self.kill());
     }
 }
@@ -150,7 +149,7 @@ fn is_still(pid: Pid) -> bool {
     stat(pid).is_none_or(|(state, _)| matches!(state.as_str(), "T" | "Z" | "X"))
 }
 
-/// Its state, and its parent's id.
+/// The state of a process, and its parent's id.
 fn stat(pid: Pid) -> Option<(String, String)> {
     let line = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut fields = line.rsplit_once(") ")?.1.split(' ');

@@ -12,7 +12,7 @@ use crate::need::timeout;
 /// How long a script may take; more than any lock that a test holds on purpose.
 const LIMIT_S: &str = "60";
 
-/// Whom to speak to.
+/// The server and the login for `psql`.
 #[derive(Debug)]
 pub(super) struct Psql<'a> {
     /// The folder of its unix socket.
@@ -24,11 +24,11 @@ pub(super) struct Psql<'a> {
 }
 
 impl Psql<'_> {
-    /// Runs statements up to the first that fails; their rows, with `|` between columns.
+    /// Runs statements up to the first that fails, and returns their rows, with `|` between columns.
     pub(super) fn run(&self, text: &str) -> io::Result<String> {
         let mut psql = self.command()?.spawn()?;
         if let Some(mut stdin) = psql.stdin.take() {
-            // One that ended early says itself why.
+            // If `psql` has ended early, its own output says why.
             drop(stdin.write_all(text.as_bytes()));
         }
         rows(&psql.wait_with_output()?)

@@ -37,11 +37,11 @@ pub(super) struct Location {
 /// socket. One more superuser, `testbed`, is for the testbed itself: [`superuser_sql`](Self::superuser_sql) works
 /// whatever the options say. Where we are root it runs as the user `postgres`, as it refuses to be root.
 ///
-/// Servers of one process are copies of one cluster: they share their password and, which no two others do, their
-/// system identifier. [Fast](crate::PostgresBuilder::fast) ones are copies of another.
+/// The servers of one process are copies of one cluster, so they share their password and their system identifier.
+/// [Fast](crate::PostgresBuilder::fast) servers are copies of a second cluster.
 #[derive(Debug)]
 pub struct PostgresServer {
-    /// Before the folder that it works in: fields are dropped in order.
+    /// Declared before the folder, so that the process is killed before its folder is removed.
     postmaster: Mutex<Option<Postmaster>>,
     location: Location,
     password: String,
@@ -63,13 +63,13 @@ impl PostgresServer {
         Ok(self)
     }
 
-    /// Its port on 127.0.0.1, the same over restarts.
+    /// The server's port on 127.0.0.1, the same over restarts.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.location.port.number()
     }
 
-    /// Its address, of the form `127.0.0.1:5432`.
+    /// The server's address, of the form `127.0.0.1:5432`.
     #[must_use]
     pub fn address(&self) -> String {
         self.location.port.address()
@@ -104,13 +104,13 @@ impl PostgresServer {
         self.postmaster().as_ref().map(Postmaster::id)
     }
 
-    /// Whether it runs, be it frozen: it may have ended by itself.
+    /// Whether the server runs or is frozen. It may have ended by itself.
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.postmaster().as_ref().is_some_and(|it| it.has_ended().is_ok_and(|ended| !ended))
     }
 
-    /// All that it and its processes have logged so far.
+    /// All that the server and its processes have logged so far.
     ///
     /// # Errors
     ///
@@ -143,7 +143,8 @@ impl PostgresServer {
         self.superuser_sql(&text).map(drop)
     }
 
-    /// Ends the connections for which a condition on `pg_stat_activity` holds, such as `usename = 'jobs'`; how many. Returns once they have ended.
+    /// Ends the connections for which a condition on `pg_stat_activity` holds, such as `usename = 'jobs'`. Returns their number
+    /// once they have ended.
     ///
     /// # Errors
     ///
@@ -161,11 +162,11 @@ impl PostgresServer {
         Ok(ended.split(',').filter(|pid| !pid.is_empty()).count())
     }
 
-    /// Stops it and all its processes with SIGSTOP; returns once they stand still.
+    /// Stops the server and all its processes with SIGSTOP; returns once they stand still.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn freeze(&self) -> io::Result<()> {
         self.postmaster().as_ref().ok_or_else(not_running)?.freeze()
     }
@@ -174,43 +175,43 @@ impl PostgresServer {
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn thaw(&self) -> io::Result<()> {
         self.postmaster().as_ref().ok_or_else(not_running)?.thaw()
     }
 
-    /// Kills it and all its processes with SIGKILL, also when they are frozen; returns once they are gone.
+    /// Kills the server and all its processes with SIGKILL, also when they are frozen; returns once they are gone.
     ///
     /// # Errors
     ///
-    /// When one does not go.
+    /// When one does not end.
     pub fn kill(&self) -> io::Result<()> {
         self.postmaster().take().map_or(Ok(()), |mut postmaster| postmaster.kill())
     }
 
-    /// Ends it in order: open transactions are rolled back, all is written (`pg_ctl stop -m fast`).
+    /// Ends the server in order: open transactions are rolled back, all is written (`pg_ctl stop -m fast`).
     ///
     /// # Errors
     ///
-    /// When it does not end.
+    /// When the server does not end.
     pub fn stop(&self) -> io::Result<()> {
         self.end(Signal::INT)
     }
 
-    /// Ends it without writing anything: the next start recovers, as after a crash (`pg_ctl stop -m immediate`).
+    /// Ends the server without writing anything: the next start recovers, as after a crash (`pg_ctl stop -m immediate`).
     ///
     /// # Errors
     ///
-    /// When it does not end.
+    /// When the server does not end.
     pub fn stop_immediately(&self) -> io::Result<()> {
         self.end(Signal::QUIT)
     }
 
-    /// Starts it again on the same port with its data; one that runs is [stopped](Self::stop) first.
+    /// Starts the server again on the same port with its data. If it runs, it is [stopped](Self::stop) first.
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`PostgresBuilder::start`](crate::PostgresBuilder::start).
+    /// When the server does not end, or as [`PostgresBuilder::start`](crate::PostgresBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.start_process()
@@ -220,7 +221,7 @@ impl PostgresServer {
     ///
     /// # Errors
     ///
-    /// When it is no standby, or it takes too long.
+    /// When the server is no standby, or it takes too long.
     pub fn promote(&self) -> io::Result<()> {
         let promoted = self.superuser_sql("SELECT pg_promote()")?;
         let late = || io::Error::new(io::ErrorKind::TimedOut, "the standby is not promoted");
@@ -240,18 +241,18 @@ impl PostgresServer {
         })
     }
 
-    /// Waits until it is a primary.
+    /// Waits until the server is a primary.
     pub(super) fn await_writes(&self) -> io::Result<()> {
         await_that("a server that takes writes", LIMIT, || {
             Ok((self.superuser_sql("SELECT pg_is_in_recovery()")? == "f").then_some(()))
         })
     }
 
-    /// Sets its wall clock that many nanoseconds ahead of the right time (behind, if negative), while it runs.
+    /// Sets the server's wall clock that many nanoseconds ahead of the right time (behind, if negative), while it runs.
     ///
     /// # Errors
     ///
-    /// When it was not started with [`PostgresBuilder::clock_skew`](crate::PostgresBuilder::clock_skew).
+    /// When the server was not started with [`PostgresBuilder::clock_skew`](crate::PostgresBuilder::clock_skew).
     pub fn set_clock_nanos(&self, ahead: i64) -> io::Result<()> {
         let no_shim = || io::Error::other("the server was started without clock_skew");
         self.clock.as_ref().ok_or_else(no_shim)?.set_nanos(ahead)

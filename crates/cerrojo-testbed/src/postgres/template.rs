@@ -16,7 +16,7 @@ use super::{
     psql::{APP, TESTBED},
 };
 
-/// The cluster's own folder within.
+/// The name of the cluster's folder within the template's folder.
 const DATA: &str = "template";
 
 /// A cluster that has never run, its superuser's password, and who removes its folder.
@@ -28,7 +28,7 @@ pub(super) struct Template {
 }
 
 impl Template {
-    /// The one of this process there. It is made by the first caller; all others wait.
+    /// This process's template on `medium`. The first caller makes it, and all others wait.
     pub(super) fn on(medium: Medium) -> io::Result<&'static Self> {
         static DISK: OnceLock<Result<Template, String>> = OnceLock::new();
         static MEMORY: OnceLock<Result<Template, String>> = OnceLock::new();
@@ -45,7 +45,7 @@ impl Template {
         account::folder(&self.folder, "server-")
     }
 
-    /// Copies it to `data`, which must not be there yet; the password of `postgres`.
+    /// Copies the template to `data`, which must not exist yet, and returns the password of `postgres`.
     pub(super) fn copy(&self, data: &Path) -> io::Result<&str> {
         run(Command::new("cp").arg("-a").arg(self.folder.join(DATA)).arg(data))?;
         Ok(&self.password)
@@ -56,7 +56,7 @@ impl Template {
         let (_sweeper, password) = (sweeper(folder.path())?, password()?);
         initialize(folder.path(), &password)?;
         populate(folder.path())?;
-        // From here on the sweeper's.
+        // From here on, the sweeper removes the folder.
         Ok(Self { folder: folder.keep(), password, _sweeper })
     }
 }
@@ -80,7 +80,7 @@ fn initialize(folder: &Path, password: &str) -> io::Result<()> {
     run(initdb.args(["--no-locale", "--encoding=UTF8"]))
 }
 
-/// In the one mode that needs no connection: one statement a line.
+/// Creates the testbed's role and database in single-user mode, which needs no connection and takes one statement on each line.
 fn populate(folder: &Path) -> io::Result<()> {
     let script = folder.join("script");
     let roles = format!("CREATE ROLE {TESTBED} SUPERUSER LOGIN REPLICATION\n");
@@ -112,7 +112,8 @@ const MEMORY: &str = "/dev/shm";
 /// Room for some servers of several tests at once.
 const MEMORY_BYTES_MIN: u64 = 1 << 30;
 
-/// The kernel takes at most 107 bytes for the name of a unix socket; the rest is for what comes below the usual place.
+/// The longest usable path of the temporary folder. The kernel takes at most 107 bytes for the path of a unix socket, and our
+/// own folders need the rest.
 const PLACE_BYTES_MAX: usize = 45;
 
 /// Where temporary folders go if the usual place has too long a name.
@@ -142,7 +143,7 @@ impl Medium {
     }
 }
 
-/// None where it cannot be told.
+/// The free bytes at `place`, or 0 if they cannot be read.
 fn room_bytes(place: &Path) -> u64 {
     rustix::fs::statvfs(place).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize))
 }

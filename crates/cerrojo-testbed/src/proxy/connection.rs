@@ -79,7 +79,7 @@ impl Connection {
         dues.into_iter().flatten().min()
     }
 
-    /// Moves what can be moved; whether the connection lives on.
+    /// Moves the bytes that can be moved, and returns whether the connection is still open.
     pub(super) fn move_on(&mut self, rules: &mut Rules, now: Instant) -> bool {
         if self.to_server.wants_to_read() {
             self.to_server.read(&self.client, &mut rules.to_server, now);
@@ -107,18 +107,18 @@ impl Connection {
         self.to_server.is_stranded = is_stranded;
     }
 
-    /// Ends it in order.
+    /// Ends the connection in order.
     pub(super) fn cut(&self) {
         for end in [&self.client, &self.server] {
-            // One that is gone already is no error.
+            // A socket that is already closed is no error.
             drop(end.shutdown(Shutdown::Both));
         }
     }
 
-    /// Has it end with RST when it is closed.
+    /// Makes both sockets send RST when they are closed.
     pub(super) fn reset(&self) {
         for end in [&self.client, &self.server] {
-            // One that is gone already is no error.
+            // A socket that is already closed is no error.
             let _ = rustix::net::sockopt::set_socket_linger(end, Some(Duration::ZERO));
         }
     }
@@ -157,7 +157,7 @@ pub(crate) struct Reception {
 #[derive(Debug)]
 pub(super) struct Lobby {
     reception: Reception,
-    /// Each with the instant at which it is given up.
+    /// The waiting clients, each with the instant at which it is given up.
     waiting: Vec<(TcpStream, Instant)>,
 }
 

@@ -72,7 +72,7 @@ pub(super) struct Pipe {
     kept_bytes: usize,
     end: Option<(End, Instant)>,
     is_closed: bool,
-    /// Held alone, whatever becomes of the others.
+    /// Whether this pipe is held, whatever the rule of its direction says.
     pub(super) is_stranded: bool,
 }
 

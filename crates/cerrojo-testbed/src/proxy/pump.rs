@@ -217,7 +217,7 @@ fn listen(port: &Port) -> io::Result<OwnedFd> {
     Ok(listener.into())
 }
 
-/// One at a unix socket is read and written like the others.
+/// Accepts a client. A unix socket is wrapped as a `TcpStream` too, since it is read and written alike.
 fn next_client(listener: &OwnedFd) -> io::Result<TcpStream> {
     Ok(accept_with(listener, SocketFlags::CLOEXEC)?.into())
 }
@@ -228,6 +228,6 @@ fn timeout(next: Option<Instant>, now: Instant) -> io::Result<Option<Timespec>> 
 }
 
 fn silence(bell: &OwnedFd) {
-    // That it did not ring is no error.
+    // A bell that has not rung is no error.
     let _ = rustix::io::read(bell.as_fd(), &mut [0u8; 8]);
 }

@@ -13,7 +13,7 @@ use crate::{
     sweeper::temporary_folder,
 };
 
-/// The options of a server that is not started yet. A copy starts another one like it.
+/// The options of a server that is not started yet. They can start any number of equal ones.
 #[derive(Clone, Debug, Default)]
 pub struct RedisBuilder {
     options: Vec<(String, String)>,
@@ -24,11 +24,11 @@ pub struct RedisBuilder {
     has_power_loss: bool,
 }
 
-/// The port on which the nodes of a cluster speak to each other is so much above the other one. Since Redis 7 it could be any.
+/// How far the port of the cluster bus is above the port for clients. Only since Redis 7 can that be changed.
 const BUS: u16 = 10_000;
 
 impl RedisServer {
-    /// Starts one without further options.
+    /// Starts a server without further options.
     ///
     /// # Errors
     ///
@@ -37,7 +37,7 @@ impl RedisServer {
         Self::builder().start()
     }
 
-    /// For one with options.
+    /// A builder for setting options before the start.
     #[must_use]
     pub fn builder() -> RedisBuilder {
         RedisBuilder::default()
@@ -45,8 +45,8 @@ impl RedisServer {
 }
 
 impl RedisBuilder {
-    /// Adds a line to the configuration. Of two for one option the later wins. The value stands there as it is: quote
-    /// it if it has spaces that belong to it.
+    /// Adds a line to the configuration. If an option is set twice, the later value wins. The value stands there as it is:
+    /// quote it if it has spaces that belong to it.
     #[must_use]
     pub fn option(mut self, name: &str, value: &str) -> Self {
         self.options.push((name.to_owned(), value.to_owned()));
@@ -79,35 +79,35 @@ impl RedisBuilder {
         self.tls(certificates).option("tls-auth-clients", "yes")
     }
 
-    /// Has its wall clock under control: [`RedisServer::set_clock_nanos`].
+    /// Lets the test set the server's wall clock with [`RedisServer::set_clock_nanos`].
     #[must_use]
     pub fn clock_skew(mut self) -> Self {
         self.has_clock_skew = true;
         self
     }
 
-    /// Has its disk under control: [`RedisServer::lose_power`].
+    /// Lets the test cut the power with [`RedisServer::lose_power`].
     #[must_use]
     pub fn power_loss(mut self) -> Self {
         self.has_power_loss = true;
         self
     }
 
-    /// Makes it a node of a cluster, for now alone and without slots.
+    /// Makes the server a node of a cluster, for now alone and without slots.
     #[must_use]
     pub fn clustered(mut self) -> Self {
         self.is_clustered = true;
         self.option("cluster-enabled", "yes")
     }
 
-    /// Makes it a sentinel.
+    /// Makes the server a sentinel.
     #[must_use]
     pub(super) fn sentinel(mut self) -> Self {
         self.role = Role::Sentinel;
         self
     }
 
-    /// Starts it, and waits until it answers.
+    /// Starts the server, and waits until it answers.
     ///
     /// # Errors
     ///

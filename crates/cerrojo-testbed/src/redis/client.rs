@@ -20,7 +20,7 @@ pub enum Reply {
     Integer(i64),
     /// A status or a value; bytes that are no UTF-8 are replaced.
     Text(String),
-    /// Several.
+    /// An array of replies.
     List(Vec<Reply>),
 }
 
@@ -39,7 +39,7 @@ impl fmt::Display for Reply {
     }
 }
 
-/// As it is displayed.
+/// Compares the reply's displayed form.
 impl PartialEq<&str> for Reply {
     fn eq(&self, other: &&str) -> bool {
         let shown = self.to_string();

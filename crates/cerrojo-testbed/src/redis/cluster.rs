@@ -32,7 +32,7 @@ pub struct MovingSlot<'a> {
 }
 
 impl RedisCluster {
-    /// Starts it, and waits until all nodes say that all is well.
+    /// Starts the cluster, and waits until all nodes say that all is well.
     ///
     /// # Errors
     ///
@@ -54,7 +54,7 @@ impl RedisCluster {
         Ok(Self { nodes })
     }
 
-    /// Its nodes. One that is restarted empty has forgotten the cluster; `FLUSHALL` forgets the keys only.
+    /// The cluster's nodes. One that is restarted empty has forgotten the cluster; `FLUSHALL` forgets the keys only.
     #[must_use]
     pub fn nodes(&self) -> &[RedisServer; 3] {
         &self.nodes
@@ -64,7 +64,7 @@ impl RedisCluster {
     ///
     /// # Errors
     ///
-    /// When it does not start, or is not known to all in time.
+    /// When the cluster does not start, or is not known to all in time.
     pub fn add_replica(&self, like: &RedisBuilder) -> io::Result<ClusterReplica> {
         let ([first, ..], server) = (&self.nodes, clustered(like)?);
         server.command(&["CLUSTER", "MEET", "127.0.0.1", &first.port().to_string()])?;
@@ -118,17 +118,17 @@ impl RedisCluster {
 }
 
 impl ClusterReplica {
-    /// Its server.
+    /// The replica's server.
     #[must_use]
     pub fn server(&self) -> &RedisServer {
         &self.server
     }
 
-    /// Waits until it is a master.
+    /// Waits until the replica is a master.
     ///
     /// # Errors
     ///
-    /// When it does not become one in time.
+    /// When the replica does not become one in time.
     pub fn await_promotion(&self) -> io::Result<()> {
         await_that("a promotion", LIMIT, || {
             Ok((self.server.info("role")? == "master").then_some(()))
@@ -147,7 +147,7 @@ impl MovingSlot<'_> {
         self.from.command(&["MIGRATE", "127.0.0.1", &port, key, "0", "5000"]).map(drop)
     }
 
-    /// Says to all nodes that the slot has moved. Its keys must have.
+    /// Tells both nodes that the slot has moved. All its keys must have moved before.
     ///
     /// # Errors
     ///
@@ -166,7 +166,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it refuses them.
+    /// When the server refuses them.
     pub fn add_slots(&self, slots: RangeInclusive<u16>) -> io::Result<()> {
         // Before Redis 7 they are named one by one.
         let slots: Vec<_> = slots.map(|slot| slot.to_string()).collect();

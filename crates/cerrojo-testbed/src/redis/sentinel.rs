@@ -8,8 +8,9 @@ use crate::time::await_that;
 /// How long agreement may take.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Sentinels do all things more often than in the field, so that a test need not wait for them. A replica of which they have heard nothing for five
-/// periods of pings is not promoted, and once the master is down they ask it once a second.
+/// Shorter periods than in production, so that a test need not wait for the sentinels. The period of pings cannot be much
+/// shorter: a replica that was silent for five such periods is not promoted, and once the master is down it is asked only once
+/// a second.
 const PERIODS_MS: [&str; 8] =
     ["info-period", "300", "publish-period", "200", "ask-period", "200", "ping-period", "300"];
 
@@ -71,7 +72,7 @@ impl Sentinels {
         answers.find(Result::is_ok).unwrap_or_else(nobody)
     }
 
-    /// Waits until all sentinels name another master than `former`, and that one is a master; its address.
+    /// Waits until all sentinels name another master than `former`, and that server is a master. Returns its address.
     ///
     /// # Errors
     ///
@@ -98,7 +99,7 @@ fn sentinel(master: &RedisServer) -> io::Result<RedisServer> {
         .option("sentinel auth-user", &format!("{name} {user}"))
         .option("sentinel auth-pass", &format!("{name} {password}"))
         .start()?;
-    // Before Redis 7 they cannot be hurried.
+    // Before Redis 7 the periods cannot be changed.
     drop(sentinel.command(&[&["SENTINEL", "DEBUG"], &PERIODS_MS[..]].concat()));
     Ok(sentinel)
 }

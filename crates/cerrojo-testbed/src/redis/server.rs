@@ -42,7 +42,7 @@ pub struct RedisServer {
     _bus: Option<Port>,
     folder: TempDir,
     role: Role,
-    /// They live as long as it may be started again.
+    /// Keeps the certificate files for as long as the server may be restarted.
     _certificates: Option<Certificates>,
     clock: Option<ClockSkew>,
     power: Option<PowerLoss>,
@@ -77,31 +77,31 @@ impl RedisServer {
         Ok(self)
     }
 
-    /// Its port on 127.0.0.1, the same over restarts.
+    /// The server's port on 127.0.0.1, the same over restarts.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
     }
 
-    /// Its address, of the form `127.0.0.1:6379`.
+    /// The server's address, of the form `127.0.0.1:6379`.
     #[must_use]
     pub fn address(&self) -> String {
         self.port.address()
     }
 
-    /// Its unix socket.
+    /// The server's unix socket.
     #[must_use]
     pub fn socket(&self) -> PathBuf {
         self.path("redis.sock")
     }
 
-    /// Its process id, if it runs.
+    /// The server's process id, if it runs.
     #[must_use]
     pub fn id(&self) -> Option<u32> {
         self.daemon.id()
     }
 
-    /// All that it has logged so far.
+    /// All that the server has logged so far.
     ///
     /// # Errors
     ///
@@ -123,46 +123,46 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it does not run or does not answer.
+    /// When the server does not run or does not answer.
     pub fn client(&self) -> io::Result<RedisClient> {
         RedisClient::connect(&self.socket(), TESTBED)
     }
 
-    /// Stops it with SIGSTOP; returns once it stands still.
+    /// Stops the server with SIGSTOP; returns once it stands still.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn freeze(&self) -> io::Result<()> {
         self.daemon.freeze()
     }
 
-    /// Lets it run on.
+    /// Lets the server run on.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn thaw(&self) -> io::Result<()> {
         self.daemon.thaw()
     }
 
-    /// Kills it with SIGKILL, also when it is frozen.
+    /// Kills the server with SIGKILL, also when it is frozen.
     ///
     /// # Errors
     ///
-    /// When it does not go.
+    /// When the server does not end.
     pub fn kill(&self) -> io::Result<()> {
         self.daemon.kill()
     }
 
-    /// Starts it again on the same port with its data.
+    /// Starts the server again on the same port with its data.
     ///
     /// One that runs saves all and ends in order first. One that was killed has what its options
     /// (`appendonly`, `save`) or its last restart had kept.
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
+    /// When the server does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.start_process()
@@ -172,20 +172,20 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it does not end.
+    /// When the server does not end.
     pub fn stop(&self) -> io::Result<()> {
         self.daemon.end(|_| {
-            // It ends instead of answering.
+            // The server ends instead of answering.
             drop(self.command(&["SHUTDOWN", "SAVE"]));
             Ok(())
         })
     }
 
-    /// Starts it again on the same port with nothing in it; one that runs is killed first.
+    /// Starts the server again on the same port with nothing in it. If it runs, it is killed first.
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
+    /// When the server does not end, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
     pub fn restart_empty(&self) -> io::Result<()> {
         self.kill_and_empty()?;
         self.start_process()
@@ -195,7 +195,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it does not run, or the file cannot be copied.
+    /// When the server does not run, or the file cannot be copied.
     pub fn back_up(&self) -> io::Result<Backup> {
         let backup = Backup::new()?;
         self.command(&["SAVE"])?;
@@ -203,41 +203,42 @@ impl RedisServer {
         Ok(backup)
     }
 
-    /// Starts it again on the same port with the data of the copy; one that runs is killed first.
+    /// Starts the server again on the same port with the data of the copy. If it runs, it is killed first.
     ///
     /// # Errors
     ///
     /// When the file cannot be put back, or as [`RedisBuilder::start`](crate::RedisBuilder::start).
     pub fn restore(&self, backup: &Backup) -> io::Result<()> {
         self.kill_and_empty()?;
-        // With `appendonly` it reads only the second, which may begin with a snapshot.
+        // With `appendonly`, Redis reads only the second file, which may begin with a snapshot.
         for name in ["dump.rdb", "appendonly.aof"] {
             fs::copy(backup.data(), self.data().join(name))?;
         }
         self.start_process()
     }
 
-    /// Kills it as a power loss does: only what it had synced to the disk is there when it is started again.
+    /// Kills the server as a power loss does: only what it had synced to the disk is there when it is started again.
     ///
     /// # Errors
     ///
-    /// When it was not started with [`RedisBuilder::power_loss`](crate::RedisBuilder::power_loss), or its files cannot be put back.
+    /// When the server was not started with [`RedisBuilder::power_loss`](crate::RedisBuilder::power_loss), or its files cannot
+    /// be put back.
     pub fn lose_power(&self) -> io::Result<()> {
         let power = self.power.as_ref().ok_or_else(|| no_shim("power_loss"))?;
         self.kill()?;
         power.restore()
     }
 
-    /// Sets its wall clock that many nanoseconds ahead of the right time (behind, if negative), while it runs.
+    /// Sets the server's wall clock that many nanoseconds ahead of the right time (behind, if negative), while it runs.
     ///
     /// # Errors
     ///
-    /// When it was not started with [`RedisBuilder::clock_skew`](crate::RedisBuilder::clock_skew).
+    /// When the server was not started with [`RedisBuilder::clock_skew`](crate::RedisBuilder::clock_skew).
     pub fn set_clock_nanos(&self, ahead: i64) -> io::Result<()> {
         self.clock.as_ref().ok_or_else(|| no_shim("clock_skew"))?.set_nanos(ahead)
     }
 
-    /// Makes it a replica of `master`, also over restarts; returns once it has its data and is told of each change.
+    /// Makes the server a replica of `master`, also over restarts; returns once it has its data and is told of each change.
     ///
     /// # Errors
     ///
@@ -252,7 +253,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn promote(&self) -> io::Result<()> {
         self.command(&["REPLICAOF", "NO", "ONE"])?;
         self.command(&["CONFIG", "REWRITE"]).map(drop)
@@ -276,7 +277,7 @@ impl RedisServer {
     ///
     /// # Errors
     ///
-    /// When it does not run, or has no such field.
+    /// When the server does not run, or has no such field.
     pub fn info(&self, field: &str) -> io::Result<String> {
         let all = self.command(&["INFO", "all"])?.to_string();
         let mut fields = all.lines().filter_map(|line| line.split_once(':'));
@@ -301,7 +302,7 @@ impl RedisServer {
     fn invocation(&self) -> io::Result<Command> {
         let mut command = Command::new("redis-server");
         command.arg(self.path("redis.conf")).stderr(self.log_file()?);
-        // Cargo sets it for the compiler, and Redis has the same allocator.
+        // Cargo sets this variable for the compiler, and Redis has the same allocator.
         command.env_remove("MALLOC_CONF");
         if self.role == Role::Sentinel {
             command.arg("--sentinel");

@@ -5,7 +5,7 @@ use std::{fs, io, path::Path};
 use super::server::{Ports, Role, ZooKeeperServer};
 use crate::{certificates::Certificates, port::Port, shim::ClockSkew, sweeper::temporary_folder};
 
-/// Of an option that stands twice the later one counts, so the options of the builder come after these.
+/// If an option is set twice, the later value wins, so the options of the builder come after these.
 const DEFAULTS: [(&str, &str); 9] = [
     ("tickTime", "200"),
     ("initLimit", "50"),
@@ -19,7 +19,7 @@ const DEFAULTS: [(&str, &str); 9] = [
     ("preAllocSize", "256"),
 ];
 
-/// The options of a server that is not started yet. A copy starts another one like it.
+/// The options of a server that is not started yet. They can start any number of equal ones.
 #[derive(Clone, Debug, Default)]
 pub struct ZooKeeperBuilder {
     options: Vec<(String, String)>,
@@ -28,7 +28,7 @@ pub struct ZooKeeperBuilder {
 }
 
 impl ZooKeeperServer {
-    /// Starts one without further options.
+    /// Starts a server without further options.
     ///
     /// # Errors
     ///
@@ -37,7 +37,7 @@ impl ZooKeeperServer {
         Self::builder().start()
     }
 
-    /// For one with options.
+    /// A builder for setting options before the start.
     #[must_use]
     pub fn builder() -> ZooKeeperBuilder {
         ZooKeeperBuilder::default()
@@ -45,8 +45,8 @@ impl ZooKeeperServer {
 }
 
 impl ZooKeeperBuilder {
-    /// Adds a line to the configuration, such as `tickTime`, `minSessionTimeout` or `maxSessionTimeout`, all in
-    /// milliseconds, or a system property without its `zookeeper.`. Of two for one option the later wins.
+    /// Adds a line to the configuration, such as `tickTime`, `minSessionTimeout` or `maxSessionTimeout`, all in milliseconds,
+    /// or a system property without its `zookeeper.`. If an option is set twice, the later value wins.
     #[must_use]
     pub fn option(mut self, name: &str, value: &str) -> Self {
         self.options.push((name.to_owned(), value.to_owned()));
@@ -73,14 +73,14 @@ impl ZooKeeperBuilder {
         self.tls(certificates).option("ssl.clientAuth", "need")
     }
 
-    /// Has its wall clock under control: [`ZooKeeperServer::set_clock_nanos`].
+    /// Lets the test set the server's wall clock with [`ZooKeeperServer::set_clock_nanos`].
     #[must_use]
     pub fn clock_skew(mut self) -> Self {
         self.has_clock_skew = true;
         self
     }
 
-    /// Starts it, and waits until it answers.
+    /// Starts the server, and waits until it answers.
     ///
     /// # Errors
     ///
@@ -92,7 +92,7 @@ impl ZooKeeperBuilder {
         Ok(server)
     }
 
-    /// One that is not started yet.
+    /// Prepares a server without starting it.
     pub(super) fn prepare(&self, role: Role) -> io::Result<ZooKeeperServer> {
         let folder = temporary_folder("testbed-zookeeper-")?;
         let secure = self.certificates.as_ref().map(|_| Port::reserve()).transpose()?;
@@ -122,7 +122,7 @@ impl ZooKeeperBuilder {
     }
 }
 
-/// As ZooKeeper wants them: the server's key and certificate in one file.
+/// Writes the key store and the trust store. ZooKeeper wants the server's key and certificate in one file.
 fn write_stores(certificates: &Certificates, folder: &Path) -> io::Result<()> {
     let (key, certificate) =
         (fs::read(certificates.server_key())?, fs::read(certificates.server())?);

@@ -30,7 +30,7 @@ pub struct ZooKeeperEnsemble {
 }
 
 impl ZooKeeperEnsemble {
-    /// Starts it, and waits until all members serve requests.
+    /// Starts the ensemble, and waits until all members serve requests.
     ///
     /// # Errors
     ///
@@ -81,7 +81,7 @@ impl ZooKeeperEnsemble {
         self.await_complete()
     }
 
-    /// Its members.
+    /// The ensemble's members.
     #[must_use]
     pub fn nodes(&self) -> &[ZooKeeperServer; 3] {
         &self.nodes
@@ -190,7 +190,7 @@ impl ZooKeeperEnsemble {
         self.start_all()
     }
 
-    /// Of several that say that they lead, the one of the latest epoch is right: the others have not noticed yet.
+    /// The current leader. If several members say that they lead, the one with the latest epoch is right.
     fn look(&self) -> Option<usize> {
         let modes = self.modes();
         modes.iter().find(|mode| *mode == "follower")?;

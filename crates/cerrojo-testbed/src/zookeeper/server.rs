@@ -25,10 +25,11 @@ use crate::{
 /// How long a server may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
-/// The same where another look follows, so that one that is frozen does not hold up the others for long.
+/// How long a server may take to answer a poll. It is short, so that a frozen server does not hold up the polling of the
+/// others.
 const LOOK_LIMIT: Duration = Duration::from_secs(1);
 
-/// Whether a server is all there is.
+/// Whether a server runs alone or in an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Alone,
@@ -50,7 +51,7 @@ pub(super) struct Ports {
 /// connections. With TLS it has a second port, where [`command`](Self::command) works.
 #[derive(Debug)]
 pub struct ZooKeeperServer {
-    /// Before the folder that it works in: fields are dropped in order.
+    /// Declared before the folder, so that the process is killed before its folder is removed.
     daemon: Daemon,
     folder: TempDir,
     ports: Ports,
@@ -63,13 +64,13 @@ impl ZooKeeperServer {
         Self { daemon: Daemon::default(), folder, ports, role, clock }
     }
 
-    /// Its port on 127.0.0.1, the same over restarts.
+    /// The server's port on 127.0.0.1, the same over restarts.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.client_port().number()
     }
 
-    /// Its address, of the form `127.0.0.1:2181`.
+    /// The server's address, of the form `127.0.0.1:2181`.
     #[must_use]
     pub fn address(&self) -> String {
         self.client_port().address()
@@ -81,13 +82,13 @@ impl ZooKeeperServer {
         self.folder.path()
     }
 
-    /// Its process id, if it runs.
+    /// The server's process id, if it runs.
     #[must_use]
     pub fn id(&self) -> Option<u32> {
         self.daemon.id()
     }
 
-    /// All that it has logged so far.
+    /// All that the server has logged so far.
     ///
     /// # Errors
     ///
@@ -96,11 +97,11 @@ impl ZooKeeperServer {
         Ok(String::from_utf8_lossy(&fs::read(self.log_path())?).into_owned())
     }
 
-    /// Asks it one of its commands of four letters, such as `mntr` or `cons`.
+    /// Asks the server one of its commands of four letters, such as `mntr` or `cons`.
     ///
     /// # Errors
     ///
-    /// When it does not run, or does not answer within ten seconds.
+    /// When the server does not run, or does not answer within ten seconds.
     pub fn command(&self, word: &str) -> io::Result<String> {
         self.ask(word, ANSWER_LIMIT)
     }
@@ -118,7 +119,7 @@ impl ZooKeeperServer {
     ///
     /// # Errors
     ///
-    /// When it is still there after a minute.
+    /// When the server is still there after a minute.
     pub fn close_session(&self, session: u64) -> io::Result<()> {
         await_that("the end of a session", LIMIT, || {
             let was_there = session::close(&mut self.dial(ANSWER_LIMIT)?, session)?;
@@ -127,74 +128,74 @@ impl ZooKeeperServer {
         })
     }
 
-    /// Its mode: `standalone`, `leader` or `follower`.
+    /// The server's mode: `standalone`, `leader` or `follower`.
     ///
     /// # Errors
     ///
-    /// When it does not serve requests: it is down, frozen, or has no majority. It does not wait long for an answer.
+    /// When the server does not serve requests: it is down, frozen, or has no majority. It does not wait long for an answer.
     pub fn mode(&self) -> io::Result<String> {
         self.served("Mode: ")
     }
 
-    /// Waits until it serves requests; a member of an ensemble does so while there is a majority.
+    /// Waits until the server serves requests; a member of an ensemble does so while there is a majority.
     ///
     /// # Errors
     ///
-    /// When it does not within a minute.
+    /// When the server does not within a minute.
     pub fn await_serving(&self) -> io::Result<()> {
         await_that("a server that serves", LIMIT, || self.mode().map(|_| Some(())))
     }
 
-    /// Stops it with SIGSTOP; returns once it stands still.
+    /// Stops the server with SIGSTOP; returns once it stands still.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn freeze(&self) -> io::Result<()> {
         self.daemon.freeze()
     }
 
-    /// Lets it run on.
+    /// Lets the server run on.
     ///
     /// # Errors
     ///
-    /// When it does not run.
+    /// When the server does not run.
     pub fn thaw(&self) -> io::Result<()> {
         self.daemon.thaw()
     }
 
-    /// Kills it with SIGKILL, also when it is frozen. What it had acknowledged is there when it is started again.
+    /// Kills the server with SIGKILL, also when it is frozen. What it had acknowledged is there when it is started again.
     ///
     /// # Errors
     ///
-    /// When it does not go.
+    /// When the server does not end.
     pub fn kill(&self) -> io::Result<()> {
         self.daemon.kill()
     }
 
-    /// Ends it with SIGTERM.
+    /// Ends the server with SIGTERM.
     ///
     /// # Errors
     ///
-    /// When it does not end.
+    /// When the server does not end.
     pub fn stop(&self) -> io::Result<()> {
         self.daemon.end(|process| process.signal(Signal::TERM))
     }
 
-    /// Starts it again on the same port with its data; one that runs is [stopped](Self::stop) first. A member of an
+    /// Starts the server again on the same port with its data. If it runs, it is [stopped](Self::stop) first. A member of an
     /// ensemble need not [serve](Self::await_serving) yet when this returns: there may be no majority.
     ///
     /// # Errors
     ///
-    /// When it does not end, or as [`ZooKeeperBuilder::start`](crate::ZooKeeperBuilder::start).
+    /// When the server does not end, or as [`ZooKeeperBuilder::start`](crate::ZooKeeperBuilder::start).
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.spawn()?;
         self.await_up()
     }
 
-    /// As [`restart`](Self::restart), but with nothing in it; one that runs is killed first. A member of an ensemble
-    /// gets the data from the others.
+    /// As [`restart`](Self::restart), but with nothing in it. If it runs, it is killed first. A member of an ensemble gets the
+    /// data from the others.
     ///
     /// # Errors
     ///
@@ -205,11 +206,11 @@ impl ZooKeeperServer {
         self.restart()
     }
 
-    /// Sets its wall clock that many nanoseconds ahead of the right time (behind, if negative), while it runs.
+    /// Sets the server's wall clock that many nanoseconds ahead of the right time (behind, if negative), while it runs.
     ///
     /// # Errors
     ///
-    /// When it was not started with [`ZooKeeperBuilder::clock_skew`](crate::ZooKeeperBuilder::clock_skew).
+    /// When the server was not started with [`ZooKeeperBuilder::clock_skew`](crate::ZooKeeperBuilder::clock_skew).
     pub fn set_clock_nanos(&self, ahead: i64) -> io::Result<()> {
         let no_shim = || io::Error::other("the server was started without clock_skew");
         self.clock.as_ref().ok_or_else(no_shim)?.set_nanos(ahead)
@@ -219,7 +220,7 @@ impl ZooKeeperServer {
     ///
     /// # Errors
     ///
-    /// When it does not serve, or confirms nothing within `limit`.
+    /// When the server does not serve, or confirms nothing within `limit`.
     pub fn confirm_write(&self, limit: Duration) -> io::Result<()> {
         session::open_and_close(&mut self.dial(limit)?)
     }
@@ -240,7 +241,7 @@ impl ZooKeeperServer {
         self.daemon.spawn(&mut command)
     }
 
-    /// Waits until it answers, and serves if it is alone.
+    /// Waits until the server answers, and serves if it is alone.
     pub(super) fn await_up(&self) -> io::Result<()> {
         let up = self.daemon.await_answer("an answer of ZooKeeper", || self.is_up());
         up.map_err(|error| self.given_up(&error))
@@ -257,7 +258,7 @@ impl ZooKeeperServer {
     }
 
     fn is_up(&self) -> io::Result<bool> {
-        // It opens its port for TLS after the other.
+        // The server opens its port for TLS after the plain one.
         TcpStream::connect(self.client_port().address())?;
         match self.role {
             Role::Alone => self.mode().map(|_| true),
@@ -287,7 +288,7 @@ impl ZooKeeperServer {
         Ok(stream)
     }
 
-    /// Kills one that did not come up, and says why.
+    /// Kills a server that did not come up, and adds its log to the error.
     fn given_up(&self, error: &io::Error) -> io::Error {
         drop(self.kill());
         io::Error::new(error.kind(), format!("{error}\n{}", self.log().unwrap_or_default()))
@@ -307,7 +308,7 @@ const CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 /// Where Debian has Java's libraries.
 const LIBRARIES: &str = "/usr/share/java";
 
-/// The first one names most of what it needs, but neither a way to log nor all of what netty needs for TLS.
+/// The jar `zookeeper` names most of its dependencies, but neither a logger nor all that netty needs for TLS.
 const JARS: [&str; 5] = [
     "zookeeper",
     "slf4j-simple",
@@ -333,7 +334,7 @@ const FLAGS: [&str; 13] = [
     "-XX:-UsePerfData",
     "-Djava.net.preferIPv4Stack=true",
     "-Djava.io.tmpdir=.",
-    // How often it removes empty containers: it would be once a minute.
+    // How often the server removes empty containers. The default is once a minute.
     "-Dznode.container.checkIntervalMs=1000",
     "-Dorg.slf4j.simpleLogger.showDateTime=true",
     "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",

@@ -19,7 +19,7 @@ pub(super) fn close(stream: &mut TcpStream, id: u64) -> io::Result<bool> {
     connect.extend(16_i32.to_be_bytes());
     connect.extend(password(id));
     connect.push(0);
-    // Both at once: its own client may take it back at any time.
+    // Both requests go in one write, since the session's own client may take it back at any time.
     let close = [1_i32.to_be_bytes(), CLOSE.to_be_bytes()].concat();
     stream.write_all(&[message(&connect)?, message(&close)?].concat())?;
     // A length, a version, and the time that the session is given: none if it is not there.
@@ -35,7 +35,7 @@ pub(super) fn open_and_close(stream: &mut TcpStream) -> io::Result<()> {
     was_opened.then_some(()).ok_or_else(|| io::Error::other("the server opened no session"))
 }
 
-/// Preceded by its length.
+/// The bytes, preceded by their length.
 fn message(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
     Ok([&length.to_be_bytes(), bytes].concat())

@@ -106,7 +106,7 @@ impl<B: Backend> Backend for Recorded<B> {
     ) -> Result<Option<u64>> {
         let call = self.file.ask("release", Fields::of(name, owner));
         match self.backend.release_version(name, owner, version).await {
-            // A history has no word for a lease that stays, so the call's outcome is unknown there.
+            // The store kept the lease. A history has no outcome for that, so it records an unknown one.
             Ok(Some(present)) => Ok(Some(present)),
             ended => call.end(ended.map(drop), nothing).map(|()| None),
         }

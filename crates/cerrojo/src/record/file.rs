@@ -14,12 +14,13 @@ use serde::Serialize;
 
 use crate::{ErrorKind, LockName, OwnerId, Result, Share, clock::Instant, keeper::status::Witness};
 
-/// One client's end of a history.
+/// A history, as one client appends to it.
 #[derive(Debug)]
 pub(super) struct HistoryFile {
     file: File,
     client: String,
-    /// A forked child has the same calls in its memory, and must not write under the same name.
+    /// The process that opened the file. A forked child has the same calls in its memory, and must not write under the same
+    /// name.
     process: u32,
     calls: AtomicU64,
     /// The first write that failed.
@@ -60,7 +61,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// About one acquisition. Half of the owner id tells owners apart, and gives nobody the right to act as one.
+    /// The fields that name one acquisition. Half of the owner id tells owners apart, and gives nobody the right to act as one.
     pub(super) fn of(name: &LockName, owner: OwnerId) -> Self {
         Self { owner: Some(half(owner)), ..Self::named(name) }
     }
@@ -79,7 +80,7 @@ pub(super) fn start_of(owner: &str) -> String {
     owner.chars().take(16).collect()
 }
 
-/// An exclusive hold needs no word.
+/// The field `share`, which an exclusive hold leaves out.
 pub(super) fn unless_exclusive(share: Share) -> Option<String> {
     (!share.is_exclusive()).then(|| share.to_string())
 }
@@ -150,7 +151,7 @@ impl Witness for HistoryFile {
 #[derive(Debug)]
 pub(super) struct OpenCall {
     file: Arc<HistoryFile>,
-    /// None once it has its answer.
+    /// `None` once the call has its answer.
     id: Option<u64>,
 }
 

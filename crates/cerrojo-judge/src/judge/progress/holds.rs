@@ -19,9 +19,9 @@ use crate::{
 /// What can have kept others from one lock.
 #[derive(Debug)]
 pub(super) struct Holds<'a> {
-    /// Each from the time of asking, since its owner may have stood in the queue.
+    /// The holds, each from the time of asking, since its owner may have stood in the queue.
     asked: Intervals<Asked<'a>>,
-    /// Each from the latest time at which it was granted, with the owner that asked.
+    /// The holds, each from the latest time at which it can have been granted, with the owner that asked.
     granted: Intervals<&'a str>,
     /// The refused acquires that had a reason to stand in the queue.
     waiters: Intervals<()>,
@@ -49,7 +49,7 @@ pub(super) struct Refused<'a> {
     pub(super) client: &'a str,
     pub(super) kind: Kind,
     pub(super) during: Interval,
-    /// Whether its own grants in that time are no reason, as those of a set's first names.
+    /// Whether the caller asked for a set of locks. Its own grants of the set's first names are then no reason for a refusal.
     pub(super) takes_several: bool,
 }
 
@@ -109,7 +109,8 @@ impl<'a> Holds<'a> {
             || kind == Kind::Reader && self.passed.meeting(during).next().is_some()
     }
 
-    /// The request and the end of the last hold of the owner with this start, if that must have ended before this time.
+    /// The request and the end of the last hold of the owner with the prefix `start`, if that hold must have ended before
+    /// `at_ns`.
     pub(super) fn ended_before(&self, start: &str, at_ns: Nanos) -> Option<(&'a Call, Nanos)> {
         let is_restored = self.restored.meeting((at_ns, at_ns)).next().is_some();
         let (_, end) = by_start(&self.ends, start)?;
@@ -121,9 +122,10 @@ impl<'a> Holds<'a> {
         self.granted.gaps(during, |owner| *owner != asked_by(acquire))
     }
 
-    /// A waiter counts if it came behind a holder, or behind a waiter that counts. So those that only met each other do not.
+    /// Finds the waiters that are a reason for a refusal: those that came behind a holder, or behind such a waiter. Waiters
+    /// that only met each other are no reason.
     ///
-    /// Each comes with the time until which it may have stood in the queue.
+    /// Each entry of `open` has the time until which the waiter may have stood in the queue.
     fn find_waiters(&mut self, mut open: Vec<(Refused<'_>, Nanos)>) {
         let mut found = Vec::new();
         loop {
@@ -160,7 +162,8 @@ fn asked_by(acquire: &Call) -> &str {
     acquire.ask.owner.as_deref().unwrap_or_default()
 }
 
-/// The exclusive guards of one lock. A guard outlasts its lease until it hears of a break or a loss.
+/// The exclusive guards of one lock. A client's tasks wait behind its own guard without asking the store, and a guard outlasts
+/// its lease until it hears of a break or a loss.
 #[derive(Debug)]
 pub(super) struct Guards<'a> {
     /// When each client was sure of the lock.
@@ -179,7 +182,8 @@ impl<'a> Guards<'a> {
         }
     }
 
-    /// Whether the caller's deadline may have passed behind such a guard. A caller that asks the store is past it.
+    /// Whether the caller's deadline may have passed behind its client's own guard. A caller that asked the store has passed
+    /// that guard.
     pub(super) fn may_refuse(
         &self,
         client: &str,

@@ -13,7 +13,8 @@ use crate::{
     },
 };
 
-/// A guard always has half of the validity of a fresh grant before it, but the pauses between its retries use some of that.
+/// The outage that a lease survives, in percent of a fresh validity. A guard always has half of that validity left, but the
+/// pauses between its retries use some of it.
 const SURVIVED_PERCENT: Nanos = 40;
 
 /// The longest outage that a lease with this TTL certainly survives.
@@ -98,7 +99,7 @@ impl<'a> Losses<'a> {
     fn was_cut_off(&self, grant: &Call, by_ns: Nanos, troubles: &Troubles<'_>) -> bool {
         let (Some(ttl_ms), Some(answer)) = (grant.ask.ttl_ms, &grant.answer) else { return false };
         let (client, survived_ns) = (&grant.ask.client, survived_ns(troubles.bounds, ttl_ms));
-        // Outages that came before a row of renewals in time have done no harm.
+        // An outage did no harm if an unbroken series of timely renewals followed it.
         let mut renewed_ns = answer.at_ns;
         let own = self.of_owner(grant).iter().filter(|it| it.ask.client == *client);
         for renewal in own.filter(|it| it.ask.op == Op::Renew).filter_map(|it| it.success()) {
@@ -123,7 +124,7 @@ impl<'a> Losses<'a> {
         })
     }
 
-    /// Whether no earlier answer had promised the lease for as long as until the answer to `call`.
+    /// Whether all promised ends of the lease had passed when `call` was answered.
     fn had_expired(&self, call: &Call) -> bool {
         let (asked_ns, answered_ns) = self.lock.deaths.window(call);
         longest_promise(self.of_owner(call), asked_ns)
@@ -145,14 +146,14 @@ impl<'a> Losses<'a> {
         // Redlock shows the end of a majority of the nodes, and only some of them may have the longer lease.
         let is_by_majority = troubles.has_several_servers
             && calls.iter().filter_map(|it| it.success()).all(|answer| answer.token.is_none());
-        // A release in doubt may have reached one of them. What is promised after its end still counts.
+        // A release with an unknown outcome may have reached one node. What is promised after that call's end still counts.
         let in_doubt = calls.iter().filter(|it| is_by_majority && is_release(it, Outcome::Unknown));
         if let Some(ended_ns) = in_doubt.map(|it| self.lock.deaths.window(it).1).max() {
             calls = calls.get(calls.partition_point(|it| it.ask.at_ns <= ended_ns)..)?;
         }
         let (end_ns, call) = longest_promise(calls, seen.at_ns)?;
         let is_excused = troubles.losses.meeting((call.ask.at_ns, seen.until_ns)).next().is_some();
-        // Or one of them has lost it in a crash.
+        // A node may also have lost the lease in a crash.
         let look = (seen.at_ns, seen.at_ns.saturating_add(nanos(troubles.bounds.call_limit_ms)));
         let is_partial = is_by_majority && troubles.may_crash(look);
         (end_ns > seen.until_ns && !is_excused && !is_partial).then_some((end_ns, call))

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// One owner's time.
+/// One owner's time as a waiter and holder.
 #[derive(Debug)]
 pub(super) struct Hold<'a> {
     pub(super) acquire: &'a Call,
@@ -23,27 +23,27 @@ pub(super) struct Hold<'a> {
     pub(super) granted_ns: Nanos,
     /// False until a grant is heard of. The owner may be a waiter that nobody removes.
     pub(super) is_heard: bool,
-    /// All its acquires were refused, but it may have failed to leave the queue.
+    /// Whether all of the owner's acquires were refused. The owner may still have failed to leave the queue.
     pub(super) is_refusal: bool,
-    /// By when it was certainly a reader.
+    /// By when the owner was certainly a reader.
     pub(super) downgraded_ns: Option<Nanos>,
-    /// When its latest acquire was answered.
+    /// When the owner's latest acquire was answered.
     answered_ns: Nanos,
     /// The latest time at which a call can have started the TTL.
     renewed_ns: Nanos,
-    /// By when its last acquire has arrived, if it ever does.
+    /// By when the owner's last acquire has arrived, if it ever does.
     arrived_ns: Nanos,
-    /// Whether that acquire was dropped during a fault. It has then not waited for its time limit.
+    /// Whether the last acquire was dropped during a fault, without waiting for its time limit.
     is_dropped: bool,
-    /// By when the copies that its owner's acquires may have left behind have arrived.
+    /// By when all late copies of the owner's acquires have arrived.
     copied_ns: Option<Nanos>,
-    /// The longest so far. `None`: the lease has none.
+    /// The longest TTL so far. `None`: the lease has no TTL.
     ttl_ns: Option<Nanos>,
-    /// When its first release was asked for.
+    /// When the first release was asked for.
     releasing_ns: Option<Nanos>,
-    /// The earliest time at which it can expire, if a grant was heard of.
+    /// The earliest time at which the lease can expire, if a grant was heard of.
     expiring_ns: Option<Nanos>,
-    /// By when a call has certainly ended it.
+    /// By when a call has certainly ended the hold.
     ended_ns: Option<Nanos>,
     clients: Vec<&'a str>,
 }
@@ -112,7 +112,8 @@ impl<'a, 'b> Owners<'a, 'b> {
         self.expiry(hold.renewed_ns, ttl_ns.saturating_add(nanos(queued_ms)), &hold.clients)
     }
 
-    /// What a late copy may have got after this hold: before, it only finds its owner's grant. No call ends that lease.
+    /// The lease that a late copy of the acquire may have got after this hold. No call ends that lease. A copy that arrives
+    /// during the hold only finds its owner's grant.
     pub(super) fn copy_of(&self, hold: &Hold<'a>) -> Option<Hold<'a>> {
         let (ask, renewed_ns) = (&hold.acquire.ask, hold.copied_ns?);
         let left_ns = if hold.is_refusal { hold.answered_ns } else { self.end(hold) };
@@ -200,7 +201,7 @@ impl<'a, 'b> Owners<'a, 'b> {
         }
     }
 
-    /// Returns the place of its hold. A retry by the same owner goes on with the hold.
+    /// Adds an acquire, and returns the index of its hold. A retry by the same owner continues the hold.
     fn acquire(&mut self, call: &'a Call, during: Interval) -> usize {
         let (asked, client) = (call.ask.owner.as_deref().unwrap_or_default(), &call.ask.client);
         let goes_on = |place: &usize| self.all.get(*place).is_some_and(|it| it.ended_ns.is_none());
@@ -211,7 +212,7 @@ impl<'a, 'b> Owners<'a, 'b> {
             let hold = Hold::new(call, if is_prompt { during.1 } else { during.0 });
             let copied_ns = self.latest.get(asked).and_then(|it| self.all.get(*it)?.copied_ns);
             self.all.push(Hold { copied_ns, ..hold });
-            // A retry may find a grant that is older than it.
+            // Only a first request counts, since a retry may find a grant that is older than the retry.
             if is_granted && call.share().is_none_or(Share::is_exclusive) {
                 self.writers.push(during);
             }
@@ -275,7 +276,8 @@ impl<'a, 'b> Owners<'a, 'b> {
         hold.is_some_and(|hold| hold.is_dropped) && !self.lock.calls.iter().any(goes_on)
     }
 
-    /// The clean-up of a lease that was granted may leave it to other processes, so it shows no end.
+    /// Ends a hold whose grant was never heard of. The clean-up of a known grant shows no end, since it may leave the lease to
+    /// other processes.
     fn end_unheard(&mut self, place: Option<usize>, during: Interval) {
         let is_unheard = |place: &usize| self.all.get(*place).is_some_and(|hold| !hold.is_heard);
         self.end_at(place.filter(is_unheard), during);
@@ -293,7 +295,8 @@ impl<'a, 'b> Owners<'a, 'b> {
         !self.troubles.may_crash((asked_ns, answered_ns.saturating_add(STORED_WITHIN_NS)))
     }
 
-    /// Each fault and each death that comes before the TTL is over may start it anew, as a failover or a late request does.
+    /// The latest expiry of a lease. Each fault and each death before the TTL is over may restart the TTL, as a failover or a
+    /// late request does.
     fn expiry(&self, since_ns: Nanos, ttl_ns: Nanos, clients: &[&str]) -> Nanos {
         let lasts_ns = ttl_ns.saturating_add(nanos(self.troubles.bounds.late_end_ms));
         let mut renewed_ns = since_ns;

@@ -30,7 +30,7 @@ enum Effect {
 #[derive(Debug)]
 pub(super) struct Troubles<'a> {
     pub(super) bounds: &'a Bounds,
-    /// Those that hit all clients.
+    /// The faults and delays that hit all clients.
     of_servers: Intervals<Effect>,
     pub(super) has_several_servers: bool,
     by_client: BTreeMap<&'a str, Intervals<Effect>>,

@@ -17,16 +17,16 @@ pub(super) enum Effect<'a> {
         replaces: Option<&'a str>,
     },
     Append(&'a str),
-    /// Nothing, because the value was not this one.
+    /// The write did nothing, because the resource did not have this value.
     Conflict(&'a str),
 }
 
 /// What a fence asks of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reads {
-    /// As of a write: that nobody newer has read or written.
+    /// No greater token may have read or written, as for a write.
     Ordered,
-    /// That nobody newer has written.
+    /// No greater token may have written.
     Shared,
 }
 

@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use super::access::{Access, Effect};
 use crate::judge::search::{Model, Searched, Timed, search};
 
-/// A place in the result is one in `accesses`.
+/// Searches for an order. An index in the result refers to `accesses`.
 pub(super) fn search_order(accesses: &[Access<'_>], limit: u64) -> Searched {
     let texts = Texts::of(accesses.iter().filter_map(expected));
     let steps = accesses.iter().map(|access| {
@@ -34,7 +34,7 @@ struct Step<'a> {
 }
 
 enum Change<'a> {
-    /// A read is a change from a value to the same.
+    /// A read counts as a change from a value to itself.
     Set {
         from: Option<Prefix>,
         to: Prefix,
@@ -62,7 +62,7 @@ impl<'a> Change<'a> {
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct Resource<'a> {
     greatest: u64,
-    /// The same without the reads that need no order among themselves.
+    /// The greatest token, leaving out the reads that need no order among themselves.
     written: u64,
     /// `None` until a read or a write shows it. Until then any answer is believed.
     value: Option<Prefix>,

@@ -76,7 +76,7 @@ impl<'a> Part<'a> {
 pub(crate) struct Actor<'a> {
     scene: &'a Scene<'a>,
     pub(crate) child: Child,
-    /// Of its last grant.
+    /// The token of the client's last grant.
     pub(crate) token: Option<u64>,
     /// Set if its last grant had expired when the library handed it over.
     pub(crate) expired_for: Option<Duration>,
@@ -111,7 +111,7 @@ impl<'a> Actor<'a> {
         }
     }
 
-    /// `None`: granted.
+    /// Asks for the lock without waiting, and returns the refusal. `None`: granted.
     fn try_acquire(&mut self) -> Play<Option<Refusal>> {
         let end = Deadline::after(RETRY_FOR);
         loop {
@@ -123,7 +123,7 @@ impl<'a> Actor<'a> {
         }
     }
 
-    /// The answer to an acquire that was told before. `None`: granted.
+    /// Waits for the answer to an acquire that was ordered before, and returns the refusal. `None`: granted.
     pub(crate) fn hear_grant(&mut self) -> Play<Option<Refusal>> {
         match self.hear()? {
             Reply::Granted { token, expired_ms } => {
@@ -155,7 +155,7 @@ impl<'a> Actor<'a> {
         self.hear_write().map(drop)
     }
 
-    /// The answer to a write that was told before. Returns whether the client is still sure of its lock.
+    /// Waits for the answer to a write that was ordered before. Returns whether the client is still sure of its lock.
     pub(crate) fn hear_write(&mut self) -> Play<bool> {
         let (access, is_sure) = self.hear_access()?;
         self.step(&match access {
@@ -166,7 +166,7 @@ impl<'a> Actor<'a> {
         Ok(is_sure)
     }
 
-    /// Sends the write only up to its last check. [`Order::Proceed`] lets it go on.
+    /// Orders a write that pauses after the client's last check. [`Order::Proceed`] lets it go on.
     pub(crate) fn check_and_stop(&mut self) -> Play {
         match self.ask(Order::WriteAfterPause)? {
             Reply::Checked => Ok(()),
@@ -192,12 +192,12 @@ impl<'a> Actor<'a> {
         }
     }
 
-    /// For a step that shows nothing unless the client is still sure of its lock.
+    /// Ends the attempt as mistimed unless the client is still sure of its lock.
     pub(crate) fn require_lock(&mut self) -> Play {
         if self.status()?.is_sure { Ok(()) } else { self.lost_early() }
     }
 
-    /// A step that this client does.
+    /// Records a step of this client.
     pub(crate) fn step(&self, does: &str) -> io::Result<()> {
         self.scene.step(format!("{} {does}.", self.name()))
     }
@@ -258,7 +258,7 @@ pub(crate) fn challenge(holder: &mut Actor<'_>, rival: &mut Actor<'_>) -> Play<O
     Ok(refusal)
 }
 
-/// The holder finishes its work, and then the rival has its turn.
+/// The holder finishes its work, and then the rival gets the lock and adds one.
 pub(crate) fn hand_over(holder: &mut Actor<'_>, rival: &mut Actor<'_>) -> Play {
     holder.write()?;
     holder.step("releases the lock")?;
@@ -267,7 +267,7 @@ pub(crate) fn hand_over(holder: &mut Actor<'_>, rival: &mut Actor<'_>) -> Play {
     rival.add_one()
 }
 
-/// Both of these. Returns whether the rival was refused.
+/// Runs [`challenge`], and after a refusal [`hand_over`]. Returns whether the rival was refused.
 pub(crate) fn contest(holder: &mut Actor<'_>, rival: &mut Actor<'_>) -> Play<bool> {
     match challenge(holder, rival)? {
         Some(_) => hand_over(holder, rival).map(|()| true),

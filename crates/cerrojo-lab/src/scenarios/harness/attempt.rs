@@ -26,7 +26,7 @@ pub(crate) struct Plan {
     pub(crate) ttl: Duration,
     pub(crate) seed: u64,
     pub(crate) title: String,
-    /// The command that repeats it.
+    /// The command that repeats the case.
     pub(crate) command: String,
 }
 
@@ -90,7 +90,7 @@ impl<'a> Attempt<'a> {
         self.logs.of(name, server, log)
     }
 
-    /// For an expectation that depends on a server's version. Call it before [`begin`](Self::begin).
+    /// Replaces the expected verdicts, where they depend on a server's version. Call it before [`begin`](Self::begin).
     pub(crate) fn expect_instead(&self, expected: Expected) {
         self.expected.set(expected);
     }
@@ -121,7 +121,7 @@ impl<'a> Attempt<'a> {
         self.facts.borrow().clone()
     }
 
-    /// Stops the shared servers that it used, since a fault may still be in force.
+    /// Stops the shared servers that the attempt used, since a fault may still be in force.
     pub(crate) fn discard_servers(&self) {
         if self.uses_pool.get() {
             self.pool.discard(self.kind());
@@ -148,7 +148,7 @@ pub(crate) struct Scenario {
     pub(crate) cases: fn() -> Vec<Case>,
     /// The TTL unless `--ttl` gives one.
     pub(crate) ttl: fn(&Case) -> Duration,
-    /// What it needs beside the programs of the lock, each with its Debian package.
+    /// The programs that the scenario needs beside those of the lock, each with its Debian package.
     pub(crate) programs: &'static [(&'static str, &'static str)],
     pub(crate) play: fn(&Attempt<'_>) -> Play,
 }
@@ -160,6 +160,7 @@ impl Scenario {
     }
 }
 
+/// An attempt whose history has begun.
 #[derive(Debug)]
 pub(crate) struct Scene<'a> {
     pub(crate) stage: &'a Stage,
@@ -179,7 +180,7 @@ impl Scene<'_> {
         self.facts.borrow_mut().push(Fact { text: text.into(), is_so });
     }
 
-    /// The same for a fact that takes time. Returns whether it came about.
+    /// Waits for a fact, and notes it as [`expect`](Self::expect) does. Returns whether it came about.
     pub(crate) fn expect_soon(
         &self,
         text: &str,
@@ -219,6 +220,7 @@ pub(crate) fn comes_about(
 
 pub(crate) type Play<T = ()> = Result<T, Halt>;
 
+/// Why an attempt ends before its last step.
 #[derive(Debug)]
 pub(crate) enum Halt {
     /// A step came too late for the next one, as on a machine that stalls. The case starts again.

@@ -18,7 +18,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Case {
     pub(crate) lock: Lock,
-    /// `None` in a scenario that has only one way.
+    /// `None` in a scenario without variants.
     pub(crate) variant: Option<&'static str>,
     /// Whether accesses present their token.
     pub(crate) has_fence: bool,
@@ -26,7 +26,7 @@ pub(crate) struct Case {
 }
 
 impl Case {
-    /// Without a fence.
+    /// A case without a fence.
     pub(crate) fn new(lock: impl Into<Lock>, expected: Expected) -> Self {
         Self { lock: lock.into(), variant: None, has_fence: false, expected }
     }
@@ -35,13 +35,13 @@ impl Case {
         Self { variant: Some(name), ..self }
     }
 
-    /// With a fence, if the lock has tokens.
+    /// This case with a fence, if the lock has tokens.
     pub(crate) fn fenced(self) -> Self {
         let fenced = Self { has_fence: true, expected: self.expected.behind_fence(), ..self };
         if self.lock.is_fenced() { fenced } else { self }
     }
 
-    /// Without a fence, and then with one if the lock has tokens.
+    /// This case without a fence, and then with one if the lock has tokens.
     pub(crate) fn both_ways(self) -> impl Iterator<Item = Self> {
         [self].into_iter().chain(self.lock.is_fenced().then(|| self.fenced()))
     }
@@ -62,7 +62,7 @@ impl Case {
         format!("{scenario}{variant} on {}{fence}", self.lock)
     }
 
-    /// Nothing for a lock that has no choice.
+    /// Chooses a text by whether the case has a fence. It is empty for a lock without tokens.
     fn by_fence(&self, with: &'static str, without: &'static str) -> &'static str {
         match (self.lock.is_fenced(), self.has_fence) {
             (false, _) => "",
@@ -72,6 +72,7 @@ impl Case {
     }
 }
 
+/// Cerrojo's lock on each store, and the other locks that are shown beside it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lock {
     Ours(Kind),
@@ -85,7 +86,7 @@ impl Lock {
         matches!(self, Self::Ours(kind) if kind.is_fenced())
     }
 
-    /// The servers that it runs on.
+    /// The kind of store that this lock runs on.
     pub(crate) fn kind(self) -> Kind {
         match self {
             Self::Ours(kind) => kind,
@@ -157,7 +158,7 @@ pub(crate) struct Expected {
     needs_fence: bool,
 }
 
-/// Something that must be so, since the verdicts could also hold if nothing had happened.
+/// Something that a case must observe, since the verdicts would also hold if nothing had happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fact {
     pub(crate) text: String,
@@ -176,7 +177,7 @@ impl Expected {
         Self { rulings: [service, belief, Holds], needs_fence: resource == Violated }
     }
 
-    /// The fact that follows from the expectation itself.
+    /// The fact that the fence refused one write, if the expected verdicts depend on it.
     pub(crate) fn fence_fact(self, history: &History) -> Option<Fact> {
         let is_refused =
             |call: &&Call| call.ask.op.is_access() && call.outcome() == Outcome::Refused;
@@ -204,10 +205,10 @@ impl fmt::Display for Expected {
     }
 }
 
-/// For a lease that must end.
+/// The TTL of a lease that must end.
 pub(crate) const SHORT_TTL: Duration = Duration::from_secs(1);
 
-/// For a lease that must last. It is the library's default, and the longest that `--ttl` takes.
+/// The TTL of a lease that must last. It is the library's default, and the longest that `--ttl` takes.
 pub(crate) const LONG_TTL: Duration = Duration::from_secs(30);
 
 pub(super) fn scale(ttl: Duration) -> String {

@@ -134,7 +134,8 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Returns once the replica has its copy. The primary's changes pass the proxy towards its client.
+/// Connects a replica to its primary through a proxy, and returns once the replica has its copy. The primary's changes pass the
+/// proxy towards its client.
 pub(crate) fn replicate_by_proxy(
     replica: &RedisServer,
     primary: &RedisServer,

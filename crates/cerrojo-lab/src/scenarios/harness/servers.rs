@@ -15,7 +15,7 @@ use crate::{
     terminal::{self, DIM},
 };
 
-/// Each case has a lock name of its own, and ends its faults or says what is left of them.
+/// The servers that cases share. Each case has its own lock name, and either ends its faults or reports what is left of them.
 #[derive(Debug, Default)]
 pub(crate) struct Pool(RefCell<HashMap<Kind, Entry>>);
 
@@ -44,7 +44,7 @@ impl Pool {
         self.0.borrow_mut().entry(kind).and_modify(|entry| entry.down = Some(server));
     }
 
-    /// The next case gets new servers.
+    /// Stops the servers of this kind, so that the next case gets new ones.
     pub(crate) fn discard(&self, kind: Kind) {
         self.0.borrow_mut().remove(&kind);
     }

@@ -16,9 +16,9 @@ pub(super) enum Act {
     Take(Request),
     /// Does some work under the lock: `acquire_all`, or `run`.
     Run(Request, Work),
-    /// The same as a leader.
+    /// Does some work as a leader: `lead`.
     Lead(Request, Work),
-    /// These act on a lease by its owner id.
+    /// This act and the next three name a lease by its owner id.
     Renew(Duration),
     Resume(Duration),
     Release,
@@ -28,7 +28,7 @@ pub(super) enum Act {
     },
     /// Asks the store for the holders.
     Show,
-    /// These end the keeping of a lease: by a release, without a word, and so that the lease stays.
+    /// Releases the kept lease. `Drop` drops its guard instead, and `Detach` leaves the lease in the store.
     LetGo,
     Drop,
     Detach,
@@ -36,7 +36,7 @@ pub(super) enum Act {
     Fork,
     /// The process that keeps the lease is stopped for so long.
     Stop(Duration),
-    /// That process is killed.
+    /// The process that keeps the lease is killed.
     Kill,
     /// `main` returns, or the script ends.
     End,
@@ -46,7 +46,7 @@ pub(super) enum Act {
 pub(super) struct Request {
     pub(super) ttl: Duration,
     pub(super) wait: Duration,
-    /// As the library writes it.
+    /// The share, in the library's text form.
     pub(super) share: String,
 }
 
@@ -59,9 +59,9 @@ impl Request {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Work {
     pub(super) length: Duration,
-    /// Whether it needs the job's second lock too.
+    /// Whether the work needs the job's second lock too.
     pub(super) is_set: bool,
-    /// The rest is only for the command.
+    /// This field and `fate` apply only to the command.
     pub(super) hold_at_least: Option<Duration>,
     pub(super) fate: Fate,
 }
@@ -81,7 +81,7 @@ pub(super) struct Order {
     pub(super) act: Act,
     /// The job's two locks. Only a set takes the second.
     pub(super) names: [String; 2],
-    /// For the acts by owner id.
+    /// The owner id, for the acts that name a lease by it.
     pub(super) owner: String,
     /// A program gives the call up when it has been polled so often.
     pub(super) polls_max: Option<u8>,

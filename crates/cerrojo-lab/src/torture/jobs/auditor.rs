@@ -1,6 +1,7 @@
 //! A process that lists the store again and again, and writes each lease's end into the history.
 //!
-//! Without it, a lease that is shortened, or that nobody holds, would show only if a user happened to ask at that moment.
+//! Without the auditor, a lease that is shortened, or that nobody holds, would show only if a user happened to ask at that
+//! moment. A lease of hours cannot be awaited, so the judge compares the listed ends with the promised ones.
 
 use std::{collections::HashMap, io, process, thread, time::Duration};
 
@@ -18,10 +19,10 @@ const CLIENT: &str = "auditor";
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Where a look takes long, the pause after it is so many times as long.
+/// After a slow listing, the auditor pauses for this many times its duration.
 const REST_FACTOR: u32 = 5;
 
-/// A list of etcd has no ends. For so long, a new lease is worth a call of its own at each look.
+/// etcd's list does not say when leases end. So for this long, the auditor asks for each new lease with a call of its own.
 const FOLLOWED_FOR: Duration = Duration::from_secs(30);
 
 const PAGE: usize = 1000;
@@ -47,7 +48,7 @@ struct Auditor {
     leases: HashMap<(LockName, String), Known>,
 }
 
-/// It works until it is dropped. No fault is aimed at it.
+/// Starts the auditor, which works until it is dropped. No fault is aimed at it.
 pub(super) fn start(world: &World<'_>) -> io::Result<Child> {
     let World { stage, site, .. } = world;
     let mut auditor = stage.spawn(CLIENT, Stage::this_program("auditor").envs(site.variables()))?;

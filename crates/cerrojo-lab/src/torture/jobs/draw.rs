@@ -32,12 +32,12 @@ const LINKS_MAX: usize = 9;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Job {
-    /// Set if it uses the locks of an earlier job, and knows their owner ids.
+    /// Set if the job uses the locks of an earlier job, and knows their owner ids.
     pub(super) sequel_of: Option<usize>,
     /// Whether all users take their first step at one moment, as cron starts them.
     pub(super) is_together: bool,
     pub(super) users: Vec<User>,
-    /// It comes when the others have gone, and waits for what they have left.
+    /// A user that comes when the others have gone, and waits for the leases that they have left.
     pub(super) latecomer: Option<User>,
 }
 
@@ -45,14 +45,14 @@ pub(super) struct Job {
 pub(super) struct User {
     pub(super) is_script: bool,
     pub(super) is_multi_thread: bool,
-    /// To each server.
+    /// The round trip to each server.
     pub(super) round_trips: Vec<Duration>,
     pub(super) steps: Vec<Step>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Step {
-    /// The time before it.
+    /// The pause before the step.
     pub(super) pause: Duration,
     /// Whether the pause goes on to the next [`TICK`], as it does for the other users.
     pub(super) is_on_tick: bool,
@@ -67,10 +67,10 @@ pub(super) struct Step {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
     Stall(Duration),
-    /// After so many round trips.
+    /// Holds a request back: after how many round trips, and for how long.
     HoldPacket(u32, Duration),
     LoseReply(Option<Duration>),
-    /// So long into the step, and for so long.
+    /// Cuts the connections: how far into the step, in which way, and for how long.
     Cut(Duration, Ending, Duration),
 }
 
@@ -95,7 +95,7 @@ struct Style<'a> {
     pace: Duration,
     shares: Workload,
     distance_ms: u64,
-    /// Of the steps, in percent.
+    /// The percentage of steps that get a fault. `cancels` is the percentage that are cancelled.
     faults: u32,
     cancels: u32,
     /// A factor for the weight of each act, by its place in [`Style::act`].
@@ -311,7 +311,7 @@ impl<'a> Style<'a> {
         one_of(self.rng, &self.ttls)
     }
 
-    /// In whole milliseconds, as the command takes it.
+    /// A random time up to `limit`, in whole milliseconds, as the command takes it.
     fn up_to(&mut self, limit: Duration) -> Duration {
         Duration::from_millis(self.rng.random_range(0..=limit.as_millis().try_into().unwrap_or(0)))
     }

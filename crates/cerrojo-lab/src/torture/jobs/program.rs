@@ -36,7 +36,7 @@ struct Program {
     notes: Notes,
     locks: Option<AnyLocker>,
     kept: Option<(AnyGuard, Wish)>,
-    /// The owner ids of the guards that it has lost. It says them last.
+    /// The owner ids of the guards that the program has lost. It reports them when it ends.
     lost: Vec<String>,
 }
 
@@ -226,9 +226,9 @@ impl Program {
         ended.unwrap_or(Ok(()))
     }
 
-    /// The copy drops its guard, lets its runtime work for a while, and exits.
+    /// Forks the process. The copy drops its guard, lets its runtime work for a while, and exits.
     async fn fork(&mut self) -> io::Result<()> {
-        // Only a runtime with one thread is whole in a copy.
+        // A fork copies only one thread, so it would break a runtime with several.
         if self.setup.is_multi_thread {
             return Ok(());
         }
@@ -246,7 +246,7 @@ impl Program {
     }
 }
 
-/// Looks again and again, since a forked copy can take the event that should wake this process.
+/// Polls for the next order, since a forked copy can take the event that should wake this process.
 async fn next(orders: &mut mpsc::UnboundedReceiver<Order>) -> Option<Order> {
     loop {
         if let Ok(order) = clock::within(COPY_LIFE, orders.recv()).await {
@@ -263,7 +263,7 @@ enum Stopped {
     Lab(#[from] io::Error),
 }
 
-/// `None`: the call was dropped when it was woken after so many polls.
+/// Runs a call, but drops it and returns `None` when it is woken after `polls_max` polls.
 async fn give_up<F: IntoFuture>(polls_max: Option<u8>, call: F) -> Option<F::Output> {
     let (mut call, mut left) = (pin!(call.into_future()), polls_max);
     poll_fn(|context| {
@@ -279,7 +279,7 @@ async fn give_up<F: IntoFuture>(polls_max: Option<u8>, call: F) -> Option<F::Out
 pub(super) struct Library<'a> {
     world: &'a World<'a>,
     setup: Setup,
-    /// After an end or a kill, the next act starts a new one.
+    /// The running process. After an end or a kill, the next act starts a new one.
     program: Option<Child>,
     /// The owner ids that the program has had a guard for, or has tried to.
     kept: Vec<String>,
@@ -349,7 +349,7 @@ fn spawn(world: &World<'_>, setup: &Setup) -> io::Result<Child> {
     hear(&program).map(|_| program)
 }
 
-/// An act may wait for a lock, and then work.
+/// Waits for the answer to an act. The limit is long, since an act may wait for a lock and then work.
 fn hear(program: &Child) -> io::Result<Option<Lease>> {
     let what = format!("an answer of {}", program.name());
     interrupt::await_that(&what, PATIENCE * 2, || program.hear_within(interrupt::LOOK_EVERY))

@@ -42,15 +42,15 @@ pub(super) struct Script<'a> {
     setup: Setup,
     notes: Notes,
     kept: Option<Kept>,
-    /// That of a run with `--hold-at-least` may stay for hours.
+    /// The guardians of the script's runs. With `--hold-at-least`, a guardian may stay for hours.
     guardians: Vec<OwnedFd>,
 }
 
 /// The processes of `acquire --pid`.
 struct Kept {
-    /// It stands for the script's own process.
+    /// Stands for the script's own process.
     watched: Process,
-    /// With its process id. `None` once it is killed.
+    /// The background holder's pidfd and process id. `None` once it is killed.
     keeper: Option<(OwnedFd, i32)>,
     owner: String,
     wish: Wish,
@@ -58,7 +58,7 @@ struct Kept {
     offset: u64,
 }
 
-/// What `acquire`, `renew` and `show` print.
+/// What `acquire`, `renew` and `show` print. `keeper_pid` is the process id of the background holder.
 #[derive(Deserialize)]
 struct Printed {
     owner: Option<String>,
@@ -71,7 +71,7 @@ struct Printed {
 struct Started {
     child: Child,
     wish: Wish,
-    /// How long the history was then.
+    /// How long the history was when the command started.
     offset: u64,
 }
 
@@ -198,7 +198,7 @@ impl<'a> Script<'a> {
         self.notes.history.add(&Vec::from_iter(leases.into_iter().map(sure)))
     }
 
-    /// A candidate waits without a limit, so it is told to withdraw.
+    /// Runs `lead`. A candidate waits without a limit, so it is ended with SIGTERM.
     fn lead(&mut self, order: &Order, request: &Request, work: &Work) -> io::Result<()> {
         let options = ["--ttl".to_owned(), millis(request.ttl)].into_iter().chain(shell(work));
         let mut started = self.start(order, "lead", &Vec::from_iter(options))?;
@@ -213,7 +213,8 @@ impl<'a> Script<'a> {
         self.await_helpers(&started.child)
     }
 
-    /// Waits for the work to start, and lets it run. While it answers, it is sure of its locks. Returns how those were granted.
+    /// Waits for the work to start, and lets it run. While the work answers, it counts as sure of its locks. Returns the
+    /// runner's first belief in each lock.
     fn watch(
         &mut self,
         started: &mut Started,
@@ -259,7 +260,7 @@ impl<'a> Script<'a> {
         Ok(leases)
     }
 
-    /// A guardian may still release, and needs the links for that. It keeps the output open until it ends.
+    /// Waits for the guardian, which may still release and needs the links for that. It keeps the output open until it ends.
     fn await_helpers(&self, child: &Child) -> io::Result<()> {
         let end = Instant::now() + Duration::from_secs(10);
         while Instant::now() < end && child.hear_within::<u32>(interrupt::LOOK_EVERY).is_ok() {
@@ -287,7 +288,7 @@ impl<'a> Script<'a> {
         )
     }
 
-    /// The script is not told of a loss, but that needs a reason all the same.
+    /// Records a loss by the background holder. The script is not told of it, but the loss needs a reason all the same.
     fn report_keepers_loss(&self) -> io::Result<()> {
         let Some((kept, keeper)) = self.kept.as_ref().zip(self.keeper()) else { return Ok(()) };
         let loss = |event| match event {
@@ -300,7 +301,7 @@ impl<'a> Script<'a> {
         self.notes.setback_at(lost_at, &kept.wish, Told::Lost, "its keeper has given up")
     }
 
-    /// Its name in the history.
+    /// The background holder's name in the history.
     fn keeper(&self) -> Option<String> {
         let (_, pid) = self.kept.as_ref()?.keeper.as_ref()?;
         Some(format!("{}/{pid}", self.setup.client))
@@ -311,7 +312,7 @@ impl<'a> Script<'a> {
             return Ok(());
         };
         let open = self.world.stopped(&self.setup.client);
-        // These fail only if it has ended.
+        // These signals fail only if the process has ended.
         let _ = pidfd_send_signal(keeper, Signal::STOP);
         let slept = interrupt::sleep(length);
         let _ = pidfd_send_signal(keeper, Signal::CONT);
@@ -324,7 +325,7 @@ impl<'a> Script<'a> {
             return Ok(());
         };
         let at_ns = Instant::now().as_nanos();
-        // It fails only if the keeper has ended.
+        // The signal fails only if the process has ended.
         let _ = pidfd_send_signal(&keeper, Signal::KILL);
         interrupt::await_that("a keeper's death", PATIENCE, || {
             Ok(has_ended(&keeper)?.then_some(()))
@@ -408,17 +409,17 @@ impl<'a> Script<'a> {
         Ok(self.events(offset)?.into_iter().filter_map(belief).collect())
     }
 
-    /// What the script's processes have written since the history was so long.
+    /// The events that the script's processes have written after `offset`.
     fn events(&self, offset: u64) -> io::Result<Vec<Event>> {
         self.notes.read::<Event>(offset, &format!("\"{}/", self.setup.client))
     }
 }
 
-/// The script's guardians and its file for errors go with it.
+/// Kills the script's guardians, and removes its file for errors.
 impl Drop for Script<'_> {
     fn drop(&mut self) {
         for guardian in &self.guardians {
-            // It fails only if the guardian has ended.
+            // The signal fails only if the guardian has ended.
             let _ = pidfd_send_signal(guardian, Signal::KILL);
         }
         drop(fs::remove_file(self.errors()));
@@ -426,7 +427,7 @@ impl Drop for Script<'_> {
 }
 
 impl Printed {
-    /// `printed_ns` is not later than the moment at which it was printed.
+    /// The lease that the command printed. `printed_ns` is not later than the moment of printing.
     fn lease(&self, printed_ns: u64) -> Option<Lease> {
         let until_ns = Some(printed_ns + self.valid_for_ms? * 1_000_000);
         Some(Lease { owner: self.owner.clone()?, until_ns })
@@ -469,7 +470,7 @@ fn ask(child: &mut Child, limit: Duration) -> io::Result<Option<i32>> {
     Ok(None)
 }
 
-/// False: it had ended by itself.
+/// Kills the child. Returns false if it had ended by itself.
 fn kill(child: &mut Child) -> io::Result<bool> {
     Ok(child.end_within(Duration::ZERO)?.is_none() && child.kill().is_ok())
 }

@@ -54,21 +54,21 @@ struct Player<'a> {
     board: &'a Board,
     tool: Box<dyn Tool + 'a>,
     steps: &'a AtomicUsize,
-    /// The owner id that it got last.
+    /// The owner id that the user got last.
     own: Option<String>,
-    /// The lease that its guard or its keeper holds.
+    /// The lease that the user's guard or background holder keeps.
     kept: Option<String>,
-    /// When that was asked for and how long the history was then, unless it was resumed.
+    /// When the kept lease was asked for, and how long the history was then. `None` if it was resumed.
     asked: Option<(Instant, u64)>,
     let_go: Vec<LetGo>,
-    /// The owners whose release it has not waited for, or whose guard retries it. A renewal could overtake that, and would promise nothing.
+    /// The owners whose release may still be under way. A renewal could overtake such a release, and would promise nothing.
     releasing: Vec<String>,
-    /// By owner: until when it relies on a lease without a guard.
+    /// By owner: until when the user relies on a lease without a guard.
     relies: HashMap<String, u64>,
 }
 
 impl World<'_> {
-    /// `together`: where it waits for the others before its first step.
+    /// Takes all steps of a user. At `together`, the user waits for the others before its first step.
     pub(super) fn play(
         &self,
         user: &User,
@@ -105,7 +105,7 @@ impl World<'_> {
             player.let_go.iter().try_for_each(|lease| lease.check(&player.notes))?;
             join(fault)
         });
-        // What is still on its way arrives before the links go.
+        // Lets the bytes in flight arrive before the links are dropped.
         sleep(links.distance())?;
         far.map_or(Ok(()), OpenFault::end).and(ended)
     }
@@ -218,7 +218,7 @@ impl Player<'_> {
         owner.map_or(Ok(()), |owner| self.act(act, owner, step.polls_max))
     }
 
-    /// `None`: nobody has got a lease so far.
+    /// The owner id that this step acts on. `None`: nobody has got a lease so far.
     fn owner(&self, step: &Step) -> Option<String> {
         let owners = self.board.owners();
         let pick =

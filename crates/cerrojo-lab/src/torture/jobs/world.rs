@@ -39,7 +39,7 @@ impl World<'_> {
         self.stage.fault(format!("{client} stopped"), &on).stalling()
     }
 
-    /// The embedded store frees the leases of a dead keeper, as its page says. In the history, that is a release by the store.
+    /// The embedded store frees the leases of a dead holder, as its page says. This records that as a release by the store.
     pub(super) fn after_death(
         &self,
         keeper: &str,
@@ -62,7 +62,7 @@ impl World<'_> {
         self.stage.history().add(&Vec::from_iter((1..).zip(owners).flat_map(release)))
     }
 
-    /// So that the run ends soon after its planned end.
+    /// Shortens a wait, so that the run ends soon after its planned end.
     pub(super) fn shorten(&self, length: Duration) -> Duration {
         let left = Duration::from_secs(self.end.instant().remaining().as_secs());
         length.min(left.max(LAST_WAIT))

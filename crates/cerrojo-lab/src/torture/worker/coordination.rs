@@ -96,7 +96,7 @@ impl Offers {
         Ok(())
     }
 
-    /// [`Offers::close`] must follow.
+    /// Takes another worker's offer, if there is one. [`Offers::close`] must follow.
     pub(super) fn take(&self) -> io::Result<Option<Offer>> {
         Ok(fs::read_dir(&self.open)?.flatten().find_map(|file| self.take_file(&file.path())))
     }

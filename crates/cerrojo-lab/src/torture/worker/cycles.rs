@@ -17,7 +17,7 @@ const LONG: Duration = Duration::from_secs(3);
 /// Why a turn ended early.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Stopped {
-    /// Faults do that.
+    /// The store failed, as it may under a fault.
     #[error(transparent)]
     Store(#[from] cerrojo::Error),
     /// The worker cannot go on.
@@ -25,7 +25,7 @@ pub(super) enum Stopped {
     Worker(#[from] io::Error),
 }
 
-/// What one thread of a worker takes its turns with.
+/// What one thread of a worker needs to run its cycles.
 pub(super) struct Player<'a> {
     pub(super) cues: &'a Cues,
     pub(super) offers: &'a Offers,
@@ -84,7 +84,7 @@ impl Player<'_> {
         Duration::from_micros(self.rng.random_range(0..millis * 1000))
     }
 
-    /// `None`: it was cancelled.
+    /// Acquires the lock. `None`: the acquire was cancelled.
     async fn acquire(&mut self, play: &Play<'_>) -> Result<Option<AnyGuard>, Stopped> {
         let wait = match self.rng.random_range(0..10) {
             0 => Duration::ZERO,
@@ -113,7 +113,7 @@ impl Player<'_> {
 
     async fn end_alone(&mut self, play: &Play<'_>, mut guard: AnyGuard) -> Result<(), Stopped> {
         self.step(play, &[Turn::Hold, Turn::Release, Turn::Drop])?;
-        // Right behind the step, a downgrade meets the fault.
+        // A downgrade that directly follows the step meets the fault.
         self.downgrade_at_times(&mut guard).await?;
         match play.turn {
             Turn::Drop => return Ok(()),
@@ -235,11 +235,12 @@ impl Counters {
         if guard.state() == LeaseState::Lost { None } else { values }
     }
 
-    /// Whether all writes are known to be done. It does not check the lease again. A holder with others beside it has none.
+    /// Adds one to each counter without checking the lease again, and returns whether all writes are known to be done. A holder
+    /// that shares the lock writes nothing.
     pub(super) fn write(&mut self, values: &Values) -> bool {
         let mut writes: Vec<_> = values.iter().filter(|(it, _)| !it.is_shared).collect();
         let count = writes.len();
-        // Only the first write of a turn can be held back in the network, so the counters take turns at being first.
+        // Only the first write of a cycle can be held back in the network, so the counters alternate at being first.
         writes.sort_by_key(|(counter, read)| counter.token.map_or(1, |_| read % 2 * 2));
         let written = writes.into_iter().map(|(counter, read)| self.0.write_next(counter, *read));
         written.map_while(Result::ok).flatten().count() == count
@@ -250,7 +251,8 @@ fn done(reply: io::Result<Option<u64>>) -> Option<u64> {
     reply.ok().flatten()
 }
 
-/// A restore may give the store a new id. Its tokens then start anew, at a counter of their own.
+/// The counters of this guard's lock. A restore may give the store a new id. Its tokens then start anew, at a counter of their
+/// own.
 fn counters_of(guard: &AnyGuard) -> impl Iterator<Item = Counter> {
     let is_shared = !guard.share().is_exclusive();
     let unguarded =
