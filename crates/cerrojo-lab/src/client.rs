@@ -69,7 +69,7 @@ impl Client {
             Order::Proceed => Err(io::Error::other("there is no pause to end")),
             Order::Look => Ok(Reply::Seen(self.lock.status())),
             Order::Release => self.lock.release().map(|()| Reply::Done),
-            Order::TakeTurns => self.lock.take_turns().map(|()| Reply::Done),
+            Order::RunCycles => self.lock.run_cycles().map(|()| Reply::Done),
             Order::Rest => self.lock.rest().map(|()| Reply::Done),
         }
     }

@@ -91,7 +91,7 @@ fn finding(finding: &Violation<'_>, origin_ns: Nanos) -> String {
     format!("at {seconds:.2} s, {}: {}{place}", finding.name, finding.text)
 }
 
-/// Text from outside. Whatever would control a terminal or turn the direction of a line is shown as an escape.
+/// Text from outside. Whatever would control a terminal or change the direction of a line is shown as an escape.
 pub(crate) struct Plain<'a>(pub(crate) &'a str);
 
 impl fmt::Display for Plain<'_> {

@@ -29,7 +29,7 @@ use std::{
 };
 
 use crate::{judge::Ruling, servers::missing_programs};
-pub(crate) use busy::{Busy, FAULTS_MIN, Sharing, TURNS_MIN};
+pub(crate) use busy::{Busy, CYCLES_MIN, FAULTS_MIN, Sharing};
 pub(crate) use jobs::{JOBS_MIN, Jobs, audit, run_program};
 pub(crate) use part::{Failure, Judged, Plan};
 pub(crate) use site::{Store, init_store};
@@ -81,18 +81,18 @@ mod tests {
     };
     use crate::history::Transcript;
 
-    fn tortured(turns: usize, kills: usize, failure: Option<Failure>) -> Tortured {
+    fn tortured(cycles: usize, kills: usize, failure: Option<Failure>) -> Tortured {
         let faults = [
             (FaultKind::Client(ClientFault::Kill), Some(kills)),
             (FaultKind::Server(ServerFault::Kill), None),
         ];
-        let busy = Busy { turns, ..Busy::new(Transcript::default(), faults.into(), failure) };
+        let busy = Busy { cycles, ..Busy::new(Transcript::default(), faults.into(), failure) };
         let judged = Judged::new(Transcript::default(), None);
         Tortured { busy, jobs: Jobs { judged, done: 100, by_library: 1, by_command: Some(1) } }
     }
 
     #[test]
-    fn too_few_turns_faults_or_jobs_decide_nothing() {
+    fn too_few_cycles_faults_or_jobs_decide_nothing() {
         let mut enough = tortured(1000, 20, None);
         assert_eq!(enough.ruling(), Ruling::Holds);
         assert_eq!(tortured(999, 20, None).ruling(), Ruling::NotDecided);
@@ -123,7 +123,7 @@ mod tests {
 
     #[test]
     fn a_run_that_did_not_end_never_holds() {
-        let ruling = |turns, kills, failure| tortured(turns, kills, Some(failure)).ruling();
+        let ruling = |cycles, kills, failure| tortured(cycles, kills, Some(failure)).ruling();
         assert_eq!(ruling(1000, 20, Failure::Lab(String::new())), Ruling::NotDecided);
         assert_eq!(ruling(0, 0, Failure::Client(String::new())), Ruling::Violated);
     }

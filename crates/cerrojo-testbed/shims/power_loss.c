@@ -232,26 +232,26 @@ static void keep(int fd)
     }
 }
 
-static int take_turn(void)
+static int lock_copies(void)
 {
     char path[PATH_MAX];
-    format(path, "%s/.turn", copies);
-    int turn = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0600);
-    if (turn < 0 || flock(turn, LOCK_EX))
+    format(path, "%s/.lock", copies);
+    int lock = open(path, O_CREAT | O_RDWR | O_CLOEXEC, 0600);
+    if (lock < 0 || flock(lock, LOCK_EX))
         give_up(path);
-    return turn;
+    return lock;
 }
 
 static int sync_and_keep(long call, int fd)
 {
     if (!folder || !copies)
         return syscall(call, fd);
-    int turn = take_turn();
+    int lock = lock_copies();
     int result = syscall(call, fd);
     int why = errno;
     if (result == 0)
         keep(fd);
-    close(turn);
+    close(lock);
     errno = why;
     return result;
 }
@@ -312,11 +312,11 @@ int renameat2(int from_at, const char *from, int to_at, const char *to, unsigned
 {
     if (!folder || !copies)
         return syscall(SYS_renameat2, from_at, from, to_at, to, flags);
-    int turn = take_turn();
+    int lock = lock_copies();
     note_rename(from_at, from, to_at, to);
     int result = syscall(SYS_renameat2, from_at, from, to_at, to, flags);
     int why = errno;
-    close(turn);
+    close(lock);
     errno = why;
     return result;
 }

@@ -16,7 +16,7 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(60);
 pub(crate) struct Daemon(Mutex<Option<Process>>);
 
 impl Daemon {
-    /// The process's process id, if it runs.
+    /// The id of the process, if it runs.
     pub(crate) fn id(&self) -> Option<u32> {
         self.process().as_ref().map(Process::id)
     }

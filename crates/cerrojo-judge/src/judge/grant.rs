@@ -26,7 +26,7 @@ pub(super) struct Grant<'a> {
     /// The renewals, downgrades and releases, by the time of asking.
     later: Vec<Success<'a>>,
     /// The clients that hold the lease, and since when. A store may free a dead holder's lock.
-    keepers: HashMap<&'a str, Nanos>,
+    holders: HashMap<&'a str, Nanos>,
     /// From when the owner's next grant may have taken its place.
     replaced_ns: Nanos,
     /// Until when the renewals and releases show that the grant lasted. [`Grant::settle`] sets it.
@@ -80,7 +80,7 @@ impl<'a> Grant<'a> {
             store: first.answer.store.as_deref(),
             ttl_ms: first.ttl_ms(),
             later: Vec::from_iter((first.call.ask.op != Op::Acquire).then_some(first)),
-            keepers: HashMap::new(),
+            holders: HashMap::new(),
             replaced_ns: Nanos::MAX,
             lasts_ns: 0,
         }
@@ -96,7 +96,7 @@ impl<'a> Grant<'a> {
             known_token: self.known_token,
             store: next.store.or(self.store),
             ttl_ms: self.ttl_ms,
-            keepers: self.keepers.clone(),
+            holders: self.holders.clone(),
             ..next
         }
     }
@@ -183,7 +183,7 @@ impl<'a> Grant<'a> {
             ttl_ns.map(|ttl_ns| by.answer.from_ns.unwrap_or(at_ns).saturating_add(ttl_ns));
         let death =
             |(client, since_ns): (&&str, &Nanos)| self.lock.deaths.of(client, at_ns.max(*since_ns));
-        let ends = self.keepers.iter().map(death).chain(expiry_ns);
+        let ends = self.holders.iter().map(death).chain(expiry_ns);
         let ended_ns = self.lock.endings.first(self.owner, at_ns, &by.call.ask.client);
         ends.fold(ended_ns.min(self.replaced_ns), Nanos::min).max(at_ns)
     }
@@ -264,10 +264,10 @@ impl<'a> Grants<'a> {
                 self.unheard.entry(owner).or_insert(ask.at_ns);
             }
             (Op::Acquire | Op::Resume, Outcome::Ok | Outcome::Unknown, Some(grant)) => {
-                grant.keepers.entry(&ask.client).or_insert(ask.at_ns);
+                grant.holders.entry(&ask.client).or_insert(ask.at_ns);
             }
             (Op::Detach, Outcome::Ok, Some(grant)) => {
-                grant.keepers.remove(ask.client.as_str());
+                grant.holders.remove(ask.client.as_str());
             }
             _ => {}
         }

@@ -114,11 +114,11 @@ impl<'a> Model for Room<'a> {
 pub(super) fn falling_tokens(grants: &[&Grant<'_>]) -> Vec<Finding> {
     let (mut findings, mut last_asked, mut before) = (Vec::new(), Latest::new(), None);
     for grant in grants.iter().copied() {
-        let twin = before.replace(grant).filter(|before| before.token() == grant.token());
+        let equal = before.replace(grant).filter(|before| before.token() == grant.token());
         let is_ordered = |smaller: &&Grant<'_>| smaller.part.kind.is_ordered_with(grant.part.kind);
         let smaller = last_asked.after(grant.answered_ns()).find(is_ordered);
-        findings.extend(match (twin, smaller) {
-            (Some(twin), _) => Some(token_not_greater(twin, grant)),
+        findings.extend(match (equal, smaller) {
+            (Some(equal), _) => Some(token_not_greater(equal, grant)),
             (None, smaller) => smaller.map(|smaller| token_not_greater(grant, smaller)),
         });
         last_asked.raise(grant.part.kind, grant.asked_ns, grant);
@@ -130,13 +130,13 @@ pub(super) fn falling_tokens(grants: &[&Grant<'_>]) -> Vec<Finding> {
 /// Tries each order that the tokens allow: readers with neighbouring tokens may swap, and so may permits.
 ///
 /// `grants` are in the order of their tokens, in which the one at `misfit` finds no room.
-pub(super) fn search_turns<'a>(
+pub(super) fn search_swaps<'a>(
     grants: &[&'a Grant<'a>],
     misfit: usize,
     limit: u64,
 ) -> Result<Option<Finding>, NotDecided> {
     if grants.iter().all(|grant| grant.part.kind == Kind::Writer) {
-        return Ok(grants.get(misfit).copied().map(out_of_turn));
+        return Ok(grants.get(misfit).copied().map(out_of_order));
     }
     let known: Vec<_> = grants.iter().copied().filter(|it| it.part.kind != Kind::Unknown).collect();
     let (mut steps, may_swap) =
@@ -147,7 +147,7 @@ pub(super) fn search_turns<'a>(
     }
     match search_order(steps.into_iter(), limit) {
         Searched::Found => Ok(None),
-        Searched::Stuck(place) => Ok(known.get(place).copied().map(out_of_turn)),
+        Searched::Stuck(place) => Ok(known.get(place).copied().map(out_of_order)),
         Searched::NotDecided => Err(NotDecided),
     }
 }
@@ -166,7 +166,7 @@ fn token_not_greater(earlier: &Grant<'_>, later: &Grant<'_>) -> Finding {
     finding(Rule::TokenOrder, &[earlier, later], text)
 }
 
-fn out_of_turn(grant: &Grant<'_>) -> Finding {
+fn out_of_order(grant: &Grant<'_>) -> Finding {
     let (client, token) = (grant.client(), grant.token().unwrap_or_default());
     let text =
         format!("{client} got token {token} before the leases with smaller tokens had ended");

@@ -2,7 +2,7 @@
 //!
 //! This is the depth-first search of Wing and Gong, with Lowe's memo of the places already seen. Two things keep long
 //! histories cheap. The step that ends first is tried first, so a sequential history costs one try for each step. And a
-//! place names only the steps taken out of turn, so its size does not grow with the history.
+//! place names only the steps taken out of order, so its size does not grow with the history.
 
 use std::{collections::HashMap, hash::Hash, iter, rc::Rc};
 

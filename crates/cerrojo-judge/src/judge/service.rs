@@ -61,7 +61,7 @@ fn check_order<'a>(
     if let Searched::Stuck(place) = searched {
         return Ok(grants.get(place).copied().map(no_room));
     }
-    match early_token.map_or(Ok(None), |misfit| order::search_turns(by_token, misfit, limit))? {
+    match early_token.map_or(Ok(None), |misfit| order::search_swaps(by_token, misfit, limit))? {
         None if searched == Searched::NotDecided => Err(NotDecided),
         finding => Ok(finding),
     }

@@ -74,7 +74,7 @@ pub(crate) enum Order {
     Look,
     Release,
     /// Acquires, reads, writes and releases in the background, until [`Order::Rest`].
-    TakeTurns,
+    RunCycles,
     Rest,
 }
 
@@ -134,9 +134,9 @@ pub(crate) enum Access {
 pub(crate) struct Status {
     pub(crate) is_sure: bool,
     pub(crate) renewals: u64,
-    /// Turns whose write was admitted.
-    pub(crate) turns: u64,
-    /// Turns whose validity ended between the last check and the answer to the write.
+    /// Cycles whose write was admitted.
+    pub(crate) cycles: u64,
+    /// Cycles whose validity ended between the last check and the answer to the write.
     pub(crate) late_writes: u64,
 }
 
@@ -160,7 +160,7 @@ pub(super) trait Lock {
     /// Releases the lock. The store's answer goes only into the history.
     fn release(&mut self) -> io::Result<()>;
 
-    fn take_turns(&mut self) -> io::Result<()> {
+    fn run_cycles(&mut self) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 

@@ -27,7 +27,7 @@ use crate::{stage::PATIENCE, storage::Link};
 
 pub(super) struct Ours {
     guard: Option<AnyGuard>,
-    turns: Turns,
+    cycles: Cycles,
     locks: AnyLocker,
     recorder: Recorder,
     setup: Setup,
@@ -45,7 +45,7 @@ impl Ours {
         options.connect_patience = PATIENCE / 2;
         let locks = runtime.block_on(recorder.connect(&setup.url, options));
         let (locks, setup) = (locks.map_err(io::Error::other)?, setup.clone());
-        Ok(Self { guard: None, turns: Turns::default(), locks, recorder, setup, runtime })
+        Ok(Self { guard: None, cycles: Cycles::default(), locks, recorder, setup, runtime })
     }
 }
 
@@ -79,7 +79,7 @@ impl Lock for Ours {
         Status {
             is_sure: guard.is_some_and(|guard| guard.valid_until().is_some()),
             renewals: guard.map_or(0, AnyGuard::renewals),
-            ..self.turns.status()
+            ..self.cycles.status()
         }
     }
 
@@ -90,13 +90,13 @@ impl Lock for Ours {
         self.recorder.check()
     }
 
-    fn take_turns(&mut self) -> io::Result<()> {
+    fn run_cycles(&mut self) -> io::Result<()> {
         self.guard = None;
-        self.turns.begin(self.runtime.handle(), &self.locks, &self.setup)
+        self.cycles.begin(self.runtime.handle(), &self.locks, &self.setup)
     }
 
     fn rest(&mut self) -> io::Result<()> {
-        self.turns.end()?;
+        self.cycles.end()?;
         self.recorder.check()
     }
 }
@@ -114,48 +114,48 @@ fn refusal(error: &Error) -> Option<Refusal> {
     }
 }
 
-/// The time between a read and its write, in which a second holder would do harm. Also the time between two turns.
+/// The time between a read and its write, in which a second holder would do harm. Also the time between two cycles.
 const WORK: Duration = Duration::from_millis(30);
 
 #[derive(Default)]
-struct Turns {
+struct Cycles {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Default)]
 struct Shared {
-    turns: AtomicU64,
+    cycles: AtomicU64,
     late_writes: AtomicU64,
     end: Notify,
 }
 
-impl Turns {
+impl Cycles {
     /// Starts the cycles on a thread of their own, since the link to the storage blocks.
     fn begin(&mut self, runtime: &Handle, locks: &AnyLocker, setup: &Setup) -> io::Result<()> {
         let (runtime, locks, setup) = (runtime.clone(), locks.clone(), setup.clone());
         let shared = Arc::clone(&self.shared);
-        let work = move || runtime.block_on(shared.take_turns(&locks, &setup));
-        self.thread = Some(thread::Builder::new().name("turns".to_owned()).spawn(work)?);
+        let work = move || runtime.block_on(shared.run_cycles(&locks, &setup));
+        self.thread = Some(thread::Builder::new().name("cycles".to_owned()).spawn(work)?);
         Ok(())
     }
 
-    /// A turn that has the lock is finished first.
+    /// A cycle that has the lock is finished first.
     fn end(&mut self) -> io::Result<()> {
         let Some(thread) = self.thread.take() else { return Ok(()) };
         self.shared.end.notify_one();
-        thread.join().map_err(|_| io::Error::other("a turn panicked"))
+        thread.join().map_err(|_| io::Error::other("a cycle panicked"))
     }
 
     fn status(&self) -> Status {
-        let Shared { turns, late_writes, .. } = &*self.shared;
-        let (turns, late_writes) = (turns.load(Relaxed), late_writes.load(Relaxed));
-        Status { turns, late_writes, ..Status::default() }
+        let Shared { cycles, late_writes, .. } = &*self.shared;
+        let (cycles, late_writes) = (cycles.load(Relaxed), late_writes.load(Relaxed));
+        Status { cycles, late_writes, ..Status::default() }
     }
 }
 
 impl Shared {
-    async fn take_turns(&self, locks: &AnyLocker, setup: &Setup) {
+    async fn run_cycles(&self, locks: &AnyLocker, setup: &Setup) {
         let mut link = Link::new(&setup.client, setup.storage_port, PATIENCE);
         loop {
             let acquired = tokio::select! {
@@ -163,7 +163,7 @@ impl Shared {
                 () = self.end.notified() => return,
                 acquired = locks.acquire(setup.lock.as_str()).ttl(setup.ttl()) => acquired,
             };
-            // Failures are in the history, and the next turn tries again.
+            // Failures are in the history, and the next cycle tries again.
             if let Ok(guard) = acquired {
                 self.add_one(&guard, &mut link, setup).await;
                 drop(guard.release().await);
@@ -181,7 +181,7 @@ impl Shared {
             is_written = matches!(link.write_next(&counter, read), Ok(Some(_)));
         };
         let is_late = guard.run(work).await.is_err();
-        self.turns.fetch_add(is_written.into(), Relaxed);
+        self.cycles.fetch_add(is_written.into(), Relaxed);
         self.late_writes.fetch_add((is_written && is_late).into(), Relaxed);
     }
 }

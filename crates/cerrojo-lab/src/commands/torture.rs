@@ -15,8 +15,8 @@ use crate::{
     servers::{Bucket, Kind},
     terminal::{self, BAD, BOLD, DIM, OPEN, Plain},
     torture::{
-        self, Busy, FAULTS_MIN, JOBS_MIN, Jobs, Judged, Plan, STALLED_PERCENT_MAX, Sharing, Store,
-        TURNS_MIN, Tortured,
+        self, Busy, CYCLES_MIN, FAULTS_MIN, JOBS_MIN, Jobs, Judged, Plan, STALLED_PERCENT_MAX,
+        Sharing, Store, Tortured,
     },
     verdicts,
 };
@@ -132,7 +132,7 @@ fn print(tortured: &Tortured) {
     let (ruling, style) = (tortured.ruling(), terminal::style(tortured.ruling()));
     let readers = if tortured.busy.sharing.is_some() { " as many readers," } else { "" };
     let needs = format!(
-        ": a verdict needs a whole run with {TURNS_MIN} turns,{readers} {FAULTS_MIN} faults of each kind \
+        ": a verdict needs a whole run with {CYCLES_MIN} cycles,{readers} {FAULTS_MIN} faults of each kind \
          and {JOBS_MIN} jobs, on a machine that stalls for at most {STALLED_PERCENT_MAX} % of the time"
     );
     let needs = if ruling == Ruling::NotDecided { needs.as_str() } else { "" };
@@ -167,14 +167,14 @@ fn print_part(
 }
 
 fn busy_summary(
-    Busy { turns, unguarded_losses, stale_writes, faults, sharing, .. }: &Busy,
+    Busy { cycles, unguarded_losses, stale_writes, faults, sharing, .. }: &Busy,
 ) -> String {
     let faults: usize = faults.values().flatten().sum();
     let shares = sharing.map(|Sharing { readers, permits, downgrades }| {
         format!(" Readers: {readers}. Holds of permits: {permits}. Downgrades: {downgrades}.")
     });
     format!(
-        "{turns} turns, {faults} faults. Updates lost without a fence: {unguarded_losses}. \
+        "{cycles} cycles, {faults} faults. Updates lost without a fence: {unguarded_losses}. \
          Writes that a fence refused: {stale_writes}.{}",
         shares.unwrap_or_default()
     )

@@ -22,7 +22,7 @@ pub(super) enum Fence {
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct State {
     /// In the order of their grants. Client 1 has token 1, and so on.
-    turns: Vec<Turn>,
+    clients: Vec<Phase>,
     /// Whether the lease of the latest grant has not ended.
     is_leased: bool,
     greatest_token: usize,
@@ -30,7 +30,7 @@ pub(super) struct State {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
-enum Turn {
+enum Phase {
     Granted,
     /// The client has read the counter, and writes this value next.
     Writing(usize),
@@ -54,13 +54,13 @@ pub(super) enum Step {
 }
 
 impl State {
-    fn count(&self, turn: Turn) -> usize {
-        self.turns.iter().filter(|other| **other == turn).count()
+    fn count(&self, phase: Phase) -> usize {
+        self.clients.iter().filter(|other| **other == phase).count()
     }
 
-    fn set(&mut self, token: usize, turn: Turn) {
-        if let Some(place) = self.turns.get_mut(token - 1) {
-            *place = turn;
+    fn set(&mut self, token: usize, phase: Phase) {
+        if let Some(place) = self.clients.get_mut(token - 1) {
+            *place = phase;
         }
     }
 }
@@ -83,42 +83,42 @@ impl Rules for Fence {
     }
 
     fn steps(&self, state: &State) -> Vec<Step> {
-        let access = |(token, turn): (usize, &Turn)| match *turn {
-            Turn::Granted => Some(Step::Read { token }),
-            Turn::Writing(value) => Some(Step::Write { token, value }),
+        let access = |(token, phase): (usize, &Phase)| match *phase {
+            Phase::Granted => Some(Step::Read { token }),
+            Phase::Writing(value) => Some(Step::Write { token, value }),
             _ => None,
         };
-        let grant = (state.turns.len() < CLIENTS).then_some(Step::Grant);
+        let grant = (state.clients.len() < CLIENTS).then_some(Step::Grant);
         let service = if state.is_leased { Some(Step::End) } else { grant };
-        (1..).zip(&state.turns).filter_map(access).chain(service).collect()
+        (1..).zip(&state.clients).filter_map(access).chain(service).collect()
     }
 
     fn after(&self, state: &State, step: &Step) -> State {
         let mut next = state.clone();
         match *step {
             Step::Grant => {
-                next.turns.push(Turn::Granted);
+                next.clients.push(Phase::Granted);
                 next.is_leased = true;
             }
             Step::End => next.is_leased = false,
             Step::Read { token } if self.admits(state, token) => {
-                next.set(token, Turn::Writing(state.counter + 1));
+                next.set(token, Phase::Writing(state.counter + 1));
                 if *self == Self::Whole {
                     next.greatest_token = token;
                 }
             }
             Step::Write { token, value } if self.admits(state, token) => {
-                next.set(token, Turn::Written);
+                next.set(token, Phase::Written);
                 (next.greatest_token, next.counter) = (token, value);
             }
-            Step::Read { token } => next.set(token, Turn::ReadRefused),
-            Step::Write { token, .. } => next.set(token, Turn::WriteRefused),
+            Step::Read { token } => next.set(token, Phase::ReadRefused),
+            Step::Write { token, .. } => next.set(token, Phase::WriteRefused),
         }
         next
     }
 
     fn tell(&self, before: &State, step: &Step) -> String {
-        let latest = before.turns.len();
+        let latest = before.clients.len();
         match *step {
             Step::Grant => format!("Client {0} gets the lease, with token {0}.", latest + 1),
             Step::End => format!("The lease of client {latest} ends."),
@@ -133,7 +133,7 @@ impl Rules for Fence {
     }
 
     fn violation(state: &State) -> Option<String> {
-        let (added, counter) = (state.count(Turn::Written), state.counter);
+        let (added, counter) = (state.count(Phase::Written), state.counter);
         (added != counter).then(|| {
             format!(
                 "{added} clients have added one, but the counter is {counter}: an update is lost."
@@ -145,13 +145,13 @@ impl Rules for Fence {
         vec![
             Property::sometimes("all updates land", |_, state: &State| state.counter == CLIENTS),
             Property::sometimes("a late read is refused", |_, state: &State| {
-                state.count(Turn::ReadRefused) > 0
+                state.count(Phase::ReadRefused) > 0
             }),
             Property::sometimes("a late write is refused", |_, state: &State| {
-                state.count(Turn::WriteRefused) > 0
+                state.count(Phase::WriteRefused) > 0
             }),
             Property::sometimes("two clients are about to write one value", |_, state: &State| {
-                state.count(Turn::Writing(1)) > 1
+                state.count(Phase::Writing(1)) > 1
             }),
         ]
     }

@@ -30,7 +30,7 @@ fn spell(sign: char) -> String {
     if is_hidden(sign) { sign.escape_default().to_string() } else { sign.to_string() }
 }
 
-/// What XML forbids, what turns the direction of the text around it, and what has no width.
+/// What XML forbids, what changes the direction of the text around it, and what has no width.
 fn is_hidden(sign: char) -> bool {
     sign.is_control()
         || matches!(sign, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')

@@ -12,7 +12,7 @@ use crate::{client::Order, servers::Kind};
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "dead-waiter",
-    sentence: "The lease of a waiter ends in etcd's queue, and then its turn comes.",
+    sentence: "The lease of a waiter ends in etcd's queue, and then the lock is released.",
     cases: || {
         vec![
             Case::new(Kind::Etcd, Expected::SAFE),

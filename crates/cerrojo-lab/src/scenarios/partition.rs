@@ -47,8 +47,8 @@ const SPLIT_BRAIN: &str = "split-brain";
 
 const CLIENTS: usize = 3;
 
-/// How many more turns of each client count as progress.
-const TURNS: u64 = 2;
+/// How many more cycles of each client count as progress.
+const CYCLES: u64 = 2;
 
 fn cases() -> Vec<Case> {
     let safe = |kind, name| Case::new(kind, Expected::SAFE).variant(name).fenced();
@@ -92,7 +92,7 @@ fn cut_client(attempt: &Attempt<'_>, directions: &[Direction], held: &str) -> Pl
     if scene.expect_soon("the holder that was cut off saw its loss", has_seen_loss)? {
         holder.step("sees its loss, and does not write")?;
     }
-    holder.ask(Order::TakeTurns)?;
+    holder.ask(Order::RunCycles)?;
     expect_progress(scene, &mut others, "during the cut")?;
 
     network.heal()?;
@@ -133,24 +133,25 @@ fn url_in_order(servers: &dyn Servers, attempt: &Attempt<'_>) -> String {
 fn start_load<'a>(scene: &'a Scene<'a>, url: impl Fn(usize) -> String) -> Play<Vec<Actor<'a>>> {
     let enter = |at| Actor::enter(scene, at + 1, &url(at));
     let mut clients = (0..CLIENTS).map(enter).collect::<Play<Vec<_>>>()?;
-    scene.step("Three clients take turns: each acquires, reads, writes and releases.")?;
-    clients.iter_mut().try_for_each(|client| client.ask(Order::TakeTurns).map(drop))?;
-    scene
-        .await_that("the first turns", || Ok(turns(&mut clients)?.iter().all(|done| *done > 0)))?;
+    scene.step("Three clients compete for the lock: each acquires, reads, writes and releases.")?;
+    clients.iter_mut().try_for_each(|client| client.ask(Order::RunCycles).map(drop))?;
+    scene.await_that("the first cycles", || {
+        Ok(cycles(&mut clients)?.iter().all(|done| *done > 0))
+    })?;
     Ok(clients)
 }
 
-fn turns(clients: &mut [Actor<'_>]) -> io::Result<Vec<u64>> {
-    clients.iter_mut().map(|client| Ok(client.status()?.turns)).collect()
+fn cycles(clients: &mut [Actor<'_>]) -> io::Result<Vec<u64>> {
+    clients.iter_mut().map(|client| Ok(client.status()?.cycles)).collect()
 }
 
 fn expect_progress(scene: &Scene<'_>, clients: &mut [Actor<'_>], when: &str) -> io::Result<()> {
-    let (names, before) = (listed(clients.iter().map(Actor::name), "and"), turns(clients)?);
-    let is_ahead = |(now, before): (&u64, &u64)| *now >= before + TURNS;
-    let look = || Ok(turns(clients)?.iter().zip(&before).all(is_ahead));
-    let text = format!("{names} had turns {when}");
+    let (names, before) = (listed(clients.iter().map(Actor::name), "and"), cycles(clients)?);
+    let is_ahead = |(now, before): (&u64, &u64)| *now >= before + CYCLES;
+    let look = || Ok(cycles(clients)?.iter().zip(&before).all(is_ahead));
+    let text = format!("{names} made progress {when}");
     if scene.expect_soon(&text, look)? {
-        scene.step(format!("{names} have had turns {when}."))?;
+        scene.step(format!("{names} have made progress {when}."))?;
     }
     Ok(())
 }

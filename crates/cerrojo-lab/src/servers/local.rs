@@ -19,7 +19,7 @@ const DATABASE: &str = "locks.db";
 const LOG: &str = "locks.db-wal";
 
 /// How long a backup waits for the clients.
-const TURN_LIMIT: Duration = Duration::from_secs(30);
+const FILE_LOCK_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Local {
@@ -96,7 +96,7 @@ impl Servers for Local {
     fn back_up(&self) -> io::Result<()> {
         self.copy.renew(|| {
             let copy = temporary_folder("lab-local-copy-")?;
-            let _turn = take_turn(&self.store())?;
+            let _file_lock = take_file_lock(&self.store())?;
             copy_database(&self.store(), copy.path()).map(|()| copy)
         })
     }
@@ -120,16 +120,16 @@ impl Servers for Local {
 
 /// Takes the store's file lock, whose file is named `turn`. No client writes until the file is dropped. A client that is frozen
 /// while it has the file lock keeps us out.
-fn take_turn(store: &Path) -> io::Result<File> {
-    let (turn, deadline) = (File::open(store.join("turn"))?, Deadline::after(TURN_LIMIT));
+fn take_file_lock(store: &Path) -> io::Result<File> {
+    let (file, deadline) = (File::open(store.join("turn"))?, Deadline::after(FILE_LOCK_LIMIT));
     while !deadline.has_passed() {
-        match turn.try_lock() {
-            Ok(()) => return Ok(turn),
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
             Err(TryLockError::WouldBlock) => interrupt::sleep(Duration::from_millis(1))?,
             Err(TryLockError::Error(error)) => return Err(error),
         }
     }
-    Err(io::Error::new(io::ErrorKind::TimedOut, "a client does not end its turn at the store"))
+    Err(io::Error::new(io::ErrorKind::TimedOut, "a client does not release the store's file lock"))
 }
 
 /// Closing these files drops a process's locks on them, so this process must not have the store open.

@@ -17,7 +17,7 @@ use cerrojo_testbed::temporary_folder;
 use super::{
     client_faults,
     crew::{self, Crew, Terms, Worker},
-    messages::{Turn, UNGUARDED, Workload},
+    messages::{Cycle, UNGUARDED, Workload},
     part::{Failure, Judged, Plan},
     schedule::{self, ClientFault, Drawn, FaultKind, ServerFault},
     server_faults,
@@ -31,8 +31,8 @@ use crate::{
     stage::{PATIENCE, Stage},
 };
 
-/// With fewer turns, or fewer faults of some kind, a run without a finding is "not decided".
-pub(crate) const TURNS_MIN: usize = 1000;
+/// With fewer cycles, or fewer faults of some kind, a run without a finding is "not decided".
+pub(crate) const CYCLES_MIN: usize = 1000;
 pub(crate) const FAULTS_MIN: usize = 20;
 
 /// Two workers for each lane of client faults. The one that is left has no fault of its own, so somebody always competes.
@@ -44,7 +44,7 @@ pub(crate) struct Busy {
     /// The history and its verdicts, without the accesses to the unguarded counters.
     pub(crate) judged: Judged,
     /// How often a holder wrote its counters.
-    pub(crate) turns: usize,
+    pub(crate) cycles: usize,
     /// The updates that the unguarded counters lost. No lock promises that there are none.
     pub(crate) unguarded_losses: usize,
     /// The writes that a fence refused.
@@ -69,7 +69,7 @@ pub(crate) struct Sharing {
 pub(super) fn run(plan: &Plan, on_end: impl FnOnce()) -> io::Result<Busy> {
     let site = Site::open(&plan.store, Part::Busy)?;
     let locks = ["a", "b", "c"].map(|lock| site.lock_name(lock));
-    let about = format!("{WORKERS} workers take turns at 3 locks, with TTLs of 1 s and 2 s.");
+    let about = format!("{WORKERS} workers compete for 3 locks, with TTLs of 1 s and 2 s.");
     let stage = site.stage(plan.start("busy locks", &about))?;
     let offers = temporary_folder("lab-offers-")?;
     let (workload, seed) =
@@ -102,7 +102,7 @@ impl Busy {
         let unguarded = History { calls, ..History::default() };
         let findings = judge(&unguarded, LIMIT).resource.findings;
         Self {
-            turns: writes(&unguarded).count(),
+            cycles: writes(&unguarded).count(),
             unguarded_losses: findings.iter().filter(|one| one.rule == Rule::LostUpdate).count(),
             stale_writes: writes(&transcript.history).filter(|it| it.success().is_none()).count(),
             judged: Judged::new(transcript, failure),
@@ -112,8 +112,8 @@ impl Busy {
     }
 
     pub(super) fn has_enough(&self) -> bool {
-        self.turns >= TURNS_MIN
-            && self.sharing.is_none_or(|sharing| sharing.readers >= TURNS_MIN)
+        self.cycles >= CYCLES_MIN
+            && self.sharing.is_none_or(|sharing| sharing.readers >= CYCLES_MIN)
             && self.faults.values().flatten().all(|count| *count >= FAULTS_MIN)
     }
 }
@@ -225,7 +225,7 @@ impl<'a> Lanes<'a> {
     fn all_recover(&self) -> io::Result<()> {
         self.stage.step("no more faults; each worker must get each lock again")?;
         for (mut worker, lock) in self.each_worker_and_lock() {
-            if !worker.lead_to(Turn::Write, lock, PATIENCE)? {
+            if !worker.lead_to(Cycle::Write, lock, PATIENCE)? {
                 let name = worker.child.name();
                 return Err(io::Error::other(format!(
                     "{name} got no lock for {PATIENCE:?} after the last fault"

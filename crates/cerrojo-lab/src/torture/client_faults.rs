@@ -7,7 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 use super::{
     crew::Worker,
     links::{Ending, ROUND_TRIPS_MS, SENT_WITHIN},
-    messages::Turn,
+    messages::Cycle,
     schedule::{ClientFault, Drawn, FaultKind},
 };
 use crate::{interrupt::sleep, stage::Stage};
@@ -26,10 +26,10 @@ pub(super) fn force(
     fault: &Fault,
     locks: usize,
 ) -> io::Result<()> {
-    let is_there = worker.lead_to(fault.turn(), fault.lock(locks), AIM_LIMIT)?;
+    let is_there = worker.lead_to(fault.cycle(), fault.lock(locks), AIM_LIMIT)?;
     let (kind, name) = (FaultKind::Client(fault.kind), worker.child.name());
     let missed = if is_there { "" } else { " (it did not get there)" };
-    stage.step(format!("{kind}: {name}, {}{missed}", fault.turn()))?;
+    stage.step(format!("{kind}: {name}, {}{missed}", fault.cycle()))?;
     // A process that stops inside a transaction of the embedded store stops all others.
     let hits_all = fault.kind == ClientFault::Stop && worker.is_embedded;
     let open = stage.fault(kind.to_string(), &Vec::from_iter((!hits_all).then_some(name)));
@@ -88,7 +88,7 @@ fn cut(worker: &mut Worker, fault: &Fault) -> io::Result<()> {
 /// What the step sends stays in the network. The worker gives up and goes on by new connections, or it dies.
 fn hold_packet(stage: &Stage, worker: &mut Worker, fault: &Fault) -> io::Result<()> {
     // These steps read a lease before they change it, and the change is what should be late.
-    let reads_first = matches!(fault.turn(), Turn::ReleaseById | Turn::Break | Turn::Resume);
+    let reads_first = matches!(fault.cycle(), Cycle::ReleaseById | Cycle::Break | Cycle::Resume);
     let passing = u32::from(reads_first) + u32::from(fault.form(3) == 0);
     let links = Arc::clone(&worker.links);
     // Without a link to a server, only the writes to the storage are held.

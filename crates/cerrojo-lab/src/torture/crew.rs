@@ -12,7 +12,7 @@ use cerrojo_testbed::ClockSkew;
 
 use super::{
     links::Links,
-    messages::{Cue, Order, Setup, Turn, Workload},
+    messages::{Cue, Cycle, Order, Setup, Workload},
     site::{Site, Variables},
 };
 use crate::{
@@ -105,9 +105,14 @@ impl Worker {
 
     /// Sends the worker to the step of `cycle`, and returns whether it got there within `limit`. Either way, [`go`](Self::go)
     /// must follow.
-    pub(super) fn lead_to(&mut self, turn: Turn, lock: usize, limit: Duration) -> io::Result<bool> {
+    pub(super) fn lead_to(
+        &mut self,
+        cycle: Cycle,
+        lock: usize,
+        limit: Duration,
+    ) -> io::Result<bool> {
         self.cues += 1;
-        self.child.tell(&Order::Cue(Cue { number: self.cues, turn, lock }))?;
+        self.child.tell(&Order::Cue(Cue { number: self.cues, cycle, lock }))?;
         let end = Instant::now() + limit;
         while Instant::now() < end {
             interrupt::check()?;

@@ -63,14 +63,14 @@ pub(super) enum Order {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Cue {
     pub(super) number: u64,
-    pub(super) turn: Turn,
+    pub(super) cycle: Cycle,
     /// The place in [`Setup::locks`].
     pub(super) lock: usize,
 }
 
 /// The kinds of lock cycle. Each is named after the step at which a fault may be aimed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Turn {
+pub(super) enum Cycle {
     Acquire,
     Cancel,
     Write,
@@ -88,7 +88,7 @@ pub(super) enum Turn {
     Stale,
 }
 
-impl Turn {
+impl Cycle {
     pub(super) const ALL: [Self; 15] = [
         Self::Acquire,
         Self::Cancel,
@@ -108,7 +108,7 @@ impl Turn {
     ];
 }
 
-impl fmt::Display for Turn {
+impl fmt::Display for Cycle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Acquire => "as it acquires",

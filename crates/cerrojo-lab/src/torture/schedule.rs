@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus, seq::SliceRandom};
 
-use super::messages::Turn;
+use super::messages::Cycle;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,19 +114,19 @@ impl<K> Drawn<K> {
 impl Drawn<ClientFault> {
     /// The step at which the fault is aimed. Half of the draws are any step, and half a step at which this fault is most
     /// dangerous.
-    pub(super) fn turn(&self) -> Turn {
+    pub(super) fn cycle(&self) -> Cycle {
         let favourites: &[_] = match self.kind {
-            ClientFault::Kill => &[Turn::SharedHold, Turn::Resume, Turn::HandOver],
-            ClientFault::Stop => &[Turn::Write, Turn::Write, Turn::SharedHold],
+            ClientFault::Kill => &[Cycle::SharedHold, Cycle::Resume, Cycle::HandOver],
+            ClientFault::Stop => &[Cycle::Write, Cycle::Write, Cycle::SharedHold],
             ClientFault::HoldPacket => {
-                &[Turn::ReleaseById, Turn::SharedRelease, Turn::Break, Turn::Write]
+                &[Cycle::ReleaseById, Cycle::SharedRelease, Cycle::Break, Cycle::Write]
             }
-            ClientFault::LoseReply => &[Turn::Acquire, Turn::Resume, Turn::RenewById],
-            ClientFault::Cut | ClientFault::Stall | ClientFault::Clock => &[Turn::Hold],
-            ClientFault::Distance => &[Turn::Acquire, Turn::Hold],
+            ClientFault::LoseReply => &[Cycle::Acquire, Cycle::Resume, Cycle::RenewById],
+            ClientFault::Cut | ClientFault::Stall | ClientFault::Clock => &[Cycle::Hold],
+            ClientFault::Distance => &[Cycle::Acquire, Cycle::Hold],
         };
-        let turns = favourites.iter().cycle().take(Turn::ALL.len()).chain(&Turn::ALL);
-        turns.copied().nth(pick(self.picks[3], 2 * Turn::ALL.len())).unwrap_or(Turn::Write)
+        let cycles = favourites.iter().cycle().take(Cycle::ALL.len()).chain(&Cycle::ALL);
+        cycles.copied().nth(pick(self.picks[3], 2 * Cycle::ALL.len())).unwrap_or(Cycle::Write)
     }
 }
 
@@ -191,7 +191,7 @@ mod tests {
                 ClientFault::ALL.iter().all(|kind| round.iter().any(|fault| fault.kind == *kind))
             );
         }
-        assert!(Turn::ALL.iter().all(|turn| faults.iter().any(|fault| fault.turn() == *turn)));
+        assert!(Cycle::ALL.iter().all(|cycle| faults.iter().any(|fault| fault.cycle() == *cycle)));
     }
 
     #[test]

@@ -242,7 +242,7 @@ pub(crate) fn init_store() -> io::Result<()> {
     block_on(cerrojo::init_store(&url, &[])).map(drop)
 }
 
-/// Takes one lock, so that a wrong URL gives one clear error and not minutes of failed turns.
+/// Takes one lock, so that a wrong URL gives one clear error and not minutes of failed cycles.
 fn try_out(url: &str, lock: &str, ttls: &[Duration]) -> io::Result<()> {
     let tried = block_on(async {
         let locks = AnyLocker::connect(url).await?;

@@ -17,14 +17,14 @@ use rand::{RngExt, SeedableRng, rngs::Xoshiro256PlusPlus, seq::IndexedRandom};
 use tokio::sync::Mutex;
 
 use super::{
-    messages::{Setup, Turn},
+    messages::{Cycle, Setup},
     notes::{Notes, Wish},
 };
 use crate::{history::HistoryFile, stage, terminal};
 use coordination::{Cues, Offers};
 use cycles::{Counters, Play, Player, Stopped};
 
-/// The longest pause between two turns. It keeps the history of a fast store small.
+/// The longest pause between two cycles. It keeps the history of a fast store small.
 const PAUSE_MS_MAX: u64 = 40;
 
 struct Worker {
@@ -44,7 +44,7 @@ pub(crate) fn work() -> io::Result<()> {
     let (ended, first_end) = mpsc::channel();
     let jobs: [fn(&Worker) -> io::Result<()>; 3] = [
         Worker::obey,
-        |worker| worker.runtime.block_on(worker.take_turns()),
+        |worker| worker.runtime.block_on(worker.run_cycles()),
         |worker| worker.runtime.block_on(worker.take_offers()),
     ];
     for job in jobs {
@@ -79,7 +79,7 @@ impl Worker {
         Ok(())
     }
 
-    async fn take_turns(&self) -> io::Result<()> {
+    async fn run_cycles(&self) -> io::Result<()> {
         let mut player = self.player(self.setup.seed);
         loop {
             let (locks, cue) = (self.locker.get().await?, self.cues.current());
@@ -87,9 +87,9 @@ impl Worker {
                 cue.map_or(player.rng.random_range(0..self.setup.locks.len()), |cue| cue.lock);
             let lock = self.setup.locks.get(place).and_then(|lock| lock.parse::<LockName>().ok());
             let lock = lock.ok_or_else(|| io::Error::other("a cue for an unknown lock"))?;
-            let turn = cue.map_or(any_turn(&mut player.rng), |cue| cue.turn);
-            let wish = Wish::new(&[&lock], player.draw_share(turn));
-            let play = Play { locks: &locks, lock: &lock, share: wish.share, turn, cue };
+            let cycle = cue.map_or(any_cycle(&mut player.rng), |cue| cue.cycle);
+            let wish = Wish::new(&[&lock], player.draw_share(cycle));
+            let play = Play { locks: &locks, lock: &lock, share: wish.share, cycle, cue };
             self.go_on(&wish, player.play(&play).await).await?;
             clock::sleep(player.up_to(PAUSE_MS_MAX)).await;
         }
@@ -133,10 +133,10 @@ impl Worker {
     }
 }
 
-/// Two turns in three are plain ones.
-fn any_turn(rng: &mut Xoshiro256PlusPlus) -> Turn {
-    let special = Turn::ALL.choose(rng).copied().filter(|_| rng.random_ratio(1, 3));
-    special.unwrap_or(Turn::Release)
+/// Two cycles in three are plain ones.
+fn any_cycle(rng: &mut Xoshiro256PlusPlus) -> Cycle {
+    let special = Cycle::ALL.choose(rng).copied().filter(|_| rng.random_ratio(1, 3));
+    special.unwrap_or(Cycle::Release)
 }
 
 const PAUSE: Duration = Duration::from_millis(100);

@@ -20,7 +20,7 @@ fn a_release_without_an_owner_check_is_found() {
         let _held = b.hold().await;
         sleep(TTL / 10).await;
         drop(a.locker.release(&lock(), stale).await);
-        c.try_turn().await;
+        c.try_cycle().await;
     });
 }
 
@@ -39,7 +39,7 @@ fn a_renewal_that_recreates_the_lease_is_found() {
     finds(Fault::RenewalRecreates, &[StaleSuccess], async |World { a, b, .. }| {
         let stale = a.hold_and_detach().await;
         sleep(TTL).await;
-        b.try_turn().await;
+        b.try_cycle().await;
         drop(a.locker.renew(&lock(), stale, ttl(TTL)).await);
     });
 }
@@ -50,7 +50,7 @@ fn a_renewal_that_shortens_the_lease_is_found() {
         let held = a.hold().await;
         b.locker.renew(&lock(), held.owner(), ttl(TTL / 20)).await.unwrap();
         sleep(TTL / 10).await;
-        c.try_turn().await;
+        c.try_cycle().await;
     });
 }
 
@@ -68,7 +68,7 @@ fn a_late_release_that_undoes_a_renewal_is_found() {
         sleep(TTL / 100).await;
         let _held = b.locker.resume(&lock(), owner, ttl(TTL)).await.unwrap();
         sleep(TTL / 10).await;
-        c.try_turn().await;
+        c.try_cycle().await;
     });
 }
 
@@ -78,7 +78,7 @@ fn a_lease_that_ends_early_is_found() {
         let _held = a.hold().await;
         a.cut_off();
         sleep(TTL * 96 / 100).await;
-        b.try_turn().await;
+        b.try_cycle().await;
     });
 }
 
@@ -88,16 +88,16 @@ fn a_quorum_that_is_off_by_one_is_found() {
         a.link.network().reach = 0..2;
         b.link.network().reach = 2..3;
         let _held = a.hold().await;
-        b.try_turn().await;
+        b.try_cycle().await;
     });
 }
 
 #[test]
 fn a_token_that_is_repeated_after_a_power_loss_is_found() {
     finds(Fault::TokenNotSaved, &[TokenOrder], async |World { a, b, store, .. }| {
-        a.try_turn().await;
+        a.try_cycle().await;
         store.lock().unwrap().lose_power();
-        b.try_turn().await;
+        b.try_cycle().await;
     });
 }
 
@@ -107,9 +107,9 @@ fn a_token_that_is_drawn_before_the_grant_is_found() {
         a.link.network().request_takes = TTL / 5;
         let overtake = async {
             sleep(TTL / 10).await;
-            b.try_turn().await;
+            b.try_cycle().await;
         };
-        tokio::join!(a.try_turn(), overtake);
+        tokio::join!(a.try_cycle(), overtake);
     });
 }
 

@@ -79,7 +79,7 @@ impl Client {
     }
 
     /// Adds one under the lock, if the lock is to be had.
-    pub(crate) async fn try_turn(&self) {
+    pub(crate) async fn try_cycle(&self) {
         if let Some(guard) = self.try_acquire().await {
             self.add_one(&guard).await;
             guard.release().await.unwrap();

@@ -79,42 +79,42 @@ impl Story {
         self.now_ns += MS;
     }
 
-    fn lock_call(&mut self, turn: &Turn, op: Op, outcome: Outcome) {
-        let (owner, ttl_ms) = (Some(turn.owner()), (op != Op::Release).then_some(TTL_MS));
-        let token = turn.token.filter(|_| op == Op::Acquire && outcome == Outcome::Ok);
+    fn lock_call(&mut self, cycle: &Cycle, op: Op, outcome: Outcome) {
+        let (owner, ttl_ms) = (Some(cycle.owner()), (op != Op::Release).then_some(TTL_MS));
+        let token = cycle.token.filter(|_| op == Op::Acquire && outcome == Outcome::Ok);
         let share = self.share.filter(|_| op == Op::Acquire);
         let (asked_ns, ask) = (self.now_ns, Ask { op, owner, share, ttl_ms, ..Ask::default() });
-        self.call(turn.client, ask, Answer { outcome, token, ..Answer::default() });
+        self.call(cycle.client, ask, Answer { outcome, token, ..Answer::default() });
         if op != Op::Release && outcome == Outcome::Ok {
-            let (client, name) = (turn.client.to_owned(), self.lock.clone());
+            let (client, name) = (cycle.client.to_owned(), self.lock.clone());
             let (at_ns, until_ns) = (self.now_ns - MS / 4, Some(asked_ns + (TTL_MS - 10) * MS));
-            let sure = Sure { at_ns, client, name, owner: turn.owner(), until_ns };
+            let sure = Sure { at_ns, client, name, owner: cycle.owner(), until_ns };
             self.events.push(Event::Sure(sure));
         }
     }
 
-    fn release(&mut self, turn: &Turn, outcome: Outcome) {
-        let (at_ns, client, name) = (self.now_ns, turn.client.to_owned(), self.lock.clone());
-        self.events.push(Event::Done(Done { at_ns, client, name, owner: turn.owner() }));
-        self.lock_call(turn, Op::Release, outcome);
+    fn release(&mut self, cycle: &Cycle, outcome: Outcome) {
+        let (at_ns, client, name) = (self.now_ns, cycle.client.to_owned(), self.lock.clone());
+        self.events.push(Event::Done(Done { at_ns, client, name, owner: cycle.owner() }));
+        self.lock_call(cycle, Op::Release, outcome);
     }
 
-    fn acquire_and_read(&mut self, turn: &Turn, value: &str) {
-        self.lock_call(turn, Op::Acquire, Outcome::Ok);
+    fn acquire_and_read(&mut self, cycle: &Cycle, value: &str) {
+        self.lock_call(cycle, Op::Acquire, Outcome::Ok);
         let (outcome, value) = (Outcome::Ok, Some(Value(value.to_owned())));
-        let ask = Ask { op: Op::Read, token: turn.token, ..Ask::default() };
-        self.call(turn.client, ask, Answer { outcome, value, ..Answer::default() });
+        let ask = Ask { op: Op::Read, token: cycle.token, ..Ask::default() };
+        self.call(cycle.client, ask, Answer { outcome, value, ..Answer::default() });
     }
 
-    fn write(&mut self, turn: &Turn, ask: Ask, outcome: Outcome) {
-        let ask = Ask { op: Op::Write, token: turn.token, ..ask };
-        self.call(turn.client, ask, Answer { outcome, ..Answer::default() });
+    fn write(&mut self, cycle: &Cycle, ask: Ask, outcome: Outcome) {
+        let ask = Ask { op: Op::Write, token: cycle.token, ..ask };
+        self.call(cycle.client, ask, Answer { outcome, ..Answer::default() });
     }
 
-    fn whole_turn(&mut self, turn: &Turn, value: u64) {
-        self.acquire_and_read(turn, &value.to_string());
-        self.write(turn, increment(value), Outcome::Ok);
-        self.release(turn, Outcome::Ok);
+    fn whole_cycle(&mut self, cycle: &Cycle, value: u64) {
+        self.acquire_and_read(cycle, &value.to_string());
+        self.write(cycle, increment(value), Outcome::Ok);
+        self.release(cycle, Outcome::Ok);
     }
 
     fn run(self, conclusion: Option<&str>) -> Run {
@@ -122,19 +122,19 @@ impl Story {
     }
 }
 
-struct Turn<'a> {
+struct Cycle<'a> {
     client: &'a str,
     token: Option<u64>,
 }
 
-impl Turn<'_> {
+impl Cycle<'_> {
     fn owner(&self) -> String {
         format!("{} {:?}", self.client, self.token)
     }
 }
 
-const FIRST: Turn = Turn { client: "client 1", token: Some(TOKEN) };
-const SECOND: Turn = Turn { client: "client 2", token: Some(TOKEN + 1) };
+const FIRST: Cycle = Cycle { client: "client 1", token: Some(TOKEN) };
+const SECOND: Cycle = Cycle { client: "client 2", token: Some(TOKEN + 1) };
 
 fn increment(value: u64) -> Ask {
     let [replaces, value] = [value, value + 1].map(|value| Some(Value(value.to_string())));
@@ -160,7 +160,7 @@ pub(crate) fn pause(late: Outcome) -> Run {
     story.fault("SIGSTOP", &[FIRST.client], 1206);
     story.wait(1200);
     story.step("Its lease has ended. Client 2 gets the lock and writes.");
-    story.whole_turn(&SECOND, 0);
+    story.whole_cycle(&SECOND, 0);
     story.wait(2);
     story.step("Client 1 wakes and writes.");
     story.write(&FIRST, increment(0), late);
@@ -183,7 +183,7 @@ pub(crate) fn late_write() -> Run {
         story.lock_call(&SECOND, Op::Acquire, Outcome::Refused);
         story.wait(240);
     }
-    story.whole_turn(&SECOND, 0);
+    story.whole_cycle(&SECOND, 0);
     story.wait(30);
     story.step("The write arrives.");
     story.write(&FIRST, Ask { sent_ns, ..increment(0) }, Outcome::Refused);
@@ -192,7 +192,7 @@ pub(crate) fn late_write() -> Run {
 }
 
 pub(crate) fn clock_jump() -> Run {
-    let [first, second] = [FIRST, SECOND].map(|turn| Turn { token: None, ..turn });
+    let [first, second] = [FIRST, SECOND].map(|cycle| Cycle { token: None, ..cycle });
     let mut story = Story::new("clock-jump", &["A", "B", "C", "D", "E"]);
     story.step("Client 1 cannot reach D and E. It gets A, B and C.");
     story.fault("cut off from client 1", &["D", "E"], 100);
@@ -220,18 +220,18 @@ pub(crate) fn clock_jump() -> Run {
 pub(crate) fn shares() -> Run {
     let mut story = Story::new("shares", &["postgres"]);
     let clients = ["client 1", "client 2", "client 3"];
-    let turns =
-        |first: u64| (first..).zip(clients).map(|(n, client)| Turn { client, token: Some(n) });
-    for turn in turns(1) {
-        story.lock_call(&turn, Op::Acquire, Outcome::Ok);
+    let cycles =
+        |first: u64| (first..).zip(clients).map(|(n, client)| Cycle { client, token: Some(n) });
+    for cycle in cycles(1) {
+        story.lock_call(&cycle, Op::Acquire, Outcome::Ok);
         if story.share.replace(Share::Shared).is_none() {
-            let ask = Ask { op: Op::Downgrade, owner: Some(turn.owner()), ..Ask::default() };
-            story.call(turn.client, ask, Answer { outcome: Outcome::Ok, ..Answer::default() });
+            let ask = Ask { op: Op::Downgrade, owner: Some(cycle.owner()), ..Ask::default() };
+            story.call(cycle.client, ask, Answer { outcome: Outcome::Ok, ..Answer::default() });
         }
     }
-    turns(1).for_each(|turn| story.release(&turn, Outcome::Ok));
+    cycles(1).for_each(|cycle| story.release(&cycle, Outcome::Ok));
     story.share = Share::permits(1, 2).ok();
-    turns(4).for_each(|turn| story.lock_call(&turn, Op::Acquire, Outcome::Ok));
+    cycles(4).for_each(|cycle| story.lock_call(&cycle, Op::Acquire, Outcome::Ok));
     story.run(None)
 }
 
@@ -240,25 +240,25 @@ pub(crate) fn crowd() -> Run {
     let mut story = Story::new("crowd", &["redis"]);
     story.share = Some(Share::Shared);
     for number in 1..=100 {
-        let turn = Turn { client: &format!("reader {number}"), token: None };
-        story.lock_call(&turn, Op::Acquire, Outcome::Ok);
+        let cycle = Cycle { client: &format!("reader {number}"), token: None };
+        story.lock_call(&cycle, Op::Acquire, Outcome::Ok);
     }
     story.share = None;
-    story.whole_turn(&Turn { client: "writer", token: None }, 0);
+    story.whole_cycle(&Cycle { client: "writer", token: None }, 0);
     story.run(None)
 }
 
 /// Six clients use two locks, one after the other. The cycle `faulty` loses an update.
-pub(crate) fn long(turns: u64, faulty: Option<u64>) -> Run {
+pub(crate) fn long(cycles: u64, faulty: Option<u64>) -> Run {
     let mut story = Story::new("torture", &["redis"]);
-    for number in 0..turns {
+    for number in 0..cycles {
         let client = format!("client {}", number * number % 11 % 7 + 1);
-        let turn = Turn { client: &client, token: Some(TOKEN + number) };
+        let cycle = Cycle { client: &client, token: Some(TOKEN + number) };
         story.lock = format!("lock-{}", number % 2);
         story.resource = format!("counter-{}", number % 2);
-        story.whole_turn(&turn, number / 2);
+        story.whole_cycle(&cycle, number / 2);
         if faulty == Some(number) {
-            story.write(&Turn { client: "client 9", ..turn }, increment(number / 2), Outcome::Ok);
+            story.write(&Cycle { client: "client 9", ..cycle }, increment(number / 2), Outcome::Ok);
         }
         if number % 3 == 0 {
             story.step("The server is frozen.");
@@ -269,7 +269,7 @@ pub(crate) fn long(turns: u64, faulty: Option<u64>) -> Run {
     story.run(None)
 }
 
-/// In a long history, the turn `waiter` asks for its lock at the very beginning.
+/// In a long history, the cycle `waiter` asks for its lock at the very beginning.
 pub(crate) fn early_waiter(waiter: usize) -> Run {
     let mut run = long(50, None);
     let calls = &mut run.history.calls;
@@ -282,7 +282,7 @@ pub(crate) fn early_waiter(waiter: usize) -> Run {
 /// Every text of the history is `text`.
 pub(crate) fn all_texts(text: &str) -> Run {
     let names = ["a", "b", "c"].map(|first| format!("{first}{text}"));
-    let [first, second] = [&names[0], &names[1]].map(|client| Turn { client, token: Some(1) });
+    let [first, second] = [&names[0], &names[1]].map(|client| Cycle { client, token: Some(1) });
     let mut story = Story::new(text, &[&names[2]]);
     (story.lock, story.resource) = (text.to_owned(), text.to_owned());
     story.step(text);

@@ -349,7 +349,7 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("initial-cluster-state", "new"),
 ];
 
-/// The options of a server that is not started yet. They can start any number of equal ones.
+/// The options of a server that is not started yet. The builder can be used more than once.
 #[derive(Clone, Debug, Default)]
 pub struct EtcdBuilder {
     options: Vec<(String, String)>,

@@ -32,7 +32,7 @@ const DEFAULTS: [(&str, &str); 8] = [
     ("ignore_startup_parameters", "extra_float_digits"),
 ];
 
-/// The options of a PgBouncer that is not started yet. They can start any number of equal ones.
+/// The options of a PgBouncer that is not started yet. The builder can be used more than once.
 #[derive(Clone, Debug)]
 pub struct PgBouncerBuilder {
     options: Vec<(String, String)>,

@@ -37,7 +37,7 @@ enum Proof {
     Certificate,
 }
 
-/// The options of a server that is not started yet. They can start any number of equal ones.
+/// The options of a server that is not started yet. The builder can be used more than once.
 #[derive(Clone, Debug, Default)]
 pub struct PostgresBuilder {
     options: Vec<(String, String)>,

@@ -184,7 +184,7 @@ impl PostgresServer {
     ///
     /// # Errors
     ///
-    /// When one does not end.
+    /// When a process does not end.
     pub fn kill(&self) -> io::Result<()> {
         self.postmaster().take().map_or(Ok(()), |mut postmaster| postmaster.kill())
     }

@@ -13,7 +13,7 @@ use crate::{
     sweeper::temporary_folder,
 };
 
-/// The options of a server that is not started yet. They can start any number of equal ones.
+/// The options of a server that is not started yet. The builder can be used more than once.
 #[derive(Clone, Debug, Default)]
 pub struct RedisBuilder {
     options: Vec<(String, String)>,

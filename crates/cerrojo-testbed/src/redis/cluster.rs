@@ -64,7 +64,7 @@ impl RedisCluster {
     ///
     /// # Errors
     ///
-    /// When the cluster does not start, or is not known to all in time.
+    /// When the replica does not start, or is not known to all in time.
     pub fn add_replica(&self, like: &RedisBuilder) -> io::Result<ClusterReplica> {
         let ([first, ..], server) = (&self.nodes, clustered(like)?);
         server.command(&["CLUSTER", "MEET", "127.0.0.1", &first.port().to_string()])?;
@@ -128,7 +128,7 @@ impl ClusterReplica {
     ///
     /// # Errors
     ///
-    /// When the replica does not become one in time.
+    /// When the replica is not promoted in time.
     pub fn await_promotion(&self) -> io::Result<()> {
         await_that("a promotion", LIMIT, || {
             Ok((self.server.info("role")? == "master").then_some(()))

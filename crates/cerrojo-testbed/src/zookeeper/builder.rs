@@ -19,7 +19,7 @@ const DEFAULTS: [(&str, &str); 9] = [
     ("preAllocSize", "256"),
 ];
 
-/// The options of a server that is not started yet. They can start any number of equal ones.
+/// The options of a server that is not started yet. The builder can be used more than once.
 #[derive(Clone, Debug, Default)]
 pub struct ZooKeeperBuilder {
     options: Vec<(String, String)>,

@@ -119,7 +119,7 @@ impl ZooKeeperServer {
     ///
     /// # Errors
     ///
-    /// When the server is still there after a minute.
+    /// When the session is still there after a minute.
     pub fn close_session(&self, session: u64) -> io::Result<()> {
         await_that("the end of a session", LIMIT, || {
             let was_there = session::close(&mut self.dial(ANSWER_LIMIT)?, session)?;
@@ -141,7 +141,7 @@ impl ZooKeeperServer {
     ///
     /// # Errors
     ///
-    /// When the server does not within a minute.
+    /// When the server does not serve within a minute.
     pub fn await_serving(&self) -> io::Result<()> {
         await_that("a server that serves", LIMIT, || self.mode().map(|_| Some(())))
     }

@@ -228,7 +228,7 @@ impl<'a> Actor<'a> {
     }
 
     fn confused(&self, reply: &Reply) -> io::Error {
-        io::Error::other(format!("{} gave a reply out of turn: {reply:?}", self.name()))
+        io::Error::other(format!("{} gave an unexpected reply: {reply:?}", self.name()))
     }
 }
 

@@ -51,7 +51,7 @@ struct Kept {
     /// Stands for the script's own process.
     watched: Process,
     /// The background holder's pidfd and process id. `None` once it is killed.
-    keeper: Option<(OwnedFd, i32)>,
+    holder: Option<(OwnedFd, i32)>,
     owner: String,
     wish: Wish,
     /// How long the history was before the acquire.
@@ -98,9 +98,9 @@ impl Tool for Script<'_> {
             Act::Break { is_now: false } => self.simply(order, "break", &["--yes"])?,
             Act::Show => self.show(order)?,
             Act::LetGo | Act::Drop | Act::End => self.end_watched()?,
-            Act::Stop(length) => self.stop_keeper(*length)?,
-            // A script detaches its lease only by the death of the keeper.
-            Act::Kill | Act::Detach => self.kill_keeper()?,
+            Act::Stop(length) => self.stop_holder(*length)?,
+            // A script detaches its lease only by the death of the background holder.
+            Act::Kill | Act::Detach => self.kill_holder()?,
             Act::Fork => {}
         }
         Ok(None)
@@ -120,13 +120,13 @@ impl<'a> Script<'a> {
         let offset = self.notes.offset()?;
         let got = self.acquire(order, request, &["--pid".into(), watched.id().to_string()])?;
         let Some((lease, Some(pid))) = got else { return Ok(None) };
-        // A keeper that has lost its lease may be gone already.
-        let (keeper, owner) = (open(pid).map(|pidfd| (pidfd, pid)), lease.owner.clone());
-        self.kept = Some(Kept { watched, keeper, owner, wish, offset });
+        // A background holder that has lost its lease may be gone already.
+        let (holder, owner) = (open(pid).map(|pidfd| (pidfd, pid)), lease.owner.clone());
+        self.kept = Some(Kept { watched, holder, owner, wish, offset });
         Ok(Some(lease))
     }
 
-    /// The lease, and the process id of its keeper.
+    /// The lease, and the process id of its background holder.
     fn acquire(
         &self,
         order: &Order,
@@ -269,66 +269,66 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    /// The script ends, and its keeper releases.
+    /// The script ends, and its background holder releases.
     fn end_watched(&mut self) -> io::Result<()> {
-        self.report_keepers_loss()?;
-        let Some(Kept { watched, keeper, owner, wish, .. }) = self.kept.take() else {
+        self.report_holders_loss()?;
+        let Some(Kept { watched, holder, owner, wish, .. }) = self.kept.take() else {
             return Ok(());
         };
         let (since, script) = (Instant::now(), format!("{}/{}", self.setup.client, watched.id()));
         drop(watched);
-        let Some((keeper, _)) = keeper else {
+        let Some((holder, _)) = holder else {
             return self.world.after_death(&script, since, &wish.names.concat(), &[owner]);
         };
-        let has_ended = || Ok(has_ended(&keeper)?.then_some(()));
+        let has_ended = || Ok(has_ended(&holder)?.then_some(()));
         interrupt::await_that(
-            &format!("the end of the keeper of {}", self.setup.client),
+            &format!("the end of the background holder of {}", self.setup.client),
             PATIENCE,
             has_ended,
         )
     }
 
     /// Records a loss by the background holder. The script is not told of it, but the loss needs a reason all the same.
-    fn report_keepers_loss(&self) -> io::Result<()> {
-        let Some((kept, keeper)) = self.kept.as_ref().zip(self.keeper()) else { return Ok(()) };
+    fn report_holders_loss(&self) -> io::Result<()> {
+        let Some((kept, holder)) = self.kept.as_ref().zip(self.holder()) else { return Ok(()) };
         let loss = |event| match event {
-            Event::Done(done) if done.client == keeper => Some(Instant::from_nanos(done.at_ns)),
+            Event::Done(done) if done.client == holder => Some(Instant::from_nanos(done.at_ns)),
             _ => None,
         };
         let Some(lost_at) = self.events(kept.offset)?.into_iter().find_map(loss) else {
             return Ok(());
         };
-        self.notes.setback_at(lost_at, &kept.wish, Told::Lost, "its keeper has given up")
+        self.notes.setback_at(lost_at, &kept.wish, Told::Lost, "its background holder has given up")
     }
 
     /// The background holder's name in the history.
-    fn keeper(&self) -> Option<String> {
-        let (_, pid) = self.kept.as_ref()?.keeper.as_ref()?;
+    fn holder(&self) -> Option<String> {
+        let (_, pid) = self.kept.as_ref()?.holder.as_ref()?;
         Some(format!("{}/{pid}", self.setup.client))
     }
 
-    fn stop_keeper(&self, length: Duration) -> io::Result<()> {
-        let Some((keeper, _)) = self.kept.as_ref().and_then(|kept| kept.keeper.as_ref()) else {
+    fn stop_holder(&self, length: Duration) -> io::Result<()> {
+        let Some((holder, _)) = self.kept.as_ref().and_then(|kept| kept.holder.as_ref()) else {
             return Ok(());
         };
         let open = self.world.stopped(&self.setup.client);
         // These signals fail only if the process has ended.
-        let _ = pidfd_send_signal(keeper, Signal::STOP);
+        let _ = pidfd_send_signal(holder, Signal::STOP);
         let slept = interrupt::sleep(length);
-        let _ = pidfd_send_signal(keeper, Signal::CONT);
+        let _ = pidfd_send_signal(holder, Signal::CONT);
         slept.and(open.end())
     }
 
-    fn kill_keeper(&mut self) -> io::Result<()> {
-        self.report_keepers_loss()?;
-        let Some((keeper, pid)) = self.kept.as_mut().and_then(|kept| kept.keeper.take()) else {
+    fn kill_holder(&mut self) -> io::Result<()> {
+        self.report_holders_loss()?;
+        let Some((holder, pid)) = self.kept.as_mut().and_then(|kept| kept.holder.take()) else {
             return Ok(());
         };
         let at_ns = Instant::now().as_nanos();
         // The signal fails only if the process has ended.
-        let _ = pidfd_send_signal(&keeper, Signal::KILL);
-        interrupt::await_that("a keeper's death", PATIENCE, || {
-            Ok(has_ended(&keeper)?.then_some(()))
+        let _ = pidfd_send_signal(&holder, Signal::KILL);
+        interrupt::await_that("a background holder's death", PATIENCE, || {
+            Ok(has_ended(&holder)?.then_some(()))
         })?;
         let (until_ns, client) =
             (Some(Instant::now().as_nanos()), format!("{}/{pid}", self.setup.client));
@@ -401,9 +401,9 @@ impl<'a> Script<'a> {
 
     /// What the last command has been sure of. It does not tell the owner id of a run in any other way.
     fn beliefs(&self, offset: u64) -> io::Result<Vec<Sure>> {
-        let keeper = self.keeper();
+        let holder = self.holder();
         let belief = |event| match event {
-            Event::Sure(sure) if Some(&sure.client) != keeper.as_ref() => Some(sure),
+            Event::Sure(sure) if Some(&sure.client) != holder.as_ref() => Some(sure),
             _ => None,
         };
         Ok(self.events(offset)?.into_iter().filter_map(belief).collect())

@@ -42,12 +42,12 @@ impl World<'_> {
     /// The embedded store frees the leases of a dead holder, as its page says. This records that as a release by the store.
     pub(super) fn after_death(
         &self,
-        keeper: &str,
+        holder: &str,
         since: Instant,
         name: &str,
         owners: &[String],
     ) -> io::Result<()> {
-        let client = format!("the store, for {}", keeper.replace('/', " "));
+        let client = format!("the store, for {}", holder.replace('/', " "));
         let release = |(id, owner): (u64, &String)| {
             let (client, name, owner) = (client.clone(), name.to_owned(), Some(half(owner)));
             let at_ns = Instant::now().as_nanos();

@@ -8,13 +8,13 @@ use rand::{RngExt, rngs::Xoshiro256PlusPlus};
 use super::coordination::{Cues, Offer, Offers};
 use crate::{
     storage::{Counter, Link},
-    torture::messages::{Cue, Setup, TTL_MAX, TTLS, Turn, UNGUARDED, Workload},
+    torture::messages::{Cue, Cycle, Setup, TTL_MAX, TTLS, UNGUARDED, Workload},
 };
 
 /// How long a lease is kept while a fault is aimed at it: longer than most faults, so that late requests meet it.
 const LONG: Duration = Duration::from_secs(3);
 
-/// Why a turn ended early.
+/// Why a cycle ended early.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Stopped {
     /// The store failed, as it may under a fault.
@@ -34,13 +34,13 @@ pub(super) struct Player<'a> {
     pub(super) rng: Xoshiro256PlusPlus,
 }
 
-/// One turn.
+/// One cycle.
 pub(super) struct Play<'a> {
     pub(super) locks: &'a AnyLocker,
     pub(super) lock: &'a LockName,
     pub(super) share: Share,
-    pub(super) turn: Turn,
-    /// Set if a fault waits for this turn.
+    pub(super) cycle: Cycle,
+    /// Set if a fault waits for this cycle.
     pub(super) cue: Option<Cue>,
 }
 
@@ -48,23 +48,23 @@ impl Player<'_> {
     pub(super) async fn play(&mut self, play: &Play<'_>) -> Result<(), Stopped> {
         let Some(mut guard) = self.acquire(play).await? else { return Ok(()) };
         let Some(values) = self.counters.read(&guard) else { return Ok(guard.release().await?) };
-        self.step(play, &[Turn::Write])?;
+        self.step(play, &[Cycle::Write])?;
         if !self.counters.write(&values) {
             return Ok(guard.release().await?);
         }
         self.downgrade_at_times(&mut guard).await?;
-        match play.turn {
-            Turn::Acquire | Turn::Cancel | Turn::Write => Ok(guard.release().await?),
-            Turn::Hold | Turn::Release | Turn::Drop | Turn::Stale => {
+        match play.cycle {
+            Cycle::Acquire | Cycle::Cancel | Cycle::Write => Ok(guard.release().await?),
+            Cycle::Hold | Cycle::Release | Cycle::Drop | Cycle::Stale => {
                 self.end_alone(play, guard).await
             }
-            Turn::HandOver => self.hand_over(play, guard).await,
-            Turn::SharedHold | Turn::SharedRelease => self.share(play, guard).await,
-            Turn::Resume
-            | Turn::RenewById
-            | Turn::ReleaseById
-            | Turn::Break
-            | Turn::BreakAtExpiry => self.interfere(play, guard).await,
+            Cycle::HandOver => self.hand_over(play, guard).await,
+            Cycle::SharedHold | Cycle::SharedRelease => self.share(play, guard).await,
+            Cycle::Resume
+            | Cycle::RenewById
+            | Cycle::ReleaseById
+            | Cycle::Break
+            | Cycle::BreakAtExpiry => self.interfere(play, guard).await,
         }
     }
 
@@ -91,15 +91,15 @@ impl Player<'_> {
             1 => self.up_to(2500),
             _ => self.up_to(150),
         };
-        let limit = if play.turn == Turn::Cancel { self.up_to(3) } else { Duration::MAX };
+        let limit = if play.cycle == Cycle::Cancel { self.up_to(3) } else { Duration::MAX };
         let request = play.locks.acquire(play.lock).share(play.share).ttl(self.ttl()).wait(wait);
-        self.step(play, &[Turn::Acquire, Turn::Cancel])?;
+        self.step(play, &[Cycle::Acquire, Cycle::Cancel])?;
         Ok(clock::within(limit, request.into_future()).await.ok().transpose()?)
     }
 
     /// A fault that is aimed at a write needs a writer.
-    pub(super) fn draw_share(&mut self, turn: Turn) -> Share {
-        if turn == Turn::Write { Share::Exclusive } else { self.workload.draw(&mut self.rng) }
+    pub(super) fn draw_share(&mut self, cycle: Cycle) -> Share {
+        if cycle == Cycle::Write { Share::Exclusive } else { self.workload.draw(&mut self.rng) }
     }
 
     async fn downgrade_at_times(&mut self, guard: &mut AnyGuard) -> Result<(), Stopped> {
@@ -112,20 +112,20 @@ impl Player<'_> {
     }
 
     async fn end_alone(&mut self, play: &Play<'_>, mut guard: AnyGuard) -> Result<(), Stopped> {
-        self.step(play, &[Turn::Hold, Turn::Release, Turn::Drop])?;
+        self.step(play, &[Cycle::Hold, Cycle::Release, Cycle::Drop])?;
         // A downgrade that directly follows the step meets the fault.
         self.downgrade_at_times(&mut guard).await?;
-        match play.turn {
-            Turn::Drop => return Ok(()),
-            Turn::Hold => guard.run(clock::sleep(self.length(play))).await?,
+        match play.cycle {
+            Cycle::Drop => return Ok(()),
+            Cycle::Hold => guard.run(clock::sleep(self.length(play))).await?,
             _ => {}
         }
         let owner = guard.owner();
         guard.release().await?;
-        if play.turn == Turn::Stale {
+        if play.cycle == Cycle::Stale {
             // The next holder may come first.
             clock::sleep(self.up_to(20)).await;
-            self.step(play, &[Turn::Stale])?;
+            self.step(play, &[Cycle::Stale])?;
             match self.rng.random_range(0..3) {
                 0 => play.locks.renew(play.lock, owner, self.ttl()).await.map(drop)?,
                 1 => drop(play.locks.resume(play.lock, owner, self.ttl()).await?),
@@ -138,7 +138,7 @@ impl Player<'_> {
     async fn hand_over(&mut self, play: &Play<'_>, guard: AnyGuard) -> Result<(), Stopped> {
         let mut offer = self.offers.offer(&guard, self.length(play));
         offer.has_counters = true;
-        self.step(play, &[Turn::HandOver])?;
+        self.step(play, &[Cycle::HandOver])?;
         guard.detach().await?;
         Ok(self.offers.post(&offer).await?)
     }
@@ -147,8 +147,8 @@ impl Player<'_> {
     async fn share(&mut self, play: &Play<'_>, guard: AnyGuard) -> Result<(), Stopped> {
         self.offers.post(&self.offers.offer(&guard, self.length(play))).await?;
         clock::sleep(self.up_to(20)).await;
-        self.step(play, &[Turn::SharedHold, Turn::SharedRelease])?;
-        if play.turn == Turn::SharedHold {
+        self.step(play, &[Cycle::SharedHold, Cycle::SharedRelease])?;
+        if play.cycle == Cycle::SharedHold {
             guard.run(clock::sleep(self.length(play))).await?;
         }
         Ok(guard.release().await?)
@@ -160,13 +160,13 @@ impl Player<'_> {
         guard.detach().await?;
         self.offers.post(&offer).await?;
         clock::sleep(self.up_to(20)).await;
-        let Play { locks, lock, turn, .. } = *play;
-        self.step(play, &[turn])?;
-        match turn {
-            Turn::RenewById => locks.renew(lock, owner, self.ttl()).await.map(drop)?,
-            Turn::ReleaseById => locks.release(lock, owner).await?,
-            Turn::Break => self.break_one_or_all(play, owner, Break::Now).await?,
-            Turn::BreakAtExpiry => self.break_one_or_all(play, owner, Break::AtExpiry).await?,
+        let Play { locks, lock, cycle, .. } = *play;
+        self.step(play, &[cycle])?;
+        match cycle {
+            Cycle::RenewById => locks.renew(lock, owner, self.ttl()).await.map(drop)?,
+            Cycle::ReleaseById => locks.release(lock, owner).await?,
+            Cycle::Break => self.break_one_or_all(play, owner, Break::Now).await?,
+            Cycle::BreakAtExpiry => self.break_one_or_all(play, owner, Break::AtExpiry).await?,
             _ => {
                 let guard = locks.resume(lock, owner, self.ttl()).await?;
                 guard.run(clock::sleep(self.length(play))).await?;
@@ -191,9 +191,9 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// Waits for the fault, if this is the step of the turn.
-    fn step(&self, play: &Play<'_>, of: &[Turn]) -> io::Result<()> {
-        play.cue.filter(|cue| of.contains(&cue.turn)).map_or(Ok(()), |cue| self.cues.reach(cue))
+    /// Waits for the fault, if this is the step of the cycle.
+    fn step(&self, play: &Play<'_>, of: &[Cycle]) -> io::Result<()> {
+        play.cue.filter(|cue| of.contains(&cue.cycle)).map_or(Ok(()), |cue| self.cues.reach(cue))
     }
 
     /// How long a lease is kept.
