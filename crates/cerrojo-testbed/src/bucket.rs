@@ -14,7 +14,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 pub use self::cloud::Cloud;
 use crate::http::{HttpServer, Request};
-use cloud::{Cloud, SECRET, signed};
+use cloud::{SECRET, signed};
 use google::Google;
 use program::Program;
 

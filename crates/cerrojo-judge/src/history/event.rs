@@ -297,38 +297,6 @@ impl fmt::Display for Value {
     }
 }
 
-/// Tokens are written as strings, since many readers of JSON round large numbers. Both forms are read.
-mod token {
-    use super::{Deserialize, Deserializer, Error, Serialize, Serializer, Value};
-
-    fn serialize<S: Serializer>(token: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
-        token.map(|token| token.to_string()).serialize(to)
-    }
-
-    fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
-        let parse = |Value(text)| {
-            text.parse().map_err(|_| {
-                Error::custom(format!("a token is a whole number below 2^64, not `{text}`"))
-            })
-        };
-        Option::<Value>::deserialize(from)?.map(parse).transpose()
-    }
-}
-
-/// A share is written as the library writes it: `exclusive`, `shared`, `2/4`.
-pub(super) mod share {
-    use super::{Deserialize, Deserializer, Error, Serialize, Serializer, Share, Value};
-
-    fn serialize<S: Serializer>(share: &Option<Share>, to: S) -> Result<S::Ok, S::Error> {
-        share.map(|share| share.to_string()).serialize(to)
-    }
-
-    fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Share>, D::Error> {
-        let parse = |Value(text)| text.parse().map_err(Error::custom);
-        Option::<Value>::deserialize(from)?.map(parse).transpose()
-    }
-}
-
 /// A line that only the verdict on progress reads. An unknown field is an error.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
@@ -437,4 +405,41 @@ pub enum Told {
     /// Any other error.
     #[default]
     Failed,
+}
+
+/// Tokens are written as strings, since many readers of JSON round large numbers. Both forms are read.
+mod token {
+    use super::{Deserialize, Deserializer, Error, Serialize, Serializer, Value};
+
+    pub(super) fn serialize<S: Serializer>(token: &Option<u64>, to: S) -> Result<S::Ok, S::Error> {
+        token.map(|token| token.to_string()).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+        let parse = |Value(text)| {
+            text.parse().map_err(|_| {
+                Error::custom(format!("a token is a whole number below 2^64, not `{text}`"))
+            })
+        };
+        Option::<Value>::deserialize(from)?.map(parse).transpose()
+    }
+}
+
+/// A share is written as the library writes it: `exclusive`, `shared`, `2/4`.
+mod share {
+    use super::{Deserialize, Deserializer, Error, Serialize, Serializer, Share, Value};
+
+    pub(super) fn serialize<S: Serializer>(
+        share: &Option<Share>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        share.map(|share| share.to_string()).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Share>, D::Error> {
+        let parse = |Value(text)| text.parse().map_err(Error::custom);
+        Option::<Value>::deserialize(from)?.map(parse).transpose()
+    }
 }

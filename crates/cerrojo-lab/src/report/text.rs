@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use cerrojo::Share;
 
-use super::*;
 use crate::history::{Call, Nanos, Op, Outcome};
 
 /// No text is shown with more characters than this.
@@ -203,6 +202,7 @@ pub(super) fn listed(mut all: impl Iterator<Item = String>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
 
     #[test]
     fn markup_and_hidden_characters_become_text() {

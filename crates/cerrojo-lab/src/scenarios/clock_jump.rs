@@ -7,7 +7,7 @@ use cerrojo_testbed::RedisServer;
 
 use super::harness::{
     Actor, Attempt, Case, Cast, Expected, LONG_TTL, NO_GRACE, Nodes, Part, Play, SHORT_TTL,
-    Scenario, Scene, actor, missed, nanos, seconds, watching,
+    Scenario, Scene, contest, missed, nanos, seconds, watching,
 };
 use crate::{interrupt, servers::Kind, stage::OpenFault};
 

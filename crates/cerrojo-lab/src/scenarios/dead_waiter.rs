@@ -5,8 +5,8 @@ use std::{io, time::Duration};
 use cerrojo_testbed::EtcdServer;
 
 use super::harness::{
-    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Part, Play, Scenario, Scene, actor,
-    comes_about, missed,
+    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Part, Play, Scenario, Scene, comes_about,
+    contest, missed,
 };
 use crate::{client::Order, servers::Kind};
 

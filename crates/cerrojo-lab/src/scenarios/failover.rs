@@ -5,7 +5,7 @@ use std::io;
 use cerrojo_testbed::{Direction, PostgresServer, RedisServer};
 
 use super::harness::{
-    Actor, Attempt, Case, Expected, LONG_TTL, Nodes, Play, Scenario, Scene, actor, init_store,
+    Actor, Attempt, Case, Expected, LONG_TTL, Nodes, Play, Scenario, Scene, contest, init_store,
     postgres_url, replicate_by_proxy, watching,
 };
 use crate::servers::Kind;

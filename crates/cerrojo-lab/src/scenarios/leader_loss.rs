@@ -1,6 +1,6 @@
 //! `leader-loss`: a consensus service keeps its grants when its leader goes.
 
-use super::harness::{Actor, Attempt, Case, Expected, LONG_TTL, Play, Scenario, actor};
+use super::harness::{Actor, Attempt, Case, Expected, LONG_TTL, Play, Scenario, contest};
 use crate::servers::Kind;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -3,7 +3,8 @@
 use cerrojo_testbed::{PgBouncer, PostgresServer};
 
 use super::harness::{
-    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Play, Scenario, actor, init_store, postgres_url,
+    Actor, Attempt, Case, Expected, LONG_TTL, Lock, Play, Scenario, contest, init_store,
+    postgres_url,
 };
 use crate::servers::Kind;
 

@@ -327,7 +327,7 @@ fn bounds_of(url: &str) -> Bounds {
 /// The bounds of the lab's own lock servers. They add the call's limit and the copies of `http://` to the bounds of their
 /// store, and nothing else.
 fn bounds_of_lock_servers() -> Bounds {
-    Bounds { call_limit_ms: 4000, sends_copies: true, ..of("postgres:") }
+    Bounds { call_limit_ms: 4000, sends_copies: true, ..bounds_of("postgres:") }
 }
 
 #[cfg(test)]

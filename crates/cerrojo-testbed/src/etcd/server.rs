@@ -169,7 +169,7 @@ impl EtcdServer {
     ///
     /// # Errors
     ///
-    /// When the server does not end, or as [`EtcdBuilder::start`](crate::EtcdBuilder::start).
+    /// When the server does not end, or as [`EtcdBuilder::start`].
     pub fn restart(&self) -> io::Result<()> {
         self.stop()?;
         self.spawn()?;
