@@ -13,15 +13,13 @@ use crate::{
     runtime::backoff::{Backoff, Pauses},
 };
 
-#[cfg(doc)]
-use crate::Locker;
 
 /// The pauses between campaigns on a store that fails. Only the deadline or the locker's close ends these retries.
 const OUTAGE_PAUSES: Pauses = Pauses::millis(100, 5_000);
 
 /// What the work of a [leader](crate::Locker::lead) returns: `()` to stand again, or a [`ControlFlow`] to choose.
 pub trait AfterTerm {
-    /// What [`Locker::lead`] returns in the end.
+    /// What [`Locker::lead`](crate::Locker::lead) returns in the end.
     type Output;
 
     /// `Continue` stands again, and `Break` ends with its value.
@@ -44,7 +42,7 @@ impl<T> AfterTerm for ControlFlow<T> {
     }
 }
 
-/// See [`Locker::lead`].
+/// See [`Locker::lead`](crate::Locker::lead).
 pub(super) async fn lead<G: LockGuard, A: AfterTerm>(
     core: &Core,
     guard: fn(Hold) -> G,
@@ -104,7 +102,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// The leaders of one name, one after the other: [`Locker::leaders`].
+/// The leaders of one name, one after the other: [`Locker::leaders`](crate::Locker::leaders).
 ///
 /// It asks the store every 100 ms, and only during a call of [`next`](Self::next). So it can miss a shorter term. A leader may
 /// have lost its lease by the time you read of it: use it to find the leader, and a fence to stop an old one.
@@ -136,7 +134,7 @@ impl Leaders {
     ///
     /// # Errors
     ///
-    /// As [`Locker::holders`]. The next call asks again.
+    /// As [`Locker::holders`](crate::Locker::holders). The next call asks again.
     ///
     /// # Cancel safety
     ///

@@ -27,9 +27,9 @@ use crate::{
     spi::{ArcBackend, Backend, Break, Request, TokenOf, erased::erase},
 };
 #[cfg(doc)]
-use crate::{FencedLocker, LockRequest};
+use crate::LockRequest;
 
-/// A locker with its backend in its type, for code that is generic over stores. Most programs use [`FencedLocker`], which has all
+/// A locker with its backend in its type, for code that is generic over stores. Most programs use [`FencedLocker`](crate::FencedLocker), which has all
 /// these methods too. Cheap to clone; clones share everything.
 ///
 /// ```
@@ -72,7 +72,7 @@ impl<B: Backend> Locker<B> {
         Self { core: Arc::new(Core::new(erase(backend), options)), backend: PhantomData }
     }
 
-    /// See [`FencedLocker::acquire`], also for errors and cancel safety.
+    /// See [`FencedLocker::acquire`](crate::FencedLocker::acquire), also for errors and cancel safety.
     pub fn acquire<N>(&self, name: N) -> Acquire<'_, B>
     where
         N: TryInto<LockName>,
@@ -81,7 +81,7 @@ impl<B: Backend> Locker<B> {
         Acquire::new(self, name)
     }
 
-    /// See [`FencedLocker::try_acquire`], also for errors and cancel safety.
+    /// See [`FencedLocker::try_acquire`](crate::FencedLocker::try_acquire), also for errors and cancel safety.
     pub fn try_acquire<N>(&self, name: N) -> Acquire<'_, B>
     where
         N: TryInto<LockName>,
@@ -103,7 +103,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`FencedLocker::acquire`]: the work has not begun. [`ErrorKind::Lost`] when the lease was lost before its release: the work
+    /// As [`Locker::acquire`]: the work has not begun. [`ErrorKind::Lost`] when the lease was lost before its release: the work
     /// may be done in part or in whole. A release without an answer is no error: it is retried in the background.
     ///
     /// # Cancel safety
@@ -137,11 +137,11 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`FencedLocker::acquire`], for the name that failed. The names before it are released.
+    /// As [`Locker::acquire`], for the name that failed. The names before it are released.
     ///
     /// # Cancel safety
     ///
-    /// As [`FencedLocker::acquire`]. The names that were taken are released in the background.
+    /// As [`Locker::acquire`]. The names that were taken are released in the background.
     pub fn acquire_all(
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
@@ -168,11 +168,11 @@ impl<B: Backend> Locker<B> {
     ///
     /// [`ErrorKind::Contended`] when all names were refused, with the reason for one of them. A name that is in use with
     /// another number of permits is asked again each second, unless all names are: that is [`ErrorKind::Invalid`].
-    /// Any other error of [`FencedLocker::acquire`] for one name ends the whole request.
+    /// Any other error of [`Locker::acquire`] for one name ends the whole request.
     ///
     /// # Cancel safety
     ///
-    /// As [`FencedLocker::acquire`].
+    /// As [`Locker::acquire`].
     pub fn acquire_any(
         &self,
         names: impl IntoIterator<Item: IntoLockName>,
@@ -198,7 +198,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Invalid`] and [`ErrorKind::Corrupt`] as [`FencedLocker::acquire`]; `candidate` has at most 256 bytes.
+    /// [`ErrorKind::Invalid`] and [`ErrorKind::Corrupt`] as [`Locker::acquire`]; `candidate` has at most 256 bytes.
     /// [`ErrorKind::Unavailable`] once the locker is closed. With a [`wait`](LockRequest::wait), any error after that deadline.
     ///
     /// # Cancel safety
@@ -226,7 +226,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// [`ErrorKind::Lost`] when this owner does not hold `name`; else as [`FencedLocker::acquire`]. A failure does not release the
+    /// [`ErrorKind::Lost`] when this owner does not hold `name`; else as [`Locker::acquire`]. A failure does not release the
     /// lease.
     ///
     /// # Cancel safety
@@ -361,7 +361,7 @@ impl<B: Backend> Locker<B> {
     ///
     /// # Errors
     ///
-    /// As [`FencedLocker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], with the store's last error, or with a
+    /// As [`Locker::acquire`]. A cancelled request ends as [`ErrorKind::Contended`], with the store's last error, or with a
     /// lease.
     ///
     /// # Cancel safety

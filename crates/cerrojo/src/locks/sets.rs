@@ -39,6 +39,7 @@ macro_rules! name_setters {
     };
 }
 
+#[cfg(feature = "blocking")]
 pub(super) use name_setters;
 
 /// An acquisition of several names that has not started yet: await it. Each setting applies to all names.
