@@ -1,35 +1,26 @@
 //! Locks in stores that three servers keep by majority: what becomes of them when servers, clients and the ways between them fail. The
 //! tests are the same for all such stores; how one is started, reached and looked into is its [`Store`].
 
-pub mod clocks;
-pub mod costs;
 pub mod count;
 pub mod forks;
 pub mod guarded;
-pub mod late;
 pub mod loss;
 pub mod members;
+pub mod network;
 pub mod overtaken;
 pub mod queue;
-pub mod releases;
 pub mod renewals;
-pub mod replies;
-mod route;
 pub mod sessions;
 pub mod shares;
-pub mod silent;
 mod site;
 mod store;
-mod timing;
 
 use cerrojo::Result;
 use libtest_mimic::Trial;
 
 use crate::{named, waiter_process};
-
-pub use site::{Site, Sites};
+pub use site::{ENDLESS_MS, Site, Sites};
 pub use store::{Entry, Fenced, Servers, Store};
-pub use timing::ENDLESS_MS;
 
 /// The roles of child processes.
 pub fn play<S: Store>(role: &str, url: &str, more: &[&str]) -> Result<()> {
@@ -55,7 +46,7 @@ pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
     all.extend(named![|name, proof| sites.calm(name, proof);
         count::no_update_is_lost_when_one_client_is_cut_off,
         count::no_update_is_lost_when_all_clients_are_cut_off,
-        releases::a_release_while_cut_off_frees_soon_after_the_cut_has_healed,
+        network::a_release_while_cut_off_frees_soon_after_the_cut_has_healed,
         queue::a_waiter_whose_time_is_up_leaves_nothing,
         queue::a_waiter_that_is_cancelled_leaves_nothing,
         queue::a_waiter_that_is_killed_leaves_nothing,
@@ -64,15 +55,15 @@ pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         queue::a_waiter_that_is_frozen_holds_others_up_for_its_ttl_at_most,
         shares::shares_of_permits_are_handed_on_whichever_holder_leaves,
         shares::shares_survive_moves_and_a_downgrade_by_another_process,
-        silent::holders_and_waiters_whose_connection_went_silent_go_on_by_another,
-        late::a_request_that_arrives_after_the_release_blocks_nobody,
-        late::an_acquisition_that_arrives_after_it_was_given_up_blocks_nobody,
+        network::holders_and_waiters_whose_connection_went_silent_go_on_by_another,
+        network::a_request_that_arrives_after_the_release_blocks_nobody,
+        network::an_acquisition_that_arrives_after_it_was_given_up_blocks_nobody,
         loss::a_session_ended_by_another_client_is_lost_for_all_its_locks_at_once,
         loss::the_next_enters_a_second_after_the_ttl_of_a_killed_holder,
         loss::a_frozen_holder_is_taken_over_reads_lost_and_its_write_is_refused,
         loss::a_holder_frozen_for_a_moment_holds_on,
         loss::locks_may_have_a_session_each,
-        late::a_lost_request_never_comes_back,
+        network::a_lost_request_never_comes_back,
         renewals::a_lease_that_is_found_stays_in_a_session_of_its_own,
         renewals::a_resume_that_renewals_keep_overtaking_says_so,
         renewals::a_resume_that_resumes_keep_overtaking_says_so,
@@ -83,11 +74,11 @@ pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
         guarded::a_write_that_is_voided_again_and_again_ends_and_says_so,
         guarded::a_claim_of_another_store_is_refused,
         guarded::shares_of_permits_may_write_and_readers_may_not,
-        clocks::a_holder_whose_wall_clock_jumps_holds_on,
+        loss::a_holder_whose_wall_clock_jumps_holds_on,
     ]);
     all.extend(named![|name, proof| sites.apart(name, proof);
-        costs::a_thousand_locks_and_a_thousand_waiters_share_few_connections,
-        costs::a_waiting_process_uses_no_cpu,
+        sessions::a_thousand_locks_and_a_thousand_waiters_share_few_connections,
+        sessions::a_waiting_process_uses_no_cpu,
         sessions::locks_share_a_session_for_each_ttl_unless_each_is_to_have_its_own,
         sessions::at_most_sixteen_sessions_serve_any_number_of_ttls,
         sessions::a_ttl_below_the_shortest_is_rounded_up_and_told,
@@ -97,7 +88,7 @@ pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
     ]);
     // Proves: unknown-outcome
     all.push(sites.calm("a_lost_reply_leaves_one_entry_and_later_none", move |site| {
-        replies::a_lost_reply_leaves_one_entry_and_later_none(site, rounds)
+        network::a_lost_reply_leaves_one_entry_and_later_none(site, rounds)
     }));
     all
 }

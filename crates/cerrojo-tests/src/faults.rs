@@ -5,7 +5,6 @@ pub mod hang;
 pub mod outage;
 pub mod overtaken;
 pub mod redis;
-mod server;
 mod site;
 
 use std::{
@@ -18,10 +17,7 @@ use std::{
 use cerrojo::{ErrorKind, Guard, Instant, Locker, Token, clock, spi::Backend};
 use cerrojo_testbed::{Direction, Proxy};
 
-pub use self::{
-    server::Breakable,
-    site::{FaultSite, OneServer},
-};
+pub use self::site::{Breakable, FaultSite, OneServer};
 use crate::{checks::is_lost, test::Outcome, time::millis};
 
 /// The limit of a call in tests of servers that hang.

@@ -10,11 +10,9 @@ pub mod consensus;
 pub mod faults;
 #[cfg(feature = "fenced-value")]
 pub mod fenced_value;
-mod group;
 #[cfg(feature = "guides")]
 pub mod guides;
 pub mod lock_server;
-mod named;
 pub mod queue;
 pub mod stores;
 pub mod suite;
@@ -25,8 +23,7 @@ pub mod waiter_process;
 pub mod warnings;
 
 pub use checks::{check_error, goes_on, is_lost, kind, kind_of, let_go, works};
-pub use group::{Group, run};
-pub use test::{Outcome, bounded, is_long, rounds, runtime, test, test_on};
+pub use test::{Group, Outcome, bounded, is_long, rounds, run, runtime, test, test_on};
 pub use time::{LONG, block_until, connected, eventually, millis, soon, ttl, until};
 
 #[cfg(doctest)]

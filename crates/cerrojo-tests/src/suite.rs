@@ -1,26 +1,22 @@
-//! Runs the conformance suite on the set-ups of one store.
+//! Runs the conformance suite on the set-ups of one store, and gives each case its own part of the servers.
 
 mod erased;
-mod namespace;
 mod selection;
-mod set_up;
 
-use std::process::ExitCode;
+use std::{io, process::ExitCode, sync::Arc};
 
 use cerrojo::{
-    conformance::Harness,
+    Error, ErrorKind, Result,
+    conformance::{Harness, Instance, Severed},
     spi::{Backend, Lease},
 };
+use cerrojo_testbed::{Direction, Proxy};
 use libtest_mimic::{Arguments, Trial};
 
-pub use self::namespace::{Namespace, broken};
-use self::{
-    erased::{ErasedHarness, SuiteToken},
-    set_up::SetUp,
-};
+use self::erased::{ErasedHarness, SetUp, SuiteToken};
 use crate::{
-    group::{self, Group, needing},
-    test::is_long,
+    admission::Admission,
+    test::{self, Group, is_long, needing},
 };
 
 /// The set-ups of one store.
@@ -82,7 +78,7 @@ impl Suite {
         // A test that is still to start keeps its servers. The suite must not keep them for longer.
         drop(self);
         // Most cases are short, so they fill the time beside the last of the store's own tests.
-        group::run_for_stores(others().into_iter().chain([suite, variants]), stores)
+        test::run_for_stores(others().into_iter().chain([suite, variants]), stores)
     }
 
     /// The cases of the variants, or of the other set-ups. Unless a filter is given, it prints what is left out.
@@ -102,5 +98,54 @@ impl Suite {
             eprint!("{left_out}");
         }
         all
+    }
+}
+
+pub fn broken(error: io::Error) -> Error {
+    Error::new(ErrorKind::Unavailable, "the servers did not start").with_source(error)
+}
+
+/// A prefix, table or database on shared servers. The servers run as long as their harness lives.
+pub struct Namespace<H> {
+    harness: H,
+    url: String,
+    /// Through which the URL leads. None: the servers cannot be cut off.
+    proxies: Vec<Arc<Proxy>>,
+    _admission: Admission,
+}
+
+impl<H> Namespace<H> {
+    /// Blocks while the machine is too busy for one more case.
+    pub fn new(harness: H, url: String, proxies: Vec<Arc<Proxy>>) -> Self {
+        Self { harness, url, proxies, _admission: Admission::wait() }
+    }
+}
+
+impl<H: Harness> Instance for Namespace<H> {
+    type Backend = H::Backend;
+
+    async fn connect(&self) -> Result<H::Backend> {
+        self.harness.open(&self.url).await
+    }
+
+    fn url(&self) -> Option<String> {
+        Some(self.url.clone())
+    }
+
+    /// A network that delivers nothing.
+    fn sever(&self) -> Option<Severed> {
+        for proxy in &self.proxies {
+            proxy.hold(Direction::ToServer).ok()?;
+            proxy.hold(Direction::ToClient).ok()?;
+        }
+        (!self.proxies.is_empty()).then(|| Severed::new(Heals(self.proxies.clone())))
+    }
+}
+
+struct Heals(Vec<Arc<Proxy>>);
+
+impl Drop for Heals {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|proxy| proxy.heal().expect("a proxy that heals"));
     }
 }

@@ -10,10 +10,8 @@ use cerrojo_testbed::Process;
 use tempfile::TempDir;
 
 use super::{
-    route::Route,
-    site::Site,
+    site::{Route, SLACK, Site},
     store::{Fenced, Store},
-    timing::SLACK,
 };
 use crate::{
     child::{opened, say},

@@ -1,25 +1,24 @@
-//! Holders that lose their locks: by another's hand, by a kill, by a pause.
+//! When a holder loses its lock, and when it must not: ended sessions, kills, freezes and jumps of the wall clock.
 
 use std::time::Duration;
 
 use cerrojo::{
-    FencedGuard, Instant, LeaseState, Result, clock,
+    ErrorKind, FencedGuard, Instant, LeaseState, Result, clock,
     fence::{FileError, file::FencedFile},
 };
-use cerrojo_testbed::Process;
+use cerrojo_testbed::{ClockSkew, Process};
 
 use super::{
-    site::Site,
+    site::{ENDLESS_MS, Site, in_time},
     store::Store,
-    timing::{ENDLESS_MS, in_time},
 };
 use crate::{
-    checks::is_lost,
-    child::{opened, say},
+    checks::{is_lost, kind},
+    child::{opened, opened_under, say},
     test::{Outcome, runtime},
-    time::{LONG, ttl},
+    time::{LONG, millis, ttl},
     waiter::{NAME, Waiter},
-    waiter_process::Child,
+    waiter_process::{Child, ROLE},
 };
 
 /// Within which the end of a session is told that somebody else has ended.
@@ -156,4 +155,26 @@ pub async fn locks_may_have_a_session_each<S: Store>(site: Site<S>) -> Outcome {
     is_lost(&first).await?;
     assert_eq!(second.state(), LeaseState::Held);
     Ok(second.release().await?)
+}
+
+/// More than any lease.
+const JUMP_NANOS: i64 = 3_600_000_000_000;
+const JUMP_TTL_MS: u64 = 3_000;
+
+// Proves: loss-on-time
+pub async fn a_holder_whose_wall_clock_jumps_holds_on<S: Store>(site: Site<S>) -> Outcome {
+    let skew = ClockSkew::new()?;
+    let mut child = Child(opened_under(&skew, &[ROLE, &site.url("")])?);
+    child.wait_for_lock(JUMP_TTL_MS)?;
+    let token = child.granted()?.token;
+    let locks = site.locks().await?;
+    for ahead in [JUMP_NANOS, -JUMP_NANOS, 0] {
+        skew.set_nanos(ahead)?;
+        clock::sleep(millis(JUMP_TTL_MS)).await;
+        assert_eq!(kind(locks.try_acquire(NAME).await), Some(ErrorKind::Contended));
+    }
+    child.release()?;
+    let guard = locks.acquire(NAME).ttl(ttl(JUMP_TTL_MS)).await?;
+    assert!(guard.token().get() > token);
+    Ok(guard.release().await?)
 }

@@ -5,14 +5,12 @@ use std::{io, time::Duration};
 use cerrojo::{Break, ErrorKind, Instant, LeaseState, Locker, clock};
 
 use super::{
-    site::Site,
+    site::{ENDLESS_MS, SLACK, Site, in_time},
     store::{Fenced, Store},
-    timing::{ENDLESS_MS, SLACK, in_time},
 };
 use crate::{
     checks::{kind, works},
-    faults::Breakable,
-    faults::lost_on_time,
+    faults::{Breakable, lost_on_time},
     test::Outcome,
     time::{LONG, millis, ttl, until},
     waiter::{NAME, Waiter},

@@ -6,9 +6,8 @@ use cerrojo::{Break, ErrorKind, FencedGuard, Instant, LeaseState, LockName, Lock
 use cerrojo_testbed::{Direction, Proxy};
 
 use super::{
-    site::Site,
+    site::{ENDLESS_MS, Site},
     store::{Fenced, Store},
-    timing::ENDLESS_MS,
 };
 use crate::{
     checks::{is_lost, kind},

@@ -5,10 +5,8 @@ use std::time::Duration;
 use cerrojo::{FencedGuard, FencingToken, Instant, Locker};
 
 use super::{
-    route::Route,
-    site::Site,
+    site::{ENDLESS_MS, Route, SLACK, Site},
     store::Store,
-    timing::{ENDLESS_MS, SLACK},
 };
 use crate::{
     test::Outcome,

@@ -6,10 +6,8 @@ use cerrojo::{
 use cerrojo_testbed::{Direction, Proxy};
 
 use super::{
-    route::Route,
-    site::Site,
+    site::{ENDLESS_MS, Route, Site},
     store::{Fenced, Store},
-    timing::ENDLESS_MS,
 };
 use crate::{
     checks::{check_error, goes_on, is_lost},

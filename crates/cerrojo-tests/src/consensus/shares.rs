@@ -7,7 +7,10 @@ use cerrojo::{
     spi::{Acquired, Backend, Lease, Request},
 };
 
-use super::{site::Site, store::Store, timing::ENDLESS_MS};
+use super::{
+    site::{ENDLESS_MS, Site},
+    store::Store,
+};
 use crate::{
     checks::kind,
     test::Outcome,

@@ -1,13 +1,14 @@
-//! Where a test takes place: servers, and a root of its own in what they keep.
+//! The environment of a test: its servers, its own root in them, the proxies that lead there, and its time limits.
 
 use std::{
     future::Future,
     io,
     sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
 
 use cerrojo::{Locker, OwnerId};
-use cerrojo_testbed::Shared;
+use cerrojo_testbed::{Counts, Direction, Proxy, Shared};
 use libtest_mimic::Trial;
 
 use super::store::{Entry, Servers, Store};
@@ -158,4 +159,76 @@ impl<S: Store> Site<S> {
     pub fn first(&self, name: &str) -> Outcome<Entry> {
         self.queue(name)?.into_iter().next().ok_or_else(|| format!("no entry for {name}").into())
     }
+}
+
+/// A proxy in front of each server. Their faults affect only the clients that use them.
+pub(super) struct Route(Vec<Proxy>);
+
+impl Route {
+    pub(super) fn start<S: Store>(site: &Site<S>) -> Outcome<Self> {
+        let proxies: io::Result<_> = site.ports().into_iter().map(Proxy::start).collect();
+        Ok(Self(proxies?))
+    }
+
+    pub(super) fn url<S: Store>(&self, site: &Site<S>) -> String {
+        let ports: Vec<_> = self.0.iter().map(Proxy::port).collect();
+        site.url_at(&ports, "")
+    }
+
+    pub(super) fn each(&self, fault: impl Fn(&Proxy) -> io::Result<()>) -> Outcome {
+        Ok(self.0.iter().try_for_each(fault)?)
+    }
+
+    /// Lets nothing pass, and tells nobody. What was sent meanwhile arrives when it heals.
+    pub(super) fn hold(&self) -> Outcome {
+        self.each(|proxy| {
+            proxy.hold(Direction::ToServer)?;
+            proxy.hold(Direction::ToClient)
+        })
+    }
+
+    /// Ends all connections, and takes none.
+    pub(super) fn refuse(&self) -> Outcome {
+        self.each(|proxy| {
+            proxy.refuse()?;
+            proxy.reset()
+        })
+    }
+
+    pub(super) fn heal(&self) -> Outcome {
+        self.each(Proxy::heal)
+    }
+
+    /// Connections that are open now.
+    pub(super) fn open(&self) -> Outcome<u64> {
+        self.sum(|it| it.connections_open)
+    }
+
+    /// How many bytes have been sent by it, whether they have passed or not.
+    pub(super) fn sent(&self) -> Outcome<u64> {
+        self.sum(|it| it.to_server.arrived)
+    }
+
+    fn sum(&self, count: impl Fn(&Counts) -> u64) -> Outcome<u64> {
+        let counts: io::Result<Vec<Counts>> = self.0.iter().map(Proxy::counts).collect();
+        Ok(counts?.iter().map(count).sum())
+    }
+}
+
+/// The time that a machine may add to any delay that is promised, if it is busy with servers, clients and much else.
+pub(super) const SLACK: Duration = Duration::from_secs(15);
+/// A TTL that nobody lives to see the end of: what is free before it was freed by somebody.
+pub const ENDLESS_MS: u64 = 55_000;
+
+/// Something takes no longer than this, by the shortest of a few tries: a machine that is busy with other things may only lengthen it.
+pub(super) async fn in_time(
+    limit: Duration,
+    mut proof: impl AsyncFnMut() -> Outcome<Duration>,
+) -> Outcome {
+    let mut took = Vec::new();
+    while took.last().is_none_or(|last| *last > limit) {
+        assert!(took.len() < 5, "{took:?}, not {limit:?}");
+        took.push(proof().await?);
+    }
+    Ok(())
 }

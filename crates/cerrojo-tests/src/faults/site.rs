@@ -1,15 +1,15 @@
-//! How the fault tests reach a store that keeps leases by TTL, and look into it. "The lock" is [`NAME`](crate::waiter::NAME).
+//! How the fault tests reach, break and inspect a store that keeps leases by TTL. "The lock" is
+//! [`NAME`](crate::waiter::NAME).
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use cerrojo::{
     Guard, Locker, OwnerId,
     spi::{Backend, Lease},
 };
-use cerrojo_testbed::Proxy;
+use cerrojo_testbed::{EtcdServer, PostgresServer, Proxy, RedisServer, ZooKeeperServer};
 use libtest_mimic::Trial;
 
-use super::server::Breakable;
 use crate::{
     test::Outcome,
     time::{millis, until},
@@ -86,3 +86,33 @@ pub(super) async fn is_released(site: &impl FaultSite) -> Outcome {
     }
     until_free(site).await
 }
+
+/// A server that a test can break.
+pub trait Breakable {
+    fn port(&self) -> u16;
+    fn kill(&self) -> io::Result<()>;
+    fn stop(&self) -> io::Result<()>;
+    fn restart(&self) -> io::Result<()>;
+    fn freeze(&self) -> io::Result<()>;
+    fn thaw(&self) -> io::Result<()>;
+}
+
+/// The testbed's servers have methods of the same names.
+macro_rules! breakable {
+    ($server:ty: $($fault:ident),*) => {
+        impl Breakable for $server {
+            fn port(&self) -> u16 {
+                <$server>::port(self)
+            }
+
+            $(fn $fault(&self) -> io::Result<()> {
+                <$server>::$fault(self)
+            })*
+        }
+    };
+}
+
+breakable!(EtcdServer: kill, stop, restart, freeze, thaw);
+breakable!(PostgresServer: kill, stop, restart, freeze, thaw);
+breakable!(RedisServer: kill, stop, restart, freeze, thaw);
+breakable!(ZooKeeperServer: kill, stop, restart, freeze, thaw);

@@ -1,17 +1,43 @@
 //! One harness type for the set-ups of all stores.
 //!
-//! The suite is compiled once for each type of harness. So all stores together cost two copies, one for each kind of token.
+//! The suite is compiled once for each type of harness. So all stores together cost two copies, one for each kind of
+//! token.
 
-use std::sync::Arc;
+use std::{process::ExitCode, sync::Arc};
 
 use cerrojo::{
     Erased, FencingToken, NoToken, Result, Token,
-    conformance::{Capabilities, ErasedTwin, Harness, Instance, Severed},
+    conformance::{self, Capabilities, ErasedTwin, Harness, Instance, Severed},
     spi::{Backend, Lease},
 };
 use futures_util::future::BoxFuture;
+use libtest_mimic::Trial;
 
-use super::set_up;
+/// A harness behind a pointer, so that one list can hold harnesses of several types.
+pub trait SetUp {
+    fn name(&self) -> String;
+    fn child_main(&self) -> Option<ExitCode>;
+    fn tests(&self) -> Vec<Trial>;
+    fn left_out(&self) -> String;
+}
+
+impl<H: Harness> SetUp for H {
+    fn name(&self) -> String {
+        Harness::name(self)
+    }
+
+    fn child_main(&self) -> Option<ExitCode> {
+        conformance::child_main(self)
+    }
+
+    fn tests(&self) -> Vec<Trial> {
+        conformance::trials(self)
+    }
+
+    fn left_out(&self) -> String {
+        conformance::left_out(self)
+    }
+}
 
 #[derive(Clone)]
 pub struct ErasedHarness<T: Token> {
@@ -25,7 +51,7 @@ pub struct ErasedInstance<T: Token>(Box<dyn DynInstance<T>>);
 impl<T: SuiteToken> ErasedHarness<T> {
     pub(super) fn of<H: Harness<Backend: Backend<Lease: Lease<Token = T>>>>(
         harness: &H,
-    ) -> Box<dyn set_up::SetUp> {
+    ) -> Box<dyn SetUp> {
         T::boxed(Self {
             name: harness.name(),
             capabilities: harness.capabilities(),
@@ -36,17 +62,17 @@ impl<T: SuiteToken> ErasedHarness<T> {
 
 /// Its implementations are not generic, so the suite is compiled here and not in each program.
 pub trait SuiteToken: Token {
-    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn set_up::SetUp>;
+    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn SetUp>;
 }
 
 impl SuiteToken for FencingToken {
-    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn set_up::SetUp> {
+    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn SetUp> {
         Box::new(harness)
     }
 }
 
 impl SuiteToken for NoToken {
-    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn set_up::SetUp> {
+    fn boxed(harness: ErasedHarness<Self>) -> Box<dyn SetUp> {
         Box::new(harness)
     }
 }

@@ -1,7 +1,7 @@
 //! Faults of etcd's servers, of clients, and of the network, on clusters of three: no update is lost, a dead holder is
 //! followed in time, and nothing is left behind. The tests are those of all stores of the kind; servers that are broken on purpose are a test's own.
 
-mod room;
+mod full;
 pub(crate) mod site;
 mod users;
 mod writes;
@@ -16,7 +16,7 @@ pub(crate) fn group() -> Group {
     all.push(consensus::many_faults(&sites, rounds(2, 60)));
     all.extend(consensus::owners(&sites));
     all.extend(users::tests(&sites));
-    all.extend(room::tests(&sites));
+    all.extend(full::tests(&sites));
     all.extend(writes::tests(&sites));
     Group::waiting("faults", all).needs("etcd")
 }

@@ -1,14 +1,11 @@
 //! What locks in etcd have beyond what all stores have: one queue with `etcdctl lock`, sessions that others can end, writes that only the holder makes,
 //! and who notices that a cluster was restored.
 
-mod fleet;
-mod guarded;
-mod lists;
-mod proxied;
-mod renewals;
+mod keys;
 mod sessions;
 mod site;
 mod store;
+mod tools;
 
 use cerrojo_tests::{Group, named, test};
 use libtest_mimic::Trial;
@@ -17,22 +14,22 @@ use self::site::Shared;
 
 fn all(shared: &Shared) -> Vec<Trial> {
     let mut all = named![|name, proof| shared.test(name, proof);
-        fleet::etcdctl_and_we_stand_in_one_line,
-        fleet::shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it,
-        fleet::a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only,
-        fleet::a_waiter_whose_lease_died_is_granted_by_the_server_and_not_by_us,
-        guarded::the_holder_writes_all_or_nothing,
-        guarded::another_client_can_compare_the_key,
-        lists::a_list_passes_large_neighbours,
-        lists::a_long_list_is_of_one_moment,
-        lists::a_reader_who_gives_up_harms_no_server,
-        lists::a_guarded_write_that_is_too_large_is_invalid,
-        proxied::a_lock_behind_a_grpc_proxy_is_kept,
-        proxied::waiters_behind_a_grpc_proxy_enter_at_once,
-        renewals::each_of_many_renewals_has_its_own_answer,
-        renewals::a_renewal_that_is_given_up_takes_no_other_along,
-        renewals::a_resume_into_an_older_session_does_not_shorten_the_lease,
-        renewals::a_shorter_renewal_or_resume_does_not_restart_the_longer_ttl,
+        tools::etcdctl_and_we_stand_in_one_line,
+        tools::shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it,
+        tools::a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only,
+        tools::a_waiter_whose_lease_died_is_granted_by_the_server_and_not_by_us,
+        keys::the_holder_writes_all_or_nothing,
+        keys::another_client_can_compare_the_key,
+        keys::a_list_passes_large_neighbours,
+        keys::a_long_list_is_of_one_moment,
+        keys::a_reader_who_gives_up_harms_no_server,
+        keys::a_guarded_write_that_is_too_large_is_invalid,
+        tools::a_lock_behind_a_grpc_proxy_is_kept,
+        tools::waiters_behind_a_grpc_proxy_enter_at_once,
+        sessions::each_of_many_renewals_has_its_own_answer,
+        sessions::a_renewal_that_is_given_up_takes_no_other_along,
+        sessions::a_resume_into_an_older_session_does_not_shorten_the_lease,
+        sessions::a_shorter_renewal_or_resume_does_not_restart_the_longer_ttl,
         sessions::the_url_alone_opens_a_fenced_store,
         sessions::a_child_that_was_forked_after_a_connect_connects_again,
         sessions::a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease,

@@ -1,4 +1,4 @@
-//! A process that is forked, or a machine whose memory is copied, has the state of its random numbers twice.
+//! What a forked child inherits: the state of the random numbers, blocking lockers and local stores.
 #![cfg(target_os = "linux")]
 
 use std::{
@@ -7,11 +7,10 @@ use std::{
     process::{Command, exit},
 };
 
-use cerrojo::{OwnerId, StoreId};
+use cerrojo::{OwnerId, StoreId, blocking};
 use cerrojo_testbed::{Fork, Process};
 use cerrojo_tests::LONG;
 
-mod of_blocking_lockers;
 mod of_local_stores;
 
 /// Set for the process that is forked.
@@ -27,6 +26,23 @@ fn forked_processes_never_have_the_same_id() {
     let ids: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("id ")).collect();
     assert_eq!(ids.len(), 4, "{text}");
     assert_eq!(ids.iter().collect::<HashSet<_>>().len(), 4, "an id twice: {text}");
+}
+
+/// A forked child does not have the thread of its parent's blocking locker.
+#[test]
+fn a_child_is_told_to_connect_again_and_does_not_hang() {
+    if std::env::var_os(FORKED).is_some() {
+        let locks = blocking::connect("memory:").unwrap();
+        let guard = locks.acquire("job").unwrap();
+        std::fs::create_dir(Fork::AT).unwrap();
+        let results = [guard.check(), locks.acquire("other").map(drop), guard.release()];
+        drop(locks);
+        say(&format!("{:?}", results.map(|result| result.map_err(|error| error.kind()))));
+        exit(0);
+    }
+    let text = run_forked("a_child_is_told_to_connect_again_and_does_not_hang");
+    assert!(text.contains("[Ok(()), Ok(()), Ok(())]"), "{text}");
+    assert!(text.contains("[Err(Invalid), Err(Invalid), Err(Invalid)]"), "{text}");
 }
 
 /// What this test prints when it is run in a process that is forked.

@@ -1,20 +1,33 @@
-//! The store is away just as a guard is detached.
+//! A `detach` or `resume` that fails, or that is under way when the program ends, must not free the lock.
+//!
+//! Most tests use the local store, because it ends a lease with the process that holds it.
 
-use cerrojo::{Deadline, ErrorKind, Result};
+use std::{
+    fs::File,
+    pin::Pin,
+    task::{Context, Waker},
+};
+
+use cerrojo::{
+    Deadline, ErrorKind, OwnerId, Result,
+    backend::local::Local,
+    clock,
+    spi::{Backend, Inspect},
+};
 use cerrojo_tests::{
     LONG, Outcome,
     child::{opened, say},
     faults::refuse,
-    kind, runtime, ttl,
+    kind, millis, runtime, ttl,
 };
 use libtest_mimic::Trial;
+use tokio::runtime::Runtime;
 
-use crate::{
-    given_up::stall,
-    site::{ENDLESS_MS, behind_proxy, connect, holder, is_held_by, on},
-};
+use crate::site::{ENDLESS_MS, behind_proxy, connect, holder, is_held_by, on, one_thread};
 
 pub(crate) const ROLE: &str = "detach";
+
+pub(crate) const GIVING_UP_ROLE: &str = "give-up";
 
 pub(crate) fn tests() -> Vec<Trial> {
     let tests = [
@@ -22,6 +35,10 @@ pub(crate) fn tests() -> Vec<Trial> {
         on("a_detach_that_fails_releases_nothing", &["etcd"], server_is_away),
         // Proves: detached-lease
         on("a_detach_that_fails_is_retried", &["local"], store_stalls),
+        // Proves: detached-lease
+        on("a_resume_that_is_given_up_as_the_program_ends_frees_nothing", &["local"], resume),
+        // Proves: detached-lease
+        on("a_detach_that_is_under_way_as_the_program_ends_takes_effect", &["local"], detach),
     ];
     tests.into_iter().flatten().collect()
 }
@@ -59,4 +76,94 @@ pub(crate) fn play(url: &str) -> Result<()> {
         drop(stalled);
         locks.close(Deadline::after(LONG)).await
     })
+}
+
+fn resume(url: &str) -> Outcome {
+    let cases = ["one step", "two steps", "no answer in time"];
+    cases.into_iter().try_for_each(|when| lease_outlives_program(url, when))
+}
+
+fn detach(url: &str) -> Outcome {
+    ["polled once", "no runtime"].into_iter().try_for_each(|when| lease_outlives_program(url, when))
+}
+
+/// The case is also the name of the lock.
+fn lease_outlives_program(url: &str, case: &str) -> Outcome {
+    let owner = runtime().block_on(async {
+        let guard = connect(url).await?.acquire(case).ttl(ttl(ENDLESS_MS)).await?;
+        let owner = guard.owner();
+        guard.detach().await.map(|()| owner)
+    })?;
+    let mut program = opened(&[GIVING_UP_ROLE, url, case, &owner.to_hex()])?;
+    assert!(program.wait(LONG)?.success());
+    assert!(is_held_by(url, case, owner)?, "{case}: the lease has ended with the program");
+    Ok(())
+}
+
+fn folder(url: &str) -> &str {
+    url.strip_prefix("local:").unwrap()
+}
+
+/// While this lives, the store answers no request.
+fn stall(url: &str) -> File {
+    let turn = File::options().append(true).open(format!("{}/turn", folder(url))).unwrap();
+    turn.lock().unwrap();
+    turn
+}
+
+fn poll_once(future: Pin<&mut impl Future>) {
+    assert!(future.poll(&mut Context::from_waker(Waker::noop())).is_pending());
+}
+
+pub(crate) fn play_giving_up(url: &str, more: &[&str]) -> Result<()> {
+    let (case, owner) = (more[0], more[1].parse::<OwnerId>().unwrap());
+    let (runtime, other_runtime) = (one_thread(), one_thread());
+    let locks = runtime.block_on(connect(url))?;
+    say("open");
+    let resume = Box::pin(locks.resume(case, owner, ttl(ENDLESS_MS)));
+    match case {
+        "polled once" => {
+            let mut detach = Box::pin(runtime.block_on(resume)?.detach());
+            let stalled = stall(url);
+            runtime.block_on(async { poll_once(detach.as_mut()) });
+            drop(detach);
+            // The end of the runtime may wait for the store.
+            std::thread::spawn(move || {
+                other_runtime.block_on(clock::sleep(millis(200)));
+                drop(stalled);
+            });
+        }
+        "no runtime" => {
+            let guard = runtime.block_on(resume)?;
+            drop(runtime);
+            drop(other_runtime.block_on(guard.detach()));
+        }
+        "one step" => take_steps(url, 1, &runtime, (resume, || locks.holder_of(case)))?,
+        "two steps" => take_steps(url, 2, &runtime, (resume, || locks.holder_of(case)))?,
+        // The keeper drops the store's call at its time limit.
+        _ => {
+            let store = runtime.block_on(Local::connect(folder(url)))?;
+            let name = case.parse()?;
+            let resume = Box::pin(store.resume(&name, owner, ttl(ENDLESS_MS)));
+            take_steps(url, 2, &runtime, (resume, || store.holder(&name)))?;
+        }
+    }
+    Ok(())
+}
+
+/// Lets the store do so many steps of a call, and drops the call before it has seen the last answer.
+fn take_steps<T, R: Future<Output = Result<T>>>(
+    url: &str,
+    steps: usize,
+    runtime: &Runtime,
+    (mut call, read): (Pin<Box<impl Future>>, impl Fn() -> R),
+) -> Result<()> {
+    for _ in 0..steps {
+        let (stalled, entered) = (stall(url), runtime.enter());
+        poll_once(call.as_mut());
+        drop((stalled, entered));
+        // The store answers in order, so the step is done after this.
+        one_thread().block_on(read())?;
+    }
+    Ok(())
 }

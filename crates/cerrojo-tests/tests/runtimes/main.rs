@@ -1,12 +1,9 @@
 //! What becomes of locks when a program ends, forks or has several runtimes, and when a guard ends in the background.
 
-mod deadlines;
+mod cleanup;
 mod detaching;
-mod dropped_guards;
 mod forks;
-mod given_up;
 mod idle;
-mod many_guards;
 mod site;
 
 use std::process::ExitCode;
@@ -18,12 +15,9 @@ fn main() -> ExitCode {
     child_main(play).unwrap_or_else(|| {
         run([
             Group::waiting("detaching", detaching::tests()),
-            Group::waiting("dropped_guards", dropped_guards::tests()),
-            Group::waiting("deadlines", deadlines::tests()),
+            Group::waiting("cleanup", cleanup::tests()),
             Group::waiting("forks", forks::tests()),
-            Group::waiting("given_up", given_up::tests()),
             Group::waiting("idle", idle::tests()),
-            Group::waiting("many_guards", many_guards::tests()),
         ])
     })
 }
@@ -35,7 +29,7 @@ fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
         forks::ROLE => forks::play(url),
         forks::CALLING_ROLE => forks::play_calling(url),
         forks::LOOKING_ROLE => forks::play_looking(url),
-        given_up::ROLE => given_up::play(url, more),
+        detaching::GIVING_UP_ROLE => detaching::play_giving_up(url, more),
         _ => panic!("no role {role} {more:?}"),
     }
 }

@@ -1,16 +1,12 @@
 //! What locks in ZooKeeper have beyond what all stores have: entries that other programs see, sessions that others can end, writes that only the holder
 //! makes, users, and who notices that the servers' data are others than before.
 
-mod breaks;
-mod entries;
 mod guarded;
 mod late;
-mod renewals;
+mod other_clients;
 mod servers;
 mod sessions;
-mod shares;
 mod site;
-mod store;
 
 use cerrojo_tests::{Group, named, test};
 use libtest_mimic::Trial;
@@ -19,11 +15,11 @@ use self::site::Shared;
 
 fn all(shared: &Shared) -> Vec<Trial> {
     let mut all = named![|name, proof| shared.test(name, proof);
-        breaks::a_break_leaves_the_next_holder_alone_when_the_one_it_meant_releases,
-        breaks::a_break_follows_its_holder_to_another_session,
-        entries::a_lock_of_another_program_is_shown_and_can_be_broken_at_once_only,
-        entries::whoever_writes_into_an_entry_breaks_it,
-        entries::empty_nodes_are_removed_unless_others_need_them,
+        late::a_break_leaves_the_next_holder_alone_when_the_one_it_meant_releases,
+        late::a_break_follows_its_holder_to_another_session,
+        other_clients::a_lock_of_another_program_is_shown_and_can_be_broken_at_once_only,
+        other_clients::whoever_writes_into_an_entry_breaks_it,
+        other_clients::empty_nodes_are_removed_unless_others_need_them,
         guarded::the_holder_writes_all_or_nothing,
         guarded::what_the_servers_do_not_read_at_once_is_invalid,
         guarded::the_node_of_a_lock_that_was_waited_for_stays,
@@ -37,22 +33,22 @@ fn all(shared: &Shared) -> Vec<Trial> {
         late::a_release_or_break_that_was_given_up_ends_no_kept_lease_early,
         late::a_renewal_that_was_given_up_shortens_nothing,
         late::a_release_on_a_connection_that_was_left_leaves_the_next_holder_alone,
-        renewals::each_of_many_renewals_has_its_own_answer,
-        renewals::a_renewal_that_is_given_up_takes_no_other_along,
+        sessions::each_of_many_renewals_has_its_own_answer,
+        sessions::a_renewal_that_is_given_up_takes_no_other_along,
         sessions::ttls_are_as_the_servers_grant_them,
         sessions::the_next_session_for_waiters_is_another_one,
         sessions::a_child_that_was_forked_after_a_connect_is_told_to_fork_first,
-        store::a_user_keeps_others_out,
+        servers::a_user_keeps_others_out,
     ];
-    let is_ignored = shares::is_kazoo_ignored();
+    let is_ignored = other_clients::is_kazoo_ignored();
     all.extend(named![|name, proof| shared.test(name, proof).with_ignored_flag(is_ignored);
-        shares::shares_keep_kazoo_out_until_all_have_gone_and_wait_for_it,
+        other_clients::shares_keep_kazoo_out_until_all_have_gone_and_wait_for_it,
     ]);
     all.extend(named![|name, proof| test(name, proof);
-        store::an_emptied_store_is_another_one,
-        store::data_that_were_put_back_grant_nothing,
-        store::tokens_go_on_after_a_restore_with_a_later_epoch,
-        store::a_frozen_member_is_left_within_five_seconds,
+        servers::an_emptied_store_is_another_one,
+        servers::data_that_were_put_back_grant_nothing,
+        servers::tokens_go_on_after_a_restore_with_a_later_epoch,
+        servers::a_frozen_member_is_left_within_five_seconds,
         servers::who_has_held_many_locks_leaves_servers_that_start_again,
         servers::a_login_is_enough_where_the_servers_want_one_before_all_else,
         servers::too_many_connections_are_told_by_the_name_of_the_setting,

@@ -6,7 +6,7 @@ use cerrojo::{ErrorKind, Instant, LeaseState, Locker, Options, backend::etcd::Et
 use cerrojo_testbed::{EtcdCluster, EtcdServer, Proxy};
 use cerrojo_tests::{LONG, Outcome, connected, kind_of, soon, ttl, until};
 
-use super::{fleet::gateway, site::NAME};
+use super::{site::NAME, tools::gateway};
 
 fn url(server: &EtcdServer) -> String {
     format!("etcd://{}", server.address())

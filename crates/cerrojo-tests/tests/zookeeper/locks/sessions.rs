@@ -1,11 +1,11 @@
-//! The sessions that the servers grant.
+//! The sessions that the servers grant, and the renewals that share one.
 
 use cerrojo::{
     ErrorKind,
     sessions::{Session, SessionEnd, SessionStore},
     spi::Request,
 };
-use cerrojo_tests::{LONG, Outcome, consensus::forks, millis, ttl};
+use cerrojo_tests::{LONG, Outcome, batched_renewals, consensus::forks, millis, ttl};
 
 use super::site::{NAME, Site};
 
@@ -46,4 +46,14 @@ pub(crate) async fn a_child_that_was_forked_after_a_connect_is_told_to_fork_firs
     let said = forks::connect_again(&site.url())?;
     assert!(said.starts_with("error invalid") && said.contains("fork first"), "{said}");
     Ok(())
+}
+
+pub(crate) async fn each_of_many_renewals_has_its_own_answer(site: Site) -> Outcome {
+    let ((store, _), (others, _)) = (site.locks().await?, site.locks().await?);
+    batched_renewals::each_of_many_renewals_has_its_own_answer(store, others).await
+}
+
+pub(crate) async fn a_renewal_that_is_given_up_takes_no_other_along(site: Site) -> Outcome {
+    let (store, _) = site.locks().await?;
+    batched_renewals::a_renewal_that_is_given_up_takes_no_other_along(store).await
 }

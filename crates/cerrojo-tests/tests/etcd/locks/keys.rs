@@ -1,4 +1,4 @@
-//! Reading all locks: many of them, large neighbours, and readers who give up.
+//! Keys that are not locks: guarded writes to them, and lists of locks that have to pass many of them.
 
 use std::time::Duration;
 
@@ -8,9 +8,53 @@ use cerrojo::{
     clock,
 };
 use cerrojo_testbed::{Direction, Proxy};
-use cerrojo_tests::{LONG, Outcome, check_error, connected, millis, until, works};
+use cerrojo_tests::{LONG, Outcome, check_error, connected, kind, millis, until, works};
 
 use super::site::{NAME, Site};
+
+fn value(site: &Site, key: &str) -> Outcome<String> {
+    Ok(site.server.etcdctl(&["get", "--print-value-only", key])?)
+}
+
+// Proves: guarded-write
+pub(crate) async fn the_holder_writes_all_or_nothing(site: Site) -> Outcome {
+    let (store, locks) = site.locks().await?;
+    let [one, two] = ["one", "two"].map(|key| format!("{}{key}", site.prefix));
+    let guard = locks.acquire(NAME).await?;
+    let held = store.held_key(&guard).await?;
+    held.write(Writes::new().put(&one, "1").put(&two, "2")).await?;
+    held.write(Writes::new().delete(&one).put(&two, "3")).await?;
+    assert_eq!((value(&site, &one)?.as_str(), value(&site, &two)?.as_str()), ("", "3"));
+    let twice = Writes::new().put(&one, "4").put(&two, "4").put(&one, "5");
+    assert_eq!(kind(held.write(twice).await), Some(ErrorKind::Invalid));
+    assert_eq!((value(&site, &one)?.as_str(), value(&site, &two)?.as_str()), ("", "3"));
+    Ok(guard.release().await?)
+}
+
+/// Here `etcdctl txn`: any client does.
+pub(crate) async fn another_client_can_compare_the_key(site: Site) -> Outcome {
+    let (store, locks) = site.locks().await?;
+    let guard = locks.acquire(NAME).await?;
+    let held = store.held_key(&guard).await?;
+    assert_eq!(u64::try_from(held.create_revision())?, guard.token().get());
+    let key = String::from_utf8(held.key().to_vec())?;
+    assert_eq!(site.queue()?, [key]);
+    Ok(guard.release().await?)
+}
+
+/// More than the server lets in at all.
+pub(crate) async fn a_guarded_write_that_is_too_large_is_invalid(site: Site) -> Outcome {
+    let (store, locks) = patient(&site).await?;
+    let guard = locks.acquire(NAME).await?;
+    let held = store.held_key(&guard).await?;
+    let key = format!("{}data", site.prefix);
+    for size in [1_800_000, 2_500_000] {
+        let error = held.write(Writes::new().put(&key, vec![b'x'; size])).await.unwrap_err();
+        check_error(&error, &[ErrorKind::Invalid], &["--max-request-bytes"])?;
+    }
+    held.write(Writes::new().put(&key, "small")).await?;
+    Ok(guard.release().await?)
+}
 
 /// As many as a server takes in one transaction.
 const AT_ONCE: usize = 100;
@@ -92,19 +136,5 @@ pub(crate) async fn a_reader_who_gives_up_harms_no_server(site: Site) -> Outcome
     works(&locks, "other").await?;
     site.server.etcdctl(&["endpoint", "health"])?;
     assert_eq!(site.server.id(), before);
-    Ok(guard.release().await?)
-}
-
-/// More than the server lets in at all.
-pub(crate) async fn a_guarded_write_that_is_too_large_is_invalid(site: Site) -> Outcome {
-    let (store, locks) = patient(&site).await?;
-    let guard = locks.acquire(NAME).await?;
-    let held = store.held_key(&guard).await?;
-    let key = format!("{}data", site.prefix);
-    for size in [1_800_000, 2_500_000] {
-        let error = held.write(Writes::new().put(&key, vec![b'x'; size])).await.unwrap_err();
-        check_error(&error, &[ErrorKind::Invalid], &["--max-request-bytes"])?;
-    }
-    held.write(Writes::new().put(&key, "small")).await?;
     Ok(guard.release().await?)
 }

@@ -1,17 +1,18 @@
-//! Other programs that lock by the same recipe.
+//! Cerrojo beside etcd's own tools: `etcdctl lock`, the server's Lock call, and `etcd grpc-proxy`.
 
 use std::{
     fs,
     io::{Read, Write},
     net::TcpStream,
     path::Path,
+    time::Duration,
 };
 
-use cerrojo::{Break, ErrorKind, LeaseState};
-use cerrojo_testbed::Process;
-use cerrojo_tests::{LONG, Outcome, eventually, kind_of, millis, soon, ttl};
+use cerrojo::{Break, ErrorKind, Instant, LeaseState, Locker, backend::etcd::Etcd};
+use cerrojo_testbed::{EtcdGrpcProxy, Process};
+use cerrojo_tests::{LONG, Outcome, connected, eventually, goes_on, kind_of, millis, soon, ttl};
 
-use super::site::{NAME, Site};
+use super::site::{Locks, NAME, Site};
 
 /// `etcdctl lock` with a command that says that it has the lock, and keeps it as long as the file is there.
 fn etcdctl_lock(site: &Site, file: &Path) -> Outcome<Process> {
@@ -144,5 +145,38 @@ pub(crate) async fn a_waiter_whose_lease_died_is_granted_by_the_server_and_not_b
     let guard = soon("the waiter", waiting).await???;
     assert!(guard.token().get() > later, "held by a dead place");
     assert_eq!(guard.state(), LeaseState::Held);
+    Ok(guard.release().await?)
+}
+
+async fn locks_behind(site: &Site, proxy: &EtcdGrpcProxy) -> Outcome<Locks> {
+    let url = format!("etcd://{}/{}", proxy.address(), site.prefix);
+    Ok(Locker::new(connected(|| Etcd::connect(&url)).await?))
+}
+
+pub(crate) async fn a_lock_behind_a_grpc_proxy_is_kept(site: Site) -> Outcome {
+    let proxy = EtcdGrpcProxy::start(&site.server)?;
+    let locks = locks_behind(&site, &proxy).await?;
+    let guard = locks.acquire(NAME).ttl(ttl(15_000)).await?;
+    goes_on(&guard).await?;
+    locks.acquire("other").ttl(ttl(15_000)).await?.release().await?;
+    goes_on(&guard).await?;
+    Ok(guard.release().await?)
+}
+
+/// By themselves waiters look after 20 s.
+pub(crate) async fn waiters_behind_a_grpc_proxy_enter_at_once(site: Site) -> Outcome {
+    let proxy = EtcdGrpcProxy::start(&site.server)?;
+    let mut guard = site.locks().await?.1.acquire(NAME).await?;
+    for _ in 0..3 {
+        let waiting = locks_behind(&site, &proxy).await?;
+        let next =
+            tokio::spawn(async move { waiting.acquire(NAME).ttl(ttl(30_000)).wait(LONG).await });
+        site.until_somebody_waits().await?;
+        let released = Instant::now();
+        guard.release().await?;
+        guard = soon("the next", next).await???;
+        let late = Instant::now().since(released);
+        assert!(late < Duration::from_secs(10), "entered after {late:?}");
+    }
     Ok(guard.release().await?)
 }

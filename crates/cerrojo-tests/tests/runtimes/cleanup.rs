@@ -1,0 +1,125 @@
+//! The clean-up after a dropped guard, a dropped acquisition, a deadline or the end of a runtime must block nobody.
+
+use std::time::Duration;
+
+use cerrojo::{AnyGuard, ErrorKind, Result, Share, Wait};
+use cerrojo_testbed::Direction;
+use cerrojo_tests::{Outcome, kind, millis, runtime, ttl};
+use futures_util::{FutureExt, future::try_join_all};
+use libtest_mimic::Trial;
+use tokio::runtime::Runtime;
+
+use crate::site::{ENDLESS_MS, behind_proxy, connect, on};
+
+pub(crate) fn tests() -> Vec<Trial> {
+    let stores = &["local", "postgres", "redis"];
+    // Proves: clean-up
+    let name = "a_request_that_does_not_wait_is_not_refused_by_a_guard_that_was_dropped";
+    let mut tests = on(name, stores, asks_again);
+    // Proves: clean-up
+    let name = "a_short_wait_is_not_refused_by_an_acquisition_that_was_dropped";
+    tests.extend(on(name, stores, gives_up_and_asks_again));
+    // Proves: clean-up
+    let name = "a_writer_that_was_refused_keeps_no_reader_out";
+    tests.extend(on(
+        name,
+        &["local", "postgres", "redis", "redlock", "etcd", "zookeeper"],
+        refused_writer,
+    ));
+    // Proves: clean-up
+    let name = "the_end_of_a_runtime_releases_all_its_locks_together";
+    tests.extend(on(name, &["postgres", "redis"], all_are_released));
+    tests
+}
+
+fn asks_again(url: &str) -> Outcome {
+    runtime().block_on(async {
+        let locks = connect(url).await?;
+        for round in 0..60 {
+            let share = [Share::Exclusive, Share::Shared][round % 2];
+            let guard = locks.acquire("job").share(share).await?;
+            match round % 3 {
+                0 => drop(guard.release().now_or_never()),
+                _ => drop(guard),
+            }
+            let wait = if round % 5 == 0 { Duration::ZERO.into() } else { Wait::No };
+            locks.acquire("job").wait(wait).await?.release().await?;
+        }
+        Ok(())
+    })
+}
+
+fn gives_up_and_asks_again(url: &str) -> Outcome {
+    runtime().block_on(async {
+        let locks = connect(url).await?;
+        for round in 0..60 {
+            drop(locks.acquire("job").into_future().now_or_never());
+            let wait = match round % 3 {
+                0 => Wait::No,
+                1 => Duration::ZERO.into(),
+                _ => Duration::from_micros(round * 10).into(),
+            };
+            locks.acquire("job").wait(wait).await?.release().await?;
+        }
+        Ok(())
+    })
+}
+
+/// A wait that ends by its deadline must leave no work to a background task.
+fn refused_writer(url: &str) -> Outcome {
+    runtime().block_on(async {
+        let (readers, writer) = (connect(url).await?, connect(url).await?);
+        let first = readers.acquire("job").share(Share::Shared).await?;
+        for _ in 0..100 {
+            let waited = writer.acquire("job").wait(millis(20)).await;
+            assert_eq!(kind(waited), Some(ErrorKind::Contended));
+            readers.try_acquire("job").share(Share::Shared).await?.release().await?;
+        }
+        Ok(first.release().await?)
+    })
+}
+
+const GUARDS: usize = 300;
+
+/// The store is far away, so one release after another would take too long.
+fn all_are_released(url: &str) -> Outcome {
+    let (proxy, by_proxy) = behind_proxy(url)?;
+    proxy.delay(Direction::ToServer, millis(15))?;
+    let observer = runtime();
+    let others = observer.block_on(connect(url))?;
+    for (place, end) in [("main", in_main as End), ("tasks", in_tasks), ("outside", outside)] {
+        let runtime = runtime();
+        let guards = runtime.block_on(acquire(&by_proxy, place))?;
+        end(runtime, guards);
+        // The program would be gone now.
+        proxy.hold(Direction::ToServer)?;
+        let left = observer.block_on(others.list(None, GUARDS))?.len();
+        assert_eq!(left, 0, "locks are left of guards in: {place}");
+        proxy.flow(Direction::ToServer)?;
+        proxy.delay(Direction::ToServer, millis(15))?;
+    }
+    Ok(())
+}
+
+async fn acquire(url: &str, prefix: &str) -> Result<Vec<AnyGuard>> {
+    let locks = connect(url).await?;
+    let one = |number| locks.acquire(format!("{prefix}/{number}")).ttl(ttl(ENDLESS_MS));
+    try_join_all((0..GUARDS).map(|number| one(number).into_future())).await
+}
+
+type End = fn(Runtime, Vec<AnyGuard>);
+
+fn in_main(runtime: Runtime, guards: Vec<AnyGuard>) {
+    drop((guards, runtime));
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it ends the runtime")]
+fn in_tasks(runtime: Runtime, guards: Vec<AnyGuard>) {
+    for guard in guards {
+        runtime.spawn(async move { guard.lost().await });
+    }
+}
+
+fn outside(runtime: Runtime, guards: Vec<AnyGuard>) {
+    drop((runtime, guards));
+}
