@@ -28,23 +28,19 @@
 mod backend;
 mod cleanup;
 mod client;
-mod contention;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod encoding;
 mod entering;
 mod lease;
 mod live;
 mod moves;
-mod places;
 mod pool;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-mod removal;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-mod repeats;
 mod runtime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod shares;
 mod store;
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+mod versioned;
 mod waiting;
 
 pub use backend::Sessions;
@@ -54,16 +50,14 @@ pub(crate) use client::INSIST_FOR;
 pub(crate) use encoding::{decode_name, encode_name};
 pub use lease::SessionLease;
 pub use pool::{SESSIONS_MAX, Sharing};
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-pub(crate) use removal::Removal;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
-pub(crate) use repeats::Repeats;
 pub use runtime::SessionRuntime;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) use shares::{Blockers, Outlook, count_holders, decode_share, encode_share};
 pub use store::{
     Dismissal, FoundEntry, HeldEntry, Position, Session, SessionEnd, SessionStore, WEIGHT_MAX,
 };
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+pub(crate) use versioned::{Removal, Repeats};
 #[cfg(feature = "zookeeper")]
 pub(crate) use waiting::WAITER_TTL;
 

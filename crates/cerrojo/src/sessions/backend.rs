@@ -7,8 +7,7 @@ use tokio::sync::Semaphore;
 use super::{
     SessionStore,
     cleanup::OwnerKey,
-    client::{Client, TRIES_MAX, ended_too_soon, remove_all},
-    contention::Contention,
+    client::{Client, Contention, TRIES_MAX, ended_too_soon, remove_all},
     lease::SessionLease,
     pool::{Pool, Sharing},
     waiting::Outcome,

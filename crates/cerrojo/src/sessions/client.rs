@@ -1,10 +1,14 @@
-//! The state that all requests share: the sessions, and the entries whose existence is uncertain.
+//! The state that all requests share: the sessions, the entries whose existence is uncertain, and the contended names.
 
 use std::{
     collections::HashMap,
     future::Future,
+    hash::BuildHasher,
     pin::Pin,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -13,7 +17,6 @@ use tokio::sync::Semaphore;
 use super::{
     Session, SessionStore,
     cleanup::{OwnerKey, Target},
-    contention::Contention,
     live::{LiveSession, Reservation},
     pool::{self, Pool, Sharing},
 };
@@ -214,4 +217,29 @@ pub(super) fn ended_too_soon(name: &LockName) -> Error {
          expire or are closed too soon"
     );
     Error::new(ErrorKind::Unavailable, message)
+}
+
+/// Whether the last request for a name had to wait. The next one then saves the try. Names share the flags, so it is only a hint.
+#[derive(Debug)]
+pub(super) struct Contention([AtomicBool; 256]);
+
+impl Default for Contention {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| AtomicBool::new(false)))
+    }
+}
+
+impl Contention {
+    fn of(&self, name: &LockName) -> Option<&AtomicBool> {
+        let [index, ..] = rapidhash::quality::SeedableState::fixed().hash_one(name).to_le_bytes();
+        self.0.get(usize::from(index))
+    }
+
+    pub(super) fn is_likely(&self, name: &LockName) -> bool {
+        self.of(name).is_some_and(|flag| flag.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set(&self, name: &LockName, has_waited: bool) {
+        self.of(name).iter().for_each(|flag| flag.store(has_waited, Ordering::Relaxed));
+    }
 }
