@@ -1,7 +1,7 @@
 //! Holds a new test back while the machine is overloaded.
 //!
-//! No fixed number of tests at once fits: a dozen that wait cost nothing, and a dozen that compute make each other miss their TTLs. The kernel's run
-//! queue also shows the load of other test programs.
+//! No fixed number of tests at once fits: a dozen that wait cost nothing, and a dozen that compute make each other miss
+//! their TTLs. The kernel's run queue also shows the load of other test programs.
 
 use std::{
     fs,
@@ -15,7 +15,7 @@ use std::{
 
 use cerrojo::Instant;
 
-/// So many tests of a program run under any load.
+/// This many tests of a program run under any load.
 const RUNNING_MIN: usize = 3;
 /// With more runnable threads for each core, the machine is overloaded.
 const THREADS_PER_CORE: usize = 3;
@@ -26,7 +26,7 @@ const BETWEEN_SAMPLES: Duration = Duration::from_millis(20);
 const DELAY_MAX: Duration = Duration::from_secs(30);
 
 static RUNNING: AtomicUsize = AtomicUsize::new(0);
-static TURN: Mutex<()> = Mutex::new(());
+static STARTING: Mutex<()> = Mutex::new(());
 
 /// Counts a test as running until it is dropped.
 pub(crate) struct Admission(());
@@ -35,7 +35,7 @@ impl Admission {
     /// Blocks the thread until one more test may start.
     pub(crate) fn wait() -> Self {
         let end = Instant::now() + DELAY_MAX;
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let _starting = STARTING.lock().unwrap_or_else(PoisonError::into_inner);
         let mut calm = 0;
         while calm < CALM_SAMPLES
             && RUNNING.load(Ordering::Relaxed) >= RUNNING_MIN

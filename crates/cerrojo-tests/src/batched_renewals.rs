@@ -1,4 +1,4 @@
-//! Many locks that are renewed at once: what they ask travels together, and each has an answer of its own.
+//! Many locks that are renewed at once. Their requests share a batch, and each must get its own answer.
 
 use cerrojo::{
     Break, ErrorKind,

@@ -7,7 +7,7 @@ use crate::{
     time::{LONG, eventually, ttl},
 };
 
-/// The lock is ours now and its renewals go on.
+/// Waits for two more renewals, and checks that the lock is not lost.
 pub async fn goes_on<T: Token>(guard: &Guard<T>) -> Outcome {
     let before = guard.renewals();
     eventually("two renewals", || Ok(guard.renewals() >= before + 2)).await?;
@@ -15,14 +15,14 @@ pub async fn goes_on<T: Token>(guard: &Guard<T>) -> Outcome {
     Ok(())
 }
 
-/// Reads lost, which is final.
+/// Waits until the guard reports its loss.
 pub async fn is_lost<T: Token>(guard: &Guard<T>) -> Outcome {
     clock::within(LONG, guard.lost()).await?;
     assert_eq!((guard.state(), guard.valid_until()), (LeaseState::Lost, None));
     Ok(())
 }
 
-/// Releases it, now or soon: where the answer came too late, the store is asked again.
+/// Releases the lock. An unknown outcome is accepted, because the keeper retries it.
 pub async fn let_go<T: Token>(guard: Guard<T>) -> Result<()> {
     match guard.release().await {
         Err(error) if error.kind() == ErrorKind::Indeterminate => Ok(()),
@@ -30,7 +30,7 @@ pub async fn let_go<T: Token>(guard: Guard<T>) -> Result<()> {
     }
 }
 
-/// All of it works: a new grant, its renewals, its release, and the next grant.
+/// Checks a whole cycle: a new grant, its renewals, its release, and the next grant.
 pub async fn works<B: Backend>(locks: &Locker<B>, name: &str) -> Outcome {
     let guard = locks.acquire(name).ttl(ttl(6_000)).wait(LONG).await?;
     goes_on(&guard).await?;
@@ -46,7 +46,7 @@ pub fn kind_of<T>(answer: &Result<T>) -> Option<ErrorKind> {
     answer.as_ref().err().map(Error::kind)
 }
 
-/// An error of one of these kinds, whose message has all these words.
+/// Checks that the error has one of these kinds, and that its message has all these words.
 pub fn check_error(error: &Error, kinds: &[ErrorKind], words: &[&str]) -> Outcome {
     let said = error.to_string();
     if kinds.contains(&error.kind()) && words.iter().all(|word| said.contains(word)) {

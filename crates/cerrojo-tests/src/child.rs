@@ -1,4 +1,4 @@
-//! Child processes of tests: this program again, which says a line for each thing that it has done.
+//! Child processes of tests. A child is the test program in another role, and prints a line for each step.
 
 use std::{
     fs,
@@ -14,12 +14,12 @@ use crate::{test::Outcome, time::LONG};
 
 const CHILD: &str = "--child";
 
-/// Starts this program again for this part, and waits until it has connected.
+/// Starts a child with a role, a URL and further arguments, and waits until it has connected.
 pub fn opened(words: &[&str]) -> Outcome<Process> {
     is_open(Process::again([CHILD].iter().chain(words))?)
 }
 
-/// The same with this wall clock.
+/// As [`opened`], with a skewed wall clock in the child.
 pub fn opened_under(skew: &ClockSkew, words: &[&str]) -> Outcome<Process> {
     let mut command = Command::new(std::env::current_exe()?);
     is_open(Process::spawn(skew.apply(command.arg(CHILD).args(words)))?)
@@ -32,7 +32,7 @@ fn is_open(child: Process) -> Outcome<Process> {
     }
 }
 
-/// Plays a child's part, if this process is one.
+/// If this process is a child, runs its role and returns the exit code.
 pub fn child_main(play: fn(&str, &str, &[&str]) -> Result<()>) -> Option<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let words: Vec<&str> = arguments.iter().map(String::as_str).collect();
@@ -44,7 +44,7 @@ pub fn child_main(play: fn(&str, &str, &[&str]) -> Result<()>) -> Option<ExitCod
     Some(ExitCode::SUCCESS)
 }
 
-/// Does what it is told, line by line, until its input ends; what it says to each is a line too.
+/// Runs each line of stdin as a command, and prints one line as its answer.
 pub fn talk(runtime: &Runtime, mut obey: impl AsyncFnMut(&[&str]) -> Result<String>) {
     for line in io::stdin().lines().map_while(io::Result::ok) {
         let words: Vec<&str> = line.split(' ').collect();
@@ -53,7 +53,7 @@ pub fn talk(runtime: &Runtime, mut obey: impl AsyncFnMut(&[&str]) -> Result<Stri
     }
 }
 
-/// One line, in one write.
+/// Prints a line in one write.
 pub fn say(line: &str) {
     io::stdout().write_all(format!("{line}\n").as_bytes()).unwrap();
 }

@@ -1,5 +1,5 @@
-//! Locks in stores that three servers keep by majority: what becomes of them when servers, clients and the ways between them fail. The
-//! tests are the same for all such stores; how one is started, reached and looked into is its [`Store`].
+//! The tests that etcd and ZooKeeper share: faults of servers, clients and the network. Each store's test program
+//! implements [`Store`].
 
 pub mod count;
 pub mod forks;
@@ -33,7 +33,7 @@ pub fn play<S: Store>(role: &str, url: &str, more: &[&str]) -> Result<()> {
     }
 }
 
-/// The tests for all stores of the kind, the longest ones first. Some tests are of so many rounds.
+/// The tests for every consensus store, the longest first. `rounds` is the number of points at which a reply is cut.
 pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
     let mut all = named![|name, proof| sites.broken(name, proof);
         count::no_update_is_lost_when_the_leader_is_frozen_for_ten_seconds,
@@ -93,7 +93,7 @@ pub fn tests<S: Store>(sites: &Sites<S>, rounds: u64) -> Vec<Trial> {
     all
 }
 
-/// Several clients that know one owner id, and what arrives after it was given up, asked again, and answered.
+/// The tests in which several clients use one owner id, or a request arrives after its own retry.
 pub fn owners<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
     named![|name, proof| sites.calm(name, proof);
         renewals::whoever_keeps_a_lock_goes_on_though_others_renew_it,
@@ -105,11 +105,11 @@ pub fn owners<S: Store>(sites: &Sites<S>) -> Vec<Trial> {
         overtaken::a_release_or_break_that_is_overtaken_by_heartbeats_ends_no_lease_early,
         overtaken::a_release_goes_on_when_the_reply_to_its_mark_is_lost,
         overtaken::a_renewal_that_is_overtaken_by_a_longer_one_shortens_nothing,
-        overtaken::a_take_up_that_is_overtaken_by_a_renewal_takes_nothing_away,
+        overtaken::a_resume_that_is_overtaken_by_a_renewal_takes_nothing_away,
     ]
 }
 
-/// Whatever may happen to servers, so many times.
+/// A test with `rounds` random faults.
 pub fn many_faults<S: Store>(sites: &Sites<S>, rounds: u64) -> Trial {
     // Proves: one-holder, rising-tokens
     sites.broken("no_update_is_lost_through_many_faults", move |site| async move {

@@ -1,5 +1,5 @@
-//! Faults of a server or of the network, and the behaviour that every store must show then. The tests in the modules run on each store
-//! that keeps leases by TTL. Its program implements [`FaultSite`].
+//! Faults of a server or of the network, and the behaviour that every store must show then. The tests in the modules
+//! run on each store that keeps leases by TTL. Its program implements [`FaultSite`].
 
 pub mod hang;
 pub mod outage;
@@ -22,13 +22,12 @@ use crate::{checks::is_lost, test::Outcome, time::millis};
 
 /// The limit of a call in tests of servers that hang.
 pub const LIMIT: Duration = Duration::from_millis(700);
-/// A call and what is to be given back after it may each have to connect and to ask. Shorter than the core's own limit,
-/// which is the last resort.
+/// The time for a call and its clean-up, each with a new connection. It is shorter than the keeper's own time limit.
 const IN_TIME: Duration = Duration::from_millis(4_500);
 /// A password that must never be shown.
 pub const SECRET: &str = "hunter2hunter2";
 
-/// Lets nothing pass, until it heals.
+/// Holds back all bytes until the proxy is healed.
 pub fn hold(proxy: &Proxy) -> io::Result<()> {
     proxy.hold(Direction::ToServer)?;
     proxy.hold(Direction::ToClient)
@@ -40,7 +39,7 @@ pub fn refuse(proxy: &Proxy) -> io::Result<()> {
     proxy.reset()
 }
 
-/// Fails, and not later than a call takes at most after `wait`; the kind says that nothing, or nobody knows what, was done.
+/// Checks that `call` fails as `Unavailable` or `Indeterminate`, after `wait` and within the time of one more call.
 pub async fn fails_in_time<T>(
     what: &str,
     wait: Duration,
@@ -60,7 +59,7 @@ pub async fn fails_in_time<T>(
 /// How many faults [`break_briefly`] knows.
 pub const FAULTS: u64 = 5;
 
-/// The last of them lasts until the client has given its connections up by itself.
+/// Causes the fault with this number, and heals it. The last fault lasts until the client has given up its connections.
 pub async fn break_briefly<B: Backend>(proxy: &Proxy, locks: &Locker<B>, fault: u64) -> Outcome {
     match fault {
         0 => proxy.cut()?,
@@ -79,7 +78,7 @@ pub async fn break_briefly<B: Backend>(proxy: &Proxy, locks: &Locker<B>, fault: 
     Ok(proxy.heal()?)
 }
 
-/// A cycle of each of sixteen tasks, with names of their own. What fails is the fault's doing.
+/// Lets sixteen tasks each acquire and release a name. Errors are expected and ignored.
 pub async fn together<B: Backend>(locks: &Locker<B>, cycle: &str) {
     let cycles = (0..16).map(|task| {
         let (locks, name) = (locks.clone(), format!("{cycle}-{task}"));
@@ -94,7 +93,7 @@ pub async fn together<B: Backend>(locks: &Locker<B>, cycle: &str) {
     }
 }
 
-/// A way to the server on which the connections of now will be silent, while new ones work.
+/// A route that can silence the open connections, while new ones work.
 pub struct SilentRoute<'a> {
     front: &'a Proxy,
     silent: Proxy,
@@ -114,7 +113,7 @@ impl<'a> SilentRoute<'a> {
     }
 }
 
-/// The end of a validity that nothing extends any more: the guard reads lost then, though nobody can be asked.
+/// Checks that a guard without renewals reports its loss when its validity ends. Returns that instant.
 pub async fn lost_on_time<T: Token>(guard: &Guard<T>) -> Outcome<Instant> {
     let mut until = guard.valid_until().ok_or("lost at once")?;
     while let Some(later) = guard.signal().valid_until_changes(Some(until)).await {
@@ -126,7 +125,7 @@ pub async fn lost_on_time<T: Token>(guard: &Guard<T>) -> Outcome<Instant> {
     Ok(until)
 }
 
-/// Serves every connection with `answer` to whatever comes, until the process ends; its address.
+/// Starts a server that replies `answer` to any request, and returns its address.
 pub fn serve(answer: &'static [u8]) -> io::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?.to_string();
@@ -138,7 +137,7 @@ pub fn serve(answer: &'static [u8]) -> io::Result<String> {
     Ok(address)
 }
 
-/// Reads on to the client's end: with something unread the connection would be reset, and the answer lost.
+/// Reads until the client closes. Unread bytes would reset the connection, and lose the answer.
 fn serve_one(mut connection: TcpStream, answer: &[u8]) -> io::Result<()> {
     connection.read(&mut [0; 1_024]).map(drop)?;
     connection.write_all(answer)?;
@@ -146,7 +145,7 @@ fn serve_one(mut connection: TcpStream, answer: &[u8]) -> io::Result<()> {
     io::copy(&mut connection, &mut io::sink()).map(drop)
 }
 
-/// No secret, also in none of its sources.
+/// Checks that neither the error nor its sources show [`SECRET`].
 pub fn never_shown(error: &cerrojo::Error) {
     let mut next: Option<&dyn Error> = Some(error);
     while let Some(error) = next {

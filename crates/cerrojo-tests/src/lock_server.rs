@@ -119,7 +119,7 @@ impl LockServer {
         Self::launch(program, arguments).start()
     }
 
-    /// The same, with further settings before the start.
+    /// As [`start`](Self::start), but returns a builder for further settings.
     pub fn launch(program: &Path, arguments: &[&str]) -> Launch {
         Launch {
             program: program.to_owned(),
@@ -154,7 +154,7 @@ impl LockServer {
         log_in(self.folder.path())
     }
 
-    /// Its stderr so far, also from before a restart.
+    /// The server's stderr so far, also from before a restart.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&fs::read(self.log_file()).unwrap_or_default()).into_owned()
     }

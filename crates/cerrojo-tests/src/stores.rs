@@ -1,4 +1,4 @@
-//! Each store on servers that are just started: its URL, and what keeps them running.
+//! Starts new servers for each store, and returns its URL.
 
 use std::{any::Any, io};
 

@@ -109,7 +109,7 @@ pub fn broken(error: io::Error) -> Error {
 pub struct Namespace<H> {
     harness: H,
     url: String,
-    /// Through which the URL leads. None: the servers cannot be cut off.
+    /// The proxies that the URL leads through. Without any, the servers cannot be cut off.
     proxies: Vec<Arc<Proxy>>,
     _admission: Admission,
 }

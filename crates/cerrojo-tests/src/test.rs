@@ -8,7 +8,7 @@ use libtest_mimic::{Arguments, Failed, Trial};
 
 use crate::admission::Admission;
 
-/// No test takes longer.
+/// The time limit of every test.
 const TEST_LIMIT: Duration = Duration::from_secs(600);
 
 pub type Outcome<T = ()> = std::result::Result<T, Failed>;
@@ -23,7 +23,7 @@ pub fn test<F: Future<Output = Outcome>>(
     })
 }
 
-/// A test on servers that others use too, which the first that wants them starts.
+/// A test on shared servers. The first such test starts them.
 pub fn test_on<S: Send + Sync + 'static, W: Future<Output = Outcome>>(
     servers: &Arc<Shared<S>>,
     name: &str,
@@ -57,7 +57,7 @@ pub fn rounds<T>(short: T, long: T) -> T {
     if is_long() { long } else { short }
 }
 
-/// Applies `make` to each function and its name.
+/// Makes a list of tests that are named after their functions. `make` gets each name and function.
 #[macro_export]
 macro_rules! named {
     (|$text:ident, $proof:ident| $make:expr; $($module:ident :: $name:ident,)*) => {
@@ -114,7 +114,7 @@ pub fn run(groups: impl IntoIterator<Item = Group>) -> ExitCode {
     run_for_stores(groups, 1)
 }
 
-/// As [`run`], for a program that tests so many stores. Each adds to the pool.
+/// As [`run`], for a program that tests several stores. Each store enlarges the pool of threads.
 pub(crate) fn run_for_stores(groups: impl IntoIterator<Item = Group>, stores: usize) -> ExitCode {
     let arguments = Arguments::from_args();
     let mut batches = batches(groups, stores * WAITING_AT_ONCE);

@@ -22,7 +22,7 @@ pub async fn soon<T>(what: &str, work: impl Future<Output = T>) -> Outcome<T> {
     clock::within(LONG, work).await.map_err(|_| format!("{what}: not within {LONG:?}").into())
 }
 
-/// Comes true within [`LONG`]; what fails meanwhile is not true yet.
+/// Polls until the condition holds, for [`LONG`] at most. An error counts as "not yet".
 pub async fn eventually(what: &str, mut is_so: impl FnMut() -> Outcome<bool>) -> Outcome {
     let end = Instant::now() + LONG;
     loop {
@@ -34,7 +34,7 @@ pub async fn eventually(what: &str, mut is_so: impl FnMut() -> Outcome<bool>) ->
     }
 }
 
-/// The same, for what takes an await to see.
+/// As [`eventually`], for an async condition.
 pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> Outcome<bool>) -> Outcome {
     let end = Instant::now() + LONG;
     loop {
@@ -46,12 +46,12 @@ pub async fn until(what: &str, mut is_so: impl AsyncFnMut() -> Outcome<bool>) ->
     }
 }
 
-/// A look may start a process, such as psql. Looks must not keep the machine busy.
+/// Pauses longer after a slow check. A check may start a process, such as psql, and must not keep the machine busy.
 async fn pause_after_look(start: Instant) {
     clock::sleep((Instant::now().since(start) * 2).clamp(millis(10), millis(200))).await;
 }
 
-/// The same for a test without a runtime. Its looks may start a process, so they get rarer.
+/// As [`eventually`], for a test without a runtime. A check may start a process, so the pauses grow.
 #[track_caller]
 #[allow(clippy::disallowed_methods, reason = "it blocks a thread of its own")]
 pub fn block_until(what: &str, mut is_so: impl FnMut() -> bool) {
@@ -77,7 +77,7 @@ fn is_true(seen: Outcome<bool>, what: &str, end: Instant) -> Outcome<bool> {
     }
 }
 
-/// A busy machine may need longer than a short limit allows.
+/// Connects with up to ten retries, because a busy machine can miss a short time limit.
 pub async fn connected<T, F>(connect: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,

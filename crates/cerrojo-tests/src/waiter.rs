@@ -31,12 +31,12 @@ impl<T: Token> Waiter<T> {
         }))
     }
 
-    /// Its guard, within [`LONG`].
+    /// Waits for the guard, for [`LONG`] at most.
     pub async fn entered(self) -> Outcome<Entered<T>> {
         Ok(soon("a waiter", self.0).await???)
     }
 
-    /// The same, and how long after `start` it got it.
+    /// Waits for the guard, and also returns the time from `start` to the grant.
     pub async fn entered_after(self, start: Instant) -> Outcome<(Guard<T>, Duration)> {
         let (guard, entered) = self.entered().await?;
         Ok((guard, entered.since(start)))
@@ -46,13 +46,13 @@ impl<T: Token> Waiter<T> {
         !self.0.is_finished()
     }
 
-    /// Gives up, also what it has got meanwhile.
+    /// Cancels the wait, and drops the guard if there is one.
     pub fn abort(self) {
         self.0.abort();
     }
 }
 
-/// Everybody enters and goes, in any order.
+/// Lets all waiters acquire and release, in any order.
 pub async fn all_enter(waiters: Vec<Waiter<impl Token>>) -> Outcome {
     let mut entering: JoinSet<Outcome> = JoinSet::new();
     for waiter in waiters {

@@ -1,4 +1,4 @@
-//! A process of its own: this very program, started again, that does what it is told line by line.
+//! A child process that acquires and releases locks on command, so that a test can freeze or kill it.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -23,7 +23,7 @@ pub const ROLE: &str = "waiter";
 pub struct Granted {
     pub at: Instant,
     pub remaining: Duration,
-    /// 0 where there are none.
+    /// 0 if the store has no tokens.
     pub token: u64,
 }
 
@@ -35,7 +35,7 @@ impl Child {
         opened(&[ROLE, url]).map(Self)
     }
 
-    /// Has it wait for the lock; what becomes of that is its next line.
+    /// Tells the child to acquire the lock. [`granted`](Self::granted) reads the result.
     pub fn wait_for_lock(&mut self, ttl_ms: u64) -> Outcome {
         Ok(self.0.say(&format!("acquire {NAME} {ttl_ms}"))?)
     }
@@ -52,7 +52,7 @@ impl Child {
         self.ask(&format!("release {NAME}"), "released")
     }
 
-    /// Has so many of its tasks wait, each for a name of its own.
+    /// Tells the child to wait for `count` different names.
     pub fn wait_for_many(&mut self, count: usize) -> Outcome {
         self.ask(&format!("wait {count}"), "waiting")
     }

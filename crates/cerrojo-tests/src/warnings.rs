@@ -57,7 +57,7 @@ pub fn prepare() {
 /// The warnings so far.
 pub type Warnings = Arc<Mutex<String>>;
 
-/// The warnings while `work` runs, with all of its tasks on this thread; it can read along.
+/// Runs `work` and all its tasks on this thread, and returns their warnings. `work` can read the warnings so far.
 pub fn warnings<F: Future<Output = Outcome>>(
     work: impl FnOnce(Warnings) -> F,
 ) -> Result<String, Failed> {

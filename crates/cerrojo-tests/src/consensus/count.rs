@@ -25,14 +25,14 @@ use crate::{
 const PROCESSES: usize = 8;
 /// The TTL of the counting processes.
 const TTL_MS: u64 = 3_000;
-/// Within which everybody has counted again once a majority can be reached: a TTL for sessions that have died, and a few seconds for an election and
-/// for finding the way.
+/// The time in which every process counts again once it reaches a majority: a TTL for dead sessions, and a few seconds
+/// to elect a leader and reconnect.
 const GOES_ON: Duration = Duration::from_secs(10);
 
-/// How often each process has counted, behind the token of the last writer.
+/// How often each process has counted. In the file, these numbers follow the token of the last writer.
 type Counts = [u64; PROCESSES];
 
-/// Processes that count together, and where.
+/// The counting processes, and the folder of their file.
 struct Counters {
     folder: TempDir,
     children: Vec<Process>,
@@ -53,7 +53,7 @@ impl Counters {
         Ok(if place.exists() { read(&fs::read(place)?).1 } else { Counts::default() })
     }
 
-    /// Waits until each has counted twice more: the second time it was asked for after this began.
+    /// Waits until each process has counted twice more, and so has made a new request for the lock.
     async fn all_go_on(&self) -> Outcome {
         let (start, before) = (Instant::now(), self.counts()?);
         loop {
@@ -69,7 +69,7 @@ impl Counters {
         }
     }
 
-    /// Ends them, and checks all that they have done.
+    /// Ends the processes, and checks their reports against the file.
     fn finish(mut self) -> Outcome {
         self.children.iter_mut().for_each(Process::hang_up);
         let (mut counted, mut stays) = (Counts::default(), Vec::new());
@@ -86,7 +86,7 @@ impl Counters {
     }
 }
 
-/// From when until when, at least, a process took the lock for its own.
+/// An interval in which a process believed that it held the lock.
 #[derive(Clone, Copy, Debug)]
 struct Stay {
     token: u64,
@@ -109,7 +109,7 @@ impl Stay {
     }
 }
 
-/// By one clock, that of the machine: nobody met anybody, and tokens rose.
+/// Checks by the machine's clock that no two holds overlapped, and that tokens rose.
 fn check(mut stays: Vec<Stay>) {
     stays.sort_by_key(|stay| stay.from);
     for two in stays.windows(2) {
@@ -151,7 +151,7 @@ pub(super) fn play<S: Store>(url: &str, more: &[&str]) -> Result<()> {
     })
 }
 
-/// However often that fails.
+/// Acquires the lock, and retries after every error but `Invalid`.
 async fn enter(locks: &Locker<impl Fenced>) -> Result<FencedGuard> {
     loop {
         match locks.acquire(NAME).ttl(ttl(TTL_MS)).wait(LONG).await {
@@ -169,13 +169,13 @@ async fn count(guard: FencedGuard, file: &FencedFile, number: usize) {
     drop(guard.release().await);
 }
 
-/// Now, if the guard takes the lock for its own.
+/// The present instant, if the guard is still valid.
 fn trusted_at(guard: &FencedGuard) -> Option<Instant> {
     let now = Instant::now();
     guard.valid_until().map(|_| now)
 }
 
-/// Reads, and a moment later writes what it makes of that, whether or not the lock is still its own.
+/// Reads the counts and writes them back a moment later, even if the lock is lost by then.
 async fn stay(guard: &FencedGuard, from: Instant, file: &FencedFile, number: usize) -> Stay {
     let (token, store) = (guard.token(), guard.store_id());
     let mut stay = Stay { token: token.get(), from, to: from, has_counted: false };
@@ -196,13 +196,13 @@ async fn stay(guard: &FencedGuard, from: Instant, file: &FencedFile, number: usi
     stay
 }
 
-/// Overtaken, which is what fences are for.
+/// The only acceptable error is the fence's refusal of a stale token.
 fn refused(error: &FileError, stay: Stay) -> Stay {
     assert!(matches!(error, FileError::Stale(_)), "{error}");
     stay
 }
 
-/// All count before, during and after what happens.
+/// Lets the processes count before, during and after a fault.
 async fn through<S: Store>(
     site: &Site<S>,
     happens: impl AsyncFnOnce(&Counters) -> Outcome,
@@ -261,7 +261,7 @@ pub async fn no_update_is_lost_when_servers_are_restarted_one_after_another<S: S
     .await
 }
 
-/// Long enough to notice, and shorter and longer than a session lasts.
+/// The lengths of network cuts: one shorter than a session, and one longer.
 const CUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(7)];
 
 // Proves: one-holder, rising-tokens
@@ -277,7 +277,7 @@ pub async fn no_update_is_lost_when_all_clients_are_cut_off<S: Store>(site: Site
     cut_off(&route, &std::array::from_fn(|_| route.url(&site))).await
 }
 
-/// By silence, and by an end that is told.
+/// Cuts the route, both silently and by refusing connections.
 async fn cut_off(route: &Route, urls: &[String; PROCESSES]) -> Outcome {
     let counters = Counters::start(urls)?;
     counters.all_go_on().await?;
@@ -292,7 +292,7 @@ async fn cut_off(route: &Route, urls: &[String; PROCESSES]) -> Outcome {
     counters.finish()
 }
 
-/// Whatever may happen to servers and clients, so many times, in an order that nobody has thought of.
+/// Causes `rounds` random faults of servers and clients while the processes count.
 pub async fn through_many_faults<S: Store>(site: &Site<S>, rounds: u64) -> Outcome {
     through(site, async |counters| {
         for _ in 0..rounds {

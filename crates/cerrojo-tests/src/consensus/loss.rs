@@ -21,10 +21,10 @@ use crate::{
     waiter_process::{Child, ROLE},
 };
 
-/// Within which the end of a session is told that somebody else has ended.
+/// The time in which a holder must notice that somebody has ended its session.
 const TOLD: Duration = Duration::from_secs(1);
 
-/// All its locks are reported lost within a second, and the next acquisition gets a new session.
+/// All locks of the session are reported lost within a second, and the next acquisition gets a new session.
 // Proves: loss-on-time
 pub async fn a_session_ended_by_another_client_is_lost_for_all_its_locks_at_once<S: Store>(
     site: Site<S>,
@@ -32,7 +32,7 @@ pub async fn a_session_ended_by_another_client_is_lost_for_all_its_locks_at_once
     in_time(TOLD, async || ended_by_another(&site).await).await
 }
 
-/// How much later the holder is told.
+/// Returns how long the holder takes to notice the end of its session.
 async fn ended_by_another<S: Store>(site: &Site<S>) -> Outcome<Duration> {
     let locks = site.locks().await?;
     let mut held = Vec::new();
@@ -51,7 +51,7 @@ async fn ended_by_another<S: Store>(site: &Site<S>) -> Outcome<Duration> {
     let told = Instant::now().since(ended);
     assert_eq!(other.state(), LeaseState::Held);
     let token = held[0].token();
-    // Within this process nobody enters before they have gone, or could not be valid any more.
+    // The locker grants these names again only after their guards or their validity have ended.
     drop(held);
     let again = locks.acquire("a").ttl(ttl(ENDLESS_MS)).wait(LONG).await?;
     assert!(again.token() > token);
@@ -61,7 +61,7 @@ async fn ended_by_another<S: Store>(site: &Site<S>) -> Outcome<Duration> {
     Ok(told)
 }
 
-/// The TTL of holders that die, and after it the second within which the next one enters.
+/// The TTL of holders that are killed or frozen.
 const TTL: Duration = Duration::from_secs(3);
 const NEXT_ENTERS: Duration = Duration::from_secs(1);
 
@@ -73,7 +73,7 @@ pub async fn the_next_enters_a_second_after_the_ttl_of_a_killed_holder<S: Store>
     in_time(TTL + NEXT_ENTERS + S::GRAIN, async || after_a_kill(&site).await).await
 }
 
-/// How much later the next one enters.
+/// Returns the time from the kill of a holder to the next grant.
 async fn after_a_kill<S: Store>(site: &Site<S>) -> Outcome<Duration> {
     let mut child = Child::open(&site.url(""))?;
     child.wait_for_lock(TTL.as_secs() * 1_000)?;
@@ -103,7 +103,7 @@ pub(super) fn play<S: Store>(url: &str, more: &[&str]) -> Result<()> {
         let guard = locks.acquire(NAME).ttl(ttl(TTL.as_secs() * 1_000)).await?;
         say("holds");
         std::io::stdin().read_line(&mut String::new()).unwrap();
-        // By the clock, before anything else has run.
+        // The guard must see the loss by the clock, before the keeper has run.
         let state = guard.state();
         let written = write(&FencedFile::at(*place), &guard, "late").await;
         say(&format!("{state:?} {}", if written.is_ok() { "wrote" } else { "refused" }));
@@ -157,7 +157,7 @@ pub async fn locks_may_have_a_session_each<S: Store>(site: Site<S>) -> Outcome {
     Ok(second.release().await?)
 }
 
-/// More than any lease.
+/// A jump of the wall clock that is longer than any lease.
 const JUMP_NANOS: i64 = 3_600_000_000_000;
 const JUMP_TTL_MS: u64 = 3_000;
 

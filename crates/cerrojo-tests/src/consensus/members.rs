@@ -1,4 +1,4 @@
-//! Servers that are away: one of three, and two of them.
+//! The failure of one server of three, and of two.
 
 use std::{io, time::Duration};
 
@@ -16,16 +16,15 @@ use crate::{
     waiter::{NAME, Waiter},
 };
 
-/// Within which a call is answered by other servers when the one that was asked stands still: it is given up, another one is found, and the
-/// others may have to elect a leader.
+/// The time in which other servers answer a call that a frozen server has received. It includes an election.
 const LEFT: Duration = Duration::from_secs(5);
 
-/// The longest that a cycle takes, of so many.
+/// Runs `cycles` acquisitions and releases, and returns the time of the slowest.
 async fn slowest(locks: &Locker<impl Fenced>, cycles: u32) -> Outcome<Duration> {
     let mut slowest = Duration::ZERO;
     for cycle in 0..cycles {
         let start = Instant::now();
-        // Each with a name of its own: what is unknown of one concerns no other.
+        // Each cycle has its own name, so that an unknown outcome does not delay the next one.
         let name = format!("cycle-{cycle}-{}", start.as_nanos());
         let guard = locks.acquire(name.as_str()).ttl(ttl(ENDLESS_MS)).wait(LONG).await?;
         let released = kind(guard.release().await);
@@ -35,8 +34,7 @@ async fn slowest(locks: &Locker<impl Fenced>, cycles: u32) -> Outcome<Duration> 
     Ok(slowest)
 }
 
-/// Whichever it is: the one that we speak with, the leader, or another. Holders hold on, and waiters wait on.
-/// The client leaves the frozen server within 5 s.
+/// Freezes each server once. The client leaves it within 5 s, and holders and waiters are not disturbed.
 // Proves: short-outage
 pub async fn a_frozen_server_is_left_while_the_others_serve<S: Store>(site: Site<S>) -> Outcome {
     let [holder, waiting, locks] = [site.locks().await?, site.locks().await?, site.locks().await?];
@@ -73,10 +71,10 @@ pub async fn without_a_majority_waits_end_in_time_and_locks_are_lost_on_time<S: 
     site: Site<S>,
 ) -> Outcome {
     let restart: Fault<S::Server> = |server| server.restart();
-    for (ends, mends) in
+    for (ends, heals) in
         [(S::Server::kill as Fault<S::Server>, restart), (S::Server::freeze, S::wake)]
     {
-        away(&site, ends, mends).await?;
+        away(&site, ends, heals).await?;
     }
     Ok(())
 }
@@ -84,7 +82,7 @@ pub async fn without_a_majority_waits_end_in_time_and_locks_are_lost_on_time<S: 
 async fn away<S: Store>(
     site: &Site<S>,
     ends: Fault<S::Server>,
-    mends: Fault<S::Server>,
+    heals: Fault<S::Server>,
 ) -> Outcome {
     let (locks, others) = (site.locks().await?, site.locks().await?);
     let held = locks.acquire("held").ttl(ttl(5_000)).await?;
@@ -95,8 +93,8 @@ async fn away<S: Store>(
     let (lost, given_up) = tokio::join!(lost_on_time(&held), gives_up(&others));
     lost?;
     given_up?;
-    mends(second)?;
-    mends(third)?;
+    heals(second)?;
+    heals(third)?;
     for name in ["new", "held"] {
         works(&locks, name).await?;
         works(&others, name).await?;
@@ -114,7 +112,7 @@ async fn gives_up(locks: &Locker<impl Fenced>) -> Outcome {
     Ok(())
 }
 
-/// After it, one more call may be under way, and what it may have left is given back.
+/// After the deadline, one more call and its clean-up may still run.
 async fn ends_with_its_deadline(locks: &Locker<impl Fenced>, name: &str) -> Outcome {
     let (wait, start) = (millis(2_000), Instant::now());
     let answer = locks.acquire(name).wait(wait).await;
@@ -129,7 +127,7 @@ fn is_unknown(kind: Option<ErrorKind>) -> bool {
     matches!(kind, Some(ErrorKind::Unavailable | ErrorKind::Indeterminate))
 }
 
-/// A server that was away has not seen what was done meanwhile, and nobody takes its word for it.
+/// A server that was frozen has missed a grant, and its stale data must not cause a second one.
 // Proves: one-holder
 pub async fn a_server_that_lags_behind_grants_nothing_that_is_taken<S: Store>(
     site: Site<S>,

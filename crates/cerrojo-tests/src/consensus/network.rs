@@ -17,7 +17,7 @@ use crate::{
     waiter::{NAME, Waiter},
 };
 
-/// By so much: the lock is taken and given back by another connection meanwhile.
+/// The delay of a request. Meanwhile the client acquires and releases over another connection.
 const LATE: Duration = Duration::from_secs(6);
 
 // Proves: unknown-outcome
@@ -46,7 +46,7 @@ async fn acquired(locks: Locker<impl Fenced>) -> cerrojo::Result<FencedGuard> {
     locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(LONG).await
 }
 
-/// All of an acquisition, also that it is given up, happens while nothing arrives.
+/// The acquisition starts and is given up while the network delivers nothing.
 // Proves: unknown-outcome
 pub async fn an_acquisition_that_arrives_after_it_was_given_up_blocks_nobody<S: Store>(
     site: Site<S>,
@@ -93,10 +93,10 @@ pub async fn a_lost_request_never_comes_back<S: Store>(site: Site<S>) -> Outcome
     Ok(())
 }
 
-/// After how many bytes connections are cut, one after the other: into the first answer, and beyond the last.
+/// Each round cuts the connections this many bytes later than the round before.
 const STEP: u64 = 17;
 
-/// A cut after that many bytes of each way to each server.
+/// Cuts requests and replies at many points, from within the first message to beyond the last.
 pub async fn a_lost_reply_leaves_one_entry_and_later_none<S: Store>(
     site: Site<S>,
     rounds: u64,
@@ -120,7 +120,7 @@ pub async fn a_lost_reply_leaves_one_entry_and_later_none<S: Store>(
     Ok(())
 }
 
-/// A release that is unknown is asked again after pauses of at most so long.
+/// The longest pause before a release with an unknown outcome is retried.
 const ASKED_AGAIN: Duration = Duration::from_secs(6);
 
 type Cut = fn(&Route) -> Outcome;
@@ -138,7 +138,7 @@ pub async fn a_release_while_cut_off_frees_soon_after_the_cut_has_healed<S: Stor
     Ok(())
 }
 
-/// How much later than the cut has healed the next one enters.
+/// Returns the time from the end of the cut to the next grant.
 async fn released<S: Store>(site: &Site<S>, cut: Cut, is_dropped: bool) -> Outcome<Duration> {
     let route = Route::start(site)?;
     let locks = S::open(&route.url(site)).await?;
@@ -160,7 +160,7 @@ async fn released<S: Store>(site: &Site<S>, cut: Cut, is_dropped: bool) -> Outco
     Ok(delay)
 }
 
-/// After so long a waiter looks by itself.
+/// The longest interval between a waiter's polls.
 const LOOKS: Duration = Duration::from_secs(25);
 
 // Proves: short-outage

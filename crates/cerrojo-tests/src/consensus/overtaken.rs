@@ -16,12 +16,12 @@ use crate::{
     waiter::{NAME, Waiter},
 };
 
-/// How late. The end of the connection comes later yet, so the request is carried out.
+/// The delay of a request. Its connection ends even later, so the server executes it.
 const LATE: Duration = Duration::from_secs(6);
-/// The TTL of the holder of a lock that others renew: its renewals do not come in between.
+/// A TTL so long that the holder does not renew during the test.
 const SELDOM_MS: u64 = 40_000;
 
-/// A way to one server on which requests can be delayed, while new connections go straight there.
+/// A route to one server that delays the requests of open connections, but not those of new ones.
 pub struct Detour {
     slow: Proxy,
     front: Proxy,
@@ -84,14 +84,14 @@ async fn held(locks: &Locker<impl Fenced>, ttl_ms: u64) -> Outcome<FencedGuard> 
     Ok(locks.acquire(NAME).ttl(ttl(ttl_ms)).wait(LONG).await?)
 }
 
-/// Nobody else enters, and its holder reads held.
+/// Checks that the guard is not lost, and that another client is refused.
 async fn stands<S: Store>(site: &Site<S>, guard: &FencedGuard) -> Outcome {
     assert!(site.locks().await?.try_acquire(NAME).await.is_err(), "two at once");
     assert_ne!(guard.state(), LeaseState::Lost);
     Ok(())
 }
 
-/// The holder that is meant releases just between the look and the break.
+/// The holder releases between the break's read and its write.
 // Proves: breaking
 pub async fn a_break_means_who_held_the_lock_when_it_was_asked_for<S: Store>(
     site: Site<S>,
@@ -104,10 +104,10 @@ pub async fn a_break_means_who_held_the_lock_when_it_was_asked_for<S: Store>(
     Ok(())
 }
 
-/// Answers to the driver's heartbeats have fewer bytes, as many as there may be before the connection is left.
+/// This many bytes prove that the read was answered. The answers to the driver's pings add up to less.
 const LOOK: u64 = 100;
 
-/// False: on a busy machine the connection was left meanwhile, and the look asked again on another one.
+/// Returns false if the attempt proves nothing, because the client has reconnected and repeated its read.
 async fn leaves_the_next_one_alone<S: Store>(
     site: &Site<S>,
     proxy: &Proxy,
@@ -133,7 +133,7 @@ async fn leaves_the_next_one_alone<S: Store>(
         drop(next);
         return Ok(false);
     }
-    // It may be unknown on a busy machine.
+    // On a busy machine the break's outcome may be unknown.
     if let Ok(broken) = broken {
         assert!(broken.is_none(), "{when:?} has broken {broken:?}");
     }
@@ -261,8 +261,8 @@ pub async fn a_renewal_that_is_overtaken_by_a_longer_one_shortens_nothing<S: Sto
     Ok(next.release().await?)
 }
 
-/// The holder goes on, and so does what it was renewed for.
-pub async fn a_take_up_that_is_overtaken_by_a_renewal_takes_nothing_away<S: Store>(
+/// The late resume neither disturbs the holder nor undoes the renewal.
+pub async fn a_resume_that_is_overtaken_by_a_renewal_takes_nothing_away<S: Store>(
     site: Site<S>,
 ) -> Outcome {
     let detour = Detour::start(&site)?;

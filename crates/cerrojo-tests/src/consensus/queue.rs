@@ -1,4 +1,4 @@
-//! Waiters who go before their turn has come, from the middle of the queue, with and without a connection at that moment.
+//! Waiters that leave from the middle of the queue, with and without a connection at that moment.
 
 use std::time::Duration;
 
@@ -15,16 +15,16 @@ use crate::{
     waiter_process::Child,
 };
 
-/// A holder, one that will go, and one that stays.
+/// A holder, a middle waiter that will leave, and a last waiter that stays.
 struct ThreeClients {
     held: FencedGuard,
     last: Waiter<FencingToken>,
-    /// By which the one in the middle has come.
+    /// The route of the middle waiter.
     route: Route,
 }
 
 impl ThreeClients {
-    /// With the one in the middle, as it has come.
+    /// Builds the queue. `middle` gets a URL and starts the middle waiter, which is returned too.
     async fn start<M, S: Store>(
         site: &Site<S>,
         middle: impl AsyncFnOnce(String) -> Outcome<M>,
@@ -42,7 +42,8 @@ impl ThreeClients {
         if is_cut { self.route.hold() } else { Ok(()) }
     }
 
-    /// The last one waits for the holder now, and for nobody else; nothing remains of the waiter that left. The route is still open.
+    /// Checks that the middle waiter has left nothing, and that the last one follows the holder. Returns the open
+    /// route.
     async fn moves_up<S: Store>(self, site: &Site<S>) -> Outcome<Route> {
         self.route.heal()?;
         site.until_queued(2).await?;
@@ -57,27 +58,27 @@ impl ThreeClients {
     }
 }
 
-/// A locker whose session lives on, whoever else goes: it holds something.
+/// A locker that holds another lock, so that its session outlives its waiter.
 async fn busy<S: Store>(url: &str) -> Outcome<(Locker<S::Backend>, FencedGuard)> {
     let locks = S::open(url).await?;
     let held = locks.acquire("beside").ttl(ttl(ENDLESS_MS)).await?;
     Ok((locks, held))
 }
 
-/// This holds even if the waiter has no connection at that moment. The other waiters keep their order.
+/// The entry is removed even if the waiter has no connection at its deadline. The other waiters keep their order.
 // Proves: arrival-order, clean-up
 pub async fn a_waiter_whose_time_is_up_leaves_nothing<S: Store>(site: Site<S>) -> Outcome {
     for is_cut in [false, true] {
-        let (line, (middle, beside)) = ThreeClients::start(&site, async |url| {
+        let (clients, (middle, beside)) = ThreeClients::start(&site, async |url| {
             let (locks, beside) = busy::<S>(&url).await?;
             let wait = Duration::from_secs(10);
             let middle = async move { locks.acquire(NAME).ttl(ttl(ENDLESS_MS)).wait(wait).await };
             Ok((tokio::spawn(middle), beside))
         })
         .await?;
-        line.cut_if(is_cut)?;
+        clients.cut_if(is_cut)?;
         middle.await?.unwrap_err();
-        let _way = line.moves_up(&site).await?;
+        let _route = clients.moves_up(&site).await?;
         beside.release().await?;
     }
     Ok(())
@@ -86,39 +87,40 @@ pub async fn a_waiter_whose_time_is_up_leaves_nothing<S: Store>(site: Site<S>) -
 // Proves: arrival-order, clean-up
 pub async fn a_waiter_that_is_cancelled_leaves_nothing<S: Store>(site: Site<S>) -> Outcome {
     for is_cut in [false, true] {
-        let (line, (middle, beside)) = ThreeClients::start(&site, async |url| {
+        let (clients, (middle, beside)) = ThreeClients::start(&site, async |url| {
             let (locks, beside) = busy::<S>(&url).await?;
             Ok((Waiter::start(&locks, ttl(ENDLESS_MS)), beside))
         })
         .await?;
-        line.cut_if(is_cut)?;
-        let before = line.route.sent()?;
+        clients.cut_if(is_cut)?;
+        let before = clients.route.sent()?;
         middle.abort();
-        until("its last request is on its route", async || Ok(line.route.sent()? > before)).await?;
-        let _way = line.moves_up(&site).await?;
+        until("its last request is on its route", async || Ok(clients.route.sent()? > before))
+            .await?;
+        let _route = clients.moves_up(&site).await?;
         beside.release().await?;
     }
     Ok(())
 }
 
-/// Its session ends by itself, and soon, whatever the TTL that it wants.
+/// The waiter's session expires soon, whatever TTL it has asked for.
 // Proves: arrival-order, clean-up
 pub async fn a_waiter_that_is_killed_leaves_nothing<S: Store>(site: Site<S>) -> Outcome {
     for is_cut in [false, true] {
-        let (line, mut middle) = ThreeClients::start(&site, async |url| {
+        let (clients, mut middle) = ThreeClients::start(&site, async |url| {
             let mut child = Child::open(&url)?;
             child.wait_for_lock(ENDLESS_MS)?;
             Ok(child)
         })
         .await?;
-        line.cut_if(is_cut)?;
+        clients.cut_if(is_cut)?;
         middle.0.kill()?;
-        line.moves_up(&site).await?;
+        clients.moves_up(&site).await?;
     }
     Ok(())
 }
 
-/// So soon it does not watch its own entry yet.
+/// The waiter is removed before it has begun to watch its own entry.
 // Proves: reasons
 pub async fn a_removed_waiter_does_not_enter_when_the_holder_leaves_at_once<S: Store>(
     site: Site<S>,
@@ -139,10 +141,10 @@ pub async fn a_removed_waiter_does_not_enter_when_the_holder_leaves_at_once<S: S
     site.until_queued(0).await
 }
 
-/// Its session is ended in the store: it comes anew, behind the others, and enters in its turn.
+/// The waiter joins the queue again at the end.
 // Proves: progress
 pub async fn a_waiter_whose_session_has_ended_queues_anew<S: Store>(site: Site<S>) -> Outcome {
-    let (line, middle) = ThreeClients::start(&site, async |url| {
+    let (clients, middle) = ThreeClients::start(&site, async |url| {
         Ok(Waiter::start(&S::open(&url).await?, ttl(ENDLESS_MS)))
     })
     .await?;
@@ -153,8 +155,8 @@ pub async fn a_waiter_whose_session_has_ended_queues_anew<S: Store>(site: Site<S
         Ok(now.len() == 3 && now[1].session == before[2].session)
     })
     .await?;
-    line.held.release().await?;
-    let (guard, _) = line.last.entered().await?;
+    clients.held.release().await?;
+    let (guard, _) = clients.last.entered().await?;
     assert!(middle.is_waiting(), "two at once");
     guard.release().await?;
     let (guard, _) = middle.entered().await?;
@@ -162,13 +164,14 @@ pub async fn a_waiter_whose_session_has_ended_queues_anew<S: Store>(site: Site<S
     site.until_queued(0).await
 }
 
-/// Its turn comes while it cannot run: it is passed over when its session has ended, and comes anew.
+/// The frozen waiter becomes first in the queue. It is skipped when its session expires, and queues again when it
+/// wakes.
 // Proves: progress
 pub async fn a_waiter_that_is_frozen_holds_others_up_for_its_ttl_at_most<S: Store>(
     site: Site<S>,
 ) -> Outcome {
     const TTL: Duration = Duration::from_secs(3);
-    let (line, mut middle) = ThreeClients::start(&site, async |url| {
+    let (clients, mut middle) = ThreeClients::start(&site, async |url| {
         let mut child = Child::open(&url)?;
         child.wait_for_lock(TTL.as_secs() * 1_000)?;
         Ok(child)
@@ -176,8 +179,8 @@ pub async fn a_waiter_that_is_frozen_holds_others_up_for_its_ttl_at_most<S: Stor
     .await?;
     middle.0.freeze()?;
     let released = Instant::now();
-    line.held.release().await?;
-    let (guard, delay) = line.last.entered_after(released).await?;
+    clients.held.release().await?;
+    let (guard, delay) = clients.last.entered_after(released).await?;
     assert!(delay < TTL + SLACK, "entered after {delay:?}");
     middle.0.thaw()?;
     site.until_queued(2).await?;

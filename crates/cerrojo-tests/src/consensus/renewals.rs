@@ -22,7 +22,7 @@ const KEPT_MS: u64 = 5_000;
 const LONGER_MS: u64 = 7_000;
 const SHORTER_MS: u64 = 2_000;
 
-/// With TTLs above and below that of the holder.
+/// Renews the guard's lock by its owner id, and checks that the token stays.
 async fn renewed(locks: &Locker<impl Fenced>, guard: &FencedGuard, ttl_ms: u64) -> Outcome {
     let name: LockName = NAME.parse()?;
     let renewed = locks.renew(&name, guard.owner(), ttl(ttl_ms)).await?;
@@ -71,7 +71,7 @@ pub async fn what_was_promised_stands_though_whoever_keeps_the_lock_is_cut_off<S
     Ok(next.release().await?)
 }
 
-/// As a lock server finds it, for a request that is repeated. A second move could undo that of another server.
+/// A lock server finds a lease in this way when a request is repeated. A second move could undo another server's move.
 pub async fn a_lease_that_is_found_stays_in_a_session_of_its_own<S: Store>(
     site: Site<S>,
 ) -> Outcome {
@@ -131,7 +131,7 @@ async fn overtaken<S: Store, T>(
             clock::sleep(millis(20)).await;
         }
     };
-    // On a busy machine it may get through, or find no answer.
+    // On a busy machine a resume may succeed, or time out.
     let resuming = async {
         loop {
             match far.resume(&name, owner, ttl(ENDLESS_MS)).await {

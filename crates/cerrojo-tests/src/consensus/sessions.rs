@@ -17,7 +17,7 @@ use crate::{
     waiter_process::{Child, job},
 };
 
-/// So many locks with these TTLs.
+/// Acquires one lock for each of these TTLs.
 async fn held(locks: &Locker<impl Fenced>, ttls_ms: &[u64]) -> Outcome<Vec<FencedGuard>> {
     let mut held = Vec::new();
     for (number, ttl_ms) in ttls_ms.iter().enumerate() {
@@ -65,7 +65,7 @@ pub async fn a_ttl_below_the_shortest_is_rounded_up_and_told<S: Store>(site: Sit
     Ok(guard.release().await?)
 }
 
-/// As a program does before it ends: another client then finds nothing of it.
+/// A program that closes its locker leaves no session behind.
 // Proves: clean-up
 pub async fn a_locker_that_is_closed_has_ended_its_sessions<S: Store>(site: Site<S>) -> Outcome {
     let before = site.sessions()?;
@@ -79,7 +79,7 @@ pub async fn a_locker_that_is_closed_has_ended_its_sessions<S: Store>(site: Site
     Ok(())
 }
 
-/// Two lockers on one store: what the other one holds stands.
+/// Two lockers share one store, and the locks of the open one stay held.
 // Proves: clean-up
 pub async fn a_locker_that_is_closed_ends_no_session_of_another_one<S: Store>(
     site: Site<S>,
@@ -135,7 +135,7 @@ pub async fn a_thousand_locks_and_a_thousand_waiters_share_few_connections<S: St
         let waiting = waiting.clone();
         waiters.spawn(async move {
             let guard = waiting.acquire(job(number).as_str()).ttl(ttl(ENDLESS_MS)).await?;
-            // So many at once may take longer than a call.
+            // With this many releases at once, one may time out.
             drop(guard.release().await);
             Ok::<_, cerrojo::Error>(())
         });

@@ -18,7 +18,7 @@ use crate::{
     waiter::NAME,
 };
 
-/// A waiter that misses its notification looks by itself only later than this.
+/// Shorter than a waiter's polling interval, so a grant within this time proves a notification.
 const NOTIFIED: Duration = Duration::from_secs(15);
 
 /// A waiter watches few holders one by one, and many all at once.
@@ -81,7 +81,7 @@ pub async fn shares_survive_moves_and_a_downgrade_by_another_process<S: Store>(
     site.until_queued(0).await
 }
 
-/// The first release writes its own fields back, and drops all others.
+/// A format 1 client writes its own fields back, and drops all others.
 pub async fn shares_stay_when_the_first_release_breaks_the_earliest<S: Store>(
     site: Site<S>,
 ) -> Outcome {

@@ -22,15 +22,15 @@ use crate::{
 
 /// Servers for all tests of a target.
 pub struct Sites<S: Store> {
-    /// The three that nobody breaks.
+    /// The shared cluster, which no test breaks.
     calm: Arc<Shared<Servers<S>>>,
-    /// A test that breaks servers has three for itself, one test after the other: the machine is small.
-    turn: Arc<Mutex<()>>,
+    /// Held by a test that has a cluster of its own. A small machine can run only one such test at a time.
+    one_at_a_time: Arc<Mutex<()>>,
 }
 
 impl<S: Store> Default for Sites<S> {
     fn default() -> Self {
-        Self { calm: Arc::default(), turn: Arc::default() }
+        Self { calm: Arc::default(), one_at_a_time: Arc::default() }
     }
 }
 
@@ -51,15 +51,15 @@ impl<S: Store> Sites<S> {
         name: &str,
         proof: impl FnOnce(Site<S>) -> W + Send + 'static,
     ) -> Trial {
-        let turn = Arc::clone(&self.turn);
+        let one_at_a_time = Arc::clone(&self.one_at_a_time);
         Trial::test(name, move || {
-            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            let _one_at_a_time = one_at_a_time.lock().unwrap_or_else(PoisonError::into_inner);
             let _admission = Admission::wait();
             prove(Arc::new(Servers::Three(Box::new(S::start_cluster()?))), proof)
         })
     }
 
-    /// A test that counts what is in a server, where nobody else is.
+    /// A test with a server of its own, so that it can count sessions and watches.
     pub fn apart<W: Future<Output = Outcome>>(
         &self,
         name: &str,
@@ -68,7 +68,7 @@ impl<S: Store> Sites<S> {
         self.of(name, S::start_server, proof)
     }
 
-    /// A test with one server like this.
+    /// A test with its own server, which `start` starts.
     #[allow(clippy::unused_self, reason = "as the others")]
     pub fn of<W: Future<Output = Outcome>>(
         &self,
@@ -93,7 +93,7 @@ fn prove<S: Store, W: Future<Output = Outcome>>(
 /// The environment of one test.
 pub struct Site<S: Store> {
     pub servers: Arc<Servers<S>>,
-    /// Below it are its locks.
+    /// The prefix or path of this test's locks.
     pub root: String,
 }
 
@@ -106,12 +106,12 @@ impl<S: Store> Site<S> {
         self.servers.nodes().iter().map(Breakable::port).collect()
     }
 
-    /// Of all servers.
+    /// The URL that names all servers.
     pub fn url(&self, options: &str) -> String {
         self.url_at(&self.ports(), options)
     }
 
-    /// Of what passes on to them.
+    /// The URL that names these ports, such as those of proxies.
     pub fn url_at(&self, ports: &[u16], options: &str) -> String {
         let places: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         S::url(&places.join(","), &self.root, options)
@@ -122,7 +122,7 @@ impl<S: Store> Site<S> {
         Ok(S::open(&self.url("")).await?)
     }
 
-    /// Waits until so many entries are in the queue of [`NAME`], the holder's among them.
+    /// Waits until the queue of [`NAME`] has `count` entries, including the holder's.
     pub async fn until_queued(&self, count: usize) -> Outcome {
         let what = format!("{count} in the queue");
         until(&what, async || Ok(self.queue(NAME)?.len() == count)).await
@@ -179,7 +179,7 @@ impl Route {
         Ok(self.0.iter().try_for_each(fault)?)
     }
 
-    /// Lets nothing pass, and tells nobody. What was sent meanwhile arrives when it heals.
+    /// Silently holds back all bytes. They arrive when the route heals.
     pub(super) fn hold(&self) -> Outcome {
         self.each(|proxy| {
             proxy.hold(Direction::ToServer)?;
@@ -187,7 +187,7 @@ impl Route {
         })
     }
 
-    /// Ends all connections, and takes none.
+    /// Ends all connections, and refuses new ones.
     pub(super) fn refuse(&self) -> Outcome {
         self.each(|proxy| {
             proxy.refuse()?;
@@ -204,7 +204,7 @@ impl Route {
         self.sum(|it| it.connections_open)
     }
 
-    /// How many bytes have been sent by it, whether they have passed or not.
+    /// How many bytes the client has sent, including those that are held back.
     pub(super) fn sent(&self) -> Outcome<u64> {
         self.sum(|it| it.to_server.arrived)
     }
@@ -215,12 +215,12 @@ impl Route {
     }
 }
 
-/// The time that a machine may add to any delay that is promised, if it is busy with servers, clients and much else.
+/// The time that a busy machine may add to a promised delay.
 pub(super) const SLACK: Duration = Duration::from_secs(15);
-/// A TTL that nobody lives to see the end of: what is free before it was freed by somebody.
+/// A TTL that outlasts a test, so a lock that becomes free was released and has not expired.
 pub const ENDLESS_MS: u64 = 55_000;
 
-/// Something takes no longer than this, by the shortest of a few tries: a machine that is busy with other things may only lengthen it.
+/// Checks that the best of five measurements is within `limit`. A busy machine can only make them longer.
 pub(super) async fn in_time(
     limit: Duration,
     mut proof: impl AsyncFnMut() -> Outcome<Duration>,

@@ -14,12 +14,12 @@ pub trait Fenced: Backend<Lease: Lease<Token = FencingToken>> + Clone {}
 
 impl<B: Backend<Lease: Lease<Token = FencingToken>> + Clone> Fenced for B {}
 
-/// A store that three servers keep by majority.
+/// A consensus store under test.
 pub trait Store: Sized + 'static {
     type Backend: Fenced;
     type Server: Breakable + Send + Sync;
     type Cluster: Send + Sync;
-    /// What guarded writes are made under.
+    /// The handle for guarded writes: `HeldKey` or `HeldNode`.
     type Held;
 
     /// The shortest session.

@@ -1,4 +1,4 @@
-//! Servers that do not answer, or too late: every call ends in time, and all works again afterwards on the same value.
+//! Servers that answer late or never. Every call ends in time, and the same locker works again afterwards.
 
 use std::io;
 
@@ -95,8 +95,8 @@ async fn all_end<S: OneServer>(
 async fn late_reply(site: impl OneServer) -> Outcome {
     let (locks, others) =
         (site.locks_with_limit(1_000).await?, Locker::new(site.past_proxy().await?));
-    // Then its connections are there, and the server knows its scripts. A wait would also start a listener,
-    // whose first request could take up the connection that is to give the lock back.
+    // The first cycle opens the connections and loads the scripts. It must not wait: that would start a listener, whose
+    // first request could occupy the connection that the release needs.
     until("a first cycle", async || Ok(locks.try_acquire("other").await?.release().await.is_ok()))
         .await?;
     site.proxy().delay(Direction::ToClient, millis(1_700))?;
@@ -193,7 +193,7 @@ async fn slow_renewal(site: impl OneServer) -> Outcome {
     Ok(guard.release().await?)
 }
 
-/// With a limit for calls that alone would be too long for this TTL.
+/// The call limit is longer than the TTL, so it cannot be what detects the silence.
 async fn silent_holder<S: OneServer>(site: S) -> Outcome {
     let way = SilentRoute::start(site.proxy(), site.server().port())?;
     let locks = site.locks_with_limit(20_000).await?;

@@ -35,7 +35,7 @@ pub fn tests<S: OneServer>(shared: &S::Shared) -> Vec<Trial> {
 /// Well above the longest pause between connection attempts, which is 1 s.
 const IDLE: Duration = Duration::from_secs(4);
 
-/// As a scheduler does that has met an outage, and starts its next jobs an hour later.
+/// Checks that the first tries succeed after a long idle time, as a scheduler's next jobs must after an outage.
 pub async fn tries_after_a_rest<B: Backend>(locks: &Locker<B>) -> Outcome {
     clock::sleep(IDLE).await;
     let cycle = async |job: u8| locks.try_acquire(format!("job-{job}")).await?.release().await;
@@ -64,7 +64,7 @@ async fn swallowed(site: impl OneServer) -> Outcome {
         proxy.swallow(Direction::ToClient)
     };
     let heal = || {
-        // A stream with a hole in it is not what a network makes.
+        // TCP never delivers a stream with a gap, so these connections must end.
         proxy.cut()?;
         proxy.heal()
     };

@@ -1,4 +1,4 @@
-//! Requests that arrive after they were made again, or after somebody else has acted on the lease: what comes late takes nothing away.
+//! Requests that arrive after their own retry, or after another client has changed the lease. They must do no harm.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{LONG, Outcome, eventually, goes_on, kind, millis, ttl, until, waiter
 pub const HOUR_MS: u64 = 3_600_000;
 /// The limit of the slow client's calls.
 pub const SLOW_LIMIT: Duration = Duration::from_secs(3);
-/// How long each answer is on its way before a request that is held back: a machine may stand still meanwhile.
+/// The delay of each answer. It gives a busy machine time to hold back the next request.
 const ANSWER: Duration = Duration::from_millis(1_500);
 
 pub fn tests<S: FaultSite>(shared: &S::Shared) -> Vec<Trial> {
@@ -57,7 +57,7 @@ impl<S: FaultSite> Two<S> {
     pub async fn meet(site: S) -> Outcome<Self> {
         let slow = Locker::new(site.by_proxy(SLOW_LIMIT).await?);
         let others = Locker::new(site.past_proxy().await?);
-        // Then the connections are there, and the servers know the scripts.
+        // Opens the connections and loads the scripts.
         for locks in [&slow, &others] {
             let guard = locks.acquire("other").wait(LONG).await?;
             site.until_held_everywhere("other", guard.owner()).await?;
@@ -67,7 +67,7 @@ impl<S: FaultSite> Two<S> {
         Ok(Self { site, slow, others })
     }
 
-    /// A lease of a minute that nobody keeps.
+    /// Makes a detached lease of one minute.
     pub async fn standing(&self) -> Outcome<(LockName, OwnerId)> {
         let guard = self.others.acquire(NAME).ttl(ttl(60_000)).await?;
         self.site.until_held_everywhere(NAME, guard.owner()).await?;
@@ -76,7 +76,7 @@ impl<S: FaultSite> Two<S> {
         Ok(lease)
     }
 
-    /// What `call` sends is held back until [`FaultSite::arrive`], and nobody knows what became of it.
+    /// Holds back what `call` sends until [`FaultSite::arrive`], and checks that its outcome is unknown.
     pub async fn is_late<T>(&self, call: impl Future<Output = cerrojo::Result<T>>) -> Outcome {
         assert_eq!(kind(self.hold_back(call).await?), Some(ErrorKind::Indeterminate));
         Ok(())
@@ -93,7 +93,7 @@ impl<S: FaultSite> Two<S> {
         Ok(result)
     }
 
-    /// The same for what `call` sends after so many answers.
+    /// As [`Self::is_late`], but the first `answers` requests pass.
     pub async fn is_late_after<T: Send + 'static>(
         &self,
         answers: usize,
@@ -108,7 +108,7 @@ impl<S: FaultSite> Two<S> {
         self.is_late(async { call.await.unwrap() }).await
     }
 
-    /// From now on each answer takes its time. Returns how much each server has said before.
+    /// Delays all further answers. Returns how many bytes each server has sent so far.
     pub fn slow_down(&self) -> Outcome<Vec<u64>> {
         let slow_down = |proxy: &Proxy| {
             proxy.delay(Direction::ToClient, ANSWER)?;
@@ -117,7 +117,7 @@ impl<S: FaultSite> Two<S> {
         self.site.proxies().into_iter().map(slow_down).collect()
     }
 
-    /// Each server has answered once more, and nobody has heard it yet.
+    /// Waits until each server has sent another answer, which the client has not received yet.
     pub fn await_answers(&self, heard: &mut [u64]) -> Outcome {
         for (proxy, heard) in self.site.proxies().into_iter().zip(heard) {
             let before = *heard;
@@ -127,7 +127,8 @@ impl<S: FaultSite> Two<S> {
         Ok(())
     }
 
-    /// The other client renews the lease for an hour, which stands when the late request has arrived.
+    /// Renews the lease for an hour by the other client, lets the late request arrive, and checks that the hour
+    /// remains.
     pub async fn overtake(&self, owner: OwnerId) -> Outcome {
         let renewed = self.others.renew(&NAME.parse()?, owner, ttl(HOUR_MS)).await?;
         assert!(renewed.remaining() > millis(HOUR_MS / 2));
@@ -135,7 +136,7 @@ impl<S: FaultSite> Two<S> {
         self.stands().await
     }
 
-    /// The hour that was promised stands, on every server.
+    /// Checks that every server still keeps the lease for the promised hour.
     pub async fn stands(&self) -> Outcome {
         for left in self.site.left().await? {
             assert!(left > millis(HOUR_MS / 2), "{left:?} left of an hour");
@@ -143,7 +144,7 @@ impl<S: FaultSite> Two<S> {
         Ok(())
     }
 
-    /// A client that repeats its late release wants the lock free.
+    /// Checks that a late release does not undo a renewal, and that a repeated one frees the lock.
     pub async fn releases_late(&self, mut lease: impl Lease) -> Outcome {
         self.site.until_held_everywhere(NAME, lease.owner()).await?;
         self.is_late(lease.release()).await?;
@@ -229,7 +230,7 @@ async fn acquire<S: FaultSite>(site: S) -> Outcome {
     let limit = millis(1_000);
     let (two, request) = (Two::meet(site).await?, Request::new(NAME.parse()?, ttl(60_000)));
     let slow = two.site.by_proxy(limit).await?;
-    // Then the connections are there, and the servers know the scripts.
+    // Opens the connections and loads the scripts.
     for name in ["first", "second"] {
         let request = Request::new(name.parse()?, ttl(60_000));
         let grant = async || Ok(matches!(slow.acquire(&request).await, Ok(Acquired::Granted(_))));
@@ -254,7 +255,7 @@ async fn acquire<S: FaultSite>(site: S) -> Outcome {
     Ok(())
 }
 
-/// The last that the waiter has heard is of a holder, who has gone since.
+/// The last answer to the waiter named a holder, which has released since.
 async fn wait_into_an_outage<S: FaultSite>(site: S) -> Outcome {
     let two = Two::meet(site).await?;
     let slow = Locker::new(two.site.by_proxy(millis(1_000)).await?);

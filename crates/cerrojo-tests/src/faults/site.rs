@@ -23,7 +23,7 @@ pub trait FaultSite: Sized + 'static {
 
     /// How many answers a release by an owner id waits for, before it sends the request that frees the lock.
     const ANSWERS_BEFORE_RELEASE: usize;
-    /// The same for a break.
+    /// How many answers a break waits for, before it sends the request that changes the lock.
     const ANSWERS_BEFORE_BREAK: usize;
 
     /// A test that breaks no server.
@@ -41,7 +41,7 @@ pub trait FaultSite: Sized + 'static {
     /// How much longer each server keeps the lock; zero where it is free.
     async fn left(&self) -> Outcome<Vec<Duration>>;
 
-    /// A grant may be answered before all servers have it.
+    /// Waits until all servers have the grant. A majority is enough for the client's answer.
     async fn until_held_everywhere(&self, _name: &str, _owner: OwnerId) -> Outcome {
         Ok(())
     }
@@ -56,7 +56,7 @@ pub trait OneServer: FaultSite {
     /// Whether a prune asks the server.
     const PRUNES: bool;
 
-    /// On a server of its own, which may be broken.
+    /// A site with a server of its own, which the test may break.
     async fn on_own_server() -> Outcome<Self>;
     fn server(&self) -> &dyn Breakable;
     /// The fencing token, if the store has one.
@@ -79,7 +79,7 @@ pub(super) async fn until_free(site: &impl FaultSite) -> Outcome {
     until("a free lock", async || Ok(site.left().await?.iter().all(Duration::is_zero))).await
 }
 
-/// After a release has returned. One server has freed the lock by then, but of several only a majority need have.
+/// Checks that a release has freed the lock: at once on a single server, and soon on all of several.
 pub(super) async fn is_released(site: &impl FaultSite) -> Outcome {
     if let [left] = site.left().await?[..] {
         assert_eq!(left, Duration::ZERO, "the lock is still held");

@@ -1,4 +1,4 @@
-//! Waiters that are stopped or cut off when their turn comes.
+//! Waiters that are stopped or cut off when the lock is handed to them.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{test::Outcome, time::ttl, waiter::NAME, waiter_process::Child};
 /// The TTL of all clients: far longer than any delay that is allowed.
 const TTL_MS: u64 = 30_000;
 
-/// A holder, and processes that wait behind it in this order; none of them asks by itself for a while.
+/// Starts a holder, and one waiting process for each URL, in order. None of them will poll for a while.
 pub async fn queued<S: QueueSite>(
     site: &S,
     urls: &[String],
@@ -64,7 +64,7 @@ pub async fn a_stopped_head_delays_the_rest_by_two_seconds_and_enters_in_its_tur
     children[0].0.freeze()?;
     let delay = hand_over::<S>(guard, &children[1]).await?;
     assert!(delay < PROVISIONAL + SLACK, "{delay:?}");
-    // It finds the notification that it was the holder, which it is not any more.
+    // The thawed child reads the notification of a grant that has already expired.
     children[0].0.thaw()?;
     enters_in_its_turn(&site, &mut children).await
 }

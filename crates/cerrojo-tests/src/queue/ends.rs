@@ -20,8 +20,8 @@ pub async fn who_leaves_a_free_lock_passes_it_on<S: QueueSite>(site: S) -> Outco
     Ok(guard.release().await?)
 }
 
-/// The first of two waiters is cancelled at so many moments around the one at which the lock becomes its own: all that are
-/// a `step` apart, in an order that jumps. The second enters.
+/// Cancels the first of two waiters around its hand-over, at `rounds` moments that are `step` apart. The second waiter
+/// must get the lock each time.
 pub async fn cancelled_at_the_hand_over<S: QueueSite>(
     site: &S,
     rounds: u32,
@@ -46,7 +46,7 @@ pub async fn cancelled_at_the_hand_over<S: QueueSite>(
     Ok(())
 }
 
-/// Finer than a timer.
+/// Waits by spinning, because timers are too coarse.
 async fn pass(length: Duration) {
     let end = Instant::now() + length;
     while Instant::now() < end {

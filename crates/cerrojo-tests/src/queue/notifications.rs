@@ -21,7 +21,8 @@ pub async fn lost_news_are_noticed_by_the_next_in_line_and_by_the_tick<S: QueueS
     until("a lost hand-over", async || lose_a_hand_over(&site, &proxy, &lockers).await).await
 }
 
-/// False if the release was so late that the first waiter's tick fell into its hand-over: then the lock is rightly its own.
+/// Returns false if the attempt proves nothing, because the first waiter polled during its hand-over and so got the
+/// lock.
 async fn lose_a_hand_over<S: QueueSite>(
     site: &S,
     proxy: &Proxy,
@@ -75,7 +76,7 @@ pub async fn the_next_enters_right_after_the_ttl_of_a_silent_holder<S: QueueSite
     Ok(waiters.remove(0).entered().await?.0.release().await?)
 }
 
-/// Also those far back in the queue, who were told to ask much later.
+/// The bound also holds for waiters far back in the queue, which were told to ask again much later.
 pub async fn holders_that_crash_one_after_another_cost_one_ttl_each<S: QueueSite>(
     site: S,
 ) -> Outcome {

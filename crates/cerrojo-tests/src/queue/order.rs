@@ -19,7 +19,7 @@ use crate::{
     waiter::NAME,
 };
 
-/// Where only one may be, and who was there in which order.
+/// A critical section that records the order of its visitors.
 #[derive(Default)]
 struct Room {
     inside: AtomicUsize,
@@ -29,7 +29,7 @@ struct Room {
 impl Room {
     /// Waits for the lock, stays a moment, and goes.
     async fn visit(self: Arc<Self>, locks: Locker<impl Backend>, who: usize) -> Outcome {
-        let guard = soon("a turn", locks.acquire(NAME).into_future()).await??;
+        let guard = soon("a grant", locks.acquire(NAME).into_future()).await??;
         assert_eq!(self.inside.fetch_add(1, Ordering::SeqCst), 0, "two at once");
         self.entries.lock().unwrap().push(who);
         clock::sleep(Duration::from_millis(5)).await;
@@ -42,7 +42,7 @@ impl Room {
 async fn press(locks: Locker<impl Backend>, room: Arc<Room>, tries: Arc<AtomicUsize>) -> Outcome {
     loop {
         let answer = locks.try_acquire(NAME).await;
-        // While somebody else is in, nobody of them can enter.
+        // If this try was granted, no waiter can have entered since.
         if room.entries.lock().unwrap().len() >= 10 {
             return Ok(());
         }
@@ -68,7 +68,7 @@ pub async fn ten_enter_in_order_and_no_newcomer_overtakes<S: QueueSite>(site: S)
     let have_tried = || tries.iter().all(|tries| tries.load(Ordering::Relaxed) > 10);
     until("newcomers that try", async || Ok(have_tried())).await?;
     guard.release().await?;
-    // They come while the queue moves.
+    // These waiters arrive while the queue moves.
     for (who, locks) in (10..).zip(late) {
         visits.spawn(Arc::clone(&room).visit(locks, who));
     }

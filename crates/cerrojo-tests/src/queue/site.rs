@@ -13,9 +13,9 @@ use crate::{
     waiter::Waiter,
 };
 
-/// How long a lock that was handed over is the waiter's before it has confirmed.
+/// The TTL of a lock that was handed to a waiter, until the waiter confirms it.
 pub const PROVISIONAL: Duration = Duration::from_secs(2);
-/// After how long everybody asks by itself, at the latest.
+/// The longest interval between a waiter's polls.
 pub const TICK: Duration = Duration::from_secs(3);
 /// The time that a busy machine may add to a delay. With it, a delay is still far below most TTLs.
 pub const SLACK: Duration = Duration::from_secs(3);

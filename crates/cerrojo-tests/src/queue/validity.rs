@@ -1,4 +1,4 @@
-//! Until when a grant may be acted on, beside what the server itself says.
+//! A guard's validity never ends later than the server's lease.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ async fn check<S: QueueSite>(site: &S, guard: &Guard<S::Token>) -> Outcome {
     Ok(())
 }
 
-/// The waiter enters with a good part of this TTL left, and trusts it no longer than it may.
+/// Checks that the waiter gets a good part of this TTL, and no more validity than the server grants.
 async fn enters_validly<S: QueueSite>(
     site: &S,
     waiter: Waiter<S::Token>,

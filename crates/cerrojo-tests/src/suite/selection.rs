@@ -2,7 +2,7 @@
 
 use libtest_mimic::Trial;
 
-/// Together they make each call of a backend, from a second process too, and over a connection that is cut.
+/// Together these cases make every call of a backend, also from a second process and over a cut connection.
 const CASES: &[&str] = &[
     "one_of_16_tries_is_granted",
     "a_refused_try_says_who_holds_it",

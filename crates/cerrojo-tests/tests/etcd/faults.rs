@@ -1,5 +1,5 @@
-//! Faults of etcd's servers, of clients, and of the network, on clusters of three: no update is lost, a dead holder is
-//! followed in time, and nothing is left behind. The tests are those of all stores of the kind; servers that are broken on purpose are a test's own.
+//! Faults of etcd's servers, of clients and of the network: the shared tests of `cerrojo_tests::consensus`, and etcd's
+//! own.
 
 mod full;
 pub(crate) mod site;

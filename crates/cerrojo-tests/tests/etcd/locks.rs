@@ -1,5 +1,4 @@
-//! What locks in etcd have beyond what all stores have: one queue with `etcdctl lock`, sessions that others can end, writes that only the holder makes,
-//! and who notices that a cluster was restored.
+//! The behaviour that only the etcd store has, such as its queue with `etcdctl lock` and its detection of restores.
 
 mod keys;
 mod sessions;
@@ -14,7 +13,7 @@ use self::site::Shared;
 
 fn all(shared: &Shared) -> Vec<Trial> {
     let mut all = named![|name, proof| shared.test(name, proof);
-        tools::etcdctl_and_we_stand_in_one_line,
+        tools::etcdctl_and_cerrojo_share_one_queue,
         tools::shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it,
         tools::a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only,
         tools::a_waiter_whose_lease_died_is_granted_by_the_server_and_not_by_us,
@@ -35,7 +34,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         sessions::a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease,
         sessions::each_of_many_readers_is_released_by_its_owner_id,
         sessions::a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl,
-        sessions::a_session_withdraws_only_what_hangs_from_it,
+        sessions::a_session_withdraws_only_its_own_entries,
         sessions::an_entry_is_either_moved_or_removed,
     ];
     all.extend(named![|name, proof| test(name, proof);

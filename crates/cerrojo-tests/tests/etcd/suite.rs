@@ -1,4 +1,4 @@
-//! The set-ups of etcd: one server or cluster each, started when the first test wants it, with a prefix and proxies for each test.
+//! The set-ups of etcd for the conformance suite. Cases share the servers, and each has its own prefix and proxies.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +10,7 @@ use cerrojo::{
 use cerrojo_testbed::{Certificates, EtcdCluster, EtcdServer, Proxy, Shared};
 use cerrojo_tests::suite::{Namespace, Suite, broken};
 
-/// What all keys begin with that the user of the locks may read and write.
+/// The prefix that the user `app` may read and write.
 const SPACE: &str = "locks/";
 
 /// For a machine on which several members and many tests run.
@@ -53,7 +53,7 @@ impl Servers {
         Ok(match set_up {
             SetUp::Plain => Self::One(builder.start()?),
             SetUp::Three => {
-                // No leader is left because the machine was busy for a moment.
+                // A long election timeout keeps the leader on a busy machine.
                 let builder = builder.pace(Duration::from_millis(100), Duration::from_secs(2));
                 Self::Three(Box::new(EtcdCluster::of(&builder)?))
             }

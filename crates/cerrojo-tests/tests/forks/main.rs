@@ -54,7 +54,7 @@ fn run_forked(test: &str) -> String {
     parent.rest(LONG).expect("the process or one of its children hangs").join("\n")
 }
 
-/// In one piece: two processes write here.
+/// Prints a line in one write, because two processes share stdout.
 fn say(line: &str) {
     std::io::stdout().write_all(format!("\n{line}\n").as_bytes()).unwrap();
 }

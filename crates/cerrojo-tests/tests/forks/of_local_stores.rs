@@ -30,7 +30,7 @@ fn block_on<F: Future>(work: F) -> F::Output {
     runtime().block_on(work)
 }
 
-/// In the old process, what tells the end of the new one; none in that.
+/// Forks. The parent gets a handle to await the child's end, and the child gets `None`.
 fn fork() -> Option<End> {
     let before = std::process::id();
     let (end, alive) = pipe().unwrap();
@@ -112,12 +112,12 @@ fn use_on_both_sides() -> ! {
 }
 
 #[test]
-fn who_is_forked_when_a_store_was_just_closed_can_open_it() {
+fn a_child_that_is_forked_just_after_a_close_can_open_the_store() {
     if std::env::var_os(FORKED).is_some() {
         close_and_fork();
     }
     let text =
-        run_forked("of_local_stores::who_is_forked_when_a_store_was_just_closed_can_open_it");
+        run_forked("of_local_stores::a_child_that_is_forked_just_after_a_close_can_open_the_store");
     let entered = text.lines().filter(|line| line.starts_with("child: ok")).count();
     assert_eq!(entered, FORKS, "{text}");
 }
@@ -182,7 +182,7 @@ async fn wait_in_vain([holder, waiter]: &[Locker<Local>; 2]) {
     guard.release().await.unwrap();
 }
 
-/// The names of those that still run code of this process.
+/// The names of the stores' threads that are not yet exiting.
 fn threads_of_stores() -> Vec<String> {
     /// The kernel's flag of a thread that is in its last system call.
     const PF_EXITING: u32 = 4;

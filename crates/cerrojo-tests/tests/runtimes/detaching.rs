@@ -104,11 +104,11 @@ fn folder(url: &str) -> &str {
     url.strip_prefix("local:").unwrap()
 }
 
-/// While this lives, the store answers no request.
+/// Takes the local store's file lock, whose stored name is `turn`. The store answers nothing until the file is dropped.
 fn stall(url: &str) -> File {
-    let turn = File::options().append(true).open(format!("{}/turn", folder(url))).unwrap();
-    turn.lock().unwrap();
-    turn
+    let file_lock = File::options().append(true).open(format!("{}/turn", folder(url))).unwrap();
+    file_lock.lock().unwrap();
+    file_lock
 }
 
 fn poll_once(future: Pin<&mut impl Future>) {
@@ -151,7 +151,7 @@ pub(crate) fn play_giving_up(url: &str, more: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// Lets the store do so many steps of a call, and drops the call before it has seen the last answer.
+/// Lets the store do `steps` steps of a call, and drops the call before it has seen the last answer.
 fn take_steps<T, R: Future<Output = Result<T>>>(
     url: &str,
     steps: usize,

@@ -22,7 +22,7 @@ fn main() -> ExitCode {
     })
 }
 
-/// The parts of child processes.
+/// The roles of child processes.
 fn play(role: &str, url: &str, more: &[&str]) -> Result<()> {
     match role {
         detaching::ROLE => detaching::play(url),

@@ -1,5 +1,4 @@
-//! Faults of ZooKeeper's servers, of clients, and of the network, on clusters of three: no update is lost, a dead holder is
-//! followed in time, and nothing is left behind. The tests are those of all stores of the kind; servers that are broken on purpose are a test's own.
+//! Faults of ZooKeeper's servers, of clients and of the network. Most tests come from `cerrojo_tests::consensus`.
 
 pub(crate) mod site;
 mod users;
@@ -13,7 +12,7 @@ use libtest_mimic::Trial;
 
 use self::site::Sites;
 
-/// Those of several clients that know one owner id that do not rest on a request being overtaken: no session of ZooKeeper's allows that.
+/// The tests of `consensus::owners` in which no request overtakes another. A ZooKeeper session does not allow that.
 fn owners(sites: &Sites) -> Vec<Trial> {
     named![|name, proof| sites.calm(name, proof);
         renewals::whoever_keeps_a_lock_goes_on_though_others_renew_it,

@@ -1,5 +1,5 @@
-//! What locks in ZooKeeper have beyond what all stores have: entries that other programs see, sessions that others can end, writes that only the holder
-//! makes, users, and who notices that the servers' data are others than before.
+//! The behaviour that only the ZooKeeper store has, such as its queue with Curator and kazoo, and its limits on
+//! connections.
 
 mod guarded;
 mod late;
@@ -21,7 +21,7 @@ fn all(shared: &Shared) -> Vec<Trial> {
         other_clients::whoever_writes_into_an_entry_breaks_it,
         other_clients::empty_nodes_are_removed_unless_others_need_them,
         guarded::the_holder_writes_all_or_nothing,
-        guarded::what_the_servers_do_not_read_at_once_is_invalid,
+        guarded::a_guarded_write_that_is_too_large_is_invalid,
         guarded::the_node_of_a_lock_that_was_waited_for_stays,
         guarded::another_client_can_check_the_node,
         guarded::a_write_that_was_given_up_does_nothing_after_the_next_one,
@@ -46,13 +46,13 @@ fn all(shared: &Shared) -> Vec<Trial> {
     ]);
     all.extend(named![|name, proof| test(name, proof);
         servers::an_emptied_store_is_another_one,
-        servers::data_that_were_put_back_grant_nothing,
+        servers::a_running_client_grants_nothing_after_a_restore,
         servers::tokens_go_on_after_a_restore_with_a_later_epoch,
         servers::a_frozen_member_is_left_within_five_seconds,
-        servers::who_has_held_many_locks_leaves_servers_that_start_again,
+        servers::servers_restart_after_the_sessions_of_many_locks_have_ended,
         servers::a_login_is_enough_where_the_servers_want_one_before_all_else,
         servers::too_many_connections_are_told_by_the_name_of_the_setting,
-        servers::more_jobs_than_connections_each_get_their_turn,
+        servers::more_jobs_than_connections_all_get_the_lock,
         servers::connect_outlasts_a_moment_without_a_free_connection,
         servers::local_sessions_are_refused_by_the_name_of_the_setting,
     ]);

@@ -1,4 +1,4 @@
-//! The set-ups of ZooKeeper: servers that are started when the first test wants them, with a place in their tree and proxies for each test.
+//! The set-ups of ZooKeeper for the conformance suite. Cases share the servers, and each has its own root and proxies.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use cerrojo_testbed::{Certificates, Proxy, Shared, ZooKeeperEnsemble, ZooKeeperS
 use cerrojo_tests::suite::{Namespace, Suite, broken};
 use tokio::sync::OnceCell;
 
-/// Two thirds of it are certain: as long as the shortest that tests want of others, which a busy machine can renew in time.
+/// The shortest session. Two thirds of it are valid, which is enough for a busy machine to renew in time.
 const TTL_MIN_MS: &str = "3000";
 
 /// Which servers, and how they are reached.
 #[derive(Clone, Copy, Debug)]
 enum SetUp {
     Plain,
-    /// Of which a majority decides.
+    /// An ensemble of three servers.
     Three,
     /// With certificates on both sides, and a user whose nodes are closed to others.
     Tls,
@@ -84,7 +84,7 @@ impl Servers {
         }
     }
 
-    /// The URL of a place of its own, by way of the proxies.
+    /// The URL of a new root node, through the proxies.
     fn url(&self, proxies: &[Arc<Proxy>]) -> String {
         let addresses: Vec<_> = proxies.iter().map(|proxy| proxy.address()).collect();
         let at = format!("{}/c{}", addresses.join(","), OwnerId::random().to_hex());

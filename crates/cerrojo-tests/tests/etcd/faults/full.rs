@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::site::{Locks, Server, Site, Sites, builder, connect, etcdctl};
 
-/// What a server may keep, and what is written at a time.
+/// The server's quota, in bytes.
 const ROOM: usize = 4 << 20;
 const PIECE: usize = 16 << 10;
 const AT_ONCE: usize = 60;
@@ -29,14 +29,15 @@ pub(crate) fn tests(sites: &Sites) -> Vec<Trial> {
 }
 
 fn with_little_room() -> io::Result<Server> {
-    // It notices soon how large it has become.
+    // With small batches, the server soon notices that it is full.
     builder()
         .option("quota-backend-bytes", &ROOM.to_string())
         .option("backend-batch-limit", "1")
         .start()
 }
 
-/// Each member writes first, and looks then whether there was room. Most servers come to that; some refuse all that is too much beforehand.
+/// A member writes first, and checks its quota afterwards. Sometimes it refuses beforehand, so several servers are
+/// tried.
 // Proves: unknown-outcome
 async fn what_was_written_without_room_is_never_told_as_not_done(mut site: Site) -> Outcome {
     for _ in 0..SERVERS_MAX {
@@ -48,7 +49,7 @@ async fn what_was_written_without_room_is_never_told_as_not_done(mut site: Site)
     Err("no server has written anything without room".into())
 }
 
-/// How many.
+/// Fills the server, and returns how many writes were done although they failed.
 async fn written_without_room(site: &Site) -> Outcome<usize> {
     let store = connect(&site.url("")).await?;
     let locks = Locks::new(store.clone());
@@ -74,12 +75,12 @@ async fn written_without_room(site: &Site) -> Outcome<usize> {
     )?;
     let done: Vec<_> = refused.iter().filter(|(key, _)| keys.lines().any(|it| it == key)).collect();
     assert!(done.iter().all(|(_, kind)| *kind == Some(ErrorKind::Indeterminate)), "{done:?}");
-    // What needs no room goes on.
+    // A release needs no space.
     guard.release().await?;
     Ok(done.len())
 }
 
-/// Until nothing has room any more.
+/// Writes until the server refuses even one byte.
 async fn fill(site: &Site) -> Outcome {
     for bytes in [PIECE * 16, PIECE, 1] {
         let value = "x".repeat(bytes.min(100_000));
@@ -96,7 +97,7 @@ async fn fill(site: &Site) -> Outcome {
     Ok(())
 }
 
-/// Some servers take no transaction then, not even one that only reads or deletes.
+/// Some versions refuse every transaction when they are full, even one that only reads or deletes.
 // Proves: short-outage
 async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Outcome {
     let (holder, other) = (site.locks().await?, site.locks().await?);
@@ -120,7 +121,7 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     newcomer.renew(&name, owner, ttl(ENDLESS_MS)).await?;
     let ends_in = newcomer.holder(&name).await?.and_then(|holder| holder.ends_in);
     assert!(ends_in > Some(ttl(ENDLESS_MS - 8_000).get()), "{ends_in:?}");
-    // What is kept by somebody has no need of it.
+    // A lock with a live guard cannot be renewed by owner id now, but its keeper renews it anyway.
     let needless = newcomer.renew(kept.name(), kept.owner(), ttl(ENDLESS_MS)).await;
     assert_eq!(kind(needless), Some(ErrorKind::Indeterminate));
     newcomer.break_lock(broken.name(), Break::Now).await?;
@@ -132,7 +133,7 @@ async fn without_room_locks_are_kept_handed_over_and_released(site: Site) -> Out
     Ok(())
 }
 
-/// Its place is on a short lease, and cannot move.
+/// The waiter's entry is on a short lease, and cannot move to a longer one.
 async fn without_room_a_waiter_gets_no_shorter_ttl_and_lets_the_next_one_in(site: Site) -> Outcome {
     let held = site.locks().await?.acquire(NAME).ttl(ttl(ENDLESS_MS)).await?;
     let wait = |locks: Locks, ttl_ms| {

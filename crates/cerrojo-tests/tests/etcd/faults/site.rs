@@ -1,4 +1,4 @@
-//! etcd as the tests of stores that three servers keep see it.
+//! How the shared consensus tests start and inspect etcd.
 
 use std::{io, time::Duration};
 
@@ -20,7 +20,7 @@ pub(crate) type Locks = Locker<Etcd>;
 pub(crate) type Site = consensus::Site<TestedEtcd>;
 pub(crate) type Sites = consensus::Sites<TestedEtcd>;
 
-/// With the paces of the field.
+/// A server with etcd's default heartbeat interval and election timeout.
 pub(crate) fn builder() -> EtcdBuilder {
     EtcdServer::builder().fast().pace(Duration::from_millis(100), Duration::from_secs(1))
 }
@@ -49,7 +49,7 @@ impl Store for TestedEtcd {
     const SHORTEST: Duration = Duration::from_secs(2);
     /// How much later than its end the servers notice that a session has ended.
     const GRAIN: Duration = Duration::from_millis(500);
-    /// Of one locker, whatever it does.
+    /// The most connections that one locker may have open.
     const CONNECTIONS_MAX: u64 = 3;
 
     fn start_server() -> io::Result<Server> {
@@ -64,7 +64,7 @@ impl Store for TestedEtcd {
         format!("etcd://{addresses}/{root}/?{options}")
     }
 
-    /// Has one of several that were frozen together serve again.
+    /// Brings back one of several servers that were frozen together.
     fn wake(server: &Server) -> io::Result<()> {
         server.thaw()
     }
@@ -93,7 +93,7 @@ impl Store for TestedEtcd {
         let root = format!("{root}/");
         let fields = [&["get", &root, "--write-out=fields"], &IN_ORDER[..]].concat();
         let fields = etcdctl(servers, &fields)?;
-        // Of each key there are its name and its lease, each once and in this order.
+        // The output has one name and one lease for each key, in the same order.
         let of = |name: &str| {
             let start = format!("\"{name}\" : ");
             let lines = fields.lines().filter_map(|line| line.strip_prefix(&start));

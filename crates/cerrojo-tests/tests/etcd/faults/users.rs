@@ -14,14 +14,14 @@ use libtest_mimic::Trial;
 
 use super::site::{Server, Site, Sites, builder, etcdctl, open};
 
-/// After which a token that nobody uses is forgotten.
+/// The time after which the server forgets an unused authentication token.
 const TOKENS_LIVE: Duration = Duration::from_secs(1);
 
 pub(crate) fn tests(sites: &Sites) -> Vec<Trial> {
     named![|name, proof| sites.of(name, with_users, proof);
         self::a_wrong_or_missing_password_is_told_and_never_shown,
         self::a_user_without_rights_is_told_which_are_needed,
-        self::a_url_without_tls_is_told_where_there_is_none,
+        self::wrong_tls_settings_are_explained,
         self::work_goes_on_when_tokens_have_expired_and_users_have_changed,
     ]
 }
@@ -30,7 +30,7 @@ fn with_tls() -> io::Result<Server> {
     builder().tls(&Certificates::new()?).start()
 }
 
-/// One of whom may use all keys, and one who may use no lock.
+/// A server with two users: `client` may use the tests' keys, and `stranger` may not.
 fn with_users() -> io::Result<Server> {
     let tokens_live = TOKENS_LIVE.as_secs().to_string();
     let builder = builder().option("auth-token-ttl", &tokens_live);
@@ -59,7 +59,7 @@ async fn a_user_without_rights_is_told_which_are_needed(site: Site) -> Outcome {
     is_told(&url, &["permission denied", "docs/backends/etcd.md"]).await
 }
 
-async fn a_url_without_tls_is_told_where_there_is_none(site: Site) -> Outcome {
+async fn wrong_tls_settings_are_explained(site: Site) -> Outcome {
     let folder = tempfile::tempdir()?;
     let empty = folder.path().join("ca.pem");
     std::fs::write(&empty, "nothing")?;
@@ -78,7 +78,7 @@ async fn work_goes_on_when_tokens_have_expired_and_users_have_changed(site: Site
     works(&locks, "a").await?;
     etcdctl(&site.servers, &["user", "add", "another:word"])?;
     works(&locks, "a").await?;
-    // It has forgotten all tokens.
+    // A restarted server has forgotten all authentication tokens.
     site.servers.nodes()[0].restart()?;
     works(&locks, "a").await?;
     assert_eq!(held.state(), LeaseState::Held);

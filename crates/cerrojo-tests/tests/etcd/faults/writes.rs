@@ -59,7 +59,7 @@ async fn given_up(site: &Site, then: Then, expected: &str) -> Outcome {
     assert_eq!(value()?, expected);
     detour.arrived().await?;
     assert_eq!(value()?, expected, "after {then:?}");
-    // Others go on: what was done meanwhile is no reason to refuse them.
+    // The first `HeldKey` still works, although the key has a new version.
     held.write(write("last")).await?;
     assert_eq!(value()?, "last");
     Ok(guard.release().await?)

@@ -31,7 +31,7 @@ pub(crate) async fn the_holder_writes_all_or_nothing(site: Site) -> Outcome {
     Ok(guard.release().await?)
 }
 
-/// Here `etcdctl txn`: any client does.
+/// `HeldKey` tells the key and the revision that another client needs for its own transaction.
 pub(crate) async fn another_client_can_compare_the_key(site: Site) -> Outcome {
     let (store, locks) = site.locks().await?;
     let guard = locks.acquire(NAME).await?;
@@ -42,7 +42,7 @@ pub(crate) async fn another_client_can_compare_the_key(site: Site) -> Outcome {
     Ok(guard.release().await?)
 }
 
-/// More than the server lets in at all.
+/// The first size exceeds etcd's request limit, and the second also the limit of its gRPC server.
 pub(crate) async fn a_guarded_write_that_is_too_large_is_invalid(site: Site) -> Outcome {
     let (store, locks) = patient(&site).await?;
     let guard = locks.acquire(NAME).await?;
@@ -56,7 +56,7 @@ pub(crate) async fn a_guarded_write_that_is_too_large_is_invalid(site: Site) -> 
     Ok(guard.release().await?)
 }
 
-/// As many as a server takes in one transaction.
+/// The number of writes in one transaction.
 const AT_ONCE: usize = 100;
 
 /// Keys of another program's, between those of locks whose names begin with `l` and with `n`.
@@ -70,7 +70,7 @@ async fn neighbours(site: &Site, held: &HeldKey, count: usize, bytes: usize) -> 
     Ok(())
 }
 
-/// For a busy machine, which takes its time for much at once.
+/// A store with a long call limit, for large requests on a busy machine.
 async fn patient(site: &Site) -> Outcome<(Etcd, Locker<Etcd>)> {
     let url = format!("{}?call_limit_ms=10000", site.url());
     let store = connected(|| Etcd::connect(&url)).await?;
@@ -113,7 +113,7 @@ pub(crate) async fn a_long_list_is_of_one_moment(site: Site) -> Outcome {
         Ok::<_, cerrojo::Error>(())
     });
     for _ in 0..40 {
-        // Nothing is proved by one that took too long.
+        // A list that has timed out proves nothing.
         let Ok(held) = reader.list(None, 10).await else { continue };
         assert!(held.iter().any(|it| it.name != *guard.name()), "neither of two: {held:?}");
     }
@@ -122,7 +122,7 @@ pub(crate) async fn a_long_list_is_of_one_moment(site: Site) -> Outcome {
     Ok(guard.release().await?)
 }
 
-/// Some servers ended when a transaction was given up that was reading.
+/// Some versions of etcd crash when a read-only transaction is cancelled.
 pub(crate) async fn a_reader_who_gives_up_harms_no_server(site: Site) -> Outcome {
     let (store, locks) = site.locks().await?;
     let guard = locks.acquire(NAME).await?;

@@ -22,7 +22,7 @@ pub(crate) async fn the_url_alone_opens_a_fenced_store(site: Site) -> Outcome {
     }
 }
 
-/// Each by a program of its own, as `cerrojo renew` and `cerrojo release` are.
+/// Each call uses a new locker, as `cerrojo renew` and `cerrojo release` do.
 pub(crate) async fn a_lock_that_is_renewed_or_released_by_its_owner_id_leaves_no_lease(
     site: Site,
 ) -> Outcome {
@@ -63,8 +63,8 @@ pub(crate) async fn each_of_many_readers_is_released_by_its_owner_id(site: Site)
     Ok(())
 }
 
-/// A place that was taken over by another session still has the name that the first one gave it.
-pub(crate) async fn a_session_withdraws_only_what_hangs_from_it(site: Site) -> Outcome {
+/// An entry that has moved still has the first session's lease id in its key.
+pub(crate) async fn a_session_withdraws_only_its_own_entries(site: Site) -> Outcome {
     let (store, _) = site.locks().await?;
     let open = || store.store().open(ttl(60_000), SessionEnd::Closed);
     let (first, second) = (open().await?, open().await?);
@@ -79,7 +79,7 @@ pub(crate) async fn a_session_withdraws_only_what_hangs_from_it(site: Site) -> O
     Ok(())
 }
 
-/// So many at once share batches. In a batch, etcd checks all conditions before it makes any change.
+/// These calls share batches, in which etcd checks all conditions before it makes any change.
 pub(crate) async fn an_entry_is_either_moved_or_removed(site: Site) -> Outcome {
     let (store, _) = site.locks().await?;
     let open = || store.store().open(ttl(60_000), SessionEnd::Closed);
@@ -103,7 +103,7 @@ pub(crate) async fn an_entry_is_either_moved_or_removed(site: Site) -> Outcome {
     Ok(())
 }
 
-/// The lease that it makes is old when the lock comes to it, and the holder has sent heartbeats meanwhile.
+/// The renewal's new lease is already old when the lock moves to it, and the holder has sent heartbeats meanwhile.
 pub(crate) async fn a_slow_renewal_by_the_owner_id_leaves_the_keeper_its_whole_ttl(
     site: Site,
 ) -> Outcome {

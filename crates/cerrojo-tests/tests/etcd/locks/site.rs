@@ -1,4 +1,4 @@
-//! The environment of most tests: a server, in it a prefix for each of them.
+//! The environment of most tests: one server, with a prefix for each test.
 
 use std::{future::Future, sync::Arc};
 
@@ -27,7 +27,7 @@ impl Shared {
     }
 }
 
-/// A prefix of its own, and the server that it is on.
+/// One test's prefix and server.
 pub(crate) struct Site {
     pub(crate) server: Arc<EtcdServer>,
     pub(crate) prefix: String,
@@ -50,11 +50,11 @@ impl Site {
         Ok((store.clone(), Locker::new(store)))
     }
 
-    /// The places in the queue of [`NAME`], in their order.
+    /// The keys in the queue of [`NAME`], in order.
     pub(crate) fn queue(&self) -> Outcome<Vec<String>> {
-        let line = format!("{}{NAME}/", self.prefix);
+        let queue = format!("{}{NAME}/", self.prefix);
         let words =
-            ["get", "--prefix", "--keys-only", "--sort-by", "CREATE", "--order", "ASCEND", &line];
+            ["get", "--prefix", "--keys-only", "--sort-by", "CREATE", "--order", "ASCEND", &queue];
         let said = self.server.etcdctl(&words)?;
         Ok(said.lines().filter(|key| !key.is_empty()).map(str::to_owned).collect())
     }
@@ -63,11 +63,11 @@ impl Site {
         eventually("a waiter", || Ok(self.queue()?.len() > 1)).await
     }
 
-    /// Ends the lease that a place hangs from now, as an administrator may.
-    pub(crate) fn revoke_lease_of(&self, place: &str) -> Outcome {
-        let fields = self.server.etcdctl(&["get", place, "--write-out=fields"])?;
+    /// Revokes the current lease of this key, as an administrator may.
+    pub(crate) fn revoke_lease_of(&self, key: &str) -> Outcome {
+        let fields = self.server.etcdctl(&["get", key, "--write-out=fields"])?;
         let lease = fields.lines().find_map(|line| line.strip_prefix("\"Lease\" : "));
-        let lease: u64 = lease.ok_or("a place hangs from a lease")?.parse()?;
+        let lease: u64 = lease.ok_or("the key has no lease")?.parse()?;
         self.server.etcdctl(&["lease", "revoke", &format!("{lease:x}")])?;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The cluster itself: another one in the place of the first, users, members that stand still.
+//! The cluster itself: restores, logins, elections and frozen members.
 
 use std::{fs, time::Duration};
 
@@ -53,7 +53,7 @@ pub(crate) async fn a_restored_cluster_is_another_store() -> Outcome {
     Ok(())
 }
 
-/// Other programs come first after the restore, until the new log is as far ahead of the revisions as the old one was.
+/// After the restore, other programs write until the log index is as far ahead of the revision as before.
 pub(crate) async fn whoever_has_seen_a_later_revision_tells_all_that_a_cluster_was_restored()
 -> Outcome {
     let server = EtcdServer::builder().fast().start()?;
@@ -84,7 +84,7 @@ pub(crate) async fn whoever_has_seen_a_later_revision_tells_all_that_a_cluster_w
     Ok(())
 }
 
-/// As the page says to do after each restore.
+/// Follows the restore steps of docs/backends/etcd.md.
 pub(crate) async fn a_restored_cluster_without_the_stores_key_is_another_store() -> Outcome {
     let server = EtcdServer::builder().fast().start()?;
     let url = url(&server);
@@ -118,7 +118,7 @@ pub(crate) async fn a_token_that_has_expired_is_renewed() -> Outcome {
     Ok(())
 }
 
-/// As when a job begins while the machines of the cluster do.
+/// A job may start while the cluster's machines are still booting.
 pub(crate) async fn a_cluster_that_has_no_leader_yet_is_waited_for() -> Outcome {
     let cluster = EtcdCluster::of(&EtcdServer::builder().fast())?;
     let url = format!("etcd://{}", cluster.endpoints().join(","));
@@ -137,7 +137,7 @@ pub(crate) async fn a_cluster_that_has_no_leader_yet_is_waited_for() -> Outcome 
     Ok(())
 }
 
-/// Whichever member it is: each is frozen once.
+/// Each member is frozen once.
 // Proves: short-outage
 pub(crate) async fn a_frozen_member_is_soon_left() -> Outcome {
     let cluster = EtcdCluster::of(&EtcdServer::builder().fast())?;

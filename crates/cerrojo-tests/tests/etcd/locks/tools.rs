@@ -25,7 +25,7 @@ fn etcdctl_lock(site: &Site, file: &Path) -> Outcome<Process> {
 }
 
 // Proves: other-clients
-pub(crate) async fn etcdctl_and_we_stand_in_one_line(site: Site) -> Outcome {
+pub(crate) async fn etcdctl_and_cerrojo_share_one_queue(site: Site) -> Outcome {
     let folder = tempfile::tempdir()?;
     let [first_file, last_file] = ["first", "last"].map(|name| folder.path().join(name));
     let (_, locks) = site.locks().await?;
@@ -36,12 +36,12 @@ pub(crate) async fn etcdctl_and_we_stand_in_one_line(site: Site) -> Outcome {
         let locks = locks.clone();
         async move { locks.acquire(NAME).wait(LONG).await }
     });
-    eventually("two in line", || Ok(site.queue()?.len() == 2)).await?;
+    eventually("two in the queue", || Ok(site.queue()?.len() == 2)).await?;
     let last = etcdctl_lock(&site, &last_file)?;
-    eventually("three in line", || Ok(site.queue()?.len() == 3)).await?;
+    eventually("three in the queue", || Ok(site.queue()?.len() == 3)).await?;
     assert!(!ours.is_finished(), "entered beside etcdctl");
     fs::remove_file(&first_file)?;
-    let guard = soon("our turn", ours).await???;
+    let guard = soon("our grant", ours).await???;
     assert!(last.line(millis(300)).is_err(), "etcdctl entered beside us");
     assert_eq!(guard.state(), LeaseState::Held);
     guard.release().await?;
@@ -61,7 +61,7 @@ pub(crate) async fn shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it(
     let last = locks.acquire(NAME).shared().await?;
     let theirs = etcdctl_lock(&site, &file)?;
     eventually("etcdctl waits", || Ok(site.queue()?.len() == 3)).await?;
-    // Its predecessor goes first.
+    // The waiter's direct predecessor releases first.
     for reader in [last, first] {
         assert!(theirs.line(millis(300)).is_err(), "etcdctl entered beside a reader");
         reader.release().await?;
@@ -72,7 +72,7 @@ pub(crate) async fn shares_keep_etcdctl_out_until_all_have_gone_and_wait_for_it(
     eventually("we wait", || Ok(site.queue()?.len() == 2)).await?;
     assert!(!ours.is_finished(), "entered beside etcdctl");
     fs::remove_file(&file)?;
-    Ok(soon("our turn", ours).await???.release().await?)
+    Ok(soon("our grant", ours).await???.release().await?)
 }
 
 pub(crate) async fn a_lock_of_etcdctls_is_shown_and_can_be_broken_at_once_only(
@@ -107,14 +107,14 @@ fn granted_lease(address: &str, seconds: u32) -> Outcome<String> {
     Ok(behind.split('"').next().unwrap_or_default().to_owned())
 }
 
-/// Before 3.5 the server's own Lock answers a waiter with a key that went with its lease long ago: the call returned, and proves nothing.
-/// We grant only when the store proves that the waiter's entry exists, has a live lease and is first in the queue.
+/// Before 3.5, the server's own Lock call succeeds for a waiter whose lease has expired. Cerrojo grants only when the
+/// store proves that the entry exists, has a live lease and is first in the queue.
 // Proves: one-holder
 pub(crate) async fn a_waiter_whose_lease_died_is_granted_by_the_server_and_not_by_us(
     site: Site,
 ) -> Outcome {
     let address = site.server.address();
-    // `raw`, as JSON has bytes.
+    // The name is `raw` in Base64.
     let lock = |lease: &str| format!("{{\"name\":\"cmF3\",\"lease\":{lease}}}");
     let holder = granted_lease(&address, 60)?;
     assert!(gateway(&address, "lock/lock", &lock(&holder))?.contains("\"key\""));
@@ -138,7 +138,7 @@ pub(crate) async fn a_waiter_whose_lease_died_is_granted_by_the_server_and_not_b
     let (_, others) = site.locks().await?;
     let waiting = tokio::spawn(async move { others.acquire(NAME).wait(LONG).await });
     site.until_somebody_waits().await?;
-    // The next place may have the same key: its token is a later one.
+    // The waiter's next entry may have the same key, but it has a later token.
     let later = locks.acquire("other").await?.token().get();
     site.revoke_lease_of(&site.queue()?[1])?;
     guard.release().await?;
@@ -163,7 +163,7 @@ pub(crate) async fn a_lock_behind_a_grpc_proxy_is_kept(site: Site) -> Outcome {
     Ok(guard.release().await?)
 }
 
-/// By themselves waiters look after 20 s.
+/// Waiters poll only after 20 s, so an earlier grant proves that the watch works.
 pub(crate) async fn waiters_behind_a_grpc_proxy_enter_at_once(site: Site) -> Outcome {
     let proxy = EtcdGrpcProxy::start(&site.server)?;
     let mut guard = site.locks().await?.1.acquire(NAME).await?;

@@ -1,4 +1,4 @@
-//! ZooKeeper as the tests of stores that three servers keep see it.
+//! How the shared consensus tests start and inspect ZooKeeper.
 
 use std::{io, time::Duration};
 
@@ -20,8 +20,7 @@ pub(crate) type Locks = Locker<ZooKeeper>;
 pub(crate) type Site = consensus::Site<TestedZooKeeper>;
 pub(crate) type Sites = consensus::Sites<TestedZooKeeper>;
 
-/// Followers get all that there is from the new leader: those of ZooKeeper 3.8 that get what they lack sometimes do not count before the next
-/// election, or the one after that (ZOOKEEPER-4685).
+/// Followers sync by a whole snapshot. Otherwise elections of ZooKeeper 3.8 can fail repeatedly (ZOOKEEPER-4685).
 pub(crate) fn builder() -> ZooKeeperBuilder {
     ZooKeeperServer::builder().fast().option("forceSnapshotSync", "true").option("initLimit", "15")
 }
@@ -47,7 +46,7 @@ impl Store for TestedZooKeeper {
     const SHORTEST: Duration = Duration::from_secs(1);
     /// How much later than its end the servers notice that a session has ended: they look at each tick.
     const GRAIN: Duration = Duration::from_millis(200);
-    /// Of one locker with locks of one TTL: that of their session, and one beside the locks.
+    /// One connection for the session of the locks, and one for waiting and listing.
     const CONNECTIONS_MAX: u64 = 2;
 
     fn start_server() -> io::Result<Server> {
@@ -62,8 +61,8 @@ impl Store for TestedZooKeeper {
         format!("zookeeper://{addresses}/{root}?{options}")
     }
 
-    /// Has one of several that were frozen together serve again. Only thawed, a leader of ZooKeeper 3.8 sometimes goes on to lead and never commits
-    /// anything again.
+    /// Restarts the server. A leader of ZooKeeper 3.8 that is only thawed sometimes keeps leading, and never commits
+    /// again.
     fn wake(server: &Server) -> io::Result<()> {
         server.kill()?;
         server.restart()

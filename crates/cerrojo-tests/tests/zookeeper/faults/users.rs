@@ -20,7 +20,7 @@ const LONGEST: Duration = Duration::from_secs(30);
 
 pub(crate) fn tests(sites: &Sites) -> Vec<Trial> {
     named![|name, proof| sites.of(name, short, proof);
-        self::who_has_not_made_the_locks_is_told_and_touches_nothing,
+        self::another_login_is_refused_and_changes_nothing,
         self::a_ttl_above_the_longest_is_invalid_and_names_the_setting,
     ]
 }
@@ -33,7 +33,7 @@ fn url(site: &Site, login: &str) -> String {
     site.url("").replacen("//", &format!("//{login}"), 1)
 }
 
-async fn who_has_not_made_the_locks_is_told_and_touches_nothing(site: Site) -> Outcome {
+async fn another_login_is_refused_and_changes_nothing(site: Site) -> Outcome {
     let locks = open(&url(&site, &format!("client:{SECRET}@"))).await?;
     let held = locks.acquire(NAME).ttl(ttl(5_000)).await?;
     for login in [String::new(), format!("client:{SECRET}-@"), format!("other:{SECRET}@")] {

@@ -30,7 +30,7 @@ pub(crate) async fn the_holder_writes_all_or_nothing(site: Site) -> Outcome {
     Ok(guard.release().await?)
 }
 
-pub(crate) async fn what_the_servers_do_not_read_at_once_is_invalid(site: Site) -> Outcome {
+pub(crate) async fn a_guarded_write_that_is_too_large_is_invalid(site: Site) -> Outcome {
     let (store, locks) = site.locks().await?;
     let data = format!("{}/!data", site.root);
     let guard = locks.acquire(NAME).ttl(ttl(30_000)).await?;
@@ -44,7 +44,7 @@ pub(crate) async fn what_the_servers_do_not_read_at_once_is_invalid(site: Site) 
     Ok(guard.release().await?)
 }
 
-/// Its entry has changed its session.
+/// The entry has moved from the waiters' session before the grant, and must not move again.
 pub(crate) async fn the_node_of_a_lock_that_was_waited_for_stays(site: Site) -> Outcome {
     let ((store, locks), (_, others)) = (site.locks().await?, site.locks().await?);
     let before = others.acquire(NAME).await?;
@@ -103,7 +103,7 @@ pub(crate) async fn a_write_that_was_given_up_does_nothing_after_the_next_one(
     Ok(guard.release().await?)
 }
 
-/// The same on a connection that was left: its requests arrive after the answers to later ones.
+/// The write on an abandoned connection arrives after later writes were answered.
 pub(crate) async fn a_write_on_a_connection_that_was_left_does_nothing(site: Site) -> Outcome {
     let data = format!("{}/!data", site.root);
     let proxy = Proxy::start(site.server.port())?;
@@ -124,7 +124,7 @@ pub(crate) async fn a_write_on_a_connection_that_was_left_does_nothing(site: Sit
     Ok(guard.release().await?)
 }
 
-/// Each finds the node for itself, and makes the others look again.
+/// Each task looks the node up, which voids the pending writes of the others.
 pub(crate) async fn several_tasks_of_the_holder_write_at_once(site: Site) -> Outcome {
     let (store, locks) = site.locks().await?;
     let guard = locks.acquire(NAME).await?;

@@ -8,13 +8,13 @@ use cerrojo_tests::{LONG, Outcome, goes_on, is_lost, kind, millis, ttl, until};
 
 use super::site::{Locks, NAME, Site, opened};
 
-/// So much later each request arrives, so that there is time to hold back the next one.
+/// The delay of each request. It gives the test time to hold back the next one.
 const LATE: Duration = Duration::from_millis(400);
 
 /// A release reads the queue, and then the entry. That second answer has more bytes than this, and a ping's has fewer.
 const ENTRY: u64 = 60;
 
-/// A client on a way on which requests can be kept back.
+/// A client whose requests can be held back.
 struct Slow {
     proxy: Proxy,
     locks: Locks,
@@ -28,7 +28,7 @@ impl Slow {
         Ok(Self { proxy, locks })
     }
 
-    /// Does the work up to the answer that has this many bytes before it. All that it asks then is kept back, and the work is given up.
+    /// Runs `work` until the server has sent `answered` bytes. Holds back all further requests, so that the work fails.
     async fn give_up_after<T: Send + 'static>(
         &self,
         answered: u64,
@@ -43,14 +43,14 @@ impl Slow {
         Ok(())
     }
 
-    /// How many bytes the answers to this have.
+    /// Runs `work`, and returns how many bytes the server has sent for it.
     async fn answer_to<T>(&self, work: impl Future<Output = T>) -> Outcome<u64> {
         let before = self.proxy.counts()?.to_client.arrived;
         work.await;
         Ok(self.proxy.counts()?.to_client.arrived - before)
     }
 
-    /// All that was kept back arrives, and what is asked after it is answered.
+    /// Delivers the requests that were held back, and waits until the server has handled them.
     async fn arrive(&self) -> Outcome {
         let sent = self.proxy.counts()?.to_server.arrived;
         self.proxy.heal()?;
@@ -106,13 +106,13 @@ pub(crate) async fn a_release_or_break_that_was_given_up_ends_no_kept_lease_earl
     Ok(())
 }
 
-/// Both look first, and name what they have seen.
+/// The release names the node that it has read, and the renewal replaces that node.
 pub(crate) async fn a_release_that_was_given_up_does_nothing_after_a_renewal(
     site: Site,
 ) -> Outcome {
     let (_, locks) = site.locks().await?;
     let (name, slow) = (NAME.parse::<LockName>()?, Slow::start(&site).await?);
-    let owner = left_standing(&locks).await?;
+    let owner = detached(&locks).await?;
     let look = slow.answer_to(slow.locks.release(&name, OwnerId::random())).await?;
     let (releasing, of) = (slow.locks.clone(), name.clone());
     slow.give_up_after(look + ENTRY, async move { releasing.release(&of, owner).await }).await?;
@@ -122,11 +122,11 @@ pub(crate) async fn a_release_that_was_given_up_does_nothing_after_a_renewal(
     Ok(locks.release(&name, owner).await?)
 }
 
-/// Whatever of it has arrived when it is given up.
+/// The renewal is interrupted at five different points.
 pub(crate) async fn a_renewal_that_was_given_up_shortens_nothing(site: Site) -> Outcome {
     let (_, locks) = site.locks().await?;
     let name: LockName = NAME.parse()?;
-    let owner = left_standing(&locks).await?;
+    let owner = detached(&locks).await?;
     let slow = Slow::start(&site).await?;
     let all = slow.answer_to(slow.locks.renew(&name, owner, ttl(2_000))).await?;
     for part in 1..6 {
@@ -142,7 +142,7 @@ pub(crate) async fn a_renewal_that_was_given_up_shortens_nothing(site: Site) -> 
     Ok(locks.release(&name, owner).await?)
 }
 
-async fn left_standing(locks: &Locks) -> Outcome<OwnerId> {
+async fn detached(locks: &Locks) -> Outcome<OwnerId> {
     let guard = locks.acquire(NAME).ttl(ttl(40_000)).await?;
     let owner = guard.owner();
     guard.detach().await?;
@@ -166,7 +166,7 @@ pub(crate) async fn a_release_on_a_connection_that_was_left_leaves_the_next_hold
     Ok(next.release().await?)
 }
 
-/// The breaking client, its proxy, and with how many bytes a look at the holder is answered.
+/// The breaking client, its proxy, and the size in bytes of the answer to its read of the holder.
 struct Breaking {
     proxy: Proxy,
     locks: super::site::Locks,
@@ -184,7 +184,7 @@ impl Breaking {
         Ok(Self { proxy, locks, look })
     }
 
-    /// Breaks, and what is to happen happens between the look at the holder and the rest.
+    /// Breaks the lock, and runs `between` after the break's read and before its write.
     async fn with_between(
         self,
         when: Break,
@@ -201,7 +201,7 @@ impl Breaking {
     }
 }
 
-/// Lets requests and answers pass in turn until the server has said so many bytes. Then both ways are held, so no later request passes.
+/// Passes requests and answers one by one, until the server has sent `said` bytes. Then holds back both directions.
 fn pass_until(proxy: &Proxy, said: u64) -> Outcome {
     while proxy.counts()?.to_client.arrived < said {
         proxy.flow(Direction::ToServer)?;
@@ -252,7 +252,7 @@ pub(crate) async fn a_break_follows_its_holder_to_another_session(site: Site) ->
         Ok(())
     });
     assert!(answer.await??.is_some(), "nobody was broken");
-    is_lost(&taken.ok_or("not taken up")?).await?;
+    is_lost(&taken.ok_or("not resumed")?).await?;
     assert_eq!(locks.acquire(NAME).await?.state(), LeaseState::Held);
     Ok(())
 }

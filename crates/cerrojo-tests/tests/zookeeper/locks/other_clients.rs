@@ -9,7 +9,7 @@ use zookeeper_client::{Acls, Client, CreateMode};
 
 use super::site::{NAME, Site, opened};
 
-/// As Curator makes its own.
+/// Creates an entry as Curator does, and returns its path.
 async fn entry_of_curator(client: &Client, site: &Site) -> Outcome<String> {
     let parent = CreateMode::Container.with_acls(Acls::anyone_all());
     client.mkdir(&site.lock(), &parent).await?;
@@ -99,7 +99,7 @@ pub(crate) async fn shares_keep_kazoo_out_until_all_have_gone_and_wait_for_it(
     locks.renew(&NAME.parse()?, moved.owner(), ttl(30_000)).await?;
     let mut kazoo = kazoo_lock(&site)?;
     until("kazoo waits", async || Ok(site.queue().await?.len() == 4)).await?;
-    // Its predecessor goes first.
+    // The waiter's direct predecessor releases first.
     for reader in [last, first, moved] {
         assert!(kazoo.line(millis(200)).is_err(), "kazoo entered beside a reader");
         reader.release().await?;
@@ -110,5 +110,5 @@ pub(crate) async fn shares_keep_kazoo_out_until_all_have_gone_and_wait_for_it(
     until("we wait", async || Ok(site.queue().await?.len() == 2)).await?;
     assert!(!ours.is_finished(), "entered beside kazoo");
     kazoo.say("release")?;
-    Ok(soon("our turn", ours).await???.release().await?)
+    Ok(soon("our grant", ours).await???.release().await?)
 }

@@ -15,8 +15,8 @@ use super::site::{Locks, NAME, Site, opened};
 /// What a server can read in one piece.
 const MAX: usize = 1024 * 1024;
 
-/// The paths of all that goes with a session are one transaction in the servers' log, which they read when they start.
-pub(crate) async fn who_has_held_many_locks_leaves_servers_that_start_again() -> Outcome {
+/// The end of a session logs all its paths in one transaction, which a starting server must be able to read.
+pub(crate) async fn servers_restart_after_the_sessions_of_many_locks_have_ended() -> Outcome {
     let server = ZooKeeperServer::builder().fast().start()?;
     let url = format!("zookeeper://{}/{}", server.address(), "long".repeat(1_000));
     let (store, locks) = opened(&url).await?;
@@ -74,13 +74,13 @@ pub(crate) async fn too_many_connections_are_told_by_the_name_of_the_setting() -
 }
 
 /// Each job has a store of its own, as a process has.
-pub(crate) async fn more_jobs_than_connections_each_get_their_turn() -> Outcome {
+pub(crate) async fn more_jobs_than_connections_all_get_the_lock() -> Outcome {
     let server = ZooKeeperServer::builder().fast().option("maxClientCnxns", "6").start()?;
     let url = format!("zookeeper://{}", server.address());
     let first = patiently(&url).await?;
     let guard = first.acquire(NAME).ttl(ttl(60_000)).await?;
     let jobs = try_join_all((0..9).map(|number| job(&url, number % 2 == 0)));
-    // The holder keeps two connections to the end, and one stays free for the waiter whose turn comes.
+    // The holder keeps two connections to the end, and one stays free for the next holder.
     let holder = async {
         until("three waiters", async || Ok(first.waiters(NAME).await?.len() >= 3)).await?;
         Ok(guard.release().await?)
@@ -181,9 +181,9 @@ fn copy(from: &Path, to: &Path) -> Outcome {
     copied.success().then_some(()).ok_or_else(|| "not copied".into())
 }
 
-/// It has the same id, and would give out the same tokens once more.
+/// The restored store has the same id, and would issue the same tokens again.
 // Proves: store-id
-pub(crate) async fn data_that_were_put_back_grant_nothing() -> Outcome {
+pub(crate) async fn a_running_client_grants_nothing_after_a_restore() -> Outcome {
     let server = ZooKeeperServer::builder().fast().start()?;
     let (data, saved) = (server.folder().join("data"), server.folder().join("saved"));
     let (_, locks) = opened(&format!("zookeeper://{}", server.address())).await?;
@@ -201,7 +201,7 @@ pub(crate) async fn data_that_were_put_back_grant_nothing() -> Outcome {
     grants_nothing(&locks).await
 }
 
-/// As the page says: `acceptedEpoch` is set before the servers start.
+/// Follows the restore steps of docs/backends/zookeeper.md.
 pub(crate) async fn tokens_go_on_after_a_restore_with_a_later_epoch() -> Outcome {
     const EPOCH: u64 = 496_000;
     let ensemble = ZooKeeperEnsemble::of(&ZooKeeperServer::builder().fast())?;

@@ -23,7 +23,7 @@ pub(crate) async fn ttls_are_as_the_servers_grant_them(site: Site) -> Outcome {
     Ok(())
 }
 
-/// The first is the store's own. Another one is opened when that carries all that it may.
+/// The first session for waiters is the store's own. A second is opened when the first is full.
 pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> Outcome {
     let (store, _) = site.locks().await?;
     let mut opened = Vec::new();
@@ -32,8 +32,8 @@ pub(crate) async fn the_next_session_for_waiters_is_another_one(site: Site) -> O
         session.enter(&Request::new(NAME.parse()?, ttl(6_000)).with_wait(LONG)).await?;
         opened.push(session);
     }
-    let line = site.queue().await?;
-    let [first, second] = &line[..] else { return Err(format!("{line:?}").into()) };
+    let queue = site.queue().await?;
+    let [first, second] = &queue[..] else { return Err(format!("{queue:?}").into()) };
     assert_ne!(first.split('-').nth(1), second.split('-').nth(1));
     Ok(())
 }

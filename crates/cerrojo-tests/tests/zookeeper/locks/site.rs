@@ -1,4 +1,4 @@
-//! The environment of most tests: a server, in its tree a place for each of them.
+//! The environment of most tests: one server, with a root node for each test.
 
 use std::{future::Future, sync::Arc};
 
@@ -28,7 +28,7 @@ impl Shared {
     }
 }
 
-/// A place of its own, and the server that it is on.
+/// One test's root node and server.
 pub(crate) struct Site {
     pub(crate) server: Arc<ZooKeeperServer>,
     pub(crate) root: String,
@@ -61,9 +61,9 @@ impl Site {
 
     /// The entries of [`NAME`], in their order.
     pub(crate) async fn queue(&self) -> Outcome<Vec<String>> {
-        let mut line = self.client().await?.list_children(&self.lock()).await?;
-        line.sort_by_key(|entry| entry[entry.len() - 10..].to_owned());
-        Ok(line)
+        let mut queue = self.client().await?.list_children(&self.lock()).await?;
+        queue.sort_by_key(|entry| entry[entry.len() - 10..].to_owned());
+        Ok(queue)
     }
 }
 
