@@ -25,10 +25,11 @@ use crate::{
 const CLOSE_LIMIT: Duration = Duration::from_secs(2);
 /// How many entries of waiters change their session at a time.
 const MOVING_MAX: usize = 32;
-/// The pause before each further attempt.
+/// An acquire whose entry has disappeared starts again until its deadline. After `TRIES_MAX` attempts it pauses this
+/// long before each.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Locks in a store of this kind. Clones share everything.
+/// A backend made of a [`SessionStore`]. Clones share everything.
 #[derive(Debug)]
 pub struct Sessions<S: SessionStore> {
     client: Arc<Client<S>>,

@@ -21,7 +21,7 @@ use crate::{
     spi::Request,
 };
 
-/// The pause between attempts to remove an entry.
+/// The pauses between attempts to remove an entry. A failed removal is retried until the session ends.
 const PAUSES: Pauses = Pauses::millis(50, 1_000);
 
 /// How many removals are sent together.
@@ -39,12 +39,12 @@ impl LastHeartbeat {
         Instant::from_nanos(self.0.load(Ordering::Acquire) & !GIVEN_UP)
     }
 
-    /// False: the session was given up, and is closed although the store has taken this heartbeat.
+    /// Records a heartbeat. False: the session was given up, and is closed although the store has taken the heartbeat.
     pub(super) fn set(&self, instant: Instant) -> bool {
         self.0.fetch_max(instant.as_nanos(), Ordering::AcqRel) & GIVEN_UP == 0
     }
 
-    /// False: there has been a heartbeat since `last`.
+    /// Marks the session as given up. False: there has been a heartbeat since `last`.
     fn give_up(&self, last: Instant) -> bool {
         let (last, order) = (last.as_nanos(), Ordering::AcqRel);
         self.0.compare_exchange(last, last | GIVEN_UP, order, Ordering::Acquire).is_ok()

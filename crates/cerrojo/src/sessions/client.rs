@@ -32,9 +32,9 @@ use crate::{
 
 /// How many attempts a request makes without a pause when its session or entry disappears.
 pub(super) const TRIES_MAX: u32 = 3;
-/// How long a session that cannot wait is asked for.
+/// How long a session is retried for a lock that is already granted, or on servers without a free connection.
 pub(crate) const INSIST_FOR: Duration = Duration::from_secs(3);
-/// Its pauses. They are shorter than those of a newcomer, so it gets the next free session.
+/// The pauses of `insist`. They are shorter than a newcomer's, so that a granted lock gets the next free connection.
 const INSIST_PAUSES: Pauses = Pauses::millis(5, 50);
 
 #[derive(Debug)]
@@ -91,7 +91,8 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
-    /// Opens a session for a lock that is already granted, and that others wait for. It retries after the errors that `may_pass`.
+    /// Opens a session for a lock that is already granted, and that others wait for. Errors that `may_pass` are retried
+    /// for [`INSIST_FOR`], with [`INSIST_PAUSES`].
     pub(super) async fn insist<T, F>(
         &self,
         open: impl Fn() -> F,

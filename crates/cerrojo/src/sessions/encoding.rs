@@ -15,7 +15,7 @@ pub(crate) fn encode_name(name: &LockName) -> String {
     }
 }
 
-/// The reverse. `None` if the text is not the encoding of a lock name.
+/// Reverses [`encode_name`]. `None` if the text is not the encoding of a lock name.
 pub(crate) fn decode_name(text: &str) -> Option<LockName> {
     let name: LockName = percent_decode_str(text).decode_utf8().ok()?.parse().ok()?;
     (encode_name(&name) == text).then_some(name)

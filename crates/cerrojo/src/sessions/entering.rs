@@ -29,7 +29,7 @@ use crate::{
 /// The state of a request after it has joined the queue.
 enum Entered<S: SessionStore> {
     Done(Outcome<S>),
-    /// It may enter, and still has to be moved.
+    /// The entry may hold the lock, but must first move to a session with its TTL.
     First(EntryOf<S>),
     /// Another entry is ahead.
     Behind(EntryOf<S>),
@@ -142,7 +142,7 @@ impl<S: SessionStore> Client<S> {
     ) -> Result<Entered<S>> {
         let has_cancelled =
             may_have_asked && !live.cancel_removals(OwnerKey::of(request)).await.is_empty();
-        // In one round trip.
+        // The entry and the heartbeat share one round trip.
         let (entered, heartbeat) =
             tokio::join!(live.session.enter(request), live.recent_heartbeat(Duration::ZERO));
         let Some((entry, position)) = entered? else {

@@ -24,10 +24,10 @@ pub struct SessionLease<S: SessionStore> {
     pub(super) attached: Option<Attached<S::Session>>,
     pub(super) length: Length,
     pub(super) number: NonZeroU64,
-    /// By the store's last answer.
+    /// The share in the store's last answer.
     pub(super) share: Share,
     pub(super) counted_from: Instant,
-    /// That of an entry that is not attached.
+    /// The entry's version, while the lease is not attached.
     pub(super) version: Option<u64>,
     /// Whether a renewal by the owner id has moved it to a session of its own, with the TTL that was asked for. It can be
     /// released or kept as it is: its next renewal attaches it.
@@ -84,7 +84,7 @@ impl<S: SessionStore> fmt::Debug for SessionLease<S> {
 }
 
 impl<S: SessionStore> SessionLease<S> {
-    /// From now on with this length, though the session may have a longer one.
+    /// Sets the lease's own length. The session's TTL may be longer, and stays promised until it ends.
     pub(super) fn keep_for(&mut self, length: Length) {
         self.length = length;
         if let Some(attached) = &mut self.attached {
@@ -162,7 +162,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         self.is_alone
     }
 
-    /// The session lives, and the entry still holds in it.
+    /// Checks that the session lives, and that the entry still holds in it.
     async fn renew(&mut self) -> Result<()> {
         if self.is_alone {
             return Box::pin(self.follow()).await;
@@ -200,7 +200,7 @@ impl<S: SessionStore> Lease for SessionLease<S> {
         lost_unless(was_there, &self.name)
     }
 
-    /// Another process's renewal moves the entry.
+    /// Checks that the entry has not moved, as it would after another process's renewal.
     async fn is_unchanged(&mut self) -> Result<bool> {
         if self.is_alone {
             let own = Box::pin(self.client.session(self.length.ttl)).await?;

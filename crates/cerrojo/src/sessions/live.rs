@@ -30,10 +30,10 @@ pub(super) struct LiveSession<S: Session> {
     pub(super) session: Arc<S>,
     heartbeat: Arc<LastHeartbeat>,
     /// Held while a heartbeat is sent. Contains the last failure.
-    turn: Mutex<Option<FailedHeartbeat>>,
+    sending: Mutex<Option<FailedHeartbeat>>,
     commands: mpsc::UnboundedSender<Command<S::Entry>>,
     ended: CancellationToken,
-    /// The sum over its entries.
+    /// The total weight of the session's entries.
     weight: AtomicUsize,
     /// Cancelled when the clean-up task has ended.
     closed: CancellationToken,
@@ -175,8 +175,8 @@ impl<S: Session> LiveSession<S> {
             cleanup.run(end).await;
             drop(done);
         });
-        let (turn, weight) = (Mutex::default(), AtomicUsize::default());
-        Arc::new(Self { session, heartbeat, turn, commands, ended, weight, closed })
+        let (sending, weight) = (Mutex::default(), AtomicUsize::default());
+        Arc::new(Self { session, heartbeat, sending, commands, ended, weight, closed })
     }
 
     pub(super) fn reserve(self: &Arc<Self>, weight: usize) -> Reservation<S> {
@@ -221,8 +221,8 @@ impl<S: Session> LiveSession<S> {
             return Ok(heartbeat);
         }
         let wanted = Instant::now();
-        let mut last = self.turn.lock().await;
-        // One that was sent meanwhile answers all who have waited for it.
+        let mut last = self.sending.lock().await;
+        // A heartbeat that was sent meanwhile answers all who have waited for it.
         if let Some(heartbeat) = young().or(Some(self.heartbeat.get()).filter(|it| *it >= wanted)) {
             return Ok(heartbeat);
         }
@@ -251,6 +251,7 @@ impl<S: Session> LiveSession<S> {
         }
     }
 
+    /// Sends a heartbeat after each third of the TTL. A failed one is retried after TTL/30, until the session ends.
     async fn send_heartbeats(&self) {
         let ttl = self.session.ttl().get();
         loop {

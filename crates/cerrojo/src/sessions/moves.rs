@@ -2,6 +2,9 @@
 //!
 //! Several processes may know one owner id, and each may have promised a validity. So a lock never moves to a session
 //! that may end sooner. Each move names the state that it has read, so a late move does nothing.
+//!
+//! Heartbeats leave no trace in an entry, so its keeper may rely on the whole TTL of its session. Only a detached lock,
+//! whose session gets no heartbeats, can move to a shorter one, and only if the store tells how much time is left.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +22,7 @@ use crate::{
     spi::not_held,
 };
 
-/// How often a move is tried while the entry keeps changing.
+/// How often a move is tried, without a pause, while the entry keeps changing. Then the call is `Unavailable`.
 const MOVES_MAX: u32 = TRIES_MAX * 3;
 
 /// The result of a move.
@@ -81,8 +84,8 @@ async fn move_to<S: Session>(
         }
         Later::Unknown => return Ok(Moved::Shorter(held.ttl)),
     }
-    // In one round trip. The keeper relies on a whole TTL from its last heartbeat, which may be later than the start of
-    // this session.
+    // The move needs a heartbeat: the keeper relies on a whole TTL from its last one, which may be later than the start
+    // of this session.
     let (taken, heartbeat) = tokio::join!(session.take(&mut held.entry), session.beat());
     match (taken?, heartbeat) {
         (false, _) => Ok(Moved::Changed),
@@ -93,7 +96,7 @@ async fn move_to<S: Session>(
 
 /// Moves the entry here and returns the start of the session's TTL. `None`: the entry has changed.
 async fn take<S: Session>(live: &LiveSession<S>, entry: &mut S::Entry) -> Result<Option<Instant>> {
-    // A new one, before the move: the session must not end sooner than the one that the entry leaves.
+    // A new heartbeat comes first: the session must not end sooner than the one that the entry leaves.
     let heartbeat = live.heartbeat_within(Duration::ZERO).await?;
     Ok(live.session.take(entry).await?.then_some(heartbeat))
 }
@@ -195,7 +198,7 @@ impl<S: SessionStore> Client<S> {
             match moved {
                 Moved::Here(entry) => {
                     let mut lease = lease(entry);
-                    // It tells another process's renewal by reading the version.
+                    // The lease detects another process's renewal by reading the version.
                     let can_tell = lease.version.is_some() && self.store.reads_without_moving();
                     lease.is_alone = wanted == ttl && can_tell;
                     return Ok(lease);

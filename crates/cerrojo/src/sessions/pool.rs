@@ -28,7 +28,8 @@ pub enum Sharing {
     /// All locks with the same TTL: one heartbeat serves them.
     #[default]
     PerTtl,
-    /// None: each lock has its own, and the end of one session concerns one lock. Where a session needs a connection, so does each lock.
+    /// Each lock has its own session, whose end concerns no other lock. On ZooKeeper, each lock then needs a
+    /// connection.
     PerLock,
 }
 
@@ -43,7 +44,7 @@ impl Sharing {
     }
 }
 
-/// A session that all with its TTL share, or why there is none. `None`: it is being opened.
+/// The shared session for one TTL, or the error of opening it. `None`: it is being opened.
 type Opened<S> = Option<Result<Arc<LiveSession<S>>, Arc<Error>>>;
 
 /// The sessions that locks share: one for each TTL that the store grants.

@@ -1,4 +1,16 @@
 //! Shares in a queue of entries: who holds, and which entries a waiter watches.
+//!
+//! An entry holds when the entries before it leave enough, whether its client has noticed or not. Waiters count too, so
+//! the holders are the head of the queue. Entries ahead can only leave or downgrade, so a holder never checks them
+//! again.
+//!
+//! A waiter watches entries that block it by themselves, so it cannot miss its grant:
+//!
+//! | Before it are | It watches | A release wakes |
+//! |---|---|---|
+//! | entries that each exclude it | the last of them | the waiters that this entry was the last to exclude |
+//! | permits, of which the last 8 or fewer leave too little | those | 8 waiters at most |
+//! | more permits, or 10,000 readers | the whole queue | all such waiters, each after a pause |
 
 use std::{ops::Range, time::Duration};
 
@@ -21,7 +33,8 @@ pub(crate) enum Blockers<K> {
     Nobody,
     /// It cannot enter while all of these stay as they are.
     These(Box<[K]>),
-    /// Too many to watch one by one. After a removal the waiter pauses so long, or each release would make all waiters read.
+    /// There are too many blockers to watch one by one. After a removal the waiter pauses for this time, so that a
+    /// release does not make all waiters read at once.
     Many(Duration),
 }
 
@@ -34,23 +47,24 @@ pub(crate) struct Outlook<K> {
 }
 
 impl<K> Outlook<K> {
-    /// Of an entry whose queue has not been read.
+    /// The outlook of an entry whose queue has not been read.
     pub(crate) fn unknown() -> Self {
         Self { blockers: Blockers::These(Box::default()), other_total: None }
     }
 
-    /// Of an entry that is known to hold.
+    /// The outlook of an entry that is known to hold.
     pub(crate) fn holding() -> Self {
         Self { blockers: Blockers::Nobody, other_total: None }
     }
 
-    /// Of an exclusive entry, for which only its predecessor counts.
+    /// The outlook of an exclusive entry, for which only its predecessor counts.
     pub(crate) fn behind(before: Option<K>) -> Self {
         let blockers = before.map_or(Blockers::Nobody, |before| Blockers::These([before].into()));
         Self { blockers, other_total: None }
     }
 
-    /// Of an entry for `own`, behind entries with these shares. `keys` names those at some indices.
+    /// The outlook of an entry that asks for `own`, behind entries with these shares. `keys` names a range of those
+    /// entries.
     pub(crate) fn of(
         before: &[Share],
         own: Share,

@@ -50,7 +50,7 @@ async fn lost(script: &Script, locks: &Sessions<Script>, ttl: Ttl) -> Request {
     request
 }
 
-/// The rest of what is ready runs, and no time passes but this.
+/// Lets the other tasks run while exactly this much time passes.
 async fn pass(length: Duration) {
     clock::sleep(length).await;
 }
@@ -360,7 +360,7 @@ async fn pass_with(kept: &mut [Leased], length: Duration) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_that_was_taken_up_at_the_second_try_is_kept() {
+async fn a_lock_that_was_resumed_at_the_second_try_is_kept() {
     let script = Script::default();
     let locks = shared(&script);
     let mut kept = [granted(&locks, "kept", secs(300)).await];
@@ -374,7 +374,7 @@ async fn a_lock_that_was_taken_up_at_the_second_try_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lock_is_taken_up_though_the_session_for_it_had_ended() {
+async fn a_lock_is_resumed_though_the_session_for_it_had_ended() {
     let script = Script::default();
     let locks = shared(&script);
     let _kept = granted(&locks, "kept", secs(30)).await;

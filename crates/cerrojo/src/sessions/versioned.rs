@@ -35,8 +35,8 @@ pub(crate) struct Repeats {
 }
 
 impl Repeats {
-    /// After an attempt that did nothing: whether to make another. The time counts from the first such attempt, so even a
-    /// distant store gets a second one.
+    /// Whether to repeat an attempt that did nothing. Repeats have no pause, and end `CALL_LIMIT` (5 s) after the first
+    /// such attempt, so even a distant store gets a second one.
     pub(crate) fn allows_another(&mut self) -> bool {
         let now = Instant::now();
         now < *self.end.get_or_insert(now + CALL_LIMIT)

@@ -19,9 +19,9 @@ use crate::{Error, ErrorKind, Result, Ttl, clock, runtime::rng, spi::Request};
 const RECHECK: Duration = Duration::from_secs(20);
 /// The TTL of a waiter's session, if the store grants it. A short pause of a process or store costs no position.
 pub(crate) const WAITER_TTL: Duration = Duration::from_secs(6);
-/// A shorter wait does not watch its own entry for a dismissal.
+/// After this time a waiter also watches its own entry, which an operator may mark to remove it.
 const DISMISSAL_AFTER: Duration = Duration::from_secs(1);
-/// The pause between checks while the store cannot be reached.
+/// The pause before a failed check of a waiter's position is retried. Retries end with the deadline or the session.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// The result of one attempt.
@@ -39,7 +39,7 @@ pub(super) enum Outcome<S: SessionStore> {
 /// The result of one step of waiting.
 enum Step<S: SessionStore> {
     First(EntryOf<S>),
-    /// Perhaps it has moved up.
+    /// The entry still waits, perhaps further ahead.
     Behind(EntryOf<S>),
     Never(Outcome<S>),
 }
@@ -89,7 +89,7 @@ impl<S: SessionStore> Client<S> {
     ) -> Result<Outcome<S>> {
         let made_in = Arc::downgrade(&live.session());
         let outcome = match position {
-            Position::First => Box::pin(self.take_turn(live, request, entry)).await,
+            Position::First => Box::pin(self.complete_grant(live, request, entry)).await,
             _ => self.wait_on(live, request, entry).await,
         };
         self.mark_moved(request, &made_in);
@@ -115,7 +115,7 @@ impl<S: SessionStore> Client<S> {
             let step = Box::pin(self.wait_step(&at, request, (entry, dismissal)));
             match self.in_session(&at, request, step).await? {
                 Some(Step::First(first)) => {
-                    return Box::pin(self.take_turn(at, request, first)).await;
+                    return Box::pin(self.complete_grant(at, request, first)).await;
                 }
                 Some(Step::Behind(behind)) => entry = behind,
                 Some(Step::Never(outcome)) => return Ok(outcome),
@@ -125,7 +125,7 @@ impl<S: SessionStore> Client<S> {
     }
 
     /// Gives an entry that may enter its TTL.
-    async fn take_turn(
+    async fn complete_grant(
         self: &Arc<Self>,
         at: SlotOf<S>,
         request: &Request,
@@ -167,7 +167,7 @@ impl<S: SessionStore> Client<S> {
         }
     }
 
-    /// The entry keeps its position.
+    /// Moves a waiter's entry to another session, without changing its position.
     async fn move_entry(
         &self,
         (from, to): (&SlotOf<S>, SlotOf<S>),
@@ -260,7 +260,7 @@ impl<S: SessionStore> Client<S> {
             if short.has_ended() {
                 return Ok(MovedWaiter::Not);
             }
-            // The entry keeps its turn while the short session lives.
+            // The entry stays first in the queue while the short session lives.
             let may_pass = |error: &Error| {
                 error.kind().may_pass() && !short.has_ended() && !request.is_cancelled()
             };

@@ -63,7 +63,7 @@ async fn a_resume_moves_no_lock_into_a_session_that_is_being_closed() {
     }
 }
 
-/// As a keeper does: at each third of the TTL.
+/// Renews at each third of the TTL, as the keeper does.
 async fn keep(kept: &mut [Leased; 1], length: Duration) {
     let pause = kept[0].ttl().get() / 3;
     for _ in 0..length.as_millis() / pause.as_millis() {

@@ -143,7 +143,7 @@ async fn a_place_is_removed_wherever_the_owners_next_request_is_dropped() {
     }
 }
 
-/// Each reads a whole queue.
+/// Each withdrawal reads a whole queue.
 #[tokio::test(start_paused = true)]
 async fn the_entries_of_dropped_requests_are_withdrawn_one_by_one() {
     let script = Script::default();
@@ -193,7 +193,7 @@ async fn a_refused_try_withdraws_an_earlier_one() {
     }
 }
 
-/// The protocol forbids it, but other clients must not suffer.
+/// The protocol forbids one owner id for two locks, but other clients must not suffer from it.
 #[tokio::test(start_paused = true)]
 async fn a_place_is_removed_although_its_owner_id_waits_for_another_lock() {
     let script = Script::default();

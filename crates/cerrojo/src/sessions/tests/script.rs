@@ -18,7 +18,7 @@ use crate::{
 
 /// The time of a round trip.
 const TRIP: Duration = Duration::from_micros(100);
-/// How long it is waited for an answer that never comes.
+/// The time limit of a call that gets no answer.
 pub(super) const CALL_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ struct State {
     last: u64,
     opened: usize,
     beats: usize,
-    /// When each was answered.
+    /// When each withdrawal was answered.
     withdrawals: Vec<Instant>,
     fails: bool,
     hangs: bool,
@@ -50,7 +50,7 @@ struct State {
     only_adopts: bool,
     has_versions: bool,
     tries_without_entry: bool,
-    /// Of each entry.
+    /// The weight of each entry.
     weight: usize,
     /// After the answer that is lost, nothing can be asked any more.
     ends_with_it: bool,
@@ -61,7 +61,7 @@ pub(super) struct Entry {
     name: LockName,
     owner: OwnerId,
     session: u64,
-    /// By which it is found when its owner asks again.
+    /// The session that made the entry. An owner that asks again finds the entry by it.
     made_in: u64,
 }
 
@@ -73,7 +73,7 @@ impl State {
         is_lost
     }
 
-    /// The one that is first, if the owner has it.
+    /// The first entry of the queue, if it is the owner's.
     fn held(&mut self, name: &LockName, owner: OwnerId) -> Option<(u64, &mut Entry)> {
         let first = self.entries.iter_mut().find(|(_, entry)| entry.name == *name);
         first
@@ -183,14 +183,14 @@ impl Script {
         self.entries(name) > 0
     }
 
-    /// Of the first entry's session.
+    /// The TTL of the first entry's session.
     pub(super) fn session_ttl_of(&self, name: &str) -> Option<Ttl> {
         let state = self.state();
         let first = state.entries.values().find(|entry| entry.name.as_str() == name)?;
         state.sessions.get(&first.session).copied()
     }
 
-    /// Of the entries' sessions, in queue order.
+    /// The TTLs of the entries' sessions, in queue order.
     pub(super) fn session_ttls_of(&self, name: &str) -> Vec<Ttl> {
         let state = self.state();
         let entries = state.entries.values().filter(|entry| entry.name.as_str() == name);
@@ -460,7 +460,7 @@ impl Session for ScriptedSession {
         }
     }
 
-    /// It is long done when the answer comes.
+    /// The call takes effect long before its answer arrives.
     async fn close(&self) {
         if self.script.state().closes_late {
             clock::sleep(TRIP * 1_000).await;

@@ -90,7 +90,7 @@ async fn a_waiter_that_asks_again_never_waits_behind_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_keeps_its_turn_through_one_session_that_cannot_be_opened() {
+async fn a_waiter_stays_first_through_one_session_that_cannot_be_opened() {
     let script = Script::default();
     let (locks, others) = (shared(&script), shared(&script));
     let mut held = granted(&others, "a", secs(300)).await;
@@ -164,7 +164,7 @@ async fn a_waiter_that_goes_while_it_moves_leaves_nothing() {
             granted.unwrap().unwrap().release().await.unwrap();
         }
         pass(Duration::from_millis(200)).await;
-        assert_eq!(script.entries("a"), 0, "{step:?} after its turn has come");
+        assert_eq!(script.entries("a"), 0, "{step:?} after it became first");
         short.renew().await.unwrap();
     }
 }
@@ -188,7 +188,7 @@ async fn waits_end_in_time_though_many_are_to_move_in_a_store_that_hangs() {
     assert!(took <= WAIT + CALL_LIMIT * 4, "{took:?}");
 }
 
-/// As a process does that stands by for another one, which ends.
+/// A standby process gets all its locks at once when the active process ends.
 #[tokio::test(start_paused = true)]
 async fn no_session_carries_too_much_though_many_wait_and_enter_at_once() {
     let script = Script::default();
