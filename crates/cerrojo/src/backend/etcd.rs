@@ -14,30 +14,24 @@
 
 mod backend;
 mod batch;
-mod builder;
 mod client;
 mod config;
 mod connection;
-mod dial;
-mod dismissal;
 mod entry;
 mod error;
 mod guarded;
 mod handshake;
 mod heartbeat;
-mod holders;
 mod inspect;
 mod keys;
 mod link;
-mod plain;
-mod position;
 mod session;
-mod silence;
+mod waiting;
 mod watches;
 mod wire;
 
 pub use backend::{Etcd, EtcdStore};
-pub use builder::Builder;
+pub use config::Builder;
 pub use entry::Entry;
 pub use guarded::{HeldKey, Writes};
 pub use session::EtcdSession;

@@ -15,30 +15,23 @@
 
 mod backend;
 mod batch;
-mod builder;
 mod config;
 mod connection;
 mod dial;
 mod entry;
 mod error;
-mod format;
 mod guarded;
-mod holders;
 mod inspect;
-mod node;
-mod position;
+mod notes;
 mod queue;
-mod removal;
-mod room;
 mod session;
-mod shared_connection;
 #[cfg(feature = "zookeeper-tls")]
 mod tls;
 mod tree;
+mod waiting;
 
 pub use backend::{ZooKeeper, ZooKeeperStore};
-pub use builder::Builder;
+pub use config::{Builder, Format};
 pub use entry::Entry;
-pub use format::Format;
 pub use guarded::{HeldNode, Writes};
 pub use session::ZooKeeperSession;

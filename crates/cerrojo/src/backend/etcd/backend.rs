@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{
     batch::Lane,
     client::EtcdClient,
-    config::Config,
+    config::{Builder, Config},
     entry::is_broken,
     error::{CallError, EtcdError},
     keys::{DETACHED, owner_of},
@@ -33,10 +33,48 @@ pub struct EtcdStore {
 }
 
 impl Etcd {
-    pub(super) async fn open(config: Config) -> Result<Self> {
+    /// Connects to the cluster that the URL names, as in `etcd://host:port,host:port,host:port`.
+    ///
+    /// `etcd://[user:password@]host[:port][,...][/prefix][?options]`, and `etcds:` for TLS. The options are those of [`Builder`], and with TLS files in
+    /// PEM form: `ca`, `cert` and `key`. docs/backends/etcd.md has all of them.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a wrong URL, and when the cluster denies access;
+    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when no member with a leader can be reached.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(url: &str) -> Result<Self> {
+        Self::builder(url).connect().await
+    }
+
+    /// For settings that do not belong in a URL, such as a password. Does no I/O.
+    #[must_use]
+    pub fn builder(url: &str) -> Builder {
+        Builder::new(url)
+    }
+
+    async fn open(config: Config) -> Result<Self> {
         let inner = Arc::new(EtcdClient::new(&config).map_err(EtcdError::plain)?);
         let id = inner.link.identify().await.at(&inner.endpoint)?;
         Ok(Self::new(EtcdStore { inner, id }, config.sharing))
+    }
+}
+
+impl Builder {
+    /// Connects, and checks that the server is etcd and grants access.
+    ///
+    /// # Errors
+    ///
+    /// As [`Etcd::connect`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(self) -> Result<Etcd> {
+        Etcd::open(self.0.map_err(|why| EtcdError::from(CallError::Config(why)).plain())?).await
     }
 }
 

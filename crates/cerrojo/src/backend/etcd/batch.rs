@@ -1,4 +1,11 @@
 //! Sends concurrent transactions as one. Each keeps its own conditions.
+//!
+//! etcd checks all conditions of a batch first, and gives all its keys one revision. So a batch has no two writes of
+//! one key, and no two new entries of one queue, which would get the same token. If etcd refuses a batch, its halves
+//! are sent apart.
+//!
+//! Transactions that keep or end a lock go first. A crowd of newcomers then waits in the client, and not in etcd, where
+//! a release could not pass it.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -11,8 +18,10 @@ use tokio::sync::oneshot;
 use super::{
     error::{CallError, EtcdError},
     link::Link,
-    plain,
-    wire::{KeyValue, Keys, RangeRequest, RequestOp, TxnRequest, TxnResponse},
+    wire::{
+        DeleteRangeRequest, KeyValue, Keys, RangeRequest, Removal, RequestOp, TxnRequest,
+        TxnResponse,
+    },
 };
 use crate::{
     clock,
@@ -226,7 +235,7 @@ async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
 }
 
 async fn ask(link: &Link, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
-    let answer = plain::ask(link, txn).await?;
+    let answer = ask_plainly(link, txn).await?;
     link.see(answer.revision());
     Ok(answer)
 }
@@ -243,6 +252,30 @@ fn deliver(unread: &Unread, batch: Vec<Item>, answer: Result<TxnResponse, EtcdEr
         };
         drop(reply.send((answer, receipt.clone())));
     }
+}
+
+/// Does the transaction, as a plain read if it is no more than that.
+async fn ask_plainly(link: &Link, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
+    if let Some(read) = txn.only_read() {
+        return link.ask(read.clone()).await.map(TxnResponse::of_read);
+    }
+    let removal = txn.removal();
+    match (link.ask(txn).await, removal) {
+        (Err(error), Some(removal)) if error.is_database_full() => {
+            remove_plainly(link, removal).await
+        }
+        (answer, _) => answer,
+    }
+}
+
+/// In two steps. The key cannot change in between, because the database is full.
+async fn remove_plainly(link: &Link, removal: Removal) -> Result<TxnResponse, EtcdError> {
+    let Removal { key, changed } = removal;
+    let found = link.ask(RangeRequest::one(&key)).await?;
+    let is_as_seen = found.kvs.first().is_some_and(|it| it.mod_revision == changed);
+    let succeeded =
+        is_as_seen && link.ask(DeleteRangeRequest { key }).await.map(|done| done.deleted > 0)?;
+    Ok(TxnResponse { succeeded, ..TxnResponse::of_read(found) })
 }
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
-//! The store's settings, and how they are read from a URL.
+//! The store's settings: the URL, and the builder that can change them.
 
 use std::time::Duration;
 
 use super::keys::KeySpace;
 use crate::{
-    net::url::{Address, Login, Parsed, Tls, Url, UrlOptions, decoded},
+    net::url::{
+        Address, Login, Parsed, Tls, Url, UrlOptions, checked_limit, checked_password, decoded,
+    },
     sessions::Sharing,
 };
 
@@ -24,8 +26,51 @@ pub(super) struct Config {
     pub(super) call_limit: Duration,
 }
 
+/// Opens an [`Etcd`](super::Etcd) store.
+#[derive(Clone, Debug)]
+pub struct Builder(pub(super) Parsed<Config>);
+
+impl Builder {
+    pub(super) fn new(url: &str) -> Self {
+        Self(parse(url))
+    }
+
+    /// The prefix of all keys, `cerrojo/` by default. It is used as given, and should usually end with a slash. With an
+    /// empty prefix, or another program's, locks are shared with `etcdctl lock` and other users of etcd's recipe.
+    #[must_use]
+    pub fn prefix(self, prefix: impl Into<String>) -> Self {
+        Self(
+            self.0.and_then(|config| Ok(Config { space: KeySpace::new(prefix.into())?, ..config })),
+        )
+    }
+
+    /// The user and the password. Prefer this to a password in the URL, which may end up in logs.
+    #[must_use]
+    pub fn login(self, user: impl Into<String>, password: impl Into<String>) -> Self {
+        let login = Login { user: Some(user.into()), password: password.into() };
+        Self(self.0.and_then(|config| {
+            checked_password(&login.password)?;
+            Ok(Config { login: Some(login), ..config })
+        }))
+    }
+
+    /// Which locks share a session: those with the same TTL, by default.
+    #[must_use]
+    pub fn sharing(self, sharing: Sharing) -> Self {
+        Self(self.0.map(|config| Config { sharing, ..config }))
+    }
+
+    /// How long a member of the cluster may leave calls unanswered before another one is asked, 1 s by default; from 10
+    /// ms to 1 minute. A call times out after twice this limit, or four times including its wait behind other calls.
+    /// Its outcome is then unknown.
+    #[must_use]
+    pub fn call_limit(self, limit: Duration) -> Self {
+        Self(self.0.and_then(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config })))
+    }
+}
+
 /// The URL itself is not repeated: it may hold a password.
-pub(super) fn parse(url: &str) -> Parsed<Config> {
+fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
     let is_encrypted = match url.scheme {
         "etcd" => false,

@@ -12,8 +12,7 @@ use tokio::sync::watch;
 
 use super::{
     config::Config,
-    connection::{ANSWER_MAX, Connection},
-    dial::Dial,
+    connection::{ANSWER_MAX, Connection, Dial},
     error::{CallError, EtcdError},
     handshake::{self, StoreState},
     keys::KeySpace,

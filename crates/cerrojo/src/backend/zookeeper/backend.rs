@@ -5,13 +5,12 @@ use std::{future::Future, sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 
 use super::{
-    config::Config,
-    connection::{Connection, until_ended},
+    config::{Builder, Config},
+    connection::{Connection, SharedConnection, until_ended},
     dial::Dial,
     error::{CallError, ZkError},
-    holders, removal,
+    notes,
     session::ZooKeeperSession,
-    shared_connection::SharedConnection,
     tree::Tree,
 };
 use crate::{
@@ -42,12 +41,54 @@ pub struct ZooKeeperStore {
 }
 
 impl ZooKeeper {
-    pub(super) async fn open(config: Config) -> Result<Self> {
+    /// Connects to the servers that a URL names.
+    ///
+    /// `zookeeper://[user:password@]host[:port][,host[:port]...][/path/of/the/locks]`, or `zookeepers://...` with TLS,
+    /// each with options after a question mark, which [`ZooKeeper::builder`] has too: `format`, `acl`,
+    /// `sessions=per-lock`, `call_limit_ms`; with TLS `ca`, `cert`, `key`. Percent-encode the characters that are
+    /// reserved in URLs.
+    ///
+    /// # Errors
+    ///
+    /// [`ErrorKind::Invalid`](crate::ErrorKind::Invalid) for a permanent error: a wrong URL, a user without the needed
+    /// permissions, or a process that was forked after its parent had connected.
+    /// [`ErrorKind::Unavailable`](crate::ErrorKind::Unavailable) when no server can be reached now, or there is no majority
+    /// of them.
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(url: &str) -> Result<Self> {
+        Self::builder(url).connect().await
+    }
+
+    /// For settings beyond the URL.
+    #[must_use]
+    pub fn builder(url: &str) -> Builder {
+        Builder::new(url)
+    }
+
+    async fn open(config: Config) -> Result<Self> {
         let sharing = config.sharing;
         let dial = Dial::new(&config).map_err(ZkError::plain)?;
         let tree = Arc::new(Tree::new(&config).map_err(ZkError::plain)?);
         let store = ZooKeeperStore::open(dial, Arc::clone(&tree), sharing).await;
         store.map(|store| Self::new(store, sharing)).map_err(|error| tree.error(error))
+    }
+}
+
+impl Builder {
+    /// Connects, and creates the root node if needed.
+    ///
+    /// # Errors
+    ///
+    /// As [`ZooKeeper::connect`].
+    ///
+    /// # Cancel safety
+    ///
+    /// May be dropped at any time.
+    pub async fn connect(self) -> Result<ZooKeeper> {
+        ZooKeeper::open(self.0.map_err(|why| ZkError::from(CallError::Config(why)).plain())?).await
     }
 }
 
@@ -215,7 +256,7 @@ impl ZooKeeperStore {
             let mut has_changed = false;
             for path in entries.iter().map(|entry| format!("{lock}/{entry}")) {
                 let removed = match connection.read(&path).await? {
-                    Some(seen) => removal::take_away(connection, &path, &seen).await?,
+                    Some(seen) => notes::take_away(connection, &path, &seen).await?,
                     None => false,
                 };
                 (was_there, has_changed) = (was_there || removed, has_changed || !removed);
@@ -276,7 +317,7 @@ impl SessionStore for ZooKeeperStore {
 
     async fn downgrade(&self, name: &LockName, owner: OwnerId) -> Result<Option<Share>> {
         let (tree, hold) = (&*self.tree, (name, owner));
-        self.change(|connection| async move { holders::downgrade(&connection, tree, hold).await })
+        self.change(|connection| async move { notes::downgrade(&connection, tree, hold).await })
             .await
     }
 
@@ -288,7 +329,7 @@ impl SessionStore for ZooKeeperStore {
     ) -> Result<()> {
         let (tree, hold) = (&*self.tree, (name, owner));
         let set = |connection| async move {
-            holders::set_activity(&connection, tree, hold, activity).await
+            notes::set_activity(&connection, tree, hold, activity).await
         };
         lost_unless(self.change(set).await?, name)
     }

@@ -1,12 +1,11 @@
-//! The store's settings, and how they are read from a URL.
+//! The store's settings: the URL, and the builder that can change them.
 
 use std::time::Duration;
 
-use zookeeper_client::{Acl, AuthId, Permission};
+use zookeeper_client::{Acl, AuthId, CreateMode, Permission};
 
-use super::format::Format;
 use crate::{
-    net::url::{self, Address, Login, Parsed, Tls, Url, decoded},
+    net::url::{self, Address, Login, Parsed, Tls, Url, checked_limit, decoded},
     sessions::Sharing,
 };
 
@@ -42,8 +41,98 @@ impl Config {
     }
 }
 
+/// Which other libraries' locks on the same path exclude ours, so that fleets can be mixed.
+///
+/// All three have the same entries, which Curator's `InterProcessMutex` sees as its own, and kazoo's `Lock` if it is told of
+/// them. They differ in what becomes of a lock's node when nobody wants the lock.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Format {
+    /// Only Cerrojo's: the servers remove empty nodes, and so does [pruning](crate::Locker::prune).
+    #[default]
+    Cerrojo,
+    /// Curator's too: the servers remove empty nodes that we or Curator have made, and pruning leaves them alone.
+    Curator,
+    /// Also kazoo's locks. Empty nodes stay, because kazoo's `Lock` fails permanently when its node is removed.
+    Kazoo,
+}
+
+impl Format {
+    /// Every format, by the name that a URL has for it.
+    pub(super) const ALL: [(&str, Self); 3] =
+        [("cerrojo", Self::Cerrojo), ("curator", Self::Curator), ("kazoo", Self::Kazoo)];
+
+    /// Of the nodes above entries. The servers remove a container once it is empty.
+    pub(super) fn parents(self) -> CreateMode {
+        match self {
+            Self::Cerrojo | Self::Curator => CreateMode::Container,
+            Self::Kazoo => CreateMode::Persistent,
+        }
+    }
+
+    /// Whether empty nodes are ours to remove.
+    pub(super) fn is_own(self) -> bool {
+        self == Self::Cerrojo
+    }
+}
+
+/// Opens a [`ZooKeeper`](super::ZooKeeper) store.
+#[derive(Clone, Debug)]
+pub struct Builder(pub(super) Parsed<Config>);
+
+impl Builder {
+    pub(super) fn new(url: &str) -> Self {
+        Self(parse(url))
+    }
+
+    /// The user and the password. Prefer this to a password in the URL, which may end up in logs.
+    #[must_use]
+    pub fn login(self, user: &str, password: &str) -> Self {
+        self.try_set(|config| {
+            let password = url::checked_password(password)?;
+            let login = Some(checked_login(&format!("{user}:{password}"))?);
+            Ok(Config { login, ..config })
+        })
+    }
+
+    /// The parent node of the locks, `/cerrojo` by default. It is created if needed.
+    #[must_use]
+    pub fn root(self, root: &str) -> Self {
+        self.try_set(|config| Ok(Config { root: checked_root(root)?, ..config }))
+    }
+
+    /// Which other libraries share the locks.
+    #[must_use]
+    pub fn format(self, format: Format) -> Self {
+        self.try_set(|config| Ok(Config { format, ..config }))
+    }
+
+    /// The ACL of new nodes, as for `setAcl` in `zkCli.sh`: `scheme:id:cdrwa`, separated by commas. By default only the
+    /// same login has access; without a login everybody has.
+    #[must_use]
+    pub fn acl(self, text: &str) -> Self {
+        self.try_set(|config| Ok(Config { acl: Some(acl(text)?), ..config }))
+    }
+
+    /// Which locks share a session, and with it a connection.
+    #[must_use]
+    pub fn sharing(self, sharing: Sharing) -> Self {
+        self.try_set(|config| Ok(Config { sharing, ..config }))
+    }
+
+    /// How long a call may take before its outcome is unknown, 2 s by default; from 10 ms to 1 minute.
+    #[must_use]
+    pub fn call_limit(self, limit: Duration) -> Self {
+        self.try_set(|config| Ok(Config { call_limit: checked_limit(limit)?, ..config }))
+    }
+
+    fn try_set(self, change: impl FnOnce(Config) -> Parsed<Config>) -> Self {
+        Self(self.0.and_then(change))
+    }
+}
+
 /// The URL itself is not repeated: it may hold a password.
-pub(super) fn parse(url: &str) -> Parsed<Config> {
+fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
     let is_encrypted =
         url::choose("scheme", url.scheme, &[("zookeeper", false), ("zookeepers", true)])?;
@@ -66,7 +155,7 @@ pub(super) fn parse(url: &str) -> Parsed<Config> {
 }
 
 /// A user's name has no colon, and the password may have some.
-pub(super) fn checked_login(text: &str) -> Parsed<Login> {
+fn checked_login(text: &str) -> Parsed<Login> {
     match text.split_once(':') {
         None | Some(("", _)) => Err("the login must be user:password".to_owned()),
         Some((user, password)) => Ok(Login { user: Some(user.into()), password: password.into() }),
@@ -88,7 +177,7 @@ fn address(text: &str) -> Parsed<String> {
     }
 }
 
-pub(super) fn checked_root(root: &str) -> Parsed<String> {
+fn checked_root(root: &str) -> Parsed<String> {
     let is_part = |part: &str| !["", ".", ".."].contains(&part);
     let is_path = root.strip_prefix('/').is_some_and(|path| path.split('/').all(is_part));
     if !is_path || root.chars().any(char::is_control) {
@@ -102,7 +191,7 @@ pub(super) fn checked_root(root: &str) -> Parsed<String> {
     Ok(root.to_owned())
 }
 
-pub(super) fn acl(text: &str) -> Parsed<Vec<Acl>> {
+fn acl(text: &str) -> Parsed<Vec<Acl>> {
     text.split(',').map(one_of_acl).collect()
 }
 

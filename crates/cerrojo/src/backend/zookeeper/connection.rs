@@ -1,9 +1,15 @@
-//! The calls on one session: in order, and each within a time limit.
+//! The calls on one session: in order, and each within a time limit. Without that limit, a disconnected call would wait
+//! for the whole session timeout.
 //!
 //! The driver sends a request when its future is created, so futures that are created together are pipelined. A
 //! session's requests are answered in order, even across servers. A cancelled request keeps its position.
 
-use std::{future::Future, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    panic::AssertUnwindSafe,
+    sync::{Arc, PoisonError, RwLock},
+    time::Duration,
+};
 
 use futures_util::FutureExt;
 use zookeeper_client::{
@@ -504,5 +510,40 @@ impl Write {
         match self {
             Self::Create(path, _) | Self::Set(path, _) | Self::Delete(path) => path,
         }
+    }
+}
+
+/// Clones share it. The session ends once this is closed and no call is in flight.
+#[derive(Clone, Debug)]
+pub(super) struct SharedConnection(Arc<RwLock<Option<Connection>>>);
+
+impl SharedConnection {
+    pub(super) fn new(connection: Connection) -> Self {
+        Self(Arc::new(RwLock::new(Some(connection))))
+    }
+
+    /// `None`: it was closed.
+    pub(super) fn get(&self) -> Option<Connection> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn close(&self) {
+        let connection = self.0.write().unwrap_or_else(PoisonError::into_inner).take();
+        drop(connection);
+    }
+
+    /// Whether it has a user beside the store and the caller.
+    pub(super) fn is_used_by_others(&self) -> bool {
+        Arc::strong_count(&self.0) > 2
+    }
+
+    /// Whether only the caller has it.
+    pub(super) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
+
+    /// `None`: it has another user.
+    pub(super) fn into_last(self) -> Option<Connection> {
+        Arc::into_inner(self.0)?.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 }

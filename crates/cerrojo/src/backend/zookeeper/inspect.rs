@@ -8,9 +8,8 @@ use super::{
     backend::ZooKeeperStore,
     connection::{Connection, Content},
     error::{CallError, ZkError},
-    holders::{read_downgrade, share_of},
+    notes::{self, read_downgrade, share_of},
     queue::{Queue, owner_of},
-    removal,
 };
 use crate::{
     HolderInfo, LockName, OwnerId, Result, Share, WaiterInfo,
@@ -192,7 +191,7 @@ impl ZooKeeperStore {
                 return Ok(None);
             };
             let path = format!("{}/{}", self.tree.lock(name), meant.node);
-            if removal::dismiss(connection, &path, &meant.content).await? {
+            if notes::dismiss(connection, &path, &meant.content).await? {
                 return Ok(Some(meant.into_waiter()));
             }
         }
@@ -239,9 +238,9 @@ impl ZooKeeperStore {
     ) -> Result<bool, ZkError> {
         let path = format!("{}/{}", self.tree.lock(name), seen.node);
         match when {
-            Break::Now => removal::take_away(connection, &path, &seen.content).await,
+            Break::Now => notes::take_away(connection, &path, &seen.content).await,
             Break::AtExpiry if owner_of(&seen.node).is_none() => Err(ZkError::Foreign(path)),
-            Break::AtExpiry => removal::mark_broken(connection, &path, &seen.content).await,
+            Break::AtExpiry => notes::mark_broken(connection, &path, &seen.content).await,
         }
     }
 

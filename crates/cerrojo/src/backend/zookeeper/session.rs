@@ -14,14 +14,11 @@ use zookeeper_client::{Error as Driver, Stat, StateWatcher};
 
 use super::{
     batch::Batcher,
-    connection::{Connection, Content, NewEntry, next_event, until_ended},
-    entry::Entry,
+    connection::{Connection, Content, NewEntry, SharedConnection, until_ended},
+    entry::{Entry, position_in},
     error::{CallError, ZkError},
-    holders::{Hold, hold_of, is_downgraded, read_downgrade, share_of},
-    position::position_in,
+    notes::{self, Hold, hold_of, is_downgraded, read_downgrade, share_of},
     queue::{self, Queue},
-    removal,
-    shared_connection::SharedConnection,
     tree::Tree,
 };
 use crate::{
@@ -244,38 +241,6 @@ impl ZooKeeperSession {
         position_in(&connection, entry, queue).await
     }
 
-    /// Waits for the predecessor of an exclusive entry. Heartbeats are sent separately.
-    async fn wait_for_predecessor(&self, entry: &mut Entry) -> Result<Position, ZkError> {
-        if let Some(before) = entry.blockers().pop() {
-            let (lock, _) = entry.parts();
-            // Hold no reference to the session while waiting, so that it can be closed.
-            let watcher = if entry.is_next() {
-                // The holder may have released meanwhile.
-                let (watcher, queue) = self.connection()?.watch_in_queue(&before, lock).await?;
-                match entry.position(&queue) {
-                    Position::Behind => watcher,
-                    position => return Ok(position),
-                }
-            } else {
-                self.connection()?.watch(&before).await?.map(|(_, watcher)| watcher)
-            };
-            if let Some(watcher) = watcher {
-                next_event(watcher).await?;
-            }
-        }
-        let queue = self.connection()?.local_queue(entry.parts().0).await?;
-        Ok(entry.position(&queue))
-    }
-
-    /// The position of a waiter whose turn has come. The list of the queue does not show an operator's mark.
-    async fn unless_dismissed(&self, entry: &mut Entry) -> Result<Position, ZkError> {
-        let Some((content, _)) = self.connection()?.read(entry.path()).await? else {
-            return Ok(Position::Gone);
-        };
-        entry.is_dismissed = Note::is_dismissal(&content);
-        Ok(if entry.is_dismissed { Position::Gone } else { Position::First })
-    }
-
     async fn remove_all_of(&self, name: &LockName, owner: OwnerId) -> Result<bool, ZkError> {
         let (connection, lock) = (self.connection()?, self.tree.lock(name));
         let queue = connection.settled_queue(&self.tree, &lock).await?;
@@ -437,7 +402,7 @@ impl Session for ZooKeeperSession {
     }
 
     fn dismissal(&self, entry: &Entry) -> Dismissal {
-        Box::pin(removal::until_dismissed(self.connection.clone(), entry.path().into()))
+        Box::pin(notes::until_dismissed(self.connection.clone(), entry.path().into()))
     }
 
     fn is_dismissed(&self, entry: &Entry) -> bool {

@@ -8,9 +8,8 @@ use std::{
 use zookeeper_client::{Acl, Acls, CreateMode, CreateOptions};
 
 use super::{
-    config::Config,
+    config::{Config, Format},
     error::{CallError, ZkError},
-    format::Format,
 };
 use crate::{Error, LockName, net::error::StoreError, sessions::encode_name};
 

@@ -1,20 +1,59 @@
-//! How an entry that is not exclusive waits until its position may have changed.
+//! Waiting until an entry's position may have changed.
 
 use std::time::Duration;
 
 use futures_util::future::{select_all, try_join_all};
 
 use super::{
-    connection::next_event, entry::Entry, error::ZkError, holders::is_downgraded,
-    position::position_in, session::ZooKeeperSession,
+    connection::next_event,
+    entry::{Entry, position_in},
+    error::ZkError,
+    notes::is_downgraded,
+    session::ZooKeeperSession,
 };
 use crate::{
     Share, clock,
     sessions::{Blockers, Position},
+    spi::note::Note,
 };
 
 /// These hold no reference to the session while they wait, so that it can be closed.
 impl ZooKeeperSession {
+    /// Waits for the predecessor of an exclusive entry. Heartbeats are sent separately.
+    pub(super) async fn wait_for_predecessor(
+        &self,
+        entry: &mut Entry,
+    ) -> Result<Position, ZkError> {
+        if let Some(before) = entry.blockers().pop() {
+            let (lock, _) = entry.parts();
+            // Hold no reference to the session while waiting, so that it can be closed.
+            let watcher = if entry.is_next() {
+                // The holder may have released meanwhile.
+                let (watcher, queue) = self.connection()?.watch_in_queue(&before, lock).await?;
+                match entry.position(&queue) {
+                    Position::Behind => watcher,
+                    position => return Ok(position),
+                }
+            } else {
+                self.connection()?.watch(&before).await?.map(|(_, watcher)| watcher)
+            };
+            if let Some(watcher) = watcher {
+                next_event(watcher).await?;
+            }
+        }
+        let queue = self.connection()?.local_queue(entry.parts().0).await?;
+        Ok(entry.position(&queue))
+    }
+
+    /// The position of a waiter whose turn has come. The list of the queue does not show an operator's mark.
+    pub(super) async fn unless_dismissed(&self, entry: &mut Entry) -> Result<Position, ZkError> {
+        let Some((content, _)) = self.connection()?.read(entry.path()).await? else {
+            return Ok(Position::Gone);
+        };
+        entry.is_dismissed = Note::is_dismissal(&content);
+        Ok(if entry.is_dismissed { Position::Gone } else { Position::First })
+    }
+
     /// Waits until there may be room for a reader or for permits. Heartbeats are sent separately.
     pub(super) async fn wait_for_room(&self, entry: &mut Entry) -> Result<Position, ZkError> {
         match entry.outlook.blockers {

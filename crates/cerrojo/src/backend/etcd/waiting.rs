@@ -1,10 +1,18 @@
-//! Reading an entry's position, and waiting until it may have changed.
+//! Waiting in the queue: reading an entry's position, and watching for a change.
+//!
+//! A watch event proves nothing: only a read grants the lock. A watch starts at the current revision, because etcd
+//! serves watches from the past only ten times a second. A read then finds earlier changes.
+//!
+//! To remove a waiter, an operator marks its entry, and the waiter leaves. A deletion would not tell the waiter why its
+//! entry has gone, and could hit a lock that has just been granted.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{select_all, try_join_all};
 
 use super::{
+    batch::Lane,
+    client::EtcdClient,
     entry::{Entry, is_broken},
     error::EtcdError,
     session::{EtcdSession, PAUSE},
@@ -12,9 +20,10 @@ use super::{
     wire::{KeyValue, RangeRequest},
 };
 use crate::{
-    Share, clock,
+    LockName, Share, clock,
     runtime::rng,
     sessions::{Blockers, Position},
+    spi::note::Note,
 };
 
 impl EtcdSession {
@@ -89,4 +98,30 @@ async fn any_event(mut watches: Vec<Watch>) {
     let events = watches.iter_mut().map(|watch| Box::pin(watch.event()));
     // A broken watch is handled alike: a new one follows the next read.
     let (Ok(()) | Err(Broken), ..) = select_all(events).await;
+}
+
+impl EtcdClient {
+    /// False: the entry has changed since it was read.
+    pub(super) async fn dismiss(
+        &self,
+        name: &LockName,
+        entry: &KeyValue,
+    ) -> Result<bool, EtcdError> {
+        let note =
+            Note::dismissing(&entry.value).ok_or_else(|| EtcdError::ForeignWaiter(name.clone()))?;
+        self.rewrite(entry, &note).await
+    }
+
+    /// Ready when the entry with this key has the mark.
+    pub(super) async fn until_dismissed(self: Arc<Self>, key: Box<[u8]>) {
+        loop {
+            let watch = Box::pin(self.watches.of(&Subject::change_of(&key), Urgency::None)).await;
+            let entry = Box::pin(self.batches.read(Lane::Asking, RangeRequest::one(&key))).await;
+            match (watch, entry.map(|mut found| found.pop())) {
+                (_, Ok(Some(entry))) if Note::is_dismissal(&entry.value) => return,
+                (Ok(mut watch), Ok(_)) => drop(watch.event().await),
+                _ => clock::sleep(rng::jitter(PAUSE)).await,
+            }
+        }
+    }
 }
