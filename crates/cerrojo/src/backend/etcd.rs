@@ -11,6 +11,42 @@
 //! * `etcdctl lock` and users of etcd's `concurrency` package share the queue.
 //!
 //! The recipe is that of the `concurrency` package; the proof before a grant, and how late requests are kept from taking effect, are our own.
+//!
+//! # Keys
+//!
+//! | Key below the prefix | Value | Removed |
+//! |---|---|---|
+//! | `NAME/LEASE/OWNER` | a holder or waiter: host, pid and label, as JSON | at release, or with the lease |
+//! | `NAME/LEASE-shared/OWNER`, `NAME/LEASE-2of4/OWNER` | a reader; 2 of 4 permits | at release, or with the lease |
+//! | `!session/LEASE` | `stands` for the lease of a detached lock, otherwise empty | with the lease |
+//! | `!store` | the store id | after a restore |
+//!
+//! `NAME` is percent-encoded outside `A-Z a-z 0-9 . _ -`, so `a/b` never joins the queue of `a`. An entry moves to
+//! another lease by a rewrite of its key, which keeps the create revision.
+//!
+//! # Late requests
+//!
+//! Each request names a version, so a late one does nothing.
+//!
+//! * An acquisition names the version of the session's key, which is rewritten after a lost request.
+//! * A move, release, break or guarded write names the version of the entry's key.
+//! * Heartbeats change no version. So a release by owner id, or an immediate break, marks the key as broken before it
+//!   deletes it. A late mark only makes the next renewal fail.
+//!
+//! # Cost
+//!
+//! | Operation | Cost |
+//! |---|---|
+//! | An open store | 1 thread and 1 connection; a second one during a reconnect |
+//! | An uncontended lock | 2 transactions: acquire and release |
+//! | Waiting | 2 transactions and 2 reads after a refused try; 1 transaction and no try with a TTL of up to 6 s |
+//! | A reader or permit | 1 read of the whole queue, and 2 transactions unless it is refused |
+//! | A downgrade | 1 read and 1 transaction |
+//! | Renewals | 1 read for each lock; 1 heartbeat and 1 read for each lease |
+//! | Watches | 1 for each lease and waiter (up to 8 for permits), and 1 more after a second of waiting |
+//! | A waiting process | 1 read a second, to detect a frozen member |
+//! | Listing locks | all keys of the prefix, in pages of 1,000 keys or about 1 MB |
+//! | Concurrent look-ups of holders | 1 transaction for up to 64, which etcd logs as a write |
 
 mod backend;
 mod batch;

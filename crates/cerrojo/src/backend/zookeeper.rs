@@ -12,6 +12,50 @@
 //! * A retry never takes effect twice: the leader's order shows what the first request did.
 //! * Curator's `InterProcessMutex` and kazoo's `Lock` on the same path exclude ours: see [`Format`].
 //! * There is one connection for each TTL in use, and one more.
+//!
+//! # Nodes
+//!
+//! | Node below the root | Kind | Content |
+//! |---|---|---|
+//! | `!store` | persistent | the store id |
+//! | `NAME` | container | none |
+//! | `NAME/_c_OWNER-SESSION-lock-0000000007` | ephemeral | JSON: host, pid, label, `ttl_ms`, `broken`, `downgraded` |
+//! | `NAME/_c_OWNER-SESSION-lock-shared-lock-0000000008` | ephemeral | a reader's JSON; permits have `2of4` for `shared` |
+//!
+//! `NAME` is percent-encoded outside `A-Z a-z 0-9 . _ -`. The last ten digits give the order. The token's upper half is
+//! the leader's epoch, and its lower half counts that leader's writes.
+//!
+//! An ephemeral node cannot change its session. So a move replaces it, in one `multi`, by a node with the same digits
+//! and with the old `token` in its content. The new name contains the old node's `czxid`, so that no name is ever
+//! reused: `_c_OWNER-SESSION-lock-100000012-lock-0000000007`.
+//!
+//! # Late requests
+//!
+//! The leader orders a session's writes, and refuses those from a connection that the session has left. So the reply to
+//! a write proves that all earlier requests are decided. A read does not, even after `sync`.
+//!
+//! * A retried acquisition creates another entry, keeps the first and deletes the rest.
+//! * A cancelled acquisition sends an empty write, and then lists and deletes its entries.
+//! * A release names a node whose name is never reused.
+//! * A move, break, downgrade or guarded write also names the node's version.
+//!
+//! # Cost
+//!
+//! | Operation | Cost |
+//! |---|---|
+//! | An open store | 1 thread |
+//! | A session | 1 connection and about 2 pings a second; it closes after one TTL without use |
+//! | Acquiring a free lock | 1 write, or 2 if its node is missing; first 1 read for a try or a TTL above 6 s |
+//! | A release | 1 write |
+//! | A downgrade | 3 round trips and 2 writes |
+//! | Waiting | 1 watch (up to 8 for permits), 1 read after each event, and 1 before the grant |
+//! | Waiting with a TTL above 6 s | 1 more transaction; the grant takes 2 or 3 more round trips |
+//! | Waiting for over a second | 1 more watch; the unused session with the lock's TTL is closed until the grant |
+//! | Renewals | 1 heartbeat for each TTL, and 1 read for each lock |
+//!
+//! Another session is opened for each 512 KiB of node paths, or about 3,900 locks with short names. Opening one may
+//! take 5 s, or the call limit if that is longer. A silent server is left after 1.7 s at most. When the servers have no
+//! free connection, `connect` retries for 3 s. So does a waiter whose lock is free; after that it loses its position.
 
 mod backend;
 mod batch;

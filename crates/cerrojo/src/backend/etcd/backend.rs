@@ -105,7 +105,8 @@ impl EtcdStore {
         Ok(entries.into_iter().find(is_owners))
     }
 
-    /// Retries if the entry is renewed or resumed meanwhile.
+    /// Removes the owner's entry. If it changes meanwhile, this retries without a pause until the locker's time limit
+    /// (5 s).
     async fn remove_entry(
         &self,
         name: &LockName,
@@ -149,7 +150,7 @@ impl EtcdStore {
         Ok(true)
     }
 
-    /// Its keeper may rewrite the entry, or see the mark and remove it first.
+    /// Deletes an entry that is marked as broken. Its keeper may rewrite it, or see the mark and remove it first.
     async fn delete_marked(&self, mut entry: KeyValue) -> Result<(), EtcdError> {
         while !self.delete(&entry).await? {
             let Some(now) = self.read_again(&entry).await? else { break };

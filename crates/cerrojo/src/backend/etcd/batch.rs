@@ -31,11 +31,12 @@ use crate::{
     },
 };
 
-/// How many batches are in flight. With one, client and cluster take turns; with more than two, batches are small.
+/// How many batches are in flight. With one, client and cluster wait for each other; with more than two, batches are
+/// small.
 const SENDERS_MAX: usize = 2;
-/// The same while many requests join one queue, since a batch takes only one of them.
+/// How many batches are in flight while many requests join one queue, since a batch takes only one of them.
 const SENDERS_MAX_OF_CROWDS: usize = 8;
-/// How many transactions are in one. A server takes 128 requests at once, unless set otherwise.
+/// The most transactions in a batch. By default a server takes 128.
 const BATCH_MAX: usize = 64;
 
 /// Which transactions a batch takes first.
@@ -124,7 +125,7 @@ impl Batches {
 }
 
 impl Queue {
-    /// Whether it needs another sender.
+    /// Queues a transaction. Returns whether the caller must start another sender.
     fn add(&self, lane: Lane, item: Item) -> bool {
         let mut waiting = self.waiting.lock();
         match lane {
@@ -216,7 +217,7 @@ async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
                 Box::pin(send(link, unread, batch)).await;
                 return Box::pin(send(link, unread, second)).await;
             }
-            // The same, but they may have been done.
+            // A full database may take some of the transactions alone. But it may also have executed the batch.
             Err(error) if error.is_database_full() => unknown = Some(Arc::new(error)),
             answer => return deliver(unread, batch, answer),
         }
@@ -225,7 +226,7 @@ async fn send(link: &Link, unread: &Unread, mut batch: Vec<Item>) {
         let may_be_done = unknown.clone().filter(|_| txn.written().next().is_some());
         let answer = ask(link, txn).await;
         let answer = match (answer, may_be_done) {
-            // Perhaps because it was done the first time.
+            // The condition may have failed because the batch was executed.
             (Ok(answer), Some(error)) if !answer.succeeded => Err(EtcdError::Shared(error)),
             (answer, _) => answer,
         };
@@ -254,7 +255,10 @@ fn deliver(unread: &Unread, batch: Vec<Item>, answer: Result<TxnResponse, EtcdEr
     }
 }
 
-/// Does the transaction, as a plain read if it is no more than that.
+/// Sends the transaction, or plain requests in its place where old servers need that.
+///
+/// Before 3.4.20 and 3.5.7 a full server refuses every transaction, even one that only reads or deletes. And 3.5 before
+/// 3.5.7 may crash when a read-only transaction is cancelled.
 async fn ask_plainly(link: &Link, txn: TxnRequest) -> Result<TxnResponse, EtcdError> {
     if let Some(read) = txn.only_read() {
         return link.ask(read.clone()).await.map(TxnResponse::of_read);
@@ -268,7 +272,7 @@ async fn ask_plainly(link: &Link, txn: TxnRequest) -> Result<TxnResponse, EtcdEr
     }
 }
 
-/// In two steps. The key cannot change in between, because the database is full.
+/// Reads the key and then deletes it. The key cannot change in between, because the database is full.
 async fn remove_plainly(link: &Link, removal: Removal) -> Result<TxnResponse, EtcdError> {
     let Removal { key, changed } = removal;
     let found = link.ask(RangeRequest::one(&key)).await?;

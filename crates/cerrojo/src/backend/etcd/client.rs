@@ -109,7 +109,7 @@ impl EtcdClient {
         self.holder_from(name, self.first(Lane::Keeping, name).await?, is_meant).await
     }
 
-    /// The same, given the earliest one.
+    /// As [`Self::holder`], for a caller that has already read the earliest holder.
     pub(super) async fn holder_from(
         &self,
         name: &LockName,

@@ -69,7 +69,7 @@ impl Builder {
     }
 }
 
-/// The URL itself is not repeated: it may hold a password.
+/// Parses a URL. Errors do not repeat it, because it may hold a password.
 fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
     let is_encrypted = match url.scheme {

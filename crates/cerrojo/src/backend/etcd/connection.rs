@@ -60,7 +60,7 @@ pub(super) const ANSWER_MAX: usize = 16 << 20;
 /// How many cancelled calls are remembered, so that their late answers are no protocol error.
 const CANCELLED_MAX: usize = 10_000;
 
-/// Knows how members are reached.
+/// Opens connections to members, with or without TLS.
 pub(super) struct Dial {
     streams: dial::Dial,
     login: Option<Login>,
@@ -104,7 +104,7 @@ impl Dial {
         let (sender, driver) = builder.handshake::<_, Body>(stream).await?;
         let ended = CancellationToken::new();
         let (end, given_up) = (ended.clone().drop_guard(), ended.clone());
-        // Ends with its runtime too, and says so.
+        // The guard `end` also reports the end of the connection if the runtime drops this task.
         tokio::spawn(async move {
             tokio::select! {
                 // The pending calls get the error.
@@ -133,7 +133,7 @@ async fn probe_tls(member: &Address) -> Result<bool, Box<dyn std::error::Error +
     ))
 }
 
-/// Calls go over it at the same time, and any number of watches in one stream.
+/// An HTTP/2 connection. It carries concurrent calls, and all watches in one stream.
 pub(super) struct Connection {
     calls: Grpc<Sender>,
     /// The authentication token, if the cluster requires a login.
@@ -172,7 +172,7 @@ impl Connection {
         self.ask_up_to(ANSWER_MAX, question).await
     }
 
-    /// The same, with a limit on the size of the answer.
+    /// As [`Self::ask`], with a limit on the size of the answer.
     pub(super) async fn ask_up_to<Q: Call>(
         &self,
         bytes: usize,
@@ -196,7 +196,7 @@ impl Connection {
         }
     }
 
-    /// The same on a stream that stays open until the answer comes. A slow answer does not count as silence.
+    /// Makes a call on a stream that stays open until the answer comes. A slow answer does not count as silence.
     pub(super) async fn ask_streaming<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
         let (mut calls, path) = (self.calls.clone(), PathAndQuery::from_static(Q::PATH));
         let (open, questions) = mpsc::unbounded_channel();
@@ -294,7 +294,8 @@ impl Service<http::Request<Body>> for Sender {
     }
 }
 
-/// A slow member is not silent, nor is an idle one. A cancelled call counts with the time that it waited.
+/// For how long a member has left all calls unanswered. A slow member is not silent, nor is an idle one. A cancelled
+/// call counts with the time that it waited.
 #[derive(Debug)]
 struct Silence(Mutex<Unanswered>);
 

@@ -26,9 +26,9 @@ pub struct Entry {
     /// The last known revision that changed the key.
     pub(super) changed: i64,
     pub(super) note: Arc<[u8]>,
-    /// By the last read.
+    /// The entry's share at the last read.
     pub(super) share: Share,
-    /// With the keys that block it.
+    /// Whether the entry holds, or which keys block it.
     pub(super) outlook: Outlook<Box<[u8]>>,
     /// Whether it was found by its owner id, and so may have a lease of its own.
     pub(super) may_be_detached: bool,
@@ -149,7 +149,7 @@ pub(super) fn moves(note: &[u8]) -> u32 {
     Note::read(note).map_or(0, |note| note.moves)
 }
 
-/// The same note, with one more move counted.
+/// A copy of the note with one more move counted.
 pub(super) fn moved_once_more(note: &[u8]) -> Vec<u8> {
     let mut note = Note::read(note).unwrap_or_default();
     note.moves = note.moves.wrapping_add(1);

@@ -94,9 +94,9 @@ impl HeldKey {
     ///
     /// ```no_run
     /// # async fn book() -> cerrojo::Result<()> {
-    /// use cerrojo::{Locker, backend::etcd::{Etcd, Writes}};
+    /// use cerrojo::{FencedLocker, backend::etcd::{Etcd, Writes}};
     /// let store = Etcd::connect("etcd://a,b,c").await?;
-    /// let locks = Locker::new(store.clone());
+    /// let locks = FencedLocker::new(store.clone());
     ///
     /// let guard = locks.acquire("invoices/42").await?;
     /// let held = store.held_key(&guard).await?;
@@ -160,7 +160,8 @@ fn created(claim: &Claim) -> i64 {
     claim.token.get().cast_signed()
 }
 
-/// The key decides, not the claim: a downgrade gives it a new version, so no earlier write passes.
+/// Refuses a reader, because other readers rely on unchanged data. The key decides, not the claim: a downgrade gives it
+/// a new version, so no earlier write passes.
 fn unless_reader(claim: &Claim, held: KeyValue) -> Result<KeyValue, EtcdError> {
     match share_of(&held) {
         Share::Shared => Err(CallError::OnlyReads(claim.name.clone()).into()),

@@ -6,6 +6,10 @@
 //!
 //! Other programs' leases can rebuild the lead. A client that has seen a later revision still detects the restore. It
 //! deletes the id, so that later clients detect it too.
+//!
+//! Both checks can miss a restore, so the operator must delete the id too. The second fails if more has been written
+//! since than was lost. The first needs the log index, which etcd 3.4.42 and later, 3.5.28 to 3.5.31 and 3.6.0 to
+//! 3.6.11 show only to administrators.
 
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +40,7 @@ pub(super) struct StoreState {
     changed: i64,
     cluster: String,
     revision: i64,
-    /// Of the member's log, seen after the revision; none where the user may not ask.
+    /// The member's log index, read after the revision. `None` where the user may not ask.
     index: Option<i64>,
 }
 
@@ -106,7 +110,7 @@ pub(super) async fn delete_id(
     Ok(())
 }
 
-/// Some versions tell administrators only.
+/// The member's log index. `None` where only administrators may read it.
 async fn index(connection: &Connection) -> Result<Option<i64>, EtcdError> {
     match connection.ask(StatusRequest {}).await {
         Ok(status) => Ok(Some(status.raft_applied_index.cast_signed())),

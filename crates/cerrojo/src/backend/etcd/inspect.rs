@@ -26,7 +26,7 @@ const PAGE: (usize, usize) = (1_000, 1 << 20);
 const CALLS_MAX: usize = 64;
 
 impl EtcdStore {
-    /// Best effort: there is a holder even if this fails. A lease with less than a second left reports none.
+    /// The time left of a lease. `None` if the call fails, or if less than a second is left.
     async fn ends_in(&self, lease: i64) -> Option<Duration> {
         let lease = self.inner.link.ask(LeaseTimeToLiveRequest { id: lease }).await.ok()?;
         u64::try_from(lease.ttl).ok().filter(|seconds| *seconds > 0).map(Duration::from_secs)
@@ -80,7 +80,7 @@ impl EtcdStore {
             let last = found.kvs.last().filter(|_| found.more).map(|last| last.key.clone());
             self.add(&mut firsts, found.kvs, after, limit);
             let Some(last) = last else { break };
-            // Just behind it.
+            // The next page starts just behind the last key.
             page.key = [last.as_slice(), &[0]].concat();
         }
         Ok(firsts.iter().map(|(name, first)| holder_info(name, first)).collect())
@@ -137,7 +137,8 @@ impl EtcdStore {
         }
     }
 
-    /// Retries while the same grant changes. `None`: it has ended by itself.
+    /// Breaks one grant. While it changes, this retries without a pause until the locker's time limit (5 s). `None`:
+    /// the grant has ended by itself.
     async fn break_grant(
         &self,
         name: &LockName,
@@ -157,7 +158,7 @@ impl EtcdStore {
         }
     }
 
-    /// Retries while the waiter's entry changes.
+    /// Marks a waiter for removal, and retries while its entry changes.
     async fn dismiss(&self, name: &LockName, id: &str) -> Result<Option<WaiterInfo>, EtcdError> {
         loop {
             let (_, waiters) = self.inner.holders_and_waiters(name, WaiterInfo::LISTED_MAX).await?;
@@ -170,7 +171,7 @@ impl EtcdStore {
         }
     }
 
-    /// Its holder finds the mark at the next renewal.
+    /// Marks an entry as broken. Its holder finds the mark at the next renewal.
     async fn mark_broken(&self, name: &LockName, entry: &KeyValue) -> Result<bool, EtcdError> {
         let note = Note::read(&entry.value);
         let note = note.ok_or_else(|| EtcdError::NotOurs(name.clone()))?;

@@ -3,6 +3,10 @@
 //! An entry's key is `PREFIX NAME / LEASE / OWNER`. The name is encoded without slashes, the lease is hexadecimal.
 //! A share follows the lease, as in `7f-shared`.
 //! etcd's own client uses `PREFIX NAME / LEASE`. Both read all keys that begin with `PREFIX NAME /`.
+//!
+//! The share is in the key, because a format 1 client drops unknown fields of the value when it breaks a lock. A
+//! downgrade is marked in the value, because a new key would have a new position. If that mark is dropped, the entry is
+//! exclusive again, which admits nobody.
 
 use super::wire::{KeyValue, Keys};
 use crate::{
@@ -94,7 +98,8 @@ pub(super) fn asked_share(key: &[u8]) -> Share {
     }
 }
 
-/// The value of a detached session's key. Other sessions have an empty value.
+/// The stored value of a detached session's key: the lock "stands" until its TTL ends. Other sessions have an empty
+/// value.
 pub(super) const DETACHED: &[u8] = b"stands";
 
 #[cfg(test)]

@@ -92,13 +92,14 @@ impl Link {
         self.to.seen.fetch_max(revision, Ordering::AcqRel);
     }
 
-    /// Calls a member that has a leader. A call that certainly did nothing is retried on the next member.
+    /// Calls a member that has a leader. A call that certainly did nothing is retried on the next member: without a
+    /// pause, once for each member, and within the call's time limit.
     pub(super) async fn ask<Q: Call>(&self, question: Q) -> Result<Q::Answer, EtcdError> {
         // Boxed, to keep the callers' futures small.
         Box::pin(self.ask_up_to(ANSWER_MAX, question)).await
     }
 
-    /// The same, with a limit on the size of the answer.
+    /// As [`Self::ask`], with a limit on the size of the answer.
     pub(super) async fn ask_up_to<Q: Call>(
         &self,
         bytes: usize,
@@ -121,7 +122,8 @@ impl Link {
         }
     }
 
-    /// The same on a stream that stays open until the answer comes. `longer` is added to the time limit.
+    /// Makes a call, without retries, on a stream that stays open until the answer comes. `longer` is added to the time
+    /// limit.
     pub(super) async fn ask_streaming<Q: Call>(
         &self,
         question: Q,

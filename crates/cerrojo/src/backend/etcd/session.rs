@@ -31,7 +31,7 @@ use crate::{
 const BEATS_MAX: u32 = 5;
 /// How often an entry is read while it keeps leaving the lease that the read has shown.
 const READS_MAX: u32 = 5;
-/// The pause after a failed watch or check.
+/// The pause before a failed watch or check is retried. A session's watch is retried until the session ends.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
 /// A lease, and a key of its own that goes with it.
@@ -67,7 +67,7 @@ impl EtcdSession {
         Self { store, lease, ttl, key, kind, no_room: None, heartbeat, versions: Arc::default() }
     }
 
-    /// The same session, for a task that may outlive this.
+    /// A second handle of this session, for a task that may outlive `self`.
     fn again(&self) -> Self {
         Self {
             store: Arc::clone(&self.store),
@@ -237,7 +237,7 @@ impl EtcdSession {
         }))
     }
 
-    /// The same, with the TTL of its lease.
+    /// As [`Self::find_held`], with the TTL of the entry's lease.
     async fn find_with_ttl(
         &self,
         name: &LockName,
@@ -283,7 +283,7 @@ impl EtcdSession {
         }
     }
 
-    /// etcd rounds down to whole seconds.
+    /// The time left of a detached lease. It is a range, because etcd rounds down to whole seconds.
     async fn time_left_in(&self, lease: i64) -> Result<Option<Range<Duration>>, EtcdError> {
         // A full database takes neither a move nor a touch.
         if self.no_room.is_some() || !self.is_detached(lease).await? {
@@ -312,7 +312,7 @@ impl EtcdSession {
     }
 
     /// An abandoned move could arrive just before this lease ends, and the keeper would notice too late. So this blocks
-    /// the move, and restarts the TTL in case it was done.
+    /// the move, and restarts the TTL in case it was done. A failure is retried after [`PAUSE`], for one TTL.
     async fn settle_lost_move(self, queue: Keys) {
         let end = Instant::now() + self.ttl.get();
         while Instant::now() < end {
@@ -349,7 +349,8 @@ impl EtcdSession {
         Ok((version == 0 || answer.one().is_some(), term))
     }
 
-    /// A deposed leader may answer a heartbeat that is then forgotten. So a read must confirm the same term.
+    /// A deposed leader may answer a heartbeat that is then forgotten. So a read must confirm the same term. The read
+    /// also reveals a revoked lease, which can answer heartbeats before 3.4.38, 3.5.23 and 3.6.5.
     async fn send_heartbeat(&self) -> Result<Instant, EtcdError> {
         for _ in 0..BEATS_MAX {
             let confirmed = self.heartbeat.send(&self.store.link).await?;
@@ -451,7 +452,7 @@ impl Session for EtcdSession {
     }
 
     async fn news(&self, entry: &mut Entry) -> Result<Position> {
-        self.await_turn(entry).await.at(&self.store.endpoint)
+        self.wait_for_change(entry).await.at(&self.store.endpoint)
     }
 
     fn dismissal(&self, entry: &Entry) -> Dismissal {

@@ -54,7 +54,7 @@ impl EtcdSession {
     }
 
     /// Watches what blocks the entry, then checks that it had not changed before.
-    pub(super) async fn await_turn(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
+    pub(super) async fn wait_for_change(&self, entry: &mut Entry) -> Result<Position, EtcdError> {
         let watched = subjects(entry);
         if watched.is_empty() {
             return self.position(entry).await;
@@ -93,7 +93,7 @@ fn subjects(entry: &Entry) -> Vec<Subject> {
     }
 }
 
-/// There must be a watch.
+/// Waits for the first event of these watches, of which there must be at least one.
 async fn any_event(mut watches: Vec<Watch>) {
     let events = watches.iter_mut().map(|watch| Box::pin(watch.event()));
     // A broken watch is handled alike: a new one follows the next read.

@@ -65,7 +65,7 @@ pub(super) struct Watches {
 /// One stream with all its watches, until it ends.
 struct Stream {
     requests: mpsc::UnboundedSender<WatchRequest>,
-    /// None once it has ended.
+    /// The watches by id. `None` once the stream has ended.
     watches: Mutex<Option<HashMap<i64, watch::Sender<Seen>>>>,
     next: AtomicI64,
     question: RangeRequest,
@@ -161,7 +161,7 @@ impl Watches {
 }
 
 impl Stream {
-    /// None: it has ended.
+    /// Adds a watch. `None`: the stream has ended.
     fn watch(self: &Arc<Self>, subject: &Subject, urgency: Urgency) -> Option<OneWatch> {
         let (sender, seen) = watch::channel(Seen::Nothing);
         // Locked until the request is sent: `etcd grpc-proxy` ignores our ids, and numbers the requests from 0.
@@ -208,7 +208,7 @@ impl Stream {
     /// Dispatches events until the stream ends.
     async fn receive(&self, mut answers: Streaming<WatchResponse>) -> Result<(), EtcdError> {
         while let Some(answer) = answers.message().await? {
-            // One that was refused, as with a token that has expired, is tried again in another stream.
+            // A watch can be refused, for example after the authentication token has expired. A new stream retries it.
             if answer.created && answer.canceled {
                 return Err(CallError::Answer("the watch was refused".into()).into());
             }

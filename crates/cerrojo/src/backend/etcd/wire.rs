@@ -193,7 +193,7 @@ impl TxnRequest {
 }
 
 impl TxnResponse {
-    /// As if a transaction had asked for it.
+    /// Wraps the answer to a plain read as that of a transaction.
     pub(super) fn of_read(found: RangeResponse) -> Self {
         let header = found.header;
         let found = ResponseOp { response: Some(Response::ResponseRange(found)) };

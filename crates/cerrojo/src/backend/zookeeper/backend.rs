@@ -23,9 +23,9 @@ use crate::{
 /// Locks in ZooKeeper. Clones share their sessions.
 pub type ZooKeeper = Sessions<ZooKeeperStore>;
 
-/// No entry has a longer name, the length that is written before it included.
+/// The most bytes that an entry's name takes in a transaction, including its length field.
 const ENTRY_MAX: usize = 112;
-/// How often a step is tried while other clients keep changing its nodes.
+/// How often a step is tried, without a pause, while other clients keep changing its nodes.
 const TRIES_MAX: usize = 5;
 
 /// The session store behind [`ZooKeeper`].
@@ -155,8 +155,8 @@ impl ZooKeeperStore {
 
     /// A new session for locks. The servers admit few connections from one machine, and all its processes compete for them.
     ///
-    /// A process needs its own session and this one at the same time to join a queue, and closes one of them while it waits.
-    /// So the waiters always leave one connection free, for the one whose turn comes. A process that is refused closes its
+    /// A process needs its own session and this one at the same time to join a queue, and closes one of them while it
+    /// waits. So the waiters always leave one connection free for the next holder. A process that is refused closes its
     /// own session too, or all would hold one connection and wait for a second.
     async fn beside_own(&self, timeout: Duration, end: SessionEnd) -> Result<Connection, ZkError> {
         if end == SessionEnd::Closed {
@@ -208,7 +208,7 @@ impl ZooKeeperStore {
         answer
     }
 
-    /// The same for a write. If the retry is refused, the first attempt may still have been done.
+    /// As [`Self::read`], for a write. If the retry is refused, the first attempt may still have been done.
     pub(super) async fn change<T, F>(&self, work: impl Fn(Connection) -> F) -> Result<T>
     where
         F: Future<Output = Result<T, ZkError>>,
@@ -223,7 +223,7 @@ impl ZooKeeperStore {
         answer.map_err(|error| self.tree.error(error))
     }
 
-    /// The same without a retry.
+    /// Runs `work` on the store's own session, without a retry.
     pub(super) async fn ask_once<T, F>(&self, work: &impl Fn(Connection) -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, ZkError>>,
@@ -236,7 +236,7 @@ impl ZooKeeperStore {
         answer
     }
 
-    /// Retries if the entry moves to another session meanwhile.
+    /// Removes the owner's entries in any session, and retries if one moves meanwhile.
     async fn remove_all_of(
         &self,
         connection: &Connection,
@@ -364,7 +364,7 @@ mod tests {
         size_of::<F>()
     }
 
-    /// There may be thousands of them.
+    /// A process may have thousands of waiters.
     #[test]
     fn a_waiter_takes_few_kilobytes() {
         let acquire = bytes(<ZooKeeper as Backend>::acquire);

@@ -64,7 +64,7 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
     }
 }
 
-/// Whether it is the first.
+/// Adds a request, and returns whether it is the first of its batch.
 fn add<T>(waiting: &Mutex<Vec<T>>, one: T) -> bool {
     let mut waiting = waiting.lock();
     waiting.push(one);

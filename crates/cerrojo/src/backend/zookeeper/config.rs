@@ -62,7 +62,7 @@ impl Format {
     pub(super) const ALL: [(&str, Self); 3] =
         [("cerrojo", Self::Cerrojo), ("curator", Self::Curator), ("kazoo", Self::Kazoo)];
 
-    /// Of the nodes above entries. The servers remove a container once it is empty.
+    /// The mode of a lock's node. The servers remove empty containers once a minute.
     pub(super) fn parents(self) -> CreateMode {
         match self {
             Self::Cerrojo | Self::Curator => CreateMode::Container,
@@ -131,7 +131,7 @@ impl Builder {
     }
 }
 
-/// The URL itself is not repeated: it may hold a password.
+/// Parses a URL. Errors do not repeat it, because it may hold a password.
 fn parse(url: &str) -> Parsed<Config> {
     let mut url = Url::parse(url)?;
     let is_encrypted =
@@ -162,7 +162,7 @@ fn checked_login(text: &str) -> Parsed<Login> {
     }
 }
 
-/// As the driver reads them.
+/// The servers' addresses in the form that the driver reads.
 fn addresses(hosts: &str) -> Parsed<String> {
     let addresses: Parsed<Vec<_>> = hosts.split(',').map(address).collect();
     Ok(addresses?.join(","))

@@ -99,8 +99,8 @@ impl Connection {
         }
     }
 
-    /// The same for a repeatable call: it is retried after a lost connection, within the same limit. If the retry is
-    /// refused, the first attempt may still have been done.
+    /// Makes a repeatable call. After a lost connection it is retried, with [`PAUSE`], within the call's time limit. If
+    /// the retry is refused, the first attempt may still have been done.
     async fn answer_with_retries<T, F>(&self, ask: impl Fn() -> F) -> Result<T, ZkError>
     where
         F: Future<Output = Result<T, Driver>>,
@@ -123,6 +123,9 @@ impl Connection {
     }
 
     /// Sends a heartbeat through our server to the leader. Returns when it was sent.
+    ///
+    /// The heartbeat is a `sync`. A ping is not enough: a server without a leader answers pings until `syncLimit`,
+    /// which can be longer than the TTL.
     pub(super) async fn beat(&self, tree: &Tree) -> Result<Instant, ZkError> {
         let beat = || {
             let (before, sync) = (Instant::now(), self.client.sync(&tree.root));
@@ -448,7 +451,8 @@ fn refused(write: &Write, error: Driver) -> ZkError {
     ZkError::Write(write.path().to_owned(), error)
 }
 
-/// Waits until the session has expired or is closed.
+/// Waits until the session has expired or is closed. The driver reports an expiry only after 1.4 timeouts of silence,
+/// so `sessions` also has a timer of its own.
 pub(super) async fn until_ended(mut states: StateWatcher) {
     while !states.state().is_terminated() {
         states.changed().await;
@@ -513,7 +517,8 @@ impl Write {
     }
 }
 
-/// Clones share it. The session ends once this is closed and no call is in flight.
+/// A session that several users share, and that one can close for all. It ends once it is closed and no call is in
+/// flight.
 #[derive(Clone, Debug)]
 pub(super) struct SharedConnection(Arc<RwLock<Option<Connection>>>);
 

@@ -29,13 +29,15 @@ use crate::{
     spi::CALL_LIMIT,
 };
 
-/// A server is given as long for an answer before its session goes to another one, if the timeout allows it.
+/// The least time that a server gets to answer before its session moves to another one, if the session's timeout allows
+/// it.
 const SILENCE: Duration = Duration::from_millis(650);
 /// No shorter session is asked for: a server that pauses for a moment would be taken for one that has gone.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The delay before one more parallel connection attempt, and the most attempts at a time.
 const ANOTHER: (Duration, usize) = (Duration::from_millis(300), 4);
-/// The pauses between attempts to open the first session.
+/// The pauses between attempts to open the first session while the servers have no free connection. The attempts end
+/// after [`INSIST_FOR`] (3 s).
 const FIRST_PAUSES: Pauses = Pauses::millis(10, 200);
 
 /// The process that has started the driver's threads. They are global (`async-io`), and a forked child cannot start them again.
@@ -195,7 +197,7 @@ impl Servers {
             client => client?,
         };
         if let Some(login) = self.login.as_ref().filter(|_| !is_first) {
-            // Sent already, and the answer says nothing.
+            // The driver has already sent the login, and its answer would not reveal a wrong password.
             drop(client.auth("digest", &digest(login)));
         }
         Ok(client)

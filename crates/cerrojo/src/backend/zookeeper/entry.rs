@@ -13,11 +13,11 @@ const TRIES_MAX: usize = 5;
 
 /// Our node in a lock's queue. It is small, because a process may have thousands.
 pub struct Entry {
-    /// That of the lock's node, a slash, and its own name there.
+    /// The node's absolute path.
     path: Box<str>,
-    /// By the last read.
+    /// The entry's share at the last read.
     pub(super) share: Share,
-    /// With the names of the entries that block it.
+    /// Whether the entry holds, or which entries block it.
     pub(super) outlook: Outlook<Box<str>>,
     /// The fencing token.
     pub(super) number: NonZeroU64,

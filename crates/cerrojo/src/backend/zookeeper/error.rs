@@ -157,7 +157,7 @@ impl StoreError for ZkError {
     }
 }
 
-/// Nothing was done.
+/// The kind of a failure to open a session. No request was sent, so no outcome is unknown.
 fn kind_of_dial(error: &Driver) -> ErrorKind {
     match error {
         Driver::AuthFailed | Driver::BadArguments(_) => ErrorKind::Invalid,

@@ -110,9 +110,9 @@ impl HeldNode {
     ///
     /// ```no_run
     /// # async fn book() -> cerrojo::Result<()> {
-    /// use cerrojo::{Locker, backend::zookeeper::{Writes, ZooKeeper}};
+    /// use cerrojo::{FencedLocker, backend::zookeeper::{Writes, ZooKeeper}};
     /// let store = ZooKeeper::connect("zookeeper://a,b,c").await?;
-    /// let locks = Locker::new(store.clone());
+    /// let locks = FencedLocker::new(store.clone());
     ///
     /// let guard = locks.acquire("invoices-42").await?;
     /// let held = store.held_node(&guard).await?;
@@ -158,7 +158,7 @@ impl HeldNode {
                 Err(error) if error.is_connection_loss() => {}
                 _ => return Ok(()),
             }
-            // It is not the network.
+            // A read that succeeds shows that the network is not the cause.
             store.read(|connection| async move { connection.read(path).await }).await?;
         }
         Err(ZkError::TooLarge(size))

@@ -17,9 +17,9 @@ use crate::{
     spi::{Break, Inspect, note::Note},
 };
 
-/// So many locks or entries are asked for at a time.
+/// How many locks or entries are read or broken at a time.
 const PAGE: usize = 256;
-/// How often a step is tried while the entry keeps changing.
+/// How often a step is tried, without a pause, while the entry keeps changing.
 const TRIES_MAX: usize = 5;
 
 /// An entry as it was read.
@@ -178,7 +178,7 @@ impl ZooKeeperStore {
         Ok(waiters)
     }
 
-    /// Retries while the waiter's entry changes.
+    /// Marks a waiter for removal, and retries while its entry changes.
     async fn dismiss(
         &self,
         connection: &Connection,

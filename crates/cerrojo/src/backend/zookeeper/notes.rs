@@ -150,7 +150,8 @@ pub(super) async fn dismiss(
     connection.replace(path, &note.to_bytes(), stat).await
 }
 
-/// Ready when the entry has that mark. It holds no reference to the session while it waits, so that the session can be closed.
+/// Ready when [`dismiss`] has marked the entry. It holds no reference to the session while it waits, so that the
+/// session can be closed.
 pub(super) async fn until_dismissed(session: SharedConnection, path: Box<str>) {
     while let Some(connection) = session.get() {
         let watched = Box::pin(connection.watch(&path)).await;

@@ -19,7 +19,9 @@ pub(super) fn prefix(owner: OwnerId, session: SessionNumber) -> String {
     format!("_c_{}-{session:016x}-lock-", owner.to_hex())
 }
 
-/// A new entry's name before its sequence number. A share stands behind the prefix, where the first release ignores it.
+/// A new entry's name before its sequence number. The share is in the name, so that one list of the queue decides a
+/// grant. It stands behind the first `-lock-`, where a format 1 client stops reading, and before the last, where
+/// Curator and kazoo begin.
 pub(super) fn new_name(prefix: &str, share: Share) -> String {
     match encode_share(share).strip_prefix('-') {
         Some(share) => format!("{prefix}{share}-lock-"),

@@ -261,7 +261,7 @@ impl ZooKeeperSession {
                 Hold::Changed => continue,
             };
             let Some((note, number)) = unbroken(&content)? else { return Ok(None) };
-            // Entries that an earlier release has made do not say it.
+            // The entries of a format 1 client have no `ttl_ms`.
             let ttl = note.ttl_ms.and_then(|ttl| Ttl::millis(ttl).ok()).unwrap_or(self.ttl);
             let mut entry = Entry::new(&lock, &node, number, share_of(&node, &content.0));
             entry.outlook = Outlook::holding();
@@ -343,7 +343,8 @@ impl Session for ZooKeeperSession {
     }
 
     /// Two thirds of the TTL. A follower reports its clients' heartbeats to the leader only twice in a tick. If it dies
-    /// in between, the leader counts from an earlier heartbeat.
+    /// in between, the leader counts from an earlier heartbeat. A session has at least two ticks, so this costs up to
+    /// 1/4 of the TTL. The time between the driver's pings costs another 1/12.
     fn certain_for(&self) -> Duration {
         self.ttl.get() * 2 / 3
     }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{Error, LockName, net::error::StoreError, sessions::encode_name};
 
-/// Beside the locks, and never the name of one.
+/// The node with the store id. No encoded lock name contains `!`.
 const STORE: &str = "!store";
 
 /// The state that all sessions of a store share.
@@ -59,7 +59,7 @@ impl Tree {
         number.get() > before
     }
 
-    /// Of a node that is made in this mode.
+    /// The options for a new node with this mode.
     pub(super) fn options(&self, mode: CreateMode) -> CreateOptions<'_> {
         mode.with_acls(Acls::new(&self.acl))
     }

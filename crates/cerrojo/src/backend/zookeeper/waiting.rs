@@ -17,7 +17,7 @@ use crate::{
     spi::note::Note,
 };
 
-/// These hold no reference to the session while they wait, so that it can be closed.
+/// These methods hold no reference to the connection while they wait, so that the session can be closed.
 impl ZooKeeperSession {
     /// Waits for the predecessor of an exclusive entry. Heartbeats are sent separately.
     pub(super) async fn wait_for_predecessor(
@@ -45,7 +45,8 @@ impl ZooKeeperSession {
         Ok(entry.position(&queue))
     }
 
-    /// The position of a waiter whose turn has come. The list of the queue does not show an operator's mark.
+    /// The position of a waiter that may enter. The list of the queue does not show an operator's mark, so this reads
+    /// the entry.
     pub(super) async fn unless_dismissed(&self, entry: &mut Entry) -> Result<Position, ZkError> {
         let Some((content, _)) = self.connection()?.read(entry.path()).await? else {
             return Ok(Position::Gone);
