@@ -45,6 +45,8 @@ fn measure(sources: &Path, build_folder: &str) -> Result<Vec<f64>, String> {
     let mut build = process::cargo(
         "build --locked --profile fast -p cerrojo --no-default-features --example cycles",
     );
+    // By itself, rustix reads the clock through the kernel's vDSO, which valgrind has unmapped.
+    build.args(["--features", "rustix/use-libc"]);
     process::run(build.arg("--target-dir").arg(&target).current_dir(sources))?;
     let program = target.join("fast/examples/cycles");
     let of_one_cycle = |locker| {
