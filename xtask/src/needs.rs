@@ -1,7 +1,6 @@
 //! What the tests need beside a Rust toolchain, and how to get it.
 
 pub(crate) mod conda;
-mod promtool;
 
 use std::{
     env,
@@ -13,7 +12,7 @@ use std::{
 };
 
 use crate::{
-    peers,
+    files, peers,
     process::{self, Outcome},
 };
 
@@ -82,7 +81,7 @@ const FOLDERS: [&str; 3] = ["/usr/sbin", "/usr/share/zookeeper/bin", "/usr/share
 /// Installs what is missing where that is possible: as root on Debian. Elsewhere says how.
 pub(crate) fn install() -> Outcome {
     install_packages()?;
-    promtool::provide(is_debian())?;
+    provide_promtool()?;
     conda::FOR_TESTS.iter().try_for_each(conda::Set::provide)?;
     peers::install()
 }
@@ -155,6 +154,47 @@ fn is_debian() -> bool {
 /// The owner of our entry in /proc is our user.
 fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|entry| entry.uid() == 0)
+}
+
+/// Debian 13 has a package for it alone.
+const PROMTOOL_PACKAGES: [&str; 2] = ["promtool", "prometheus"];
+
+/// Puts promtool into `target/programs`. Installing Debian's package would start a Prometheus, so it is only unpacked.
+fn provide_promtool() -> Outcome {
+    let program = process::root().join("target/programs/promtool");
+    if program.is_file() {
+        return Ok(());
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let mut installed = env::split_paths(&path).map(|folder| folder.join("promtool"));
+    match installed.find(|file| file.is_file()) {
+        Some(file) => files::copy(&file, &program),
+        None if is_debian() => unpack_promtool(&program).or_else(|_| {
+            // The package lists may be missing or old.
+            process::run(Command::new("apt-get").arg("update"))?;
+            unpack_promtool(&program)
+        }),
+        None => Err("missing: promtool (the alert rules); it comes with Prometheus".to_owned()),
+    }
+}
+
+fn unpack_promtool(program: &Path) -> Outcome {
+    let folder = program.with_extension("unpacked");
+    files::clear(&folder)?;
+    let download = |package: &&str| {
+        let mut apt = Command::new("apt-get");
+        apt.args(["download", "--quiet", package]).current_dir(&folder);
+        apt.output().is_ok_and(|output| output.status.success())
+    };
+    PROMTOOL_PACKAGES
+        .into_iter()
+        .find(download)
+        .ok_or("apt-get cannot download promtool or prometheus")?;
+    for package in files::list(&folder)? {
+        process::run(Command::new("dpkg-deb").arg("--extract").arg(package).arg(&folder))?;
+    }
+    files::copy(&folder.join("usr/bin/promtool"), program)?;
+    files::clear(&folder)
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@ use std::path::Path;
 
 use super::wire;
 use crate::{
-    installs::readme,
-    licenses, needs,
+    installs, licenses, needs,
     process::{Outcome, cargo, run as run_command},
     steps::{Steps, side_by_side},
 };
@@ -17,10 +16,10 @@ const EVERYTHING: &str = "--locked --workspace --all-features --profile all-test
 pub(crate) fn run(_: &[String]) -> Outcome {
     Steps::default()
         .step("formatting", || run_command(&mut cargo("fmt --all --check")))
-        .step("README names the test command", || readme::names("cargo xtask test"))
+        .step("README names the test command", || installs::readme_names("cargo xtask test"))
         .step("generated code", wire::is_unchanged_or_up_to_date)
         .step("licenses of dependencies", licenses::are_allowed)
-        .step_after("README: the first command", readme::first_command_in_idle_time, |steps| {
+        .step_after("README: the first command", installs::first_command_in_idle_time, |steps| {
             steps
                 .step("clippy, and what the tests need", || {
                     side_by_side(needs::install_all, || clippy(EVERYTHING)).map(drop)

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::{
-    dist::{self, build, contents::Contents, crates, deb, notices, tar},
+    dist::{self, Contents, notices},
     files,
     process::{self, Outcome},
 };
@@ -13,16 +13,16 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     if let Some(arg) = args.first() {
         return Err(format!("it takes no argument, but got `{arg}`"));
     }
-    deb::check_tools()?;
-    build::check_glibc()?;
+    dist::check_deb_tools()?;
+    dist::check_glibc()?;
     files::clear(&dist::output())?;
     files::clear(&dist::scratch())?;
-    let dynamic = build::dynamic()?;
+    let dynamic = dist::build_dynamic()?;
     let notices = notices::of(&dynamic.crates)?;
-    deb::pack(&Contents { program: &dynamic.program, notices: &notices })?;
+    dist::pack_deb(&Contents { program: &dynamic.program, notices: &notices })?;
     let notices = notices + &notices::of_glibc()?;
-    tar::pack(&Contents { program: &build::statically()?.program, notices: &notices })?;
-    crates::pack(&dist::output())?;
+    dist::pack_archive(&Contents { program: &dist::build_static()?.program, notices: &notices })?;
+    dist::pack_crates(&dist::output())?;
     write_checksums()?;
     print_sizes()
 }
