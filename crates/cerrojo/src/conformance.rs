@@ -21,23 +21,18 @@
 //! Most cases wait for TTLs to end and use little of the processor: let more of them run at once than there are
 //! cores. Cases assert safety and order, and liveness with limits that are generous for a busy machine.
 
-mod capability;
 mod case;
 mod cases;
+mod checks;
 mod child;
-mod erased;
+mod child_client;
 mod faulty;
 mod harness;
-mod patience;
-mod puppet;
 mod runner;
 mod site;
-mod verdict;
 
-pub use capability::{Capabilities, Capability};
 #[cfg(test)]
 pub(crate) use cases::came_too_late;
-pub use erased::ErasedTwin;
 pub use faulty::{Call, Fault, Faults, Faulty, FaultyLease, Grant};
-pub use harness::{Harness, Instance, Severed};
+pub use harness::{Capabilities, Capability, ErasedTwin, Harness, Instance, Severed};
 pub use runner::{child_main, left_out, trials};

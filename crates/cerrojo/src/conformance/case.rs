@@ -5,11 +5,10 @@ use std::{future::Future, pin::Pin, sync::mpsc, time::Duration};
 use tokio::runtime::{Builder, Runtime};
 
 use super::{
-    capability::{Capabilities, Capability},
+    checks::{Failure, Verdict},
     child,
-    harness::Harness,
+    harness::{Capabilities, Capability, Harness},
     site::Site,
-    verdict::{Failure, Verdict},
 };
 
 /// The longest that a case may take, whatever is broken.

@@ -1,32 +1,23 @@
 //! The list of cases. Each is a function named after what it proves.
 
-mod blocked;
-mod breaking;
-mod cancel;
+mod arguments;
 mod crowds;
-mod delegated;
-mod detached;
 mod drops;
 mod exclusion;
-mod keepers;
+mod inspect;
+mod keeping;
 mod leaders;
-mod leftovers;
-mod lost;
-mod names;
-mod outage;
+mod loss;
+mod owner_ids;
 mod owners;
 mod processes;
-mod refusal;
-mod release;
-mod renewal;
 mod sets;
 mod shares;
 mod tokens;
-mod ttls;
 mod waiting;
 
 #[cfg(test)]
-pub(crate) use self::ttls::came_too_late;
+pub(crate) use self::arguments::came_too_late;
 pub(super) use self::{exclusion::count_up, sets::count_in_sets, shares::crowds::use_permits};
 use super::{case::Case, harness::Harness};
 
@@ -35,7 +26,7 @@ macro_rules! case {
     ($module:ident :: $name:ident $(, $need:ident)*) => {
         Case::new(
             stringify!($name),
-            &[$($crate::conformance::capability::Capability::$need),*],
+            &[$($crate::conformance::harness::Capability::$need),*],
             |site| Box::pin($module::$name(site)),
         )
     };
@@ -59,11 +50,11 @@ fn users_side<H: Harness>() -> Vec<Case<H>> {
     vec![
         case!(exclusion::a_counter_of_8_tasks_loses_no_update),
         case!(exclusion::one_of_16_tries_is_granted),
-        case!(refusal::a_refused_try_says_who_holds_it, NamesHolder),
-        case!(refusal::a_refused_try_shows_the_token_of_the_grant, NamesHolder, Fenced),
-        case!(refusal::nobody_holds_what_is_free),
-        case!(refusal::pages_of_the_list_have_no_gap_and_no_repeat),
-        case!(refusal::an_owner_is_never_shown_whole),
+        case!(inspect::a_refused_try_says_who_holds_it, NamesHolder),
+        case!(inspect::a_refused_try_shows_the_token_of_the_grant, NamesHolder, Fenced),
+        case!(inspect::nobody_holds_what_is_free),
+        case!(inspect::pages_of_the_list_have_no_gap_and_no_repeat),
+        case!(inspect::an_owner_is_never_shown_whole),
         case!(waiting::a_waiter_enters_after_the_release),
         case!(waiting::a_waiter_enters_after_the_ttl_of_a_silent_holder_and_not_before),
         case!(waiting::a_release_wakes_those_who_have_waited_long, Push),
@@ -77,65 +68,65 @@ fn users_side<H: Harness>() -> Vec<Case<H>> {
         case!(waiting::connections_are_served_in_order, Fifo),
         case!(waiting::a_newcomer_does_not_overtake_who_waits, Fifo),
         case!(waiting::waiters_are_listed_in_order_until_they_leave_or_enter, ListsWaiters),
-        case!(names::hostile_names_are_locked_one_to_one),
-        case!(names::a_bad_name_is_refused_before_any_call),
-        case!(ttls::the_edges_are_granted),
-        case!(ttls::what_is_beyond_the_edges_cannot_be_asked),
-        case!(ttls::the_shortest_ttl_ends),
-        case!(ttls::validity_is_never_longer_than_the_ttl),
+        case!(arguments::hostile_names_are_locked_one_to_one),
+        case!(arguments::a_bad_name_is_refused_before_any_call),
+        case!(arguments::the_edges_are_granted),
+        case!(arguments::what_is_beyond_the_edges_cannot_be_asked),
+        case!(arguments::the_shortest_ttl_ends),
+        case!(arguments::validity_is_never_longer_than_the_ttl),
     ]
 }
 
 fn keeping<H: Harness>() -> Vec<Case<H>> {
     vec![
-        case!(renewal::a_lease_lives_20_ttls),
-        case!(renewal::a_lease_lives_on_after_one_failed_renewal),
-        case!(renewal::a_lease_at_risk_is_seen_and_heals),
-        case!(renewal::a_lost_reply_of_a_renewal_is_no_loss),
-        case!(lost::hung_renewals_are_lost_on_time_and_before_anyone_enters),
-        case!(lost::failing_renewals_are_lost_on_time_and_before_anyone_enters),
-        case!(lost::a_session_that_ends_is_lost_at_once),
-        case!(lost::lost_is_final),
-        case!(lost::lost_never_fires_after_a_release),
-        case!(lost::run_ends_its_work_when_the_lease_is_lost),
-        case!(lost::a_grant_that_is_lost_on_its_way_is_asked_for_again),
-        case!(breaking::break_now_frees_at_once_and_the_holder_reads_lost),
-        case!(breaking::break_at_expiry_frees_when_the_old_validity_ends),
-        case!(breaking::break_at_expiry_is_ended_by_the_holders_release),
-        case!(breaking::a_wait_behind_its_own_broken_grant_leaves_nothing_new),
-        case!(breaking::breaking_what_is_free_breaks_nothing),
-        case!(outage::a_severed_store_is_lost_on_time, Sever),
-        case!(outage::a_short_outage_is_ridden_out, Sever),
-        case!(outage::acquire_ends_at_its_deadline_while_severed, Sever),
-        case!(outage::acquire_rides_out_an_outage_within_its_deadline, Sever),
-        case!(release::release_says_released_and_frees),
-        case!(release::a_release_after_the_loss_says_so_and_frees_nobody_elses),
-        case!(release::a_lost_reply_of_a_release_says_unknown),
-        case!(release::a_failed_release_is_asked_again),
+        case!(keeping::a_lease_lives_20_ttls),
+        case!(keeping::a_lease_lives_on_after_one_failed_renewal),
+        case!(keeping::a_lease_at_risk_is_seen_and_heals),
+        case!(keeping::a_lost_reply_of_a_renewal_is_no_loss),
+        case!(loss::hung_renewals_are_lost_on_time_and_before_anyone_enters),
+        case!(loss::failing_renewals_are_lost_on_time_and_before_anyone_enters),
+        case!(loss::a_session_that_ends_is_lost_at_once),
+        case!(loss::lost_is_final),
+        case!(loss::lost_never_fires_after_a_release),
+        case!(loss::run_ends_its_work_when_the_lease_is_lost),
+        case!(loss::a_grant_that_is_lost_on_its_way_is_asked_for_again),
+        case!(inspect::break_now_frees_at_once_and_the_holder_reads_lost),
+        case!(inspect::break_at_expiry_frees_when_the_old_validity_ends),
+        case!(inspect::break_at_expiry_is_ended_by_the_holders_release),
+        case!(inspect::a_wait_behind_its_own_broken_grant_leaves_nothing_new),
+        case!(inspect::breaking_what_is_free_breaks_nothing),
+        case!(keeping::a_severed_store_is_lost_on_time, Sever),
+        case!(keeping::a_short_outage_is_ridden_out, Sever),
+        case!(keeping::acquire_ends_at_its_deadline_while_severed, Sever),
+        case!(keeping::acquire_rides_out_an_outage_within_its_deadline, Sever),
+        case!(keeping::release_says_released_and_frees),
+        case!(keeping::a_release_after_the_loss_says_so_and_frees_nobody_elses),
+        case!(keeping::a_lost_reply_of_a_release_says_unknown),
+        case!(keeping::a_failed_release_is_asked_again),
     ]
 }
 
 fn stores_side<H: Harness>() -> Vec<Case<H>> {
     vec![
-        case!(detached::a_detached_lease_stands_until_its_ttl_and_no_longer),
-        case!(detached::a_lease_that_was_waited_for_stands_for_its_whole_ttl),
-        case!(detached::a_detached_lease_is_taken_up_anywhere_by_its_owner),
-        case!(detached::resume_finds_the_same_token),
-        case!(detached::resume_never_recreates_and_never_takes_anothers),
-        case!(detached::a_detached_lease_is_released_by_its_owner_only),
-        case!(detached::detaching_what_is_lost_says_so),
-        case!(keepers::a_shorter_renewal_takes_nothing_away, PromisesStand),
-        case!(keepers::a_renewal_by_the_owner_id_leaves_the_lock_to_its_keeper),
-        case!(keepers::who_has_lost_gives_back_nothing_that_was_renewed_since, PromisesStand),
-        case!(delegated::a_retry_for_another_process_finds_its_grant_anywhere, PromisesStand),
-        case!(delegated::a_retry_keeps_its_grant_when_the_first_request_leaves, PromisesStand),
-        case!(delegated::a_retry_for_a_broken_lease_is_refused_and_frees_nothing, PromisesStand),
-        case!(delegated::a_retry_while_severed_frees_nothing, PromisesStand, Sever),
-        case!(delegated::the_ttls_of_other_clients_change_no_ttl, PromisesStand),
-        case!(keepers::an_acquire_after_a_renewal_by_the_owner_id_frees_nothing, PromisesStand),
-        case!(keepers::a_take_up_that_fails_changes_nothing),
+        case!(owner_ids::a_detached_lease_stands_until_its_ttl_and_no_longer),
+        case!(owner_ids::a_lease_that_was_waited_for_stands_for_its_whole_ttl),
+        case!(owner_ids::a_detached_lease_is_taken_up_anywhere_by_its_owner),
+        case!(owner_ids::resume_finds_the_same_token),
+        case!(owner_ids::resume_never_recreates_and_never_takes_anothers),
+        case!(owner_ids::a_detached_lease_is_released_by_its_owner_only),
+        case!(owner_ids::detaching_what_is_lost_says_so),
+        case!(owner_ids::a_shorter_renewal_takes_nothing_away, PromisesStand),
+        case!(owner_ids::a_renewal_by_the_owner_id_leaves_the_lock_to_its_keeper),
+        case!(owner_ids::who_has_lost_gives_back_nothing_that_was_renewed_since, PromisesStand),
+        case!(owner_ids::a_retry_for_another_process_finds_its_grant_anywhere, PromisesStand),
+        case!(owner_ids::a_retry_keeps_its_grant_when_the_first_request_leaves, PromisesStand),
+        case!(owner_ids::a_retry_for_a_broken_lease_is_refused_and_frees_nothing, PromisesStand),
+        case!(owner_ids::a_retry_while_severed_frees_nothing, PromisesStand, Sever),
+        case!(owner_ids::the_ttls_of_other_clients_change_no_ttl, PromisesStand),
+        case!(owner_ids::an_acquire_after_a_renewal_by_the_owner_id_frees_nothing, PromisesStand),
+        case!(owner_ids::a_take_up_that_fails_changes_nothing),
         case!(
-            keepers::the_death_of_a_second_keeper_takes_nothing_from_the_first,
+            owner_ids::the_death_of_a_second_keeper_takes_nothing_from_the_first,
             Processes,
             PromisesStand
         ),
@@ -159,8 +150,8 @@ fn stores_side<H: Harness>() -> Vec<Case<H>> {
         case!(tokens::tokens_increase_over_connections, Fenced),
         case!(tokens::tokens_increase_among_tasks, Fenced),
         case!(tokens::tokens_increase_over_crashes, Fenced, Processes),
-        case!(leftovers::nothing_is_left_after_the_ttl),
-        case!(leftovers::prune_leaves_what_is_held),
+        case!(inspect::nothing_is_left_after_the_ttl),
+        case!(inspect::prune_leaves_what_is_held),
     ]
 }
 
@@ -177,7 +168,7 @@ fn among_processes<H: Harness>() -> Vec<Case<H>> {
 }
 
 fn several_holders<H: Harness>() -> Vec<Case<H>> {
-    use shares::{crowds, downgrade, leases, permits, readers};
+    use shares::{crowds, leases, permits, readers};
     vec![
         case!(readers::shares_of_readers_overlap_and_exclude_a_writer, Readers),
         case!(readers::shares_of_new_readers_wait_behind_a_waiting_writer, Readers, ListsWaiters),
@@ -187,13 +178,9 @@ fn several_holders<H: Harness>() -> Vec<Case<H>> {
             Readers,
             ListsWaiters
         ),
-        case!(
-            downgrade::shares_after_a_downgrade_admit_readers_and_no_writer,
-            Readers,
-            ListsWaiters
-        ),
-        case!(downgrade::shares_from_a_downgrade_keep_their_token_and_stay_shared, Readers),
-        case!(downgrade::shares_are_never_made_of_what_another_holds_or_is_broken, Readers),
+        case!(readers::shares_after_a_downgrade_admit_readers_and_no_writer, Readers, ListsWaiters),
+        case!(readers::shares_from_a_downgrade_keep_their_token_and_stay_shared, Readers),
+        case!(readers::shares_are_never_made_of_what_another_holds_or_is_broken, Readers),
         case!(permits::shares_of_permits_reach_the_total_and_no_more, Permits),
         case!(
             permits::shares_of_several_permits_are_granted_whole_and_in_order,
@@ -266,16 +253,16 @@ fn crowds<H: Harness>() -> [Case<H>; 4] {
 
 fn on_every_runtime<H: Harness>() -> Vec<Case<H>> {
     vec![
-        case!(blocked::a_blocked_executor_reads_lost_at_the_first_look),
-        case!(blocked::run_never_polls_its_work_after_a_block),
-        case!(blocked::run_tells_the_loss_to_work_that_ended_too_late),
-        case!(blocked::nobody_enters_before_a_blocked_holder_is_lost),
-        case!(cancel::acquire_of_a_free_lock_may_be_dropped_at_any_poll),
-        case!(cancel::acquire_of_a_held_lock_may_be_dropped_at_any_poll),
-        case!(cancel::release_may_be_dropped_at_any_poll),
-        case!(cancel::renew_may_be_dropped_at_any_poll),
-        case!(cancel::a_take_up_may_be_dropped_at_any_poll_and_frees_nothing),
-        case!(cancel::a_release_of_the_store_may_be_dropped_at_any_poll),
+        case!(loss::a_blocked_executor_reads_lost_at_the_first_look),
+        case!(loss::run_never_polls_its_work_after_a_block),
+        case!(loss::run_tells_the_loss_to_work_that_ended_too_late),
+        case!(loss::nobody_enters_before_a_blocked_holder_is_lost),
+        case!(drops::acquire_of_a_free_lock_may_be_dropped_at_any_poll),
+        case!(drops::acquire_of_a_held_lock_may_be_dropped_at_any_poll),
+        case!(drops::release_may_be_dropped_at_any_poll),
+        case!(drops::renew_may_be_dropped_at_any_poll),
+        case!(drops::a_take_up_may_be_dropped_at_any_poll_and_frees_nothing),
+        case!(drops::a_release_of_the_store_may_be_dropped_at_any_poll),
         case!(drops::a_guard_dropped_in_a_task_frees),
         case!(drops::a_guard_dropped_without_a_runtime_frees),
         case!(drops::a_guard_dropped_in_a_panic_frees),

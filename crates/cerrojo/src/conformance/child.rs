@@ -11,9 +11,8 @@ use std::{
 use tokio::sync::mpsc;
 
 use super::{
+    checks::{Failure, PATIENCE, Verdict, check, soon},
     harness::Harness,
-    patience::{PATIENCE, soon},
-    verdict::{Failure, Verdict, check},
 };
 use crate::{Instant, OwnerId, Share, Ttl, clock};
 

@@ -7,10 +7,10 @@ use libtest_mimic::{Failed, Trial};
 use super::{
     case::Case,
     cases,
+    checks::{Failure, Verdict},
     child::Role,
+    child_client,
     harness::Harness,
-    puppet,
-    verdict::{Failure, Verdict},
 };
 
 /// One test for each case that the harness's backend supports, named `harness::case`.
@@ -44,7 +44,7 @@ pub fn left_out<H: Harness>(harness: &H) -> String {
 pub fn child_main<H: Harness>(harness: &H) -> Option<ExitCode> {
     let args: Vec<String> = std::env::args().collect();
     let verdict = match Role::from_args(&harness.name(), &args)? {
-        Role::Puppet(url) => puppet::serve(harness, &url),
+        Role::Puppet(url) => child_client::serve(harness, &url),
         Role::Case(name) => serve_case(harness, &name),
     };
     if let Err(why) = &verdict {

@@ -9,12 +9,10 @@ use std::{
 use tokio::{runtime::Builder, sync::oneshot};
 
 use super::{
-    capability::Capabilities,
+    checks::{Failure, PATIENCE},
     child::Child,
     faulty::{Faults, Faulty},
-    harness::{Harness, Instance, Severed},
-    patience::PATIENCE,
-    verdict::Failure,
+    harness::{Capabilities, Harness, Instance, Severed},
 };
 use crate::{
     Guard, Instant, InvalidName, LockName, Locker, OwnerId, Result, Ttl,

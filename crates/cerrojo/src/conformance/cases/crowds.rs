@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use super::super::{
-    faulty::Call,
-    harness::Harness,
-    patience::eventually,
-    site::{GuardOf, Site, job},
-    verdict::{Failure, Verdict, check},
-};
 use crate::{
     Deadline, LeaseState, Locker, Ttl, clock,
+    conformance::{
+        checks::{Failure, Verdict, check, eventually},
+        faulty::Call,
+        harness::Harness,
+        site::{GuardOf, Site, job},
+    },
     spi::{Backend, Lease},
 };
 

@@ -4,14 +4,15 @@ use std::{path::Path, time::Duration};
 
 use tokio::task::JoinSet;
 
-use super::super::{
-    capability::Capability,
-    harness::Harness,
-    patience::{PATIENCE, soon},
-    site::{Scratch, Site, job},
-    verdict::{Failure, Verdict, check},
+use crate::{
+    ErrorKind, Locker, clock,
+    conformance::{
+        checks::{Failure, PATIENCE, Verdict, check, soon},
+        harness::{Capability, Harness},
+        site::{Scratch, Site, job},
+    },
+    spi::Backend,
 };
-use crate::{ErrorKind, Locker, clock, spi::Backend};
 
 const ROUNDS: u32 = 8;
 /// The longest that all of a counter's rounds may take.

@@ -4,13 +4,15 @@ use std::{ops::ControlFlow, time::Duration};
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::super::{
-    harness::Harness,
-    patience::soon,
-    site::{Site, job},
-    verdict::{Failure, Verdict, check},
+use crate::{
+    Break, Leaders, Locker, Ttl, clock,
+    conformance::{
+        checks::{Failure, Verdict, check, soon},
+        harness::Harness,
+        site::{Site, job},
+    },
+    spi::Backend,
 };
-use crate::{Break, Leaders, Locker, Ttl, clock, spi::Backend};
 
 /// A term that has begun. It ends when `resign` is used or dropped, and `resign` is closed when the term has ended.
 struct Term {

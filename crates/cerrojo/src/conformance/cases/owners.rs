@@ -2,15 +2,14 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use super::super::{
-    faulty::{Call, Fault},
-    harness::Harness,
-    patience::PATIENCE,
-    site::{LeaseOf, Site, enter, granted, job},
-    verdict::{Failure, Verdict, check},
-};
 use crate::{
     Error, ErrorKind, OwnerId, Result, Token, clock,
+    conformance::{
+        checks::{Failure, PATIENCE, Verdict, check},
+        faulty::{Call, Fault},
+        harness::Harness,
+        site::{LeaseOf, Site, enter, granted, job},
+    },
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
 

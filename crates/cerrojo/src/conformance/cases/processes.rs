@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use super::super::{
-    harness::Harness,
-    patience::soon,
-    site::{Site, enter, job},
-    verdict::{Verdict, check},
+use crate::{
+    ErrorKind, clock,
+    conformance::{
+        checks::{Verdict, check, soon},
+        harness::Harness,
+        site::{Site, enter, job},
+    },
+    spi::Wait,
 };
-use crate::{ErrorKind, clock, spi::Wait};
 
 pub(super) async fn a_process_enters_after_anothers_release<H: Harness>(site: Site<H>) -> Verdict {
     let (locker, mut child) = (site.locker().await?, site.child().await?);

@@ -2,13 +2,15 @@
 
 use std::{path::Path, time::Duration};
 
-use super::super::{
-    harness::Harness,
-    patience::{PATIENCE, soon},
-    site::{Scratch, Site},
-    verdict::{Verdict, check},
+use crate::{
+    Break, Deadline, ErrorKind, Instant, LeaseState, Locker, clock,
+    conformance::{
+        checks::{PATIENCE, Verdict, check, soon},
+        harness::Harness,
+        site::{Scratch, Site},
+    },
+    spi::Backend,
 };
-use crate::{Break, Deadline, ErrorKind, Instant, LeaseState, Locker, clock, spi::Backend};
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 const ROUNDS: usize = 3;

@@ -1,7 +1,6 @@
 //! Names with several holders: the steps that these cases have in common.
 
 pub(super) mod crowds;
-pub(super) mod downgrade;
 pub(super) mod leases;
 pub(super) mod permits;
 pub(super) mod readers;
@@ -11,13 +10,14 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
-use super::super::{
-    harness::Harness,
-    patience::{PATIENCE, soon},
-    site::{GuardOf, Site, job},
-    verdict::{Failure, Verdict, check},
+use crate::{
+    ErrorKind, Locker, Result, Share, clock,
+    conformance::{
+        checks::{Failure, PATIENCE, Verdict, check, soon},
+        harness::Harness,
+        site::{GuardOf, Site, job},
+    },
 };
-use crate::{ErrorKind, Locker, Result, Share, clock};
 
 /// Clients of the name [`job`], with a TTL that does not end during a case.
 struct Clients<H: Harness> {

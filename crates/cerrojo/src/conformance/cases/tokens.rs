@@ -4,17 +4,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::task::JoinSet;
 
-use super::{
-    super::{
-        harness::Harness,
-        patience::{PATIENCE, soon},
-        site::{Site, granted, job},
-        verdict::{Failure, Verdict, check},
-    },
-    owners::token_of,
-};
+use super::owners::token_of;
 use crate::{
     Break, FencingToken,
+    conformance::{
+        checks::{Failure, PATIENCE, Verdict, check, soon},
+        harness::Harness,
+        site::{Site, granted, job},
+    },
     spi::{Inspect, Lease, Request},
 };
 

@@ -7,16 +7,14 @@ use std::{
 
 use tokio::task::JoinSet;
 
-use super::super::{
-    capability::Capability,
-    faulty::{Call, Fault},
-    harness::Harness,
-    patience::{PATIENCE, eventually, soon},
-    site::{Site, enter, granted, job},
-    verdict::{Failure, Verdict, check},
-};
 use crate::{
     Deadline, ErrorKind, Instant, LeaseState, Locker, Wait, WaiterInfo, clock,
+    conformance::{
+        checks::{Failure, PATIENCE, Verdict, check, eventually, soon},
+        faulty::{Call, Fault},
+        harness::{Capability, Harness},
+        site::{Site, enter, granted, job},
+    },
     spi::{Backend, Lease, Request},
 };
 

@@ -13,14 +13,16 @@ use std::{
 
 use tokio::task::JoinSet;
 
-use super::super::super::{
-    child::Child,
-    harness::Harness,
-    patience::PATIENCE,
-    site::{Scratch, Site, job},
-    verdict::{Failure, Verdict, check},
+use crate::{
+    Instant, Locker, OwnerId, Share, Ttl, clock,
+    conformance::{
+        checks::{Failure, PATIENCE, Verdict, check},
+        child::Child,
+        harness::Harness,
+        site::{Scratch, Site, job},
+    },
+    spi::Backend,
 };
-use crate::{Instant, Locker, OwnerId, Share, Ttl, clock, spi::Backend};
 
 const PERMITS: u32 = 3;
 /// How long a process keeps its permit at least.

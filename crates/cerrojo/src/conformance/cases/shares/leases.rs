@@ -2,20 +2,17 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use super::{
-    super::super::{
-        faulty::{Call, Fault},
-        harness::Harness,
-        patience::{PATIENCE, eventually, soon},
-        site::{LeaseOf, Site, granted, job},
-        verdict::{Verdict, check},
-    },
-    Clients,
-};
+use super::Clients;
 use crate::{
     Break, ErrorKind, Instant, LeaseState, LockName, OwnerId, OwnerOrigin, Result,
     Share::{Exclusive, Shared},
     Token, clock,
+    conformance::{
+        checks::{PATIENCE, Verdict, check, eventually, soon},
+        faulty::{Call, Fault},
+        harness::Harness,
+        site::{LeaseOf, Site, granted, job},
+    },
     spi::{Lease, Request},
 };
 

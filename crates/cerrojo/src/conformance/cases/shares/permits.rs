@@ -1,15 +1,14 @@
 //! N permits.
 
-use super::{
-    super::super::{
-        harness::Harness,
-        patience::PATIENCE,
+use super::Clients;
+use crate::{
+    ErrorKind, Share, Wait,
+    conformance::{
+        checks::{PATIENCE, Verdict, check},
+        harness::{Capability, Harness},
         site::{Site, job},
-        verdict::{Verdict, check},
     },
-    Clients,
 };
-use crate::{ErrorKind, Share, Wait, conformance::Capability};
 
 // Proves: shares
 pub(crate) async fn shares_of_permits_reach_the_total_and_no_more<H: Harness>(

@@ -5,20 +5,16 @@ use std::{
     time::Duration,
 };
 
-use super::{
-    super::super::{
-        capability::Capability,
-        harness::Harness,
-        patience::{PATIENCE, soon},
-        site::{Site, job},
-        verdict::{Failure, Verdict, check},
-    },
-    Clients,
-};
+use super::Clients;
 use crate::{
     Activity, ErrorKind, Identity, Locker, Options,
     Share::{self, Exclusive, Shared},
     clock,
+    conformance::{
+        checks::{Failure, PATIENCE, Verdict, check, soon},
+        harness::{Capability, Harness},
+        site::{Site, job},
+    },
     spi::Backend,
 };
 

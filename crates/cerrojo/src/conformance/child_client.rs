@@ -16,12 +16,11 @@ use tokio::{runtime::Builder, sync::mpsc};
 
 use super::{
     cases::{count_in_sets, count_up, use_permits},
+    checks::{Failure, PATIENCE, Verdict},
     child::BETWEEN_POLLS,
     faulty::{Faults, Faulty},
     harness::Harness,
-    patience::PATIENCE,
     site::{FaultyLocker, GuardOf, job},
-    verdict::{Failure, Verdict},
 };
 use crate::{BoundTo, Instant, LeaseState, Locker, Ttl, clock};
 

@@ -1,6 +1,8 @@
-//! The result of a case.
+//! The result of a case, and the checks that can fail it: conditions, and waits with a time limit.
 
-use std::{error::Error, fmt, panic::Location};
+use std::{error::Error, fmt, future::Future, panic::Location, time::Duration};
+
+use crate::clock;
 
 /// The result of a case.
 pub(crate) type Verdict = Result<(), Failure>;
@@ -48,8 +50,34 @@ impl fmt::Debug for Failure {
 macro_rules! check {
     ($condition:expr, $($why:tt)+) => {
         if !$condition {
-            return Err($crate::conformance::verdict::Failure::new(format!($($why)+)));
+            return Err($crate::conformance::checks::Failure::new(format!($($why)+)));
         }
     };
 }
 pub(crate) use check;
+
+/// How long anything may take that has no reason to wait: generous, for a busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Awaits `work`, for at most [`PATIENCE`].
+#[track_caller]
+pub(crate) fn soon<F: Future>(
+    what: &str,
+    work: F,
+) -> impl Future<Output = Result<F::Output, Failure>> + use<F> {
+    let late = Failure::new(format!("{what}: not within {PATIENCE:?}"));
+    async move { clock::within(PATIENCE, work).await.map_err(|_| late) }
+}
+
+/// Waits until `condition` holds, looking often, within [`PATIENCE`].
+#[track_caller]
+pub(crate) fn eventually(
+    what: &str,
+    mut condition: impl FnMut() -> bool,
+) -> impl Future<Output = Result<(), Failure>> {
+    soon(what, async move {
+        while !condition() {
+            clock::sleep(Duration::from_millis(2)).await;
+        }
+    })
+}
