@@ -16,10 +16,10 @@ const OTHERS: &[(&str, &str)] = &[
     ("rusqlite-0.37", r#"rusqlite = "0.37""#),
 ];
 
-/// The oldest that our code is for.
+/// The oldest rusqlite that we support.
 const OLDEST: (&str, &str) = ("rusqlite-0.32", r#"rusqlite = "0.32""#);
 
-/// Cargo finds versions for each of them.
+/// Checks that cargo can resolve our dependencies together with each of the other crates.
 pub(crate) fn resolves() -> Outcome {
     let resolve = |other| cargo_at(&program(other)?, "generate-lockfile --quiet");
     OTHERS.iter().try_for_each(resolve)
@@ -36,7 +36,7 @@ fn cargo_at(folder: &Path, words: &str) -> Outcome {
     run_command(cargo(words).current_dir(folder).env("CARGO_TARGET_DIR", root().join("target")))
 }
 
-/// Writes a program of nobody's workspace, and returns its folder. Its dependencies have the workspace's profile.
+/// Writes a package outside the workspace, and returns its folder. Its dependencies have the workspace's profile.
 fn program((name, dependency): &(&str, &str)) -> Result<PathBuf, String> {
     let (folder, ours) = (root().join("target/beside").join(name), root().join("crates/cerrojo"));
     let manifest = format!(

@@ -30,7 +30,7 @@ pub(crate) fn output() -> PathBuf {
     process::root().join("target/dist")
 }
 
-/// The folder in which they are put together.
+/// The folder in which the packages are put together.
 pub(crate) fn scratch() -> PathBuf {
     process::root().join("target/dist-scratch")
 }
@@ -88,6 +88,7 @@ fn is_from_a_registry(message: &Value) -> bool {
 
 const DOCS: &str = "share/doc/cerrojo";
 
+/// The files that both the Debian package and the archive install.
 pub(crate) struct Contents<'a> {
     pub(crate) program: &'a Path,
     /// The licences of all code in the program.
@@ -202,6 +203,7 @@ fn md5_sums(root: &Path) -> Result<String, String> {
     process::output(Command::new("find").args(words).current_dir(root))
 }
 
+/// Writes the archive with the static program.
 pub(crate) fn pack_archive(contents: &Contents) -> Outcome {
     let name = format!("cerrojo-{VERSION}-{ARCH}-linux");
     let folder = scratch().join(&name);

@@ -43,7 +43,7 @@ pub(crate) fn readme_names(command: &str) -> Outcome {
     ensure(Page::readme()?.line(command)? == command, format!("the README adds to `{command}`"))
 }
 
-/// Runs it in a clone of the working tree, in the time that other processes leave. Cargo's downloads are shared.
+/// Runs the README's first command in a clone of the working tree, at the lowest priority. Cargo's downloads are shared.
 pub(crate) fn first_command_in_idle_time() -> Outcome {
     let script =
         format!("renice -n 19 -p $$ >&2\ncd cerrojo\n{}", Page::readme()?.line("cargo run")?);
@@ -215,7 +215,7 @@ const INSTALLED: &str = ".local/bin/cerrojo";
 const STORES: [&str; 8] =
     ["local:", "postgres:", "etcd:", "zookeeper:", "redis:", "redlock:", "s3:", "https:"];
 
-/// The files of glibc begin so.
+/// The prefixes of glibc's file names.
 const LIBC: [&str; 3] = ["libc.so", "libm.so", "ld-linux"];
 
 /// The README and the install page give the same command, so one build tries both.

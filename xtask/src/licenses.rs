@@ -39,7 +39,7 @@ fn is_allowed(expression: &str, allowed: &[&str]) -> bool {
     inner.map_or(allowed.contains(&expression), |inner| is_allowed(inner, allowed))
 }
 
-/// At the first such word that is in no parentheses.
+/// Splits at the first occurrence of the word outside parentheses.
 fn split<'a>(expression: &'a str, word: &str) -> Option<(&'a str, &'a str)> {
     let is_outside = |at: usize| {
         let before = expression.get(..at).unwrap_or_default();

@@ -156,7 +156,7 @@ fn is_root() -> bool {
     std::fs::metadata("/proc/self").is_ok_and(|entry| entry.uid() == 0)
 }
 
-/// Debian 13 has a package for it alone.
+/// Debian 13 has a separate package for promtool. Before that, it is part of `prometheus`.
 const PROMTOOL_PACKAGES: [&str; 2] = ["promtool", "prometheus"];
 
 /// Puts promtool into `target/programs`. Installing Debian's package would start a Prometheus, so it is only unpacked.

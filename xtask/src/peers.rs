@@ -27,14 +27,14 @@ fn install_set((pins, place): (&str, &str)) -> Outcome {
     if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
         return Ok(());
     }
-    // Other versions must not shine through.
+    // No file of another version may remain.
     files::clear(&place)?;
     process::run(&mut python(&pins, &place))?;
     process::run(&mut node(&pins, &place)?)?;
     files::write(&stamp, &wanted)
 }
 
-/// Builds those in Rust that are programs of their own.
+/// Builds the Rust peers that are programs of their own.
 pub(crate) fn build() -> Outcome {
     let manifest = "--manifest-path crates/cerrojo-bench/peers/distributed-lock/Cargo.toml";
     let words = format!("build --release --locked {manifest} --target-dir target/peers/rust");

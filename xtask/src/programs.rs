@@ -50,7 +50,7 @@ impl Program {
             _ => text("/target/name")?,
         };
         let name = format!("{}/{target}", folder.file_name()?.display());
-        // It is pinned, and would run one case for each core. Most of a case is waiting.
+        // This pinned program cannot be edited, and would run only one case for each core. Most of a case is waiting.
         let args = (target == "released_backend").then(|| "--test-threads=32".to_owned());
         Some(Self {
             name,
@@ -80,7 +80,7 @@ pub(crate) fn build_benchmarks() -> Result<Vec<Program>, String> {
     Ok(side_by_side(needs::install, || built_by(&mut cargo))?.1)
 }
 
-/// Builds all of them in the time that other processes leave. It installs nothing.
+/// Builds all test programs at the lowest priority. It installs nothing.
 pub(crate) fn build_in_idle_time() -> Result<Vec<Program>, String> {
     let nice = || {
         let mut nice = process::without_cargo_variables("nice");

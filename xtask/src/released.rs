@@ -69,7 +69,7 @@ pub(crate) fn apis_are_kept(is_chosen: fn(&str) -> bool) -> Outcome {
 }
 
 impl Release {
-    /// Builds its program with all stores, unless that is done.
+    /// Builds the release's program with all stores, unless it is built already.
     fn program(&self) -> Result<PathBuf, String> {
         let folder = process::root().join("target/released");
         let program = folder.join(format!("cerrojo-{}", self.commit));

@@ -131,7 +131,7 @@ impl Run {
     }
 }
 
-/// Both of its outputs in one, so that they stay in order.
+/// Starts the program with one pipe for stdout and stderr, so that their lines stay in order.
 fn start(command: &mut Command) -> io::Result<(Child, PipeReader)> {
     let (output, input) = io::pipe()?;
     let child = command.stdout(input.try_clone()?).stderr(input).spawn()?;

@@ -131,7 +131,7 @@ impl Server {
     }
 }
 
-/// The jar of the server names the installed one of its messages, so that one of the same version comes first.
+/// The server's jar refers to the installed jar of protocol messages. The matching version must precede that one.
 fn class_path(folder: &Path) -> OsString {
     let jars = ["zookeeper-jute.jar", "zookeeper.jar"];
     let jars = jars.map(|name| folder.join("usr/share/java").join(name).into_os_string());

@@ -2,7 +2,7 @@
 //!
 //! A backend brings a [`Harness`]: how to make an empty store, how to reach it again as another process would, and what
 //! it [can do](Capability). A case is left out only if the backend lacks a named capability, and [`left_out`] says
-//! which. No case knows any backend.
+//! which. No case knows any backend. The example `toy_store` has a whole backend with its harness.
 //!
 //! The suite starts processes: the test program again, with other arguments. So the program is one
 //! with `harness = false` whose `main` begins with [`child_main`] for each of its harnesses:

@@ -1,4 +1,4 @@
-//! The values that all other rooms speak of. No async code and no I/O.
+//! The values that all other modules use. No async code and no I/O.
 
 pub(crate) mod activity;
 pub(crate) mod claim;

@@ -8,11 +8,12 @@ use crate::{
     programs::Program,
 };
 
-/// How long all stands still, and how long it runs before that.
+/// How long all processes are stopped, and how long they run before that.
 const STALL: Duration = Duration::from_millis(400);
 const RUN: Duration = Duration::from_secs(5);
 
-/// Runs the tests on a machine that stands still now and then, as one does that shares its host: a test that fails only here counts on time.
+/// Runs the tests, and stops all their processes now and then, as a shared host does. A test that fails only here depends on
+/// timing.
 pub(crate) fn run(args: &[String]) -> Outcome {
     let programs = test::prepare(args)?;
     thread::spawn(|| {
@@ -36,7 +37,7 @@ fn thread_sleep(length: Duration) {
     thread::sleep(length);
 }
 
-/// Some may have ended meanwhile; all others get it.
+/// Sends the signal to each of the processes that still exists.
 fn signal(signal: &str, processes: &[u32]) {
     let ids = processes.iter().map(u32::to_string);
     drop(Command::new("kill").arg(signal).args(ids).output());
@@ -45,11 +46,11 @@ fn signal(signal: &str, processes: &[u32]) {
 struct Process {
     id: u32,
     parent: u32,
-    /// One that a test has stopped is not ours to continue.
+    /// We must not continue a process that a test has stopped.
     is_stopped: bool,
 }
 
-/// All that a process has started, and what these have started, but for those that are stopped.
+/// The descendants of a process, except those that are stopped.
 fn running_below(root: u32) -> Vec<u32> {
     let all: Vec<_> = processes().collect();
     let mut family = HashSet::from([root]);

@@ -19,7 +19,7 @@ pub(crate) fn run(args: &[String]) -> Outcome {
     stores.retain(|program| schedule::is_store(&program.name));
     stores.iter_mut().for_each(long::skip_what_parts_run);
     let built = start.elapsed().as_secs();
-    // The stores' tests wait for a fifth of the time. The other programs are built in it.
+    // The stores' tests are idle for a fifth of their time. The other programs are built meanwhile.
     let (mut others, mut runs) =
         side_by_side(programs::build_in_idle_time, || Runs::of(&stores, jobs))?;
     let stores_ended = start.elapsed().as_secs();

@@ -7,7 +7,7 @@ use crate::{
     process::{Outcome, cargo, output, root, run as run_command},
 };
 
-/// The folder of what is said to etcd.
+/// The folder of etcd's protocol messages.
 const FOLDER: &str = "crates/cerrojo/src/backend/etcd/wire";
 
 /// The checksums of the code and of all that it was made from, as they were when it was last written.

@@ -8,7 +8,7 @@ use std::{
 use super::VERSION;
 use crate::{files, process};
 
-/// How the names of such files begin, in upper case.
+/// The prefixes of the names of licence files, in upper case.
 const NAMES: [&str; 6] = ["LICENSE", "LICENCE", "UNLICENSE", "COPYING", "COPYRIGHT", "NOTICE"];
 
 /// Cerrojo's licences, then those of the crates in these folders. Each text stands once, below the crates that have it.

@@ -96,7 +96,7 @@ pub(super) fn clear_release_build() -> Outcome {
     files::clear(&build_folder().join("release"))
 }
 
-/// Not the usual one: these builds would replace the program that the tests run.
+/// A separate build folder. In the usual one, these builds would replace the program that the tests run.
 fn build_folder() -> PathBuf {
     process::root().join("target/installs")
 }

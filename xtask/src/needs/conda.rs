@@ -81,7 +81,7 @@ pub(crate) fn create(folder: &Path, packages: &[&str]) -> Outcome {
         let packages = packages.join(" ");
         return Err(format!("not run: {packages} needs `micromamba` on the PATH; see {HELP}"));
     }
-    // It refuses a folder that it has not made.
+    // micromamba refuses a folder that it has not made.
     fs::remove_dir(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     let mut create = Command::new("micromamba");
     create.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]);

@@ -48,18 +48,18 @@ impl<H: Harness> Case<H> {
         Self { name: name.to_owned(), needs, run, flavor, isolated: false }
     }
 
-    /// Two cases: this one, and the same on one thread.
+    /// Returns this case, and a copy that runs on a current-thread runtime.
     pub(crate) fn on_both_runtimes(self) -> [Self; 2] {
         let name = format!("{}_on_one_thread", self.name);
         [self.clone(), Self { name, flavor: Flavor::OneThread, ..self }]
     }
 
-    /// In a process of its own, which has its descriptors for itself.
+    /// Makes the case run in a process of its own, so that it can count its file descriptors.
     pub(crate) fn isolated(self) -> Self {
         Self { isolated: true, ..self }
     }
 
-    pub(super) fn wants(&self, can: &Capabilities) -> Option<Capability> {
+    pub(super) fn missing_capability(&self, can: &Capabilities) -> Option<Capability> {
         self.needs.iter().copied().find(|need| !can.has(*need))
     }
 
@@ -87,7 +87,7 @@ impl<H: Harness> Case<H> {
     }
 }
 
-/// Runs a case on a thread of its own, and gives it up when it does not end.
+/// Runs a case on a thread of its own, and fails it after [`CASE_LIMIT`].
 fn supervised(run: impl FnOnce() -> Verdict + Send + 'static) -> Verdict {
     let (done, verdict) = mpsc::channel();
     let thread = std::thread::Builder::new().spawn(move || drop(done.send(run())))?;

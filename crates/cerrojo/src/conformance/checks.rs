@@ -56,7 +56,7 @@ macro_rules! check {
 }
 pub(crate) use check;
 
-/// How long anything may take that has no reason to wait: generous, for a busy machine.
+/// The time limit for a step that should not have to wait. It is generous, because the machine may be busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Awaits `work`, for at most [`PATIENCE`].

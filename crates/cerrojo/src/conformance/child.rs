@@ -1,4 +1,4 @@
-//! Other processes: the test program again, as a puppet that does what it is told by lines of text.
+//! Child processes of the suite. Each is the test program, started again as a client of the store or to run one case.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -22,10 +22,10 @@ const CHILD: &str = "--conformance-child";
 /// How often [`Child::work`] is polled, and again after each renewal.
 pub(super) const BETWEEN_POLLS: Duration = Duration::from_millis(300);
 
-/// The role of such a process.
+/// The role of a child process.
 pub(super) enum Role {
-    /// Opens the store with this URL and does what it is told.
-    Puppet(String),
+    /// Opens the store with this URL, and runs the commands that it reads from standard input.
+    Client(String),
     /// Runs this case on a store of its own.
     Case(String),
 }
@@ -33,7 +33,7 @@ pub(super) enum Role {
 impl Role {
     fn as_args(&self) -> [&str; 2] {
         match self {
-            Self::Puppet(url) => ["puppet", url],
+            Self::Client(url) => ["client", url],
             Self::Case(name) => ["case", name],
         }
     }
@@ -43,7 +43,7 @@ impl Role {
         match args {
             [_, child, ours, role, what] if child == CHILD && ours == harness => {
                 match role.as_str() {
-                    "puppet" => Some(Self::Puppet(what.clone())),
+                    "client" => Some(Self::Client(what.clone())),
                     "case" => Some(Self::Case(what.clone())),
                     _ => None,
                 }
@@ -53,12 +53,12 @@ impl Role {
     }
 }
 
-/// One such case after the other: a thousand tasks and their server are all that a small machine can do in time.
-static TURN: Mutex<()> = Mutex::new(());
+/// Isolated cases run one at a time: a thousand tasks and their server fully load a small machine.
+static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 /// Runs a case in a process of its own.
 pub(super) fn run_case<H: Harness>(harness: &H, name: &str, limit: Duration) -> Verdict {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
     let mut process = Process::start(&harness.name(), &Role::Case(name.to_owned()))?;
     let end = Instant::now() + limit;
     while process.0.try_wait()?.is_none() {
@@ -69,7 +69,7 @@ pub(super) fn run_case<H: Harness>(harness: &H, name: &str, limit: Duration) -> 
     Ok(())
 }
 
-/// Waits a little where no runtime is.
+/// Sleeps briefly, without a runtime.
 fn nap() {
     std::thread::park_timeout(Duration::from_millis(20));
 }
@@ -93,30 +93,30 @@ impl Drop for Process {
     }
 }
 
-/// A puppet.
+/// A client in another process, controlled by lines of text. `child_client.rs` is the other side.
 pub(crate) struct Child {
     process: Process,
     input: ChildStdin,
     lines: mpsc::UnboundedReceiver<String>,
 }
 
-/// A puppet's report on its lease.
+/// A child's report on its lease.
 #[derive(Clone, Debug)]
-pub(crate) struct Told {
+pub(crate) struct Report {
     /// `held`, `at_risk`, `lost` or `released`.
     pub(crate) state: String,
     /// Zero when lost.
     pub(crate) valid_until: Instant,
-    /// From a fenced store.
+    /// `None` if the store is approximate.
     pub(crate) token: Option<u64>,
     /// When the work of [`Child::work`] was last polled.
     pub(crate) polled_at: Instant,
 }
 
 impl Child {
-    /// Starts a puppet on the store with this URL.
+    /// Starts a client of the store with this URL.
     pub(crate) async fn open(harness: &str, url: &str) -> Result<Self, Failure> {
-        let mut process = Process::start(harness, &Role::Puppet(url.to_owned()))?;
+        let mut process = Process::start(harness, &Role::Client(url.to_owned()))?;
         let input = process.0.stdin.take().ok_or_else(|| Failure::new("no standard input"))?;
         let output = process.0.stdout.take().ok_or_else(|| Failure::new("no standard output"))?;
         let (sender, lines) = mpsc::unbounded_channel();
@@ -134,13 +134,17 @@ impl Child {
     }
 
     /// Acquires and holds. `bound`: `process` or `nothing`.
-    pub(crate) async fn acquire(&mut self, ttl: Ttl, bound: &str) -> Result<Told, Failure> {
+    pub(crate) async fn acquire(&mut self, ttl: Ttl, bound: &str) -> Result<Report, Failure> {
         self.start_acquiring(ttl, bound)?;
         self.acquired().await
     }
 
     /// Acquires this share and holds it.
-    pub(crate) async fn acquire_share(&mut self, ttl: Ttl, share: Share) -> Result<Told, Failure> {
+    pub(crate) async fn acquire_share(
+        &mut self,
+        ttl: Ttl,
+        share: Share,
+    ) -> Result<Report, Failure> {
         self.say(&format!("share {} {share}", ttl.get().as_millis()))?;
         self.acquired().await
     }
@@ -167,9 +171,9 @@ impl Child {
     }
 
     /// The answer to [`Child::start_acquiring`].
-    pub(crate) async fn acquired(&mut self) -> Result<Told, Failure> {
+    pub(crate) async fn acquired(&mut self) -> Result<Report, Failure> {
         self.hear("acquired").await?;
-        self.told().await
+        self.report().await
     }
 
     /// Resumes the lease of this owner, and keeps it.
@@ -179,10 +183,10 @@ impl Child {
     }
 
     /// The state of its lease now.
-    pub(crate) async fn told(&mut self) -> Result<Told, Failure> {
-        self.say("tell")?;
-        let answer = self.hear("told").await?;
-        parse(&answer).ok_or_else(|| Failure::new(format!("told {answer:?}")))
+    pub(crate) async fn report(&mut self) -> Result<Report, Failure> {
+        self.say("report")?;
+        let answer = self.hear("report").await?;
+        parse(&answer).ok_or_else(|| Failure::new(format!("report {answer:?}")))
     }
 
     /// Starts work under [`Guard::run`](crate::Guard::run) that never ends.
@@ -207,31 +211,31 @@ impl Child {
         self.hear("release").await
     }
 
-    /// Ends it at once, as a crash would, and waits until it is gone.
+    /// Kills the process, and waits until it is gone.
     pub(crate) fn kill(&mut self) -> Verdict {
         self.process.0.kill()?;
         self.process.0.wait()?;
         Ok(())
     }
 
-    /// Stops it while its work is not being polled, and says what it told last.
+    /// Stops the process while its work is not being polled, and returns its last report.
     ///
-    /// A freeze between the look at the clock and the poll that follows cannot be excluded by any holder, only
-    /// by a fence: such a poll is not what a case about freezing is after.
-    pub(crate) async fn freeze_between_polls(&mut self) -> Result<Told, Failure> {
+    /// A holder cannot notice a freeze between its check of the clock and the next poll. Only a fence protects against that, so
+    /// the cases must not freeze it there.
+    pub(crate) async fn freeze_between_polls(&mut self) -> Result<Report, Failure> {
         let end = Instant::now() + PATIENCE;
         while Instant::now() < end {
-            let told = self.told().await?;
+            let report = self.report().await?;
             self.freeze()?;
-            if Instant::now().since(told.polled_at) < BETWEEN_POLLS * 2 / 3 {
-                return Ok(told);
+            if Instant::now().since(report.polled_at) < BETWEEN_POLLS * 2 / 3 {
+                return Ok(report);
             }
             self.thaw()?;
         }
         Err(Failure::new("polled all the time"))
     }
 
-    /// Stops it, and waits until it stands still.
+    /// Sends SIGSTOP, and waits until the process has stopped.
     #[cfg(target_os = "linux")]
     pub(crate) fn freeze(&self) -> Verdict {
         use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
@@ -241,7 +245,7 @@ impl Child {
         Ok(())
     }
 
-    /// Lets it go on.
+    /// Sends SIGCONT.
     #[cfg(target_os = "linux")]
     pub(crate) fn thaw(&self) -> Verdict {
         use rustix::process::{Pid, Signal, kill_process};
@@ -265,7 +269,7 @@ impl Child {
         Ok(())
     }
 
-    /// The next line, which has to begin with this word; what follows it.
+    /// Reads the next line, which must begin with `word`, and returns the rest of it.
     async fn hear(&mut self, word: &str) -> Result<String, Failure> {
         let line = soon(word, self.lines.recv()).await?;
         let line = line.ok_or_else(|| Failure::new(format!("{word}: the process has ended")))?;
@@ -275,11 +279,11 @@ impl Child {
 }
 
 /// `STATE VALID_UNTIL TOKEN POLLED_AT`, the token 0 where there is none.
-fn parse(text: &str) -> Option<Told> {
+fn parse(text: &str) -> Option<Report> {
     let mut words = text.split(' ');
     let state = words.next()?.to_owned();
     let mut number = || words.next()?.parse::<u64>().ok();
-    Some(Told {
+    Some(Report {
         state,
         valid_until: Instant::from_nanos(number()?),
         token: number().map(|token| (token > 0).then_some(token))?,

@@ -1,4 +1,4 @@
-//! The puppet's side: reads a line, does it, answers with a line.
+//! The client in a child process. It reads one command per line from `child.rs`, runs it, and answers with a line.
 
 use std::{
     future::Future,
@@ -24,14 +24,14 @@ use super::{
 };
 use crate::{BoundTo, Instant, LeaseState, Locker, Ttl, clock};
 
-/// Opens the store and obeys until standard input ends.
+/// Opens the store, and runs commands until standard input ends.
 pub(super) fn serve<H: Harness>(harness: &H, url: &str) -> Verdict {
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let verdict = runtime.block_on(async {
         let (backend, faults) = Faulty::new(harness.open(url).await?);
         let (locker, polled_at) = (Locker::new(backend), Arc::default());
-        let mut puppet = Puppet::<H> { locker, faults, guard: None, polled_at };
-        puppet.obey(lines()).await
+        let mut client = Client::<H> { locker, faults, guard: None, polled_at };
+        client.run_commands(lines()).await
     });
     // Held locks are left to the TTL, as after a crash.
     runtime.shutdown_background();
@@ -48,7 +48,7 @@ fn lines() -> mpsc::UnboundedReceiver<String> {
     lines
 }
 
-struct Puppet<H: Harness> {
+struct Client<H: Harness> {
     locker: FaultyLocker<H>,
     faults: Faults,
     guard: Option<Arc<GuardOf<H>>>,
@@ -56,8 +56,8 @@ struct Puppet<H: Harness> {
     polled_at: Arc<AtomicU64>,
 }
 
-impl<H: Harness> Puppet<H> {
-    async fn obey(&mut self, mut lines: mpsc::UnboundedReceiver<String>) -> Verdict {
+impl<H: Harness> Client<H> {
+    async fn run_commands(&mut self, mut lines: mpsc::UnboundedReceiver<String>) -> Verdict {
         say("open")?;
         while let Some(line) = lines.recv().await {
             let answer = self.act(&line).await?;
@@ -71,7 +71,7 @@ impl<H: Harness> Puppet<H> {
         match word {
             "acquire" => self.acquire(rest).await,
             "resume" => self.resume(rest).await,
-            "tell" => Ok(self.tell()),
+            "report" => Ok(self.report()),
             "work" => self.work(),
             "release" => self.release().await,
             "count" => self.count(rest).await,
@@ -98,7 +98,7 @@ impl<H: Harness> Puppet<H> {
         Ok("acquired".to_owned())
     }
 
-    /// In a task, so that the puppet still ends with its standard input.
+    /// Uses the permits in a task, so that the process still ends with its standard input.
     fn permits(&self, rest: &str) -> Result<String, Failure> {
         let (ttl, log) = two(rest)?;
         let (locker, ttl, log) = (self.locker.clone(), Ttl::millis(ttl.parse()?)?, log.to_owned());
@@ -119,18 +119,18 @@ impl<H: Harness> Puppet<H> {
         Ok("resumed".to_owned())
     }
 
-    fn tell(&self) -> String {
+    fn report(&self) -> String {
         let state = self.guard.as_ref().map_or(LeaseState::Released, |guard| guard.state());
         let until = self.guard.as_ref().and_then(|guard| guard.valid_until());
         let until = until.map_or(0, Instant::as_nanos);
         let token = self.faults.last_token().unwrap_or(0);
         let polled_at = self.polled_at.load(Ordering::SeqCst);
-        format!("told {} {until} {token} {polled_at}", word_for(state))
+        format!("report {} {until} {token} {polled_at}", word_for(state))
     }
 
     fn work(&self) -> Result<String, Failure> {
         let guard = self.guard.clone().ok_or_else(|| Failure::new("nothing is held"))?;
-        let work = Restless { polled_at: Arc::clone(&self.polled_at), nap: nap() };
+        let work = EndlessWork { polled_at: Arc::clone(&self.polled_at), nap: nap() };
         tokio::spawn(async move { guard.run(work).await.map(drop) });
         Ok("working".to_owned())
     }
@@ -174,7 +174,7 @@ fn word_for(state: LeaseState) -> &'static str {
 }
 
 /// Work that never ends and notes when it is polled.
-struct Restless {
+struct EndlessWork {
     polled_at: Arc<AtomicU64>,
     nap: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
@@ -183,7 +183,7 @@ fn nap() -> Pin<Box<dyn Future<Output = ()> + Send>> {
     Box::pin(clock::sleep(BETWEEN_POLLS))
 }
 
-impl Future for Restless {
+impl Future for EndlessWork {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {

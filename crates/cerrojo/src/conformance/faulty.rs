@@ -149,12 +149,12 @@ impl Faults {
         Some(*fault)
     }
 
-    /// One call, as it was planned to fail. An answer that is lost is handed to `bury`.
+    /// Makes one call with the planned fault. If the fault loses the answer, `retain` gets it.
     async fn pass<T>(
         &self,
         fault: Option<Fault>,
         call: impl Future<Output = Result<T>>,
-        bury: impl FnOnce(T),
+        retain: impl FnOnce(T),
     ) -> Result<T> {
         match fault {
             None => call.await,
@@ -170,11 +170,11 @@ impl Faults {
                 answer
             }
             Some(Fault::LosesReply) => {
-                bury(call.await?);
+                retain(call.await?);
                 Err(Error::new(ErrorKind::Indeterminate, "told to lose the reply"))
             }
             Some(Fault::HangsAfter) => {
-                bury(call.await?);
+                retain(call.await?);
                 std::future::pending().await
             }
         }
@@ -204,8 +204,8 @@ impl Drop for Acquiring<'_> {
 pub struct Faulty<B: Backend> {
     inner: B,
     faults: Faults,
-    /// Leases whose grant was not told: dropping them could end them.
-    buried: Mutex<Vec<B::Lease>>,
+    /// Leases whose reply was lost on purpose. They are kept, because dropping them could end them.
+    unreported: Mutex<Vec<B::Lease>>,
 }
 
 /// A lease of a [`Faulty`] backend.
@@ -220,7 +220,7 @@ impl<B: Backend> Faulty<B> {
     /// Wraps a backend, and returns it with the handle that controls its faults.
     pub fn new(inner: B) -> (Self, Faults) {
         let faults = Faults::default();
-        (Self { inner, faults: faults.clone(), buried: Mutex::default() }, faults)
+        (Self { inner, faults: faults.clone(), unreported: Mutex::default() }, faults)
     }
 
     async fn ask(&self, request: &Request) -> Result<Acquired<B::Lease>> {
@@ -233,9 +233,9 @@ impl<B: Backend> Faulty<B> {
         Ok(answer)
     }
 
-    fn bury(&self, answer: Acquired<B::Lease>) {
+    fn retain(&self, answer: Acquired<B::Lease>) {
         if let Acquired::Granted(lease) = answer {
-            self.buried.lock().unwrap_or_else(PoisonError::into_inner).push(lease);
+            self.unreported.lock().unwrap_or_else(PoisonError::into_inner).push(lease);
         }
     }
 }
@@ -250,7 +250,7 @@ impl<B: Backend> Backend for Faulty<B> {
     async fn acquire(&self, request: &Request) -> Result<Acquired<Self::Lease>> {
         let _acquiring = Acquiring::new(&self.faults);
         let fault = self.faults.called(Call::Acquire, request.owner());
-        let answer = self.faults.pass(fault, self.ask(request), |answer| self.bury(answer));
+        let answer = self.faults.pass(fault, self.ask(request), |answer| self.retain(answer));
         Ok(match answer.await? {
             Acquired::Refused(refusal) => Acquired::Refused(refusal),
             Acquired::Granted(inner) => {
@@ -315,7 +315,11 @@ impl<B: Backend> Backend for Faulty<B> {
 
     async fn anew(&self) -> Result<Option<Self>> {
         let inner = self.inner.anew().await?;
-        Ok(inner.map(|inner| Self { inner, faults: self.faults.clone(), buried: Mutex::default() }))
+        Ok(inner.map(|inner| Self {
+            inner,
+            faults: self.faults.clone(),
+            unreported: Mutex::default(),
+        }))
     }
 
     async fn close(&self) {

@@ -28,7 +28,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
     ///
     /// # Cancel safety
     ///
-    /// Is not dropped before it ends.
+    /// The suite never drops this future before it completes.
     fn fresh(&self) -> impl Future<Output = Result<Self::Instance>> + Send;
 
     /// Opens the store that [`Instance::url`] named in another process.
@@ -39,7 +39,7 @@ pub trait Harness: Clone + Send + Sync + 'static {
     ///
     /// # Cancel safety
     ///
-    /// Is not dropped before it ends.
+    /// The suite never drops this future before it completes.
     fn open(&self, url: &str) -> impl Future<Output = Result<Self::Backend>> + Send;
 }
 
@@ -56,19 +56,19 @@ pub trait Instance: Send + Sync + 'static {
     ///
     /// # Cancel safety
     ///
-    /// Is not dropped before it ends.
+    /// The suite never drops this future before it completes.
     fn connect(&self) -> impl Future<Output = Result<Self::Backend>> + Send;
 
     /// The text by which [`Harness::open`] finds this store from another process.
     ///
-    /// `None` where a store lives inside one process, which then has no [`Capability::Processes`].
+    /// Return `None` if the store lives inside one process, and do not declare [`Capability::Processes`].
     fn url(&self) -> Option<String> {
         None
     }
 
     /// Cuts the store off until the returned value is dropped. No call is answered meanwhile.
     ///
-    /// `None` where that cannot be done, which then has no [`Capability::Sever`].
+    /// Return `None` if that is impossible, and do not declare [`Capability::Sever`].
     fn sever(&self) -> Option<Severed> {
         None
     }
@@ -79,7 +79,7 @@ pub trait Instance: Send + Sync + 'static {
 pub struct Severed(#[expect(dead_code, reason = "kept for its drop")] Box<dyn Any + Send>);
 
 impl Severed {
-    /// `healed_by_drop` heals the store when it is dropped.
+    /// Takes a value whose drop makes the store reachable again.
     pub fn new(healed_by_drop: impl Send + 'static) -> Self {
         Self(Box::new(healed_by_drop))
     }
@@ -199,7 +199,7 @@ impl Capabilities {
         self
     }
 
-    /// How many releases the store answers within the time limit of one call. A crowd sends no more at once. Default: any number.
+    /// How many releases the store answers within the time limit of one call. No case sends more at once. Default: any number.
     #[must_use]
     pub fn with_releases_max(mut self, releases_max: usize) -> Self {
         self.releases_max = releases_max;
@@ -213,10 +213,10 @@ impl Capabilities {
     }
 }
 
-/// The same set-up through [`Erased`], as a user gets it from a URL.
+/// Wraps a harness, so that the suite tests its backend through [`Erased`], as a user gets it from a URL.
 #[derive(Clone, Debug)]
 pub struct ErasedTwin<T>(
-    /// The set-up of the backend whose type is known.
+    /// The wrapped harness or instance.
     pub T,
 );
 

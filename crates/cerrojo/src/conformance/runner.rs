@@ -16,7 +16,8 @@ use super::{
 /// One test for each case that the harness's backend supports, named `harness::case`.
 pub fn trials<H: Harness>(harness: &H) -> Vec<Trial> {
     let can = harness.capabilities();
-    let cases = cases::all::<H>().into_iter().filter(|case| case.wants(&can).is_none());
+    let cases =
+        cases::all::<H>().into_iter().filter(|case| case.missing_capability(&can).is_none());
     cases.map(|case| test(harness.clone(), case)).collect()
 }
 
@@ -31,7 +32,7 @@ pub fn left_out<H: Harness>(harness: &H) -> String {
     let (name, can) = (harness.name(), harness.capabilities());
     let mut table = String::new();
     for case in cases::all::<H>() {
-        if let Some(need) = case.wants(&can) {
+        if let Some(need) = case.missing_capability(&can) {
             table += &format!("left out: {name:<16} needs {need:<16} {}\n", case.name);
         }
     }
@@ -44,18 +45,18 @@ pub fn left_out<H: Harness>(harness: &H) -> String {
 pub fn child_main<H: Harness>(harness: &H) -> Option<ExitCode> {
     let args: Vec<String> = std::env::args().collect();
     let verdict = match Role::from_args(&harness.name(), &args)? {
-        Role::Puppet(url) => child_client::serve(harness, &url),
+        Role::Client(url) => child_client::serve(harness, &url),
         Role::Case(name) => serve_case(harness, &name),
     };
     if let Err(why) = &verdict {
-        // With nobody to tell, the exit code tells.
+        // If this write fails, the exit code still reports the failure.
         #[expect(clippy::disallowed_methods, reason = "the suite is a program")]
         drop(writeln!(std::io::stderr(), "{why}"));
     }
     Some(if verdict.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The case, until it ends or the parent process is gone.
+/// Runs the case until it ends or the parent process is gone.
 fn serve_case<H: Harness>(harness: &H, name: &str) -> Verdict {
     let case = cases::all::<H>().into_iter().find(|case| case.name == name);
     let case = case.ok_or_else(|| Failure::new(format!("no case {name}")))?;

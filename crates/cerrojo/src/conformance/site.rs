@@ -40,13 +40,13 @@ impl<H: Harness> Site<H> {
         &self.can
     }
 
-    /// A short TTL that a busy machine can still renew in time: one may stand still for most of a second.
+    /// A short TTL that can still be renewed in time on a busy machine, which may stall for most of a second.
     pub(crate) fn short_ttl(&self) -> Ttl {
         let short = Ttl::try_from(Duration::from_secs(2)).unwrap_or(Ttl::MIN);
         short.max(self.can.ttl_min)
     }
 
-    /// A TTL that does not end during a case: what is free earlier was given back.
+    /// A TTL that does not end during a case. A lock that becomes free must therefore have been released.
     pub(crate) fn long_ttl(&self) -> Ttl {
         let long = Ttl::try_from(Duration::from_secs(300)).unwrap_or(Ttl::MAX);
         long.min(self.can.ttl_max)
@@ -76,7 +76,7 @@ impl<H: Harness> Site<H> {
         Ok((Locker::new(backend), faults))
     }
 
-    /// A process of its own.
+    /// Starts a client in another process.
     pub(crate) async fn child(&self) -> Result<Child, Failure> {
         let url =
             self.instance.url().ok_or_else(|| Failure::new("a store for processes needs a URL"))?;
@@ -85,7 +85,9 @@ impl<H: Harness> Site<H> {
 
     /// Cuts the store off.
     pub(crate) fn sever(&self) -> Result<Severed, Failure> {
-        self.instance.sever().ok_or_else(|| Failure::new("a store that can be severed has to be"))
+        self.instance.sever().ok_or_else(|| {
+            Failure::new("the harness declares `Sever`, but `sever` returned `None`")
+        })
     }
 }
 
@@ -109,7 +111,7 @@ pub(crate) fn granted<B: Backend>(
     }
 }
 
-/// Enters as soon as it can, and says when that was by the clock of the lock.
+/// Waits for the lock, and returns its guard with the time of the grant.
 pub(crate) async fn enter<B: Backend>(
     locker: &Locker<B>,
     name: &LockName,

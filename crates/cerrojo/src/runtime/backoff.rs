@@ -29,7 +29,7 @@ impl Backoff {
         rng::jitter(self.next_exact(pauses))
     }
 
-    /// The same without jitter.
+    /// Counts a failure and returns the pause after it, without jitter.
     pub(crate) fn next_exact(&mut self, pauses: Pauses) -> Duration {
         let pause = pauses.first.saturating_mul(2_u32.saturating_pow(self.failures));
         self.failures = self.failures.saturating_add(1);

@@ -3,7 +3,8 @@
 //! The clock is `CLOCK_BOOTTIME`, which runs on while the machine is suspended. Tokio's timers do not, so
 //! every sleep here reads the clock again at least once a second: after a resume, what was due is
 //! noticed within [`RE_READ`]. Off Linux the standard library's monotonic clock stands in (untested).
-//! In unit tests Tokio's clock is the clock, so that it can be paused. In tests of others it becomes so once a sleep has shown that they pause it.
+//! Unit tests use Tokio's clock, so that they can pause it. A user's tests switch to Tokio's clock once a sleep has shown that it
+//! is paused.
 #![allow(clippy::disallowed_methods)]
 
 mod source;
@@ -24,7 +25,7 @@ pub const RE_READ: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
-/// Between two readings of [`suspended`] less than that is no suspend: two clocks are read for it, one after the other.
+/// A smaller difference between two readings of [`suspended`] is noise: each reads two clocks, one after the other.
 const SUSPEND_MIN: Duration = Duration::from_millis(10);
 
 /// The absolute end of waiting.
@@ -189,7 +190,7 @@ pub fn within<F: Future>(
 }
 
 pin_project_lite::pin_project! {
-    /// Work with a time limit. An async function would have room for the work twice, and limits stand one inside the other.
+    /// Work with a time limit. An async function would store the work twice, and each nested limit would double the size again.
     struct Limited<F, L> {
         #[pin]
         work: Option<F>,
@@ -202,7 +203,7 @@ impl<F: Future, L: Future<Output = ()>> Future for Limited<F, L> {
     type Output = Result<F::Output, Elapsed>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        // A task that has used up its budget is not shown the answers that have come.
+        // Once a task has used up Tokio's budget, ready work looks pending. Yield then, instead of reporting a timeout.
         drop(ready!(tokio::task::coop::poll_proceed(context)));
         let mut this = self.project();
         let answer = match this.work.as_mut().as_pin_mut().map(|work| work.poll(context)) {
@@ -214,7 +215,8 @@ impl<F: Future, L: Future<Output = ()>> Future for Limited<F, L> {
     }
 }
 
-/// Microseconds since 1970 by the wall clock; 0 before. Anybody may set it, to any time: nothing that must be right may rest on it.
+/// Microseconds since 1970 by the wall clock, or 0 before 1970. That clock can be set to any time, so safety must not depend on
+/// it.
 #[cfg(any(
     all(feature = "local", target_os = "linux"),
     feature = "etcd",

@@ -22,7 +22,7 @@ impl Flag {
 
     /// Ready once it is set. May be dropped at any time.
     pub(crate) async fn wait(&self) {
-        // Listens before it looks, so that nothing is missed in between.
+        // Registers for the wake-up before it reads the flag, so that a `set` in between is not missed.
         let set = self.listeners.notified();
         if !self.is_set() {
             set.await;

@@ -16,7 +16,7 @@ impl Process {
         Self(std::process::id())
     }
 
-    /// As a forked child sees its parent.
+    /// A process other than this one, as the parent is to a forked child.
     #[cfg(test)]
     pub(crate) fn other() -> Self {
         Self(std::process::id() + 1)

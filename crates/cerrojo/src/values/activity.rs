@@ -22,7 +22,7 @@ pub enum Activity {
 }
 
 impl Activity {
-    /// The activity that has one of these two values, as JSON has them. `None` without both.
+    /// Makes the activity from its two JSON fields. Returns `None` if neither is set.
     #[must_use]
     pub fn of(kept_until_ms: Option<u64>, awaits: Option<LockName>) -> Option<Self> {
         kept_until_ms

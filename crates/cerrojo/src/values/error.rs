@@ -140,7 +140,7 @@ impl Error {
         self
     }
 
-    /// The same error with this text before its message.
+    /// Puts this text before the error's message.
     pub(crate) fn prefixed(mut self, text: &str) -> Self {
         self.0.message.insert_str(0, text);
         self
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_is_told_is_no_cause_of_its_own() {
+    fn a_source_whose_text_is_in_the_message_is_skipped() {
         let inner = Error::new(ErrorKind::Unavailable, "a: connection refused");
         let inner = inner.telling(refused());
         assert!(inner.source().is_none());

@@ -84,7 +84,7 @@ impl PartialEq for WaiterInfo {
 }
 
 impl WaiterInfo {
-    /// For stores in which holder and waiters are entries of one queue. They tell no time, so our wall clock counts.
+    /// The waiter for an entry in the queue of etcd or ZooKeeper. They report no time, so `waited_for` uses our wall clock.
     #[cfg(any(feature = "etcd", feature = "zookeeper"))]
     pub(crate) fn of_entry(entry: HolderInfo, since_ms: Option<u64>) -> Self {
         let now_ms = crate::clock::wall_micros() / 1_000;
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_holder_says_of_itself_does_nothing_to_a_terminal() {
+    fn control_characters_in_an_identity_are_escaped() {
         let identity = Identity {
             host: Some("db\u{1b}[2J\r\n".to_owned()),
             pid: Some(7),

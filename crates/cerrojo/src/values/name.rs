@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_by_rule() {
+    fn valid_names_are_accepted() {
         let longest = "x".repeat(512);
         for text in
             ["a", "../../etc/passwd", "100%", "{slot}", "a b", "🔒", " ", "a:b*c?", &longest]
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_by_rule() {
+    fn invalid_names_are_refused() {
         let too_long = "é".repeat(257);
         let cases = [
             ("", InvalidName::Empty),

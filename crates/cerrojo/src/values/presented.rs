@@ -58,7 +58,7 @@ impl PresentedToken {
         self.number.get()
     }
 
-    /// The same number as a reader's token: its reads do not refuse other readers, and its writes are refused.
+    /// Marks this token as a reader's: its reads do not refuse other readers, and its writes are refused.
     ///
     /// It is not equal to the bare token, and its text is the number alone.
     #[must_use]
@@ -143,7 +143,7 @@ impl PresentedGrant {
         })
     }
 
-    /// The same grant as a reader's: see [`PresentedToken::as_reader`].
+    /// Marks this grant as a reader's: see [`PresentedToken::as_reader`].
     #[must_use]
     pub fn as_reader(self) -> Self {
         Self { token: self.token.as_reader(), ..self }

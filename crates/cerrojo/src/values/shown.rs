@@ -14,7 +14,7 @@ impl fmt::Display for Shown<'_> {
     }
 }
 
-/// Controls a terminal, ends a line, or turns the direction of what follows.
+/// Whether the character controls a terminal, ends a line, or changes the direction of the text.
 fn acts(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')

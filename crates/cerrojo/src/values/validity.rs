@@ -82,7 +82,7 @@ impl fmt::Debug for Ttl {
 /// The default, 1 % plus 2 ms, is Redlock's (redis.io, "Distributed Locks with Redis").
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drift {
-    /// Parts per million of the TTL; at most 500,000 count.
+    /// Parts per million of the TTL. A value above 500,000 counts as 500,000.
     pub rate_ppm: u32,
     /// A fixed part, for timer granularity.
     pub fixed: Duration,
@@ -101,7 +101,7 @@ impl Drift {
     }
 }
 
-/// One grant's time line.
+/// The time during which the holder may act on a grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Validity {
     /// Not later than the moment at which the store began this grant's TTL.
@@ -118,7 +118,7 @@ impl Validity {
         Self { counted_from, until, length }
     }
 
-    /// A third of it in, at or before it on a grid of `tick`, so that renewals fall together.
+    /// When the renewal is due: after a third of the TTL, rounded down to a multiple of `tick` so that renewals fall together.
     pub(crate) fn renew_at(&self, tick: Duration) -> Instant {
         let due = self.counted_from + self.length / 3;
         due.floor_to(tick.min(self.length / 12))

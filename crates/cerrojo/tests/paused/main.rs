@@ -1,4 +1,4 @@
-//! Tests of users' own may pause Tokio's time: whatever a lock waits for is over at once.
+//! A user's tests may pause Tokio's time. Then every wait of a lock is over at once.
 #![cfg(test)]
 
 mod shares;
@@ -9,7 +9,7 @@ use cerrojo::{ErrorKind, Instant, LeaseState, Locker, Ttl, backend::memory::Memo
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// What a test would take if the time were real.
+/// Whether the test has taken less than a minute of real time.
 fn at_once(start: std::time::Instant) -> bool {
     start.elapsed() < MINUTE
 }
@@ -20,7 +20,7 @@ fn real_time() -> std::time::Instant {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_hour_of_waiting_ends_in_vain() {
+async fn a_wait_of_an_hour_times_out_at_once() {
     let start = real_time();
     let (store, hour) = (Memory::new(), MINUTE * 60);
     let held = Locker::new(store.clone()).acquire("job").await.unwrap();
@@ -46,7 +46,7 @@ async fn a_lease_is_lost_when_the_store_is_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_comes_late_tells_how_it_is_then() {
+async fn a_delayed_call_reports_the_state_after_the_delay() {
     let store = Memory::new();
     let locks = Locker::new(store.clone());
     let ttl = Ttl::secs(1).unwrap();
@@ -71,7 +71,7 @@ async fn a_lease_ends_when_the_time_is_moved_on() {
 }
 
 #[tokio::test]
-async fn a_test_beside_them_has_its_real_time() {
+async fn a_test_that_does_not_pause_has_the_real_time() {
     let start = Instant::now();
     let length = Duration::from_millis(50);
     cerrojo::clock::sleep(length).await;

@@ -153,7 +153,7 @@ async fn a_set_with_an_own_hold_fails_before_it_waits_for_an_earlier_name() -> R
 
 // Proves: any-name
 #[tokio::test(start_paused = true)]
-async fn a_choice_waits_behind_other_tasks_and_never_for_its_own_hold() -> Result<()> {
+async fn acquire_any_waits_behind_other_tasks_and_never_for_its_own_hold() -> Result<()> {
     let locks = locks();
     let (held, other) = (locks.acquire("b").await?, locks.clone());
     tokio::spawn(async move { (clock::sleep(Duration::from_secs(1)).await, drop(held)) });

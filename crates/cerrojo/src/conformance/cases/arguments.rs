@@ -167,14 +167,16 @@ async fn shortest_lease<H: Harness>(
     }
 }
 
-/// Only its message tells this answer of a lock server from an outage.
+/// Whether a lock server says that the lease ended before it could be used. Only the message tells this from an outage.
 pub(crate) fn came_too_late(error: &Error) -> bool {
     let reasons = ["came too late to be used", "did not get its whole TTL"];
     matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Indeterminate)
         && reasons.iter().any(|reason| error.to_string().contains(reason))
 }
 
-pub(super) async fn the_edges_are_granted<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn the_shortest_and_the_longest_ttl_are_granted<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
     let backend = site.backend().await?;
     let shortest = shortest_lease(&site, &backend, "shortest".parse()?).await?;
     let longest = Request::new("longest".parse()?, site.can().ttl_max).with_wait(PATIENCE);
@@ -192,7 +194,7 @@ pub(super) async fn the_edges_are_granted<H: Harness>(site: Site<H>) -> Verdict 
     Ok(())
 }
 
-pub(super) async fn what_is_beyond_the_edges_cannot_be_asked<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_ttl_out_of_range_is_invalid<H: Harness>(site: Site<H>) -> Verdict {
     let beyond = [
         Duration::ZERO,
         Duration::from_nanos(1),

@@ -1,4 +1,4 @@
-//! A thousand at once. These run in a process of their own, whose descriptors they count.
+//! A thousand locks or waiters at once. Each case runs in a process of its own, and counts its file descriptors.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 const CROWD: usize = 1_000;
-/// For all of a crowd to get through.
+/// The time limit for all thousand requests.
 const CROWD_LIMIT: Duration = Duration::from_secs(90);
 
 /// How many descriptors this process has, where that can be counted.
@@ -24,8 +24,8 @@ fn descriptors() -> Option<usize> {
     std::fs::read_dir("/proc/self/fd").ok().map(Iterator::count)
 }
 
-/// Few more than `before`.
-fn few_more<H: Harness>(site: &Site<H>, before: Option<usize>) -> Verdict {
+/// Checks that the number of descriptors has grown by no more than the harness allows.
+fn check_descriptors<H: Harness>(site: &Site<H>, before: Option<usize>) -> Verdict {
     let (now, more) = (descriptors(), site.can().descriptors_max);
     check!(now <= before.map(|before| before + more), "{before:?} descriptors became {now:?}");
     Ok(())
@@ -76,13 +76,13 @@ pub(super) async fn a_thousand_held_locks_use_few_descriptors<H: Harness>(
     let first = locker.acquire(job()?).await?;
     let before = descriptors();
     let guards = hold_all(&locker, Ttl::default()).await?;
-    few_more(&site, before)?;
+    check_descriptors(&site, before)?;
     check!(guards.len() == CROWD, "{} are held", guards.len());
     let held = guards.iter().filter(|guard| guard.state() == LeaseState::Held).count();
     check!(held == CROWD, "{held} read held");
     release_all(&site, guards).await?;
     first.release().await?;
-    few_more(&site, before)?;
+    check_descriptors(&site, before)?;
     locker.close(Deadline::after(CROWD_LIMIT)).await?;
     nothing_is_left(&site).await
 }
@@ -100,7 +100,7 @@ pub(super) async fn a_thousand_waiters_on_one_name_all_enter<H: Harness>(site: S
     }
     eventually("the first waiter asks", || faults.count(Call::Acquire) > asked).await?;
     clock::sleep(Duration::from_millis(300)).await;
-    few_more(&site, before)?;
+    check_descriptors(&site, before)?;
     guard.release().await?;
     while let Some(done) = tasks.join_next().await {
         done??;
@@ -122,7 +122,7 @@ pub(super) async fn a_thousand_waiters_on_a_thousand_names_all_enter<H: Harness>
     let waiters = tokio::spawn(async move { hold_all(&locker, ttl).await });
     eventually("all wait", || faults.count(Call::Acquire) >= asked + CROWD).await?;
     clock::sleep(Duration::from_millis(300)).await;
-    few_more(&site, before)?;
+    check_descriptors(&site, before)?;
     check!(!waiters.is_finished(), "entered while all was held");
     release_all(&site, held).await?;
     let entered = waiters.await??;

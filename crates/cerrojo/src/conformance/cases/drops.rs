@@ -93,7 +93,9 @@ pub(super) async fn a_guard_outlives_its_runtime<H: Harness>(site: Site<H>) -> V
 
 /// As when `main` returns while a guard lives, has just been dropped, or is still waited for.
 // Proves: clean-up
-pub(super) async fn what_a_runtime_leaves_is_given_back<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn the_locks_of_an_ended_runtime_are_released<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
     let (ttl, site) = (site.long_ttl(), Arc::new(site));
     let held = site.locker().await?.acquire("waited for").ttl(ttl).await?;
     let there = Arc::clone(&site);
@@ -103,7 +105,7 @@ pub(super) async fn what_a_runtime_leaves_is_given_back<H: Harness>(site: Site<H
         tokio::spawn(async move { kept.lost().await });
         tokio::spawn(async move { locker.acquire("waited for").ttl(ttl).await });
         let locker = there.locker().await?;
-        // Long enough for the waiter to be in line.
+        // Long enough for the waiter to join the queue.
         clock::sleep(Duration::from_millis(200)).await;
         drop(locker.acquire("dropped").ttl(ttl).await?);
         Ok::<_, Failure>(())
@@ -119,7 +121,7 @@ pub(super) async fn what_a_runtime_leaves_is_given_back<H: Harness>(site: Site<H
 
 /// As in a program with a runtime for each of its threads, or of its tests: the one that has opened the store ends first.
 // Proves: owner-only
-pub(super) async fn a_runtime_that_ends_takes_no_lock_of_another_one_with_it<H: Harness>(
+pub(super) async fn a_lock_survives_the_end_of_another_runtime<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (ttl, site) = (site.short_ttl(), Arc::new(site));
@@ -128,7 +130,7 @@ pub(super) async fn a_runtime_that_ends_takes_no_lock_of_another_one_with_it<H: 
     let ended = on_own_thread(move || async move {
         let locker = there.locker().await?;
         locker.acquire("elsewhere").ttl(ttl).await?.release().await?;
-        // The receiver has gone when it cannot be sent.
+        // The send fails only if the case has ended already.
         drop(opened.send(locker));
         drop(ending.await);
         Ok::<_, Failure>(())
@@ -197,7 +199,7 @@ pub(super) async fn closing_ends_at_its_deadline<H: Harness>(site: Site<H>) -> V
     Ok(())
 }
 
-/// From here on a future that does not complete waits for time to pass, not for polls.
+/// A future that is not complete after this many polls is waiting for time to pass.
 const POLLS_MAX: usize = 20_000;
 
 /// Every number up to 32, and then larger steps.
@@ -208,7 +210,7 @@ fn numbers_of_polls() -> impl Iterator<Item = usize> {
     .take_while(|polls| *polls <= POLLS_MAX)
 }
 
-/// Polls at most that often, with a step of the executor after each; says whether it completed.
+/// Polls at most `times` times, and lets the executor run after each. Returns whether the future completed.
 async fn poll_times<F: Future + ?Sized>(mut future: Pin<&mut F>, times: usize) -> bool {
     for _ in 0..times {
         if poll_fn(|context| Poll::Ready(future.as_mut().poll(context).is_ready())).await {
@@ -321,7 +323,7 @@ pub(super) async fn renew_may_be_dropped_at_any_poll<H: Harness>(site: Site<H>) 
 }
 
 // Proves: detached-lease
-pub(super) async fn a_take_up_may_be_dropped_at_any_poll_and_frees_nothing<H: Harness>(
+pub(super) async fn resume_may_be_dropped_at_any_poll_and_frees_nothing<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (holder, other, ttl) = (site.locker().await?, site.locker().await?, site.long_ttl());
@@ -329,8 +331,8 @@ pub(super) async fn a_take_up_may_be_dropped_at_any_poll_and_frees_nothing<H: Ha
     for polls in numbers_of_polls() {
         let completed = {
             let (name, owner) = (job()?, guard.owner());
-            let taken_up = pin!(other.resume(&name, owner, ttl));
-            poll_times(taken_up, polls).await
+            let resumed = pin!(other.resume(&name, owner, ttl));
+            poll_times(resumed, polls).await
         };
         if completed {
             // Its guard was dropped, which is a release.
@@ -342,7 +344,7 @@ pub(super) async fn a_take_up_may_be_dropped_at_any_poll_and_frees_nothing<H: Ha
     nothing_is_left(&holder).await
 }
 
-pub(super) async fn a_release_of_the_store_may_be_dropped_at_any_poll<H: Harness>(
+pub(super) async fn the_backends_release_may_be_dropped_at_any_poll<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (backend, other, ttl) = (site.backend().await?, site.locker().await?, site.long_ttl());

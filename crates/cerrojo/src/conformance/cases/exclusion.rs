@@ -1,4 +1,4 @@
-//! One at a time.
+//! Mutual exclusion among tasks and processes.
 
 use std::{path::Path, time::Duration};
 

@@ -13,13 +13,13 @@ use crate::{
     spi::{Acquired, Backend, Inspect, Lease, Request},
 };
 
-fn holder_of(error: &Error) -> Result<HolderInfo, Failure> {
+fn named_holder(error: &Error) -> Result<HolderInfo, Failure> {
     error.holder().cloned().ok_or_else(|| Failure::new(format!("{error} names no holder")))
 }
 
 async fn refused<B: Backend>(locker: &Locker<B>) -> Result<HolderInfo, Failure> {
     match locker.try_acquire(job()?).await {
-        Err(error) => holder_of(&error),
+        Err(error) => named_holder(&error),
         Ok(_) => Err(Failure::new("two hold it")),
     }
 }
@@ -58,7 +58,7 @@ pub(super) async fn a_refused_try_shows_the_token_of_the_grant<H: Harness>(
     Ok(())
 }
 
-pub(super) async fn nobody_holds_what_is_free<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_free_lock_has_no_holder<H: Harness>(site: Site<H>) -> Verdict {
     let locker = site.locker().await?;
     check!(locker.holder(&job()?).await?.is_none(), "an empty store names a holder");
     let guard = locker.acquire(job()?).await?;
@@ -198,7 +198,7 @@ pub(super) async fn a_wait_behind_its_own_broken_grant_leaves_nothing_new<H: Har
     Ok(())
 }
 
-pub(super) async fn breaking_what_is_free_breaks_nothing<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn breaking_a_free_lock_has_no_effect<H: Harness>(site: Site<H>) -> Verdict {
     let locker = site.locker().await?;
     for when in [Break::Now, Break::AtExpiry] {
         check!(locker.break_lock(&job()?, when).await?.is_none(), "{when:?} broke what is free");

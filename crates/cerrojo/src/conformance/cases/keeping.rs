@@ -73,7 +73,9 @@ pub(super) async fn a_lost_reply_of_a_renewal_is_no_loss<H: Harness>(site: Site<
 }
 
 // Proves: short-outage
-pub(super) async fn a_lease_at_risk_is_seen_and_heals<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_lease_is_at_risk_until_a_renewal_succeeds<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
     let (holder, faults) = site.faulty().await?;
     let ttl = (site.short_ttl().get() * 4).try_into()?;
     faults.keep(Call::Renew, Fault::Fails);
@@ -113,7 +115,7 @@ pub(super) async fn a_release_after_the_loss_says_so_and_frees_nobody_elses<H: H
     let (next, _) = enter(&second, &job()?, site.long_ttl()).await?;
     let answer = guard.release().await;
     check!(answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost), "{answer:?}");
-    // All that it does after the loss is done then.
+    // Closing waits for every call that the first locker makes after the loss.
     first.close(Deadline::after(PATIENCE)).await?;
     still_held(&site, next).await
 }
@@ -140,7 +142,7 @@ pub(super) async fn a_lost_reply_of_a_release_says_unknown<H: Harness>(site: Sit
     still_held(&site, next).await
 }
 
-pub(super) async fn a_failed_release_is_asked_again<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_failed_release_is_retried<H: Harness>(site: Site<H>) -> Verdict {
     let ((first, faults), second) = (site.faulty().await?, site.locker().await?);
     faults.plan(Call::Release, Fault::Fails, 2);
     let ttl = Ttl::default().min(site.long_ttl());
@@ -157,7 +159,7 @@ pub(super) async fn a_failed_release_is_asked_again<H: Harness>(site: Site<H>) -
 }
 
 // Proves: loss-on-time
-pub(super) async fn a_severed_store_is_lost_on_time<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_lease_is_lost_on_time_in_an_outage<H: Harness>(site: Site<H>) -> Verdict {
     let (holder, other) = (site.locker().await?, site.locker().await?);
     let guard = holder.acquire(job()?).ttl(site.short_ttl()).await?;
     let severed = site.sever()?;
@@ -179,7 +181,7 @@ pub(super) async fn a_severed_store_is_lost_on_time<H: Harness>(site: Site<H>) -
 }
 
 // Proves: short-outage
-pub(super) async fn a_short_outage_is_ridden_out<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_lease_survives_a_short_outage<H: Harness>(site: Site<H>) -> Verdict {
     let locker = site.locker().await?;
     let ttl = site.short_ttl().get() * 4;
     let guard = locker.acquire(job()?).ttl(ttl.try_into()?).await?;
@@ -213,7 +215,7 @@ pub(super) async fn acquire_ends_at_its_deadline_while_severed<H: Harness>(
     Ok(())
 }
 
-pub(super) async fn acquire_rides_out_an_outage_within_its_deadline<H: Harness>(
+pub(super) async fn acquire_survives_an_outage_within_its_deadline<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let locker = site.locker().await?;

@@ -49,7 +49,7 @@ async fn next_leader(leaders: &mut Leaders) -> Result<Option<String>, Failure> {
 }
 
 // Proves: leaders
-pub(super) async fn leaders_take_turns_stand_again_and_are_seen<H: Harness>(
+pub(super) async fn leaders_never_overlap_campaign_again_and_are_observed<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (one, two, watcher) = (site.locker().await?, site.locker().await?, site.locker().await?);
@@ -92,7 +92,7 @@ pub(super) async fn a_leader_that_resigns_lets_another_win<H: Harness>(site: Sit
     let story = async {
         let (mut term, mut changes) = (next_term(&mut terms).await?, 0);
         for _ in 0..4 {
-            // The other candidate stands by then.
+            // After this pause, the other candidate is waiting for the lock.
             clock::sleep(one.stand_back(ttl) + Duration::from_millis(200)).await;
             let last = term.candidate;
             check!(term.resign.send(ControlFlow::Continue(())).is_ok(), "the term ended by itself");

@@ -81,7 +81,7 @@ pub(super) async fn a_session_that_ends_is_lost_at_once<H: Harness>(site: Site<H
         answer.is_err_and(|error| error.kind() == ErrorKind::Lost),
         "work was done after the loss"
     );
-    // Ours in the store still: it is given back.
+    // The store still has the lease, so the drop releases it.
     drop(guard);
     let (guard, _) = enter(&site.locker().await?, &job()?, site.long_ttl()).await?;
     guard.release().await?;
@@ -145,7 +145,7 @@ pub(super) async fn run_ends_its_work_when_the_lease_is_lost<H: Harness>(site: S
 }
 
 /// The caller is away for so long that the validity ends before it looks at the answer, and another client enters.
-pub(super) async fn a_grant_that_is_lost_on_its_way_is_asked_for_again<H: Harness>(
+pub(super) async fn a_grant_that_ends_before_it_is_read_is_requested_again<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (locker, faults) = site.faulty().await?;
@@ -186,7 +186,7 @@ fn block_the_executor(length: Duration) {
 }
 
 // Proves: loss-on-time
-pub(super) async fn a_blocked_executor_reads_lost_at_the_first_look<H: Harness>(
+pub(super) async fn a_guard_is_lost_right_after_a_blocked_executor<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (locker, ttl) = (site.locker().await?, site.short_ttl());

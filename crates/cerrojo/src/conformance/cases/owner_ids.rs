@@ -23,7 +23,7 @@ fn says_lost<T>(answer: &Result<T>) -> bool {
 }
 
 // Proves: detached-lease
-pub(super) async fn a_detached_lease_stands_until_its_ttl_and_no_longer<H: Harness>(
+pub(super) async fn a_detached_lease_lasts_for_its_ttl_and_no_longer<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let ((first, faults), second) = (site.faulty().await?, site.locker().await?);
@@ -37,12 +37,12 @@ pub(super) async fn a_detached_lease_stands_until_its_ttl_and_no_longer<H: Harne
     Ok(())
 }
 
-/// A store may hand a lock over provisionally; what is left standing is the whole.
-pub(super) async fn a_lease_that_was_waited_for_stands_for_its_whole_ttl<H: Harness>(
+/// A store may hand a lock to a waiter for a short provisional time. A detached lease must still have its whole TTL.
+pub(super) async fn a_lease_detached_after_a_wait_lasts_for_its_whole_ttl<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (holder, waiter) = (site.locker().await?, site.locker().await?);
-    // The store goes with the site, which has to outlive the waiter.
+    // Dropping the site removes the store, so the site must not move into the waiter's task.
     let ttl = site.long_ttl();
     let held = holder.acquire(job()?).ttl(ttl).await?;
     let waiting = tokio::spawn(async move {
@@ -59,7 +59,7 @@ pub(super) async fn a_lease_that_was_waited_for_stands_for_its_whole_ttl<H: Harn
 }
 
 // Proves: detached-lease
-pub(super) async fn a_detached_lease_is_taken_up_anywhere_by_its_owner<H: Harness>(
+pub(super) async fn a_detached_lease_is_resumed_anywhere_by_its_owner<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (first, second) = (site.locker().await?, site.locker().await?);
@@ -123,7 +123,7 @@ pub(super) async fn a_detached_lease_is_released_by_its_owner_only<H: Harness>(
     Ok(())
 }
 
-pub(super) async fn detaching_what_is_lost_says_so<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn detaching_a_lost_lease_reports_the_loss<H: Harness>(site: Site<H>) -> Verdict {
     let (locks, faults) = site.faulty().await?;
     faults.keep(Call::Renew, Fault::Hangs);
     let guard = locks.acquire(job()?).ttl(site.short_ttl()).await?;
@@ -135,7 +135,7 @@ pub(super) async fn detaching_what_is_lost_says_so<H: Harness>(site: Site<H>) ->
 
 /// Nobody else gets in, and the lock has this token still.
 pub(super) async fn is_taken<B: Backend>(locker: &Locker<B>, token: Option<u64>) -> Verdict {
-    // A store on a busy machine may need to be asked again, for which a request that waits is.
+    // The request waits, so that it is retried if a busy machine does not answer in time.
     let answer = locker.acquire(job()?).wait(Duration::from_millis(500)).await;
     check!(answer.is_err(), "another client got in: {answer:?}");
     let shown = locker.holder(&job()?).await?.and_then(|holder| holder.token);
@@ -144,46 +144,46 @@ pub(super) async fn is_taken<B: Backend>(locker: &Locker<B>, token: Option<u64>)
 }
 
 // Proves: detached-lease
-pub(super) async fn a_shorter_renewal_takes_nothing_away<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_renewal_never_shortens_a_lease<H: Harness>(site: Site<H>) -> Verdict {
     let (backend, another) = (site.backend().await?, site.backend().await?);
     let request = Request::new(job()?, site.short_ttl());
-    let mut keeper = granted(&backend, &request).await?;
-    // Longer than what the keeper renews by, and promised to the caller.
+    let mut holder = granted(&backend, &request).await?;
+    // This promises another process more time than the holder's own renewals ask for.
     another.renew(&job()?, request.owner(), site.long_ttl()).await?;
-    renewed(&mut keeper).await?;
+    renewed(&mut holder).await?;
     another.renew(&job()?, request.owner(), site.short_ttl()).await?;
-    clock::sleep(keeper.ttl().get() * 3 / 2).await;
-    is_taken(&site.locker().await?, token_of(&keeper)).await?;
+    clock::sleep(holder.ttl().get() * 3 / 2).await;
+    is_taken(&site.locker().await?, token_of(&holder)).await?;
     another.release(&job()?, request.owner()).await?;
     site.locker().await?.try_acquire(job()?).await?.release().await?;
     Ok(())
 }
 
 // Proves: detached-lease
-pub(super) async fn a_renewal_by_the_owner_id_leaves_the_lock_to_its_keeper<H: Harness>(
+pub(super) async fn a_renewal_by_the_owner_id_leaves_the_lock_to_its_holder<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
-    let (keeper, another) = (site.locker().await?, site.locker().await?);
+    let (holder, another) = (site.locker().await?, site.locker().await?);
     let kept = site.short_ttl().get() * 2;
-    let guard = keeper.acquire(job()?).ttl(kept.try_into()?).await?;
-    let token = keeper.holder(&job()?).await?.and_then(|holder| holder.token);
+    let guard = holder.acquire(job()?).ttl(kept.try_into()?).await?;
+    let token = holder.holder(&job()?).await?.and_then(|holder| holder.token);
     for ttl in [(kept * 2).try_into()?, site.long_ttl()] {
         another.renew(&job()?, guard.owner(), ttl).await?;
         let renewals = guard.renewals();
-        eventually("its keeper goes on", || guard.renewals() >= renewals + 3).await?;
-        check!(guard.state() != LeaseState::Lost, "the keeper reads lost");
+        eventually("its holder goes on", || guard.renewals() >= renewals + 3).await?;
+        check!(guard.state() != LeaseState::Lost, "the holder reads lost");
         is_taken(&another, token).await?;
     }
     guard.release().await?;
-    // Long before what was promised last.
+    // The release frees the lock long before the last renewal would end.
     let (guard, _) = enter(&another, &job()?, site.long_ttl()).await?;
     guard.release().await?;
     Ok(())
 }
 
-/// The first keeper stands still; another process renews in time by the owner id; the first one wakes.
+/// The holder's renewals hang, another process renews in time by the owner id, and then the holder ends its guard.
 // Proves: detached-lease
-pub(super) async fn who_has_lost_gives_back_nothing_that_was_renewed_since<H: Harness>(
+pub(super) async fn a_lost_guard_does_not_release_a_lease_renewed_elsewhere<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let second = site.locker().await?;
@@ -224,27 +224,27 @@ pub(super) async fn an_acquire_after_a_renewal_by_the_owner_id_frees_nothing<H: 
     let request = Request::new(job()?, site.long_ttl());
     let first = granted(&backend, &request).await?;
     another.renew(&job()?, first.owner(), site.long_ttl()).await?;
-    // The same grant or a refusal, as the store can.
+    // The store may answer with the first grant or with a refusal.
     let _again = backend.acquire(&request).await;
     is_taken(&another, token_of(&first)).await?;
     Ok(another.release(&job()?, first.owner()).await?)
 }
 
 // Proves: detached-lease
-pub(super) async fn a_take_up_that_fails_changes_nothing<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_failed_resume_changes_nothing<H: Harness>(site: Site<H>) -> Verdict {
     let (holder, closed) = (site.locker().await?, site.locker().await?);
     let guard = holder.acquire(job()?).ttl(site.long_ttl()).await?;
     let token = holder.holder(&job()?).await?.and_then(|holder| holder.token);
     closed.close(Deadline::after(Duration::ZERO)).await?;
     let answer = closed.resume(&job()?, guard.owner(), site.long_ttl()).await;
-    check!(answer.is_err(), "a closed locker took it up");
+    check!(answer.is_err(), "a closed locker resumed it");
     is_taken(&holder, token).await?;
     guard.release().await?;
     Ok(())
 }
 
 // Proves: loss-on-time, detached-lease
-pub(super) async fn the_death_of_a_second_keeper_takes_nothing_from_the_first<H: Harness>(
+pub(super) async fn a_lease_survives_the_death_of_a_process_that_resumed_it<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (first, another) = (site.locker().await?, site.locker().await?);
@@ -267,7 +267,7 @@ pub(super) async fn the_death_of_a_second_keeper_takes_nothing_from_the_first<H:
     Ok(())
 }
 
-/// As a lock server asks: the lease has left the session that made it, and the request comes again.
+/// A lock server gets the request again, after the lease was detached from the session that acquired it.
 // Proves: unknown-outcome
 pub(super) async fn a_retry_for_another_process_finds_its_grant_anywhere<H: Harness>(
     site: Site<H>,
@@ -363,7 +363,9 @@ pub(super) async fn a_retry_while_severed_frees_nothing<H: Harness>(site: Site<H
     Ok(())
 }
 
-pub(super) async fn the_ttls_of_other_clients_change_no_ttl<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn each_client_gets_the_ttl_that_it_asked_for<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
     let (locker, mut leases) = (site.locker().await?, Vec::new());
     // More TTLs than a store with sessions shares. The shortest come last.
     for secs in (10..30).rev() {

@@ -1,4 +1,4 @@
-//! A store's promises to one owner, asked directly.
+//! The store checks the owner id in each acquire, renewal and release. Most cases call the backend directly.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -22,7 +22,7 @@ fn says_lost(answer: &Result<()>) -> bool {
     answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Lost)
 }
 
-/// The answer to a renewal. When none came in time, a busy machine is asked again, as the core does.
+/// Renews, and returns the store's answer. A call without an answer is retried after 10 ms, until the case's time limit.
 pub(super) async fn renewed<L: Lease>(lease: &mut L) -> Result<()> {
     loop {
         let answer = lease.renew().await;
@@ -73,7 +73,7 @@ pub(super) async fn a_lost_reply_of_acquire_finds_the_same_grant<H: Harness>(
 }
 
 /// Acquires, asks again when three quarters of the TTL have passed, and lets the lease end.
-pub(super) async fn a_retry_near_the_end_does_not_outlive_the_store<H: Harness>(
+pub(super) async fn a_late_retry_reports_no_more_time_than_the_store_grants<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let backend = site.backend().await?;
@@ -154,9 +154,7 @@ pub(super) async fn giving_back_frees_what_an_unknown_acquire_got<H: Harness>(
 
 /// The lock is released soon after the store is reachable again, whatever the TTL.
 // Proves: unknown-outcome
-pub(super) async fn what_cannot_be_given_back_at_once_is_given_back_later<H: Harness>(
-    site: Site<H>,
-) -> Verdict {
+pub(super) async fn a_failed_give_back_is_retried<H: Harness>(site: Site<H>) -> Verdict {
     let (locker, faults) = site.faulty().await?;
     faults.plan(Call::Acquire, Fault::LosesReply, 1);
     faults.plan(Call::GiveBack, Fault::Fails, 1);
@@ -168,7 +166,7 @@ pub(super) async fn what_cannot_be_given_back_at_once_is_given_back_later<H: Har
     Ok(())
 }
 
-/// A lease that has ended, unreleased, and after it one of another client's.
+/// Returns a lease that has ended by its TTL, and another owner's lease that followed it.
 async fn ended_and_next<H: Harness>(
     site: &Site<H>,
     backend: &H::Backend,
@@ -195,7 +193,7 @@ async fn ended_and_free<H: Harness>(
     Err(Failure::new("held long after its TTL"))
 }
 
-pub(super) async fn what_has_ended_is_not_held_although_nobody_took_it<H: Harness>(
+pub(super) async fn an_ended_lease_is_lost_even_if_nobody_took_the_lock<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let backend = site.backend().await?;

@@ -88,7 +88,7 @@ pub(super) async fn a_killed_waiter_holds_up_nobody<H: Harness>(site: Site<H>) -
     Ok(())
 }
 
-/// Freezing is no end: nobody enters early. And a holder that wakes too late neither works on nor reads held.
+/// A frozen holder keeps its lock for the TTL. If it wakes later, it reads `lost`, and its work is not polled again.
 // Proves: loss-on-time
 pub(super) async fn a_frozen_holder_is_taken_over_and_reads_lost<H: Harness>(
     site: Site<H>,
@@ -103,14 +103,14 @@ pub(super) async fn a_frozen_holder_is_taken_over_and_reads_lost<H: Harness>(
     let (guard, entered) = enter(&locker, &job()?, site.long_ttl()).await?;
     check!(entered >= until, "entered {:?} before the validity ended", until.since(entered));
     child.thaw()?;
-    let told = child.told().await?;
-    check!(told.state == "lost", "thawed, and reads {}", told.state);
+    let report = child.report().await?;
+    check!(report.state == "lost", "thawed, and reads {}", report.state);
     clock::sleep(Duration::from_millis(200)).await;
-    let told = child.told().await?;
+    let report = child.report().await?;
     check!(
-        told.polled_at < entered,
+        report.polled_at < entered,
         "the work was polled {:?} after the takeover",
-        told.polled_at.since(entered)
+        report.polled_at.since(entered)
     );
     let refused = locker.acquire(job()?).wait(Wait::No).await;
     check!(refused.is_err(), "the thawed holder freed the next one's lock");

@@ -51,7 +51,7 @@ pub(super) async fn a_set_is_lost_with_any_name_and_releases_the_rest<H: Harness
 }
 
 // Proves: any-name
-pub(super) async fn a_choice_gets_one_name_and_leaves_the_others_free<H: Harness>(
+pub(super) async fn acquire_any_gets_one_name_and_leaves_the_others_free<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (locker, other, ttl) = (site.locker().await?, site.locker().await?, site.short_ttl());
@@ -87,7 +87,7 @@ fn set_of(process: usize, round: usize) -> Vec<&'static str> {
     NAMES.into_iter().cycle().skip(process + round).step_by(step).take(3).collect()
 }
 
-/// A puppet's side: adds one to the file of each name of its sets.
+/// Runs in a child process: adds one to the file of each name of its sets.
 pub(crate) async fn count_in_sets<B: Backend>(
     locker: &Locker<B>,
     process: usize,

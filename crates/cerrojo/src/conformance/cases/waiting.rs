@@ -47,7 +47,7 @@ pub(super) async fn a_waiter_enters_after_the_ttl_of_a_silent_holder_and_not_bef
     Ok(())
 }
 
-/// A waiter that polls has long pauses by then. One quick round is enough: a busy machine may spoil the others.
+/// After 3 s, a polling waiter has long pauses. One quick round is enough, because a busy machine may spoil the others.
 // Proves: progress
 pub(super) async fn a_release_wakes_those_who_have_waited_long<H: Harness>(
     site: Site<H>,
@@ -118,7 +118,7 @@ pub(super) async fn a_deadline_ends_the_wait_and_not_before<H: Harness>(site: Si
     Ok(())
 }
 
-pub(super) async fn a_deadline_ends_the_wait_in_the_line_of_this_process<H: Harness>(
+pub(super) async fn a_deadline_ends_the_wait_in_the_lockers_own_queue<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let locker = site.locker().await?;
@@ -157,7 +157,9 @@ pub(super) async fn a_waiter_that_is_dropped_leaves_the_queue<H: Harness>(
 }
 
 // Proves: progress
-pub(super) async fn a_waiter_of_3_ttls_gets_a_full_validity<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_wait_of_3_ttls_ends_with_a_full_validity<H: Harness>(
+    site: Site<H>,
+) -> Verdict {
     let (first, second) = (site.locker().await?, site.locker().await?);
     let ttl = site.short_ttl();
     let certain = site.certain(ttl).await?;
@@ -171,7 +173,7 @@ pub(super) async fn a_waiter_of_3_ttls_gets_a_full_validity<H: Harness>(site: Si
     check!(!waiter.is_finished(), "entered while it was held");
     guard.release().await?;
     let (guard, remaining) = soon("the waiter", waiter).await???;
-    // Half of it less the drift, and something for a busy machine.
+    // Expects half of the TTL, less the drift and an allowance for a busy machine.
     check!(remaining >= certain * 2 / 5, "{remaining:?} of {certain:?} are left");
     eventually("a full validity", || guard.remaining() >= certain * 4 / 5).await?;
     guard.release().await?;
@@ -179,7 +181,7 @@ pub(super) async fn a_waiter_of_3_ttls_gets_a_full_validity<H: Harness>(site: Si
 }
 
 /// Grants whose notification comes when much of the TTL, or all of it, is over.
-pub(super) async fn a_grant_whose_news_come_late_gets_a_full_validity<H: Harness>(
+pub(super) async fn a_grant_with_a_late_reply_gets_a_full_validity<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let (ttl, other) = (site.short_ttl(), site.locker().await?);
@@ -187,7 +189,7 @@ pub(super) async fn a_grant_whose_news_come_late_gets_a_full_validity<H: Harness
     for late in [ttl.get() * 3 / 4, ttl.get() * 3 / 2] {
         let (locker, faults) = site.faulty().await?;
         faults.plan(Call::Acquire, Fault::DelaysReply(late), 1);
-        // A locker that hands it out first and renews it then is seen.
+        // The delay exposes a locker that returns the guard before it has renewed the lease.
         faults.plan(Call::Renew, Fault::Delays(ttl.get() / 10), 1);
         let (guard, _) = enter(&locker, &job()?, ttl).await?;
         let remaining = guard.remaining();
@@ -214,7 +216,7 @@ async fn until_they_wait<H: Harness, B: Backend>(
     }
 }
 
-/// For a place that cannot be seen: gives a request as much time as several others take, on the same way.
+/// Gives a request time to reach a queue that cannot be listed: a pause, and five round trips.
 async fn until_it_has_arrived<B: Backend>(locker: &Locker<B>) -> Result<(), Failure> {
     clock::sleep(Duration::from_millis(250)).await;
     for _ in 0..5 {
@@ -223,7 +225,8 @@ async fn until_it_has_arrived<B: Backend>(locker: &Locker<B>) -> Result<(), Fail
     Ok(())
 }
 
-/// Acquires in the order of the numbers, each on its way before the next; says in which they entered.
+/// Queues five numbered requests, one after the other. Returns the order of their grants, and the greatest number of acquires
+/// that the last locker had under way at once.
 async fn order_of_entry<H: Harness>(
     site: &Site<H>,
     one_process: bool,
@@ -276,7 +279,7 @@ pub(super) async fn connections_are_served_in_order<H: Harness>(site: Site<H>) -
 }
 
 // Proves: arrival-order
-pub(super) async fn a_newcomer_does_not_overtake_who_waits<H: Harness>(site: Site<H>) -> Verdict {
+pub(super) async fn a_new_request_does_not_overtake_a_waiter<H: Harness>(site: Site<H>) -> Verdict {
     let (holder, newcomer) = (site.locker().await?, site.locker().await?);
     let ((waiting, faults), ttl) = (site.faulty().await?, site.long_ttl());
     for round in 1..=20 {

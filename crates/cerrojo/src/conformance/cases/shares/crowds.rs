@@ -86,7 +86,7 @@ struct Span {
     to: u64,
 }
 
-/// A puppet's side: takes a permit again and again, and writes each span to `log`.
+/// Runs in a child process: takes a permit again and again, and writes each span to `log`.
 pub(crate) async fn use_permits<B: Backend>(locker: &Locker<B>, ttl: Ttl, log: &Path) -> Verdict {
     let mut log = OpenOptions::new().append(true).open(log)?;
     let mut hold = HOLD;

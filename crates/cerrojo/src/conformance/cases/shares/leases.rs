@@ -70,9 +70,7 @@ pub(crate) async fn shares_have_tokens_between_those_of_the_writers<H: Harness>(
 }
 
 // Proves: own-leases
-pub(crate) async fn shares_outlive_a_dead_reader_which_keeps_its_own_ttl<H: Harness>(
-    site: Site<H>,
-) -> Verdict {
+pub(crate) async fn shares_end_each_by_its_own_ttl<H: Harness>(site: Site<H>) -> Verdict {
     let clients = Clients::of(site).await?;
     let (backend, short) = (clients.site.backend().await?, clients.site.short_ttl());
     let silent = || job().map(|name| Request::new(name, short).with_share(Shared));

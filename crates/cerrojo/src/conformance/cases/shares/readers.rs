@@ -147,7 +147,7 @@ pub(crate) async fn shares_from_a_downgrade_keep_their_token_and_stay_shared<H: 
 }
 
 // Proves: downgrade
-pub(crate) async fn shares_are_never_made_of_what_another_holds_or_is_broken<H: Harness>(
+pub(crate) async fn a_downgrade_of_a_foreign_or_broken_lease_is_refused<H: Harness>(
     site: Site<H>,
 ) -> Verdict {
     let clients = Clients::of(site).await?;
