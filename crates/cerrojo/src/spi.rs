@@ -1,7 +1,7 @@
 //! The interface for stores: three traits that a backend implements. Users of locks need none of it.
 //!
 //! A backend makes single calls to its store. It does not renew of its own accord, compute validity or decide loss: the keeper does,
-//! once for all backends. `docs/writing-a-store.md` has a whole backend, and runs the conformance suite on it.
+//! once for all backends. The example `toy_store` is a whole backend, and `docs/writing-a-store.md` says how to start from it.
 //!
 //! # The contract
 //!

@@ -13,6 +13,8 @@ mod power_loss;
 mod races;
 mod shares;
 mod suite;
+#[expect(dead_code, reason = "the example's `main` is not called here")]
+#[path = "../../../cerrojo/examples/toy_store.rs"]
 mod toy;
 mod wake_ups;
 
