@@ -1,4 +1,12 @@
-# Packs the static program of `cargo xtask dist`. See docs/server/deployment.md.
+# Packs the static program and Debian's certificate authorities. The image has no shell. The tests do not build it.
+# Put the four files of docs/server/operations.md#deployment into /etc/cerrojo, readable by user 65532. Then:
+#
+#   cargo xtask dist
+#   docker build -f deploy/docker/Dockerfile -t localhost/cerrojo:0.2.0 .
+#   docker run -p 7420:7420 --read-only --cap-drop ALL --stop-timeout 20 -v /etc/cerrojo:/etc/cerrojo:ro localhost/cerrojo:0.2.0
+#
+# Mount the folder, not each file: a container does not see that a mounted file is replaced.
+# For the embedded store, add `-v cerrojo:/var/lib/cerrojo`.
 FROM debian:stable-slim AS files
 RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates
 COPY target/dist/cerrojo-*-linux.tar.gz /build/

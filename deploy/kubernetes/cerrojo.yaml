@@ -1,4 +1,16 @@
-# Three servers on one PostgreSQL store. Needs Kubernetes 1.30, and the Secrets of docs/server/deployment.md.
+# Three servers on a store that all pods reach, such as PostgreSQL. Needs Kubernetes 1.30.
+# Build deploy/docker/Dockerfile. Load the image into each node, or push it to your registry and change `image` below.
+# Make the four files of docs/server/operations.md#deployment. Then:
+#
+#   kubectl create secret generic cerrojo-store --from-file=store.url
+#   kubectl create secret generic cerrojo-clients --from-file=clients.toml
+#   kubectl create secret tls cerrojo-tls --cert=tls.crt --key=tls.key
+#   kubectl apply -f deploy/kubernetes/cerrojo.yaml
+#
+# Clients use https://cerrojo.NAMESPACE.svc:7420, so the certificate must have that name.
+# If the store has a private certificate authority, add its file to the Secret cerrojo-store. It appears in /etc/cerrojo/store/.
+# A changed Secret applies without a restart, once the kubelet has updated its files. A rolling update loses no lock.
+# The tests check this file against the schemas of Kubernetes 1.30 and 1.37, but run no cluster.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -57,7 +69,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 60
-          # Not /readyz: a restart does not mend a store that is down.
+          # Not /readyz: a restart does not fix a store that is down.
           livenessProbe:
             httpGet: { scheme: HTTPS, port: https, path: /healthz }
             periodSeconds: 10

@@ -1,4 +1,7 @@
-# See docs/server/deployment.md.
+# Alerts on the metrics of docs/server/operations.md#metrics. After a change, run `promtool test rules alerts.test.yml`.
+#
+# An alert on a single event ends after 10 min, even if its cause remains. After a gap in the scrapes, it can fire again
+# for an old event.
 #
 # A counter can appear with its first event, which increase() does not see. So the alerts on single events also look
 # for new series, with `X unless X offset 10m`.

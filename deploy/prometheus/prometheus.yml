@@ -1,4 +1,5 @@
-# See docs/server/deployment.md.
+# Scrapes the metrics of docs/server/operations.md#metrics. cerrojo.bearer has the bearer token of a client with the right `look`.
+# In Kubernetes, discover the pods, and set `server_name` in `tls_config` to the name in the certificate.
 rule_files:
   - alerts.yml
 

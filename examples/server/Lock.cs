@@ -1,4 +1,9 @@
-// Holds a lock of `cerrojo serve` while it works. Needs .NET 8. See docs/server/examples.md.
+// Holds a lock of `cerrojo serve` while it works. Needs .NET 8. See docs/server.md.
+//
+// Run the demo with `dotnet run -- report`, as the only source of a console project.
+// In your program, call `Lease.With(name, ttl, wait, work, label)`. Delete LockDemo if you have a Main method.
+// It throws LockTakenException, LockLostException, or for any other failure their base LockException.
+// For a private certificate authority on Linux, name its PEM file in SSL_CERT_FILE.
 
 using System.Diagnostics;
 using System.Globalization;

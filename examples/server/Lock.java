@@ -1,4 +1,9 @@
-// Holds a lock of `cerrojo serve` while it works. Needs Java 17. See docs/server/examples.md.
+// Holds a lock of `cerrojo serve` while it works. Needs Java 17. See docs/server.md.
+//
+// Run the demo with `java Lock.java report`.
+// In your program, add your `package` line and call `Lock.with(name, label, ttl, wait, work)`.
+// It throws LockTakenException, LockLostException, or for any other failure their base LockException.
+// For a private certificate authority, name a key store in the property javax.net.ssl.trustStore.
 
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 

@@ -1,6 +1,26 @@
 #!/usr/bin/env bash
 # Usage: hold.sh NAME COMMAND...
-# Runs the command while `curl -N` holds a lock of `cerrojo serve`. Needs Linux. See docs/server/examples.md.
+# Runs the command while `curl -N` holds a lock of `cerrojo serve`. Needs Linux, bash 4.4 and curl.
+# Where you can install `cerrojo`, prefer `cerrojo run` on the store http://.
+#
+# docs/server.md lists the settings. CERROJO_WAIT_SECONDS limits the wait (default 60), and CURL_CA_BUNDLE names a private
+# certificate authority. On etcd and ZooKeeper, choose a TTL of at least 100 round trips from the server to the store.
+#
+# The command must be a program, not a builtin or function. It gets the caller's environment and CERROJO_TOKEN. It runs in the
+# background, so it cannot read from a terminal, and it does not inherit the file descriptors 3 to 6.
+# The exit status is the command's, 75 if the lock is still taken after the wait, or 1 after a loss or another failure.
+#
+# - If a server restarts or a line is overdue, the script renews and connects to the next server. While no server has room for
+#   a hold, it keeps the lock by renewals.
+# - After a loss, TERM, INT or HUP, the command's process group gets TERM, and KILL after the grace period. The signals miss a
+#   process that leaves the group, such as a daemon, `setsid`, or `timeout` without `--foreground`.
+# - If the script is killed or stopped, a second process, the watcher, ends the command before the validity ends. The TTL frees
+#   the lock of a killed script. A stopped script keeps the lock while its hold is open.
+# - The script wakes a stopped watcher. If the watcher is killed, the script ends the command, releases and exits with 1.
+#   If both are killed, the command goes on without the lock.
+# - An approximate store has no token to compare. If the lock is broken with `--now` between a renewal and the next hold, the
+#   script may take it anew without noticing.
+#
 # shellcheck disable=SC2317,SC2329 # It does not see that `spawn` and `trap` call functions.
 (($# >= 2)) || { echo "usage: $0 NAME COMMAND..." >&2; exit 2; }
 # The variables, functions and options below may replace those that the caller has exported. The command gets these back.

@@ -1,5 +1,8 @@
-// Holds a lock of `cerrojo serve` while it works. Needs Go 1.19. See docs/server/examples.md.
-// To import this file, give its package another name than main.
+// Holds a lock of `cerrojo serve` while it works. Needs Go 1.19. See docs/server.md.
+//
+// Run the demo with `go run lock.go report`. To import this file, give its package another name than main.
+// Call WithLock or WithLabeledLock, and check their error for ErrTaken and ErrLost.
+// For a private certificate authority on Linux, name its PEM file in SSL_CERT_FILE.
 package main
 
 import (

@@ -1,4 +1,9 @@
-// Holds a lock of `cerrojo serve` while it works. Needs Node.js 20.3. See docs/server/examples.md.
+// Holds a lock of `cerrojo serve` while it works. Needs Node.js 20.3. See docs/server.md.
+//
+// Run the demo with `node lock.mts report`. Before Node.js 22.18, compile it with `tsc` first.
+// In your program, write `import { withLock } from "./lock.mts"` and `withLock(name, work, ttl, wait, label)`.
+// It throws LockTakenError, LockLostError, or for any other failure their base LockError.
+// For a private certificate authority, name its PEM file in NODE_EXTRA_CA_CERTS.
 
 import { randomBytes } from "node:crypto";
 import { existsSync, realpathSync } from "node:fs";

@@ -1,4 +1,10 @@
-"""Holds a lock of `cerrojo serve` while it works. Needs Python 3.10. See docs/server/examples.md."""
+"""Holds a lock of `cerrojo serve` while it works. Needs Python 3.10. See docs/server.md.
+
+Run the demo with `python3 lock.py report`.
+In your program, write `from lock import lock` and `with lock(name, label=label) as lease`.
+It raises LockTakenError, LockLostError, or for any other failure their base LockError.
+For a private certificate authority, name its PEM file in SSL_CERT_FILE.
+"""
 
 import json
 import os

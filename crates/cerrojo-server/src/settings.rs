@@ -50,7 +50,7 @@ pub struct TlsFiles {
     pub client_ca: Option<PathBuf>,
 }
 
-/// The limits of one server. `docs/server/access.md` explains them.
+/// The limits of one server. `docs/server/operations.md` explains them.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {

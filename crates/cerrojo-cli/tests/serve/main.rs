@@ -1,4 +1,4 @@
-//! The real `cerrojo serve` does what docs/server.md and the pages on its protocol, access and operations say.
+//! The real `cerrojo serve` does what docs/server.md and the pages on its protocol and operations say.
 #![allow(clippy::disallowed_methods, reason = "a test that watches other processes polls")]
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 #![cfg(target_os = "linux")]

@@ -48,7 +48,8 @@ fn a_client_is_added_and_served_on_every_address() {
     island.files.copy("server.pem", &certificates.server());
     island.files.copy("server.key", &certificates.server_key());
     island.files.copy("ca.pem", &certificates.authority());
-    let bearer = island.run(&(block("docs/server/access.md", "openssl rand") + "printf $bearer"));
+    let bearer =
+        island.run(&(block("docs/server/operations.md", "openssl rand") + "printf $bearer"));
     let start = block("docs/server.md", "--tls-cert");
     let server = island
         .start(&format!("2>log {}", start.replace("postgres://app@db.example/app", "local:")));
@@ -69,7 +70,7 @@ fn another_address_needs_tls_and_credentials_or_their_waivers() {
     let (island, certificates) = (Island::new(), Certificates::new().unwrap());
     island.files.copy("server.pem", &certificates.server());
     island.files.copy("server.key", &certificates.server_key());
-    island.run(&block("docs/server/access.md", "openssl rand"));
+    island.run(&block("docs/server/operations.md", "openssl rand"));
     let (tls, tokens) = ("--tls-cert server.pem --tls-key server.key", "--tokens clients.toml");
     let start = |options: &str| island.start(&format!("cerrojo serve --listen {options} 2>&1"));
     for (options, hint) in [

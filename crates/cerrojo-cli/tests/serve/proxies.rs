@@ -16,7 +16,7 @@ pub(crate) fn tests() -> Vec<Trial> {
 }
 
 fn as_in_the_manual(servers: [&str; 2]) -> Nginx {
-    let site = block("docs/server/proxies.md", "upstream cerrojo");
+    let site = block("docs/server/operations.md", "upstream cerrojo");
     let site = site.replace("10.0.0.1:7420", servers[0]).replace("10.0.0.2:7420", servers[1]);
     Nginx::with_site(|listen| site.replace("listen 80;", &format!("listen {listen};"))).unwrap()
 }

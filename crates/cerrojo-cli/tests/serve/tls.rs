@@ -118,7 +118,7 @@ fn a_certificate_may_name_its_client_by_a_uri() {
 }
 
 fn the_client_certificate_of_the_manual_is_accepted() {
-    assert_makes_a_client(&block("docs/server/access.md", "-CAkey"), "billing");
+    assert_makes_a_client(&block("docs/server/operations.md", "-CAkey"), "billing");
 }
 
 /// The script writes an authority, and a certificate with this name.

@@ -42,7 +42,7 @@ fn the_alerts_pass_their_tests() {
 
 fn each_alert_has_a_test_and_a_line_in_the_manual() {
     let tests = read("deploy/prometheus/alerts.test.yml");
-    let (alerts, page) = (read(ALERTS), read("docs/server/deployment.md"));
+    let (alerts, page) = (read(ALERTS), read("docs/server/operations.md"));
     let names = Vec::from_iter(alerts.lines().filter_map(|line| line.split("- alert: ").nth(1)));
     assert_eq!(names.len(), page.matches("\n| `Cerrojo").count());
     for name in names {

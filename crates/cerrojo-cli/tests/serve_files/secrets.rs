@@ -1,4 +1,4 @@
-//! A folder with the files that docs/server/deployment.md asks for.
+//! A folder with the files that docs/server/operations.md asks for.
 
 use std::{fs, path::Path};
 

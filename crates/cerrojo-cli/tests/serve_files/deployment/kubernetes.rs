@@ -114,11 +114,11 @@ fn on_postgres() -> (Secrets, PostgresServer) {
     (secrets, postgres)
 }
 
-/// The files of a Secret, by the manual's command that creates it.
+/// The files of a Secret, by the command in the manifests' first comment that creates it.
 fn keys(secret: &str) -> Vec<String> {
-    let page = read("docs/server/deployment.md");
-    let line = page.lines().find(|line| {
-        line.starts_with("kubectl create secret ") && line.split(' ').any(|word| word == secret)
+    let text = read(MANIFESTS);
+    let line = text.lines().find(|line| {
+        line.starts_with("#   kubectl create secret ") && line.split(' ').any(|word| word == secret)
     });
     let options = line.unwrap().split(' ').filter_map(|word| word.split_once('='));
     options.map(|(_, file)| file.to_owned()).collect()
