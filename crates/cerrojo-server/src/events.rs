@@ -1,6 +1,7 @@
 //! Grants, downgrades, releases and losses: those of this server at once, and all others from listings of the store.
+//!
+//! No store reports the changes of all names. So the server lists the store while somebody listens. All listeners share a listing.
 
-mod event;
 mod view;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -8,9 +9,12 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use cerrojo::{HolderInfo, Instant, LockName, clock};
 use tokio::sync::{Notify, broadcast, watch};
 
-pub(crate) use self::event::{Change, Event};
+pub(crate) use self::view::{Change, Event};
 use self::view::{Expected, Key, View};
-use crate::{listing::Listing, mutex::Mutex, store::Store};
+use crate::{
+    mutex::Mutex,
+    store::{Listing, Store},
+};
 
 const LISTING_PAUSE: Duration = Duration::from_secs(1);
 /// How far a listener may fall behind.

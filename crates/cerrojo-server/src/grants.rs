@@ -10,7 +10,11 @@ use cerrojo::{AnyLocker, Delegated, Instant, LockName, OwnerId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{limits::LockRoom, listing::Listing, mutex::Mutex, store::Store};
+use crate::{
+    limits::LockRoom,
+    mutex::Mutex,
+    store::{Listing, Store},
+};
 
 /// The shortest pause between two comparisons with the store.
 const AUDIT_PAUSE: Duration = Duration::from_secs(1);

@@ -20,10 +20,9 @@ mod events;
 mod files;
 mod grants;
 mod limits;
-mod listing;
+mod listener;
 mod meters;
 mod mutex;
-mod net;
 mod owners;
 mod page;
 mod peer;
@@ -33,9 +32,9 @@ pub mod proxy;
 mod renewals;
 mod server;
 mod settings;
+mod socket;
 mod state;
 mod store;
-mod wait;
 
 pub use self::{
     probes::Probes,

@@ -16,7 +16,7 @@ use tokio::{
 
 use crate::{
     mutex::Mutex,
-    net::socket::{accept, bind_for},
+    socket::{accept, bind_for},
 };
 
 /// Further connections wait in the kernel's queue.

@@ -1,4 +1,4 @@
-//! The connection to the store: checked, and made anew when its URL or certificates change.
+//! The server's store: connecting, checking and listing it, and connecting anew when its URL or certificates change.
 
 use std::{
     path::PathBuf,
@@ -9,6 +9,7 @@ use std::{
 use cerrojo::{
     AnyLocker, HolderInfo, LockName, Options, OwnerId, Result, StoreId, clock, spi::CALL_LIMIT,
 };
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::watch;
 
 use crate::{
@@ -26,6 +27,10 @@ const CHECKED_NAME: &str = "cerrojo/readyz";
 const FILE_OPTIONS: [&str; 3] = ["ca", "cert", "key"];
 /// Holders in each call to the store.
 const PAGE: usize = 1_000;
+/// A look at the whole store covers only so many holders, the first by name.
+const LISTED_MAX: usize = 100_000;
+/// How many locks are asked for their holders at a time.
+const CALLS_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Store {
@@ -199,6 +204,62 @@ fn address_of(url: &str) -> String {
         None => before.trim_start_matches(slashes),
     };
     format!("{scheme}:{slashes}{place}")
+}
+
+/// All holders of many locks. A store lists only the earliest holder of each, so a shared lock costs one more call.
+#[derive(Debug)]
+pub(crate) struct Listing {
+    /// By name, and then the earliest first.
+    pub(crate) holders: Vec<HolderInfo>,
+    /// Nothing is known of the names after this one.
+    pub(crate) last: Option<LockName>,
+}
+
+impl Listing {
+    pub(crate) async fn of_all(store: &Store) -> Result<Self> {
+        let mut earliest = store.list("", None, LISTED_MAX + 1).await?;
+        let last = cut(&mut earliest, LISTED_MAX);
+        Self { holders: earliest, last }.completed(store, LISTED_MAX).await
+    }
+
+    /// Adds the later holders of each lock. It ends early, after a whole lock, when it has `holders_max`.
+    pub(crate) async fn completed(self, store: &Store, holders_max: usize) -> Result<Self> {
+        let (locker, mut holders) = (store.locker(), Vec::with_capacity(self.holders.len()));
+        let mut left = self.holders.len();
+        let calls = stream::iter(self.holders).map(|earliest| holders_of(locker.clone(), earliest));
+        let mut locks = calls.buffered(CALLS_MAX);
+        while let Some(lock) = locks.try_next().await? {
+            holders.extend(lock);
+            left -= 1;
+            if holders.len() >= holders_max && left > 0 {
+                return Ok(Self { last: holders.last().map(|it| it.name.clone()), holders });
+            }
+        }
+        Ok(Self { holders, last: self.last })
+    }
+
+    /// The holders of each lock.
+    pub(crate) fn locks(&self) -> impl Iterator<Item = &[HolderInfo]> {
+        self.holders.chunk_by(|one, next| one.name == next.name)
+    }
+
+    pub(crate) fn covers(&self, name: &LockName) -> bool {
+        self.last.as_ref().is_none_or(|last| name <= last)
+    }
+}
+
+/// Keeps `limit` locks. Returns the last name that is kept, if there were more.
+pub(crate) fn cut(earliest: &mut Vec<HolderInfo>, limit: usize) -> Option<LockName> {
+    let has_more = earliest.len() > limit;
+    earliest.truncate(limit);
+    earliest.last().filter(|_| has_more).map(|last| last.name.clone())
+}
+
+async fn holders_of(locker: AnyLocker, earliest: HolderInfo) -> Result<Vec<HolderInfo>> {
+    match earliest.share.is_exclusive() {
+        true => Ok(vec![earliest]),
+        false => Box::pin(locker.holders(&earliest.name)).await,
+    }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{OWNER, encoded, serve, test};
+use crate::support::{OWNER, encoded, serve, test};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![

@@ -8,7 +8,7 @@ use libtest_mimic::Trial;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
-use crate::rig::{Client, Connection, launch, test};
+use crate::support::{Client, Connection, launch, test};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![

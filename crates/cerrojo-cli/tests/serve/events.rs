@@ -4,7 +4,7 @@ use cerrojo_testbed::{Process, RedisServer};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{OWNER, Stream, beside, cerrojo, needing, serve, serve_on, test, text};
+use crate::support::{OWNER, Stream, beside, cerrojo, needing, serve, serve_on, test, text};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![

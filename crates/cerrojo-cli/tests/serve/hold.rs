@@ -6,7 +6,9 @@ use cerrojo_tests::LONG;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{Island, OWNER, assert_fields, beside, logged, long, needing, serve, test, until};
+use crate::support::{
+    Island, OWNER, assert_fields, beside, logged, long, needing, serve, test, until,
+};
 
 pub(crate) fn tests() -> Vec<Trial> {
     let mut tests = long([

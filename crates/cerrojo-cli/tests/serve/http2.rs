@@ -12,7 +12,7 @@ use libtest_mimic::Trial;
 use serde_json::{Value, json};
 use tokio::{net::TcpStream, runtime::Runtime, task::JoinHandle};
 
-use crate::rig::{Answer, serve, serve_on, test};
+use crate::support::{Answer, serve, serve_on, test};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![

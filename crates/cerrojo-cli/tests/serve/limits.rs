@@ -5,7 +5,7 @@ use cerrojo_tests::{LONG, lock_server::LockServer};
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{
+use crate::support::{
     ALL, Answer, Client, Connection, Files, OWNER, beside, curl, entry, launch, long, needing,
     test, until,
 };

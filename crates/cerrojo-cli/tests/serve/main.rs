@@ -7,25 +7,21 @@ mod access;
 mod bad_input;
 mod crowd;
 mod events;
-mod health;
 mod hold;
 mod http2;
+mod lifecycle;
 mod limits;
-mod log;
 mod manual;
-mod metrics;
+mod monitoring;
 mod openapi;
 mod protocol;
 mod proxies;
-mod retries;
-mod rig;
 mod rotation;
 mod series;
 mod shares;
-mod shutdown;
 mod stores;
+mod support;
 mod tls;
-mod tokens_file;
 mod waiting;
 
 use std::process::ExitCode;
@@ -45,18 +41,14 @@ fn main() -> ExitCode {
         rotation::tests(),
         hold::tests(),
         limits::tests(),
-        health::tests(),
-        tokens_file::tests(),
-        tls::tests(),
-        shutdown::tests(),
+        lifecycle::tests(),
         access::tests(),
+        tls::tests(),
         bad_input::tests(),
         http2::tests(),
-        log::tests(),
+        monitoring::tests(),
         manual::tests(),
-        metrics::tests(),
         protocol::tests(),
-        retries::tests(),
         waiting::tests(),
     ];
     // In a debug build, 10,000 waiters need half a core. With less, the server's calls to its store time out.

@@ -5,7 +5,7 @@ use cerrojo_tests::LONG;
 use libtest_mimic::Trial;
 use serde_json::Value;
 
-use crate::rig::{Island, OWNER, assert_fields, block, needing, text, until};
+use crate::support::{Island, OWNER, assert_fields, block, needing, text, until};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cerrojo_testbed::Process;
 use libtest_mimic::Trial;
 
-use crate::rig::{ALL, Files, command, entry, long, needing, repository, serve};
+use crate::support::{ALL, Files, command, entry, long, needing, repository, serve};
 
 const PACKAGES: &str = "target/peers/python";
 const SETTINGS: &str = "crates/cerrojo-cli/tests/serve/openapi";

@@ -4,7 +4,7 @@ use cerrojo_testbed::RedisServer;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{
+use crate::support::{
     OWNER, STRANGER, assert_fields, cerrojo, encoded, first_column, needing, serve, serve_on, test,
     text,
 };

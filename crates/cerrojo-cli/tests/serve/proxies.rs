@@ -4,7 +4,7 @@ use cerrojo_testbed::Nginx;
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{Client, OWNER, beside, block, needing, serve, text, until};
+use crate::support::{Client, OWNER, beside, block, needing, serve, text, until};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![

@@ -5,7 +5,7 @@ use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::json;
 
-use crate::rig::{Client, Files, logged, needing, refusal, serve, serve_on, test, until};
+use crate::support::{Client, Files, logged, needing, refusal, serve, serve_on, test, until};
 
 pub(crate) fn tests() -> Vec<Trial> {
     vec![

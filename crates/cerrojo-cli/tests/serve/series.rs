@@ -8,7 +8,7 @@ use cerrojo_tests::lock_server::LockServer;
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{
+use crate::support::{
     Answer, Client, OWNER, Stream, assert_fields, beside, cerrojo, logged, logged_in, needing,
     serve, serve_on, test, text, until,
 };

@@ -3,7 +3,7 @@
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use crate::rig::{
+use crate::support::{
     Answer, Client, OWNER, STRANGER, Stream, await_log, beside, serve, test, text, until,
 };
 

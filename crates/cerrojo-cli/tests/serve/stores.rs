@@ -7,8 +7,8 @@ use libtest_mimic::Trial;
 use serde_json::json;
 
 use crate::{
-    rig::{Client, OWNER, STRANGER, cerrojo, needing, serve_on, text},
     series::serve_one_owner,
+    support::{Client, OWNER, STRANGER, cerrojo, needing, serve_on, text},
 };
 
 pub(crate) fn tests() -> Vec<Trial> {

@@ -6,7 +6,7 @@ use cerrojo_testbed::{Certificates, Process};
 use cerrojo_tests::{LONG, lock_server::LockServer};
 use libtest_mimic::Trial;
 
-use crate::rig::{
+use crate::support::{
     ALL, Answer, Files, block, command, curl, entry, needing, refusal, serve, test, until,
 };
 

@@ -16,7 +16,7 @@ use std::{
 use cerrojo_tests::rounds;
 use libtest_mimic::Trial;
 
-use crate::programs::{
+use crate::support::{
     Needed::{self, Optional, Program},
     named,
 };

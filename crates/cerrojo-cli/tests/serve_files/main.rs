@@ -5,12 +5,10 @@
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
 #![cfg(target_os = "linux")]
 
-mod api;
 mod deployment;
 mod examples;
 mod monitoring;
-mod programs;
-mod secrets;
+mod support;
 
 use std::process::ExitCode;
 

@@ -3,17 +3,11 @@
 use std::{fs, process::Command};
 
 use cerrojo_testbed::{Process, temporary_folder};
-use cerrojo_tests::LONG;
+use cerrojo_tests::{LONG, block_until};
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
 
-use cerrojo_tests::block_until;
-
-use crate::{
-    api::serve,
-    programs::{Needed::File, read, repository, run, test},
-    secrets::{FIRST, Secrets},
-};
+use crate::support::{FIRST, Needed::File, Secrets, read, repository, run, serve, test};
 
 const PROMTOOL: &str = "target/programs/promtool";
 const ALERTS: &str = "deploy/prometheus/alerts.yml";

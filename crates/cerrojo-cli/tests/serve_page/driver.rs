@@ -1,12 +1,13 @@
-//! The Node.js process that has the browser. It gets the name of a test, and asks for servers until it has a verdict.
+//! The Node.js process that has the browser. It gets the name of a test, and asks for servers until the test has a result.
 
-use std::{io, process::Command, time::Duration};
+use std::{io, path::Path, process::Command, time::Duration};
 
-use cerrojo_testbed::{Process, sweep_at_exit, temporary_folder};
+use cerrojo_testbed::{Nginx, Process, RedisServer, sweep_at_exit, temporary_folder};
+use cerrojo_tests::lock_server::LockServer;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::{node_folder, servers::Servers, sources};
+use crate::{node_folder, sources};
 
 /// For each message. The waits of a test end before this.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -62,5 +63,46 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.process.hang_up();
         drop(self.process.kill_after(Duration::from_secs(30)));
+    }
+}
+
+/// The servers of one test.
+#[derive(Default)]
+struct Servers {
+    nginx: Option<Nginx>,
+    locks: Vec<LockServer>,
+    redis: Option<RedisServer>,
+}
+
+impl Servers {
+    /// Answers with one line: where the server is. `kill` and `restart` mean the latest lock server.
+    fn obey(&mut self, order: &[&str]) -> io::Result<String> {
+        let program = Path::new(env!("CARGO_BIN_EXE_cerrojo"));
+        match (order, self.locks.last_mut()) {
+            (["redis"], _) => return Ok(self.redis.insert(RedisServer::start()?).address()),
+            (["nginx", directives], _) => {
+                let addresses: Vec<_> = self.locks.iter().map(LockServer::address).collect();
+                let nginx = Nginx::with_directives(&addresses, directives)?;
+                return Ok(self.nginx.insert(nginx).url());
+            }
+            (["serve", arguments @ ..], _) => {
+                self.locks.push(LockServer::start(program, arguments)?);
+            }
+            (["kill"], Some(locks)) => drop(locks.kill()?),
+            (["restart"], Some(locks)) => locks.restart()?,
+            _ => return Err(io::Error::other(format!("cannot do {order:?}"))),
+        }
+        Ok(self.locks.last().map(LockServer::url).unwrap_or_default().to_owned())
+    }
+
+    /// The last lines of each server.
+    fn log(&self) -> String {
+        let logs =
+            self.locks.iter().map(LockServer::log).chain(self.nginx.iter().map(Nginx::errors));
+        let last_lines = |log: String| {
+            let lines: Vec<_> = log.lines().collect();
+            lines[lines.len().saturating_sub(10)..].join("\n")
+        };
+        logs.map(last_lines).collect::<Vec<_>>().join("\n")
     }
 }

@@ -7,7 +7,6 @@
 
 mod driver;
 mod linters;
-mod servers;
 
 use std::{
     fs,

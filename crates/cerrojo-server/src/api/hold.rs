@@ -9,10 +9,9 @@ use cerrojo::{
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    acquisition::{Acquired, Acquisition},
+    acquire::{Acquired, Acquisition},
     caller::Caller,
-    json::{self, Json},
-    later::Later,
+    json::{self, Json, Later},
     lease,
 };
 use crate::{

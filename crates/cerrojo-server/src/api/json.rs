@@ -1,4 +1,4 @@
-//! Reads the fields of a request, and writes an answer.
+//! Reads the fields of a request, and writes its answer: at once, later, or as a stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,10 +9,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cerrojo::clock;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{protocol::Problem, state::State};
+use crate::{mutex::Mutex, protocol::Problem, state::State};
 
 const BODY_BYTES_MAX: usize = 16 * 1024;
 /// How long a refusal waits for the rest of its request.
@@ -111,4 +112,28 @@ impl<T: Serialize> IntoResponse for Json<T> {
 /// An answer that stays open. The second header tells nginx not to buffer it.
 pub(super) fn stream(content_type: &'static str, body: Body) -> Response {
     ([(CONTENT_TYPE.as_str(), content_type), ("x-accel-buffering", "no")], body).into_response()
+}
+
+/// An answer that may take hours. The handler returns it at once: the router's futures would add a quarter to a waiter's memory.
+#[derive(Clone)]
+pub(super) struct Later(Arc<Mutex<Option<BoxFuture<'static, Response>>>>);
+
+impl Later {
+    pub(super) fn new(answer: impl Future<Output: IntoResponse> + Send + 'static) -> Self {
+        Self(Arc::new(Mutex::new(Some(Box::pin(async { answer.await.into_response() })))))
+    }
+}
+
+impl IntoResponse for Later {
+    fn into_response(self) -> Response {
+        let mut response = Response::default();
+        response.extensions_mut().insert(self);
+        response
+    }
+}
+
+/// The real answer.
+pub(super) fn real_answer(response: Response) -> BoxFuture<'static, Response> {
+    let later = response.extensions().get().and_then(|Later(later)| later.lock().take());
+    later.unwrap_or_else(|| Box::pin(std::future::ready(response)))
 }

@@ -8,6 +8,7 @@ use super::{caller::Caller, json::Json};
 use crate::{
     access::Right,
     events::Change,
+    owners::settle,
     protocol::{
         Kind, Problem,
         answers::{Cancelled, Described, Downgraded, Grant, Released, Terms},
@@ -15,7 +16,6 @@ use crate::{
         values,
     },
     state::State,
-    wait::settle,
 };
 
 fn named(caller: &Caller, name: &str, owner: &str) -> Result<(LockName, OwnerId), Problem> {

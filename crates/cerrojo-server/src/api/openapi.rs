@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use utoipa::OpenApi;
 
-use super::{acquire, breaking, events, hold, inspect, lease, status};
+use super::{acquire, breaking, events, hold, inspect, lease};
 use crate::protocol::{Details, values};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json");
@@ -35,7 +35,7 @@ const TTL_PATTERN: &str = concat!(
         events::events,
         breaking::break_lock,
         breaking::prune,
-        status::info,
+        inspect::info,
     ),
     components(schemas(Details))
 )]

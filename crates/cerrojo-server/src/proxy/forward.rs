@@ -7,7 +7,8 @@
 
 use std::{
     error::Error as StdError,
-    io,
+    io::{self, ErrorKind},
+    pin::Pin,
     sync::{Arc, Once},
     task::{Context, Poll},
     time::Duration,
@@ -28,12 +29,18 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+};
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
-use super::{target::Target, tolerant::Tolerant};
-use crate::{net::socket::configure, settings::invalid};
+use super::target::Target;
+use crate::{
+    settings::invalid,
+    socket::{Stream, configure},
+};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 const HEADERS_MAX: usize = 1_000;
@@ -184,4 +191,43 @@ fn tls_connector() -> Result<TlsConnector> {
     let builder = builder.with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| invalid(format!("cannot set up TLS: {error}")))?;
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()).into())
+}
+
+/// A stream that ignores write errors after the service has closed it. A lost answer would close the resource.
+///
+/// A service may answer and close before it has read the body. HTTP still sees an answer that is missing, or shorter than its length.
+///
+/// Errors of reading pass: TLS that ends without its notice must not end an answer that has no length.
+struct Tolerant(Box<dyn Stream>);
+
+impl AsyncRead for Tolerant {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Tolerant {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let is_closed = |kind| matches!(kind, ErrorKind::BrokenPipe | ErrorKind::ConnectionReset);
+        Pin::new(&mut self.0).poll_write(context, bytes).map(|written| match written {
+            Err(error) if is_closed(error.kind()) => Ok(bytes.len()),
+            written => written,
+        })
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
 }

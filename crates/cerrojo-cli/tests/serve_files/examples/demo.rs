@@ -6,10 +6,7 @@ use cerrojo_testbed::Process;
 use cerrojo_tests::{LONG, block_until};
 
 use super::{language::Example, scene::NAME};
-use crate::{
-    api::{Api, serve},
-    secrets::{FIRST, Secrets},
-};
+use crate::support::{Api, FIRST, Secrets, serve};
 
 pub(crate) fn runs_its_demo_over_tls_and_never_shows_the_bearer_token(example: &Example) {
     let secrets = Secrets::new();

@@ -20,7 +20,7 @@ use super::{
         Pair, await_waiter, lock, port, post, proxy, server, stays_held, take, two_servers, waiter,
     },
 };
-use crate::programs::{cerrojo, repository};
+use crate::support::{cerrojo, repository};
 
 /// `cargo xtask long rollout` builds it.
 pub(crate) const RELEASED: &str = "target/released/cerrojo-ddb1128";

@@ -9,7 +9,7 @@ use std::{
 use cerrojo_testbed::{HttpServer, Response, temporary_folder};
 use tempfile::TempDir;
 
-use crate::programs::{
+use crate::support::{
     Needed::{self, CondaForge, File, Program},
     repository, run,
 };

@@ -7,7 +7,7 @@ use cerrojo_tests::{block_until, lock_server::LockServer};
 use serde_json::{Value, json};
 
 use super::scene::NAME;
-use crate::programs::cerrojo;
+use crate::support::cerrojo;
 
 /// On an embedded store of its own.
 pub(crate) fn server() -> LockServer {
